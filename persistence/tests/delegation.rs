@@ -230,3 +230,40 @@ async fn locks_are_in_no_log_until_another_node_opens_the_file() {
     cluster.store(3).read_barrier().await.unwrap();
     assert!(!is_locked());
 }
+
+/// A name that the holder of all files is about to give is free at no node.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_local_rename_keeps_its_name_from_all_nodes() {
+    let cluster = Cluster::new(3, ClusterOptions::default()).await;
+    let a = cluster.session(1, 2).await;
+    until_delegated(&cluster, a, 1).await;
+    for node in [2, 3] {
+        let rival = cluster.session(2, node).await;
+        let name = NameClaim::new(file(70), &format!("new-{node}"));
+        let open = cluster.opened(caching(a, node)).await.open;
+        let intent = Command::RenameIntent {
+            open,
+            new_path: format!("new-{node}"),
+            replace: false,
+            target: None,
+            claim: Some(name),
+            by: a.incarnation,
+        };
+        assert_eq!(cluster.run(2, intent).await, Outcome::Done);
+        let create = Command::ReserveOpen(Box::new(OpenRequest {
+            file: None,
+            path: format!("NEW-{node}"),
+            claim: Some(name),
+            ..request(rival)
+        }));
+        let waits = Outcome::MustWait { file: name.key() };
+        assert_eq!(cluster.run(node, create.clone()).await, waits);
+        let done = Command::RenameDone {
+            open,
+            done: true,
+            by: a.incarnation,
+        };
+        assert_eq!(cluster.run(2, done).await, Outcome::Done);
+        assert_ne!(cluster.run(node, create).await, waits);
+    }
+}

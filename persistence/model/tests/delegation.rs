@@ -428,6 +428,113 @@ fn a_late_request_for_a_file_gets_nothing_from_the_holder_of_all() {
     granted(&mut w, &request(at));
 }
 
+fn renaming(open: OpenId, to: &str, target: Option<FileKey>) -> Command {
+    Command::RenameIntent {
+        open,
+        new_path: to.into(),
+        replace: true,
+        target,
+        claim: Some(NameClaim::new(file(1), to)),
+        by: Incarnation(1),
+    }
+}
+
+fn renamed(open: OpenId) -> Command {
+    Command::RenameDone {
+        open,
+        done: true,
+        by: Incarnation(1),
+    }
+}
+
+fn name_here(w: &mut World, command: &Command) -> Option<Outcome> {
+    let outcome = w.state.name_here(LogTime(w.now), command, |_| true);
+    w.state.check_invariants().unwrap();
+    outcome
+}
+
+#[test]
+fn the_holder_of_all_files_renames_without_a_record() {
+    let mut w = World::new();
+    let at = w.session(1, 1);
+    delegated(&mut w, &[Some(file(10))]);
+    let open = granted(&mut w, &request(at).leased(1, RWH)).open;
+    let intent = renaming(open, "new.txt", Some(file(11)));
+    assert_eq!(name_here(&mut w, &intent), None, "others give names, too");
+    delegated(&mut w, &[None]);
+    w.state.take_changes();
+    let replaced = granted(&mut w, &request(at).of(11, "new.txt")).open;
+    assert_eq!(name_here(&mut w, &intent), None, "the target is open");
+    close_here(&mut w, replaced);
+    assert_eq!(w.state.name_here(LogTime(1), &intent, |_| false), None);
+
+    assert_eq!(name_here(&mut w, &intent), Some(Outcome::Done));
+    assert_eq!(here(&mut w, &request(at).leased(1, RWH)), None);
+    assert_eq!(name_here(&mut w, &renamed(open)), Some(Outcome::Done));
+    assert_eq!(&*w.state.open(open).unwrap().path, "new.txt");
+    close_here(&mut w, open).unwrap();
+    assert!(w.state.take_changes().is_empty() && !w.state.has_local_opens());
+}
+
+#[test]
+fn a_name_that_is_claimed_locally_is_given_by_no_other_open() {
+    let mut w = World::new();
+    let at = w.session(1, 1);
+    delegated(&mut w, &[None]);
+    let open = granted(&mut w, &request(at)).open;
+    let second = granted(&mut w, &request(at).of(11, "b.txt")).open;
+    name_here(&mut w, &renaming(open, "new", None)).unwrap();
+    let rival = renaming(second, "NEW", None);
+    assert_eq!(name_here(&mut w, &rival), None);
+    assert_eq!(w.state.local_files_met_by(&rival), [file(10), file(11)]);
+
+    let name = NameClaim::new(file(1), "New");
+    let there = w.session(2, 2);
+    let create = Command::ReserveOpen(Box::new(OpenRequest {
+        file: None,
+        claim: Some(name),
+        ..request(there).of(12, "New")
+    }));
+    let Outcome::Delegated { grip, .. } = w.run(create.clone()) else {
+        panic!("{:?}", w.last);
+    };
+    bring(&mut w, &[file(10), file(11)], vec![grip]);
+    assert_eq!(w.run(create), Outcome::MustWait { file: name.key() });
+    assert_eq!(name_here(&mut w, &renamed(open)), None, "the log has it");
+    assert_eq!(w.run(renamed(open)), Outcome::Done);
+}
+
+#[test]
+fn a_mark_for_deletion_is_local_unless_it_must_outlive_the_node() {
+    let mut w = World::new();
+    let at = w.session(1, 1);
+    delegated(&mut w, &[None]);
+    let mark = |open| Command::SetDeletePending {
+        open,
+        on: true,
+        by: Incarnation(1),
+    };
+    let on_ca = granted(&mut w, &request(at).of(11, "b.txt")).open;
+    assert_eq!(name_here(&mut w, &mark(on_ca)), None);
+    w.state.take_changes();
+
+    let open = granted(&mut w, &request(at).on(2)).open;
+    assert_eq!(name_here(&mut w, &mark(open)), Some(Outcome::Done));
+    assert_eq!(here(&mut w, &request(at).on(2)), None);
+    assert_eq!(close_here(&mut w, open), None, "the file is still there");
+    assert!(w.state.removed_here(LogTime(w.now), open));
+    let closed = Some(Outcome::Closed { delete: None });
+    assert_eq!(close_here(&mut w, open), closed);
+    assert!(w.state.take_changes().is_empty());
+
+    let open = granted(&mut w, &request(at).on(2)).open;
+    name_here(&mut w, &mark(open)).unwrap();
+    bring(&mut w, &[file(10)], vec![]);
+    let pending = Outcome::Refused(NtStatus::DELETE_PENDING);
+    assert_eq!(w.open(request(at).on(2)), pending);
+    assert_eq!(w.close(at, open).map(|gone| gone.file), Some(file(10)));
+}
+
 #[test]
 fn an_ended_session_leaves_what_its_client_may_come_back_for() {
     let mut w = World::new();

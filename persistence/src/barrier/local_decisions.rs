@@ -158,6 +158,9 @@ impl Proposer {
             Command::Lock { open, .. } | Command::Unlock { open, .. } => {
                 return Ok(self.lock_here(command, *open));
             }
+            Command::RenameIntent { .. }
+            | Command::RenameDone { .. }
+            | Command::SetDeletePending { .. } => return Ok(self.name_here(command)),
             // What it deletes is for the log, unless it is gone already.
             Command::CloseOpen { open, .. } if self.deletes(*open) => return Ok(None),
             Command::CloseOpen { open, .. } | Command::EndReplay { open, .. } => *open,
@@ -168,6 +171,10 @@ impl Proposer {
             if let Some(outcome) = self.answer_about(command, open) {
                 return Ok(Some(outcome));
             }
+            // Marked since: by a request beside this one.
+            if matches!(command, Command::CloseOpen { .. }) && self.deletes(open) {
+                break;
+            }
             // It is on its way into the records, and will be there in a moment.
             let turn = tokio::time::timeout_at(deadline, self.local.turn.lock());
             turn.await.map(drop).map_err(|_| StoreError::NoLeader)?;
@@ -176,8 +183,7 @@ impl Proposer {
     }
 
     fn deletes(&self, open: OpenId) -> bool {
-        let deletes = |state: &State| state.open(open).is_some_and(|open| open.delete_on_close);
-        self.node.with_state(deletes)
+        self.node.with_state(|state| state.deletes_at_close(open))
     }
 
     /// The file of a local open that was to delete it is gone. False: the log has the open.
@@ -213,6 +219,20 @@ impl Proposer {
             }
         }
         outcome
+    }
+
+    fn name_here(&self, command: &Command) -> Option<Outcome> {
+        let books = self.local.books.lock();
+        let replica = &self.node.replica;
+        let is_busy =
+            |file: &FileKey| books.in_log.contains_key(file) || books.frozen.contains(file);
+        let now = replica.log_time();
+        replica.decide(|state| {
+            if !state.has_local_opens() || state.files_met_by(command).iter().any(is_busy) {
+                return None;
+            }
+            state.name_here(now, command, |grip| !books.yielded.contains_key(&grip))
+        })
     }
 
     fn lock_here(&self, command: &Command, open: OpenId) -> Option<Outcome> {

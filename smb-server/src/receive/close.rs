@@ -126,12 +126,14 @@ fn deleter(open: &Open) -> Option<LeaseId> {
 /// Removes a file that goes with this open, if only this node knows that it is open: the records
 /// hear of neither.
 async fn remove_alone(server: &Arc<Server>, open: &Open) -> bool {
-    if !open.deletes_on_close() {
+    if !open.deletes_on_close() && open.deleted_under.lock().is_none() {
         return false;
     }
     let id = open.open_id;
     let known = server.store.with_state(|state| {
-        let record = state.open(id).filter(|_| state.is_local(id))?;
+        let record = state
+            .open(id)
+            .filter(|_| state.is_local(id) && state.deletes_at_close(id))?;
         Some(PendingDelete {
             file: record.file?,
             share: record.share,

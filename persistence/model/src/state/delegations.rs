@@ -1,7 +1,8 @@
 //! Which node decides without the log about which files ([`Delegation`]).
 //!
 //! A holder opens by itself what no other node has open. So a command of another node that gives
-//! the file an open needs the holder's consent, and no other command does.
+//! the file an open needs the holder's consent. The holder of all files gives names, too: a command
+//! of another node that claims one needs its consent.
 
 use super::{RecordKey, State};
 use crate::command::{Command, ReclaimKind, Subject};
@@ -14,7 +15,8 @@ const DELEGATIONS_MAX: usize = 1 << 16;
 /// From here on holders give back what they do not use.
 const DELEGATIONS_MANY: usize = DELEGATIONS_MAX / 2;
 
-/// Format level from which on no node gets a file while another one has all files.
+/// Format level from which on no node gets a file while another one has all files, and that one
+/// gives names.
 const COVERED_LEVEL: u16 = 4;
 
 impl State {
@@ -35,6 +37,16 @@ impl State {
             grant: holder.grant,
         };
         Some((grip, holder))
+    }
+
+    /// The node that gives names without the log: the holder of all files.
+    pub(super) fn holder_of_names(&self) -> Option<(Grip, Holder)> {
+        let holder = self.delegations.get(&None)?.holder?;
+        let grip = Grip {
+            file: None,
+            grant: holder.grant,
+        };
+        (self.level() >= COVERED_LEVEL && self.holds(&holder)).then_some((grip, holder))
     }
 
     /// Whether this very grant is still in force.
@@ -125,6 +137,12 @@ impl State {
     pub fn stands_in_the_way(&self, command: &Command) -> Option<(Grip, Holder)> {
         if self.delegations.is_empty() {
             return None;
+        }
+        if let Some((_, by)) = command.claim()
+            && let Some((grip, holder)) = self.holder_of_names()
+            && holder.incarnation != by
+        {
+            return Some((grip, holder));
         }
         let (file, by) = self.entered_by(command)?;
         self.holder_of(file)

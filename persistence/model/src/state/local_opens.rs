@@ -21,9 +21,9 @@ use crate::command::{
 };
 use crate::effects::{CommandResult, Effects, owned};
 use crate::event::Event;
-use crate::id::{FileKey, Incarnation, LogTime, OpenId};
+use crate::id::{FileKey, Incarnation, LogTime, OpenId, ShareId};
 use crate::outcome::Outcome;
-use crate::record::{FileState, Grip, Node, Open, OpenState};
+use crate::record::{FileState, Grip, Link, Node, Open, OpenState};
 
 /// A node has no more of them: what comes then is decided by the log.
 const LOCAL_OPENS_MAX: usize = 1024;
@@ -181,9 +181,8 @@ impl State {
         if !self.is_local(open) {
             return None;
         }
-        let record = self.open(open)?;
-        let key = record.file?;
-        if record.delete_on_close && matches!(command, Command::CloseOpen { .. }) {
+        let key = self.open(open)?.file?;
+        if self.deletes_at_close(open) && matches!(command, Command::CloseOpen { .. }) {
             return None;
         }
         let (outcome, _) = self.aside(now, |state, fx| match command {
@@ -207,14 +206,18 @@ impl State {
     /// The file of a local open that was to delete it is gone: its close deletes nothing. False:
     /// the open is no local one any more, and its close is decided by the log.
     pub fn removed_here(&mut self, now: LogTime, open: OpenId) -> bool {
-        let is_local = self.is_local(open) && self.open(open).is_some();
-        if is_local {
-            self.aside(now, |state, _| {
-                state.edit_open(open, |open| open.delete_on_close = false);
-                Ok(Outcome::Done)
-            });
-        }
-        is_local
+        let record = self.open(open).filter(|_| self.is_local(open));
+        let Some((file, link)) = record.and_then(|o| Some((o.file?, Link::of(o.file?, o)))) else {
+            return false;
+        };
+        self.aside(now, |state, _| {
+            state.edit_open(open, |open| open.delete_on_close = false);
+            if state.local.files.contains(&file) {
+                state.edit_file(file, |file| file.unmark(&link));
+            }
+            Ok(Outcome::Done)
+        });
+        true
     }
 
     /// Whether a request asks for nothing that other nodes must know or that must outlive this
@@ -245,12 +248,13 @@ impl State {
         let caches = caches(r);
         let goes_with = |open: &Open| {
             let is_uncached = open.lease.is_none() && open.oplock.level == OplockLevel::None;
-            !open.delete_on_close
+            !self.deletes_at_close(open.id)
+                && open.pending_path.is_none()
                 && ((open.lease.is_some() && open.lease == r.lease_id())
                     || (is_uncached && !caches))
         };
         let opens = || self.file(&key).into_iter().flat_map(|file| &file.opens);
-        self.is_calm(r, key)
+        self.is_calm(r.share, key)
             && opens().count() < LOCAL_OPENS_OF_FILE_MAX
             && (!deletes(r) || opens().count() == 0)
             && opens().filter_map(|id| self.open(*id)).all(goes_with)
@@ -277,7 +281,7 @@ impl State {
         let excludes =
             |open: &Open| share_mode::conflict(wanted, (open.granted_access, open.share_access));
         let mut beside = self.local.beside(key).filter_map(|id| self.open(id));
-        self.is_calm(r, key)
+        self.is_calm(r.share, key)
             && !r.granted_access.contains(AccessMask::DELETE)
             && (!caches(r) || shares_lease())
             && file.marked.is_empty()
@@ -293,15 +297,15 @@ impl State {
     }
 
     /// Whether nothing is going on about a file that an open would have to take into account.
-    fn is_calm(&self, r: &OpenRequest, key: FileKey) -> bool {
+    pub(super) fn is_calm(&self, share: ShareId, key: FileKey) -> bool {
         key == key.unnamed()
             && self.named_streams(&key).next().is_none()
             && self.deletes_of(key).next().is_none()
-            && !self.index.is_directory_moving(r.share)
+            && !self.index.is_directory_moving(share)
     }
 
     /// Applies something of which the list of changes does not hear.
-    fn aside(
+    pub(super) fn aside(
         &mut self,
         now: LogTime,
         act: impl FnOnce(&mut Self, &mut Effects) -> CommandResult,
@@ -397,6 +401,9 @@ impl State {
             },
             Subject::AllOpens | Subject::Configuration => Vec::new(),
         };
+        if let Some((name, _)) = command.claim() {
+            files.extend(self.files_claiming(name));
+        }
         files.iter_mut().for_each(|file| *file = file.unnamed());
         files.sort_unstable();
         files.dedup();

@@ -7,6 +7,7 @@ mod hash;
 mod index;
 mod load;
 mod local_locks;
+mod local_names;
 mod local_opens;
 mod locks;
 mod pending_breaks;
