@@ -7,15 +7,16 @@ use std::time::Instant;
 use bytes::Bytes;
 use serde_json::json;
 use smb_proto::Command;
-use smb_proto::info::DirectoryClass;
+use smb_proto::info::{DirectoryClass, FileClass, FileRenameInformation, RenameFlags};
 use smb_proto::message::close::CloseRequest;
 use smb_proto::message::query_info::{InfoType, QueryInfoRequest};
+use smb_proto::message::set_info::SetInfoRequest;
 use smb_types::{AccessMask, CreateDisposition, CreateOptions, FileId, ShareAccess};
 
 use super::beside::Servers;
 use super::opens::tree;
 use super::printer::{Printer, median, ratio};
-use super::{Scale, Section, Target};
+use super::{Scale, Section, Target, trees};
 use crate::client::{OpenPlan, Tree, Try};
 use crate::cluster::ClusterOptions;
 
@@ -35,11 +36,20 @@ pub(super) enum What {
     CopyOut,
     /// Removed.
     Delete,
+    /// As git clones a loose object: written under a temporary name, renamed, read, and checked out
+    /// as a second file.
+    Clone,
 }
 
 impl What {
     /// In this order: each finds what the one before has left.
-    const EVERY: [Self; 4] = [Self::CopyIn, Self::Look, Self::CopyOut, Self::Delete];
+    const EVERY: [Self; 5] = [
+        Self::CopyIn,
+        Self::Look,
+        Self::CopyOut,
+        Self::Delete,
+        Self::Clone,
+    ];
 
     const fn name(self) -> &'static str {
         match self {
@@ -47,6 +57,7 @@ impl What {
             Self::Look => "look at",
             Self::CopyOut => "copy out",
             Self::Delete => "delete",
+            Self::Clone => "as git clone",
         }
     }
 }
@@ -101,13 +112,16 @@ pub(super) async fn files(
             &rates,
         );
     }
+    for (name, rates) in trees::measure(&servers.targets, scale).await? {
+        print(printer, &servers.targets, &name, &rates);
+    }
     servers.stop().await
 }
 
 fn print(printer: Printer, targets: &[(Target, PathBuf)], name: &str, rates: &[Vec<f64>]) {
     let medians: Vec<f64> = rates.iter().map(|rounds| median(rounds)).collect();
     let ours = medians.first().copied().unwrap_or_default();
-    let mut text = format!("{name:<15}");
+    let mut text = format!("{name:<18}");
     for (place, ((target, _), rate)) in targets.iter().zip(&medians).enumerate() {
         text += &format!("   {} {rate:.0}", target.name);
         if place > 0 {
@@ -166,6 +180,14 @@ pub(super) async fn work(tree: &Tree, what: What, path: &str) -> anyhow::Result<
             tree.write(file, 0, data, again).await?;
             tree.close(file, again).await?;
         }
+        What::Clone => {
+            let (temporary, object) = (format!("{path}.tmp"), format!("{path}.object"));
+            Box::pin(work(tree, What::CopyIn, &temporary)).await?;
+            rename(tree, &temporary, &object).await?;
+            Box::pin(work(tree, What::CopyOut, &object)).await?;
+            Box::pin(work(tree, What::CopyIn, path)).await?;
+            query_all(tree, path).await?;
+        }
         What::Look => query_all(tree, path).await?,
         What::CopyOut => {
             let plan = plan(path, AccessMask::READ_DATA, CreateDisposition::Open);
@@ -182,6 +204,22 @@ pub(super) async fn work(tree: &Tree, what: What, path: &str) -> anyhow::Result<
             tree.close(file, again).await?;
         }
     }
+    Ok(())
+}
+
+/// CREATE, SET_INFO and CLOSE, as Explorer and `mv` rename a file. A missing one is made.
+pub(super) async fn rename(tree: &Tree, from: &str, to: &str) -> anyhow::Result<()> {
+    let plan = plan(from, AccessMask::DELETE, CreateDisposition::OpenIf);
+    let file = tree.create(&plan.request(), Try::default()).await?.file_id;
+    let mut data = Vec::new();
+    FileRenameInformation {
+        flags: RenameFlags::REPLACE_IF_EXISTS,
+        file_name: to.to_owned(),
+    }
+    .encode(&mut data);
+    let request = SetInfoRequest::file(FileClass::Rename.to_wire(), file, data);
+    tree.set_info(&request, Try::default()).await?;
+    tree.close(file, Try::default()).await?;
     Ok(())
 }
 

@@ -22,6 +22,7 @@ pub mod printer;
 mod records;
 mod rows;
 pub mod smbd;
+mod trees;
 mod trouble;
 mod wire;
 mod witness;

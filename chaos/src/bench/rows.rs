@@ -1,18 +1,17 @@
 //! Everyday requests to one node beside smbd: signed, which is our default, plain and encrypted.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use serde_json::json;
-use smb_proto::info::{FileClass, FileRenameInformation, RenameFlags};
+use smb_proto::message::create::CreateRequest;
 use smb_proto::message::lock::{LockElement, LockFlags};
-use smb_proto::message::set_info::SetInfoRequest;
-use smb_types::{AccessMask, FileId};
+use smb_types::FileId;
 use tokio::task::JoinSet;
 
 use super::beside::Servers;
+use super::files::rename;
 use super::opens::tree;
 use super::printer::{Printer, median, ratio};
 use super::{Scale, Section, Target};
@@ -62,10 +61,11 @@ enum What {
     Lock,
     Rename,
     Echo,
+    LogOn,
 }
 
 impl What {
-    const EVERY: [Self; 10] = [
+    const EVERY: [Self; 11] = [
         Self::OpenClose,
         Self::Lock,
         Self::Rename,
@@ -76,6 +76,7 @@ impl What {
         Self::Read(1 << 20),
         Self::Write(1 << 20),
         Self::Echo,
+        Self::LogOn,
     ];
 
     fn name(self) -> String {
@@ -84,15 +85,16 @@ impl What {
             Self::Write(bytes) => format!("WRITE {} KiB", bytes >> 10),
             Self::OpenClose => "open and close".to_owned(),
             Self::Lock => "lock and unlock".to_owned(),
-            Self::Rename => "rename".to_owned(),
+            Self::Rename => "open and rename".to_owned(),
             Self::Echo => "ECHO".to_owned(),
+            Self::LogOn => "session set-up".to_owned(),
         }
     }
 
     const fn under_way(self) -> usize {
         match self {
             Self::Read(_) | Self::Write(_) => UNDER_WAY,
-            Self::OpenClose | Self::Lock | Self::Rename | Self::Echo => 1,
+            Self::OpenClose | Self::Lock | Self::Rename | Self::Echo | Self::LogOn => 1,
         }
     }
 }
@@ -167,98 +169,101 @@ async fn rate(
     connections: usize,
     seconds: f64,
 ) -> anyhow::Result<f64> {
-    let mut trees = Vec::new();
-    for _ in 0..connections {
-        trees.push(tree(target).await?);
-    }
-    let (done, time) = (
-        Arc::new(AtomicU64::new(0)),
-        Duration::from_secs_f64(seconds),
-    );
-    let mut tasks = JoinSet::new();
-    let began = Instant::now();
-    for (number, tree) in trees.into_iter().enumerate() {
-        let done = Arc::clone(&done);
-        tasks.spawn(async move {
-            ask(&tree, &format!("row-{number}.bin"), what, time, &done).await?;
-            Ok::<_, anyhow::Error>(tree.session.log_off().await?)
-        });
-    }
-    while let Some(ended) = tasks.join_next().await {
-        ended??;
-    }
-    #[expect(clippy::cast_precision_loss, reason = "a rate")]
-    let done = done.load(Ordering::Relaxed) as f64;
-    Ok(done / began.elapsed().as_secs_f64())
-}
-
-/// Asks on one connection until the time is over.
-async fn ask(
-    tree: &Tree,
-    path: &str,
-    what: What,
-    time: Duration,
-    done: &Arc<AtomicU64>,
-) -> anyhow::Result<()> {
-    let mut request = OpenPlan::read_write(path).request();
-    if what == What::Rename {
-        request.desired_access |= AccessMask::DELETE;
-    }
-    let file_id = tree.create(&request, Try::default()).await?.file_id;
-    let bytes = match what {
-        What::Read(bytes) | What::Write(bytes) => bytes,
-        _ => 4 << 10,
-    };
-    let data = Bytes::from(vec![7; usize::try_from(bytes)?]);
-    if matches!(what, What::Read(_)) {
-        for offset in (0..FILE_BYTES).step_by(data.len()) {
-            tree.write(file_id, offset, data.clone(), Try::default())
-                .await?;
-        }
+    let mut workers = Vec::new();
+    for number in 0..connections {
+        workers.push(Worker::prepare(target, what, number).await?);
     }
     let (began, mut lanes) = (Instant::now(), JoinSet::new());
-    for lane in 0..what.under_way() {
-        let names = [path.to_owned(), format!("{path}.renamed")];
-        let (tree, data, request, done) = (
-            tree.clone(),
-            data.clone(),
-            request.clone(),
-            Arc::clone(done),
-        );
-        lanes.spawn(async move {
-            let mut offset = lane as u64 * u64::from(bytes);
-            let mut names = names.iter().cycle().skip(1);
-            while began.elapsed() < time {
-                match what {
-                    What::Read(bytes) => {
-                        drop(tree.read(file_id, offset, bytes, Try::default()).await?);
-                    }
-                    What::Write(_) => {
-                        tree.write(file_id, offset, data.clone(), Try::default())
-                            .await?;
-                    }
-                    What::OpenClose => {
-                        let opened = tree.create(&request, Try::default()).await?;
-                        tree.close(opened.file_id, Try::default()).await?;
-                    }
-                    What::Lock => lock_and_unlock(&tree, file_id).await?,
-                    What::Rename => {
-                        let name = names.next().map_or("", String::as_str);
-                        rename(&tree, file_id, name).await?;
-                    }
-                    What::Echo => tree.session.echo().await?,
-                }
-                offset = (offset + u64::from(bytes) * UNDER_WAY as u64) % FILE_BYTES;
-                done.fetch_add(1, Ordering::Relaxed);
-            }
-            anyhow::Ok(())
-        });
+    let until = began + Duration::from_secs_f64(seconds);
+    for worker in &workers {
+        for lane in 0..what.under_way() {
+            lanes.spawn(Arc::clone(worker).work(lane as u64, until));
+        }
     }
+    let mut done = 0;
     while let Some(ended) = lanes.join_next().await {
-        ended??;
+        done += ended??;
     }
-    tree.close(file_id, Try::default()).await?;
-    Ok(())
+    let rate = f64::from(done) / began.elapsed().as_secs_f64();
+    for worker in workers {
+        worker.tree.close(worker.file, Try::default()).await?;
+        worker.tree.session.log_off().await?;
+    }
+    Ok(rate)
+}
+
+/// One connection with its file.
+struct Worker {
+    target: Target,
+    tree: Tree,
+    what: What,
+    request: CreateRequest,
+    file: FileId,
+    data: Bytes,
+    /// Of the file that is renamed to and fro.
+    names: [String; 2],
+}
+
+impl Worker {
+    async fn prepare(target: &Target, what: What, number: usize) -> anyhow::Result<Arc<Self>> {
+        let tree = tree(target).await?;
+        let request = OpenPlan::read_write(&format!("row-{number}.bin")).request();
+        let file = tree.create(&request, Try::default()).await?.file_id;
+        let bytes = match what {
+            What::Read(bytes) | What::Write(bytes) => bytes,
+            _ => 0,
+        };
+        let data = Bytes::from(vec![7; usize::try_from(bytes)?]);
+        if matches!(what, What::Read(_)) {
+            for offset in (0..FILE_BYTES).step_by(data.len()) {
+                tree.write(file, offset, data.clone(), Try::default())
+                    .await?;
+            }
+        }
+        Ok(Arc::new(Self {
+            target: target.clone(),
+            tree,
+            what,
+            request,
+            file,
+            data,
+            names: [format!("here-{number}"), format!("there-{number}")],
+        }))
+    }
+
+    /// Sends one request after the other; returns their number.
+    async fn work(self: Arc<Self>, lane: u64, until: Instant) -> anyhow::Result<u32> {
+        let (tree, file, again) = (&self.tree, self.file, Try::default());
+        let [mut from, mut to] = self.names.each_ref();
+        let mut done = 0;
+        while Instant::now() < until {
+            let block = u64::from(done) * UNDER_WAY as u64 + lane;
+            let offset = block * self.data.len() as u64 % FILE_BYTES;
+            match self.what {
+                What::Read(bytes) => drop(tree.read(file, offset, bytes, again).await?),
+                What::Write(_) => tree.write(file, offset, self.data.clone(), again).await?,
+                What::OpenClose => {
+                    let opened = tree.create(&self.request, again).await?;
+                    tree.close(opened.file_id, again).await?;
+                }
+                What::Lock => lock_and_unlock(tree, file).await?,
+                What::Rename => {
+                    rename(tree, from, to).await?;
+                    (from, to) = (to, from);
+                }
+                What::Echo => tree.session.echo().await?,
+                What::LogOn => {
+                    super::opens::tree(&self.target)
+                        .await?
+                        .session
+                        .log_off()
+                        .await?
+                }
+            }
+            done += 1;
+        }
+        Ok(done)
+    }
 }
 
 async fn lock_and_unlock(tree: &Tree, file_id: FileId) -> Result<(), ClientError> {
@@ -272,16 +277,4 @@ async fn lock_and_unlock(tree: &Tree, file_id: FileId) -> Result<(), ClientError
         tree.lock(file_id, &[lock], (0, 0), Try::default()).await?;
     }
     Ok(())
-}
-
-async fn rename(tree: &Tree, file_id: FileId, to: &str) -> Result<(), ClientError> {
-    let mut data = Vec::new();
-    FileRenameInformation {
-        // A round may have ended with the other name.
-        flags: RenameFlags::REPLACE_IF_EXISTS,
-        file_name: to.to_owned(),
-    }
-    .encode(&mut data);
-    let request = SetInfoRequest::file(FileClass::Rename.to_wire(), file_id, data);
-    tree.set_info(&request, Try::default()).await
 }

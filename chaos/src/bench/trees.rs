@@ -1,0 +1,105 @@
+//! Whole trees and one large file, moved by Samba's smbclient: a client that is not ours.
+
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use anyhow::{Context as _, ensure};
+use tokio::process::Command;
+
+use super::{Scale, Target};
+
+/// Files in each directory of the tree.
+const FILES_OF_DIRECTORY: u32 = 20;
+
+/// Rates of one row: by server, then by round.
+type Rates = Vec<Vec<f64>>;
+
+/// Files or MiB per second, with the names of their rows.
+pub(super) async fn measure(
+    targets: &[(Target, PathBuf)],
+    scale: &Scale,
+) -> anyhow::Result<Vec<(String, Rates)>> {
+    let dir = tempfile::tempdir()?;
+    let (files, mib) = (scale.small_files, u32::try_from(2 * scale.mib)?);
+    prepare(dir.path(), files, mib).await?;
+    let last = name_of(files - 1);
+    // Each with its amount, and a path that is there afterwards or not.
+    let jobs = [
+        (
+            format!("tar x {files}"),
+            "tar x tree.tar",
+            files,
+            (&*last, true),
+        ),
+        (
+            format!("delete tree {files}"),
+            "deltree tree",
+            files,
+            ("tree", false),
+        ),
+        (format!("put {mib} MiB"), "put large", mib, ("large", true)),
+        (
+            format!("get {mib} MiB"),
+            "get large /dev/null",
+            mib,
+            ("large", true),
+        ),
+    ];
+    let mut rates = vec![vec![Vec::new(); targets.len()]; jobs.len()];
+    for _ in 0..scale.rounds {
+        for (place, (target, shared)) in targets.iter().enumerate() {
+            for ((_, command, amount, (path, exists)), rates) in jobs.iter().zip(&mut rates) {
+                let began = Instant::now();
+                smbclient(target, dir.path(), command).await?;
+                rates[place].push(f64::from(*amount) / began.elapsed().as_secs_f64());
+                let is_done = shared.join(path).exists() == *exists;
+                ensure!(is_done, "{command} had no effect at {}", target.name);
+            }
+            std::fs::remove_file(shared.join("large"))?;
+        }
+    }
+    Ok(jobs.into_iter().map(|job| job.0).zip(rates).collect())
+}
+
+fn name_of(number: u32) -> String {
+    format!(
+        "tree/part-{}/source-{number}.c",
+        number / FILES_OF_DIRECTORY
+    )
+}
+
+async fn prepare(dir: &Path, files: u32, mib: u32) -> anyhow::Result<()> {
+    for number in 0..files {
+        let file = dir.join(name_of(number));
+        std::fs::create_dir_all(file.parent().unwrap_or(dir))?;
+        std::fs::write(file, [7; 4096])?;
+    }
+    std::fs::File::create(dir.join("large"))?.set_len(u64::from(mib) << 20)?;
+    let mut tar = Command::new("tar");
+    let packed = tar
+        .args(["cf", "tree.tar", "tree"])
+        .current_dir(dir)
+        .status();
+    ensure!(packed.await.context("tar")?.success(), "tar failed");
+    Ok(())
+}
+
+async fn smbclient(target: &Target, dir: &Path, command: &str) -> anyhow::Result<()> {
+    let output = Command::new("smbclient")
+        .arg(format!("//{}/{}", target.address.ip(), target.share))
+        .args(["--configfile=/dev/null", "--client-protection=sign"])
+        .args(["-p", &target.address.port().to_string()])
+        .args(["-U", &target.identity.user, "-c", command])
+        .env("PASSWD", &target.identity.password)
+        .current_dir(dir)
+        .output()
+        .await
+        .context("smbclient")?;
+    let said = String::from_utf8_lossy(&output.stdout);
+    ensure!(
+        output.status.success(),
+        "{command} at {}: {said}",
+        target.name
+    );
+    Ok(())
+}
