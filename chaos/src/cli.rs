@@ -164,6 +164,9 @@ pub struct UpgradeArgs {
     /// How many nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(2..=9))]
     pub nodes: u8,
+    /// Minutes for which both programs serve side by side before the last node is replaced
+    #[arg(long, default_value_t = 0)]
+    pub mixed_minutes: u32,
     /// How often, each time with a new cluster
     #[arg(long, default_value_t = 1)]
     pub runs: u64,

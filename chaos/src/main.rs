@@ -95,6 +95,7 @@ async fn run_upgrade(args: UpgradeArgs) -> anyhow::Result<bool> {
                 ..ClusterOptions::default()
             },
             to: to.clone(),
+            mixed_minutes: args.mixed_minutes,
             seed,
         };
         let report = upgrade(&options, |node| println!("{node}")).await?;

@@ -29,6 +29,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 const AFTER: usize = 32;
 /// How long a drained node is waited for. Visitors stay at theirs.
 const DRAIN_SECONDS: u64 = 10;
+/// Pause between two visits while both programs serve side by side for long.
+const VISIT_PAUSE: Duration = Duration::from_millis(500);
 /// The file with the number.
 const NUMBER: &str = "number";
 
@@ -41,6 +43,8 @@ pub struct UpgradeOptions {
     pub to: PathBuf,
     /// Decides what is written.
     pub seed: u64,
+    /// How long both programs serve side by side before the last node is replaced.
+    pub mixed_minutes: u32,
 }
 
 /// One node with another program.
@@ -110,13 +114,13 @@ impl fmt::Display for UpgradeReport {
     }
 }
 
-/// Carries it out; `say` gets each replaced node.
+/// Carries it out; `say` gets each replaced node, and each minute side by side.
 ///
 /// # Errors
 /// A node does not start, or a client does not go on.
 pub async fn upgrade(
     options: &UpgradeOptions,
-    mut say: impl FnMut(&Replaced),
+    mut say: impl FnMut(&dyn fmt::Display),
 ) -> anyhow::Result<UpgradeReport> {
     let mut cluster = Cluster::start(&options.cluster).await?;
     let old = cluster.program().to_owned();
@@ -134,6 +138,16 @@ pub async fn upgrade(
     let mut plan: Vec<(usize, bool)> = (0..last).map(|node| (node, true)).collect();
     plan.extend([(last - 1, false), (last - 1, true), (last, true)]);
     for (node, is_new) in plan {
+        if node == last && options.mixed_minutes > 0 {
+            side_by_side(
+                &cluster,
+                options.mixed_minutes,
+                &writer,
+                &visitors,
+                &mut say,
+            )
+            .await?;
+        }
         let program = if is_new { &options.to } else { &old };
         let begun = Instant::now();
         replace(&mut cluster, node, program).await?;
@@ -169,6 +183,47 @@ pub async fn upgrade(
         number,
         errors,
     })
+}
+
+/// Keeps both programs under a steady load. Each minute another node leads, so that each program
+/// applies the other's entries.
+async fn side_by_side(
+    cluster: &Cluster,
+    minutes: u32,
+    writer: &Writer,
+    visitors: &[Visitor],
+    mut say: impl FnMut(&dyn fmt::Display),
+) -> anyhow::Result<()> {
+    const MINUTE: Duration = Duration::from_secs(60);
+    let pace = |time: Duration| {
+        writer.spread_over(time);
+        for visitor in visitors {
+            visitor
+                .visits
+                .is_paced
+                .store(!time.is_zero(), Ordering::Relaxed);
+        }
+    };
+    pace(MINUTE * minutes);
+    for (minute, node) in (1..=minutes).zip(cluster.nodes.iter().cycle()) {
+        let lead = json!({"id": node.id});
+        let (status, answer) = cluster.order(0, "/api/v1/nodes/lead", &lead).await?;
+        if status != 200 {
+            say(&format_args!(
+                "node {} does not take the lead: {answer}",
+                node.id
+            ));
+        }
+        tokio::time::sleep(MINUTE).await;
+        let visits: u64 = visitors.iter().map(|visitor| visitor.visits.sure()).sum();
+        let blocks = writer.count();
+        say(&format_args!(
+            "side by side, minute {minute} of {minutes}: {blocks} blocks, {visits} additions"
+        ));
+    }
+    pace(Duration::ZERO);
+    // Pauses that have begun must not count as a stall.
+    go_on(writer, visitors).await
 }
 
 /// As docs/operations/upgrades.md says it.
@@ -223,6 +278,7 @@ struct Visits {
     sure: AtomicU64,
     unsure: AtomicU64,
     has_failed: AtomicBool,
+    is_paced: AtomicBool,
 }
 
 impl Visits {
@@ -289,6 +345,9 @@ async fn visit_until(
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
     while !stop.is_cancelled() {
+        if visits.is_paced.load(Ordering::Relaxed) {
+            tokio::time::sleep(VISIT_PAUSE).await;
+        }
         let channel = mount.channel().await?;
         let mut has_written = false;
         let visited = add_one(&channel.tree, &mut has_written).await;

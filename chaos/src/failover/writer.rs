@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::task::JoinSet;
@@ -39,6 +39,8 @@ pub struct Writer {
     pub file: PersistentFile,
     seed: u64,
     next: AtomicU64,
+    /// After each write.
+    pause_ms: AtomicU64,
     acknowledged: Mutex<BTreeMap<u64, Acknowledged>>,
     errors: Mutex<Vec<String>>,
 }
@@ -58,6 +60,7 @@ impl Writer {
             file,
             seed,
             next: AtomicU64::new(0),
+            pause_ms: AtomicU64::new(0),
             acknowledged: Mutex::default(),
             errors: Mutex::default(),
         }))
@@ -72,8 +75,18 @@ impl Writer {
         while workers.join_next().await.is_some() {}
     }
 
+    /// Slows down so that a quarter of its blocks last for this time; zero: full speed.
+    pub fn spread_over(&self, time: Duration) {
+        let pause_ms = (time.as_secs() * 1000 * DEPTH as u64).div_ceil(BLOCKS_MAX / 4);
+        self.pause_ms.store(pause_ms, Ordering::Relaxed);
+    }
+
     async fn work(self: Arc<Self>, stop: CancellationToken) {
         while !stop.is_cancelled() {
+            let pause_ms = self.pause_ms.load(Ordering::Relaxed);
+            if pause_ms > 0 {
+                tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+            }
             let number = self.next.fetch_add(1, Ordering::Relaxed);
             if number >= BLOCKS_MAX {
                 return;
