@@ -2,7 +2,7 @@
 # Installs what a fresh Debian or Ubuntu machine lacks: a C++ compiler and libclang (RocksDB), MIT's Kerberos library, smbclient and
 # smbtorture (tests).
 # `setup.sh tests`: also a key distribution centre and a domain controller, ip and iptables, for tests in network namespaces, bindfs, for a mount of each node,
-# Chromium, and promtool.
+# Chromium, promtool and strace.
 # `setup.sh clusterfs`: also GlusterFS, bindfs and the programs that format file systems.
 # Says nothing and changes nothing when all of it is there.
 set -euo pipefail
@@ -22,6 +22,7 @@ if [ "${1:-}" = tests ]; then
   command -v krb5kdc >/dev/null || need+=(krb5-kdc)
   command -v kadmin.local >/dev/null || need+=(krb5-admin-server)
   command -v kinit >/dev/null || need+=(krb5-user)
+  command -v strace >/dev/null || need+=(strace)
   command -v bindfs >/dev/null || need+=(bindfs)
   command -v mkfs.xfs >/dev/null || need+=(xfsprogs)
   # A browser that tests drive.
