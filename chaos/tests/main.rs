@@ -6,6 +6,7 @@ mod clusterfs;
 mod costs;
 mod dashboard;
 mod descriptors;
+mod discovery;
 mod domain;
 mod failover;
 mod from_samba;

@@ -147,6 +147,9 @@ pub struct Smb {
     pub workgroup: String,
     /// Further names under which clients mount; the cluster's own is always one.
     pub aliases: Vec<String>,
+    /// Show the cluster in Explorer's and Finder's network (WS-Discovery, mDNS).
+    #[serde(skip_serializing_if = "Clone::clone")]
+    pub announce: bool,
     /// How many of everything there may be at this node: docs/operations/limits.md.
     #[serde(skip_serializing_if = "is_default")]
     pub limits: Limits,
@@ -157,6 +160,7 @@ impl Default for Smb {
         Self {
             workgroup: "WORKGROUP".to_owned(),
             aliases: Vec::new(),
+            announce: true,
             limits: Limits::default(),
         }
     }

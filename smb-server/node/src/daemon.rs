@@ -33,7 +33,7 @@ use crate::{
     bind::bind,
     cluster_view::{Carrier, Records},
     config::Config,
-    data_dir, descriptors,
+    data_dir, descriptors, discovery,
     domain::DomainLink,
     exit::{DATA, Failure, NO_INPUT, UNAVAILABLE},
     hooks::{Hooks, NodeName},
@@ -256,13 +256,15 @@ impl Services {
         tasks.spawn(crate::domain::keep_renewed(store.clone(), stop.clone()));
     }
 
-    /// Listens where the configuration says, and where public addresses come.
+    /// Listens where the configuration says, and where public addresses come; announces them.
     fn keep_addresses(&self, listeners: &Arc<SmbListeners>) {
         let stop = || self.stop.clone();
         self.tasks.spawn(Arc::clone(listeners).follow(stop()));
         let interfaces = addresses::System::new(&self.config.data_dir, Arc::clone(listeners));
         let run = addresses::run(self.store.clone(), interfaces, stop());
         self.tasks.spawn(run);
+        let announce = discovery::run(self.store.clone(), Arc::clone(&self.config), stop());
+        self.tasks.spawn(announce);
     }
 
     /// Programs that events call.

@@ -23,6 +23,7 @@ pub mod data_dir;
 pub mod demo;
 pub mod descriptors;
 pub mod directories;
+pub mod discovery;
 pub mod doctor;
 pub mod domain;
 pub mod exit;

@@ -61,6 +61,7 @@ fn whole_configurations() -> Vec<toml::Table> {
     };
     let mut config = Config::on_address("a".into(), "/a".into(), [192, 0, 2, 1].into(), ports);
     config.log = Some("info".into());
+    config.smb.announce = false;
     config.smb.limits.connections += 1;
     config.hooks.directory = Some("/a".into());
     config.hooks.timeout_ms += 1;

@@ -56,6 +56,7 @@ impl Config {
         all.insert("hooks".to_owned(), hooks.into());
         let limits = Table::try_from(&self.smb.limits)?;
         if let Some(Value::Table(smb)) = all.get_mut("smb") {
+            smb.insert("announce".to_owned(), self.smb.announce.into());
             smb.insert("limits".to_owned(), limits.into());
         }
         Ok(all)
