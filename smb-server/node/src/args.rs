@@ -76,6 +76,9 @@ pub struct StatusArgs {
     /// node or a share is not served; 3: unknown (as Nagios, Icinga and Zabbix want it)
     #[arg(long, conflicts_with = "hooks")]
     pub check: bool,
+    /// Ask every node, and say whether they agree. Exit code 69 when they do not
+    #[arg(long, conflicts_with_all = ["hooks", "check"])]
+    pub all: bool,
 }
 
 /// `demo`.

@@ -38,6 +38,8 @@ pub enum Command {
     Doctor(LookArgs),
     /// Shows the cluster as a node sees it
     Status(StatusArgs),
+    /// Shows the load of nodes and shares, and clients that wait, until Ctrl-C
+    Top(crate::command::top::TopArgs),
     /// Lists sessions: who is logged on, from where, since when
     Sessions(crate::command::in_use::FindArgs),
     /// Lists open handles, also those whose client is away

@@ -72,6 +72,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Config(command) => command::config::run(command),
         Command::Doctor(args) => command::doctor::run(args),
         Command::Status(args) => command::status::status(args),
+        Command::Top(args) => command::top::run(args),
         Command::Sessions(args) => command::in_use::sessions(args),
         Command::Handles(args) => command::in_use::handles(args),
         Command::Locks(args) => command::in_use::locks(args),

@@ -124,6 +124,18 @@ pub struct NodeCondition {
     /// Why nothing else is known of it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// It may answer clients.
+    pub serving: bool,
+    /// The leader that it knows.
+    pub leader: Option<u64>,
+    /// Its Raft term.
+    pub term: u64,
+    /// The nodes that are live in its records.
+    pub live_nodes: Vec<u64>,
+    /// The format level in its records.
+    pub level: u16,
+    /// The version of its program.
+    pub program: String,
     /// Last log index that it has applied.
     pub applied: u64,
     /// Free bytes on the disk of its data directory.

@@ -1,6 +1,7 @@
 //! One file per command.
 
 pub mod admin;
+mod agreement;
 pub mod audit;
 pub mod backup;
 pub mod certificate;
@@ -23,6 +24,7 @@ pub mod setup;
 pub mod share;
 pub mod status;
 pub mod store;
+pub mod top;
 pub mod user;
 pub mod user_import;
 pub mod witness;

@@ -21,6 +21,9 @@ pub fn status(args: &StatusArgs) -> Result<(), Failure> {
     if args.hooks {
         return hooks(&args.look);
     }
+    if args.all {
+        return super::agreement::run(&args.look);
+    }
     if args.check {
         return check(&args.look);
     }

@@ -132,10 +132,20 @@ impl Observer {
             let waits: Vec<WaitView> = waits.map(|wait| self.wait_view(records, wait)).collect();
             (shares, waits)
         });
+        let status = self.store.status();
         NodeCondition {
+            serving: self.store.lease_valid(),
+            leader: status.raft.leader.map(|leader| leader.node_id),
+            term: status.raft.term,
+            live_nodes: self.store.with_state(|records| {
+                let live = records.nodes().filter(|node| node.is_live());
+                live.map(|node| node.id.0).collect()
+            }),
+            level: status.level,
+            program: env!("CARGO_PKG_VERSION").to_owned(),
             node: self.store.node().0,
             error: None,
-            applied: self.store.status().raft.applied,
+            applied: status.raft.applied,
             disk_free_bytes: crate::identity::room(&self.config.data_dir)
                 .ok()
                 .map(|(free, _)| free),
