@@ -4,6 +4,8 @@
 //! else: neither a panic nor a request that waits. Lost lines are counted, and told as soon as one
 //! can be written again.
 
+mod style;
+
 use std::{
     io::{self, Write},
     sync::{
@@ -14,11 +16,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use tracing::{Level, Metadata};
 use tracing_subscriber::{
     EnvFilter, Layer as _, Registry, fmt::MakeWriter, layer::SubscriberExt as _, reload,
     util::SubscriberInitExt as _,
 };
 
+use self::style::Style;
 use crate::exit::{CONFIG, Failure};
 
 /// What is logged unless the operator says otherwise.
@@ -54,18 +58,26 @@ enum Message {
 struct Lines {
     sender: SyncSender<Message>,
     lost: Arc<AtomicU64>,
+    style: Style,
+    /// Of the entry that is written through this copy.
+    level: Level,
 }
 
 impl Lines {
     /// Starts the thread that writes to `out`.
-    fn start(out: impl Write + Send + 'static) -> io::Result<Self> {
+    fn start(out: impl Write + Send + 'static, style: Style) -> io::Result<Self> {
         let (sender, messages) = sync_channel(LINES_WAITING_MAX);
         let lost = Arc::new(AtomicU64::new(0));
         let counted = Arc::clone(&lost);
         std::thread::Builder::new()
             .name("log".to_owned())
-            .spawn(move || write_all(&messages, &counted, out))?;
-        Ok(Self { sender, lost })
+            .spawn(move || write_all(&messages, &counted, out, style))?;
+        Ok(Self {
+            sender,
+            lost,
+            style,
+            level: Level::ERROR,
+        })
     }
 
     /// Waits until what was logged so far is written, but not for long.
@@ -87,8 +99,9 @@ impl Lines {
 
 impl Write for Lines {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if self.sender.try_send(Message::Line(line.to_vec())).is_err() {
-            self.lost.fetch_add(1, Ordering::Relaxed);
+        let ranked = self.style.ranked(self.level, line);
+        if self.sender.try_send(Message::Line(ranked)).is_err() {
+            count_lost(&self.lost);
         }
         Ok(line.len())
     }
@@ -104,9 +117,21 @@ impl<'a> MakeWriter<'a> for Lines {
     fn make_writer(&'a self) -> Self {
         self.clone()
     }
+
+    fn make_writer_for(&'a self, entry: &Metadata<'_>) -> Self {
+        Self {
+            level: *entry.level(),
+            ..self.clone()
+        }
+    }
 }
 
-fn write_all(messages: &Receiver<Message>, lost: &AtomicU64, mut out: impl Write) {
+fn count_lost(lost: &AtomicU64) {
+    lost.fetch_add(1, Ordering::Relaxed);
+    metrics::counter!("holdfast_log_lines_lost_total").increment(1);
+}
+
+fn write_all(messages: &Receiver<Message>, lost: &AtomicU64, mut out: impl Write, style: Style) {
     let mut because = None;
     for message in messages {
         let line = match message {
@@ -123,17 +148,17 @@ fn write_all(messages: &Receiver<Message>, lost: &AtomicU64, mut out: impl Write
                 .as_ref()
                 .map_or_else(|| "it was read too slowly".to_owned(), io::Error::to_string);
             let gap = format!(
-                "WARN holdfast::logging: the log could not be written: lines_lost={missing} because={because:?}\n"
+                "WARN holdfast::logging: the log could not be written: lines_lost={missing} because={because:?}"
             );
-            if out.write_all(gap.as_bytes()).is_ok() {
+            let gap = style.ranked(Level::WARN, style.entry(Level::WARN, &gap).as_bytes());
+            if out.write_all(&gap).is_ok() {
                 lost.fetch_sub(missing, Ordering::Relaxed);
             }
         }
         match out.write_all(&line) {
             Ok(()) => because = None,
             Err(error) => {
-                lost.fetch_add(1, Ordering::Relaxed);
-                metrics::counter!("holdfast_log_lines_lost_total").increment(1);
+                count_lost(lost);
                 because = Some(error);
             }
         }
@@ -147,7 +172,8 @@ fn write_all(messages: &Receiver<Message>, lost: &AtomicU64, mut out: impl Write
 /// The filter makes no sense; the system gives no thread.
 pub fn start(configured: Option<&str>) -> Result<(), Failure> {
     let (filter, handle) = reload::Layer::new(filter(configured)?);
-    let lines = Lines::start(io::stderr()).map_err(|e| {
+    let style = Style::of_process()?;
+    let lines = Lines::start(io::stderr(), style).map_err(|e| {
         Failure::new(
             CONFIG,
             format!("the thread of the log cannot be started: {e}"),
@@ -157,7 +183,7 @@ pub fn start(configured: Option<&str>) -> Result<(), Failure> {
         .with_writer(lines.clone())
         .with_ansi(false)
         .log_internal_errors(false);
-    let format = if is_json()? {
+    let format = if style.is_json {
         format.json().flatten_event(true).boxed()
     } else {
         format.boxed()
@@ -177,19 +203,6 @@ pub fn start(configured: Option<&str>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether each line is to be a JSON object, for programs that collect logs.
-fn is_json() -> Result<bool, Failure> {
-    let format = std::env::var(FORMAT).unwrap_or_default();
-    match format.trim().to_lowercase().as_str() {
-        "" | "text" => Ok(false),
-        "json" => Ok(true),
-        _ => Err(Failure::new(
-            CONFIG,
-            format!("{FORMAT} is {format:?}: it can be text or json"),
-        )),
-    }
-}
-
 /// Takes the filter of a configuration file that has changed; true when it is in force.
 ///
 /// # Errors
@@ -207,7 +220,8 @@ pub fn last_line(line: &str) {
     match LOG.get() {
         Some(log) => {
             // Taken without a wait, whatever becomes of it.
-            let _ = log.lines.clone().write_all(format!("{line}\n").as_bytes());
+            let entry = log.lines.style.entry(Level::ERROR, line);
+            let _ = log.lines.clone().write_all(entry.as_bytes());
             log.lines.wait();
         }
         None => {
@@ -275,7 +289,7 @@ mod tests {
     #[test]
     fn lines_that_cannot_be_written_are_counted_and_told() {
         let out = Out::default();
-        let mut lines = Lines::start(out.clone()).unwrap();
+        let mut lines = Lines::start(out.clone(), Style::default()).unwrap();
         out.0.0.lock().is_full = true;
         lines.write_all(b"one\n").unwrap();
         lines.write_all(b"two\n").unwrap();
@@ -294,7 +308,7 @@ mod tests {
     fn a_reader_that_does_not_read_holds_up_no_one() {
         let out = Out::default();
         out.0.0.lock().is_stuck = true;
-        let mut lines = Lines::start(out.clone()).unwrap();
+        let mut lines = Lines::start(out.clone(), Style::default()).unwrap();
         for _ in 0..2 * LINES_WAITING_MAX {
             lines.write_all(b"line\n").unwrap();
         }

@@ -300,7 +300,7 @@ async fn change(admin: Arc<Admin>, requester: Requester, request: Request, next:
     let body = redacted(&bytes);
     let tasks = admin.tasks.clone();
     // A separate task: a disconnecting client neither cancels the change nor loses its audit line.
-    let carried_out = tasks.spawn(async move {
+    let change = async move {
         let response = next
             .run(Request::from_parts(parts, Body::from(bytes)))
             .await;
@@ -313,7 +313,8 @@ async fn change(admin: Arc<Admin>, requester: Requester, request: Request, next:
             .write(requester.entry(&line, body, response.status(), error))
             .await;
         response
-    });
+    };
+    let carried_out = tasks.spawn(tracing::Instrument::in_current_span(change));
     carried_out.await.unwrap_or_else(|error| {
         Problem::new(
             StatusCode::INTERNAL_SERVER_ERROR,

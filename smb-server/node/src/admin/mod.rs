@@ -23,6 +23,7 @@ mod names;
 mod observed;
 mod problem;
 pub mod public_addresses;
+mod request_id;
 pub mod settings;
 pub mod shares;
 pub mod token;
@@ -140,7 +141,8 @@ pub fn with_pages(admin: &Arc<Admin>, stop: CancellationToken) -> Router {
         uid: rustix::process::geteuid().as_raw(),
         pid: None,
     });
-    api.clone().merge(dashboard::router(api, own, stop))
+    let all = api.clone().merge(dashboard::router(api, own, stop));
+    all.layer(axum::middleware::from_fn(request_id::named))
 }
 
 fn for_viewers() -> Router<Arc<Admin>> {
