@@ -4,8 +4,10 @@
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use chaos::cluster::{Cluster, ClusterOptions, http};
+use rustix::process::Signal;
 
 /// Runs promtool with this on its standard input.
 fn promtool(arguments: &[&str], input: &str) {
@@ -52,9 +54,44 @@ async fn prometheus_reads_what_a_node_says() {
         .unwrap();
     let text = String::from_utf8(text).unwrap();
     assert_eq!(status, 200, "{text}");
-    for line in ["holdfast_leads 1", "holdfast_nodes{state=\"up\"} 1"] {
+    for line in [
+        "holdfast_leads 1",
+        "holdfast_audit_lost_total 0",
+        "holdfast_log_lines_lost_total 0",
+        "# TYPE holdfast_sync_seconds histogram",
+        "# TYPE holdfast_apply_seconds histogram",
+        "holdfast_nodes{state=\"up\"} 1",
+    ] {
         assert!(text.lines().any(|other| other == line), "{line}: {text}");
     }
     promtool(&["check", "metrics"], &text);
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_agree_until_one_is_killed() {
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    // Nodes that have just started may still differ.
+    let agreed =
+        async { while cluster.command(0, &["status", "--all"]).await.unwrap().0 != Some(0) {} };
+    tokio::time::timeout(Duration::from_secs(120), agreed)
+        .await
+        .unwrap();
+    let (code, screen) = cluster.command(0, &["top", "-n", "1"]).await.unwrap();
+    assert_eq!(
+        (code, screen.matches("\nnode-").count()),
+        (Some(0), 3),
+        "{screen}"
+    );
+    cluster.signal(2, Signal::KILL).unwrap();
+    cluster.wait_gone(2).await.unwrap();
+    let (code, said) = cluster
+        .command(0, &["status", "--all", "--json"])
+        .await
+        .unwrap();
+    assert!(
+        code == Some(69) && said.contains("node 3 does not answer"),
+        "{said}"
+    );
     cluster.stop().await.unwrap();
 }

@@ -1,4 +1,11 @@
-//! Counter names. The exporter is the program's business.
+//! Counter names, and the counters that every request adds to. The exporter is the program's
+//! business.
+
+use std::{sync::OnceLock, time::Duration};
+
+use metrics::{Counter, Histogram};
+use smb_proto::Command;
+use smb_types::durations::{DurationCounts, Durations};
 
 /// Connections accepted.
 pub const CONNECTIONS: &str = "smb_connections_total";
@@ -36,3 +43,41 @@ pub const SHARE_OLDEST_CALL: &str = "smb_share_oldest_call_seconds";
 pub const LIMIT: &str = "smb_limit";
 /// Logons begun and not ended.
 pub const LOGONS_UNDER_WAY: &str = "smb_logons_under_way";
+
+/// Answered requests by command. The exporter's table is searched once for each command, not for
+/// each request.
+#[derive(Debug, Default)]
+pub struct Requests([OnceLock<Box<OfCommand>>; Command::ALL.len()]);
+
+#[derive(Debug)]
+struct OfCommand {
+    name: &'static str,
+    count: Counter,
+    seconds: Histogram,
+    times: Durations,
+}
+
+impl Requests {
+    pub(crate) fn count(&self, command: Command, took: Duration) {
+        // Commands are numbered from zero; the last place is that of unknown ones.
+        let place = usize::from(command.to_wire()).min(self.0.len() - 1);
+        let name = command.name();
+        let of_command = self.0[place].get_or_init(|| {
+            Box::new(OfCommand {
+                name,
+                count: metrics::counter!(REQUESTS, "command" => name),
+                seconds: metrics::histogram!(REQUEST_SECONDS, "command" => name),
+                times: Durations::default(),
+            })
+        });
+        of_command.count.increment(1);
+        of_command.seconds.record(took);
+        of_command.times.record(took);
+    }
+
+    /// Times of the commands that clients have sent.
+    pub fn times(&self) -> impl Iterator<Item = (&'static str, DurationCounts)> {
+        let used = self.0.iter().filter_map(OnceLock::get);
+        used.map(|command| (command.name, command.times.counts()))
+    }
+}

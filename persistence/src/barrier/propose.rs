@@ -228,6 +228,7 @@ impl Proposer {
 
     async fn applied_or_dead(&self, node: NodeId, applied: &raftstore::Applied) {
         self.barriers_asked.fetch_add(1, Ordering::Relaxed);
+        let began = Instant::now();
         let mut incarnations = self.node.replica.watch_incarnations();
         let Some(asked) = self.node.live_incarnation(node) else {
             return;
@@ -242,7 +243,10 @@ impl Proposer {
                 _ = incarnations.changed() => continue,
             };
             match confirmed {
-                Ok(settled) => return self.node.replica.confirmed(node, settled),
+                Ok(settled) => {
+                    metrics::histogram!("holdfast_barrier_seconds").record(began.elapsed());
+                    return self.node.replica.confirmed(node, settled);
+                }
                 Err(CallError::Refused { .. } | CallError::Lost { .. }) => self.suspect(node),
                 Err(_) => {}
             }

@@ -370,7 +370,10 @@ impl LeaseRenewal {
         let mut leader = self.proposer.node.raft.watch_leader();
         loop {
             let sent = clock.now();
-            let pause = match self.ask_renewal(incarnation).await {
+            let began = std::time::Instant::now();
+            let answer = self.ask_renewal(incarnation).await;
+            metrics::histogram!("holdfast_lease_renewal_seconds").record(began.elapsed());
+            let pause = match answer {
                 Some(Answer::Renewed { lease_ms }) => {
                     config
                         .faults

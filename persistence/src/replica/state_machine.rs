@@ -403,6 +403,7 @@ impl StateMachine {
 impl Machine for StateMachine {
     fn apply(&self, index: u64, time_ms: u64, command: &[u8]) -> Vec<u8> {
         self.side.lock().newest = Some((time_ms, self.clock.now()));
+        let began = std::time::Instant::now();
         let outcome = match Entry::decode(command) {
             Ok(Entry::Plain(command)) => self.run(index, time_ms, &command),
             Ok(Entry::Guarded { authority, command }) => match self.authority() {
@@ -423,6 +424,7 @@ impl Machine for StateMachine {
                 EntryOutcome::Nonsense
             }
         };
+        metrics::histogram!("holdfast_apply_seconds").record(began.elapsed());
         outcome.encode()
     }
 

@@ -397,6 +397,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             }
             written => written?,
         };
+        metrics::counter!("holdfast_snapshots_total", "kind" => "made").increment(1);
         self.inner.database.room().is_back();
         *self.inner.current.lock() = Some((file.clone(), meta.clone()));
         // To give the room of a large file back takes the file system a while, and this thread has
@@ -523,6 +524,7 @@ impl RaftStateMachine<TypeConfig> for StateStore {
         meta: &SnapshotMeta,
         snapshot: SnapshotFile,
     ) -> Result<(), io::Error> {
+        metrics::counter!("holdfast_snapshots_total", "kind" => "received").increment(1);
         let (inner, meta) = (self.inner.clone(), meta.clone());
         inner.behind.wait_written().await?;
         let environment = inner.database.environment().clone();

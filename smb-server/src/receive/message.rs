@@ -11,6 +11,7 @@ use smb_auth::{Role, SigningKey};
 use smb_proto::{Command, HEADER_SIZE, Header, HeaderFlags, Routing};
 use smb_types::{Dialect, NtStatus};
 use tokio::sync::OwnedSemaphorePermit;
+use tracing::Instrument as _;
 
 use super::{RequestContext, carry_out::carry_out, context::Chain, parent_lease};
 use crate::{
@@ -129,7 +130,8 @@ async fn answer(
         current.is_last = index == last;
         current.signed = signature == Signature::Good;
         current.bad_signature = signature == Signature::Bad;
-        one(&mut current, signature).await?;
+        let span = span_of(&current);
+        one(&mut current, signature).instrument(span).await?;
         ctx = Some(current);
     }
     let Some(mut ctx) = ctx else { return Ok(()) };
@@ -144,6 +146,11 @@ async fn answer(
     // A connection that has gone needs no answer.
     let _ = connection.send(frame).await;
     Ok(())
+}
+
+/// Names a request in log lines as a capture of its connection would.
+fn span_of(ctx: &RequestContext) -> tracing::Span {
+    tracing::debug_span!("request", client = %ctx.connection.peer, id = ctx.header.message_id)
 }
 
 fn new_context(
@@ -228,9 +235,7 @@ async fn one(ctx: &mut RequestContext, signature: Signature) -> Result<(), Disco
 
 fn count(ctx: &RequestContext, bytes: (u64, u64), took: Duration) {
     let command = ctx.header.command;
-    metrics::counter!(names::REQUESTS, "command" => command.name()).increment(1);
-    metrics::histogram!(names::REQUEST_SECONDS, "command" => command.name())
-        .record(took.as_secs_f64());
+    ctx.server.requests.count(command, took);
     if let Some(io) = ctx.tree.as_ref().and_then(|tree| tree.share.io.as_ref()) {
         io.traffic.count(command, bytes, took);
     }

@@ -26,6 +26,7 @@ pub(crate) async fn run<W: AsyncWrite + Unpin>(
     mut queue: mpsc::Receiver<Frame>,
     ended: CancellationToken,
 ) {
+    let sent = metrics::counter!(crate::metrics::BYTES_OUT);
     let mut position = 0;
     // It grows as it is needed: most connections send one answer at a time, and then nothing for
     // hours.
@@ -52,7 +53,7 @@ pub(crate) async fn run<W: AsyncWrite + Unpin>(
             position += frame.len() as u64;
             frame.written(position);
         }
-        metrics::counter!(crate::metrics::BYTES_OUT).increment(position - before);
+        sent.increment(position - before);
     }
     ended.cancel();
     // The peer is told, or has gone already: either way nothing more can be done for it.

@@ -82,6 +82,8 @@ pub struct Server {
     pub file_watches: Arc<FileWatches>,
     /// Requests that wait for a file to be let go.
     pub waits: Arc<Waits>,
+    /// Answered requests.
+    pub requests: crate::metrics::Requests,
     /// Which files are known to belong into the next backup.
     pub(crate) backup_marks: BackupMarks,
     /// Breaks on their way to clients of this node.
@@ -181,6 +183,7 @@ impl Server {
             notify: NotifyRegistry::default(),
             file_watches: Arc::default(),
             waits: Arc::default(),
+            requests: crate::metrics::Requests::default(),
             backup_marks: BackupMarks::default(),
             pending_breaks: Arc::default(),
             failed_logons: Arc::clone(&config.failed_logons),

@@ -54,6 +54,7 @@ pub(crate) async fn run<R: AsyncRead + Unpin>(
     mut socket: R,
     tasks: &TaskTracker,
 ) -> Disconnect {
+    let bytes_in = metrics::counter!(names::BYTES_IN);
     let mut inbox = BytesMut::new();
     let messages_max = server.config.limits.messages_per_connection;
     let places = Arc::new(Semaphore::new(messages_max.min(MESSAGES_BEFORE_LOGON)));
@@ -71,7 +72,7 @@ pub(crate) async fn run<R: AsyncRead + Unpin>(
             was_proved = true;
             places.add_permits(messages_max.saturating_sub(MESSAGES_BEFORE_LOGON));
         }
-        metrics::counter!(names::BYTES_IN).increment(frame.len() as u64);
+        bytes_in.increment(frame.len() as u64);
         let received = match take_in(server, connection, frame).await {
             Ok(Some(received)) => received,
             Ok(None) => continue,

@@ -224,6 +224,7 @@ pub(crate) fn sync(segments: &Mutex<Segments>) -> io::Result<()> {
     let ready = segments.lock().pass(Point::LogAfterWriteBeforeSync);
     let from = Instant::now();
     let result = ready.and_then(|()| file.sync());
+    metrics::histogram!("holdfast_sync_seconds").record(from.elapsed());
     let mut segments = segments.lock();
     segments.note_flush(from.elapsed());
     segments.synced(upto, result)?;

@@ -1,13 +1,15 @@
 //! GET /metrics: what this process has counted, and what it sees at this moment. Costs nothing
 //! between two requests.
 
+mod help;
+
 use std::{fmt::Write as _, sync::Arc, time::Duration, time::SystemTime};
 
 use axum::{Extension, extract::State};
-use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use persistence::Traffic;
 use persistence_model::{NodeState, ShareTrouble};
-use smb_server::{metrics as smb, state::TrafficCounts};
+use smb_server::state::TrafficCounts;
 use smb_types::durations::DurationCounts;
 use tokio_util::sync::CancellationToken;
 
@@ -23,173 +25,20 @@ const BUCKETS_US: [u64; 16] = [
     1_000_000, 2_500_000, 10_000_000, 30_000_000,
 ];
 
-/// What a scraper is told about each metric.
-const HELP: [(&str, &str); 49] = [
-    (smb::CONNECTIONS, "SMB connections accepted"),
-    (smb::CONNECTIONS_OPEN, "SMB connections that are open"),
-    (smb::REQUESTS, "SMB requests answered, by command"),
-    (
-        smb::REQUEST_SECONDS,
-        "Time from request to response, by command; quantiles of this node",
-    ),
-    (smb::REFUSALS, "SMB responses with an error, by status"),
-    (smb::BYTES_IN, "Bytes received from SMB clients"),
-    (smb::BYTES_OUT, "Bytes sent to SMB clients"),
-    (smb::LOGONS, "Logons, by result"),
-    (smb::LOGON_FAILURES, "Refused logons, by reason"),
-    (
-        smb::LOGONS_DELAYED,
-        "Logons whose answer waited because of failures before",
-    ),
-    (
-        smb::LOGONS_UNDER_WAY,
-        "Logons that have begun and not ended",
-    ),
-    (smb::SESSIONS, "SMB sessions at this node"),
-    (
-        smb::HELD,
-        "Requests that waited because the node had lost its right to answer",
-    ),
-    (
-        smb::EVENTS_MISSED,
-        "Times that the SMB service missed events of the records",
-    ),
-    (
-        smb::LIMIT_REFUSALS,
-        "What limits refused or closed, by limit",
-    ),
-    (smb::LIMIT, "Limits in force"),
-    (
-        smb::SHARE_CALLS,
-        "Calls into the file system of a share that are under way",
-    ),
-    (
-        smb::SHARE_OLDEST_CALL,
-        "Age of the oldest call into the file system of a share",
-    ),
-    (
-        "smb_port",
-        "1 for each SMB address at which the node listens",
-    ),
-    (
-        "witness_registrations",
-        "Witness registrations at this node",
-    ),
-    (
-        "witness_notifications_total",
-        "Witness notifications, by type",
-    ),
-    (
-        "holdfast_lease_valid",
-        "1 while the node may answer clients",
-    ),
-    ("holdfast_opens", "Open records of the cluster"),
-    ("holdfast_sessions", "Session records of the cluster"),
-    (
-        "holdfast_applied_index",
-        "Last entry of the log that this node has applied",
-    ),
-    (
-        "holdfast_share_troubles",
-        "Shares in trouble at this node, by trouble",
-    ),
-    (
-        "holdfast_peer_messages_total",
-        "Messages sent to other nodes, by kind of connection",
-    ),
-    (
-        "holdfast_peer_bytes_total",
-        "Bytes sent to other nodes, by kind of connection",
-    ),
-    (
-        "holdfast_admin_refused_total",
-        "Refused requests to the admin API, by reason",
-    ),
-    (
-        "holdfast_audit_lost_total",
-        "Entries that the audit log has lost",
-    ),
-    (
-        "holdfast_event_watchers_refused_total",
-        "Watchers of events that were refused",
-    ),
-    (
-        "holdfast_log_lines_lost_total",
-        "Log lines that could not be written",
-    ),
-    (
-        "holdfast_info",
-        "1; the labels name the node and its version",
-    ),
-    ("holdfast_leads", "1 while the node leads the replication"),
-    (
-        "holdfast_term",
-        "Raft term; each change of the leader raises it",
-    ),
-    (
-        "holdfast_entries_behind",
-        "Committed entries that this node knows and has not applied",
-    ),
-    (
-        "holdfast_nodes",
-        "Nodes of the cluster, by state: up, draining, down",
-    ),
-    (
-        "holdfast_format_level",
-        "Format level that the cluster has agreed on",
-    ),
-    (
-        "holdfast_newest_format_level",
-        "Newest format level that this node knows",
-    ),
-    (
-        "holdfast_certificate_seconds",
-        "Time until this node's certificate expires",
-    ),
-    (
-        "holdfast_disk_free_bytes",
-        "Free room on the disk of the data directory",
-    ),
-    (
-        "holdfast_disk_bytes",
-        "Size of the disk of the data directory",
-    ),
-    (
-        "holdfast_descriptors",
-        "Open file descriptors of the process",
-    ),
-    ("holdfast_descriptors_max", "Limit of open file descriptors"),
-    (
-        "holdfast_handles_away",
-        "Handles of the cluster that wait for their client",
-    ),
-    (
-        "holdfast_breaks_under_way",
-        "Leases of the cluster that clients were told to give up",
-    ),
-    (
-        "holdfast_waiting_requests",
-        "Requests of this node that wait for other clients",
-    ),
-    (
-        "holdfast_barriers_total",
-        "Questions to other nodes whether they have applied an entry",
-    ),
-    (
-        "holdfast_local_opens_total",
-        "Opens that this node decided without the log",
-    ),
-];
-
 /// Begins to record metrics.
 ///
 /// # Errors
 /// Another part of the process records them already.
 pub fn install() -> Result<PrometheusHandle, Failure> {
-    PrometheusBuilder::new()
-        .install_recorder()
+    let buckets = BUCKETS_US.map(|micros| Duration::from_micros(micros).as_secs_f64());
+    let with_buckets = |builder: PrometheusBuilder, name: &str| {
+        builder.set_buckets_for_metric(Matcher::Full(name.to_owned()), &buckets)
+    };
+    (help::HISTOGRAMS.into_iter())
+        .try_fold(PrometheusBuilder::new(), with_buckets)
+        .and_then(PrometheusBuilder::install_recorder)
         .map_err(|e| Failure::new(CONFIG, format!("metrics cannot be recorded: {e}")))
-        .inspect(|_| describe())
+        .inspect(|_| help::describe())
 }
 
 /// Pause between two turns of the upkeep of the metrics.
@@ -204,19 +53,6 @@ pub async fn keep_small(metrics: PrometheusHandle, stop: CancellationToken) {
         .is_some()
     {
         metrics.run_upkeep();
-    }
-}
-
-/// Has scrapers told what each metric is.
-fn describe() {
-    for (name, help) in HELP {
-        if name.ends_with("_total") {
-            metrics::describe_counter!(name, help);
-        } else if name == smb::REQUEST_SECONDS {
-            metrics::describe_histogram!(name, help);
-        } else {
-            metrics::describe_gauge!(name, help);
-        }
     }
 }
 
@@ -291,6 +127,12 @@ fn look_at_node(admin: &Admin) {
         "holdfast_entries_behind",
         raft.committed.saturating_sub(raft.applied),
     );
+    set(
+        "holdfast_log_entries",
+        raft.last_log.saturating_sub(raft.purged),
+    );
+    set("holdfast_snapshot_index", raft.snapshot);
+    set("holdfast_members", raft.members.len() as u64);
     set("holdfast_format_level", status.level.into());
     set("holdfast_newest_format_level", status.newest_level.into());
     if let Ok(report) = store.certificate() {
@@ -311,8 +153,10 @@ fn look_at_node(admin: &Admin) {
         limit.current.unwrap_or(u64::MAX),
     );
     let server = admin.current.read().clone();
-    let waiting = server.map_or(0, |server| server.waits.list().len());
-    set("holdfast_waiting_requests", waiting as u64);
+    let waits = server.map_or_else(Vec::new, |server| server.waits.list());
+    let locks = waits.iter().filter(|wait| wait.command == "Lock");
+    set("holdfast_waiting_requests", waits.len() as u64);
+    set("holdfast_waiting_locks", locks.count() as u64);
     metrics::counter!("holdfast_barriers_total").absolute(store.barriers_asked());
     metrics::counter!("holdfast_local_opens_total").absolute(store.opened_locally());
 }
@@ -386,6 +230,22 @@ fn histograms(admin: &Admin, knows_shares: bool) -> String {
         "Time from request to response, requests to shares",
     );
     histogram(&mut text, request, "", &all);
+    let of_command = "smb_command_duration_seconds";
+    head(
+        &mut text,
+        of_command,
+        "histogram",
+        "Time from request to response, by command",
+    );
+    let server = admin.current.read().clone();
+    for (command, times) in server.iter().flat_map(|server| server.requests.times()) {
+        histogram(
+            &mut text,
+            of_command,
+            &format!("command=\"{command}\""),
+            &times,
+        );
+    }
     if knows_shares {
         of_shares(&mut text, &shares);
     }
@@ -493,8 +353,9 @@ mod tests {
             "smb_share_read_bytes_total",
             "smb_share_written_bytes_total",
         ];
-        let is_there =
-            |name: &&&str| HELP.iter().any(|(known, _)| known == *name) || there.contains(*name);
+        let is_there = |name: &&&str| {
+            help::HELP.iter().any(|(known, _)| known == *name) || there.contains(*name)
+        };
         let unknown: Vec<_> = asked.iter().filter(|name| !is_there(name)).collect();
         assert!(unknown.is_empty(), "{unknown:?}");
     }

@@ -8,7 +8,7 @@ use std::{
 use admin_api::{events::RecentEvent, failovers::FailoverView};
 use parking_lot::Mutex;
 use persistence::{Death, PlacedEvent, Scope, Store, WatchError};
-use persistence_model::{Event, Incarnation, NodeId, OpenId};
+use persistence_model::{BreakFailure, Event, Incarnation, NodeId, OpenId};
 
 use super::{client_of, failover::Failover};
 use crate::{admin::events::line_of, audit::time_text, smb_service::Current};
@@ -40,6 +40,23 @@ struct Kept {
     lost_leader: Option<(NodeId, Instant)>,
 }
 
+/// Counts the events of this node's clients, so that the sum of all nodes is the cluster's.
+fn count(own: NodeId, event: &Event) {
+    let result = match event {
+        Event::OpenReclaimed { node, .. } if *node == own => {
+            return metrics::counter!("holdfast_reclaims_total").increment(1);
+        }
+        Event::LeaseBreak { nodes, .. } if nodes.contains(&own) => "sent",
+        Event::OplockBreak { node, .. } if *node == own => "sent",
+        Event::BreakFailed { node, failure, .. } if *node == own => match failure {
+            BreakFailure::Unreachable => "lost",
+            BreakFailure::Downgraded | BreakFailure::Revoked => "late",
+        },
+        _ => return,
+    };
+    metrics::counter!("holdfast_breaks_total", "result" => result).increment(1);
+}
+
 impl Journal {
     /// The witness has told so many registrations of a node's end.
     pub fn notices_sent(&self, node: NodeId, incarnation: Incarnation, count: usize) {
@@ -54,6 +71,7 @@ impl Journal {
         let mut events = store.watch_new(Scope::News);
         let mut leader = store.watch_leader();
         let mut known = store.leader();
+        let mut last = known;
         loop {
             let waits_for_writes = self.kept.lock().waits_for_writes();
             tokio::select! {
@@ -70,6 +88,9 @@ impl Journal {
                     if let Some(lost) = known.filter(|known| now != Some(*known)) {
                         self.kept.lock().lost_leader = Some((lost, Instant::now()));
                     }
+                    if now.is_some_and(|now| last.replace(now).is_some_and(|last| last != now)) {
+                        metrics::counter!("holdfast_leader_changes_total").increment(1);
+                    }
                     known = now;
                 }
                 () = tokio::time::sleep(WRITES_PAUSE), if waits_for_writes => {
@@ -81,6 +102,7 @@ impl Journal {
 
     fn note(&self, store: &Store, placed: &PlacedEvent) {
         let now = Instant::now();
+        count(store.node(), &placed.event);
         match &*placed.event {
             Event::NodeDown { node, incarnation } => {
                 let mut kept = self.kept.lock();
