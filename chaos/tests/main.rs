@@ -20,6 +20,7 @@ mod members;
 mod monitoring;
 mod names;
 mod narrow_link;
+mod notify;
 mod permissions;
 mod released;
 mod shares;

@@ -57,7 +57,18 @@ pub fn run(server: Arc<Server>, stop: CancellationToken) -> impl Future<Output =
 fn handle_ready(server: &Arc<Server>, events: &mut dyn EventStream) {
     loop {
         match events.next_ready() {
-            Ok(Some(event)) => handle(server, &event),
+            Ok(Some(event)) => {
+                handle(server, &event);
+                if matches!(
+                    *event,
+                    Event::NodeUp { .. }
+                        | Event::NodeDown { .. }
+                        | Event::ShareChanged { .. }
+                        | Event::ShareTrouble { .. }
+                ) {
+                    server.notify.cluster_changed();
+                }
+            }
             Ok(None) => return,
             Err(_) => {
                 tracing::error!("events missed: all records are compared instead");
@@ -277,6 +288,7 @@ fn resynchronise(server: &Arc<Server>) {
     metrics::counter!(names::EVENTS_MISSED).increment(1);
     server.accounts_changed();
     server.shares_changed();
+    server.notify.cluster_changed();
     cut_off(server, |peer| {
         server
             .store

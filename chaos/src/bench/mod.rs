@@ -16,6 +16,7 @@ mod files;
 mod handles;
 pub mod helper;
 mod io;
+mod notify;
 mod office;
 pub mod opens;
 pub mod printer;
@@ -56,6 +57,8 @@ pub enum Section {
     Files,
     /// Many clients at three nodes, with the same documents
     Office,
+    /// A directory that is watched at one node and changed at another
+    Notify,
     /// Small reads and writes through SMB, of one build or two
     Io,
     /// Opens while the leader dies and while snapshots are taken
@@ -72,7 +75,7 @@ pub enum Section {
 
 impl Section {
     /// All, in their order.
-    pub const EVERY: [Self; 13] = [
+    pub const EVERY: [Self; 14] = [
         Self::Disk,
         Self::Commits,
         Self::Deaths,
@@ -80,6 +83,7 @@ impl Section {
         Self::Rows,
         Self::Files,
         Self::Office,
+        Self::Notify,
         Self::Io,
         Self::Trouble,
         Self::Handles,
@@ -99,6 +103,7 @@ impl Section {
             Self::Rows => "rows",
             Self::Files => "files",
             Self::Office => "office",
+            Self::Notify => "notify",
             Self::Io => "io",
             Self::Trouble => "trouble",
             Self::Handles => "handles",
@@ -233,6 +238,9 @@ pub async fn bench(options: &BenchOptions) -> anyhow::Result<bool> {
     }
     if wants(Section::Office) {
         office::office(printer, scale, &options.cluster).await?;
+    }
+    if wants(Section::Notify) {
+        notify::notify(printer, scale, &options.cluster).await?;
     }
     if wants(Section::Io) {
         io::io(printer, scale, &options.cluster, options.against.clone()).await?;

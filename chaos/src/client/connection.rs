@@ -4,6 +4,7 @@
 //! Knows nothing of what the messages ask for, nor of what to do when the connection goes.
 
 mod compound;
+mod interim;
 
 use std::collections::BTreeMap;
 use std::fmt;

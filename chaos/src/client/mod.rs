@@ -7,6 +7,7 @@
 //! this one.
 
 pub mod connection;
+pub mod directory_watch;
 pub mod error;
 pub mod file;
 pub mod listener;
@@ -18,6 +19,7 @@ pub mod tree;
 pub mod watch;
 
 pub use connection::{Call, Connection, Dialer, Reply};
+pub use directory_watch::{DirectoryWatch, Notice};
 pub use error::{ClientError, Remedy};
 pub use file::{OpenPlan, PersistentFile};
 pub use listener::{Listener, Listens};

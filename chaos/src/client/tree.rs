@@ -105,7 +105,7 @@ impl Tree {
         }
     }
 
-    async fn ask(
+    pub(super) async fn ask(
         &self,
         command: Command,
         again: Try,

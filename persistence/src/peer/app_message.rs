@@ -47,14 +47,24 @@ pub enum AskError {
 /// Questions to and from the programs above the stores.
 pub(crate) struct AppMessages {
     node: Arc<LocalNode>,
+    /// Addresses a question to this kind of handler.
+    call: fn(Vec<u8>) -> Call,
     handler: OnceLock<ProgramHandler>,
 }
 
 impl AppMessages {
-    pub(crate) fn new(node: Arc<LocalNode>) -> Self {
+    pub(crate) fn of_programs(node: Arc<LocalNode>) -> Self {
         Self {
             node,
+            call: |question| Call::Program { question },
             handler: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn of_services(node: Arc<LocalNode>) -> Self {
+        Self {
+            call: |question| Call::Service { question },
+            ..Self::of_programs(node)
         }
     }
 
@@ -76,7 +86,7 @@ impl AppMessages {
                 bytes: question.len(),
             });
         }
-        let call = Call::Program { question };
+        let call = (self.call)(question);
         let unanswered = |because| AskError::Unanswered { node, because };
         match self.node.call(node, &call, timeout).await {
             Ok(Answer::Program { answer }) => Ok(answer),

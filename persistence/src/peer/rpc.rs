@@ -50,6 +50,8 @@ pub(crate) enum Call {
     Consent { grip: Grip },
     /// Bring what you have opened by yourself into the records.
     BringOpens,
+    /// A message of the sender's file service; answered as `Program` is.
+    Service { question: Vec<u8> },
 }
 
 /// The answer.
@@ -164,6 +166,7 @@ mod tests {
         };
         assert_eq!(encode(&Call::Consent { grip }), [12, 0, 5]);
         assert_eq!(encode(&Call::BringOpens), [13]);
+        assert_eq!(encode(&Call::Service { question: vec![7] }), [14, 1, 7]);
         for answer in [Answer::Over, Answer::Renewed { lease_ms: 70_000 }] {
             assert_eq!(decode::<Answer>(&encode(&answer)), Some(answer));
         }

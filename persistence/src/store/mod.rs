@@ -80,6 +80,7 @@ struct Parts {
     membership: Arc<Membership>,
     admissions: Admissions,
     messages: AppMessages,
+    services: AppMessages,
 }
 
 /// What a node tells about itself. For display; it proves nothing.
@@ -540,7 +541,8 @@ impl Parts {
         node.spawn(stop_serving_when_failed(node.clone(), renewal.clone()));
         Arc::new(Self {
             admissions: Admissions::new(proposer.clone(), certificates.clone(), membership.clone()),
-            messages: AppMessages::new(node.clone()),
+            messages: AppMessages::of_programs(node.clone()),
+            services: AppMessages::of_services(node.clone()),
             node,
             lease,
             proposer,

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::{OnceLock, Weak};
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use persistence_model::NodeId;
 use raftstore::{Admission, Admitted, JoinRequest, JoinTrial};
 
-use super::Parts;
+use super::{Parts, Store};
 use crate::liveness::failure_detector::ATTEND;
+use crate::peer::app_message::{AskError, ProgramHandler};
 use crate::peer::codec;
 use crate::peer::rpc::{Answer, Call};
 
@@ -51,6 +53,26 @@ impl Admission for Entrance {
             Some(parts) => async move { parts.admissions.try_out(trial).await }.boxed(),
             None => async { Err("this node is starting or stopping".to_owned()) }.boxed(),
         }
+    }
+}
+
+impl Store {
+    /// Names the handler of messages from other nodes' file services. Only the first call counts.
+    pub fn answer_services(&self, handler: ProgramHandler) {
+        self.parts.services.handle_with(handler);
+    }
+
+    /// Asks the file service of a node, outside the log.
+    ///
+    /// # Errors
+    /// The node did not answer within `timeout`, or does not understand.
+    pub async fn ask_service(
+        &self,
+        node: NodeId,
+        question: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Vec<u8>, AskError> {
+        self.parts.services.ask(node, question, timeout).await
     }
 }
 
@@ -107,6 +129,7 @@ impl Parts {
                 Answer::Done
             }
             Call::Program { question } => self.messages.answer(from, question).await,
+            Call::Service { question } => self.services.answer(from, question).await,
             Call::Consent { grip } => self.proposer.consent(grip).await,
             Call::BringOpens => self.proposer.bring_all().await,
             Call::FindNewcomer { address, mark } => {

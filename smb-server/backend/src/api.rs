@@ -346,6 +346,11 @@ pub trait Backend: Send + Sync + Debug {
 
     /// Puts the names in a directory on disk.
     fn sync_dir(&self, path: &RelPath) -> Result<()>;
+
+    /// Begins to observe the changes of other programs; None where that cannot be done.
+    fn observer(&self) -> Option<crate::Observer> {
+        None
+    }
 }
 
 /// What [`BackendFile::read_at_hand`] has appended.

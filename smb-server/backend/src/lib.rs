@@ -38,10 +38,10 @@ pub use memory::MemoryBackend;
 pub use meta::{FileKind, Metadata, SetBasic, VolumeInfo};
 pub use path::{PATH_BYTES_MAX, PathError, RelPath};
 pub use posix::{
-    CoherenceCheck, MountPoints, PosixBackend, RootId, RootStatus, Sight, change_for_check,
-    ensure_marker, forget_unmounted, inspect_root, is_same_directory, is_same_volume,
-    look_for_check, replace_marker, set_share_roots, touch_marker, volume_of_marker,
-    waits_for_program,
+    CoherenceCheck, MountPoints, Observed, Observer, OutsideChange, OutsideKind, PosixBackend,
+    RootId, RootStatus, Sight, change_for_check, ensure_marker, forget_unmounted, inspect_root,
+    is_same_directory, is_same_volume, look_for_check, replace_marker, set_share_roots,
+    touch_marker, volume_of_marker, waits_for_program,
 };
 pub use security::{
     DescriptorStore, PosixEntry, PosixWho, Security, StoredDescriptor, UNFINISHED_MODE, UnixOwner,

@@ -41,6 +41,7 @@ pub struct Parts {
 /// Serves one incarnation after the other until cancelled.
 pub async fn run(parts: Parts, stop: CancellationToken) {
     observe(&parts.store, &parts.current);
+    answer_peers(&parts.store, &parts.current);
     each_incarnation(&parts.store, &parts.current, &stop, |incarnation, ended| {
         serve_incarnation(&parts, incarnation, ended)
     })
@@ -76,6 +77,18 @@ pub fn observe(store: &Store, current: &Current) {
             _ => {}
         }
     });
+}
+
+/// Has the service in `current` answer those of other nodes, on the caller's runtime.
+pub fn answer_peers(store: &Store, current: &Current) {
+    let (current, runtime) = (Arc::downgrade(current), tokio::runtime::Handle::current());
+    store.answer_services(Arc::new(move |from, message| {
+        let server = current.upgrade().and_then(|current| current.read().clone());
+        let answer = runtime
+            .spawn(async move { Some(smb_server::peers::answer(&*server?, from, &message).await) });
+        // Between two incarnations: an empty answer is none.
+        Box::pin(async { answer.await.ok().flatten().unwrap_or_default() })
+    }));
 }
 
 /// Runs `serve` for each incarnation of this node, from its first lease until it is over, its token
@@ -143,7 +156,7 @@ async fn serve_incarnation(parts: &Parts, incarnation: Incarnation, ended: Cance
     let server = Server::new(
         options,
         server_guid,
-        records,
+        records.clone(),
         Arc::new(SystemClock),
         Arc::new(open_backend),
     );
@@ -155,6 +168,11 @@ async fn serve_incarnation(parts: &Parts, incarnation: Incarnation, ended: Cance
     tracing::info!(incarnation = incarnation.0, "serving SMB");
     let tasks = TaskTracker::new();
     tasks.spawn(smb_server::events::run(Arc::clone(&server), ended.clone()));
+    tasks.spawn(smb_server::notify::run(
+        Arc::clone(&server),
+        records,
+        ended.clone(),
+    ));
     tasks.spawn(Arc::clone(shares).run(Arc::clone(&server), ended.clone()));
     tasks.close();
     // Its addresses take connections already.

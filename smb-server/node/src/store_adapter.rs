@@ -25,6 +25,22 @@ impl IncarnationStore {
     }
 }
 
+impl smb_server::Peers for IncarnationStore {
+    fn ask(
+        &self,
+        node: NodeId,
+        message: Vec<u8>,
+        timeout: std::time::Duration,
+    ) -> BoxFuture<'_, Option<Vec<u8>>> {
+        Box::pin(async move {
+            let answer = self.store.ask_service(node, message, timeout).await;
+            answer
+                .inspect_err(|error| tracing::debug!(%error, "no answer from a file service"))
+                .ok()
+        })
+    }
+}
+
 /// The events of the records, as the SMB server takes them.
 struct Events(persistence::EventStream);
 

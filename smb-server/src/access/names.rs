@@ -202,6 +202,11 @@ pub(crate) struct MayRenameStream {
 }
 
 impl Names {
+    /// Changes by other programs. Rights are checked where a change is delivered.
+    pub(crate) fn observer(&self) -> Option<smb_backend::Observer> {
+        self.backend.observer()
+    }
+
     /// Over a backend, which is reached through this alone from now on.
     pub(crate) fn new(backend: Arc<dyn Backend>) -> Self {
         Self {

@@ -72,7 +72,13 @@ fn start_watch(
         is_first
     };
     if is_first {
-        ctx.server.notify.add(open, place);
+        // The directory may have been renamed at another node.
+        super::io::current_path(&ctx.server, open);
+        ctx.server.notify.add(open, request.watches_tree(), place);
+        // A CLOSE beside this request may have found no watch to end.
+        if ctx.server.open(open.open_id).is_none() {
+            ctx.server.notify.remove(open.open_id);
+        }
     }
     Ok(())
 }
@@ -82,13 +88,26 @@ async fn wait(
     open: &Arc<Open>,
     request: &ChangeNotifyRequest,
 ) -> Result<Response, Refusal> {
-    let cancelled = ctx.cancelled();
+    let (cancelled, server) = (ctx.cancelled(), Arc::clone(&ctx.server));
+    if open.notify.lock().overflow {
+        // The client will list the directory, and count on the watch from then on.
+        cancelled
+            .run_until_cancelled(server.notify.armed(open.open_id))
+            .await;
+    }
     loop {
         let woken = open.notify_wake.notified();
         tokio::pin!(woken);
         woken.as_mut().enable();
         if let Some(answer) = fetch(ctx, open, request.output_buffer_length) {
             return answer;
+        }
+        // The interim response says that the watch is in force, at all nodes.
+        tokio::select! {
+            biased;
+            () = server.notify.armed(open.open_id) => {}
+            () = cancelled.cancelled() => {}
+            () = &mut woken => continue,
         }
         ctx.go_async().await?;
         tokio::select! {

@@ -10,7 +10,7 @@ pub mod create;
 mod data_change;
 pub mod echo;
 pub mod flush;
-mod io;
+pub(crate) mod io;
 pub mod ioctl;
 pub mod lock;
 pub mod logoff;

@@ -169,14 +169,13 @@ impl Server {
             is_asymmetric: false,
             encrypt_data: Arc::default(),
         };
-        let acceptor = Arc::new(acceptor_config(&config));
         let refusals = Refusals::new(&config.limits);
         let room_before_logon = Arc::new(Semaphore::new(config.limits.bytes_before_logon >> 10));
         let sockets = Arc::new(Semaphore::new(
             config.limits.connections + LEAVING_SOCKETS_MAX,
         ));
         Arc::new(Self {
-            acceptor,
+            acceptor: Arc::new(acceptor_config(&config)),
             server_guid,
             store,
             clients: ClientTable::default(),

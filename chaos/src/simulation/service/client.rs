@@ -1,6 +1,8 @@
 //! Clients on machines of their own. An owner has persistent handles and leases, as Hyper-V does;
 //! an intruder has neither, disturbs the owners, and loses its connection now and then.
 
+mod watcher;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +18,7 @@ use turmoil::net::TcpStream;
 use super::super::network::host_name;
 use super::super::world::{End, digest};
 use super::node::{SHARE, SMB_PORT, USER};
-use super::{Call, OWNERS, Service};
+use super::{Call, INTRUDERS, OWNERS, Service};
 use crate::checker::linear::file::{Input, Output, Rights};
 use crate::checker::rights::{Access, Holding};
 use crate::client::connection::{Incoming, Outgoing};
@@ -46,6 +48,8 @@ pub(super) async fn run(service: Service, number: u64) -> turmoil::Result {
     let client = Client::new(service.clone(), number);
     if number <= OWNERS {
         client.own().await;
+    } else if number > OWNERS + INTRUDERS {
+        client.watch().await;
     } else {
         client.intrude().await;
     }

@@ -94,7 +94,7 @@ impl Service {
             .issue(1)
             .expect("an authority that was just made can sign");
         service.with(|state| state.identities.insert(1, first));
-        for number in 1..=OWNERS + INTRUDERS {
+        for number in 1..=service.clients() {
             let service = service.clone();
             sim.host(format!("client{number}"), move || {
                 client::run(service.clone(), number)
@@ -110,7 +110,12 @@ impl Service {
 
     /// True when all clients have closed everything.
     pub(super) fn has_ended(&self) -> bool {
-        self.with(|state| state.ended == OWNERS + INTRUDERS)
+        self.with(|state| state.ended == self.clients())
+    }
+
+    /// Every fourth seed has a watcher, too. Without it a node is more often alone with clients.
+    fn clients(&self) -> u64 {
+        OWNERS + INTRUDERS + u64::from(self.shared.seed.is_multiple_of(4))
     }
 
     /// Returns when the cluster has its share and its user.

@@ -52,6 +52,7 @@ pub(super) async fn run(service: Service, node: u64) -> turmoil::Result {
     let current = Current::default();
     observe(&store, &current);
     let own = turmoil::lookup(host_name(node));
+    holdfast::smb_service::answer_peers(&store, &current);
     store.serve(addresses(own));
     let interfaces = SimulatedInterfaces::of(&service, &process);
     let stop = CancellationToken::new();
@@ -67,6 +68,12 @@ pub(super) async fn run(service: Service, node: u64) -> turmoil::Result {
                 *current.write() = Some(server.clone());
                 let tasks = TaskTracker::new();
                 tasks.spawn(events::run(server.clone(), ended.clone()));
+                let peers = IncarnationStore::new(records, incarnation);
+                tasks.spawn(smb_server::notify::run(
+                    server.clone(),
+                    peers,
+                    ended.clone(),
+                ));
                 listen(&service, &server, &run, &tasks, &ended).await;
                 tasks.close();
                 tasks.wait().await;

@@ -16,6 +16,7 @@ mod marker;
 mod mounts;
 mod names;
 mod node;
+mod observer;
 mod open;
 mod rename;
 mod resolve;
@@ -63,6 +64,7 @@ pub use marker::{
     replace_marker, touch_marker, volume_of_marker,
 };
 pub use mounts::MountPoints;
+pub use observer::{Observed, Observer, OutsideChange, OutsideKind};
 pub use volumes::{forget_unmounted, set_share_roots};
 /// The posix backend.
 #[derive(Clone, Debug)]

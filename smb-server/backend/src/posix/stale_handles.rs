@@ -54,6 +54,10 @@ impl PosixBackend {
 }
 
 impl Backend for PosixBackend {
+    fn observer(&self) -> Option<crate::Observer> {
+        crate::Observer::new(self, true)
+    }
+
     fn volume(&self) -> Result<VolumeInfo> {
         Attempt(self).volume()
     }

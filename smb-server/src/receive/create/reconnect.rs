@@ -202,6 +202,8 @@ async fn answer(
     settle_rename(ctx, &grant, &below).await;
     let metadata = blocking(|| below.file.metadata())?;
     let open = backend_handle::attach(ctx, &grant, below).await?;
+    // A watch of the directory has seen nothing while its client was away.
+    open.notify.lock().forget_names();
     let reply = Reply {
         grant: &grant,
         file_id: open.file_id,

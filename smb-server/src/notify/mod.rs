@@ -1,0 +1,109 @@
+//! Watched directories, and the hook through which handlers report changes (MS-SMB2 3.3.4.4, MS-FSA
+//! 2.1.4.1). Why it is so: docs/design/notify.md.
+//!
+//! Changes come from this node's handlers, from other nodes (`link`, answered by `subscribers`) and
+//! from the kernel. Knows nothing of SMB's messages: `receive::change_notify` fetches the queues.
+
+mod deliver;
+mod directories;
+mod kernel;
+mod link;
+pub(crate) mod message;
+mod outbox;
+mod recent_names;
+mod registry;
+mod route;
+mod sources;
+pub(crate) mod subscribers;
+
+use persistence_model::ShareId;
+use smb_backend::RelPath;
+use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
+
+pub use self::{message::NamedChange, registry::NotifyRegistry, sources::run};
+use crate::state::{Open, Server};
+
+/// Reports one change of a file or directory.
+pub fn report(
+    server: &Server,
+    share: ShareId,
+    path: &RelPath,
+    action: NotifyAction,
+    filter: CompletionFilter,
+) {
+    report_all(
+        server,
+        share,
+        &[NamedChange {
+            path,
+            stream: None,
+            action,
+            filter,
+        }],
+    );
+}
+
+/// Reports changes that belong together: a watcher gets them in one reply.
+pub fn report_all(server: &Server, share: ShareId, changes: &[NamedChange<'_>]) {
+    if server.notify.is_idle() {
+        return;
+    }
+    route::follow_renames(server);
+    route::route(server, share, changes, route::Origin::default());
+}
+
+/// The records of a file have changed: requests that wait for it try again, and those that watch it
+/// look whether it is to be deleted.
+pub fn file_changed(server: &Server, file: persistence_model::FileKey) {
+    server.file_watches.changed(file);
+    if server.notify.is_idle() {
+        return;
+    }
+    let watchers = server.notify.with(|tables| {
+        let watchers = tables.watchers_of(file);
+        // The records cannot be read from here: they are being changed.
+        tables
+            .moved
+            .extend(watchers.iter().map(|open| open.open_id));
+        if !watchers.is_empty()
+            && let Some(supervisor) = &tables.supervisor
+        {
+            supervisor.notify_one();
+        }
+        watchers
+    });
+    for open in watchers {
+        open.notify_wake.notify_waiters();
+    }
+}
+
+/// Reports that an open's file has been modified.
+pub(crate) fn changed(server: &Server, open: &Open, filter: CompletionFilter) {
+    if server.notify.is_idle() {
+        return;
+    }
+    let path = open.path.read().clone();
+    let (action, filter) = match open.stream {
+        None => (NotifyAction::Modified, filter),
+        Some(_) => (NotifyAction::ModifiedStream, of_stream(filter)),
+    };
+    let change = NamedChange {
+        path: &path,
+        stream: open.stream.as_deref(),
+        action,
+        filter,
+    };
+    report_all(server, open.tree.share.share_id, &[change]);
+}
+
+/// What a change of a named stream's size or content counts as.
+fn of_stream(filter: CompletionFilter) -> CompletionFilter {
+    let mut mapped = filter.without(CompletionFilter::SIZE | CompletionFilter::LAST_WRITE);
+    if filter.intersects(CompletionFilter::SIZE) {
+        mapped |= CompletionFilter::STREAM_SIZE;
+    }
+    if filter.intersects(CompletionFilter::LAST_WRITE) {
+        mapped |= CompletionFilter::STREAM_WRITE;
+    }
+    mapped
+}

@@ -1,0 +1,114 @@
+//! The way of a change to the opens and nodes that watch its directory.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use persistence_model::{NodeId, ShareId};
+use tokio::time::Instant;
+
+use super::{
+    deliver::queue_changes,
+    directories::Listener,
+    message::{NamedChange, News, SentChange},
+    recent_names::{Sighting, exists_after},
+    registry::Tables,
+};
+use crate::{
+    receive::io::current_path,
+    state::{Open, Server},
+};
+
+/// Where a change was made; by default through SMB at this node.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Origin {
+    /// The other node that reports it, and a time before which it was not made.
+    pub(super) remote: Option<(NodeId, Instant)>,
+    /// The mount through which a program made it beside SMB.
+    pub(super) mount: Option<u64>,
+}
+
+/// Hands changes that belong together to their listeners; other nodes get only this node's.
+pub(super) fn route(server: &Server, share: ShareId, changes: &[NamedChange<'_>], origin: Origin) {
+    let own = server.store.node();
+    for open in server
+        .notify
+        .with(|tables| tables.route(own, share, changes, origin))
+    {
+        queue_changes(server, &open, changes);
+    }
+}
+
+/// Has watches follow their directories through renames.
+pub(super) fn follow_renames(server: &Server) {
+    let moved: Vec<Arc<Open>> = server.notify.with(|tables| {
+        let moved = std::mem::take(&mut tables.moved);
+        moved.into_iter().filter_map(|id| tables.open(id)).collect()
+    });
+    for open in moved {
+        let path = current_path(server, &open).folded();
+        server
+            .notify
+            .with(|tables| tables.relocate(open.open_id, path));
+    }
+}
+
+impl Tables {
+    /// Queues the changes for other nodes, and returns the opens that are to get them by name.
+    fn route(
+        &mut self,
+        own: NodeId,
+        share: ShareId,
+        changes: &[NamedChange<'_>],
+        origin: Origin,
+    ) -> Vec<Arc<Open>> {
+        if !self.directories.has_share(share) {
+            return Vec::new();
+        }
+        let at = Instant::now();
+        let (through, since) = origin.remote.unwrap_or((own, at));
+        let is_echo = origin.mount.is_some_and(|mount| {
+            *self.reporters.entry((share, mount)).or_insert(through) != through
+        });
+        let (mut listeners, mut is_in_order) = (BTreeSet::new(), true);
+        for change in changes.iter().filter(|change| !change.path.is_set_aside()) {
+            let path = change.path.folded();
+            listeners.extend(self.directories.above(share, &path));
+            if !is_echo
+                && !listeners.is_empty()
+                && let Some(exists) = exists_after(change.action)
+            {
+                is_in_order &= self.recent.note(
+                    share,
+                    &path,
+                    Sighting {
+                        through,
+                        at,
+                        exists,
+                    },
+                    since,
+                );
+            }
+        }
+        let mut opens = Vec::new();
+        for listener in listeners {
+            match listener {
+                Listener::Open(_) if is_echo => {}
+                Listener::Open(open) if is_in_order => opens.extend(self.open(open)),
+                Listener::Open(open) => self.overflow(open),
+                Listener::Node(_) if origin.remote.is_some() => {}
+                Listener::Node(node) => {
+                    let (mount, changes) =
+                        (origin.mount, changes.iter().map(SentChange::of).collect());
+                    self.send(
+                        node,
+                        News::Changed {
+                            share,
+                            mount,
+                            changes,
+                        },
+                    );
+                }
+            }
+        }
+        opens
+    }
+}

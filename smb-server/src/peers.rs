@@ -1,0 +1,147 @@
+//! Messages between the file services of two nodes, outside the log (docs/formats/peer-wire.md).
+//!
+//! Knows no socket and no certificate: the node program carries the bytes.
+
+use std::time::Duration;
+
+use persistence_model::NodeId;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use crate::{
+    notify::{
+        message::{Batch, Subscription},
+        subscribers,
+    },
+    state::Server,
+    store::BoxFuture,
+};
+
+/// The first byte of every message.
+const VERSION: u8 = 1;
+/// Memory that the decoding of a message may ask for.
+const DECODED_BYTES_MAX: usize = 1 << 20;
+
+/// The other nodes, as one node reaches them.
+pub trait Peers: Send + Sync + 'static {
+    /// Has [`answer`] called at another node, with at most 48 KiB each way. None: no answer came in
+    /// time, and the message may have arrived or not.
+    fn ask(
+        &self,
+        node: NodeId,
+        message: Vec<u8>,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Option<Vec<u8>>>;
+}
+
+/// New variants are added at the end: the position is part of the format.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Changes the directories of which the sender gets changes.
+    Subscribe(Subscription),
+    /// Waits for changes, and takes them.
+    Fetch { subscription: (u64, u64) },
+}
+
+/// As [`Request`].
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Reply {
+    /// The request or its subscription is not known.
+    Unknown,
+    Done,
+    Changes(Batch),
+}
+
+/// Answers a message of another node.
+pub async fn answer(server: &Server, from: NodeId, message: &[u8]) -> Vec<u8> {
+    let reply = match decode(message) {
+        Some(Request::Subscribe(subscription)) => {
+            subscribers::subscribe(&server.notify, from, subscription)
+                .await
+                .map(|()| Reply::Done)
+        }
+        Some(Request::Fetch { subscription }) => {
+            subscribers::fetch(&server.notify, from, subscription)
+                .await
+                .map(Reply::Changes)
+        }
+        None => None,
+    };
+    encode(&reply.unwrap_or(Reply::Unknown))
+}
+
+/// None: no usable answer.
+pub(crate) async fn ask(
+    peers: &dyn Peers,
+    node: NodeId,
+    request: &Request,
+    timeout: Duration,
+) -> Option<Reply> {
+    decode(&peers.ask(node, encode(request), timeout).await?)
+}
+
+fn encode(message: &impl Serialize) -> Vec<u8> {
+    bincode::serde::encode_to_vec((VERSION, message), bincode::config::standard())
+        .expect("plain data in memory")
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    let bytes = bytes.strip_prefix(&[VERSION])?;
+    let config = bincode::config::standard().with_limit::<DECODED_BYTES_MAX>();
+    let (message, length) = bincode::serde::decode_from_slice(bytes, config).ok()?;
+    (length == bytes.len()).then_some(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use persistence_model::ShareId;
+
+    use super::*;
+    use crate::notify::message::{Directory, News, SentChange};
+
+    #[test]
+    fn bytes_of_version_1_stay() {
+        let directory = Directory {
+            share: ShareId(3),
+            recursive: true,
+            path: "D".to_owned(),
+        };
+        let request = Request::Subscribe(Subscription {
+            id: (4, 5),
+            is_new: true,
+            directories: vec![(directory.clone(), true)],
+        });
+        assert_eq!(encode(&request), [1, 0, 4, 5, 1, 1, 3, 1, 1, b'D', 1]);
+        assert_eq!(
+            encode(&Request::Fetch {
+                subscription: (4, 5)
+            }),
+            [1, 1, 4, 5]
+        );
+        let changes = vec![SentChange {
+            path: "f".to_owned(),
+            stream: None,
+            action: 2,
+            filter: 1,
+        }];
+        let news = vec![
+            News::Changed {
+                share: ShareId(3),
+                mount: Some(9),
+                changes,
+            },
+            News::Lost(directory),
+        ];
+        let reply = Reply::Changes(Batch {
+            oldest_us: -1,
+            news,
+            has_more: false,
+        });
+        let bytes = [
+            1, 2, 1, 2, 0, 3, 1, 9, 1, 1, b'f', 0, 2, 1, 1, 3, 1, 1, b'D', 0,
+        ];
+        assert_eq!(encode(&reply), bytes);
+        assert_eq!(decode(&bytes), Some(reply));
+        assert!((0..bytes.len()).all(|cut| decode::<Reply>(&bytes[..cut]).is_none()));
+        assert_eq!(decode::<Reply>(&[2, 1]), None, "another version");
+    }
+}
