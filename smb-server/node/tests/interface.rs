@@ -269,3 +269,26 @@ fn nothing_that_is_used_goes_away() {
         "released from now on; add them with HOLDFAST_BLESS=1 if they are to stay\n{new:#?}"
     );
 }
+
+/// The released examples of the libraries, with the beginning of their SHA-256.
+const EXAMPLES: [(&str, &str); 6] = [
+    ("persistence/examples/lease_break.rs", "aa7b783f7398a093"),
+    ("raftstore/examples/counter.rs", "422c0a35bcef8318"),
+    ("smb-server/examples/local.rs", "4b5ffc2467d23320"),
+    ("witness/dcerpc-rs/examples/greeter.rs", "b41104e8c68c7ac8"),
+    ("witness/examples/ask.rs", "6648b3d7375d1fc4"),
+    ("witness/examples/serve.rs", "1100dee759688720"),
+];
+
+/// `make test` compiles them: while they stay as released, programs like them compile, too.
+#[test]
+fn released_examples_are_not_adapted() {
+    for (file, released) in EXAMPLES {
+        let text = std::fs::read(here("../..").join(file)).unwrap();
+        let today = hex::encode(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &text));
+        assert!(
+            today.starts_with(released),
+            "{file} has changed: keep it, and add a new example"
+        );
+    }
+}
