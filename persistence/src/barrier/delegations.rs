@@ -349,9 +349,10 @@ impl Proposer {
     ) -> Result<Outcome, StoreError> {
         for _ in 0..MOVES_MAX {
             let outcome = self.decide_by_log(intent.clone(), deadline).await?;
-            if outcome != Outcome::Done || !self.bring_everywhere(deadline).await? {
+            if outcome != Outcome::Done {
                 return Ok(outcome);
             }
+            self.bring_everywhere(deadline).await?;
             let is_open_beneath = |state: &State| state.is_open_beneath(directory);
             let Command::RenameIntent { by, .. } = intent else {
                 return Ok(outcome);
@@ -369,16 +370,16 @@ impl Proposer {
         self.decide_by_log(intent, deadline).await
     }
 
-    /// Has every node bring its local opens. Says whether there may have been any.
-    async fn bring_everywhere(self: &Arc<Self>, deadline: Instant) -> Result<bool, StoreError> {
-        let (others, has_own) = self
-            .node
-            .with_state(|state| (state.other_holders(self.node.id), state.has_local_opens()));
-        if others.is_empty() && !has_own {
-            return Ok(false);
-        }
+    /// Returns when the local opens of every node are in this node's records.
+    async fn bring_everywhere(self: &Arc<Self>, deadline: Instant) -> Result<(), StoreError> {
         let all = |state: &State| state.local_files().into_iter().map(|(f, _)| f).collect();
         self.bring(Locks::Stay, all, deadline).await?;
+        let others = self
+            .node
+            .with_state(|state| state.other_holders(self.node.id));
+        if others.is_empty() {
+            return Ok(());
+        }
         let asked = others.into_iter().map(|node| async move {
             let is_over = || self.node.live_incarnation(node).is_none();
             self.ask(node, &Call::BringOpens, is_over, deadline).await
@@ -387,6 +388,9 @@ impl Proposer {
             .await
             .into_iter()
             .collect::<Result<(), _>>()?;
-        Ok(true)
+        // Their answers may have overtaken their entries.
+        let left = deadline.saturating_duration_since(Instant::now());
+        self.node.raft.read_barrier(left).await?;
+        Ok(())
     }
 }
