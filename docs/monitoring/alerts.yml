@@ -59,12 +59,12 @@ groups:
           summary: 'clients at {{ $labels.instance }} wait for other clients'
           description: 'The dashboard says who is in the way.'
       - alert: HoldfastBehind
-        expr: 'holdfast_entries_behind > 10000'
+        expr: '(max by (job) (holdfast_applied_index offset 1m)) - on (job) group_right holdfast_applied_index > 0'
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} is {{ $value }} entries behind'
-          description: 'Its disk or processor is too slow: opens at other nodes wait for it.'
+          summary: '{{ $labels.instance }} lacks {{ $value }} entries that others had a minute ago'
+          description: 'It is cut off, or its disk or processor is too slow: `holdfast status --all`.'
       - alert: HoldfastSlowCommits
         expr: 'histogram_quantile(0.99, sum by (instance, le) (rate(holdfast_commit_seconds_bucket[5m]))) > 0.1'
         for: 5m

@@ -10,7 +10,8 @@ tests:
       - { series: 'holdfast_lease_valid{instance="fs1:8450",job="holdfast"}', values: '1x2000' }
       - { series: 'holdfast_handles_away{instance="fs1:8450",job="holdfast"}', values: '0x2000' }
       - { series: 'holdfast_waiting_requests{instance="fs1:8450",job="holdfast"}', values: '0x2000' }
-      - { series: 'holdfast_entries_behind{instance="fs1:8450",job="holdfast"}', values: '3x2000' }
+      - { series: 'holdfast_applied_index{instance="fs1:8450",job="holdfast"}', values: '0+90000x2000' }
+      - { series: 'holdfast_applied_index{instance="fs2:8450",job="holdfast"}', values: '20000+90000x2000' }
       - { series: 'holdfast_disk_free_bytes{instance="fs1:8450",job="holdfast"}', values: '9000000000x2000' }
       - { series: 'holdfast_descriptors{instance="fs1:8450",job="holdfast"}', values: '300x2000' }
       - { series: 'holdfast_descriptors_max{instance="fs1:8450",job="holdfast"}', values: '65536x2000' }
@@ -82,7 +83,8 @@ tests:
         exp_samples: [{ labels: '{}', value: 1 }]
   - interval: 1m
     input_series:
-      - { series: 'holdfast_entries_behind{instance="fs1:8450",job="holdfast"}', values: '20000x20' }
+      - { series: 'holdfast_applied_index{instance="fs1:8450",job="holdfast"}', values: '7x20' }
+      - { series: 'holdfast_applied_index{instance="fs2:8450",job="holdfast"}', values: '7+5x20' }
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="HoldfastBehind",alertstate="firing"}) or vector(0)'
         eval_time: 15m
