@@ -73,10 +73,10 @@ groups:
           summary: 'one commit in a hundred takes {{ $value }} s at {{ $labels.instance }}'
           description: '`holdfast doctor` measures the disks and the clocks.'
       - alert: HoldfastLeaderChanges
-        expr: 'increase(holdfast_term[10m]) > 5'
+        expr: 'increase(holdfast_leader_changes_total[10m]) > 5'
         labels: { severity: warning }
         annotations:
-          summary: 'the leader has changed {{ $value }} times in ten minutes'
+          summary: 'the leader has changed {{ $value | printf "%.0f" }} times in ten minutes'
           description: 'Look at the network between the nodes.'
       - alert: HoldfastDiskFull
         expr: 'holdfast_disk_free_bytes < 2e9'

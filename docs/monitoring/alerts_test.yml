@@ -18,7 +18,7 @@ tests:
       - { series: 'holdfast_certificate_seconds{instance="fs1:8450",job="holdfast"}', values: '30000000x2000' }
       - { series: 'holdfast_format_level{instance="fs1:8450",job="holdfast"}', values: '4x2000' }
       - { series: 'holdfast_newest_format_level{instance="fs1:8450",job="holdfast"}', values: '4x2000' }
-      - { series: 'holdfast_term{instance="fs1:8450",job="holdfast"}', values: '7x2000' }
+      - { series: 'holdfast_leader_changes_total{instance="fs1:8450",job="holdfast"}', values: '7x2000' }
       - { series: 'holdfast_audit_lost_total{instance="fs1:8450",job="holdfast"}', values: '0x2000' }
       - { series: 'holdfast_log_lines_lost_total{instance="fs1:8450",job="holdfast"}', values: '0x2000' }
     promql_expr_test:
@@ -100,7 +100,7 @@ tests:
         exp_samples: [{ labels: '{}', value: 1 }]
   - interval: 1m
     input_series:
-      - { series: 'holdfast_term{instance="fs1:8450",job="holdfast"}', values: '1+1x20' }
+      - { series: 'holdfast_leader_changes_total{instance="fs1:8450",job="holdfast"}', values: '1+1x20' }
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="HoldfastLeaderChanges",alertstate="firing"}) or vector(0)'
         eval_time: 15m
