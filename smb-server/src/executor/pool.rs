@@ -247,7 +247,8 @@ impl Pool {
     }
 
     /// Puts a task behind the others, or before them if it goes on with work that has taken long:
-    /// a long answer is sent before the next one is made.
+    /// a long answer is sent before the next one is made. A reader goes behind the requests that it
+    /// has read, so that they find their data in the processor's cache.
     fn push(pool: &Arc<Self>, task: Runnable, is_new: bool) {
         let began = BEGAN.get();
         let was_long = began.is_some_and(|began| began.elapsed() >= LONG);
@@ -258,7 +259,7 @@ impl Pool {
             drop(task);
             return;
         }
-        if was_long && !is_new {
+        if was_long && !is_new && READ.get() == 0 {
             state.queue.push_front(task);
         } else {
             state.queue.push_back(task);
