@@ -25,3 +25,19 @@ echo "$deb"
 echo "  $(du -h "$deb" | cut -f1), installed $(dpkg-deb -f "$deb" Installed-Size) KiB, the program $(($(stat -c %s "$release/holdfast") >> 20)) MiB before its symbols are removed"
 echo "  needs $(dpkg-deb -f "$deb" Depends)"
 echo "  compiled in $took s"
+
+# The same for arm64, where Rust's target, Debian's cross compiler and libkrb5-dev:arm64 are installed.
+arm=aarch64-unknown-linux-gnu
+[ "$(uname -m)" != aarch64 ] || exit 0
+if [ -d "$(rustc --print target-libdir --target $arm)" ] && command -v aarch64-linux-gnu-g++ >/dev/null &&
+  [ -e /usr/lib/aarch64-linux-gnu/libgssapi_krb5.so ]; then
+  # The RocksDB of all other builds is this machine's.
+  env -u ROCKSDB_LIB_DIR CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc \
+    PKG_CONFIG_ALLOW_CROSS=1 PKG_CONFIG_LIBDIR=/usr/lib/aarch64-linux-gnu/pkgconfig CARGO_PROFILE_RELEASE_STRIP=true \
+    cargo build --release --target $arm -p holdfast --bin holdfast
+  cp -rT "$release/manual" "$CARGO_TARGET_DIR/$arm/release/manual"
+  mkdir "$out/arm64"
+  cargo deb -p holdfast --target $arm --no-build --no-strip --output "$out/arm64"
+else
+  echo "  no arm64 package: that needs \`rustup target add $arm\`, g++-aarch64-linux-gnu and libkrb5-dev:arm64"
+fi
