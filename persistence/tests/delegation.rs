@@ -267,3 +267,34 @@ async fn a_local_rename_keeps_its_name_from_all_nodes() {
         assert_ne!(cluster.run(node, create).await, waits);
     }
 }
+
+/// The holder of all files consents while an open and its lock are both local.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_open_with_a_lock_survives_the_consent_for_all_files() {
+    let cluster = Cluster::new(3, ClusterOptions::default()).await;
+    let a = cluster.session(1, 2).await;
+    until_delegated(&cluster, a, 1).await;
+    let b = cluster.session(2, 3).await;
+    let alone = |at| OpenRequest {
+        oplock: RequestedOplock::None,
+        share_access: smb_types::ShareAccess::NONE,
+        ..caching(at, 2)
+    };
+    let lock = Command::Lock {
+        open: cluster.opened(alone(a)).await.open,
+        elements: vec![ByteRangeLock {
+            offset: 0,
+            length: 10,
+            exclusive: true,
+        }],
+        fail_immediately: true,
+        sequence: None,
+        by: a.incarnation,
+    };
+    assert_eq!(cluster.run(2, lock).await, Outcome::LockGranted);
+    let refused = Outcome::Refused(smb_types::NtStatus::SHARING_VIOLATION);
+    assert_eq!(
+        cluster.run(3, Command::OpenFile(Box::new(alone(b)))).await,
+        refused
+    );
+}

@@ -308,6 +308,9 @@ impl Proposer {
             self.node.with_state(|state| {
                 let mut files = which(state);
                 files.retain(|file| is_used(state, file));
+                // One with opens and locks may be named for both; the log refuses doubled opens.
+                files.sort_unstable();
+                files.dedup();
                 books.frozen = files.iter().copied().collect();
                 let records: Vec<_> = (files.chunks(FILES_AT_ONCE))
                     .map(|files| state.local_records(files))
