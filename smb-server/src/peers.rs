@@ -132,12 +132,13 @@ mod tests {
             News::Lost(directory),
         ];
         let reply = Reply::Changes(Batch {
+            before: 6,
             oldest_us: -1,
             news,
             has_more: false,
         });
         let bytes = [
-            1, 2, 1, 2, 0, 3, 1, 9, 1, 1, b'f', 0, 2, 1, 1, 3, 1, 1, b'D', 0,
+            1, 2, 6, 1, 2, 0, 3, 1, 9, 1, 1, b'f', 0, 2, 1, 1, 3, 1, 1, b'D', 0,
         ];
         assert_eq!(encode(&reply), bytes);
         assert_eq!(decode(&bytes), Some(reply));

@@ -98,13 +98,17 @@ impl Link {
     /// Returns when changes may have been lost.
     async fn fetch_all(&self, subscription: (u64, u64)) {
         let request = Request::Fetch { subscription };
-        let mut inboxes = BTreeMap::new();
+        let (mut inboxes, mut fetched) = (BTreeMap::new(), 0);
         loop {
             let sent = Instant::now();
             let reply = peers::ask(&*self.peers, self.node, &request, FETCH_WAIT + ANSWER_MAX);
             let Some(Reply::Changes(batch)) = reply.await else {
                 return;
             };
+            if batch.before != fetched {
+                return;
+            }
+            fetched += u64::from(!batch.news.is_empty());
             let offset = Duration::from_micros(batch.oldest_us.unsigned_abs());
             let since = if batch.oldest_us < 0 {
                 sent.checked_sub(offset)

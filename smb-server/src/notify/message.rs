@@ -46,6 +46,9 @@ pub(crate) struct Subscription {
 /// The answer to one fetch.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Batch {
+    /// Batches with news that the subscription had before. A fetch that arrives twice takes one
+    /// that no one waits for: the next answer shows the gap.
+    pub(crate) before: u64,
     /// Time of the first news, from the arrival of the fetch: no clocks are compared.
     pub(crate) oldest_us: i64,
     pub(crate) news: Vec<News>,

@@ -14,6 +14,8 @@ pub(super) struct Outbox {
     pub(super) subscription: (u64, u64),
     /// Wakes the fetch that waits.
     pub(super) filled: Arc<Notify>,
+    /// Batches that have left.
+    pub(super) taken: u64,
     queue: VecDeque<(Instant, News)>,
     bytes: usize,
 }
@@ -25,6 +27,7 @@ impl Outbox {
             filled: Arc::default(),
             queue: VecDeque::new(),
             bytes: 0,
+            taken: 0,
         }
     }
 
@@ -51,7 +54,9 @@ impl Outbox {
             news.push(next);
         }
         let micros = |time: Duration| i64::try_from(time.as_micros()).unwrap_or(i64::MAX);
+        self.taken += 1;
         Some(Batch {
+            before: self.taken - 1,
             // One of the two is zero.
             oldest_us: micros(oldest - asked) - micros(asked - oldest),
             news,
@@ -90,5 +95,6 @@ mod tests {
         let batch = outbox.take(now + Duration::from_millis(2)).unwrap();
         assert_eq!((batch.oldest_us, batch.has_more), (-2000, true));
         assert_eq!(batch.news, (0..7).map(news).collect::<Vec<_>>());
+        assert_eq!((batch.before, outbox.take(now).unwrap().before), (0, 1));
     }
 }

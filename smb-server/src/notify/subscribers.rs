@@ -54,20 +54,25 @@ pub(crate) async fn fetch(
     id: (u64, u64),
 ) -> Option<Batch> {
     let asked = Instant::now();
+    let until = asked + FETCH_WAIT;
     loop {
         let (batch, filled) = registry.with(|tables| {
             let outbox = tables
                 .outboxes
                 .get_mut(&from)
                 .filter(|outbox| outbox.subscription == id)?;
-            Some((outbox.take(asked), Arc::clone(&outbox.filled)))
+            let empty = Batch {
+                before: outbox.taken,
+                ..Batch::default()
+            };
+            Some((
+                outbox.take(asked).unwrap_or(empty),
+                Arc::clone(&outbox.filled),
+            ))
         })?;
-        if batch.is_some()
-            || timeout_at(asked + FETCH_WAIT, filled.notified())
-                .await
-                .is_err()
-        {
-            return Some(batch.unwrap_or_default());
+        if !batch.news.is_empty() || Instant::now() >= until {
+            return Some(batch);
         }
+        _ = timeout_at(until, filled.notified()).await;
     }
 }
