@@ -28,6 +28,7 @@ const PRIVILEGED: &[&str] = &["smb2.acls.SDFLAGSVSCHOWN"];
 const SUITES: &[&str] = &[
     "smb2.connect",
     "smb2.rw",
+    "smb2.notify",
     "smb2.read",
     "smb2.tcon",
     "smb2.create",
