@@ -371,6 +371,12 @@ impl OpenAttempt<'_> {
                 };
                 self.done(&grant, handle, &metadata).await
             }
+            // An open of a file that has lost the name is not in the way of this one.
+            Outcome::Refused(NtStatus::SHARING_VIOLATION)
+                if target.look_again(found, &handle)?.is_none() =>
+            {
+                Ok(AttemptEnd::Again)
+            }
             Outcome::Replayed(grant) => self.replayed(grant).await,
             Outcome::Reserved {
                 open,
