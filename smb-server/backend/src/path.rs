@@ -4,6 +4,7 @@
 use std::fmt;
 
 use crate::name::{self, SET_ASIDE};
+use crate::posix::mapped_names::unmapped;
 
 /// Longest path in bytes; the kernel takes 4096 with its terminator.
 pub const PATH_BYTES_MAX: usize = 4095;
@@ -188,7 +189,8 @@ fn check_component(c: &str) -> Result<(), PathError> {
     if c.is_empty() || c == "." || c == ".." {
         return Err(PathError::Syntax);
     }
-    if c.len() > name::NAME_BYTES_MAX {
+    let fits_unmapped = || unmapped(c).is_some_and(|raw| raw.len() <= name::NAME_BYTES_MAX);
+    if c.len() > name::NAME_BYTES_MAX && !fits_unmapped() {
         return Err(PathError::TooLong);
     }
     if !name::is_speakable(c) {

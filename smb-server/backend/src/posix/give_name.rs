@@ -16,7 +16,7 @@ use super::node::STATX;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NameInDirectory<'a> {
     pub(super) parent: &'a OwnedFd,
-    pub(super) name: &'a str,
+    pub(super) name: &'a [u8],
 }
 
 /// Renames; EEXIST when the new name is taken. `in_one_call`: the file system is known to do that.
@@ -98,8 +98,14 @@ mod tests {
     fn rename(dir: &Path, from: &str, to: &str, in_one_call: bool) -> Result<(), Errno> {
         let parent = &fs::open(dir, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty()).unwrap();
         rename_to_free(
-            NameInDirectory { parent, name: from },
-            NameInDirectory { parent, name: to },
+            NameInDirectory {
+                parent,
+                name: from.as_bytes(),
+            },
+            NameInDirectory {
+                parent,
+                name: to.as_bytes(),
+            },
             in_one_call,
         )
     }
@@ -148,7 +154,10 @@ mod tests {
             Mode::empty(),
         )
         .unwrap();
-        let place = |name| NameInDirectory { parent, name };
+        let place = |name: &'static str| NameInDirectory {
+            parent,
+            name: name.as_bytes(),
+        };
         std::fs::write(dir.path().join("a"), b"a").unwrap();
         std::fs::write(dir.path().join("b"), b"b").unwrap();
         assert_eq!(move_over_own(place("a"), place("b")), Err(Errno::EXIST));

@@ -12,6 +12,7 @@ mod errno;
 mod file;
 mod give_name;
 mod lease;
+pub(crate) mod mapped_names;
 mod marker;
 mod mounts;
 mod names;

@@ -7,6 +7,7 @@ use rustix::io::Errno;
 
 use super::errno::{error, pair_error};
 use super::give_name::{self, rename_to_free};
+use super::mapped_names::{on_disk, shown_path};
 use super::node::{STATX, key_of, kind_of};
 use super::resolve::{Resolved, spell};
 use super::{PosixBackend, volumes};
@@ -37,7 +38,8 @@ impl PosixBackend {
                 if self.is_same_name(&old_parent, &old_name, &new_parent, &new_name)? {
                     return Ok(());
                 }
-                let same_place = from.eq_ignore_case(to);
+                let shown = |path: &RelPath| shown_path(path.as_str().as_bytes());
+                let same_place = crate::name::eq_ignore_case(&shown(from), &shown(to));
                 if !same_place {
                     if !replace {
                         return Err(BackendError::Exists {
@@ -51,8 +53,12 @@ impl PosixBackend {
                             path: to.as_str().to_owned(),
                         });
                     }
-                    fs::unlinkat(&old_parent, old_name.as_str(), AtFlags::empty())
-                        .map_err(|e| error("unlink", from.as_str(), e))?;
+                    fs::unlinkat(
+                        &old_parent,
+                        &*on_disk(&old_parent, &old_name),
+                        AtFlags::empty(),
+                    )
+                    .map_err(|e| error("unlink", from.as_str(), e))?;
                     drop(change);
                     return self.sync_pair(&old_parent, &new_parent, to, stability);
                 }
@@ -74,9 +80,9 @@ impl PosixBackend {
                 pair(
                     fs::renameat(
                         &old_parent,
-                        old_name.as_str(),
+                        &*on_disk(&old_parent, &old_name),
                         &new_parent,
-                        spelled.as_str(),
+                        &*on_disk(&new_parent, &spelled),
                     ),
                     to,
                 )?;
@@ -124,15 +130,19 @@ impl PosixBackend {
                 });
             }
             Some((spelled, _, FileKind::File)) => {
-                fs::unlinkat(&new_parent, spelled.as_str(), AtFlags::empty())
-                    .map_err(|e| error("unlink", to.as_str(), e))?;
+                fs::unlinkat(
+                    &new_parent,
+                    &*on_disk(&new_parent, &spelled),
+                    AtFlags::empty(),
+                )
+                .map_err(|e| error("unlink", to.as_str(), e))?;
             }
             None => {}
         }
         pair(
             fs::linkat(
                 &old_parent,
-                old_name.as_str(),
+                &*on_disk(&old_parent, &old_name),
                 &new_parent,
                 new_name.as_str(),
                 AtFlags::empty(),
@@ -173,8 +183,13 @@ impl PosixBackend {
         if expected.is_some_and(|k| k.base() != key_of(&stat)) {
             return Err(BackendError::KeyMismatch { path: shown() });
         }
-        let itself = fs::statx(&parent, name.as_str(), AtFlags::SYMLINK_NOFOLLOW, STATX)
-            .map_err(|e| error("statx", path.as_str(), e))?;
+        let itself = fs::statx(
+            &parent,
+            &*on_disk(&parent, &name),
+            AtFlags::SYMLINK_NOFOLLOW,
+            STATX,
+        )
+        .map_err(|e| error("statx", path.as_str(), e))?;
         let is_directory = FileType::from_raw_mode(itself.stx_mode.into()) == FileType::Directory;
         let flags = if is_directory {
             AtFlags::REMOVEDIR
@@ -183,7 +198,7 @@ impl PosixBackend {
         };
         // The file's room is given back when `node` goes, not here.
         let change = self.shared.names.changing(&parent);
-        fs::unlinkat(&parent, name.as_str(), flags)
+        fs::unlinkat(&parent, &*on_disk(&parent, &name), flags)
             .map_err(|e| error("unlink", path.as_str(), e))?;
         if let Some(change) = change {
             change.made(&parent, None);
@@ -201,11 +216,12 @@ impl PosixBackend {
         to: (&OwnedFd, &str),
         path: &RelPath,
     ) -> Result<()> {
-        let place = |(parent, name)| give_name::NameInDirectory { parent, name };
+        let old_name = on_disk(from.0, from.1);
+        let place = |parent, name| give_name::NameInDirectory { parent, name };
         pair(
             rename_to_free(
-                place(from),
-                place(to),
+                place(from.0, &old_name),
+                place(to.0, to.1.as_bytes()),
                 self.shared.capabilities.rename_without_replacing,
             ),
             path,

@@ -9,6 +9,7 @@ use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, RawDir, ResolveFlags, St
 use rustix::io::Errno;
 
 use super::errno::{error, walk_error};
+use super::mapped_names::{has_stand_ins, path_on_disk, shown};
 use super::names::{KnownNames, Names, STAMP};
 use crate::{BackendError, RelPath, Result, name};
 
@@ -43,9 +44,10 @@ fn open_resolved(
     resolve: ResolveFlags,
 ) -> Result<OwnedFd, Errno> {
     let path = if path.is_empty() { "." } else { path };
+    let path = path_on_disk(root, path);
     let mut tries = 0;
     loop {
-        match fs::openat2(root, path, flags | OFlags::CLOEXEC, mode, resolve) {
+        match fs::openat2(root, &*path, flags | OFlags::CLOEXEC, mode, resolve) {
             Err(Errno::AGAIN) if tries < RESOLVE_TRIES => tries += 1,
             Err(Errno::INTR) => {}
             done => return done,
@@ -124,7 +126,8 @@ fn find_in(
             .map_err(|e| error("statx", directory.as_str(), e))
     };
     let by_short_name = name::may_be_short(wanted);
-    let is_missing = |stat: &Statx| !by_short_name && known.lacks(stat, wanted);
+    let may_be_mapped = by_short_name || has_stand_ins(wanted);
+    let is_missing = |stat: &Statx| !may_be_mapped && known.lacks(stat, wanted);
     let mut stat = look()?;
     if is_missing(&stat) {
         return Ok(None);
@@ -141,6 +144,8 @@ fn find_in(
     let mut short: Option<String> = None;
     for_each_raw(fd.as_fd(), directory.as_str(), |raw, _| {
         names.add(raw);
+        let mapped = may_be_mapped.then(|| shown(raw));
+        let raw = mapped.as_deref().map_or(raw, str::as_bytes);
         if by_short_name
             && let Ok(n) = std::str::from_utf8(raw)
             && name::is_speakable(n)
@@ -177,9 +182,11 @@ pub(super) fn for_each_name(
     path: &str,
     mut each: impl FnMut(&str, FileType) -> bool,
 ) -> Result<()> {
-    for_each_raw(fd, path, |raw, file_type| match std::str::from_utf8(raw) {
-        Ok(n) if name::is_speakable(n) => each(n, file_type),
-        _ => true,
+    for_each_raw(fd, path, |raw, file_type| {
+        let name = shown(raw);
+        let is_covered =
+            name.len() != raw.len() && fs::statat(fd, &*name, AtFlags::SYMLINK_NOFOLLOW).is_ok();
+        is_covered || !name::is_speakable(&name) || each(&name, file_type)
     })
 }
 

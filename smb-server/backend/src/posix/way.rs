@@ -7,6 +7,7 @@ use rustix::fs::{self, AtFlags, OFlags};
 
 use super::PosixBackend;
 use super::file::PosixFile;
+use super::mapped_names::shown_path;
 use super::node::{Node, STATX, key_of};
 use super::resolve::open_straight;
 use crate::{
@@ -126,11 +127,10 @@ impl PosixBackend {
             .ok()
         };
         let (root, real) = (shown(&self.shared.root)?, shown(&node.fd)?);
-        let (root, real) = (
-            root.to_str().ok()?.trim_end_matches('/'),
-            real.to_str().ok()?,
-        );
-        let below = real.strip_prefix(root)?.strip_prefix('/')?;
+        let (root, real) = (shown_path(root.to_bytes()), shown_path(real.to_bytes()));
+        let below = real
+            .strip_prefix(root.trim_end_matches('/'))?
+            .strip_prefix('/')?;
         RelPath::from_components(below.split('/')).ok()
     }
 }

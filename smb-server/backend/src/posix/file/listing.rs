@@ -5,6 +5,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use rustix::fs::{self, AtFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
 
+use super::super::mapped_names::{on_disk, shown_path};
 use super::super::node::{Node, STATX, read_growing};
 use super::super::resolve::{DIRECTORY_NAMES_MAX, for_each_name, open_beneath};
 use super::PosixFile;
@@ -57,7 +58,12 @@ impl PosixFile {
             return Ok(None);
         }
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let fd = match fs::openat(&self.node.fd, name, flags, Mode::empty()) {
+        let fd = match fs::openat(
+            &self.node.fd,
+            &*on_disk(&self.node.fd, name),
+            flags,
+            Mode::empty(),
+        ) {
             Ok(fd) => fd,
             Err(Errno::NOENT | Errno::STALE) => return Ok(None),
             Err(e) => return Err(self.node.error("open", e)),
@@ -103,8 +109,9 @@ impl PosixFile {
         if !crate::name::is_speakable(name) {
             return Ok(Vec::new());
         }
-        let path = format!("/proc/self/fd/{}/{name}", self.node.fd.as_raw_fd());
-        let list = match read_growing(|buffer| fs::llistxattr(&path, buffer)) {
+        let mut path = format!("/proc/self/fd/{}/", self.node.fd.as_raw_fd()).into_bytes();
+        path.extend_from_slice(&on_disk(&self.node.fd, name));
+        let list = match read_growing(|buffer| fs::llistxattr(&path[..], buffer)) {
             Ok(list) => list,
             Err(Errno::NOENT | Errno::STALE | Errno::OPNOTSUPP | Errno::ACCESS | Errno::PERM) => {
                 return Ok(Vec::new());
@@ -116,7 +123,7 @@ impl PosixFile {
             let xattr = std::str::from_utf8(xattr).ok()?;
             let ea = xname::ea_of(xattr)?;
             // It may be gone since the list was made.
-            let value = fs::lgetxattr_query(&path, xattr).ok()?;
+            let value = fs::lgetxattr_query(&path[..], xattr).ok()?;
             Some((ea.len(), value))
         });
         Ok(lengths.collect())
@@ -139,9 +146,7 @@ impl PosixFile {
         let Some(below) = here.to_bytes().strip_prefix(above) else {
             return Ok(None);
         };
-        let Ok(below) = std::str::from_utf8(below) else {
-            return Ok(None);
-        };
+        let below = shown_path(below);
         if !below.is_empty() && !below.starts_with('/') {
             return Ok(None);
         }

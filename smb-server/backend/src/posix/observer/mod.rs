@@ -16,6 +16,7 @@ use rustix::fs::{FileType, OFlags};
 use self::inotify::Inotify;
 use self::queue::{Event, Located, MarkId, Queue};
 use super::PosixBackend;
+use super::mapped_names::shown;
 use super::resolve::for_each_raw;
 use super::shared::Shared;
 use crate::RelPath;
@@ -245,7 +246,7 @@ impl Observer {
         let Some((id, name)) = located else {
             return Vec::new();
         };
-        let entry = |directory: &RelPath| match str::from_utf8(name).ok()? {
+        let entry = |directory: &RelPath| match &*shown(name) {
             "." => Some(directory.clone()),
             name => directory.join(name).ok(),
         };
@@ -291,10 +292,7 @@ impl Observer {
             };
             // One that cannot be listed has gone, as a later event says.
             _ = for_each_raw(directory.as_fd(), path.as_str(), |name, kind| {
-                if let Some(path) = str::from_utf8(name)
-                    .ok()
-                    .and_then(|name| path.join(name).ok())
-                {
+                if let Ok(path) = path.join(&shown(name)) {
                     let is_directory = kind == FileType::Directory
                         || (kind == FileType::Unknown
                             && self
