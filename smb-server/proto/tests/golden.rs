@@ -270,3 +270,74 @@ fn oplock_break() {
     same!(OplockBreakResponse, "oplock_break/lease_response");
     same!(OplockBreakResponse, "oplock_break/oplock_response");
 }
+
+#[test]
+fn buffers_of_smbcquotas_and_smbclient() {
+    use smb_proto::fsctl::reparse_point::{ReparseBuffer, TAG_SYMLINK};
+    use smb_proto::info::quota::{QuotaEntry, QuotaQuery};
+
+    let entry = QuotaEntry {
+        used: 0,
+        threshold: 4 << 20,
+        limit: 8 << 20,
+        sid: smb_types::Sid::unix_user(7),
+    };
+    assert_eq!(entry.to_bytes(), vector!("set_info/quota"));
+    assert_eq!(
+        QuotaEntry::decode_list(&vector!("set_info/quota")).unwrap()[0],
+        entry
+    );
+    let query = QuotaQuery::decode(&vector!("query_info/quota")).unwrap();
+    assert_eq!((query.return_single, query.sids), (true, vec![entry.sid]));
+    assert_eq!(
+        ReparseBuffer::decode(&vector!("ioctl/symlink"))
+            .unwrap()
+            .tag,
+        TAG_SYMLINK
+    );
+}
+
+/// Encoded by Samba's Python bindings up to the token, which is that of MS-FSCC 2.1.11.
+#[test]
+fn offloaded_copies() {
+    use smb_proto::fsctl::offload::*;
+
+    let token = OffloadToken::ZEROS;
+    let with_token = |head: Bytes| [&head[..], &unhex("ffff0001000001f8"), &[0; 504]].concat();
+    let read = OffloadReadRequest {
+        size: 32,
+        file_offset: 1,
+        copy_length: 2,
+        time_to_live_ms: 3,
+    };
+    assert_eq!(read.to_bytes(), vector!("ioctl/offload_read_input"));
+    let given = OffloadReadResponse {
+        size: 528,
+        flags: 0,
+        transfer_length: 1,
+        token,
+    };
+    assert_eq!(
+        given.to_bytes(),
+        with_token(vector!("ioctl/offload_read_output"))
+    );
+    let write = OffloadWriteRequest {
+        size: 544,
+        copy_length: 1,
+        file_offset: 2,
+        transfer_offset: 3,
+        token,
+    };
+    assert_eq!(
+        write.to_bytes(),
+        with_token(vector!("ioctl/offload_write_input"))
+    );
+    assert_eq!(
+        OffloadWriteResponse {
+            size: 16,
+            length_written: 1
+        }
+        .to_bytes(),
+        vector!("ioctl/offload_write_output")
+    );
+}

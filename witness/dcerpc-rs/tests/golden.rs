@@ -338,3 +338,42 @@ fn names_are_read_as_samba_sends_them() {
         assert_eq!(names, ["ann", "painters"]);
     }
 }
+
+#[test]
+fn a_backup_between_sambas_client_and_server() {
+    use dcerpc_rs::interface::fsrvp as vss;
+
+    fn same<P: Parameters>(name: &str) -> P {
+        let stub = &vectors::named(include_str!("vectors/fsrvp-stubs.hex"))[name];
+        let parameters = P::from_stub(stub, TransferSyntax::Ndr20).unwrap();
+        assert_eq!(&parameters.to_stub(TransferSyntax::Ndr20), stub, "{name}");
+        parameters
+    }
+    assert_eq!(
+        same::<vss::PathRequest>("supported in").share,
+        r"\\127.0.0.1\snap\"
+    );
+    assert_eq!(same::<vss::SupportedAnswer>("supported out").supported, 1);
+    assert_eq!(same::<vss::VersionAnswer>("version out").max, 1);
+    assert_eq!(same::<vss::ContextRequest>("context in").context, 0);
+    let [set, copy] = ["start out", "add out"].map(|name| same::<vss::IdAnswer>(name).id);
+    assert_ne!(same::<vss::SetRequest>("start in").set, set);
+    assert_eq!(same::<vss::AddRequest>("add in").set, set);
+    assert_eq!(same::<vss::TimedRequest>("commit in").timeout_ms, 180_000);
+    assert_eq!(same::<vss::StatusAnswer>("commit out").status, 0);
+    assert_eq!(same::<vss::MappingRequest>("mapping in").copy, copy);
+    let vss::MappingDetail::Level1(Some(mapping)) =
+        same::<vss::MappingAnswer>("mapping out").mapping
+    else {
+        panic!("no mapping")
+    };
+    assert_eq!(
+        (mapping.set, mapping.exposed),
+        (set, Some(format!("snap@{{{copy}}}")))
+    );
+    assert_eq!(
+        same::<vss::CopiedAnswer>("copied out").status,
+        vss::status::NOT_SUPPORTED
+    );
+    assert_eq!(same::<vss::DeleteRequest>("delete in").copy, copy);
+}

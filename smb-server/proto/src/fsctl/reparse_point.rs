@@ -7,6 +7,52 @@ use crate::wire::{Put, Reader, len_u16, part};
 /// IO_REPARSE_TAG_SYMLINK.
 pub const TAG_SYMLINK: u32 = 0xA000_000C;
 
+/// IO_REPARSE_TAG_MOUNT_POINT: a junction.
+pub const TAG_MOUNT_POINT: u32 = 0xA000_0003;
+/// Longest buffer.
+pub const BUFFER_BYTES_MAX: usize = 16 << 10;
+/// Tags without this bit have a GUID before their data.
+const MICROSOFT: u32 = 1 << 31;
+
+/// A whole buffer of any tag.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReparseBuffer<'a> {
+    /// ReparseTag.
+    pub tag: u32,
+    /// ReparseGuid of a tag that is not Microsoft's.
+    pub guid: Option<[u8; 16]>,
+    /// DataBuffer.
+    pub data: &'a [u8],
+}
+
+impl<'a> ReparseBuffer<'a> {
+    /// Decodes a buffer that is exactly as long as it says.
+    pub fn decode(buf: &'a [u8]) -> Result<Self, DecodeError> {
+        let mut r = Reader::new(buf);
+        let (tag, length) = (r.u32()?, r.len16()?);
+        r.skip(2)?;
+        let guid = (r.rest().len() != length).then(|| r.array()).transpose()?;
+        if r.rest().len() != length || buf.len() > BUFFER_BYTES_MAX {
+            return Err(DecodeError::malformed("ReparseDataLength"));
+        }
+        Ok(Self {
+            tag,
+            guid: guid.filter(|_| tag & MICROSOFT == 0),
+            data: r.rest(),
+        })
+    }
+
+    /// The substitute name, if it is a junction.
+    // MS-FSCC 2.1.2.5
+    #[must_use]
+    pub fn junction(&self) -> Option<String> {
+        let mut r = Reader::new(self.data);
+        let (offset, length) = (r.len16().ok()?, r.len16().ok()?);
+        r.skip(4).ok().filter(|()| self.tag == TAG_MOUNT_POINT)?;
+        utf16::decode(part(r.rest(), offset, length, "junction").ok()?, "junction").ok()
+    }
+}
+
 /// What a reparse point holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReparseData {

@@ -30,6 +30,7 @@ pub mod pipe;
 pub mod pipe_local;
 pub mod pipe_remote;
 pub mod position;
+pub mod quota;
 pub mod rename;
 pub mod standard;
 pub mod stream;

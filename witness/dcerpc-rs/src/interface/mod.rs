@@ -3,6 +3,7 @@
 //! servers have besides their own.
 
 mod declare;
+pub mod fsrvp;
 pub mod lsarpc;
 pub mod mgmt;
 pub mod samr;
