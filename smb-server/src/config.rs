@@ -50,6 +50,10 @@ pub struct ServerConfig {
     pub domain_controllers: Option<Arc<dyn DomainControllers>>,
     /// Who has failed to log on at this machine lately, over SMB or elsewhere.
     pub failed_logons: Arc<FailedLogons>,
+    /// The machine's interfaces; None: each address counts as one of 10 Gbit/s.
+    pub links: Option<Arc<dyn crate::links::Links>>,
+    /// Clients may watch directories.
+    pub change_notify: bool,
 }
 
 impl Default for ServerConfig {
@@ -70,6 +74,8 @@ impl Default for ServerConfig {
             kerberos: None,
             domain_controllers: None,
             failed_logons: Arc::default(),
+            links: None,
+            change_notify: true,
         }
     }
 }

@@ -128,7 +128,7 @@ fn handle(server: &Arc<Server>, event: &Event) {
         Event::FileChanged { file } => notify::file_changed(server, *file),
         Event::ShareChanged { share } => {
             let is_gone = server.store.with_state(|state| state.share(*share).is_none());
-            if is_gone { server.share_removed(*share) } else { server.share_changed(*share) }
+            if is_gone { end_share(server, *share) } else { server.share_changed(*share) }
         }
         Event::ClientsBlocked { network } => clients_blocked(server, network),
         Event::UserChanged { .. } => {
@@ -233,6 +233,17 @@ fn forget(server: &Server, open: OpenId) {
     if !is_ours(server, &open) {
         open.revoke();
         server.remove_open(&open);
+    }
+}
+
+/// Closes the opens that this node has decided by itself in a share that is gone.
+fn end_share(server: &Arc<Server>, share: persistence_model::ShareId) {
+    server.share_removed(share);
+    for open in server.opens_of_removed(share) {
+        open.revoke();
+        server.remove_open(&open);
+        let server = Arc::clone(server);
+        tokio::spawn(async move { crate::receive::create::close(&server, open.open_id).await });
     }
 }
 

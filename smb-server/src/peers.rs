@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use persistence_model::NodeId;
+use persistence_model::{NodeId, ShareId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
@@ -40,6 +40,8 @@ pub(crate) enum Request {
     Subscribe(Subscription),
     /// Waits for changes, and takes them.
     Fetch { subscription: (u64, u64) },
+    /// Has clients write what they cache of a share.
+    WriteBack { share: ShareId, wait: Duration },
 }
 
 /// As [`Request`].
@@ -49,6 +51,8 @@ pub(crate) enum Reply {
     Unknown,
     Done,
     Changes(Batch),
+    /// Caches that were not written, for people.
+    Unwritten(Vec<String>),
 }
 
 /// Answers a message of another node.
@@ -64,6 +68,9 @@ pub async fn answer(server: &Server, from: NodeId, message: &[u8]) -> Vec<u8> {
                 .await
                 .map(Reply::Changes)
         }
+        Some(Request::WriteBack { share, wait }) => Some(Reply::Unwritten(
+            crate::snapshots::caches::write_back(server, share, wait).await,
+        )),
         None => None,
     };
     encode(&reply.unwrap_or(Reply::Unknown))
@@ -93,10 +100,21 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 
 #[cfg(test)]
 mod tests {
-    use persistence_model::ShareId;
-
     use super::*;
     use crate::notify::message::{Directory, News, SentChange};
+
+    #[test]
+    fn bytes_of_a_write_back_stay() {
+        let request = Request::WriteBack {
+            share: ShareId(3),
+            wait: Duration::from_secs(10),
+        };
+        assert_eq!(encode(&request), [1, 2, 3, 10, 0]);
+        assert_eq!(
+            encode(&Reply::Unwritten(vec!["a".to_owned()])),
+            [1, 3, 1, 1, b'a']
+        );
+    }
 
     #[test]
     fn bytes_of_version_1_stay() {

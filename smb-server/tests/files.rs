@@ -1374,7 +1374,10 @@ async fn the_endpoint_mapper_has_a_pipe_where_there_is_one() {
         pipe: format!(r"\pipe\{name}"),
         host: r"\\HOLDFAST".to_owned(),
     };
-    assert_eq!(pipes, ["lsarpc", "samr", "srvsvc", "wkssvc"].map(pipe));
+    assert_eq!(
+        pipes,
+        ["FssagentRpc", "lsarpc", "samr", "srvsvc", "wkssvc"].map(pipe)
+    );
     let id = open_with(
         &mut client,
         "epmapper",

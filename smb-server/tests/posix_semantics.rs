@@ -3,17 +3,15 @@
 #![allow(missing_docs, reason = "a test")]
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, time::Duration};
 
 use crate::limits::Log;
 use crate::rig::{
     Rig,
     machine::{Machine, body, close, existing, folder, plain},
-    open_to_all,
+    requests::on_disk,
 };
 use bytes::Bytes;
-use persistence_model::Share;
-use smb_backend::{Backend, BackendError, PosixBackend};
 use smb_proto::{
     Command,
     context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, dh2q},
@@ -25,21 +23,11 @@ use smb_proto::{
         write::WriteRequest,
     },
 };
-use smb_server::ServerConfig;
 use smb_types::{AccessMask, CreateOptions, FileId, Guid, NtStatus, ShareAccess};
 
 const DELETE: u32 = 1;
 const POSIX: u32 = 2;
 const PLACE: &str = ".holdfast-volume.deleted";
-
-/// All shares in one directory of this machine.
-fn on_disk(directory: &Path) -> Rig {
-    let directory = directory.to_owned();
-    let backends = move |_: &Share| -> Result<Arc<dyn Backend>, BackendError> {
-        Ok(Arc::new(open_to_all(PosixBackend::open_root(&directory)?)))
-    };
-    Rig::over(ServerConfig::default(), Arc::new(backends))
-}
 
 fn deleting(name: &str) -> CreateRequest {
     CreateRequest {

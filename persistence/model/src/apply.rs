@@ -263,6 +263,10 @@ impl State {
                 command::delegation::bring(self, &mut fx, *node, *incarnation, &had)
             }
             Command::Address(change) => command::address::apply(self, &mut fx, change),
+            Command::Snapshot(share, change) => {
+                command::snapshot::apply(self, &mut fx, *share, change)
+            }
+            Command::Shadow(set, step) => command::shadow::apply(self, &mut fx, *set, step),
             // One consent goes with one command.
             Command::Consented { .. } => reject(Rejection::Changed),
             Command::LogonFailed { name } => command::user::logon_failed(self, &mut fx, name),

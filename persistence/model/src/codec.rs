@@ -18,7 +18,7 @@ pub const FORMAT_VERSION: u16 = 1;
 /// Newest format version of commands. Those of a version came with the format level of the same
 /// number: see
 /// [`Command::format`].
-pub const COMMAND_VERSION_NEWEST: u16 = 4;
+pub const COMMAND_VERSION_NEWEST: u16 = 5;
 /// No payload is longer; decoding claims no more memory than this for one value.
 pub const PAYLOAD_BYTES_MAX: usize = 4 << 20;
 
@@ -60,6 +60,10 @@ pub enum Kind {
     Delegation = 21,
     /// `PublicAddress`. Written from format level 4 on.
     PublicAddress = 22,
+    /// `ShareSnapshots`. Written from format level 5 on.
+    Snapshots = 23,
+    /// `ShadowSet`. Written from format level 5 on.
+    ShadowSet = 24,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -68,7 +72,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 17] = [
+    pub const RECORDS: [Self; 19] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -86,6 +90,8 @@ impl Kind {
         Self::LockPage,
         Self::Delegation,
         Self::PublicAddress,
+        Self::Snapshots,
+        Self::ShadowSet,
     ];
 }
 

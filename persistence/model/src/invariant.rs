@@ -26,6 +26,7 @@ impl State {
         }
         self.check_lock_pages()?;
         check_addresses(self)?;
+        self.check_shadow_sets()?;
         check_indexes(self)
     }
 

@@ -27,7 +27,8 @@ pub use class::Class;
 pub use command::{
     AddressCommand, Barrier, BreakTarget, Command, DisconnectReason, Footprint, IoKind,
     OpenRequest, ReclaimKind, ReclaimLease, ReclaimRequest, Releases, RequestedDurability,
-    RequestedLease, RequestedOplock, Subject, is_account_name,
+    RequestedLease, RequestedOplock, SCHEDULED_MAX, SNAPSHOTS_MAX, ShadowCommand, SnapshotCommand,
+    Subject, is_account_name,
 };
 pub use event::{BreakFailure, Event};
 pub use id::{
@@ -41,9 +42,10 @@ pub use record::{
     ClientBlock, Cluster, ClusterSettings, Coherence, DateMark, Dates, Delegation, DeleteId,
     Domain, Durability, FileState, Grip, Group, Holder, JoinToken, Lease, Leases, Link, LockPage,
     LockSequence, LockSequences, LogonFailures, Network, Node, NodeAddresses, NodeState,
-    OnBreakTimeout, Open, OpenSet, OpenState, Oplock, Owner, PendingDelete, PublicAddress, Session,
-    Share, SharePlacement, ShareSettings, ShareTrouble, SmallList, StackedLock, UnixUser, User,
-    Volume,
+    OnBreakTimeout, Open, OpenSet, OpenState, Oplock, Owner, PendingDelete, PublicAddress,
+    Retention, Session, ShadowCopy, ShadowSet, ShadowStatus, Share, SharePlacement, ShareSettings,
+    ShareSnapshots, ShareTrouble, SmallList, Snapshot, SnapshotContent, SnapshotMethod,
+    SnapshotOrigin, SnapshotState, StackedLock, UnixUser, User, Volume,
 };
 pub use restore::{LeftBehind, RestoreOptions};
 pub use shard::{RaftGroup, Route, SLOTS, shard, slot};

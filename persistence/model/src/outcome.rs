@@ -142,6 +142,9 @@ pub enum Rejection {
         "a public address is that of a host in a subnet: no loopback, link-local or multicast address, and a prefix of 1 to 32 (IPv6: 128) bits"
     )]
     NotAHostAddress,
+    /// The share shows a snapshot.
+    #[error("the share is a shadow copy: its path and read-only cannot be changed")]
+    ShadowCopy,
 }
 
 /// The answer to a command.

@@ -71,6 +71,7 @@ impl State {
         self.forget_deletes();
         let mut fx = Effects::new(now);
         self.end_nodes(&mut fx);
+        self.end_backups(&mut fx, options.renamed.is_some());
         let kept = self.close_opens(&mut fx, options.keep_handles);
         (left.opens_kept, left.opens) = (kept, left.opens - kept);
         self.nodes.clear();
@@ -156,6 +157,18 @@ impl State {
             (record.holder, record.next, record.pinned) = (None, None, None);
             record.findings.clear();
         }
+    }
+
+    /// Backups under way have ended with the old cluster. A copy with another name must not remove
+    /// the snapshots of a cluster that goes on.
+    fn end_backups(&mut self, fx: &mut Effects, is_copy: bool) {
+        let ended = self
+            .shadow_sets()
+            .filter(|set| is_copy || set.expires.is_some());
+        for set in ended.map(|set| set.id).collect::<Vec<_>>() {
+            crate::command::shadow::remove_copies(self, fx, set, |_| true);
+        }
+        self.snapshots.retain(|_, _| !is_copy);
     }
 
     fn forget_deletes(&mut self) {

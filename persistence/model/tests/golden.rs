@@ -339,6 +339,8 @@ fn commands_and_records_are_read_and_written() {
     assert!(kinds.insert(codec::Kind::LockPage as u8));
     assert!(kinds.insert(codec::Kind::Delegation as u8));
     assert!(kinds.insert(codec::Kind::PublicAddress as u8));
+    // And `snapshots.rs`.
+    kinds.extend([codec::Kind::Snapshots as u8, codec::Kind::ShadowSet as u8]);
     assert_eq!(
         kinds,
         codec::Kind::RECORDS.map(|kind| kind as u8).into(),

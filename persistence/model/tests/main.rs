@@ -24,4 +24,5 @@ mod random;
 mod reclaim;
 mod restore;
 mod share_placement;
+mod snapshots;
 mod troubles;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use smb_types::access::{CreateAction, CreateDisposition, FileAttributes};
 
+use crate::piecewise::write_zeros;
 use crate::{
     BackendError, Capabilities, DescriptorStore, FileKey, FileKind, Metadata, RelPath, Result,
     Security, SetBasic, UnixOwner, VolumeInfo,
@@ -347,6 +348,20 @@ pub trait Backend: Send + Sync + Debug {
     /// Puts the names in a directory on disk.
     fn sync_dir(&self, path: &RelPath) -> Result<()>;
 
+    /// Opens a snapshot of it: a directory below the root, or anywhere by an absolute path. Its
+    /// files get keys of `volume`.
+    fn snapshot(&self, location: &str, _volume: u64) -> Result<Arc<dyn Backend>> {
+        Err(BackendError::NotSupported {
+            op: "a snapshot",
+            path: location.to_owned(),
+        })
+    }
+
+    /// The quotas of users; None where none are kept.
+    fn quotas(&self) -> Option<Arc<dyn crate::Quotas>> {
+        None
+    }
+
     /// Begins to observe the changes of other programs; None where that cannot be done.
     fn observer(&self) -> Option<crate::Observer> {
         None
@@ -512,6 +527,11 @@ pub trait BackendFile: Send + Sync + Debug + Any {
         length: u64,
     ) -> Result<u64>;
 
+    /// Reparse points and checksums; None where the backend has neither.
+    fn extras(&self) -> Option<&dyn crate::FileExtras> {
+        None
+    }
+
     /// The concrete file, for `copy_from`.
     fn as_any(&self) -> &dyn Any;
 }
@@ -529,59 +549,5 @@ pub(crate) fn still_there(
             | BackendError::NotADirectory { .. },
         ) => Ok(None),
         Err(error) => Err(error),
-    }
-}
-
-/// Copies by reading and writing, for files of different backends.
-pub(crate) fn copy_through(
-    target: &dyn BackendFile,
-    offset: u64,
-    source: &dyn BackendFile,
-    source_offset: u64,
-    length: u64,
-) -> Result<u64> {
-    const CHUNK_BYTES: u64 = 1 << 20;
-    let mut buffer = vec![0; usize::try_from(length.min(CHUNK_BYTES)).expect("at most 1 MiB")];
-    let mut done = 0;
-    while done < length {
-        let part = usize::try_from((length - done).min(CHUNK_BYTES)).expect("at most 1 MiB");
-        let at = source_offset
-            .checked_add(done)
-            .ok_or_else(|| too_far("source"))?;
-        let n = source.read_at(at, &mut buffer[..part])?;
-        if n == 0 {
-            break;
-        }
-        target.write_at(
-            offset.checked_add(done).ok_or_else(|| too_far("target"))?,
-            &buffer[..n],
-            Stability::Cached,
-        )?;
-        done += n as u64;
-    }
-    Ok(done)
-}
-
-/// Has `write` write zeros over a range, piece by piece.
-pub(crate) fn write_zeros(
-    range: std::ops::Range<u64>,
-    write: impl Fn(u64, &[u8]) -> Result<()>,
-) -> Result<()> {
-    const CHUNK_BYTES: u64 = 1 << 20;
-    let length = range.end.saturating_sub(range.start);
-    let zeros = vec![0; usize::try_from(length.min(CHUNK_BYTES)).expect("at most 1 MiB")];
-    let mut at = range.start;
-    while at < range.end {
-        let part = usize::try_from((range.end - at).min(CHUNK_BYTES)).expect("at most 1 MiB");
-        write(at, &zeros[..part])?;
-        at += part as u64;
-    }
-    Ok(())
-}
-
-fn too_far(what: &'static str) -> BackendError {
-    BackendError::TooLarge {
-        path: String::new(),
-        what,
     }
 }

@@ -13,6 +13,7 @@ mod dir_cursor;
 mod disposition;
 mod dosattrib;
 mod error;
+mod extras;
 mod faulty;
 mod key;
 mod memory;
@@ -20,6 +21,7 @@ mod meta;
 mod ntacl;
 mod parallel;
 mod path;
+mod piecewise;
 mod posix;
 mod security;
 mod xname;
@@ -32,16 +34,18 @@ pub use api::{
 };
 pub use dir_cursor::DirCursor;
 pub use error::{BackendError, Result};
+pub use extras::{FileExtras, Quota, Quotas};
 pub use faulty::{Fault, FaultyBackend, Gate, Op, When};
 pub use key::FileKey;
 pub use memory::MemoryBackend;
 pub use meta::{FileKind, Metadata, SetBasic, VolumeInfo};
 pub use path::{PATH_BYTES_MAX, PathError, RelPath};
 pub use posix::{
-    CoherenceCheck, MountPoints, Observed, Observer, OutsideChange, OutsideKind, PosixBackend,
-    RootId, RootStatus, Sight, change_for_check, ensure_marker, forget_unmounted, inspect_root,
-    is_same_directory, is_same_volume, look_for_check, replace_marker, set_share_roots,
-    touch_marker, volume_of_marker, waits_for_program,
+    CoherenceCheck, LargeValues, MountPoints, Observed, Observer, OutsideChange, OutsideKind,
+    PosixBackend, RootId, RootStatus, Sight, SnapshotJob, SnapshotMade, SnapshotProgress,
+    SnapshotTool, change_for_check, check_large_values, ensure_marker, forget_unmounted,
+    has_retired_values, inspect_root, is_same_directory, is_same_volume, look_for_check,
+    replace_marker, set_share_roots, touch_marker, volume_of_marker, waits_for_program,
 };
 pub use security::{
     DescriptorStore, PosixEntry, PosixWho, Security, StoredDescriptor, UNFINISHED_MODE, UnixOwner,

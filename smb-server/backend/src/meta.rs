@@ -87,7 +87,8 @@ pub(crate) const STORED_ATTRIBUTES: FileAttributes = FileAttributes(
 
 /// Makes the attributes a client sees of the stored ones.
 pub(crate) fn visible_attributes(stored: FileAttributes, kind: FileKind) -> FileAttributes {
-    let known = stored & (STORED_ATTRIBUTES | FileAttributes::SPARSE_FILE);
+    let known =
+        stored & (STORED_ATTRIBUTES | FileAttributes::SPARSE_FILE | FileAttributes::REPARSE_POINT);
     match kind {
         FileKind::Directory => {
             known.without(FileAttributes::SPARSE_FILE) | FileAttributes::DIRECTORY

@@ -9,6 +9,9 @@ use crate::posix::mapped_names::unmapped;
 /// Longest path in bytes; the kernel takes 4096 with its terminator.
 pub const PATH_BYTES_MAX: usize = 4095;
 
+/// Begins the path of a previous version, with its time. Clients cannot speak it.
+const VERSION: &str = ".holdfast-volume.at.";
+
 /// Why a name from the wire is no path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PathError {
@@ -81,9 +84,31 @@ impl RelPath {
             .is_some_and(|rest| rest.starts_with('/'))
     }
 
+    /// This path in the snapshot of a time, in seconds since 1970. No backend knows such a path.
+    #[must_use]
+    pub fn in_snapshot(&self, time_s: u64) -> Self {
+        let separator = if self.is_root() { "" } else { "/" };
+        Self(format!("{VERSION}{time_s}{separator}{}", self.0))
+    }
+
+    /// The time of its snapshot and the path there; None for a path of the present.
+    #[must_use]
+    pub fn snapshot(&self) -> Option<(u64, Self)> {
+        split_version(&self.0, '/').map(|(time_s, path)| (time_s, Self(path.to_owned())))
+    }
+
+    /// The path as its client knows it.
+    #[must_use]
+    pub fn without_snapshot(self) -> Self {
+        self.snapshot().map_or(self, |(_, path)| path)
+    }
+
     /// Reads a path that the server has written down: as [`Self::parse_smb`], and where files are
     /// that were set aside.
     pub fn parse_recorded(text: &str) -> Result<Self, PathError> {
+        if let Some((time_s, path)) = split_version(text, '\\') {
+            return Ok(Self::parse_smb(path)?.in_snapshot(time_s));
+        }
         match text
             .strip_prefix(SET_ASIDE)
             .and_then(|rest| rest.strip_prefix('\\'))
@@ -182,6 +207,12 @@ impl RelPath {
     pub fn to_smb(&self) -> String {
         self.0.replace('/', "\\")
     }
+}
+
+fn split_version(text: &str, separator: char) -> Option<(u64, &str)> {
+    let rest = text.strip_prefix(VERSION)?;
+    let (time_s, path) = rest.split_once(separator).unwrap_or((rest, ""));
+    Some((time_s.parse().ok()?, path))
 }
 
 /// Checks one component against what every client and the kernel can take.

@@ -5,17 +5,26 @@ use crate::{BackendError, Result, name};
 
 /// What the kernel takes in one extended attribute.
 pub(crate) const VALUE_BYTES_MAX: usize = 65_536;
-/// A stream is one extended attribute with Samba's closing zero byte.
+/// Longest stream in memory, or in one extended attribute with Samba's closing zero byte.
 pub const STREAM_BYTES_MAX: u64 = 65_535;
 /// Longest extended attribute name, namespace included.
 pub(crate) const XATTR_NAME_BYTES_MAX: usize = 255;
 
+/// Holds the buffer of a reparse point, as with Samba.
+pub(crate) const REPARSE_POINT: &str = "user.SmbReparse";
 const USER: &str = "user.";
 const STREAM_PREFIX: &str = "user.DosStream.";
 const STREAM_SUFFIX: &str = ":$DATA";
 
 /// Names below `user.` that clients neither see nor set, upper-cased.
-const RESERVED: [&str; 5] = ["DOSATTRIB", "DOSEAS", "DOSSTREAMS", "NTACL", "SAMBA_PAI"];
+const RESERVED: [&str; 6] = [
+    "DOSATTRIB",
+    "DOSEAS",
+    "DOSSTREAMS",
+    "NTACL",
+    "SAMBA_PAI",
+    "SMBREPARSE",
+];
 const RESERVED_PREFIXES: [&str; 2] = ["DOSSTREAM.", "HOLDFAST."];
 
 /// Where an EA is stored.

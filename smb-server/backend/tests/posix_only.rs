@@ -411,11 +411,9 @@ fn files_that_came_another_way_have_defaults() {
         .open(&RelPath::root(), &OpenHow::existing(Want::READ))
         .unwrap()
         .file;
-    assert_eq!(
-        root.names().unwrap(),
-        ["plain"],
-        "names that no client can speak are not listed"
-    );
+    let mut names = root.names().unwrap();
+    names.sort();
+    assert_eq!(names, ["a\u{F022}b\u{F021}c", "plain"]);
     assert!(!b.is_dir_empty(&RelPath::root()).unwrap());
 }
 

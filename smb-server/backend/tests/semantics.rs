@@ -612,7 +612,7 @@ mod scenario {
             (directory.stored, directory.kind),
             (StoredDescriptor::None, FileKind::Directory)
         );
-        fails!(f.set_security_descriptor(&[0; 70_000]), TooLarge);
+        fails!(f.set_security_descriptor(&vec![0; 300_000]), TooLarge);
         fails!(b.security(&p("missing")), NotFound);
     }
 
@@ -738,7 +738,7 @@ mod scenario {
             .unwrap();
         s.file.set_len(5).unwrap();
         assert_eq!(contents(&*s.file), b"\0\0c\0\0");
-        fails!(s.file.write_at(65_535, b"x", CACHED), TooLarge);
+        fails!(s.file.write_at(u64::MAX, b"x", CACHED), TooLarge);
         assert_eq!(
             s.file
                 .allocated_ranges(

@@ -75,6 +75,9 @@ pub enum Command {
     /// Makes, changes, removes and lists shares
     #[command(subcommand)]
     Share(crate::command::share::ShareCommand),
+    /// Makes, lists, schedules and removes snapshots of shares: their previous versions
+    #[command(subcommand)]
+    Snapshot(crate::command::snapshot::SnapshotCommand),
     /// Adds, moves, lists and removes public addresses, which move between the nodes
     #[command(subcommand)]
     Ip(crate::command::ip::IpCommand),

@@ -2,9 +2,11 @@
 //! the cluster.
 
 mod forms;
+mod machine;
 mod settings;
 
 use std::{
+    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     time::Duration,
@@ -19,6 +21,7 @@ use crate::{
     text_file::Text,
 };
 
+pub use machine::{InterfaceConfig, Programs};
 pub use settings::Setting;
 
 /// Shortest lease that ordinary delays of a machine do not break.
@@ -60,6 +63,9 @@ pub struct Config {
     /// Event hooks.
     #[serde(default, skip_serializing_if = "HooksConfig::is_default")]
     pub hooks: HooksConfig,
+    /// Programs for snapshots and quotas.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub programs: Programs,
     /// Kerberos for RPC; only in a build that has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kerberos: Option<Kerberos>,
@@ -150,6 +156,12 @@ pub struct Smb {
     /// Show the cluster in Explorer's and Finder's network (WS-Discovery, mDNS).
     #[serde(skip_serializing_if = "Clone::clone")]
     pub announce: bool,
+    /// Clients may watch directories.
+    #[serde(skip_serializing_if = "Clone::clone")]
+    pub change_notify: bool,
+    /// By name, for multichannel.
+    #[serde(skip_serializing_if = "is_default")]
+    pub interfaces: BTreeMap<String, InterfaceConfig>,
     /// How many of everything there may be at this node: docs/operations/limits.md.
     #[serde(skip_serializing_if = "is_default")]
     pub limits: Limits,
@@ -161,14 +173,16 @@ impl Default for Smb {
             workgroup: "WORKGROUP".to_owned(),
             aliases: Vec::new(),
             announce: true,
+            change_notify: true,
+            interfaces: BTreeMap::new(),
             limits: Limits::default(),
         }
     }
 }
 
 /// A table that says nothing is not written.
-fn is_default(limits: &Limits) -> bool {
-    *limits == Limits::default()
+fn is_default<T: Default + PartialEq>(table: &T) -> bool {
+    *table == T::default()
 }
 
 /// When a client that says nothing is gone. See docs/operations/failure-semantics.md.
@@ -419,6 +433,7 @@ impl Config {
             takeover: Takeover::default(),
             silence: Silence::default(),
             hooks: HooksConfig::default(),
+            programs: Programs::default(),
             kerberos: None,
             admin: None,
         }

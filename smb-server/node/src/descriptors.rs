@@ -3,6 +3,7 @@
 //! be asked what is wrong.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 use smb_server::Limits;
 
 /// Descriptors kept for replication, records on disk, the admin API, the witness, and what opening
@@ -21,6 +22,7 @@ pub fn raise(limits: &Limits) {
     let before = getrlimit(Resource::Nofile);
     let hard = before.maximum.unwrap_or(WANTED);
     // The hard limit can be raised with CAP_SYS_RESOURCE only, and no further than fs.nr_open.
+    exceed_limits(true);
     let tries = [hard.max(WANTED), hard];
     let raised = tries.into_iter().find(|limit| {
         let maximum = before.maximum.map(|_| *limit);
@@ -33,6 +35,7 @@ pub fn raise(limits: &Limits) {
         )
         .is_ok()
     });
+    exceed_limits(false);
     if raised.is_none() {
         tracing::warn!(
             soft = before.current,
@@ -55,6 +58,16 @@ pub fn raise(limits: &Limits) {
             opens,
             "the process may not have enough open files for smb.limits.connections: fewer connections and opens are served; raise LimitNOFILE of its service"
         );
+    }
+}
+
+/// Takes up CAP_SYS_RESOURCE, or lays it down, in this thread and those that it starts. With it,
+/// ext4 lets writes exceed the quotas of users.
+pub fn exceed_limits(may: bool) {
+    if let Ok(mut sets) = capabilities(None) {
+        sets.effective.set(CapabilitySet::SYS_RESOURCE, may);
+        // Refused where the process never had it.
+        _ = set_capabilities(None, sets);
     }
 }
 

@@ -59,6 +59,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Serve(args) => {
             stop_on_panic();
             c_allocator::configure();
+            holdfast::descriptors::exceed_limits(false);
             block_on(daemon::serve(
                 args.at.config.clone(),
                 args.exit_with_stdin,
@@ -86,6 +87,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::User(command) => command::user::run(command),
         Command::Group(command) => command::group::run(command),
         Command::Share(command) => command::share::run(command),
+        Command::Snapshot(command) => command::snapshot::run(command),
         Command::Ip(command) => command::ip::run(command),
         Command::Dns(args) => command::dns::run(args),
         Command::Node(command) => command::node::run(command),

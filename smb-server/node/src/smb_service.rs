@@ -4,19 +4,25 @@
 //! A node between two incarnations refuses connections: clients then try another node instead of
 //! waiting for this one.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use parking_lot::RwLock;
 use persistence::Store;
-use persistence_model::{Event, Incarnation, Share as ShareRecord, ShareSettings};
-use smb_backend::{Backend, BackendError, PosixBackend};
+use persistence_model::{Event, Incarnation};
 use smb_server::{Server, ServerConfig, SystemClock};
 use smb_types::Guid;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    config::Config, daemon::Rpc, descriptors, service_manager, share_monitor::ShareMonitor,
-    smb_listeners::SmbListeners, store_adapter::IncarnationStore,
+    config::Config,
+    daemon::Rpc,
+    descriptors,
+    links::SystemLinks,
+    service_manager,
+    share_monitor::ShareMonitor,
+    smb_listeners::SmbListeners,
+    storage::{self, Storage},
+    store_adapter::IncarnationStore,
 };
 
 /// Service of the present incarnation.
@@ -141,29 +147,24 @@ async fn serve_incarnation(parts: &Parts, incarnation: Incarnation, ended: Cance
                 .map(|cluster| (cluster.net_name.clone(), cluster.server_guid))
         })
         .unwrap_or_else(|| ("HOLDFAST".to_owned(), Guid::ZERO));
-    let options = ServerConfig {
-        server_name: net_name,
-        domain_name: config.smb.workgroup.clone(),
-        failed_logons: Arc::clone(&rpc.failed_logons),
-        kerberos: rpc.smb_kerberos(),
-        domain_controllers: Some(Arc::clone(&rpc.domain) as _),
-        share_ios: Arc::clone(&rpc.share_ios),
-        break_silence: config.silence.of_break(),
-        limits: config.smb.limits.clone().within(descriptors::of_smb()),
-        ..ServerConfig::default()
-    };
+    let storage = Arc::new(Storage {
+        programs: config.programs.clone(),
+        store: store.clone(),
+    });
     let records = IncarnationStore::new(store.clone(), incarnation);
     let server = Server::new(
-        options,
+        options(config, rpc, net_name),
         server_guid,
         records.clone(),
         Arc::new(SystemClock),
-        Arc::new(open_backend),
+        storage.clone(),
     );
     server.secure_pipes(rpc.security(config, store));
     server.map_endpoints(Arc::clone(&rpc.endpoints));
     server.note_changes(Arc::new(rpc.audit.clone()));
     server.make_shares_with(Arc::new(rpc.shares.clone()));
+    let snapshots =
+        smb_server::snapshots::run(Arc::clone(&server), storage, records.clone(), ended.clone());
     *current.write() = Some(Arc::clone(&server));
     tracing::info!(incarnation = incarnation.0, "serving SMB");
     let tasks = TaskTracker::new();
@@ -174,6 +175,12 @@ async fn serve_incarnation(parts: &Parts, incarnation: Incarnation, ended: Cance
         ended.clone(),
     ));
     tasks.spawn(Arc::clone(shares).run(Arc::clone(&server), ended.clone()));
+    tasks.spawn(snapshots);
+    tasks.spawn(
+        ended
+            .clone()
+            .run_until_cancelled_owned(storage::check::free_deleted(store.clone())),
+    );
     tasks.close();
     // Its addresses take connections already.
     service_manager::serving();
@@ -182,11 +189,18 @@ async fn serve_incarnation(parts: &Parts, incarnation: Incarnation, ended: Cance
     tasks.wait().await;
 }
 
-fn open_backend(share: &ShareRecord) -> Result<Arc<dyn Backend>, BackendError> {
-    let ShareSettings { path, volume, .. } = &share.settings;
-    Ok(Arc::new(PosixBackend::open_share(
-        Path::new(path),
-        volume.marker,
-        volume.id,
-    )?))
+fn options(config: &Config, rpc: &Rpc, net_name: String) -> ServerConfig {
+    ServerConfig {
+        server_name: net_name,
+        domain_name: config.smb.workgroup.clone(),
+        failed_logons: Arc::clone(&rpc.failed_logons),
+        kerberos: rpc.smb_kerberos(),
+        domain_controllers: Some(Arc::clone(&rpc.domain) as _),
+        share_ios: Arc::clone(&rpc.share_ios),
+        break_silence: config.silence.of_break(),
+        limits: config.smb.limits.clone().within(descriptors::of_smb()),
+        links: Some(Arc::new(SystemLinks::new(config.smb.interfaces.clone()))),
+        change_notify: config.smb.change_notify,
+        ..ServerConfig::default()
+    }
 }

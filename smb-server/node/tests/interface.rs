@@ -65,6 +65,10 @@ fn whole_configurations() -> Vec<toml::Table> {
     config.smb.limits.connections += 1;
     config.hooks.directory = Some("/a".into());
     config.hooks.timeout_ms += 1;
+    (config.programs.snapshot, config.programs.quota) = (Some("/a".into()), Some("/a".into()));
+    config.smb.change_notify = false;
+    let interface = config.smb.interfaces.entry("NAME".to_owned()).or_default();
+    (interface.speed_mbit, interface.rss) = (std::num::NonZero::new(1), Some(true));
     let keytab = "/a".into();
     config.kerberos = Some(Kerberos { keytab });
     config.admin = Some(AdminConfig {

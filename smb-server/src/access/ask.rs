@@ -176,8 +176,13 @@ impl Asker {
         if security.stored == StoredDescriptor::Damaged {
             by_directory = by_directory.without(AccessMask::READ_ATTRIBUTES);
         }
-        (descriptor::maximal(&descriptor, &self.token, for_backup) | by_directory)
-            & self.through_share
+        let rights = (descriptor::maximal(&descriptor, &self.token, for_backup) | by_directory)
+            & self.through_share;
+        if at.path.snapshot().is_some() {
+            rights & super::OF_SNAPSHOT
+        } else {
+            rights
+        }
     }
 
     /// Asks to make a file or directory, or a stream.
@@ -347,6 +352,12 @@ impl Asker {
         to: &Reached,
         occupant: Occupant,
     ) -> Result<MayLink, Refusal> {
+        if from.snapshot().is_some() {
+            return Err(Refusal::new(
+                NtStatus::NOT_SAME_DEVICE,
+                "a previous version is copied, not linked",
+            ));
+        }
         self.check_new_name(to, false, occupant)?;
         Ok(MayLink {
             from: from.clone(),

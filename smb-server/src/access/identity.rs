@@ -9,7 +9,7 @@ use super::{domain_ids, token::Token};
 use crate::store::{Store, StoreExt as _};
 
 /// SIDs and numbers on disk.
-pub(super) trait Identities {
+pub(crate) trait Identities {
     /// The SID of a user on disk.
     fn of_uid(&self, uid: u32) -> Sid;
     /// The SID of a group on disk.

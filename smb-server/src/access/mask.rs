@@ -4,6 +4,8 @@ use smb_types::{AccessMask, NtStatus};
 
 use crate::error::Refusal;
 
+/// The most that is granted for a previous version.
+pub(crate) const OF_SNAPSHOT: AccessMask = AccessMask(FILE_GENERIC_READ.0 | FILE_GENERIC_EXECUTE.0);
 /// Bits that mean nothing in a DesiredAccess.
 const UNDEFINED: AccessMask = AccessMask(0x0CE0_FE00);
 /// GENERIC_READ of a file.

@@ -20,14 +20,16 @@ mod set_aside;
 mod share;
 pub mod share_acl;
 pub mod token;
+mod versions;
 
 pub(crate) use ask::{Asker, Intent, New, Occupant};
 pub(crate) use descriptor::{merge, needed_to_change, needed_to_read};
-pub(crate) use identity::Accounts;
-pub(crate) use mask::{FILE_GENERIC_READ, map_generic, resolve};
+pub(crate) use identity::{Accounts, Identities};
+pub(crate) use mask::{FILE_GENERIC_READ, OF_SNAPSHOT, map_generic, resolve};
 pub(crate) use names::{
     Allowed, MayCreate, MayLink, MayRename, MayRenameStream, Met, Names, Reached, Unproven,
 };
 pub(crate) use notify_rights::NotifyRight;
 pub(crate) use share::ShareRules;
 pub use token::{Privileges, Token};
+pub(crate) use versions::{Versions, open_snapshot};

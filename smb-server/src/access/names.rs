@@ -15,12 +15,16 @@ use smb_backend::{
 use smb_proto::security::SecurityDescriptor;
 use smb_types::{AccessMask, CreateAction, CreateDisposition};
 
-use super::notify_rights::RecentAnswers;
+use super::{
+    notify_rights::RecentAnswers,
+    versions::{Versions, keep_version},
+};
 
 /// The file system under a share, without a way to touch a name that was not asked for.
 #[derive(Debug)]
 pub(crate) struct Names {
     pub(super) backend: Arc<dyn Backend>,
+    pub(super) versions: Versions,
     /// As the file system was found when the share was opened.
     capabilities: Capabilities,
     /// For those who watch directories.
@@ -208,10 +212,11 @@ impl Names {
     }
 
     /// Over a backend, which is reached through this alone from now on.
-    pub(crate) fn new(backend: Arc<dyn Backend>) -> Self {
+    pub(crate) fn new(backend: Arc<dyn Backend>, versions: Versions) -> Self {
         Self {
             capabilities: backend.capabilities(),
             backend,
+            versions,
             lately: RecentAnswers::default(),
             is_swept: AtomicBool::new(false),
         }
@@ -232,9 +237,48 @@ impl Names {
         self.backend.descriptor_store()
     }
 
+    /// The quotas of users, if any are kept.
+    pub(crate) fn quotas(&self) -> Option<Arc<dyn smb_backend::Quotas>> {
+        self.backend.quotas()
+    }
+
+    /// The reparse point that a path is.
+    pub(crate) fn reparse_point(&self, at: &Reached) -> Result<Option<Vec<u8>>, BackendError> {
+        self.reparse_point_at(&at.path)
+    }
+
+    /// Tells whether the directory that holds a path is one: it takes no entries.
+    pub(crate) fn is_below_reparse_point(&self, at: &Reached) -> Result<bool, BackendError> {
+        let parent = at.path.parent().filter(|parent| !parent.is_root());
+        parent.map_or(Ok(false), |parent| {
+            Ok(self.reparse_point_at(&parent)?.is_some())
+        })
+    }
+
+    /// Tells whether a path exists and is no reparse point; for the server alone.
+    pub(crate) fn is_plain(&self, path: &RelPath) -> bool {
+        matches!(self.reparse_point_at(path), Ok(None))
+    }
+
+    fn reparse_point_at(&self, path: &RelPath) -> Result<Option<Vec<u8>>, BackendError> {
+        if !self
+            .read(path, |fs, path| fs.lookup(path))?
+            .metadata
+            .attributes
+            .contains(smb_types::FileAttributes::REPARSE_POINT)
+        {
+            return Ok(None);
+        }
+        let file = self.open_at(path, None, Want::PATH_ONLY)?.file;
+        file.extras()
+            .map_or(Ok(None), |extras| extras.reparse_point())
+    }
+
     /// Looks a name up.
     pub(crate) fn lookup(&self, at: &Reached) -> Result<Entry, BackendError> {
-        self.backend.lookup(&at.path)
+        let mut entry = self.read(&at.path, |fs, path| fs.lookup(path))?;
+        keep_version(&at.path, &mut entry.path);
+        Ok(entry)
     }
 
     /// Looks whether a name leads to an open file: its metadata, or None when it leads to another
@@ -244,12 +288,12 @@ impl Names {
         at: &Reached,
         file: &dyn BackendFile,
     ) -> Result<Option<Metadata>, BackendError> {
-        self.backend.look_again(&at.path, file)
+        self.read(&at.path, |fs, path| fs.look_again(path, file))
     }
 
     /// Lists the named streams of a file or directory.
     pub(crate) fn streams(&self, at: &Reached) -> Result<Vec<StreamInfo>, BackendError> {
-        self.backend.streams(&at.path)
+        self.read(&at.path, |fs, path| fs.streams(path))
     }
 
     /// Metadata of a named stream.
@@ -262,7 +306,9 @@ impl Names {
             must_be: MustBe::File,
             ..OpenHow::existing(Want::PATH_ONLY)
         };
-        Ok(self.backend.open_stream(&at.path, stream, &how)?.metadata)
+        Ok(self
+            .read(&at.path, |fs, path| fs.open_stream(path, stream, &how))?
+            .metadata)
     }
 
     /// Tells whether a directory has no entries.
@@ -305,10 +351,16 @@ impl Names {
         want: Want,
     ) -> Result<Unproven, BackendError> {
         let how = OpenHow::existing(want);
-        let opened = match stream {
-            Some(stream) => self.backend.open_stream(path, stream, &how)?,
-            None => self.backend.open(path, &how)?,
-        };
+        if want.write && path.snapshot().is_some() {
+            return Err(BackendError::AccessDenied {
+                path: path.to_string(),
+            });
+        }
+        let mut opened = self.read(path, |fs, path| match stream {
+            Some(stream) => fs.open_stream(path, stream, &how),
+            None => fs.open(path, &how),
+        })?;
+        keep_version(path, &mut opened.path);
         Ok(Unproven {
             file: opened.file,
             path: opened.path,
@@ -392,7 +444,9 @@ impl Names {
 
     /// Tells whether what has a name is being made, or was when its maker died.
     pub(crate) fn is_unfinished(&self, at: &Reached) -> Result<bool, BackendError> {
-        Ok(self.backend.security(&at.path)?.is_unfinished())
+        Ok(self
+            .read(&at.path, |fs, path| fs.security(path))?
+            .is_unfinished())
     }
 
     /// Renames.
@@ -466,7 +520,7 @@ impl Names {
 
     /// For decisions: what is kept about the rights to a name.
     pub(super) fn security(&self, path: &RelPath) -> Result<Security, BackendError> {
-        self.backend.security(path)
+        self.read(path, |fs, path| fs.security(path))
     }
 
     /// For decisions: the same of the directories on the way.
@@ -474,11 +528,15 @@ impl Names {
         &self,
         path: &RelPath,
     ) -> Result<Vec<Security>, BackendError> {
-        self.backend.security_on_the_way(path)
+        self.read(path, |fs, path| fs.security_on_the_way(path))
     }
 
     /// The same with what is there, if it was met.
     pub(super) fn walk(&self, path: &RelPath) -> Result<Walk, BackendError> {
-        self.backend.walk(path)
+        let mut walk = self.read(path, |fs, path| fs.walk(path))?;
+        if let Some(end) = &mut walk.end {
+            keep_version(path, &mut end.path);
+        }
+        Ok(walk)
     }
 }

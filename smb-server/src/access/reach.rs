@@ -40,7 +40,7 @@ impl Asker {
     /// Passes through the directories on the way to a path.
     fn pass(&self, path: &RelPath, on_the_way: &[Security]) -> Result<Reached, Refusal> {
         let mut parent = None;
-        let own = path.components().count();
+        let own = path.components().count() - usize::from(path.snapshot().is_some());
         for (depth, directory) in on_the_way.iter().enumerate() {
             // Behind the path's own directories come those of a link.
             let is_parent = depth + 1 == own;

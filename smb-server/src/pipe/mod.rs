@@ -1,5 +1,5 @@
-//! The pipes of IPC$ over the RPC runtime: `lsarpc`, `samr`, `srvsvc`, `wkssvc` and `epmapper`, fed
-//! by WRITE, READ and FSCTL_PIPE_TRANSCEIVE.
+//! The pipes of IPC$ over the RPC runtime: `lsarpc`, `samr`, `srvsvc`, `wkssvc`, `FssagentRpc` and
+//! `epmapper`, fed by WRITE, READ and FSCTL_PIPE_TRANSCEIVE.
 //!
 //! Knows nothing of NDR; the services are the runtime's, the shares come from the records.
 
@@ -7,6 +7,7 @@ mod accounts;
 mod in_use;
 mod opener;
 mod provider;
+mod shadow_copies;
 mod share_changes;
 
 use std::{sync::Arc, time::Duration};
@@ -15,6 +16,7 @@ use dcerpc_rs::{
     EndpointMap, InterfaceSet, PipeAssociation, PipeRead, SyntaxId,
     epm::{Endpoint, EndpointMapper, ServedAt},
     interface::{
+        fsrvp::{FSRVP, FsrvpStub},
         lsarpc::{self, LSARPC},
         mgmt::managed,
         samr::{self, SAMR},
@@ -41,7 +43,8 @@ pub use share_changes::ShareMaker;
 const PATIENCE: Duration = Duration::from_millis(20);
 
 /// The services behind pipes: pipe, interface, and what the endpoint mapper says about it.
-const SERVICES: [(&str, SyntaxId, &str); 4] = [
+const SERVICES: [(&str, SyntaxId, &str); 5] = [
+    ("FssagentRpc", FSRVP, "file server VSS agent"),
     ("lsarpc", LSARPC, "local security authority"),
     ("samr", SAMR, "security account manager"),
     ("srvsvc", SRVSVC, "server service"),
@@ -85,6 +88,10 @@ pub(crate) fn association<'a>(ctx: &RequestContext, pipe: &'a Pipe) -> &'a PipeA
             ("samr", _) => InterfaceSet::new().with(Arc::new(samr::interface(Arc::new(
                 Accounts::new(&ctx.server, opener.clone()),
             )))),
+            ("fssagentrpc", _) => {
+                let agent = shadow_copies::Agent::new(&ctx.server, opener.clone());
+                InterfaceSet::new().with(Arc::new(FsrvpStub(Arc::new(agent))))
+            }
             ("wkssvc", _) => InterfaceSet::new().with(Arc::new(wkssvc::interface(provider))),
             _ => InterfaceSet::new().with(Arc::new(srvsvc::interface_with_uses(
                 provider,

@@ -18,7 +18,7 @@ use crate::{
 pub(super) struct Opener {
     server: Weak<Server>,
     session: Weak<Session>,
-    address: SocketAddr,
+    pub(super) address: SocketAddr,
     identity: Option<Arc<Identity>>,
 }
 
@@ -51,11 +51,13 @@ impl Opener {
     }
 
     /// Tells whether a caller is who opened the pipe, and may administer the server now. One who
-    /// has authenticated in the bind is another.
+    /// has authenticated in the bind under another name is not; the rights are the session's.
     pub(super) fn is_administrator(&self, caller: Option<&Identity>) -> bool {
         let is_opener = caller
             .zip(self.identity.as_deref())
-            .is_some_and(|(caller, own)| std::ptr::eq(caller, own));
+            .is_some_and(|(caller, own)| {
+                !caller.is_anonymous && smb_types::upcase::eq_ignore_case(&caller.user, &own.user)
+            });
         let (Some(server), Some(session)) = (self.server.upgrade(), self.session.upgrade()) else {
             return false;
         };
@@ -64,6 +66,15 @@ impl Opener {
             && server
                 .token(&session)
                 .is_ok_and(|token| token.is_administrator())
+    }
+
+    /// Tells whether the session may make backups now. Windows authenticates its binds once more;
+    /// their calls come through this session all the same.
+    pub(super) fn may_back_up(&self, server: &Server) -> bool {
+        let session = self.session.upgrade().filter(|session| !session.is_ended());
+        session
+            .and_then(|session| server.token(&session).ok())
+            .is_some_and(|token| token.holds(crate::access::Privileges::BACKUP))
     }
 
     /// Notes what they have changed, or wanted to.

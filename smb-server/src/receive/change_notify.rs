@@ -25,6 +25,12 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     }
     ctx.check_charge(0, u64::from(request.output_buffer_length))?;
     let open = ctx.open(request.file_id)?;
+    if !ctx.server.config.change_notify {
+        return Err(Refusal::new(
+            NtStatus::NOT_IMPLEMENTED,
+            "smb.change_notify is off",
+        ));
+    }
     if open.pipe().is_some() || !open.is_directory {
         return Err(Refusal::invalid("only directories are watched"));
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use persistence_model::IoKind;
 use smb_backend::BackendFile;
 use smb_proto::message::flush::{FlushRequest, FlushResponse};
-use smb_types::AccessMask;
+use smb_types::{AccessMask, NtStatus};
 
 use super::{RequestContext, io, long_work::long_call};
 use crate::{error::Refusal, send::Response, state::Open};
@@ -37,16 +37,20 @@ async fn sync(
     file: &Arc<dyn BackendFile>,
 ) -> Result<(), Refusal> {
     let (file, open_to_sync) = (Arc::clone(file), Arc::clone(open));
-    let synced = move || {
-        open_to_sync.unsynced.lock().begin_sync();
-        let synced = file.flush();
-        if let Err(error) = &synced {
-            tracing::warn!(%error, "data of a client did not reach the disk, and it was told so: look at the share's file system");
-        }
-        let result = synced.map_err(|error| error.status());
-        open_to_sync.unsynced.lock().end_sync(result)
-    };
+    let synced = move || sync_now(&open_to_sync, &file);
     long_call(ctx, open, synced)
         .await?
         .map_err(|status| Refusal::new(status, "written data did not reach the disk"))
+}
+
+/// The call itself, which blocks.
+pub(crate) fn sync_now(open: &Open, file: &Arc<dyn BackendFile>) -> Result<(), NtStatus> {
+    open.unsynced.lock().begin_sync();
+    let synced = file.flush();
+    if let Err(error) = &synced {
+        tracing::warn!(%error, "data of a client did not reach the disk, and it was told so: look at the share's file system");
+    }
+    open.unsynced
+        .lock()
+        .end_sync(synced.map_err(|error| error.status()))
 }

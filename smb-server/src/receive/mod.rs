@@ -22,6 +22,7 @@ pub mod oplock_break;
 pub mod parent_lease;
 pub mod query_directory;
 pub mod query_info;
+mod quota;
 pub mod read;
 pub mod session_setup;
 pub mod set_info;

@@ -224,7 +224,6 @@ impl Listing<'_> {
     }
 
     // MS-FSA 2.1.5.6.3.3
-    // No file has a reparse point here: the server follows links itself.
     fn wire_entry(&self, entry: DirEntry, class: DirectoryClass) -> DirectoryEntry {
         let metadata = &entry.metadata;
         let ea_lengths = match entry.ea_lengths {
@@ -236,6 +235,12 @@ impl Listing<'_> {
             }
             None => Vec::new(),
         };
+        let extras = self.directory.extras().filter(|_| {
+            metadata
+                .attributes
+                .contains(smb_types::FileAttributes::REPARSE_POINT)
+        });
+        let reparse_point = extras.and_then(|extras| extras.reparse_point_of(&entry.name).ok()?);
         let short_name = if has_short_name(class) {
             short_name(&entry.name)
         } else {
@@ -251,7 +256,7 @@ impl Listing<'_> {
             allocation_size: metadata.allocation,
             file_attributes: metadata.attributes,
             ea_size: ea_size(&ea_lengths),
-            reparse_tag: 0,
+            reparse_tag: super::ioctl::reparse_tag(reparse_point),
             short_name,
             file_id: metadata.key.inode,
             file_id_128: file_id_128(metadata),

@@ -30,6 +30,38 @@ impl<'a> FileView<'a> {
         self.0.security()
     }
 
+    /// The buffer of its reparse point.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn reparse_point(self) -> Result<Option<Vec<u8>>> {
+        self.0
+            .extras()
+            .map_or(Ok(None), |extras| extras.reparse_point())
+    }
+
+    /// Whether the file system keeps checksums of it.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn has_checksums(self) -> Result<bool> {
+        self.0
+            .extras()
+            .map_or(Ok(false), |extras| extras.has_checksums())
+    }
+
+    /// Whether its backend has reparse points at all.
+    #[must_use]
+    pub fn has_extras(self) -> bool {
+        self.0.extras().is_some()
+    }
+
+    /// All and available bytes as seen from here, if the backend tells.
+    #[must_use]
+    pub fn room(self) -> Option<(u64, u64)> {
+        self.0.extras()?.room().ok()
+    }
+
     /// The named streams.
     ///
     /// # Errors

@@ -117,6 +117,8 @@ pub struct Open {
     pub notify_wake: tokio::sync::Notify,
     /// CurrentByteOffset (FilePositionInformation).
     pub position: AtomicU64,
+    /// The user on disk with which a listing of quotas goes on.
+    pub(crate) next_quota: AtomicU64,
     /// FileModeInformation: options that can be changed after the CREATE.
     pub mode: AtomicU32,
     /// Its place among its user's opens, until it is in no table any more.
@@ -231,6 +233,7 @@ impl Open {
             notify: Mutex::new(NotifyState::default()),
             notify_wake: tokio::sync::Notify::new(),
             position: AtomicU64::new(0),
+            next_quota: AtomicU64::new(0),
             mode: AtomicU32::new((parts.create_options & MODE_OPTIONS).0),
             place: Mutex::new(None),
             modified: AtomicBool::new(false),

@@ -31,7 +31,7 @@ use super::{
     connection_table::{ConnectionTable, Entered, LogonPlace, LogonTable},
     open::Open,
     session::Session,
-    share::{Share, ShareKind},
+    share::Share,
     share_health::ShareHealth,
     waits::Waits,
 };
@@ -78,6 +78,8 @@ pub struct Server {
     pub clients: ClientTable,
     /// Who watches directories.
     pub notify: NotifyRegistry,
+    /// Snapshots that this node is making.
+    pub snapshots: crate::snapshots::Snapshots,
     /// Who waits for a file to be let go.
     pub file_watches: Arc<FileWatches>,
     /// Requests that wait for a file to be let go.
@@ -157,18 +159,6 @@ impl Server {
         clock: Arc<dyn Clock>,
         backends: Arc<dyn BackendFactory>,
     ) -> Arc<Self> {
-        let ipc = Share {
-            share_id: ShareId(0),
-            volume: 0,
-            name: "IPC$".to_owned(),
-            directory: String::new(),
-            kind: ShareKind::Pipe,
-            io: None,
-            is_ca: false,
-            is_scaleout: false,
-            is_asymmetric: false,
-            encrypt_data: Arc::default(),
-        };
         let refusals = Refusals::new(&config.limits);
         let room_before_logon = Arc::new(Semaphore::new(config.limits.bytes_before_logon >> 10));
         let sockets = Arc::new(Semaphore::new(
@@ -180,6 +170,7 @@ impl Server {
             store,
             clients: ClientTable::default(),
             notify: NotifyRegistry::default(),
+            snapshots: Default::default(),
             file_watches: Arc::default(),
             waits: Arc::default(),
             requests: crate::metrics::Requests::default(),
@@ -206,7 +197,7 @@ impl Server {
             volumes: Mutex::new(BTreeMap::new()),
             share_health: ShareHealth::default(),
             accounts_changed: AtomicU64::new(0),
-            ipc: Arc::new(ipc),
+            ipc: Arc::new(Share::ipc()),
             creates_under_way: Mutex::new(BTreeSet::new()),
             pipe_security: OnceLock::new(),
             changes: OnceLock::new(),

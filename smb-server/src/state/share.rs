@@ -47,6 +47,22 @@ pub struct Share {
 }
 
 impl Share {
+    /// IPC$.
+    pub(super) fn ipc() -> Self {
+        Self {
+            share_id: ShareId(0),
+            volume: 0,
+            name: "IPC$".to_owned(),
+            directory: String::new(),
+            kind: ShareKind::Pipe,
+            io: None,
+            is_ca: false,
+            is_scaleout: false,
+            is_asymmetric: false,
+            encrypt_data: Arc::default(),
+        }
+    }
+
     /// The file system below it, as far as its names go.
     #[must_use]
     pub(crate) fn names(&self) -> Option<&Arc<Names>> {

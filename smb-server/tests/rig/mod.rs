@@ -11,6 +11,7 @@
 pub mod domain;
 pub mod linux;
 pub mod machine;
+pub mod requests;
 
 use std::{
     net::{IpAddr, SocketAddr},

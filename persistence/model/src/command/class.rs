@@ -58,6 +58,7 @@ impl Command {
                 Class::Persistent
             }
             Self::Address(change) => change.class(),
+            Self::Snapshot(..) | Self::Shadow(..) => Class::Persistent,
             // It is needed after the next time without a leader.
             Self::DateNote(_) => Class::Persistent,
             // It speaks of the node's present incarnation only, and the node says it again.

@@ -184,6 +184,8 @@ impl Command {
             }
             // They end sessions, and close what is open.
             Self::ShareRemove { .. }
+            | Self::Snapshot(..)
+            | Self::Shadow(..)
             | Self::UserSetPassword { .. }
             | Self::UserEnable { .. }
             | Self::UserRemove { .. } => everywhere(Subject::AllOpens),

@@ -30,7 +30,9 @@ pub(crate) mod rename;
 mod replay;
 pub mod request;
 pub(crate) mod session;
+pub(crate) mod shadow;
 pub(crate) mod share;
+pub(crate) mod snapshot;
 pub(crate) mod token;
 pub(crate) mod user;
 
@@ -54,6 +56,8 @@ pub use request::{
     BreakTarget, DisconnectReason, IoKind, OpenRequest, ReclaimKind, ReclaimLease, ReclaimRequest,
     RequestedDurability, RequestedLease, RequestedOplock,
 };
+pub use shadow::ShadowCommand;
+pub use snapshot::{SCHEDULED_MAX, SNAPSHOTS_MAX, SnapshotCommand};
 pub use user::is_account_name;
 
 /// A change of the shared state.
@@ -549,6 +553,10 @@ pub enum Command {
     },
     /// A change of the public addresses. → Done | Rejected
     Address(AddressCommand),
+    /// A change of a share's snapshots. → Done | Rejected
+    Snapshot(ShareId, SnapshotCommand),
+    /// A step of a shadow copy set. → Done | Rejected
+    Shadow(Guid, ShadowCommand),
 }
 
 impl Command {
@@ -560,6 +568,7 @@ impl Command {
             Self::DateNote(_) => 2,
             Self::Delegate { .. } | Self::BringOpens { .. } | Self::Consented { .. } => 3,
             Self::Address(_) => 4,
+            Self::Snapshot(..) | Self::Shadow(..) => 5,
             _ => FORMAT_VERSION,
         }
     }

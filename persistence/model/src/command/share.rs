@@ -27,20 +27,7 @@ pub(crate) fn add(
         SharePlacement::AllNodes => None,
         SharePlacement::Owner(wanted) => Some(able(state, None, wanted, None)?),
     };
-    let bad = |c: char| c.is_control() || "\"/\\[]:|<>+=;,*?".contains(c);
-    if name.is_empty()
-        || name.chars().count() > NAME_CHARS_MAX
-        || name.contains(bad)
-        || name.eq_ignore_ascii_case("IPC$")
-    {
-        return reject(Rejection::InvalidName);
-    }
-    if state.share_by_name(name).is_some() {
-        return reject(Rejection::Exists);
-    }
-    if state.shares.len() >= SHARES_MAX {
-        return reject(Rejection::LimitReached);
-    }
+    check_new(state, name, 1)?;
     let cluster = state
         .cluster
         .as_mut()
@@ -60,6 +47,25 @@ pub(crate) fn add(
     state.touch(RecordKey::Share(id));
     fx.event(Event::ShareChanged { share: id });
     Ok(Outcome::ShareAdded { share: id })
+}
+
+/// Checks that a share can have this name, and that there is room for so many more.
+pub(super) fn check_new(state: &State, name: &str, count: usize) -> CommandResult<()> {
+    let bad = |c: char| c.is_control() || "\"/\\[]:|<>+=;,*?".contains(c);
+    if name.is_empty()
+        || name.chars().count() > NAME_CHARS_MAX
+        || name.contains(bad)
+        || name.eq_ignore_ascii_case("IPC$")
+    {
+        return reject(Rejection::InvalidName);
+    }
+    if state.share_by_name(name).is_some() {
+        return reject(Rejection::Exists);
+    }
+    if state.shares.len() + count > SHARES_MAX {
+        return reject(Rejection::LimitReached);
+    }
+    Ok(())
 }
 
 /// Another owner. What clients have open stays open wherever it is: they are told where to go, and
@@ -128,6 +134,13 @@ pub(crate) fn change(
     let Some(before) = state.share(id).map(|share| &share.settings) else {
         return reject(Rejection::NoSuchShare);
     };
+    let (was, is) = (
+        (&before.path, before.read_only),
+        (&settings.path, settings.read_only),
+    );
+    if was != is && state.exposed_by(id).is_some() {
+        return reject(Rejection::ShadowCopy);
+    }
     if *before != *instead_of || (before.path != settings.path && !may_move(state, id)) {
         return reject(Rejection::Changed);
     }
@@ -221,8 +234,18 @@ fn hand_out_deletes(state: &mut State, fx: &mut Effects, share: ShareId) {
 }
 
 pub(crate) fn remove(state: &mut State, fx: &mut Effects, id: ShareId) -> CommandResult {
-    if state.shares.remove(&id).is_none() {
+    if state.share(id).is_none() {
         return reject(Rejection::NoSuchShare);
+    }
+    discard(state, fx, id);
+    super::shadow::forget_share(state, fx, id);
+    Ok(Outcome::Done)
+}
+
+/// Removes a share, if it is there, and closes its opens.
+pub(super) fn discard(state: &mut State, fx: &mut Effects, id: ShareId) {
+    if state.shares.remove(&id).is_none() {
+        return;
     }
     state.touch(RecordKey::Share(id));
     for open in state.opens_of_share(id) {
@@ -243,5 +266,4 @@ pub(crate) fn remove(state: &mut State, fx: &mut Effects, id: ShareId) -> Comman
         state.touch(RecordKey::Node(node));
     }
     fx.event(Event::ShareChanged { share: id });
-    Ok(Outcome::Done)
 }

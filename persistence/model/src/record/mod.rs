@@ -18,8 +18,10 @@ pub mod open;
 pub mod open_set;
 pub mod public_address;
 pub mod session;
+pub mod shadow_set;
 pub mod share;
 pub mod small_list;
+pub mod snapshots;
 pub mod token;
 pub mod user;
 
@@ -40,9 +42,14 @@ pub use open::{AppInstance, Away, Durability, Open, OpenState, Oplock, Owner};
 pub use open_set::OpenSet;
 pub use public_address::{AddressFinding, AddressHolder, PublicAddress};
 pub use session::Session;
+pub use shadow_set::{ShadowCopy, ShadowSet, ShadowStatus};
 pub use share::{
     Coherence, Network, OnBreakTimeout, Share, SharePlacement, ShareSettings, ShareTrouble, Volume,
 };
 pub use small_list::SmallList;
+pub use snapshots::{
+    Retention, ShareSnapshots, Snapshot, SnapshotContent, SnapshotMethod, SnapshotOrigin,
+    SnapshotState,
+};
 pub use token::JoinToken;
 pub use user::{LogonFailures, UnixUser, User};

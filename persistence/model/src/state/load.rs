@@ -12,7 +12,8 @@ use super::{RecordKey, State};
 use crate::codec::{self, DecodeError, Kind};
 use crate::record::{
     AdminToken, ClientBlock, Cluster, Dates, Delegation, Domain, FileState, Group, JoinToken,
-    LockPage, Node, Open, PendingDelete, PublicAddress, Session, Share, User,
+    LockPage, Node, Open, PendingDelete, PublicAddress, Session, ShadowSet, Share, ShareSnapshots,
+    User,
 };
 
 /// A stored record that is decoded, and not yet part of a state.
@@ -39,6 +40,8 @@ enum Record {
     LockPage(LockPage),
     Delegation(Delegation),
     PublicAddress(PublicAddress),
+    Snapshots(ShareSnapshots),
+    ShadowSet(ShadowSet),
 }
 
 /// A state in the making.
@@ -100,6 +103,10 @@ impl Record {
             Self::Delegation(codec::decode(Kind::Delegation, value)?)
         } else if kind == Kind::PublicAddress as u8 {
             Self::PublicAddress(codec::decode(Kind::PublicAddress, value)?)
+        } else if kind == Kind::Snapshots as u8 {
+            Self::Snapshots(codec::decode(Kind::Snapshots, value)?)
+        } else if kind == Kind::ShadowSet as u8 {
+            Self::ShadowSet(codec::decode(Kind::ShadowSet, value)?)
         } else {
             return Err(DecodeError::Key);
         };
@@ -129,6 +136,8 @@ impl Record {
             Self::LockPage(r) => RecordKey::LockPage(r.open, r.number),
             Self::Delegation(r) => RecordKey::Delegation(r.file),
             Self::PublicAddress(r) => RecordKey::PublicAddress(r.address),
+            Self::Snapshots(r) => RecordKey::Snapshots(r.share),
+            Self::ShadowSet(r) => RecordKey::ShadowSet(r.id),
         }
     }
 }
@@ -176,6 +185,8 @@ impl Loader {
             Record::LockPage(r) => state.load_lock_page(r),
             Record::Delegation(r) => state.delegations.insert(r.file, r).is_none(),
             Record::PublicAddress(r) => state.public_addresses.insert(r.address, r).is_none(),
+            Record::Snapshots(r) => state.snapshots.insert(r.share, r).is_none(),
+            Record::ShadowSet(r) => state.shadow_sets.insert(r.id, r).is_none(),
         };
         if is_new {
             Ok(())

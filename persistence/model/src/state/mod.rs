@@ -12,17 +12,20 @@ mod local_opens;
 mod locks;
 mod pending_breaks;
 mod read;
+mod snapshots;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use smb_types::Guid;
+
 use crate::codec::{self, DecodeError, Kind};
 use crate::id::{FileKey, NodeId, OpenId, SessionId, ShareId};
 use crate::record::{
     AdminToken, ClientBlock, Cluster, Dates, Delegation, DeleteId, Domain, FileState, Group,
-    JoinToken, Network, Node, Open, PendingDelete, PublicAddress, Session, Share, User,
-    lock_page::LockPages,
+    JoinToken, Network, Node, Open, PendingDelete, PublicAddress, Session, ShadowSet, Share,
+    ShareSnapshots, User, lock_page::LockPages,
 };
 pub use accounts::Account;
 use hash::Table;
@@ -51,6 +54,8 @@ pub(crate) enum RecordKey {
     LockPage(OpenId, u32),
     Delegation(Option<FileKey>),
     PublicAddress(IpAddr),
+    Snapshots(ShareId),
+    ShadowSet(Guid),
 }
 
 /// The replicated state. Changed by `apply` only.
@@ -76,6 +81,8 @@ pub struct State {
     /// By file; that of all files is under None.
     pub(crate) delegations: BTreeMap<Option<FileKey>, Delegation>,
     pub(crate) public_addresses: BTreeMap<IpAddr, PublicAddress>,
+    pub(crate) snapshots: BTreeMap<ShareId, ShareSnapshots>,
+    pub(crate) shadow_sets: BTreeMap<Guid, ShadowSet>,
     /// Locks that do not fit into the records of their opens: see `locks.rs`.
     lock_pages: Table<OpenId, Box<LockPages>>,
     /// How many they are.
@@ -124,6 +131,8 @@ impl PartialEq for State {
             && self.dates == o.dates
             && self.delegations == o.delegations
             && self.public_addresses == o.public_addresses
+            && self.snapshots == o.snapshots
+            && self.shadow_sets == o.shadow_sets
             && self.lock_pages == o.lock_pages
     }
 }
@@ -193,7 +202,9 @@ impl State {
                 self.public_addresses
                     .keys()
                     .map(|k| RecordKey::PublicAddress(*k)),
-            );
+            )
+            .chain(self.snapshots.keys().map(|k| RecordKey::Snapshots(*k)))
+            .chain(self.shadow_sets.keys().map(|k| RecordKey::ShadowSet(*k)));
         keys.filter_map(|k| self.encode_record(&k).map(|v| (k.to_bytes(), v)))
             .collect()
     }
@@ -273,6 +284,14 @@ impl State {
                 .public_addresses
                 .get(k)
                 .map(|r| codec::encode(Kind::PublicAddress, r)),
+            RecordKey::Snapshots(k) => self
+                .snapshots
+                .get(k)
+                .map(|r| codec::encode(Kind::Snapshots, r)),
+            RecordKey::ShadowSet(k) => self
+                .shadow_sets
+                .get(k)
+                .map(|r| codec::encode(Kind::ShadowSet, r)),
         }
     }
 }
@@ -312,6 +331,8 @@ impl RecordKey {
                 Kind::LockPage,
                 &[&open.0.to_be_bytes()[..], &number.to_be_bytes()].concat(),
             ),
+            Self::Snapshots(k) => with(Kind::Snapshots, &k.0.to_be_bytes()),
+            Self::ShadowSet(k) => with(Kind::ShadowSet, &k.0),
             // IPv4 before IPv6, as addresses sort.
             Self::PublicAddress(IpAddr::V4(v4)) => {
                 with(Kind::PublicAddress, &[&[4], &v4.octets()[..]].concat())

@@ -9,8 +9,8 @@ use smb_types::FileAttributes;
 
 use super::data::Data;
 use super::{Contents, Inode, Volume, set_eas};
-use crate::api::copy_through;
 use crate::meta::{STORED_ATTRIBUTES, visible_attributes};
+use crate::piecewise::copy_through;
 use crate::xname::{self, STREAM_BYTES_MAX};
 use crate::{
     BackendError, BackendFile, DirEntry, Ea, FileKey, FileKind, Metadata, Overwrite, Range, Result,

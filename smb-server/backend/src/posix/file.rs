@@ -1,6 +1,7 @@
 //! An open file or directory: one descriptor, kept from open to drop.
 
 mod at_hand;
+mod extras;
 mod listing;
 mod ranges;
 mod room;
@@ -17,7 +18,7 @@ use rustix::fs::{self, OFlags, SeekFrom, Statx, Timespec, Timestamps};
 use rustix::io::{self, Errno, ReadWriteFlags};
 use smb_types::{FileAttributes, FileTime};
 
-use super::node::{Node, key_of, kind_of};
+use super::node::{Node, kind_of};
 use super::shared::{Shared, change_dosattrib};
 use crate::meta::STORED_ATTRIBUTES;
 use crate::{
@@ -81,8 +82,8 @@ impl PosixFile {
     pub(super) fn new(shared: Arc<Shared>, node: Node, stat: &Statx) -> Self {
         Self {
             shared,
+            key: node.key_of(stat),
             node,
-            key: key_of(stat),
             kind: kind_of(stat),
         }
     }
@@ -141,6 +142,19 @@ impl PosixFile {
     fn set_times(&self, times: &Timestamps) -> Result<()> {
         self.node
             .set_times(times, self.shared.capabilities.single_times)
+    }
+
+    /// Most files have nothing to lose, and need not be held for it.
+    fn strip(&self) -> Result<()> {
+        let has_annex = self
+            .node
+            .xattrs()?
+            .iter()
+            .any(|xattr| xattr == super::large::POINTER);
+        let _held = has_annex
+            .then(|| self.shared.hold(&self.node))
+            .transpose()?;
+        self.node.strip()
     }
 
     fn too_large(&self) -> BackendError {
@@ -339,14 +353,16 @@ impl BackendFile for PosixFile {
             self.check_room(with.allocation, &self.node.statx()?)?;
         }
         self.truncate(fd.as_fd(), 0)?;
-        self.node.strip()?;
+        self.strip()?;
         match change_dosattrib(&self.shared, &self.node, |attributes, _| {
             *attributes = with.attributes & STORED_ATTRIBUTES
         }) {
             Ok(()) | Err(BackendError::NotSupported { .. }) => {}
             Err(e) => return Err(e),
         }
-        self.node.set_eas(&with.eas)?;
+        if !with.eas.is_empty() {
+            self.set_eas(&with.eas)?;
+        }
         if let Err(refused) = self.reserve(fd.as_fd(), with.allocation) {
             // Some of the room may have been given.
             self.truncate(fd.as_fd(), 0)?;
@@ -366,8 +382,9 @@ impl BackendFile for PosixFile {
         if set.attributes.is_some() || set.creation.is_some() {
             change_dosattrib(&self.shared, &self.node, |attributes, creation| {
                 if let Some(new) = set.attributes {
-                    *attributes =
-                        (new & STORED_ATTRIBUTES) | (*attributes & FileAttributes::SPARSE_FILE);
+                    *attributes = (new & STORED_ATTRIBUTES)
+                        | (*attributes
+                            & (FileAttributes::SPARSE_FILE | FileAttributes::REPARSE_POINT));
                 }
                 *creation = set.creation.unwrap_or(*creation);
             })?;
@@ -468,6 +485,10 @@ impl BackendFile for PosixFile {
         length: u64,
     ) -> Result<u64> {
         self.copy_range(offset, source, source_offset, length)
+    }
+
+    fn extras(&self) -> Option<&dyn crate::FileExtras> {
+        Some(self)
     }
 
     fn as_any(&self) -> &dyn Any {

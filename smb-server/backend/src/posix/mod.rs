@@ -11,6 +11,7 @@ mod coherence;
 mod errno;
 mod file;
 mod give_name;
+mod large;
 mod lease;
 pub(crate) mod mapped_names;
 mod marker;
@@ -19,12 +20,17 @@ mod names;
 mod node;
 mod observer;
 mod open;
+mod program;
+mod quota;
 mod rename;
 mod resolve;
 mod root_file;
 mod shared;
+mod snapshot;
+mod sparse_copy;
 mod stale_handles;
 mod stream;
+mod tree;
 mod update_lock;
 mod volumes;
 mod way;
@@ -41,7 +47,7 @@ use smb_types::Guid;
 use self::errno::{error, walk_error};
 use self::file::PosixFile;
 use self::names::KnownNames;
-use self::node::{Node, STATX, creation_of, key_of, kind_of};
+use self::node::{Home, Node, STATX, creation_of, kind_of};
 use self::resolve::{Resolved, for_each_raw, open_beneath, spell};
 use self::root_file::RootFile;
 use self::shared::{Descriptors, Shared, attribute_bytes, umask};
@@ -59,6 +65,7 @@ use crate::{
     FileKind, Metadata, MustBe, OpenHow, Opened, RelPath, Result, Security, Stability, StreamInfo,
     VolumeInfo, Walk,
 };
+pub use large::{LargeValues, check_large_values, has_retired_values};
 pub use lease::waits_for_program;
 pub use marker::{
     RootId, RootStatus, ensure_marker, inspect_root, is_same_directory, is_same_volume,
@@ -66,6 +73,7 @@ pub use marker::{
 };
 pub use mounts::MountPoints;
 pub use observer::{Observed, Observer, OutsideChange, OutsideKind};
+pub use snapshot::{SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
 pub use volumes::{forget_unmounted, set_share_roots};
 /// The posix backend.
 #[derive(Clone, Debug)]
@@ -95,11 +103,11 @@ impl PosixBackend {
             Some(_) => {}
         }
         let claim = Claim::new(&marker::stat(&root)?, volume);
-        Self::over(root, Some(claim), directory)
+        Self::over(root, Some((claim, volume)), directory)
     }
 
     /// Needs Linux 5.6 (`openat2`).
-    fn over(root: OwnedFd, claim: Option<Claim>, directory: &Path) -> Result<Self> {
+    fn over(root: OwnedFd, claim: Option<(Claim, u64)>, directory: &Path) -> Result<Self> {
         let shown = directory.display().to_string();
         open_beneath(
             root.as_fd(),
@@ -115,8 +123,15 @@ impl PosixBackend {
         let streams = OpenStreams::default();
         let holds = UpdateLocks::new();
         let root_file = RootFile::default();
+        let (root, (claim, volume)) = (Arc::new(root), claim.unzip());
+        let large = large::LargeStore {
+            root: Arc::clone(&root),
+            volume,
+            is_snapshot: false,
+            condition: Default::default(),
+        };
         let shared = Shared {
-            root: Arc::new(root),
+            root,
             _claim: claim,
             holds,
             names,
@@ -125,7 +140,14 @@ impl PosixBackend {
             capabilities,
             tells_at_hand: AtomicBool::new(true),
             root_file,
-            attribute_bytes,
+            home: Arc::new(Home {
+                attribute_bytes,
+                large,
+                snapshot: None,
+            }),
+            snapshots: Default::default(),
+            origin: None,
+            quota_program: None,
             umask: umask(),
         };
         Ok(Self {
@@ -221,7 +243,7 @@ impl Backend for Attempt<'_> {
         let vfs = fs::fstatvfs(&self.shared.root).map_err(|e| error("statvfs", "", e))?;
         let stat = fs::statx(&self.shared.root, "", AtFlags::EMPTY_PATH, STATX)
             .map_err(|e| error("statx", "", e))?;
-        let id = volumes::of(&stat).id;
+        let id = self.shared.root_node(false).key_of(&stat).volume;
         Ok(VolumeInfo {
             total_bytes: vfs.f_blocks.saturating_mul(vfs.f_frsize),
             free_bytes: vfs.f_bfree.saturating_mul(vfs.f_frsize),
@@ -233,7 +255,9 @@ impl Backend for Attempt<'_> {
             sector_bytes: 512,
             name_units_max: u32::try_from(vfs.f_namemax).unwrap_or(255).min(255),
             read_only: vfs.f_flag.contains(fs::StatVfsMountFlags::RDONLY),
-            root: Some(RootId::of(&self.shared.root)?),
+            root: Some(RootId::of(
+                self.shared.origin.as_ref().unwrap_or(&self.shared.root),
+            )?),
         })
     }
 
@@ -284,7 +308,7 @@ impl Backend for Attempt<'_> {
     fn finish_creation(&self, path: &RelPath, expected: FileKey, with: &CreateArgs) -> Result<()> {
         let (node, path) = self.node(path)?;
         let stat = node.statx()?;
-        if key_of(&stat) != expected {
+        if node.key_of(&stat) != expected {
             return Err(BackendError::KeyMismatch {
                 path: path.as_str().to_owned(),
             });
@@ -334,14 +358,14 @@ impl Backend for Attempt<'_> {
         };
         {
             let stat = node.statx()?;
-            if expected.is_some_and(|key| key.base() != key_of(&stat)) {
+            if expected.is_some_and(|key| key.base() != node.key_of(&stat)) {
                 return Err(BackendError::KeyMismatch {
                     path: format!("{path}:{stream}"),
                 });
             }
             let _held = self.shared.hold(&node)?;
             let (xattr, _) = node.find_stream(stream)?.ok_or_else(missing)?;
-            if !node.remove_xattr(&xattr)? {
+            if !node.remove_value(&xattr)? {
                 return Err(missing());
             }
         }
@@ -365,15 +389,13 @@ impl Backend for Attempt<'_> {
                 path: format!("{path}:{to}"),
             });
         }
-        let value = node.xattr(&old)?.ok_or_else(missing)?;
-        node.set_xattr(&new, &value)?;
+        node.rename_value(&old, &new)?;
         if let Some(other) = taken.filter(|x| *x != new) {
-            node.remove_xattr(&other)?;
+            node.remove_value(&other)?;
         }
-        node.remove_xattr(&old)?;
         self.shared
             .streams
-            .renamed(key_of(&node.statx()?), &old, &new);
+            .renamed(node.key_of(&node.statx()?), &old, &new);
         Ok(())
     }
 

@@ -16,6 +16,7 @@ use rustix::io::Errno;
 use smb_types::{FileAttributes, FileTime};
 
 use super::errno::error;
+use super::large::LargeStore;
 use super::lease;
 use super::volumes::{self, SUBVOLUME};
 use crate::dosattrib::{self, DosAttrib};
@@ -49,12 +50,21 @@ pub(super) struct Node {
     pub(super) path: String,
     pub(super) readable: bool,
     pub(super) writable: bool,
+    pub(super) home: Arc<Home>,
+}
+
+/// Common to all files below one root.
+#[derive(Debug)]
+pub(super) struct Home {
     /// What the file system counts among a file's blocks for its attributes, in bytes.
     pub(super) attribute_bytes: u64,
+    pub(super) large: LargeStore,
+    /// The volume id of a snapshot: its files may have device and inode of their origins.
+    pub(super) snapshot: Option<u64>,
 }
 
 impl Node {
-    fn proc_path(&self) -> String {
+    pub(super) fn proc_path(&self) -> String {
         format!("/proc/self/fd/{}", self.fd.as_raw_fd())
     }
 
@@ -86,6 +96,15 @@ impl Node {
         fs::statx(&self.fd, "", AtFlags::EMPTY_PATH, STATX).map_err(|e| self.error("statx", e))
     }
 
+    /// The key that callers know it by.
+    pub(super) fn key_of(&self, stat: &Statx) -> FileKey {
+        let key = key_of(stat);
+        FileKey {
+            volume: self.home.snapshot.unwrap_or(key.volume),
+            ..key
+        }
+    }
+
     pub(super) fn metadata(&self) -> Result<Metadata> {
         let stat = self.statx()?;
         Ok(self.metadata_of(&stat, self.dosattrib()))
@@ -100,11 +119,11 @@ impl Node {
         // attribute at all.
         let stored = dos.attributes.unwrap_or(FileAttributes::NONE);
         Metadata {
-            key: key_of(stat),
+            key: self.key_of(stat),
             kind,
             size: if is_file { stat.stx_size } else { 0 },
             allocation: if is_file {
-                let taken = allocation_of(stat, self.attribute_bytes);
+                let taken = allocation_of(stat, self.home.attribute_bytes);
                 shown_allocation(taken, stored, stat.stx_size, stat.stx_blksize.into())
             } else {
                 0
@@ -131,7 +150,7 @@ impl Node {
     }
 
     pub(super) fn set_dosattrib(&self, value: DosAttrib) -> Result<()> {
-        self.set_xattr(dosattrib::XATTR_NAME, &value.encode())
+        self.set_fixed_xattr(dosattrib::XATTR_NAME, &value.encode())
     }
 
     /// `each_alone`: whether the file system sets one of the two times without the other
@@ -179,7 +198,15 @@ impl Node {
         let stored = match xattr.map(|xattr| self.xattr(xattr)).transpose()?.flatten() {
             None => StoredDescriptor::None,
             Some(value) => {
-                ntacl::decode(&value).map_or(StoredDescriptor::Damaged, StoredDescriptor::Bytes)
+                let value = self
+                    .home
+                    .large
+                    .descriptor(value)
+                    .map_err(|e| self.error("reading a large descriptor", e))?;
+                value
+                    .as_deref()
+                    .and_then(ntacl::decode)
+                    .map_or(StoredDescriptor::Damaged, StoredDescriptor::Bytes)
             }
         };
         let kind = kind_of(&stat);
@@ -191,7 +218,7 @@ impl Node {
             }
         }
         Ok(Security {
-            key: key_of(&stat),
+            key: self.key_of(&stat),
             kind,
             stored,
             uid: stat.stx_uid,
@@ -231,7 +258,7 @@ impl Node {
             op: "a security descriptor without header",
             path: self.path.clone(),
         };
-        self.set_xattr(
+        self.set_descriptor_value(
             xattr.ok_or_else(unsupported)?,
             &ntacl::encode(descriptor).ok_or_else(invalid)?,
         )
@@ -325,12 +352,12 @@ impl Node {
 
     pub(super) fn eas(&self) -> Result<Vec<Ea>> {
         let mut eas = Vec::new();
-        for xattr in self.xattrs()? {
+        for xattr in self.value_names()? {
             let Some(ea) = xname::ea_of(&xattr) else {
                 continue;
             };
             // It may be gone since the list was made.
-            if let Some(value) = self.xattr(&xattr)? {
+            if let Some(value) = self.value(&xattr)? {
                 eas.push(Ea {
                     name: ea.to_owned(),
                     value,
@@ -346,14 +373,14 @@ impl Node {
         }
         for ea in eas {
             let there = self
-                .xattrs()?
+                .value_names()?
                 .into_iter()
                 .find(|x| xname::ea_of(x).is_some_and(|n| name::eq_ignore_case(n, &ea.name)));
             match (there, ea.value.is_empty()) {
-                (Some(x), true) => drop(self.remove_xattr(&x)?),
+                (Some(x), true) => drop(self.remove_value(&x)?),
                 (None, true) => {}
-                (Some(x), false) => self.set_xattr(&x, &ea.value)?,
-                (None, false) => self.set_xattr(&xname::of_ea(&ea.name, &self.path)?, &ea.value)?,
+                (Some(x), false) => self.set_value(&x, &ea.value)?,
+                (None, false) => self.set_value(&xname::of_ea(&ea.name, &self.path)?, &ea.value)?,
             }
         }
         Ok(())
@@ -361,12 +388,11 @@ impl Node {
 
     pub(super) fn streams(&self) -> Result<Vec<StreamInfo>> {
         let mut streams = Vec::new();
-        for xattr in self.xattrs()? {
+        for xattr in self.value_names()? {
             let Some(stream) = xname::stream_of(&xattr) else {
                 continue;
             };
-            if let Some(value) = self.xattr(&xattr)? {
-                let size = (value.len() as u64).saturating_sub(1);
+            if let Some(size) = self.stream_size(&xattr)? {
                 streams.push(StreamInfo {
                     name: stream.to_owned(),
                     size,
@@ -380,7 +406,7 @@ impl Node {
     /// The extended attribute that holds a stream, and its name as stored.
     pub(super) fn find_stream(&self, stream: &str) -> Result<Option<(String, String)>> {
         let exact = xname::of_stream(stream, &self.path)?;
-        let xattrs = self.xattrs()?;
+        let xattrs = self.value_names()?;
         if xattrs.contains(&exact) {
             return Ok(Some((exact, stream.to_owned())));
         }
@@ -392,11 +418,14 @@ impl Node {
         }))
     }
 
-    /// Removes all named streams and EAs.
+    /// Removes all named streams and EAs, and the reparse point.
     pub(super) fn strip(&self) -> Result<()> {
-        for xattr in self.xattrs()? {
-            if xname::stream_of(&xattr).is_some() || xname::ea_of(&xattr).is_some() {
-                self.remove_xattr(&xattr)?;
+        for xattr in self.value_names()? {
+            if xattr == xname::REPARSE_POINT
+                || xname::stream_of(&xattr).is_some()
+                || xname::ea_of(&xattr).is_some()
+            {
+                self.remove_value(&xattr)?;
             }
         }
         Ok(())

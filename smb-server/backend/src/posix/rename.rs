@@ -29,6 +29,7 @@ impl PosixBackend {
         let (old_parent, old_name) = self.parent_of(from)?;
         let stat = self.node(from)?.0.statx()?;
         let (new_parent, new_name, taken) = self.target(to)?;
+        let replaced = taken.as_ref().and_then(|_| self.annex_at(to));
         let mut unspelled = None;
         let change = self.shared.names.changing(&new_parent);
         match taken {
@@ -86,6 +87,7 @@ impl PosixBackend {
                     ),
                     to,
                 )?;
+                self.retire(replaced);
                 unspelled = Some(spelled).filter(|s| *s != new_name);
             }
             None => self.rename_to_free((&old_parent, &old_name), (&new_parent, &new_name), to)?,
@@ -116,6 +118,7 @@ impl PosixBackend {
         }
         let (old_parent, old_name) = self.parent_of(&from)?;
         let (new_parent, new_name, taken) = self.target(to)?;
+        let replaced = taken.as_ref().and_then(|_| self.annex_at(to));
         let change = self.shared.names.changing(&new_parent);
         match taken {
             Some(_) if !replace => {
@@ -136,6 +139,7 @@ impl PosixBackend {
                     AtFlags::empty(),
                 )
                 .map_err(|e| error("unlink", to.as_str(), e))?;
+                self.retire(replaced);
             }
             None => {}
         }
@@ -180,7 +184,7 @@ impl PosixBackend {
             }
             _ => {}
         }
-        if expected.is_some_and(|k| k.base() != key_of(&stat)) {
+        if expected.is_some_and(|k| k.base() != node.key_of(&stat)) {
             return Err(BackendError::KeyMismatch { path: shown() });
         }
         let itself = fs::statx(
@@ -196,6 +200,7 @@ impl PosixBackend {
         } else {
             AtFlags::empty()
         };
+        let annex = node.annex_of_last_name(&itself);
         // The file's room is given back when `node` goes, not here.
         let change = self.shared.names.changing(&parent);
         fs::unlinkat(&parent, &*on_disk(&parent, &name), flags)
@@ -203,10 +208,23 @@ impl PosixBackend {
         if let Some(change) = change {
             change.made(&parent, None);
         }
+        self.retire(annex);
         if stability == Stability::Stable {
             self.shared.sync_directory(&parent, path.as_str())?;
         }
         Ok(())
+    }
+
+    fn retire(&self, annex: Option<String>) {
+        annex
+            .iter()
+            .for_each(|annex| self.shared.home.large.retire(annex));
+    }
+
+    /// The large values that go when this name is replaced.
+    fn annex_at(&self, path: &RelPath) -> Option<String> {
+        let (node, _) = self.node(path).ok()?;
+        node.annex_of_last_name(&node.statx().ok()?)
     }
 
     /// Gives what has a name another one, which must be free.

@@ -1,10 +1,12 @@
 //! What the backend and its open files share: the root, what the file system can do, and what is
 //! remembered of it.
 
+use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use rustix::fs::{self, AtFlags, Mode, OFlags, XattrFlags};
 use rustix::io::Errno;
 use smb_types::{FileAttributes, FileTime};
@@ -12,13 +14,13 @@ use smb_types::{FileAttributes, FileTime};
 use super::errno::error;
 use super::marker;
 use super::names::KnownNames;
-use super::node::{Node, STATX, creation_of, kind_of};
+use super::node::{Home, Node, STATX, creation_of, kind_of};
 use super::root_file::RootFile;
 use super::stream::OpenStreams;
 use super::update_lock::{UpdateLock, UpdateLocks};
 use super::volumes::Claim;
 use crate::dosattrib::DosAttrib;
-use crate::{Capabilities, FileKind, Result, Stability, ntacl};
+use crate::{Capabilities, FileKind, Quotas, Result, Stability, ntacl};
 
 /// What the backend and its open files share.
 #[derive(Debug)]
@@ -37,8 +39,13 @@ pub(super) struct Shared {
     pub(super) tells_at_hand: AtomicBool,
     /// For what the file system cannot do with directories.
     pub(super) root_file: RootFile,
-    /// What the file system counts among a file's blocks for its attributes, in bytes.
-    pub(super) attribute_bytes: u64,
+    pub(super) home: Arc<Home>,
+    /// Its snapshots that have open files, by volume id.
+    pub(super) snapshots: Mutex<BTreeMap<u64, Weak<Self>>>,
+    /// Of a snapshot: the root of its share.
+    pub(super) origin: Option<Arc<OwnedFd>>,
+    /// Keeps the quotas in the place of the kernel.
+    pub(super) quota_program: Option<Arc<dyn Quotas>>,
     /// The process's file mode creation mask.
     pub(super) umask: u32,
 }
@@ -136,7 +143,7 @@ impl Shared {
             path: path.to_owned(),
             readable,
             writable,
-            attribute_bytes: self.attribute_bytes,
+            home: Arc::clone(&self.home),
         }
     }
 
@@ -148,7 +155,7 @@ impl Shared {
             path: String::new(),
             readable,
             writable: false,
-            attribute_bytes: self.attribute_bytes,
+            home: Arc::clone(&self.home),
         }
     }
 

@@ -4,6 +4,8 @@
 //! when another node has removed the file or put another one there, and the name may well lead to a
 //! file: to the new one.
 
+use std::sync::Arc;
+
 use rustix::fs::{self, AtFlags, StatxFlags};
 
 use super::{Attempt, PosixBackend};
@@ -56,6 +58,14 @@ impl PosixBackend {
 impl Backend for PosixBackend {
     fn observer(&self) -> Option<crate::Observer> {
         crate::Observer::new(self, true)
+    }
+
+    fn snapshot(&self, location: &str, volume: u64) -> Result<Arc<dyn Backend>> {
+        Ok(Arc::new(self.open_snapshot(location, volume)?))
+    }
+
+    fn quotas(&self) -> Option<Arc<dyn crate::Quotas>> {
+        self.quota_keeper()
     }
 
     fn volume(&self) -> Result<VolumeInfo> {

@@ -1,9 +1,8 @@
 //! An open named stream: one extended attribute of its file, as Samba's `streams_xattr` keeps it
 //! (data and a closing zero byte).
 //!
-//! Each change rewrites the attribute while the file is held (`hold`); how large a stream may grow
-//! is up to the file system (ext4: one block for all attributes of a file, XFS and most cluster
-//! file systems: 64 KiB each).
+//! Each change rewrites the attribute while the file is held (`hold`). A stream that outgrows it
+//! becomes a file in the store of large values (`large`).
 
 use smb_types::CreateAction;
 use std::any::Any;
@@ -15,11 +14,12 @@ use parking_lot::Mutex;
 use rustix::fs::Statx;
 
 use super::file::PosixFile;
-use super::node::{Node, key_of, stream_allocation};
+use super::large::is_out_of_room;
+use super::node::{Node, stream_allocation};
 use super::shared::Shared;
-use crate::api::copy_through;
 use crate::disposition::{Decision, when_found, when_missing};
 use crate::meta::visible_attributes;
+use crate::piecewise::copy_through;
 use crate::xname::{self, STREAM_BYTES_MAX};
 use crate::{
     BackendError, BackendFile, DirEntry, Ea, FileKey, FileKind, Metadata, OpenHow, Overwrite,
@@ -101,21 +101,24 @@ impl StreamFile {
         how: &OpenHow,
     ) -> Result<(Self, CreateAction)> {
         let path = format!("{}:{stream}", node.path);
-        let key = key_of(stat).with_stream(stream);
+        let key = node.key_of(stat).with_stream(stream);
         let (xattr, action) = {
-            let _held = shared.hold(&node)?;
+            // The lock file is not made in a snapshot that is only read.
+            let only_reads =
+                shared.origin.is_some() && how.disposition == smb_types::CreateDisposition::Open;
+            let _held = (!only_reads).then(|| shared.hold(&node)).transpose()?;
             match node.find_stream(stream)? {
                 Some((xattr, _)) => match when_found(FileKind::File, false, how, &path)? {
                     Decision::Open => (xattr, CreateAction::Opened),
                     Decision::Overwrite(action) => {
-                        node.set_xattr(&xattr, &[0])?;
+                        node.set_value(&xattr, &[0])?;
                         (xattr, action)
                     }
                 },
                 None => {
                     when_missing(how, &path)?;
                     let xattr = xname::of_stream(stream, &path)?;
-                    node.set_xattr(&xattr, &[0])?;
+                    node.set_value(&xattr, &[0])?;
                     (xattr, CreateAction::Created)
                 }
             }
@@ -128,7 +131,7 @@ impl StreamFile {
         } else {
             how.want
         };
-        let xattr = shared.streams.opened(key_of(stat), xattr);
+        let xattr = shared.streams.opened(node.key_of(stat), xattr);
         let base = PosixFile::new(shared.clone(), node, stat);
         Ok((
             Self {
@@ -147,34 +150,72 @@ impl StreamFile {
         self.xattr.lock().clone()
     }
 
-    fn load(&self) -> Result<Vec<u8>> {
-        let mut value =
-            self.base
-                .node
-                .xattr(&self.xattr())?
-                .ok_or_else(|| BackendError::NotFound {
-                    path: self.path.clone(),
-                })?;
-        value.pop();
+    fn missing(&self) -> BackendError {
+        BackendError::NotFound {
+            path: self.path.clone(),
+        }
+    }
+
+    /// The data, if they are in the attribute.
+    fn small(&self) -> Result<Option<Vec<u8>>> {
+        let mut value = self.base.node.xattr(&self.xattr())?;
+        value.as_mut().map(Vec::pop);
         Ok(value)
     }
 
-    /// Changes the data while no other thread or node does.
+    /// The file with the data, if they are not.
+    fn large(&self, to_change: bool) -> Result<PosixFile> {
+        let fd = self
+            .base
+            .node
+            .large_value(&self.xattr(), to_change)?
+            .ok_or_else(|| self.missing())?;
+        let node = self.shared.node(fd, &self.path, true, to_change);
+        let stat = node.statx()?;
+        Ok(PosixFile::new(self.shared.clone(), node, &stat))
+    }
+
+    fn size(&self) -> Result<u64> {
+        self.base
+            .node
+            .stream_size(&self.xattr())?
+            .ok_or_else(|| self.missing())
+    }
+
+    /// Changes the data, wherever they are, while no other thread or node does.
     fn change<T>(
         &self,
         stability: Stability,
-        change: impl FnOnce(&mut Vec<u8>) -> Result<T>,
+        small: impl FnOnce(&mut Vec<u8>) -> Result<T>,
+        large: impl FnOnce(&PosixFile) -> Result<T>,
     ) -> Result<T> {
-        let done = {
-            let _held = self.shared.hold(&self.base.node)?;
-            let mut data = self.load()?;
-            let done = change(&mut data)?;
-            data.push(0);
-            self.base.node.set_xattr(&self.xattr(), &data)?;
-            done
+        let held = self.shared.hold(&self.base.node)?;
+        let done = match self.change_small(small)? {
+            Some(done) => done,
+            None => large(&self.large(true)?)?,
         };
-        self.shared.sync_node(&self.base.node, stability)?;
+        drop(held);
+        if stability == Stability::Stable {
+            self.flush()?;
+        }
         Ok(done)
+    }
+
+    /// None: the data are a large value, now at the latest, and were not changed.
+    fn change_small<T>(&self, change: impl FnOnce(&mut Vec<u8>) -> Result<T>) -> Result<Option<T>> {
+        let Some(before) = self.small()? else {
+            return Ok(None);
+        };
+        let (node, mut data) = (&self.base.node, before.clone());
+        let closed = |data: &[u8]| [data, &[0]].concat();
+        match change(&mut data)
+            .and_then(|done| node.set_xattr(&self.xattr(), &closed(&data)).map(|()| done))
+        {
+            Err(error) if is_out_of_room(&error) => node
+                .set_large(&self.xattr(), &closed(&before))
+                .map(|()| None),
+            done => done.map(Some),
+        }
     }
 
     fn bounded(&self, end: Option<u64>) -> Result<usize> {
@@ -227,7 +268,9 @@ impl BackendFile for StreamFile {
                 path: self.path.clone(),
             });
         }
-        let data = self.load()?;
+        let Some(data) = self.small()? else {
+            return self.large(false)?.read_at(offset, buffer);
+        };
         let rest = usize::try_from(offset)
             .ok()
             .and_then(|o| data.get(o..))
@@ -239,33 +282,51 @@ impl BackendFile for StreamFile {
 
     fn write_at(&self, offset: u64, data: &[u8], stability: Stability) -> Result<()> {
         self.check_writable()?;
-        self.change(stability, |stream| self.put(stream, offset, data))
+        self.change(
+            stability,
+            |stream| self.put(stream, offset, data),
+            |file| file.write_at(offset, data, Stability::Cached),
+        )
     }
 
     fn append(&self, data: &[u8], stability: Stability) -> Result<u64> {
         self.check_writable()?;
-        self.change(stability, |stream| {
-            let end = stream.len() as u64;
-            self.put(stream, end, data)?;
-            Ok(end)
-        })
+        self.change(
+            stability,
+            |stream| {
+                let end = stream.len() as u64;
+                self.put(stream, end, data)?;
+                Ok(end)
+            },
+            |file| {
+                let end = file.metadata()?.size;
+                file.write_at(end, data, Stability::Cached).map(|()| end)
+            },
+        )
     }
 
     fn flush(&self) -> Result<()> {
+        match self.large(false) {
+            Err(BackendError::NotFound { .. }) => {}
+            large => large?.flush()?,
+        }
         self.base.flush()
     }
 
     fn set_len(&self, size: u64) -> Result<()> {
-        let size = self.bounded(Some(size))?;
-        self.change(Stability::Cached, |stream| {
-            stream.resize(size, 0);
-            Ok(())
-        })
+        self.change(
+            Stability::Cached,
+            |stream| {
+                stream.resize(self.bounded(Some(size))?, 0);
+                Ok(())
+            },
+            |file| file.set_len(size),
+        )
     }
 
     fn allocate(&self, bytes: u64) -> Result<()> {
         // Nothing can be reserved; only a cut has an effect.
-        if bytes < self.load()?.len() as u64 {
+        if bytes < self.size()? {
             self.set_len(bytes)
         } else {
             Ok(())
@@ -273,14 +334,18 @@ impl BackendFile for StreamFile {
     }
 
     fn overwrite(&self, _with: &Overwrite, stability: Stability) -> Result<()> {
-        self.change(stability, |stream| {
-            stream.clear();
-            Ok(())
-        })
+        self.change(
+            stability,
+            |stream| {
+                stream.clear();
+                Ok(())
+            },
+            |file| file.set_len(0),
+        )
     }
 
     fn metadata(&self) -> Result<Metadata> {
-        let size = self.load()?.len() as u64;
+        let size = self.size()?;
         let base = self.base.metadata()?;
         let attributes = visible_attributes(base.attributes, FileKind::File);
         Ok(Metadata {
@@ -349,17 +414,21 @@ impl BackendFile for StreamFile {
 
     fn zero_range(&self, range: Range) -> Result<()> {
         self.check_writable()?;
-        self.change(Stability::Cached, |stream| {
-            let end = range
-                .offset
-                .saturating_add(range.length)
-                .min(stream.len() as u64);
-            if range.offset < end {
-                let (from, to) = (self.bounded(Some(range.offset))?, self.bounded(Some(end))?);
-                stream[from..to].fill(0);
-            }
-            Ok(())
-        })
+        self.change(
+            Stability::Cached,
+            |stream| {
+                let end = range
+                    .offset
+                    .saturating_add(range.length)
+                    .min(stream.len() as u64);
+                if range.offset < end {
+                    let (from, to) = (self.bounded(Some(range.offset))?, self.bounded(Some(end))?);
+                    stream[from..to].fill(0);
+                }
+                Ok(())
+            },
+            |file| file.zero_range(range),
+        )
     }
 
     fn clear_range(&self, range: Range) -> Result<()> {
@@ -367,10 +436,7 @@ impl BackendFile for StreamFile {
     }
 
     fn allocated_ranges(&self, range: Range, limit: usize) -> Result<Vec<Range>> {
-        let end = range
-            .offset
-            .saturating_add(range.length)
-            .min(self.load()?.len() as u64);
+        let end = range.offset.saturating_add(range.length).min(self.size()?);
         if range.offset >= end || limit == 0 {
             return Ok(Vec::new());
         }
@@ -395,6 +461,10 @@ impl BackendFile for StreamFile {
         length: u64,
     ) -> Result<u64> {
         copy_through(self, offset, source, source_offset, length)
+    }
+
+    fn extras(&self) -> Option<&dyn crate::FileExtras> {
+        self.base.extras()
     }
 
     fn as_any(&self) -> &dyn Any {

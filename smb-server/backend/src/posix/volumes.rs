@@ -93,6 +93,16 @@ pub fn set_share_roots(shares: Vec<(PathBuf, u64)>) {
     *SHARES.write() = shares;
 }
 
+/// Paths of the shares on a volume.
+pub(super) fn share_roots(volume: u64) -> Vec<PathBuf> {
+    let shares = SHARES.read();
+    shares
+        .iter()
+        .filter(|(_, id)| *id == volume)
+        .map(|(path, _)| path.clone())
+        .collect()
+}
+
 /// Drops devices that are no longer mounted: the kernel reuses their numbers. Call after each
 /// change of the mount table.
 pub fn forget_unmounted() {

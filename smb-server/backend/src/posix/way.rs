@@ -8,7 +8,7 @@ use rustix::fs::{self, AtFlags, OFlags};
 use super::PosixBackend;
 use super::file::PosixFile;
 use super::mapped_names::shown_path;
-use super::node::{Node, STATX, key_of};
+use super::node::{Node, STATX};
 use super::resolve::open_straight;
 use crate::{
     BackendError, BackendFile, FileKind, Metadata, Opened, RelPath, Result, Security, Walk,
@@ -107,7 +107,8 @@ impl PosixBackend {
             AtFlags::NO_AUTOMOUNT
         };
         let stat = fs::statx(&self.shared.root, path.as_str(), flags, STATX).ok()?;
-        (key_of(&stat) == file.key()).then(|| file.node.metadata_of(&stat, file.node.dosattrib()))
+        (file.node.key_of(&stat) == file.key())
+            .then(|| file.node.metadata_of(&stat, file.node.dosattrib()))
     }
 
     /// Where a path leads when every link on it is followed; None when it is not there, or has a

@@ -16,12 +16,17 @@ use crate::{
     hooks::HooksView,
     in_use::SessionView,
     in_use::{Activity, BlockRequest, BlockView, Ended, Ending, Filter, HandleView, LockView},
+    large_values::{CheckRequest, CheckView},
     load::LoadView,
     nodes::{Addresses, AddressesChange, CreateTokenRequest, Drain, Drained, Moved},
     nodes::{NodeCondition, NodeWord, Remove, Replace, Token},
     openapi::schema::Schemas,
     settings::{SettingsChange, SettingsView},
     shares::{AclChange, Added, CoherenceView, EntryView, ShareSet, ShareView},
+    snapshots::{
+        OfSnapshots, ShareSnapshotsView, SnapshotAdd, SnapshotCreate, SnapshotRemove,
+        SnapshotSchedule, SnapshotView,
+    },
     status::Status,
     tokens::{AdminTokenView, CallerView, CreateAdminToken, CreatedAdminToken, Role},
     users::{UserChange, UserEnable, UserMapping, UserView},
@@ -182,6 +187,13 @@ pub const ROUTES: &[Route] = routes! {
     operator post "/api/v1/shares/acl" "Changes the access list of a share" [body AclChange] => (json Done);
     operator post "/api/v1/shares/adopt" "Makes the directory there the share's" [body Named] => (json Added);
     operator post "/api/v1/shares/remove" "Removes a share" [body Named] => (json Done);
+    operator post "/api/v1/shares/check" "Begins a check of large streams and attributes" [body CheckRequest] => (json CheckView);
+    operator get "/api/v1/shares/check" "The node's last check of them" [query Named] => (json CheckView);
+    viewer get "/api/v1/shares/snapshots" "Snapshots of shares" [query OfSnapshots] => (json Vec<ShareSnapshotsView>);
+    operator post "/api/v1/shares/snapshots" "Begins a snapshot; a slow one is answered while it is being made" [body SnapshotCreate] => (json SnapshotView);
+    operator post "/api/v1/shares/snapshots/add" "Shows a snapshot of another program" [body SnapshotAdd] => (json SnapshotView);
+    operator post "/api/v1/shares/snapshots/remove" "Removes a snapshot" [body SnapshotRemove] => (json Done);
+    operator post "/api/v1/shares/snapshots/schedule" "Says how and when snapshots are made" [body SnapshotSchedule] => (json ShareSnapshotsView);
     operator post "/api/v1/sessions/close" "Ends sessions" [body Ending] => (json Ended);
     operator post "/api/v1/handles/close" "Closes handles" [body Ending] => (json Ended);
     operator post "/api/v1/addresses" "Adds a public address" [body AddressAdd] => (json PublicAddressView);

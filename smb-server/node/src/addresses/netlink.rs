@@ -6,23 +6,19 @@
 
 use std::{io, net::IpAddr, time::Duration};
 
-use rustix::net::{
-    AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, recv, send, socket_with, sockopt,
-};
+use rustix::net::AddressFamily;
+
+use crate::netlink::{ERROR, Socket, attribute, attributes, number, result};
 
 /// Says whose address it is, as `ip -details address` shows it ("proto"): a number that no other
 /// program has.
 const PROTOCOL: u8 = 0x48;
-/// Longest wait for the kernel's answer, which comes at once.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
 
 const NEW_ADDRESS: u16 = 20;
 const DELETE_ADDRESS: u16 = 21;
 const GET_ADDRESS: u16 = 22;
-const ERROR: u16 = 2;
 const DONE: u16 = 3;
 
-const REQUEST: u16 = 0x1;
 const ACKNOWLEDGE: u16 = 0x4;
 const DUMP: u16 = 0x300;
 const REPLACE: u16 = 0x100;
@@ -71,8 +67,7 @@ impl Present {
 /// A connection to the kernel.
 #[derive(Debug)]
 pub(super) struct Netlink {
-    socket: rustix::fd::OwnedFd,
-    sequence: u32,
+    socket: Socket,
 }
 
 impl Netlink {
@@ -81,17 +76,8 @@ impl Netlink {
     /// # Errors
     /// The system refuses.
     pub(super) fn open() -> io::Result<Self> {
-        let socket = socket_with(
-            AddressFamily::NETLINK,
-            SocketType::RAW,
-            SocketFlags::CLOEXEC,
-            // NETLINK_ROUTE
-            None,
-        )?;
-        sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(ANSWER_MAX))?;
         Ok(Self {
-            socket,
-            sequence: 0,
+            socket: Socket::open(None)?,
         })
     }
 
@@ -151,11 +137,11 @@ impl Netlink {
     }
 
     fn list(&mut self) -> io::Result<Vec<Present>> {
-        self.send(GET_ADDRESS, DUMP, &[0; 8])?;
+        self.socket.send(GET_ADDRESS, DUMP, &[0; 8])?;
         let mut all = Vec::new();
         loop {
             let mut is_done = false;
-            for (kind, body) in self.receive()? {
+            for (kind, body) in self.socket.receive()? {
                 match kind {
                     NEW_ADDRESS => all.extend(present(&body)),
                     DONE => is_done = true,
@@ -171,35 +157,14 @@ impl Netlink {
 
     /// Has the kernel carry something out.
     fn order(&mut self, kind: u16, flags: u16, body: &[u8]) -> io::Result<()> {
-        self.send(kind, flags | ACKNOWLEDGE, body)?;
+        self.socket.send(kind, flags | ACKNOWLEDGE, body)?;
         loop {
-            for (kind, body) in self.receive()? {
+            for (kind, body) in self.socket.receive()? {
                 if kind == ERROR {
                     return result(&body);
                 }
             }
         }
-    }
-
-    fn send(&mut self, kind: u16, flags: u16, body: &[u8]) -> io::Result<()> {
-        self.sequence = self.sequence.wrapping_add(1);
-        let length = u32::try_from(16 + body.len()).expect("an order has some bytes");
-        let mut message = length.to_ne_bytes().to_vec();
-        message.extend(kind.to_ne_bytes());
-        message.extend((flags | REQUEST).to_ne_bytes());
-        message.extend(self.sequence.to_ne_bytes());
-        message.extend([0; 4]);
-        message.extend(body);
-        send(&self.socket, &message, SendFlags::empty())?;
-        Ok(())
-    }
-
-    /// The messages of a datagram that answer the last order, by kind.
-    fn receive(&self) -> io::Result<Vec<(u16, Vec<u8>)>> {
-        let mut buffer = vec![0; 64 << 10];
-        let (length, _) = recv(&self.socket, &mut buffer[..], RecvFlags::empty())?;
-        buffer.truncate(length);
-        Ok(messages(&buffer, self.sequence))
     }
 }
 
@@ -217,52 +182,10 @@ fn head(at: At) -> Vec<u8> {
     body
 }
 
-fn attribute(body: &mut Vec<u8>, kind: u16, value: &[u8]) {
-    let length = u16::try_from(4 + value.len()).expect("an attribute has some bytes");
-    body.extend(length.to_ne_bytes());
-    body.extend(kind.to_ne_bytes());
-    body.extend(value);
-    body.resize(body.len().next_multiple_of(4), 0);
-}
-
-fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
-    bytes.get(at..at + N)?.try_into().ok()
-}
-
-/// Kind and body of each message of this sequence number.
-fn messages(mut bytes: &[u8], sequence: u32) -> Vec<(u16, Vec<u8>)> {
-    let mut all = Vec::new();
-    while let (Some(length), Some(kind), Some(of)) =
-        (number(bytes, 0), number(bytes, 4), number(bytes, 8))
-    {
-        let length = u32::from_ne_bytes(length) as usize;
-        let Some(body) = bytes.get(16..length) else {
-            break;
-        };
-        if u32::from_ne_bytes(of) == sequence {
-            all.push((u16::from_ne_bytes(kind), body.to_vec()));
-        }
-        bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
-    }
-    all
-}
-
-/// What an answer says: 0 is success.
-fn result(body: &[u8]) -> io::Result<()> {
-    match number(body, 0).map(i32::from_ne_bytes) {
-        Some(0) => Ok(()),
-        Some(code) => Err(io::Error::from_raw_os_error(code.wrapping_neg())),
-        None => Err(io::ErrorKind::InvalidData.into()),
-    }
-}
-
 fn present(body: &[u8]) -> Option<Present> {
     let (mut address, mut protocol, mut has_lifetime) = (None, None, false);
-    let mut rest = body.get(8..)?;
-    while let (Some(length), Some(kind)) = (number(rest, 0), number(rest, 2)) {
-        let length = usize::from(u16::from_ne_bytes(length));
-        let value = rest.get(4..length)?;
-        match u16::from_ne_bytes(kind) {
+    for (kind, value) in attributes(body.get(8..)?) {
+        match kind {
             // On a link between two points, ADDRESS is the other end's.
             ATTRIBUTE_LOCAL => address = address_of(value),
             ATTRIBUTE_ADDRESS => address = address.or_else(|| address_of(value)),
@@ -272,7 +195,6 @@ fn present(body: &[u8]) -> Option<Present> {
             }
             _ => {}
         }
-        rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
     }
     let at = At {
         address: address?,

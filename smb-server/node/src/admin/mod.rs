@@ -17,6 +17,7 @@ pub mod faults;
 pub mod figures;
 pub mod groups;
 pub mod in_use;
+mod large_values;
 pub mod listen;
 pub mod majority;
 mod names;
@@ -26,6 +27,7 @@ pub mod public_addresses;
 mod request_id;
 pub mod settings;
 pub mod shares;
+mod snapshots;
 pub mod token;
 pub mod view;
 pub mod witness;
@@ -163,6 +165,7 @@ fn for_viewers() -> Router<Arc<Admin>> {
         .route("/api/v1/shares", get(shares::list))
         .route("/api/v1/addresses", get(public_addresses::list))
         .route("/api/v1/shares/acl", get(shares::acl))
+        .route("/api/v1/shares/snapshots", get(snapshots::list))
         .route("/api/v1/certificates", get(certificate::list))
         .route("/api/v1/witness", get(witness::list))
         .route("/api/v1/authorities", get(token::authorities))
@@ -173,6 +176,7 @@ fn for_viewers() -> Router<Arc<Admin>> {
 fn for_operators() -> Router<Arc<Admin>> {
     Router::new()
         .route("/api/v1/audit", get(audit::list))
+        .route("/api/v1/shares/check", get(large_values::last))
         .route("/api/v1/hooks", get(hooks))
         .route("/api/v1/doctor", get(doctor::examine))
 }
@@ -200,6 +204,14 @@ fn decisions() -> Router<Arc<Admin>> {
         .route("/api/v1/shares/acl", post(shares::change_acl))
         .route("/api/v1/shares/adopt", post(shares::adopt))
         .route("/api/v1/shares/remove", post(shares::remove))
+        .route("/api/v1/shares/check", post(large_values::check))
+        .route("/api/v1/shares/snapshots", post(snapshots::create))
+        .route("/api/v1/shares/snapshots/add", post(snapshots::add))
+        .route("/api/v1/shares/snapshots/remove", post(snapshots::remove))
+        .route(
+            "/api/v1/shares/snapshots/schedule",
+            post(snapshots::schedule),
+        )
         .route("/api/v1/sessions/close", post(in_use::close_sessions))
         .route("/api/v1/handles/close", post(in_use::close_handles))
         .route("/api/v1/clients/block", post(in_use::block))

@@ -137,6 +137,7 @@ fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
     attention.extend(waiting_nodes(admin, &own, quorum));
     attention.extend(other_name(admin));
     attention.extend(super::public_addresses::without_node(admin));
+    attention.extend(super::snapshots::failing(admin));
     let problem = problem(&own, quorum);
     attention.splice(..0, problem.clone());
     let connections = admin

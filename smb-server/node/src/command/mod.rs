@@ -22,6 +22,8 @@ pub mod manual;
 pub mod node;
 pub mod setup;
 pub mod share;
+pub mod share_check;
+pub mod snapshot;
 pub mod status;
 pub mod store;
 pub mod top;

@@ -60,6 +60,9 @@ pub enum ShareCommand {
     /// Checks whether the nodes see each other's changes of a share's files at once; keeps and
     /// shows what they find
     Verify(VerifyArgs),
+    /// Checks the streams, attributes and access lists that are too large for their files, in all
+    /// shares of a file system. Exit code 65 when some are lost
+    Check(super::share_check::CheckArgs),
 }
 
 /// A new share.
@@ -218,6 +221,7 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
             Ok(())
         }
         ShareCommand::Verify(args) => verify(args),
+        ShareCommand::Check(args) => super::share_check::run(args),
         ShareCommand::List(args) => {
             let shares: Vec<ShareView> = AdminClient::of(&args.at)?.get("/api/v1/shares")?;
             if args.json {

@@ -58,6 +58,12 @@ impl Config {
             complete("admin.certificate", &mut admin.certificate)?;
             complete("admin.key", &mut admin.key)?;
         }
+        let programs = [&mut self.programs.snapshot, &mut self.programs.quota]
+            .into_iter()
+            .flatten();
+        for program in programs.filter(|program| program.components().count() != 1) {
+            complete("programs", program)?;
+        }
         match &mut self.takeover.fence {
             // A name alone is looked for where the system's programs are.
             FenceConfig::Command { program, .. } if program.components().count() > 1 => {

@@ -57,6 +57,7 @@ impl Config {
         let limits = Table::try_from(&self.smb.limits)?;
         if let Some(Value::Table(smb)) = all.get_mut("smb") {
             smb.insert("announce".to_owned(), self.smb.announce.into());
+            smb.insert("change_notify".to_owned(), self.smb.change_notify.into());
             smb.insert("limits".to_owned(), limits.into());
         }
         Ok(all)

@@ -164,7 +164,7 @@ pub(super) async fn attach(
 }
 
 /// Gives an open back that its client will never hear of. What it would delete is deleted.
-pub(in crate::receive) async fn close(server: &Arc<Server>, open: OpenId) {
+pub(crate) async fn close(server: &Arc<Server>, open: OpenId) {
     let command = Command::CloseOpen {
         open,
         by: server.store.incarnation(),

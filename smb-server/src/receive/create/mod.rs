@@ -11,9 +11,11 @@ mod params;
 mod pipe;
 mod plan;
 mod reconnect;
+pub(super) mod reparse;
 mod reply;
 pub(crate) mod target;
 mod target_file;
+mod version;
 
 use std::sync::Arc;
 
@@ -27,7 +29,7 @@ use crate::{
     send::Response,
     state::{Server, TreeConnect},
 };
-pub(super) use backend_handle::close;
+pub(crate) use backend_handle::close;
 use params::CreateParams;
 
 /// Place of CreateDisposition in the body.
@@ -35,7 +37,7 @@ const DISPOSITION_OFFSET: usize = 36;
 
 /// Answers the request.
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
-    let request = decode(&ctx.message)?;
+    let request = super::quota::open_index(decode(&ctx.message)?);
     let tree = Arc::clone(ctx.tree()?);
     let session = Arc::clone(ctx.session()?);
     let place = ctx.server.open_place(&session, ctx.connection.peer.ip())?;
@@ -56,7 +58,8 @@ async fn file(
     request: &CreateRequest,
     tree: &TreeConnect,
 ) -> Result<Response, Refusal> {
-    let params = CreateParams::read(request, ctx.negotiated(), tree)?;
+    let mut params = CreateParams::read(request, ctx.negotiated(), tree)?;
+    version::choose(ctx, &mut params)?;
     *ctx.request.create_guid.lock() = params.create_guid;
     let _under_way = match params.create_guid {
         Some(create_guid) => Some(UnderWay::enter(
@@ -66,10 +69,18 @@ async fn file(
         )?),
         None => None,
     };
-    match params.reconnect {
-        Some(reconnect) => reconnect::reconnect(ctx, &params, reconnect).await,
-        None => open::open(ctx, &params).await,
+    for _ in 0..=reparse::JUNCTIONS_MAX {
+        let answer = match params.reconnect {
+            Some(reconnect) => reconnect::reconnect(ctx, &params, reconnect).await,
+            None => open::open(ctx, &params).await,
+        };
+        let Err(refusal) = answer else { return answer };
+        params.target.path = reparse::follow(ctx, &request.name, &params, refusal)?;
     }
+    Err(Refusal::new(
+        NtStatus::REPARSE_POINT_NOT_RESOLVED,
+        "junctions lead in a circle",
+    ))
 }
 
 /// Reads the request. A reconnect may carry anything in the fields that it leaves behind, an

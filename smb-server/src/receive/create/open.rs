@@ -180,6 +180,9 @@ impl OpenAttempt<'_> {
             Err(_) if self.is_known => (None, None, None),
             Err(refusal) => return Err(refusal),
         };
+        if let Some(target) = target.as_ref().filter(|_| !self.is_known) {
+            target.check_reparse_points(found.as_ref())?;
+        }
         let plan = match plan::decide(params, found.as_ref(), self.is_known) {
             Ok(plan) => plan,
             Err(refusal) if self.may_be_answered(&refusal, found.as_ref()) => {

@@ -46,6 +46,8 @@ pub(super) struct Reconnect {
 #[derive(Debug, Clone)]
 pub(super) struct CreateParams {
     pub(super) target: Target,
+    /// TWrp, in seconds since 1970.
+    pub(super) version: Option<u64>,
     /// DesiredAccess as sent.
     pub(super) desired_access: AccessMask,
     /// With generic rights replaced; may have MAXIMUM_ALLOWED.
@@ -103,12 +105,6 @@ impl CreateParams {
                 request.file_attributes,
             )?;
         }
-        if contexts.time_warp.is_some_and(|warp| warp.timestamp.0 != 0) {
-            return Err(Refusal::new(
-                NtStatus::OBJECT_NAME_NOT_FOUND,
-                "no previous versions are kept",
-            ));
-        }
         let lease = lease(request, &contexts, negotiated);
         let mut options = request.create_options;
         if tree.share.is_ca && negotiated.dialect.is_3x() {
@@ -118,6 +114,7 @@ impl CreateParams {
         }
         Ok(Self {
             target,
+            version: version(&contexts),
             desired_access: request.desired_access,
             access,
             share_access: request.share_access,
@@ -203,8 +200,7 @@ fn check_combinations(contexts: &CreateContexts<'_>) -> Result<(), Refusal> {
     // handle to belong to.
     let stray = contexts.ea_buffer.is_some()
         || contexts.security_descriptor.is_some()
-        || contexts.allocation_size.is_some()
-        || contexts.time_warp.is_some();
+        || contexts.allocation_size.is_some();
     if stray {
         return Err(Refusal::new(
             NtStatus::OBJECT_NAME_NOT_FOUND,
@@ -240,6 +236,11 @@ fn reconnect(
         persistent: context.file_id.persistent,
         kind: ReclaimKind::V1,
     })
+}
+
+fn version(contexts: &CreateContexts<'_>) -> Option<u64> {
+    let time = contexts.time_warp?.timestamp;
+    (time.0 != 0).then(|| time.to_unix().0.cast_unsigned())
 }
 
 fn check_fields(request: &CreateRequest) -> Result<(), Refusal> {

@@ -12,8 +12,9 @@ use smb_types::{AccessMask, CreateDisposition, CreateOptions, FileAttributes};
 use super::{
     backend_handle::BackendHandle,
     params::CreateParams,
-    plan,
+    plan, reparse,
     target::{self, Found},
+    version,
 };
 use crate::{
     access::{Asker, Intent, MayCreate, Met, New, Reached, Unproven},
@@ -83,6 +84,42 @@ impl<'a> TargetFile<'a> {
     /// Looks the name up; None when it, or its stream, is missing.
     pub(super) fn find(&self) -> Result<Option<Found>, BackendError> {
         blocking(|| target::find(self.asker.names(), &self.at, self.stream()))
+    }
+
+    /// Stops at a reparse point that the client does not want to open itself.
+    ///
+    /// # Errors
+    /// [`reparse::IN_THE_WAY`].
+    pub(super) fn check_reparse_points(&self, found: Option<&Found>) -> Result<(), Refusal> {
+        let names = self.asker.names();
+        let wants_itself = self
+            .params
+            .options
+            .contains(CreateOptions::OPEN_REPARSE_POINT);
+        let is_one =
+            || !wants_itself && matches!(blocking(|| names.reparse_point(&self.at)), Ok(Some(_)));
+        let stops = match found {
+            Some(_) if self.params.disposition == CreateDisposition::Create => false,
+            Some(found) => {
+                found
+                    .metadata
+                    .attributes
+                    .contains(FileAttributes::REPARSE_POINT)
+                    && is_one()
+            }
+            None => {
+                (self.stream().is_some() && is_one())
+                    || matches!(
+                        blocking(|| names.is_below_reparse_point(&self.at)),
+                        Ok(true)
+                    )
+            }
+        };
+        if stops {
+            Err(reparse::IN_THE_WAY)
+        } else {
+            Ok(())
+        }
     }
 
     /// The new name in its directory, for the records.
@@ -193,6 +230,9 @@ impl<'a> TargetFile<'a> {
     /// # Errors
     /// ACCESS_DENIED, and what else the rights say.
     pub(super) fn may_create(&self, kind: FileKind) -> Result<MayCreate, Refusal> {
+        if self.at.path().snapshot().is_some() {
+            return Err(version::WRITE_PROTECTED);
+        }
         let new = New {
             kind,
             stream: self.stream(),

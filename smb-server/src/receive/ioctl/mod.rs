@@ -6,8 +6,11 @@ mod compression;
 mod copychunk;
 mod dfs;
 mod duplicate_extents;
+mod file_regions;
+mod integrity;
 mod network_interface;
 mod object_id;
+mod offload;
 mod pipe;
 mod reparse_point;
 mod resiliency;
@@ -25,6 +28,8 @@ use smb_proto::{
     message::ioctl::{IoctlRequest, IoctlResponse},
 };
 use smb_types::{FileId, NtStatus};
+
+pub(super) use reparse_point::tag_of as reparse_tag;
 
 use super::RequestContext;
 use crate::{error::Refusal, send::Response, state::Open};
@@ -107,23 +112,28 @@ async fn with_file(
         code::SRV_COPYCHUNK | code::SRV_COPYCHUNK_WRITE => {
             copychunk::copy(ctx, open, request).await
         }
-        code::SRV_ENUMERATE_SNAPSHOTS => snapshots::list(request),
+        code::SRV_ENUMERATE_SNAPSHOTS => snapshots::list(ctx, request),
         code::LMR_REQUEST_RESILIENCY => done(resiliency::request(ctx, open, request).await),
         code::SET_SPARSE => done(sparse::set(ctx, open, request)),
         code::SET_ZERO_DATA => done(zero_data::zero(ctx, open, request).await),
         code::QUERY_ALLOCATED_RANGES => allocated_ranges::query(open, request),
         code::CREATE_OR_GET_OBJECT_ID | code::GET_OBJECT_ID => object_id::get(open, request),
-        code::GET_REPARSE_POINT | code::SET_REPARSE_POINT | code::DELETE_REPARSE_POINT => {
-            Err(reparse_point::refuse(request.ctl_code))
-        }
+        code::GET_REPARSE_POINT => reparse_point::get(open, request),
+        code::SET_REPARSE_POINT => done(reparse_point::set(ctx, open, request).await),
+        code::DELETE_REPARSE_POINT => done(reparse_point::delete(ctx, open, request).await),
         code::GET_COMPRESSION => compression::get(request),
         code::SET_COMPRESSION => done(compression::set(open, request)),
         code::DUPLICATE_EXTENTS_TO_FILE | code::DUPLICATE_EXTENTS_TO_FILE_EX => {
             done(duplicate_extents::duplicate(ctx, open, request).await)
         }
         code::FILE_LEVEL_TRIM => trim::trim(ctx, open, request).await,
-        code::OFFLOAD_READ | code::OFFLOAD_WRITE => {
-            Err(Refusal::new(NtStatus::NOT_SUPPORTED, "no offloaded copies"))
+        code::OFFLOAD_READ => offload::read(ctx, open, request).await,
+        // Boxed: the future of every request is as large as that of the largest one.
+        code::OFFLOAD_WRITE => Box::pin(offload::write(ctx, open, request)).await,
+        code::QUERY_FILE_REGIONS => file_regions::query(open, request),
+        code::GET_INTEGRITY_INFORMATION => integrity::get(open, request),
+        code::SET_INTEGRITY_INFORMATION | code::SET_INTEGRITY_INFORMATION_EX => {
+            done(integrity::set(ctx, open, request))
         }
         other => {
             tracing::debug!(

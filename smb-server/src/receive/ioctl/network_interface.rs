@@ -15,6 +15,9 @@ use crate::{error::Refusal, receive::RequestContext, store::StoreExt as _};
 /// What is said of a link whose speed is unknown.
 const LINK_BITS_PER_SECOND: u64 = 10_000_000_000;
 
+/// Numbers of unknown interfaces begin above the kernel's.
+const UNKNOWN_INDEX_FIRST: u32 = 1 << 23;
+
 /// Lists the addresses.
 pub(super) fn query(ctx: &RequestContext, request: &IoctlRequest) -> Result<Output, Refusal> {
     if !ctx.negotiated().has(Capabilities::MULTI_CHANNEL) {
@@ -52,13 +55,8 @@ pub(super) fn query(ctx: &RequestContext, request: &IoctlRequest) -> Result<Outp
     }
     let interfaces: Vec<NetworkInterface> = addresses
         .into_iter()
-        .zip(1u32..)
-        .map(|(address, if_index)| NetworkInterface {
-            if_index,
-            capability: InterfaceCapability::NONE,
-            link_speed: LINK_BITS_PER_SECOND,
-            address,
-        })
+        .zip(UNKNOWN_INDEX_FIRST..)
+        .map(|(address, index)| describe(ctx, address, index))
         .collect();
     let output = NetworkInterface::encode_list(&interfaces);
     if output.len() > usize::try_from(request.max_output_response).unwrap_or(usize::MAX) {
@@ -68,6 +66,22 @@ pub(super) fn query(ctx: &RequestContext, request: &IoctlRequest) -> Result<Outp
         ));
     }
     Ok((output, NtStatus::SUCCESS))
+}
+
+fn describe(ctx: &RequestContext, address: IpAddr, spare_index: u32) -> NetworkInterface {
+    let link = crate::blocking(|| ctx.server.config.links.as_ref()?.of(address));
+    NetworkInterface {
+        if_index: link.map_or(spare_index, |link| link.index),
+        capability: if link.is_some_and(|link| link.rss) {
+            InterfaceCapability::RSS
+        } else {
+            InterfaceCapability::NONE
+        },
+        link_speed: link
+            .and_then(|link| link.bits_per_second)
+            .unwrap_or(LINK_BITS_PER_SECOND),
+        address,
+    }
 }
 
 // MS-SMB2 3.3.5.15.11

@@ -1,18 +1,147 @@
-//! FSCTL_GET, SET and DELETE_REPARSE_POINT (MS-FSA 2.1.5.10): links in the file system are followed
-//! by the server, so clients see none.
+//! FSCTL_GET, SET and DELETE_REPARSE_POINT (MS-FSA 2.1.5.10). The buffer is kept as it came,
+//! whatever its tag. It is never a link of the file system: those are followed by the server.
 
-use smb_proto::fsctl::code;
-use smb_types::NtStatus;
+use std::sync::Arc;
 
-use crate::error::Refusal;
+use persistence_model::IoKind;
+use smb_proto::fsctl::reparse_point::{ReparseBuffer, ReparseData, TAG_MOUNT_POINT, TAG_SYMLINK};
+use smb_proto::message::{change_notify::CompletionFilter, ioctl::IoctlRequest};
+use smb_types::{AccessMask, NtStatus};
 
-/// What the client gets.
-pub(super) fn refuse(ctl_code: u32) -> Refusal {
-    if ctl_code == code::SET_REPARSE_POINT {
-        return Refusal::new(
-            NtStatus::INVALID_DEVICE_REQUEST,
-            "reparse points cannot be made here",
-        );
+use super::{Output, unknown};
+use crate::receive::{RequestContext, data_change::mark_for_backup, io};
+use crate::{blocking::blocking, error::Refusal, notify, state::Open, store::StoreExt as _};
+
+/// Nodes below this format level would take one for an empty file.
+const LEVEL: u16 = 5;
+const HEADER_BYTES: usize = 8;
+const RIGHTS: AccessMask = AccessMask(AccessMask::WRITE_DATA.0 | AccessMask::WRITE_ATTRIBUTES.0);
+const NONE: Refusal = Refusal::new(NtStatus::NOT_A_REPARSE_POINT, "no reparse point");
+const INVALID: Refusal = Refusal::new(
+    NtStatus::IO_REPARSE_DATA_INVALID,
+    "the reparse data make no sense here",
+);
+
+/// The tag of a buffer; 0 for none.
+pub(in crate::receive) fn tag_of(buffer: Option<Vec<u8>>) -> u32 {
+    buffer
+        .and_then(|buffer| buffer.first_chunk().copied())
+        .map_or(0, u32::from_le_bytes)
+}
+
+pub(super) fn get(open: &Open, request: &IoctlRequest) -> Result<Output, Refusal> {
+    let file = open.view()?;
+    let buffer = blocking(|| file.reparse_point())?.ok_or(NONE)?;
+    smb_proto::info::fit(buffer, HEADER_BYTES, request.max_output_response)
+        .map_err(|_| Refusal::new(NtStatus::BUFFER_TOO_SMALL, "no room for the header"))
+}
+
+pub(super) async fn set(
+    ctx: &mut RequestContext,
+    open: &Arc<Open>,
+    request: &IoctlRequest,
+) -> Result<(), Refusal> {
+    let new = decode(open, &request.input)?;
+    if ctx.server.store.with_state(|state| state.level()) < LEVEL {
+        return Err(unknown());
     }
-    Refusal::new(NtStatus::NOT_A_REPARSE_POINT, "no reparse point")
+    let is_valid = match new.tag {
+        TAG_MOUNT_POINT if !open.is_directory => {
+            return Err(Refusal::new(
+                NtStatus::NOT_A_DIRECTORY,
+                "a junction is a directory",
+            ));
+        }
+        TAG_MOUNT_POINT => new.junction().is_some(),
+        TAG_SYMLINK => ReparseData::decode(&request.input).is_ok() && io::metadata(open)?.size == 0,
+        _ => true,
+    };
+    if !is_valid || open.stream.is_some() {
+        return Err(INVALID);
+    }
+    if open.is_directory {
+        let asker = ctx.asker()?;
+        let at = asker.reach(&io::current_path(&ctx.server, open))?;
+        if at.path().is_root() || !blocking(|| asker.names().is_dir_empty(&at))? {
+            return Err(Refusal::new(
+                NtStatus::DIRECTORY_NOT_EMPTY,
+                "a reparse point has no entries",
+            ));
+        }
+    }
+    swap(ctx, open, new, Some(&request.input)).await
+}
+
+pub(super) async fn delete(
+    ctx: &mut RequestContext,
+    open: &Arc<Open>,
+    request: &IoctlRequest,
+) -> Result<(), Refusal> {
+    let named = decode(open, &request.input)?;
+    if !named.data.is_empty() {
+        return Err(INVALID);
+    }
+    swap(ctx, open, named, None).await
+}
+
+fn decode<'a>(open: &Open, input: &'a [u8]) -> Result<ReparseBuffer<'a>, Refusal> {
+    open.require_any(RIGHTS)?;
+    if input.is_empty() {
+        return Err(Refusal::new(
+            NtStatus::INVALID_BUFFER_SIZE,
+            "no reparse data",
+        ));
+    }
+    match ReparseBuffer::decode(input).map_err(|_| INVALID)? {
+        ReparseBuffer { tag: 0 | 1, .. } => Err(Refusal::new(
+            NtStatus::IO_REPARSE_TAG_INVALID,
+            "a reserved tag",
+        )),
+        buffer => Ok(buffer),
+    }
+}
+
+/// Replaces a reparse point of the same tag and GUID.
+async fn swap(
+    ctx: &mut RequestContext,
+    open: &Arc<Open>,
+    named: ReparseBuffer<'_>,
+    new: Option<&[u8]>,
+) -> Result<(), Refusal> {
+    let file = open.file_with(RIGHTS)?;
+    let guard = io::check_conflicts(ctx, open, IoKind::Write, None).await?;
+    blocking(|| {
+        let extras = file.extras().ok_or_else(unknown)?;
+        let present = extras.reparse_point()?;
+        match present.as_deref().map(ReparseBuffer::decode) {
+            None if new.is_none() => return Err(NONE),
+            Some(Ok(old)) if old.tag != named.tag => {
+                return Err(Refusal::new(
+                    NtStatus::IO_REPARSE_TAG_MISMATCH,
+                    "it has another tag",
+                ));
+            }
+            Some(Ok(old)) if old.guid != named.guid => {
+                return Err(Refusal::new(
+                    NtStatus::REPARSE_ATTRIBUTE_CONFLICT,
+                    "it has another GUID",
+                ));
+            }
+            _ => {}
+        }
+        if !extras.swap_reparse_point(new, present.as_deref())? {
+            return Err(Refusal::new(
+                NtStatus::REPARSE_ATTRIBUTE_CONFLICT,
+                "another client has just changed it",
+            ));
+        }
+        if !open.is_directory {
+            mark_for_backup(&ctx.server, open, file);
+        }
+        io::flush_if_write_through(open, file)
+    })?;
+    drop(guard);
+    notify::changed(&ctx.server, open, CompletionFilter::ATTRIBUTES);
+    io::entry_changed(&ctx.server, open, &io::current_path(&ctx.server, open));
+    io::check_still_owned(ctx, open)
 }

@@ -41,8 +41,18 @@ pub(super) async fn zero(
     {
         return Err(Refusal::invalid("not a range"));
     }
+    zero_range(ctx, open, input.file_offset, input.beyond_final_zero).await
+}
+
+/// Zeroes the bytes from `start` to before `end`.
+pub(super) async fn zero_range(
+    ctx: &mut RequestContext,
+    open: &Arc<Open>,
+    start: u64,
+    end: u64,
+) -> Result<(), Refusal> {
     let file = open.file_with(AccessMask::WRITE_DATA)?;
-    if input.file_offset == input.beyond_final_zero {
+    if start == end {
         return Ok(());
     }
     // MS-FSA 2.1.5.10.38
@@ -52,9 +62,9 @@ pub(super) async fn zero(
         .contains(FileAttributes::SPARSE_FILE);
     let frees_at_once = is_sparse && open.tree.share.capabilities().is_some_and(|can| can.holes);
     let mut work = LongWork::begin(ctx);
-    let mut offset = input.file_offset;
-    while offset < input.beyond_final_zero {
-        let left = input.beyond_final_zero - offset;
+    let mut offset = start;
+    while offset < end {
+        let left = end - offset;
         let guard = io::check_conflicts(
             ctx,
             open,

@@ -69,7 +69,7 @@ pub(super) fn query(
         FileClass::AttributeTag => {
             let reply = FileAttributeTagInformation {
                 file_attributes: metadata()?.attributes,
-                reparse_tag: 0,
+                reparse_tag: crate::receive::ioctl::reparse_tag(blocking(|| file.reparse_point())?),
             };
             whole(reply.to_bytes(), request)
         }

@@ -3,16 +3,21 @@
 use smb_backend::{Capabilities, VolumeInfo};
 use smb_proto::{
     info::fs::{
-        self, FileFsAttributeInformation, FileFsControlInformation, FileFsDeviceInformation,
-        FileFsFullSizeInformation, FileFsObjectIdInformation, FileFsSectorSizeInformation,
-        FileFsSizeInformation, FileFsVolumeInformation, FsAttributes,
+        self, FileFsAttributeInformation, FileFsDeviceInformation, FileFsFullSizeInformation,
+        FileFsObjectIdInformation, FileFsSectorSizeInformation, FileFsSizeInformation,
+        FileFsVolumeInformation, FsAttributes,
     },
     message::query_info::QueryInfoRequest,
 };
 use smb_types::{Guid, NtStatus};
 
 use super::{Reply, fit, whole};
-use crate::{blocking::blocking, error::Refusal, state::Open};
+use crate::{
+    blocking::blocking,
+    error::Refusal,
+    receive::{RequestContext, quota},
+    state::Open,
+};
 
 /// Least buffer for FileFsVolumeInformation: the structure with one character and its padding.
 const VOLUME_BYTES_MIN: usize = 24;
@@ -30,7 +35,11 @@ const READ_ONLY: u32 = 0x2;
 const SECTOR_FLAGS: u32 = 3;
 
 /// Answers one class.
-pub(super) fn query(open: &Open, request: &QueryInfoRequest) -> Result<Reply, Refusal> {
+pub(super) fn query(
+    ctx: &RequestContext,
+    open: &Open,
+    request: &QueryInfoRequest,
+) -> Result<Reply, Refusal> {
     let Some(names) = open.tree.share.names() else {
         if request.information_class == fs::FS_DEVICE {
             return whole(
@@ -60,6 +69,7 @@ pub(super) fn query(open: &Open, request: &QueryInfoRequest) -> Result<Reply, Re
         ));
     }
     let volume = blocking(|| names.volume())?;
+    let for_user = || quota::as_user_has_it(ctx, open, volume.clone());
     match request.information_class {
         fs::FS_VOLUME => {
             let mut bytes = Vec::new();
@@ -72,7 +82,7 @@ pub(super) fn query(open: &Open, request: &QueryInfoRequest) -> Result<Reply, Re
             reply.encode(&mut bytes);
             fit(bytes, VOLUME_BYTES_MIN, request)
         }
-        fs::FS_SIZE => whole(size(&volume).to_bytes(), request),
+        fs::FS_SIZE => whole(size(&for_user()?).to_bytes(), request),
         fs::FS_DEVICE => {
             let characteristics = MOUNTED | if volume.read_only { READ_ONLY } else { 0 };
             whole(
@@ -86,11 +96,11 @@ pub(super) fn query(open: &Open, request: &QueryInfoRequest) -> Result<Reply, Re
         }
         fs::FS_ATTRIBUTE => {
             let mut bytes = Vec::new();
-            attributes(&volume, names.capabilities()).encode(&mut bytes);
+            attributes(open, &volume, names.capabilities()).encode(&mut bytes);
             fit(bytes, ATTRIBUTE_BYTES_MIN, request)
         }
-        fs::FS_CONTROL => whole(FileFsControlInformation::default().to_bytes(), request),
-        fs::FS_FULL_SIZE => whole(full_size(&volume).to_bytes(), request),
+        fs::FS_CONTROL => whole(quota::control(open).to_bytes(), request),
+        fs::FS_FULL_SIZE => whole(full_size(&for_user()?).to_bytes(), request),
         fs::FS_OBJECT_ID => {
             let mut id = [0; 16];
             id[..8].copy_from_slice(&volume.id.to_le_bytes());
@@ -139,7 +149,7 @@ fn full_size(volume: &VolumeInfo) -> FileFsFullSizeInformation {
 }
 
 /// What the file system can do; nothing is claimed that does not work.
-fn attributes(volume: &VolumeInfo, can: &Capabilities) -> FileFsAttributeInformation {
+fn attributes(open: &Open, volume: &VolumeInfo, can: &Capabilities) -> FileFsAttributeInformation {
     let if_it = |can: bool, attribute| if can { attribute } else { FsAttributes::NONE };
     // Where nothing can be written nothing can be tried, and what is there is shown.
     let may = |can_write: bool| can_write || !can.writable;
@@ -151,6 +161,14 @@ fn attributes(volume: &VolumeInfo, can: &Capabilities) -> FileFsAttributeInforma
             | FsAttributes::PERSISTENT_ACLS
             | if_it(has_attributes, FsAttributes::SUPPORTS_SPARSE_FILES)
             | FsAttributes::SUPPORTS_POSIX_UNLINK_RENAME
+            | if_it(
+                quota::quotas_of(open).is_some(),
+                FsAttributes::VOLUME_QUOTAS,
+            )
+            | if_it(
+                has_attributes && open.view().is_ok_and(|file| file.has_extras()),
+                FsAttributes::SUPPORTS_REPARSE_POINTS,
+            )
             | FsAttributes::SUPPORTS_OBJECT_IDS
             | if_it(has_attributes, FsAttributes::NAMED_STREAMS)
             | if_it(may(can.hard_links), FsAttributes::SUPPORTS_HARD_LINKS)

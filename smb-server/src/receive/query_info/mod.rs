@@ -49,11 +49,12 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
                 None => file::query(ctx, &open, class, &request)?,
             }
         }
-        InfoType::FileSystem => fs::query(&open, &request)?,
+        InfoType::FileSystem => fs::query(ctx, &open, &request)?,
         InfoType::Security => security::query(ctx, &open, &request)?,
-        InfoType::Quota => {
-            return Err(Refusal::new(NtStatus::NOT_SUPPORTED, "there are no quotas"));
-        }
+        InfoType::Quota => (
+            super::quota::query(ctx, &open, &request)?,
+            NtStatus::SUCCESS,
+        ),
     };
     let response = QueryInfoResponse::new(output);
     Ok(Response::encode(status, |out| response.encode(out)))

@@ -20,7 +20,7 @@ pub(super) fn rooted(ctx: &RequestContext, open: &Open) -> String {
 
 fn relative(ctx: &RequestContext, open: &Open) -> String {
     record_path(
-        &io::current_path(&ctx.server, open),
+        &io::current_path(&ctx.server, open).without_snapshot(),
         io::current_stream(&ctx.server, open).as_deref(),
     )
 }
@@ -56,7 +56,7 @@ pub(super) fn short(
     open: &Open,
     request: &QueryInfoRequest,
 ) -> Result<Reply, Refusal> {
-    let path = io::current_path(&ctx.server, open);
+    let path = io::current_path(&ctx.server, open).without_snapshot();
     let name = path
         .file_name()
         .ok_or_else(|| Refusal::new(NtStatus::OBJECT_NAME_NOT_FOUND, "the root has no name"))?;

@@ -58,9 +58,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
                 "a volume is not changed by clients",
             ));
         }
-        InfoType::Quota => {
-            return Err(Refusal::new(NtStatus::NOT_SUPPORTED, "there are no quotas"));
-        }
+        InfoType::Quota => super::quota::set(ctx, &open, &request.buffer).await?,
     }
     Ok(Response::success(|out| SetInfoResponse.encode(out)))
 }

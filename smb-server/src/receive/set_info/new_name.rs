@@ -8,7 +8,12 @@ use crate::{
     access::{Asker, Occupant, Reached},
     blocking::blocking,
     error::Refusal,
-    receive::{RequestContext, create::target::Target, io, wait::propose_and_wait},
+    receive::{
+        RequestContext,
+        create::{reparse::through_junctions, target::Target},
+        io,
+        wait::propose_and_wait,
+    },
     state::Open,
     store::StoreExt as _,
 };
@@ -36,8 +41,12 @@ impl NewName {
 ///
 /// # Errors
 /// OBJECT_NAME_INVALID and the like.
-pub(super) fn parse(name: &str) -> Result<Target, Refusal> {
-    Target::parse(name.strip_prefix('\\').unwrap_or(name))
+pub(super) fn parse(ctx: &RequestContext, name: &str) -> Result<Target, Refusal> {
+    let target = Target::parse(name.strip_prefix('\\').unwrap_or(name))?;
+    Ok(Target {
+        path: through_junctions(ctx, target.path)?,
+        ..target
+    })
 }
 
 /// Looks at the place of a name.

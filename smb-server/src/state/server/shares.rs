@@ -16,7 +16,7 @@ use super::super::{
 };
 use super::Server;
 use crate::{
-    access::{Names, ShareRules},
+    access::{Names, ShareRules, Versions, open_snapshot},
     blocking::blocking,
     error::Refusal,
     store::StoreExt,
@@ -124,10 +124,23 @@ impl Server {
         if let Some(volume) = self.volumes.lock().get(&record.id).filter(is_current) {
             return Ok(volume.clone());
         }
+        let shown = self.store.with_state(|state| {
+            state
+                .share(record.id)
+                .map(|_| state.exposed_by(record.id).cloned())
+        });
+        let shown = shown.ok_or(Refusal::new(NtStatus::BAD_NETWORK_NAME, "no such share"))?;
         let opened = blocking(|| {
             let backend = self.backends.backend(record)?;
+            let backend = match &shown {
+                Some(snapshot) => open_snapshot(&*backend, snapshot)?,
+                None => backend,
+            };
             let about = backend.volume()?;
-            let names = Arc::new(Names::new(backend));
+            let names = Arc::new(Names::new(
+                backend,
+                Versions::new(record.id, Arc::clone(&self.store)),
+            ));
             Ok::<_, smb_backend::BackendError>(Volume {
                 directory: directory.clone(),
                 mark,
@@ -224,7 +237,24 @@ impl Server {
         drop(shares);
         if self.encrypt_data.lock().contains_key(&share_id) {
             self.encryption_of(share_id);
+            self.opens_of_removed(share_id)
+                .iter()
+                .for_each(|open| open.revoke());
         }
+    }
+
+    /// The opens of a share that is gone. The log has not closed those that only this node knows.
+    pub(crate) fn opens_of_removed(&self, share_id: ShareId) -> Vec<Arc<super::Open>> {
+        if self
+            .store
+            .with_state(|state| state.share(share_id).is_some())
+        {
+            return Vec::new();
+        }
+        self.opens()
+            .into_iter()
+            .filter(|open| open.tree.share.share_id == share_id)
+            .collect()
     }
 
     /// Any share's record may have changed.

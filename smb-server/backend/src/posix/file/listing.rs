@@ -119,6 +119,20 @@ impl PosixFile {
             Err(e) => return Err(self.node.error("listxattr", e)),
         };
         let names = list.split(|byte| *byte == 0);
+        if names
+            .clone()
+            .any(|xattr| xattr == super::super::large::POINTER.as_bytes())
+        {
+            let eas = self
+                .follow(name)?
+                .map(|node| node.eas())
+                .transpose()?
+                .unwrap_or_default();
+            return Ok(eas
+                .iter()
+                .map(|ea| (ea.name.len(), ea.value.len()))
+                .collect());
+        }
         let lengths = names.filter_map(|xattr| {
             let xattr = std::str::from_utf8(xattr).ok()?;
             let ea = xname::ea_of(xattr)?;
@@ -129,8 +143,8 @@ impl PosixFile {
         Ok(lengths.collect())
     }
 
-    /// Where a link in this directory leads, if it stays in the share.
-    fn follow(&self, name: &str) -> Result<Option<Node>> {
+    /// Where an entry or link of this directory leads, if it stays in the share.
+    pub(super) fn follow(&self, name: &str) -> Result<Option<Node>> {
         let shown = |fd: &OwnedFd| {
             fs::readlinkat(
                 fs::CWD,

@@ -7,7 +7,7 @@ use rustix::io::{Errno, ReadWriteFlags};
 
 use super::super::errno::error;
 use super::{Descriptor, OFFSET_MAX, PosixFile};
-use crate::api::{copy_through, write_zeros};
+use crate::piecewise::{copy_through, write_zeros};
 use crate::{BackendFile, Range, Result};
 
 impl PosixFile {

@@ -68,7 +68,7 @@ impl PosixFile {
         let used = now
             .stx_size
             .next_multiple_of(u64::from(now.stx_blksize.max(1)))
-            .saturating_add(self.node.attribute_bytes);
+            .saturating_add(self.node.home.attribute_bytes);
         if now.stx_blocks.saturating_mul(BLOCK_BYTES) <= used {
             return Ok(());
         }

@@ -62,7 +62,7 @@ fn changes_come_with_names_and_in_order() {
             "Added Docs/a, Written Docs/a, Attributes Docs/a, Docs/a to Docs/b, Removed Docs/b, Added Docs/c, Removed Docs/c"
         );
         assert_eq!(
-            rig.after(": >>Docs/sub/deep; : >>beside; : >>'Docs/a?'"),
+            rig.after(": >>Docs/sub/deep; : >>beside; : >>Docs/.holdfast-volume"),
             ""
         );
         rig.observer.set("DOCS", false, false);

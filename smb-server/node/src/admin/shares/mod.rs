@@ -377,8 +377,15 @@ async fn change(
     ))
 }
 
-fn bad(error: impl Into<String>) -> Problem {
+pub(super) fn bad(error: impl Into<String>) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, error)
+}
+
+pub(super) fn named(admin: &Admin, name: &str) -> Result<persistence_model::Share, Problem> {
+    let share = admin
+        .store
+        .with_state(|state| state.share_by_name(name).cloned());
+    share.ok_or_else(|| no_such_share(name))
 }
 
 fn no_such_share(name: &str) -> Problem {

@@ -1,0 +1,92 @@
+//! Reparse points and checksums. A reparse point counts while `user.DOSATTRIB` has its bit.
+
+use rustix::fs::{self, IFlags, OFlags};
+use smb_types::FileAttributes;
+
+use super::super::node::Node;
+use super::PosixFile;
+use crate::xname::REPARSE_POINT;
+use crate::{BackendError, FileExtras, FileKind, Result};
+
+/// File systems with checksums of all data.
+const WITH_CHECKSUMS: [&str; 2] = ["bcachefs", "zfs"];
+
+fn reparse_point(node: &Node) -> Result<Option<Vec<u8>>> {
+    let attributes = node.dosattrib().attributes.unwrap_or_default();
+    if attributes.contains(FileAttributes::REPARSE_POINT) {
+        node.value(REPARSE_POINT)
+    } else {
+        Ok(None)
+    }
+}
+
+impl FileExtras for PosixFile {
+    fn reparse_point(&self) -> Result<Option<Vec<u8>>> {
+        reparse_point(&self.node)
+    }
+
+    fn reparse_point_of(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        self.follow(name)?.as_ref().map_or(Ok(None), reparse_point)
+    }
+
+    fn swap_reparse_point(&self, new: Option<&[u8]>, instead_of: Option<&[u8]>) -> Result<bool> {
+        let _held = self.shared.hold(&self.node)?;
+        if self.reparse_point()?.as_deref() != instead_of {
+            return Ok(false);
+        }
+        let mut dos = self.node.dosattrib();
+        let attributes = dos.attributes.get_or_insert_default();
+        if let Some(new) = new {
+            *attributes |= FileAttributes::REPARSE_POINT;
+            self.node.set_value(REPARSE_POINT, new)?;
+            self.node.set_dosattrib(dos)?;
+        } else {
+            *attributes = attributes.without(FileAttributes::REPARSE_POINT);
+            self.node.set_dosattrib(dos)?;
+            self.node.remove_value(REPARSE_POINT)?;
+        }
+        Ok(true)
+    }
+
+    fn has_checksums(&self) -> Result<bool> {
+        let kind = self.shared.capabilities.kind.as_str();
+        if kind != "btrfs" {
+            return Ok(WITH_CHECKSUMS.contains(&kind));
+        }
+        let flags = fs::ioctl_getflags(self.node.reopen(OFlags::RDONLY)?);
+        Ok(!flags
+            .map_err(|e| self.node.error("getflags", e))?
+            .contains(IFlags::NOCOW))
+    }
+
+    // chattr(1): btrfs has checksums with copy-on-write, which is chosen while a file is empty.
+    fn set_checksums(&self, on: bool) -> Result<()> {
+        if self.has_checksums()? == on {
+            return Ok(());
+        }
+        if self.shared.capabilities.kind != "btrfs"
+            || (self.kind == FileKind::File && self.size()? > 0)
+        {
+            return Err(BackendError::NotSupported {
+                op: "switching checksums",
+                path: self.node.path.clone(),
+            });
+        }
+        let file = self.node.reopen(OFlags::RDONLY)?;
+        let switch = |mut flags: IFlags| {
+            flags.set(IFlags::NOCOW, !on);
+            fs::ioctl_setflags(&file, flags)
+        };
+        fs::ioctl_getflags(&file)
+            .and_then(switch)
+            .map_err(|e| self.node.error("setflags", e))
+    }
+
+    fn room(&self) -> Result<(u64, u64)> {
+        let room = fs::fstatvfs(&self.node.fd).map_err(|e| self.node.error("statvfs", e))?;
+        Ok((
+            room.f_blocks.saturating_mul(room.f_frsize),
+            room.f_bavail.saturating_mul(room.f_frsize),
+        ))
+    }
+}

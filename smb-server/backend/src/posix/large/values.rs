@@ -1,0 +1,285 @@
+//! The values of a file, in its attributes or in its annex. An attribute goes before a file of the
+//! same name. Callers hold the file while they change any.
+
+use std::os::fd::OwnedFd;
+
+use rustix::fs::{self, AtFlags, OFlags, Statx};
+use rustix::io::Errno;
+
+use super::super::{errno::error, node::Node, sparse_copy, tree};
+use super::{BY_HASH, LIVE, POINTER, create, owner_prefix, random_name, read_small, replace};
+use crate::{BackendError, Result, ntacl, xname};
+
+/// Most values in an annex.
+const VALUES_MAX: usize = 1024;
+/// Most bytes of extended attributes in an annex: as many as NTFS has for a file.
+const EA_BYTES_MAX: u64 = 64 << 10;
+
+/// Tells whether the attributes of a file may have refused a value for its size.
+pub(in crate::posix) fn is_out_of_room(error: &BackendError) -> bool {
+    matches!(
+        error,
+        BackendError::NoSpace { .. } | BackendError::TooLarge { .. }
+    )
+}
+
+fn may_move(xattr: &str) -> bool {
+    let is_value = xname::stream_of(xattr).or(xname::ea_of(xattr)).is_some();
+    (is_value || xattr == xname::REPARSE_POINT) && !xattr.contains('/')
+}
+
+impl Node {
+    pub(super) fn in_store<T>(&self, done: Result<T, Errno>) -> Result<T> {
+        done.map_err(|errno| error("a call in the store of large values", &self.path, errno))
+    }
+
+    pub(super) fn pointer(&self) -> Result<Option<String>> {
+        let is_name = |name: &Vec<u8>| {
+            (32..100).contains(&name.len())
+                && name.iter().all(|c| c.is_ascii_hexdigit() || *c == b'-')
+        };
+        match self.xattr(POINTER) {
+            Err(BackendError::NotSupported { .. }) => Ok(None),
+            read => Ok(read?
+                .filter(is_name)
+                .and_then(|name| String::from_utf8(name).ok())),
+        }
+    }
+
+    /// The annex that ends with the file when one of its names is removed.
+    pub(in crate::posix) fn annex_of_last_name(&self, stat: &Statx) -> Option<String> {
+        let is_last =
+            stat.stx_nlink == 1 || super::super::kind_of(stat) == crate::FileKind::Directory;
+        self.pointer()
+            .ok()?
+            .filter(|name| is_last && name.starts_with(&owner_prefix(stat)))
+    }
+
+    fn annex(&self) -> Result<Option<OwnedFd>> {
+        self.pointer()?
+            .map_or(Ok(None), |name| self.in_store(self.home.large.annex(&name)))
+    }
+
+    /// The annex, to be changed. A copy of a file gets a copy of the annex first.
+    pub(super) fn own_annex(&self) -> Result<OwnedFd> {
+        let stat = self.statx()?;
+        let prefix = owner_prefix(&stat);
+        let is_own = self
+            .pointer()?
+            .is_some_and(|name| name.starts_with(&prefix));
+        let shared = match self.annex()? {
+            Some(annex) if is_own => return Ok(annex),
+            other => other,
+        };
+        let (name, all) = (
+            prefix + &random_name(),
+            self.in_store(self.home.large.part(LIVE))?,
+        );
+        let annex = self.in_store(tree::own_directory(&all, &name))?;
+        if let Some(shared) = shared {
+            let copied = copy_values(&shared, &annex, &stat);
+            self.in_store(copied.inspect_err(|_| _ = tree::remove(&all, &name)))?;
+        }
+        self.set_making_room(POINTER, name.as_bytes(), &annex)?;
+        Ok(annex)
+    }
+
+    /// Sets an attribute that cannot be anywhere else; others make room for it.
+    pub(in crate::posix) fn set_fixed_xattr(&self, xattr: &str, value: &[u8]) -> Result<()> {
+        match self.set_xattr(xattr, value) {
+            Err(error) if is_out_of_room(&error) => {
+                self.set_making_room(xattr, value, &self.own_annex()?)
+            }
+            done => done,
+        }
+    }
+
+    fn set_making_room(&self, xattr: &str, value: &[u8], annex: &OwnedFd) -> Result<()> {
+        let mut moved: Vec<(String, Vec<u8>)> = Vec::new();
+        let refused = loop {
+            match self.set_xattr(xattr, value) {
+                Ok(()) => return Ok(()),
+                Err(error) if is_out_of_room(&error) => match self.move_largest(annex) {
+                    Ok(Some(value)) => moved.push(value),
+                    Ok(None) | Err(_) => break error,
+                },
+                Err(error) => break error,
+            }
+        };
+        // Without a pointer they would be out of reach.
+        for (xattr, value) in moved.iter().filter(|_| xattr == POINTER) {
+            self.set_xattr(xattr, value)?;
+        }
+        Err(refused)
+    }
+
+    /// Moves the largest value out of the attributes, and gives it.
+    fn move_largest(&self, annex: &OwnedFd) -> Result<Option<(String, Vec<u8>)>> {
+        let is_descriptor =
+            |xattr: &str| [ntacl::XATTR_NAME, ntacl::XATTR_NAME_UNPRIVILEGED].contains(&xattr);
+        let mut values = Vec::new();
+        for xattr in self
+            .xattrs()?
+            .into_iter()
+            .filter(|x| may_move(x) || is_descriptor(x))
+        {
+            let value = self
+                .xattr(&xattr)?
+                .filter(|value| may_move(&xattr) || !value.starts_with(BY_HASH));
+            values.extend(value.map(|value| (xattr, value)));
+        }
+        let Some((xattr, value)) = values.into_iter().max_by_key(|(_, value)| value.len()) else {
+            return Ok(None);
+        };
+        if is_descriptor(&xattr) {
+            self.set_xattr(
+                &xattr,
+                &self.in_store(self.home.large.keep_descriptor(&value))?,
+            )?;
+        } else {
+            self.put_in(annex, &xattr, &value)?;
+        }
+        Ok(Some((xattr, value)))
+    }
+
+    fn put_in(&self, annex: &OwnedFd, xattr: &str, value: &[u8]) -> Result<()> {
+        // A stream's attribute has a closing zero, its file has none.
+        let end = value
+            .len()
+            .saturating_sub(xname::stream_of(xattr).is_some().into());
+        self.in_store(replace(annex, xattr, &value[..end], Some(&self.statx()?)))?;
+        self.remove_xattr(xattr).map(drop)
+    }
+
+    /// Sets the value of a descriptor's attribute.
+    pub(in crate::posix) fn set_descriptor_value(&self, xattr: &str, value: &[u8]) -> Result<()> {
+        match self.set_xattr(xattr, value) {
+            Err(error) if is_out_of_room(&error) => self.set_fixed_xattr(
+                xattr,
+                &self.in_store(self.home.large.keep_descriptor(value))?,
+            ),
+            done => done,
+        }
+    }
+
+    /// The names of all values, sorted.
+    pub(in crate::posix) fn value_names(&self) -> Result<Vec<String>> {
+        let mut names = self.xattrs()?;
+        if names.iter().any(|name| name == POINTER)
+            && let Some(annex) = self.annex()?
+        {
+            names.extend(self.in_store(names_in(&annex))?);
+            names.sort_unstable();
+            names.dedup();
+        }
+        Ok(names)
+    }
+
+    /// Opens a value in the annex.
+    pub(in crate::posix) fn large_value(
+        &self,
+        xattr: &str,
+        to_change: bool,
+    ) -> Result<Option<OwnedFd>> {
+        let open = |annex, flags| self.in_store(tree::found(tree::open(annex, xattr, flags)));
+        let Some(annex) = self.annex()?.filter(|_| may_move(xattr)) else {
+            return Ok(None);
+        };
+        match open(annex, OFlags::RDONLY)? {
+            Some(_) if to_change => open(self.own_annex()?, OFlags::RDWR),
+            found => Ok(found),
+        }
+    }
+
+    /// Reads a value that is no stream.
+    pub(in crate::posix) fn value(&self, xattr: &str) -> Result<Option<Vec<u8>>> {
+        match self.xattr(xattr)? {
+            None => self.in_store(self.large_value(xattr, false)?.map(read_small).transpose()),
+            found => Ok(found),
+        }
+    }
+
+    pub(in crate::posix) fn stream_size(&self, xattr: &str) -> Result<Option<u64>> {
+        if let Some(value) = self.xattr(xattr)? {
+            return Ok(Some((value.len() as u64).saturating_sub(1)));
+        }
+        let stat = self.in_store(self.large_value(xattr, false)?.map(fs::fstat).transpose())?;
+        Ok(stat.map(|stat| stat.st_size.cast_unsigned()))
+    }
+
+    /// Replaces a value, given as its attribute would have it.
+    pub(in crate::posix) fn set_value(&self, xattr: &str, value: &[u8]) -> Result<()> {
+        match self.set_xattr(xattr, value) {
+            Ok(()) => self.remove_large(xattr).map(drop),
+            Err(error) if is_out_of_room(&error) && may_move(xattr) => self.set_large(xattr, value),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The same in the annex.
+    pub(in crate::posix) fn set_large(&self, xattr: &str, value: &[u8]) -> Result<()> {
+        let annex = self.own_annex()?;
+        let mut others = self.in_store(names_in(&annex))?;
+        others.retain(|other| other != xattr);
+        let eas = others.iter().filter(|other| xname::ea_of(other).is_some());
+        let sizes = eas.filter_map(|ea| fs::statat(&annex, ea, AtFlags::SYMLINK_NOFOLLOW).ok());
+        let ea_bytes =
+            || sizes.map(|stat| stat.st_size.cast_unsigned()).sum::<u64>() + value.len() as u64;
+        if others.len() >= VALUES_MAX
+            || (xname::ea_of(xattr).is_some() && ea_bytes() > EA_BYTES_MAX)
+        {
+            return Err(BackendError::TooLarge {
+                path: self.path.clone(),
+                what: "the list of streams and extended attributes",
+            });
+        }
+        self.put_in(&annex, xattr, value)
+    }
+
+    /// Tells whether there was one.
+    pub(in crate::posix) fn remove_value(&self, xattr: &str) -> Result<bool> {
+        Ok(self.remove_large(xattr)? | self.remove_xattr(xattr)?)
+    }
+
+    fn remove_large(&self, xattr: &str) -> Result<bool> {
+        if self.large_value(xattr, false)?.is_none() {
+            return Ok(false);
+        }
+        let annex = self.own_annex()?;
+        self.in_store(
+            fs::unlinkat(&annex, xattr, AtFlags::empty()).and_then(|()| tree::sync(&annex)),
+        )?;
+        Ok(true)
+    }
+
+    /// Replaces the value of the new name.
+    pub(in crate::posix) fn rename_value(&self, old: &str, new: &str) -> Result<()> {
+        if let Some(value) = self.xattr(old)? {
+            self.set_value(new, &value)?;
+            return self.remove_value(old).map(drop);
+        }
+        let annex = self.own_annex()?;
+        self.remove_xattr(new)?;
+        self.in_store(fs::renameat(&annex, old, &annex, new).and_then(|()| tree::sync(&annex)))
+    }
+}
+
+fn names_in(annex: &OwnedFd) -> Result<Vec<String>, Errno> {
+    let names = tree::names(annex)?
+        .into_iter()
+        .filter_map(|name| name.into_string().ok());
+    Ok(names.filter(|name| may_move(name)).collect())
+}
+
+fn copy_values(from: &OwnedFd, to: &OwnedFd, owner: &Statx) -> Result<(), Errno> {
+    for name in names_in(from)? {
+        let copy = create(to, &name, Some(owner))?;
+        sparse_copy::copy(
+            &tree::open(from, &name, OFlags::RDONLY)?.into(),
+            &copy,
+            &mut |_| Ok(()),
+        )?;
+        fs::fsync(copy)?;
+    }
+    tree::sync(to)
+}

@@ -1,0 +1,223 @@
+//! Makes, opens and removes snapshots of a share (docs/design/snapshots.md). Knows nothing of when,
+//! nor which ones there are.
+
+mod btrfs;
+mod copies;
+mod zfs;
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use rustix::fs::{self, AtFlags, Mode};
+
+use super::{
+    KnownNames, PosixBackend, UpdateLocks, errno::error, large::LargeStore, marker, node::Home,
+    program, shared::Shared, tree,
+};
+use crate::Result;
+
+/// In the root of a share: its copies, or btrfs snapshots.
+const SNAPSHOTS: &str = ".holdfast-volume.snapshots";
+/// In every directory of CephFS.
+const CEPH: &str = ".snap";
+/// A program is killed after this time.
+const PROGRAM_MAX: Duration = Duration::from_mins(10);
+
+/// A way to make snapshots.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SnapshotTool {
+    /// Of the subvolume that the share is.
+    Btrfs,
+    /// Of the dataset that holds the share.
+    Zfs,
+    /// Of a directory of CephFS.
+    Ceph,
+    /// File by file.
+    Copies,
+    /// By a program of the operator's.
+    Program(PathBuf),
+}
+
+/// One snapshot.
+#[derive(Clone, Debug)]
+pub struct SnapshotJob {
+    /// How it is made.
+    pub tool: SnapshotTool,
+    /// The path of the share's root.
+    pub directory: String,
+    /// Unique on the file system: letters, digits, dots and dashes.
+    pub name: String,
+    /// Location of an earlier copy, with which unchanged files are shared.
+    pub previous: Option<String>,
+    /// A file that has not changed for so long has no write under way.
+    pub quiet_after: Duration,
+    /// A backup program is going to change it.
+    pub writable: bool,
+}
+
+/// How far a copy has come.
+#[derive(Debug, Default)]
+pub struct SnapshotProgress {
+    /// Files and directories.
+    pub files: AtomicU64,
+    /// New room.
+    pub bytes: AtomicU64,
+    /// Set to end it.
+    pub is_cancelled: AtomicBool,
+}
+
+/// A snapshot that is on disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SnapshotMade {
+    /// For [`crate::Backend::snapshot`].
+    pub location: String,
+    /// New room that it took; None where it takes room only as the share changes.
+    pub bytes: Option<u64>,
+    /// The first files that it lacks, or that may be torn.
+    pub flaws: Vec<String>,
+}
+
+impl PosixBackend {
+    /// The best way that needs no program of the operator's.
+    #[must_use]
+    pub fn snapshot_tool(&self) -> SnapshotTool {
+        match self.shared.capabilities.kind.as_str() {
+            "btrfs" if btrfs::is_subvolume(&self.shared.root) => SnapshotTool::Btrfs,
+            "zfs" => SnapshotTool::Zfs,
+            "ceph" | "fuse.ceph-fuse" => SnapshotTool::Ceph,
+            _ => SnapshotTool::Copies,
+        }
+    }
+
+    /// Makes a snapshot.
+    ///
+    /// # Errors
+    /// For the operator. Parts may be left for [`Self::remove_snapshot`].
+    pub fn make_snapshot(
+        &self,
+        job: &SnapshotJob,
+        progress: &SnapshotProgress,
+    ) -> io::Result<SnapshotMade> {
+        let (root, name) = (&*self.shared.root, job.name.as_str());
+        let mut made = SnapshotMade {
+            location: format!("{SNAPSHOTS}/{name}"),
+            ..SnapshotMade::default()
+        };
+        match &job.tool {
+            SnapshotTool::Btrfs => btrfs::make(
+                root,
+                &tree::own_directory(root, SNAPSHOTS)?,
+                name,
+                job.writable,
+            )?,
+            SnapshotTool::Copies => copies::make(
+                root,
+                &tree::own_directory(root, SNAPSHOTS)?,
+                job,
+                progress,
+                &mut made,
+            )?,
+            SnapshotTool::Zfs => made.location = zfs::make(&job.directory, name)?,
+            SnapshotTool::Ceph => {
+                let make = |all| fs::mkdirat(all, name, Mode::RWXU);
+                tree::directory(root, CEPH).and_then(make).map_err(|error| {
+                    io::Error::other(format!("mkdir {CEPH}/{name}: {error}: the share must be on CephFS, and its key needs the flag `s`"))
+                })?;
+                made.location = format!("{CEPH}/{name}");
+            }
+            SnapshotTool::Program(path) => {
+                let access = if job.writable { "rw" } else { "ro" };
+                let said =
+                    program::run(path, &["create", &job.directory, name, access], PROGRAM_MAX)?;
+                let last = said
+                    .trim()
+                    .lines()
+                    .last()
+                    .filter(|line| line.starts_with('/'));
+                let unsaid = || {
+                    io::Error::other(format!(
+                        "{} must print the snapshot's absolute path as its last line",
+                        path.display()
+                    ))
+                };
+                last.ok_or_else(unsaid)?.clone_into(&mut made.location);
+            }
+        }
+        self.snapshot_root(&made.location)
+            .map_err(io::Error::other)?;
+        Ok(made)
+    }
+
+    /// Removes as much of a snapshot as there is.
+    ///
+    /// # Errors
+    /// For the operator.
+    pub fn remove_snapshot(&self, job: &SnapshotJob) -> io::Result<()> {
+        let name = job.name.as_str();
+        let below = |directory| tree::directory(&self.shared.root, directory);
+        let done = match &job.tool {
+            SnapshotTool::Btrfs => below(SNAPSHOTS).and_then(|all| btrfs::remove(&all, name)),
+            SnapshotTool::Copies => below(SNAPSHOTS).and_then(|all| tree::remove(&all, name)),
+            SnapshotTool::Ceph => {
+                below(CEPH).and_then(|all| fs::unlinkat(all, name, AtFlags::REMOVEDIR))
+            }
+            SnapshotTool::Zfs if self.shared.capabilities.kind != "zfs" => Ok(()),
+            SnapshotTool::Zfs => return zfs::remove(&job.directory, name),
+            SnapshotTool::Program(path) => {
+                return program::run(path, &["remove", &job.directory, name], PROGRAM_MAX)
+                    .map(drop);
+            }
+        };
+        Ok(tree::found(done).map(drop)?)
+    }
+
+    fn snapshot_root(&self, location: &str) -> Result<OwnedFd> {
+        if location.starts_with('/') {
+            return marker::open(Path::new(location));
+        }
+        tree::directory(&self.shared.root, location).map_err(|errno| error("open", location, errno))
+    }
+
+    /// Probes nothing, for that would write: a snapshot is like its share.
+    pub(super) fn open_snapshot(&self, location: &str, volume: u64) -> Result<Self> {
+        let share = &self.shared;
+        if let Some(shared) = share.snapshots.lock().get(&volume).and_then(Weak::upgrade) {
+            return Ok(Self { shared });
+        }
+        let root = Arc::new(self.snapshot_root(location)?);
+        let large = LargeStore {
+            root: Arc::clone(&root),
+            volume: share.home.large.volume,
+            is_snapshot: true,
+            condition: Default::default(),
+        };
+        let shared = Arc::new(Shared {
+            root,
+            _claim: None,
+            holds: UpdateLocks::new(),
+            names: KnownNames::new(),
+            streams: Default::default(),
+            descriptors: share.descriptors,
+            capabilities: share.capabilities.clone(),
+            tells_at_hand: AtomicBool::new(true),
+            root_file: Default::default(),
+            home: Arc::new(Home {
+                attribute_bytes: share.home.attribute_bytes,
+                large,
+                snapshot: Some(volume),
+            }),
+            snapshots: Default::default(),
+            origin: Some(Arc::clone(&share.root)),
+            quota_program: None,
+            umask: share.umask,
+        });
+        let mut open = share.snapshots.lock();
+        open.retain(|_, snapshot| snapshot.strong_count() > 0);
+        open.insert(volume, Arc::downgrade(&shared));
+        Ok(Self { shared })
+    }
+}

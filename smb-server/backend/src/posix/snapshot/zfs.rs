@@ -1,0 +1,75 @@
+//! Snapshots of the dataset that holds a share, by zfs(8).
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::super::{mounts, program::run};
+use super::PROGRAM_MAX;
+
+fn zfs(arguments: &[&str]) -> io::Result<String> {
+    run(Path::new("zfs"), arguments, PROGRAM_MAX)
+}
+
+fn dataset_of(directory: &str) -> io::Result<String> {
+    Ok(zfs(&["list", "-H", "-o", "name", directory])?
+        .trim()
+        .to_owned())
+}
+
+/// Gives the place of the share in the snapshot.
+pub(super) fn make(directory: &str, name: &str) -> io::Result<String> {
+    let real = std::fs::canonicalize(directory)?;
+    let points = mounts::read()
+        .into_iter()
+        .filter(|mount| mount.kind == "zfs")
+        .map(|mount| mount.point);
+    let location = location(points, &real, name)
+        .ok_or_else(|| io::Error::other(format!("{directory} is not on ZFS")))?;
+    zfs(&["snapshot", &format!("{}@{name}", dataset_of(directory)?)])?;
+    Ok(location)
+}
+
+fn location(points: impl Iterator<Item = PathBuf>, directory: &Path, name: &str) -> Option<String> {
+    let point = points.filter(|point| directory.starts_with(point)).max()?;
+    let place = point
+        .join(".zfs/snapshot")
+        .join(name)
+        .join(directory.strip_prefix(&point).ok()?);
+    place.into_os_string().into_string().ok()
+}
+
+pub(super) fn remove(directory: &str, name: &str) -> io::Result<()> {
+    let dataset = dataset_of(directory)?;
+    let snapshot = format!("{dataset}@{name}");
+    let all = zfs(&[
+        "list", "-H", "-o", "name", "-t", "snapshot", "-d", "1", &dataset,
+    ])?;
+    if all.lines().any(|line| line == snapshot) {
+        zfs(&["destroy", &snapshot])?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_is_found_below_the_innermost_dataset() {
+        let of = |share| {
+            location(
+                ["/tank", "/tank/a", "/tank/ab"]
+                    .into_iter()
+                    .map(PathBuf::from),
+                Path::new(share),
+                "s",
+            )
+        };
+        assert_eq!(
+            of("/tank/a/files").unwrap(),
+            "/tank/a/.zfs/snapshot/s/files"
+        );
+        assert_eq!(of("/tank/abc").unwrap(), "/tank/.zfs/snapshot/s/abc");
+        assert_eq!(of("/srv"), None);
+    }
+}

@@ -1,0 +1,155 @@
+//! Streams, extended attributes and descriptors beyond the room of a file's attributes.
+
+use std::{sync::atomic::AtomicU64, time::Duration};
+
+use smb_backend::Stability::{Cached, Stable};
+use smb_backend::{
+    Ea, LargeValues, Overwrite, StoredDescriptor, check_large_values, has_retired_values,
+};
+
+use super::*;
+
+fn with_stream() -> (TempDir, PosixBackend) {
+    let (dir, fs) = share();
+    make(&fs, "a", b"");
+    make(&fs, "a:s", &[1; 10])
+        .write_at(10, &vec![1; LARGE - 10], Stable)
+        .unwrap();
+    (dir, fs)
+}
+
+fn check(fs: &PosixBackend, repair: bool) -> LargeValues {
+    check_large_values(std::slice::from_ref(fs), repair, &AtomicU64::new(0)).unwrap()
+}
+
+#[test]
+fn a_stream_follows_its_file_and_goes_with_the_last_name() {
+    let (dir, fs) = with_stream();
+    let stream = open(&fs, "a:S");
+    fs.rename(&p("a"), &p("b"), false, Cached).unwrap();
+    fs.link(&p("b"), &p("c"), false, Cached).unwrap();
+    fs.unlink(&p("b"), None, Cached).unwrap();
+    fs.rename_stream(&p("c"), "s", "t", false).unwrap();
+    assert_eq!(stream.append(&[1], Cached).unwrap(), LARGE as u64);
+    let other_node = PosixBackend::open_root(dir.path()).unwrap();
+    assert_eq!(read(&other_node, "c:t"), vec![1; LARGE + 1]);
+    assert_eq!(fs.streams(&p("c")).unwrap()[0].size, LARGE as u64 + 1);
+    assert_eq!(
+        (open(&fs, "").names().unwrap(), stream.eas().unwrap()),
+        (vec!["c".to_owned()], vec![])
+    );
+    assert!(!has_retired_values(dir.path(), Duration::ZERO));
+
+    fs.unlink(&p("c"), None, Cached).unwrap();
+    assert!(has_retired_values(dir.path(), Duration::ZERO));
+    assert_eq!(
+        [false, true, false].map(|repair| check(&fs, repair).deleted),
+        [1, 1, 0]
+    );
+}
+
+#[test]
+fn a_copy_changes_alone_and_outlives_its_original() {
+    let (dir, fs) = with_stream();
+    sh(&dir, "for n in b c d; do cp --preserve=xattr a $n; done");
+    open(&fs, "b:s").set_len(3).unwrap();
+    open(&fs, "d")
+        .overwrite(&Overwrite::default(), Cached)
+        .unwrap();
+    assert_eq!(
+        (
+            read(&fs, "a:s").len(),
+            read(&fs, "b:s").len(),
+            fs.streams(&p("d")).unwrap().len()
+        ),
+        (LARGE, 3, 0)
+    );
+    fs.unlink(&p("a"), None, Cached).unwrap();
+    let runs = [(); 3]
+        .map(|()| check(&fs, true))
+        .map(|found| (found.copies, found.orphans, found.deleted));
+    assert_eq!(runs, [(1, 0, 0), (0, 1, 0), (0, 0, 1)]);
+    assert_eq!(read(&fs, "c:s"), vec![1; LARGE]);
+}
+
+#[test]
+fn a_check_finds_lost_pointers_and_names_lost_values() {
+    let (dir, fs) = with_stream();
+    if open(&fs, "a").key().generation != 0 {
+        xattr::remove(dir.path().join("a"), "user.holdfast.large").unwrap();
+        assert_eq!(check(&fs, true).found_again, 1);
+        assert_eq!(read(&fs, "a:s").len(), LARGE);
+    }
+    sh(&dir, "rm -r .holdfast-volume.large");
+    assert!(check(&fs, true).damaged_paths[0].ends_with("/a"));
+}
+
+#[test]
+fn full_attributes_make_room_for_each_other() {
+    let (_dir, fs) = share();
+    let file = make(&fs, "a", b"");
+    let eas: Vec<Ea> = (100..200)
+        .map(|n| Ea {
+            name: format!("E{n}"),
+            value: vec![n; 30],
+        })
+        .collect();
+    file.set_eas(&eas).unwrap();
+    for length in [20, 3000, 100_000, 20] {
+        let descriptor = [vec![1, 0, 0, 0x80], vec![0; length - 4]].concat();
+        file.set_security_descriptor(&descriptor).unwrap();
+        make(
+            &fs,
+            &format!("a:s{}", file.streams().unwrap().len()),
+            &[7; 3000],
+        );
+        assert_eq!(
+            file.security().unwrap().stored,
+            StoredDescriptor::Bytes(descriptor)
+        );
+    }
+    assert_eq!(
+        (file.eas().unwrap(), read(&fs, "a:s0")),
+        (eas, vec![7; 3000])
+    );
+    assert_eq!(open(&fs, "").ea_lengths_of("a").unwrap().len(), 100);
+}
+
+#[test]
+fn a_changed_descriptor_is_damaged_and_not_believed() {
+    let (dir, fs) = share();
+    let file = make(&fs, "a", b"");
+    file.set_security_descriptor(&vec![0; 100_000]).unwrap();
+    sh(&dir, "truncate -s -1 .holdfast-volume.large/descriptors/*");
+    assert_eq!(file.security().unwrap().stored, StoredDescriptor::Damaged);
+}
+
+/// The layout of docs/formats/records.md, written by hand.
+#[test]
+fn the_first_format_is_read() {
+    let ((dir, fs), annex) = (share(), "c-0-000102030405060708090a0b0c0d0e0f");
+    sh(
+        &dir,
+        &format!(
+            "touch a; d=.holdfast-volume.large/files/{annex}; mkdir -p $d; cd $d; printf one >'user.DosStream.s:$DATA'; printf two >user.E"
+        ),
+    );
+    xattr::set(
+        dir.path().join("a"),
+        "user.holdfast.large",
+        annex.as_bytes(),
+    )
+    .unwrap();
+    assert_eq!(read(&fs, "a:s"), b"one");
+    assert_eq!(open(&fs, "a").eas().unwrap()[0].value, b"two");
+}
+
+#[test]
+fn nothing_moves_while_another_node_could_not_read_it() {
+    let (dir, fs) = share();
+    fs.keep_large_values_if(|| false);
+    make(&fs, "a", b"");
+    assert!(make(&fs, "a:s", b"small").set_len(LARGE as u64).is_err());
+    assert_eq!(read(&fs, "a:s"), b"small");
+    sh(&dir, "test ! -e .holdfast-volume.large");
+}

@@ -1,0 +1,79 @@
+//! Begins a check of large values, and tells how far it is.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use admin_api::{
+    answer::Named,
+    large_values::{CheckRequest, CheckView},
+};
+use axum::{
+    Json,
+    extract::{Query, State},
+    http::StatusCode,
+};
+use smb_backend::LargeValues;
+
+use super::{Admin, Problem, change::Answer, shares::named};
+use crate::storage::check::{self, Check};
+
+pub(super) async fn check(
+    State(admin): State<Arc<Admin>>,
+    Json(body): Json<CheckRequest>,
+) -> Answer<CheckView> {
+    let check = check::begin(
+        &admin.store,
+        named(&admin, &body.name)?.settings.volume.id,
+        body.repair,
+    );
+    if body.repair && !check.repair {
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            "a check without repair is under way: try again after it",
+        ));
+    }
+    view(&check)
+}
+
+pub(super) async fn last(
+    State(admin): State<Arc<Admin>>,
+    Query(of): Query<Named>,
+) -> Answer<CheckView> {
+    let check = check::last(named(&admin, &of.name)?.settings.volume.id);
+    view(&*check.ok_or_else(|| {
+        Problem::new(
+            StatusCode::NOT_FOUND,
+            "this node has not checked the share since its start",
+        )
+    })?)
+}
+
+fn view(check: &Check) -> Answer<CheckView> {
+    let found = check
+        .result
+        .get()
+        .cloned()
+        .transpose()
+        .map_err(|because| Problem::new(StatusCode::SERVICE_UNAVAILABLE, because))?;
+    let (done, files) = (found.is_some(), check.files.load(Ordering::Relaxed));
+    let LargeValues {
+        owners,
+        copies,
+        found_again,
+        orphans,
+        deleted,
+        damaged,
+        damaged_paths,
+    } = found.unwrap_or_default();
+    Ok(Json(CheckView {
+        done,
+        repair: check.repair,
+        files,
+        owners,
+        copies,
+        found_again,
+        orphans,
+        deleted,
+        damaged,
+        damaged_paths,
+    }))
+}

@@ -1,0 +1,298 @@
+//! Snapshots of shares. The node that is asked makes one; the records say what there is.
+
+use std::{
+    path::Path,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use admin_api::answer::Done;
+use admin_api::snapshots::{
+    METHODS, OfSnapshots, ShareSnapshotsView, SnapshotAdd, SnapshotCreate, SnapshotRemove,
+    SnapshotSchedule, SnapshotView,
+};
+use axum::{
+    Json,
+    extract::{Query, State},
+    http::StatusCode,
+};
+use persistence_model::SnapshotMethod::{self, Btrfs, Cephfs, Copies, Program, Zfs};
+use persistence_model::{
+    Rejection, Retention, SCHEDULED_MAX, SNAPSHOTS_MAX, Share, ShareSnapshots, Snapshot,
+    SnapshotCommand, SnapshotOrigin, SnapshotState,
+};
+use smb_server::{
+    Server,
+    snapshots::{self, CACHE_WAIT, SnapshotError, token, typed_time},
+};
+use tokio::time::timeout;
+
+use super::{
+    Admin, Problem,
+    change::Answer,
+    shares::{bad, named},
+};
+
+/// In the order of [`METHODS`].
+const CHOICES: [Option<SnapshotMethod>; METHODS.len()] = [
+    None,
+    Some(Btrfs),
+    Some(Zfs),
+    Some(Cephfs),
+    Some(Copies),
+    Some(Program),
+];
+/// Longest wait for a file system within an answer.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+impl From<SnapshotError> for Problem {
+    fn from(error: SnapshotError) -> Self {
+        let SnapshotError::Rejected(rejection) = error else {
+            return Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string());
+        };
+        match rejection {
+            Rejection::NoSuchRecord => Self::new(
+                StatusCode::NOT_FOUND,
+                "no such snapshot: `holdfast snapshot list` shows them",
+            ),
+            Rejection::NoSuchShare => bad("the share is gone, or is a shadow copy itself"),
+            Rejection::Exists => Self::new(
+                StatusCode::CONFLICT,
+                "the share has a snapshot of that time",
+            ),
+            Rejection::LimitReached => bad(format!(
+                "a share has {SNAPSHOTS_MAX} snapshots at most, {SCHEDULED_MAX} of them by schedule"
+            )),
+            other => bad(other.to_string()),
+        }
+    }
+}
+
+fn server(admin: &Admin) -> Result<Arc<Server>, SnapshotError> {
+    admin.current.read().clone().ok_or_else(|| {
+        SnapshotError::Unavailable("this node does not serve now: ask another one".to_owned())
+    })
+}
+
+fn time_of(text: &str) -> Result<u64, Problem> {
+    typed_time(text).ok_or_else(|| {
+        bad(format!(
+            "{text:?} is no time in UTC: write @GMT-2026.12.24-18.00.00 or \"2026-12-24 18:00:00\""
+        ))
+    })
+}
+
+fn word(method: Option<SnapshotMethod>) -> String {
+    METHODS[CHOICES
+        .iter()
+        .position(|choice| *choice == method)
+        .unwrap_or_default()]
+    .to_owned()
+}
+
+fn record(admin: &Admin, share: &Share) -> ShareSnapshots {
+    admin
+        .store
+        .with_state(|state| state.snapshots_of(share.id).cloned())
+        .unwrap_or_default()
+}
+
+fn share_view(admin: &Admin, share: &Share) -> ShareSnapshotsView {
+    let ShareSnapshots {
+        method,
+        keep: Retention {
+            hourly,
+            daily,
+            weekly,
+        },
+        snapshots,
+        failure,
+        ..
+    } = record(admin, share);
+    ShareSnapshotsView {
+        share: share.name.clone(),
+        method: word(method),
+        hourly,
+        daily,
+        weekly,
+        free_bytes: None,
+        snapshots: snapshots
+            .iter()
+            .map(|(time_s, snapshot)| view(admin, share, *time_s, snapshot))
+            .collect(),
+        failure: failure.map(|(time_s, because)| format!("{}: {because}", token(time_s))),
+    }
+}
+
+fn view(admin: &Admin, share: &Share, unix_s: u64, snapshot: &Snapshot) -> SnapshotView {
+    let (content, progress) = (
+        snapshot.content(),
+        server(admin)
+            .ok()
+            .and_then(|server| server.snapshots.progress(share.id, unix_s)),
+    );
+    let state = match snapshot.state {
+        SnapshotState::Making(..) => "making",
+        SnapshotState::Ready(_) => "ready",
+        SnapshotState::Removing => "removing",
+    };
+    let origin = match snapshot.origin {
+        SnapshotOrigin::Operator => "operator",
+        SnapshotOrigin::Schedule => "schedule",
+        SnapshotOrigin::Backup(_) => "backup",
+    };
+    SnapshotView {
+        name: token(unix_s),
+        unix_s,
+        state: state.to_owned(),
+        origin: origin.to_owned(),
+        method: snapshot.method.map(Some).map(word),
+        path: content.map(|content| {
+            Path::new(&share.settings.path)
+                .join(&content.location)
+                .display()
+                .to_string()
+        }),
+        bytes: content.map_or(
+            progress
+                .as_ref()
+                .map(|progress| progress.bytes.load(Relaxed)),
+            |content| content.bytes,
+        ),
+        files: progress.map(|progress| progress.files.load(Relaxed)),
+        flaws: content
+            .map(|content| content.flaws.clone())
+            .unwrap_or_default(),
+    }
+}
+
+fn outcome(admin: &Admin, share: &Share, time_s: u64) -> Answer<SnapshotView> {
+    share_view(admin, share)
+        .outcome_of(&token(time_s))
+        .map(Json)
+        .map_err(|because| Problem::new(StatusCode::SERVICE_UNAVAILABLE, because))
+}
+
+/// Schedules that make no snapshots, for people.
+pub(super) fn failing(admin: &Admin) -> Vec<String> {
+    admin.store.with_state(|state| {
+        let line = |all: &ShareSnapshots| {
+            let full = (all.snapshots.len() >= SNAPSHOTS_MAX)
+                .then_some("it has as many as it may: remove some");
+            let because = full.or(all.failure.as_ref().map(|(_, because)| because.as_str()))?;
+            Some(format!(
+                "snapshots of {} fail: {because}",
+                state.share(all.share)?.name
+            ))
+        };
+        state
+            .all_snapshots()
+            .filter(|all| all.keep.total() > 0)
+            .filter_map(line)
+            .collect()
+    })
+}
+
+pub(super) async fn list(
+    State(admin): State<Arc<Admin>>,
+    Query(of): Query<OfSnapshots>,
+) -> Answer<Vec<ShareSnapshotsView>> {
+    let shares: Vec<Share> = match of.share {
+        Some(name) => vec![named(&admin, &name)?],
+        None => admin.store.with_state(|state| {
+            state
+                .all_snapshots()
+                .filter_map(|all| state.share(all.share).cloned())
+                .collect()
+        }),
+    };
+    let is_served =
+        |share: &Share| server(&admin).is_ok_and(|server| server.share_health.is_served(share.id));
+    let paths: Vec<_> = shares
+        .iter()
+        .map(|share| is_served(share).then(|| share.settings.path.clone()))
+        .collect();
+    let free = |path: Option<String>| Some(crate::identity::room(Path::new(&path?)).ok()?.0);
+    let asked = timeout(
+        PATIENCE,
+        snapshots::on_thread(move || Ok(paths.into_iter().map(free).collect::<Vec<_>>())),
+    );
+    let mut free = asked.await.into_iter().flatten().flatten();
+    Ok(Json(
+        shares
+            .iter()
+            .map(|share| ShareSnapshotsView {
+                free_bytes: free.next().flatten(),
+                ..share_view(&admin, share)
+            })
+            .collect(),
+    ))
+}
+
+pub(super) async fn create(
+    State(admin): State<Arc<Admin>>,
+    Json(body): Json<SnapshotCreate>,
+) -> Answer<SnapshotView> {
+    let (share, wait) = (
+        named(&admin, &body.share)?,
+        body.wait_s.map_or(CACHE_WAIT, Duration::from_secs),
+    );
+    let (time_s, task) =
+        snapshots::begin(&server(&admin)?, share.id, SnapshotOrigin::Operator, wait).await?;
+    // It goes on without its caller.
+    _ = timeout(PATIENCE, task).await;
+    outcome(&admin, &share, time_s)
+}
+
+pub(super) async fn add(
+    State(admin): State<Arc<Admin>>,
+    Json(body): Json<SnapshotAdd>,
+) -> Answer<SnapshotView> {
+    let (share, time_s) = (named(&admin, &body.share)?, time_of(&body.snapshot)?);
+    if !body.path.starts_with('/') {
+        return Err(bad("the path must be absolute, and the same at all nodes"));
+    }
+    snapshots::adopt(&*server(&admin)?, share.id, time_s, body.path).await?;
+    outcome(&admin, &share, time_s)
+}
+
+pub(super) async fn remove(
+    State(admin): State<Arc<Admin>>,
+    Json(body): Json<SnapshotRemove>,
+) -> Answer<Done> {
+    let command = SnapshotCommand::Remove(time_of(&body.snapshot)?);
+    snapshots::change(&*server(&admin)?, named(&admin, &body.share)?.id, command).await?;
+    Ok(Json(Done { done: true }))
+}
+
+pub(super) async fn schedule(
+    State(admin): State<Arc<Admin>>,
+    Json(body): Json<SnapshotSchedule>,
+) -> Answer<ShareSnapshotsView> {
+    let share = named(&admin, &body.share)?;
+    let ShareSnapshots {
+        mut method, keep, ..
+    } = record(&admin, &share);
+    if let Some(wanted) = &body.method {
+        let place = METHODS
+            .iter()
+            .position(|word| word.eq_ignore_ascii_case(wanted));
+        method = CHOICES
+            [place.ok_or_else(|| bad(format!("{wanted:?} is none of {}", METHODS.join(", "))))?];
+    }
+    if method == Some(Program) && admin.config.programs.snapshot.is_none() {
+        return Err(bad(crate::storage::NO_PROGRAM));
+    }
+    let keep = Retention {
+        hourly: body.hourly.unwrap_or(keep.hourly),
+        daily: body.daily.unwrap_or(keep.daily),
+        weekly: body.weekly.unwrap_or(keep.weekly),
+    };
+    snapshots::change(
+        &*server(&admin)?,
+        share.id,
+        SnapshotCommand::Configure(method, keep),
+    )
+    .await?;
+    Ok(Json(share_view(&admin, &share)))
+}

@@ -1,0 +1,254 @@
+//! `holdfast snapshot`: the previous versions of a share.
+
+use std::time::Duration;
+
+use admin_api::snapshots::{
+    METHODS, ShareSnapshotsView, SnapshotAdd, SnapshotCreate, SnapshotRemove, SnapshotSchedule,
+    SnapshotView,
+};
+use admin_api::{answer::Done, escaped};
+use clap::{Args, Subcommand};
+use indicatif::{HumanBytes, HumanCount, ProgressBar};
+
+use super::{say, say_json};
+use crate::{
+    args::LookArgs,
+    client::AdminClient,
+    exit::{Failure, UNAVAILABLE},
+};
+
+const ROUTE: &str = "/api/v1/shares/snapshots";
+/// Between two questions about a snapshot that is being made.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// `snapshot`.
+#[derive(Debug, Subcommand)]
+pub enum SnapshotCommand {
+    /// Makes a snapshot, which stays until it is removed. It goes on after Ctrl-C
+    Create {
+        /// The share.
+        #[command(flatten)]
+        of: OfShare,
+        /// Time that clients have for writing what they cache. Default: 10
+        #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(..=30))]
+        wait: Option<u64>,
+    },
+    /// Lists snapshots and schedules, with the room that they took
+    List {
+        /// Which node to ask.
+        #[command(flatten)]
+        ask: LookArgs,
+        /// Of this share only
+        share: Option<String>,
+    },
+    /// Removes a snapshot, or ends one that is being made
+    Remove {
+        /// The share.
+        #[command(flatten)]
+        of: OfShare,
+        /// Its name as listed, or its time in UTC
+        snapshot: String,
+    },
+    /// Says how snapshots are made, and how many hourly, daily and weekly ones are kept
+    Schedule(ScheduleArgs),
+    /// Shows clients a snapshot that another program has made. It is never removed from its disk
+    Add {
+        /// The share.
+        #[command(flatten)]
+        of: OfShare,
+        /// Its time in UTC, like "2026-12-24 18:00:00"
+        time: String,
+        /// The share's root in the snapshot, at every node
+        path: String,
+    },
+}
+
+/// A share and the node to ask.
+#[derive(Debug, Args)]
+pub struct OfShare {
+    #[command(flatten)]
+    ask: LookArgs,
+    /// The share
+    share: String,
+}
+
+/// `snapshot schedule`.
+#[derive(Debug, Args)]
+pub struct ScheduleArgs {
+    #[command(flatten)]
+    of: OfShare,
+    /// Keep one for each of so many hours
+    #[arg(long, value_name = "COUNT")]
+    hourly: Option<u16>,
+    /// Keep one for each of so many days
+    #[arg(long, value_name = "COUNT")]
+    daily: Option<u16>,
+    /// Keep one for each of so many weeks
+    #[arg(long, value_name = "COUNT")]
+    weekly: Option<u16>,
+    /// Make no more; those that there are stay
+    #[arg(long, conflicts_with_all = ["hourly", "daily", "weekly"])]
+    off: bool,
+    /// How all new snapshots of the share are made
+    #[arg(long, value_parser = METHODS, ignore_case = true)]
+    method: Option<String>,
+}
+
+/// Carries it out.
+///
+/// # Errors
+/// The node cannot be asked, refuses, or fails.
+pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
+    match command {
+        SnapshotCommand::Create { of, wait } => show(&of.ask, &create(of, *wait)?, line),
+        SnapshotCommand::List { ask, share } => show(
+            ask,
+            &list(&AdminClient::of(&ask.at)?, share.as_deref())?,
+            |all| {
+                let none = || "no snapshot; `holdfast snapshot create SHARE` makes one".to_owned();
+                all.iter()
+                    .map(table)
+                    .reduce(|above, next| above + "\n\n" + &next)
+                    .unwrap_or_else(none)
+            },
+        ),
+        SnapshotCommand::Remove { of, snapshot } => {
+            let done: Done = of.post(
+                "/remove",
+                &SnapshotRemove {
+                    share: of.share.clone(),
+                    snapshot: snapshot.clone(),
+                },
+            )?;
+            show(&of.ask, &done, |_| {
+                format!("clients see {snapshot} no more; it is listed until its room is free")
+            })
+        }
+        SnapshotCommand::Schedule(ScheduleArgs {
+            of,
+            hourly,
+            daily,
+            weekly,
+            off,
+            method,
+        }) => {
+            let [hourly, daily, weekly] =
+                [hourly, daily, weekly].map(|count| count.or(off.then_some(0)));
+            let request = SnapshotSchedule {
+                share: of.share.clone(),
+                method: method.clone(),
+                hourly,
+                daily,
+                weekly,
+            };
+            show(&of.ask, &of.post("/schedule", &request)?, heading)
+        }
+        SnapshotCommand::Add { of, time, path } => {
+            let request = SnapshotAdd {
+                share: of.share.clone(),
+                snapshot: time.clone(),
+                path: path.clone(),
+            };
+            show(&of.ask, &of.post("/add", &request)?, line)
+        }
+    }
+}
+
+impl OfShare {
+    fn post<T: serde::de::DeserializeOwned>(
+        &self,
+        verb: &str,
+        body: &impl serde::Serialize,
+    ) -> Result<T, Failure> {
+        AdminClient::patient(&self.ask.at)?.post(&format!("{ROUTE}{verb}"), body)
+    }
+}
+
+fn list(client: &AdminClient, share: Option<&str>) -> Result<Vec<ShareSnapshotsView>, Failure> {
+    client.get(&share.map_or_else(
+        || ROUTE.to_owned(),
+        |share| format!("{ROUTE}?share={}", escaped(share)),
+    ))
+}
+
+fn create(of: &OfShare, wait_s: Option<u64>) -> Result<SnapshotView, Failure> {
+    let (client, progress) = (
+        AdminClient::patient(&of.ask.at)?,
+        ProgressBar::new_spinner(),
+    );
+    let mut snapshot: SnapshotView = client.post(
+        ROUTE,
+        &SnapshotCreate {
+            share: of.share.clone(),
+            wait_s,
+        },
+    )?;
+    while snapshot.state == "making" {
+        progress.set_message(format!(
+            "{}, {} files",
+            line(&snapshot),
+            HumanCount(snapshot.files.unwrap_or_default())
+        ));
+        std::thread::sleep(PAUSE);
+        let all = list(&client, Some(&of.share))?.pop().unwrap_or_default();
+        snapshot = all
+            .outcome_of(&snapshot.name)
+            .map_err(|because| Failure::new(UNAVAILABLE, because))?;
+    }
+    progress.finish_and_clear();
+    Ok(snapshot)
+}
+
+fn show<T: serde::Serialize>(
+    ask: &LookArgs,
+    value: &T,
+    text: impl Fn(&T) -> String,
+) -> Result<(), Failure> {
+    if ask.json {
+        return say_json(value);
+    }
+    say(&text(value));
+    Ok(())
+}
+
+fn heading(all: &ShareSnapshotsView) -> String {
+    let schedule = match (all.hourly, all.daily, all.weekly) {
+        (0, 0, 0) => "no schedule".to_owned(),
+        (hourly, daily, weekly) => format!("keeps {hourly} hourly, {daily} daily, {weekly} weekly"),
+    };
+    let free = all
+        .free_bytes
+        .map(|bytes| format!("; {} free", HumanBytes(bytes)))
+        .unwrap_or_default();
+    format!("{}: method {}; {schedule}{free}", all.share, all.method)
+}
+
+fn table(all: &ShareSnapshotsView) -> String {
+    let lines = all.snapshots.iter().map(line).chain(
+        all.failure
+            .iter()
+            .map(|failure| format!("failed: {failure}")),
+    );
+    lines.fold(heading(all), |above, line| above + "\n" + &line)
+}
+
+fn line(snapshot: &SnapshotView) -> String {
+    let SnapshotView {
+        name,
+        state,
+        origin,
+        ..
+    } = snapshot;
+    let room = snapshot
+        .bytes
+        .map(|bytes| format!("  took {}", HumanBytes(bytes)))
+        .unwrap_or_default();
+    let first = format!(
+        "{name}  {state:<8}  {origin:<8}  {}{room}",
+        snapshot.method.as_deref().unwrap_or("added")
+    );
+    snapshot
+        .flaws
+        .iter()
+        .fold(first, |above, flaw| above + "\n  " + flaw)
+}

@@ -1,0 +1,118 @@
+//! The file systems of shares, as the file service gets them: opened, and with their snapshots.
+
+pub(crate) mod check;
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use persistence_model::{Share, ShareSettings, SnapshotContent, SnapshotMethod};
+use smb_backend::{
+    Backend, BackendError, PosixBackend, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool,
+};
+use smb_server::{
+    BackendFactory,
+    snapshots::{SnapshotMaker, SnapshotOrder},
+};
+
+use crate::config::Programs;
+
+/// The format level from which all nodes read large values.
+const LARGE_LEVEL: u16 = 5;
+/// Longer than a write takes on a file system that does not hang.
+const QUIET_AFTER: Duration = Duration::from_secs(30);
+pub(crate) const NO_PROGRAM: &str =
+    "the method `program` needs programs.snapshot in the configuration of every node";
+
+pub(crate) struct Storage {
+    pub(crate) programs: Programs,
+    pub(crate) store: persistence::Store,
+}
+
+/// Only with its marker: nothing is done in the place of a missing mount.
+fn open(share: &Share) -> Result<PosixBackend, BackendError> {
+    let ShareSettings { path, volume, .. } = &share.settings;
+    PosixBackend::open_share(Path::new(path), volume.marker, volume.id)
+}
+
+fn text(error: impl ToString) -> String {
+    error.to_string()
+}
+
+impl BackendFactory for Storage {
+    fn backend(&self, share: &Share) -> Result<Arc<dyn Backend>, BackendError> {
+        let (backend, store) = (open(share)?, self.store.clone());
+        backend
+            .keep_large_values_if(move || store.with_state(|state| state.level()) >= LARGE_LEVEL);
+        Ok(Arc::new(match &self.programs.quota {
+            Some(program) => backend.with_quota_program(program, &share.settings.path),
+            None => backend,
+        }))
+    }
+}
+
+impl Storage {
+    fn job(&self, order: &SnapshotOrder) -> Result<SnapshotJob, String> {
+        let SnapshotOrder {
+            share,
+            name,
+            method,
+            previous,
+            writable,
+        } = order.clone();
+        let tool = match method {
+            SnapshotMethod::Btrfs => SnapshotTool::Btrfs,
+            SnapshotMethod::Zfs => SnapshotTool::Zfs,
+            SnapshotMethod::Cephfs => SnapshotTool::Ceph,
+            SnapshotMethod::Copies => SnapshotTool::Copies,
+            SnapshotMethod::Program => {
+                SnapshotTool::Program(self.programs.snapshot.clone().ok_or(NO_PROGRAM)?)
+            }
+        };
+        Ok(SnapshotJob {
+            tool,
+            directory: share.settings.path,
+            name,
+            previous,
+            quiet_after: QUIET_AFTER,
+            writable,
+        })
+    }
+}
+
+impl SnapshotMaker for Storage {
+    fn best_method(&self, share: &Share) -> Result<SnapshotMethod, String> {
+        Ok(match open(share).map_err(text)?.snapshot_tool() {
+            SnapshotTool::Btrfs => SnapshotMethod::Btrfs,
+            SnapshotTool::Zfs => SnapshotMethod::Zfs,
+            SnapshotTool::Ceph => SnapshotMethod::Cephfs,
+            SnapshotTool::Copies => SnapshotMethod::Copies,
+            SnapshotTool::Program(_) => SnapshotMethod::Program,
+        })
+    }
+
+    fn make(
+        &self,
+        order: &SnapshotOrder,
+        progress: &SnapshotProgress,
+    ) -> Result<SnapshotContent, String> {
+        let made = open(&order.share)
+            .map_err(text)?
+            .make_snapshot(&self.job(order)?, progress);
+        let SnapshotMade {
+            location,
+            bytes,
+            flaws,
+        } = made.map_err(text)?;
+        Ok(SnapshotContent {
+            location,
+            bytes,
+            flaws,
+        })
+    }
+
+    fn remove(&self, order: &SnapshotOrder) -> Result<(), String> {
+        open(&order.share)
+            .map_err(text)?
+            .remove_snapshot(&self.job(order)?)
+            .map_err(text)
+    }
+}

@@ -1,0 +1,63 @@
+//! FSCTL_GET and SET_INTEGRITY_INFORMATION (MS-FSA 2.1.5.10): the checksums of the file system.
+
+use smb_backend::BackendError;
+use smb_proto::fsctl::{
+    code,
+    integrity::{self, Integrity, SetIntegrity, SetIntegrityEx},
+};
+use smb_proto::message::ioctl::IoctlRequest;
+use smb_types::AccessMask;
+
+use super::{Output, unknown, whole};
+use crate::{
+    blocking::blocking,
+    error::Refusal,
+    receive::{RequestContext, io},
+    state::Open,
+};
+
+pub(super) fn get(open: &Open, request: &IoctlRequest) -> Result<Output, Refusal> {
+    let (file, names) = (open.view()?, open.tree.share.names().ok_or_else(unknown)?);
+    let cluster_bytes = blocking(|| names.volume())?.cluster_bytes;
+    let algorithm = if blocking(|| file.has_checksums())? {
+        integrity::CRC32
+    } else {
+        integrity::NONE
+    };
+    let output = Integrity {
+        algorithm,
+        flags: 0,
+        chunk_bytes: cluster_bytes,
+        cluster_bytes,
+    };
+    whole(output.to_bytes(), request).map_err(|_| Refusal::invalid("no room for the output"))
+}
+
+/// A change that the file system cannot make is answered as NTFS answers all of them.
+pub(super) fn set(
+    ctx: &RequestContext,
+    open: &Open,
+    request: &IoctlRequest,
+) -> Result<(), Refusal> {
+    let (on, keep) = if request.ctl_code == code::SET_INTEGRITY_INFORMATION {
+        let algorithm = SetIntegrity::decode(&request.input)?.algorithm;
+        (
+            algorithm != integrity::NONE,
+            algorithm == integrity::UNCHANGED,
+        )
+    } else {
+        SetIntegrityEx::decode(&request.input).map(|input| (input.enable, input.keep))?
+    };
+    let file = open.file_with(AccessMask::WRITE_DATA)?;
+    if keep {
+        return Ok(());
+    }
+    blocking(
+        || match file.extras().ok_or_else(unknown)?.set_checksums(on) {
+            Ok(()) => io::flush_if_write_through(open, file),
+            Err(BackendError::NotSupported { .. }) => Err(unknown()),
+            Err(error) => Err(error.into()),
+        },
+    )?;
+    io::check_still_owned(ctx, open)
+}

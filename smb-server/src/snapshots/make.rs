@@ -1,0 +1,251 @@
+//! The way of a new snapshot: record, caches of clients, disk, record.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use persistence_model::{
+    Rejection, Share, ShareId, Snapshot, SnapshotCommand, SnapshotContent, SnapshotMethod,
+    SnapshotOrigin, SnapshotState, State,
+};
+use smb_backend::SnapshotProgress;
+use tokio::task::JoinHandle;
+
+use super::{Means, SnapshotError, SnapshotOrder, caches, change, now_s, on_thread, token};
+use crate::{Server, StoreExt as _, clock::random};
+
+/// Time that clients have for writing what they cache, unless an operator says otherwise.
+pub const CACHE_WAIT: Duration = Duration::from_secs(10);
+/// For a question to the file system.
+const ANSWER_MAX: Duration = Duration::from_secs(30);
+
+fn served_share(server: &Server, share: ShareId) -> Result<Share, SnapshotError> {
+    if !server.share_health.is_served(share) {
+        return Err(SnapshotError::Unavailable(
+            "this node does not serve the share now: ask another one".to_owned(),
+        ));
+    }
+    Ok(server
+        .store
+        .with_state(|state| state.share(share).cloned())
+        .ok_or(Rejection::NoSuchShare)?)
+}
+
+async fn ask_disk<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, SnapshotError> {
+    let answer = tokio::time::timeout(ANSWER_MAX, on_thread(work)).await;
+    answer
+        .unwrap_or_else(|_| Err("the file system does not answer".to_owned()))
+        .map_err(SnapshotError::Unavailable)
+}
+
+/// The method of a share's next snapshot.
+///
+/// # Errors
+/// The share is unknown, or its file system cannot be asked.
+pub async fn method_of(server: &Server, share: ShareId) -> Result<SnapshotMethod, SnapshotError> {
+    let (maker, record) = (
+        server.snapshots.means()?.maker,
+        served_share(server, share)?,
+    );
+    match server
+        .store
+        .with_state(|state| state.snapshots_of(share)?.method)
+    {
+        Some(method) => Ok(method),
+        None => ask_disk(move || maker.best_method(&record)).await,
+    }
+}
+
+/// Shows a snapshot that another program has made.
+///
+/// # Errors
+/// Its directory cannot be opened, or its time is taken.
+pub async fn adopt(
+    server: &Server,
+    share: ShareId,
+    time_s: u64,
+    location: String,
+) -> Result<(), SnapshotError> {
+    let served = server.share(&served_share(server, share)?.name).await;
+    let served =
+        served.map_err(|refusal| SnapshotError::Unavailable(refusal.because.to_owned()))?;
+    let names = Arc::clone(served.names().ok_or(Rejection::NoSuchShare)?);
+    let (volume, place) = (u64::from_le_bytes(random()), location.clone());
+    ask_disk(move || {
+        names
+            .check_snapshot(&place, volume)
+            .map_err(|error| error.to_string())
+    })
+    .await?;
+    let state = SnapshotState::Ready(SnapshotContent {
+        location,
+        ..SnapshotContent::default()
+    });
+    change(
+        server,
+        share,
+        SnapshotCommand::Add(
+            time_s,
+            Snapshot {
+                volume,
+                origin: SnapshotOrigin::Operator,
+                method: None,
+                state,
+            },
+        ),
+    )
+    .await
+}
+
+/// Begins a snapshot: its time, and the task that makes it. The records say what comes of it.
+///
+/// # Errors
+/// The records reject it, or the share is not served here.
+pub async fn begin(
+    server: &Arc<Server>,
+    share: ShareId,
+    origin: SnapshotOrigin,
+    cache_wait: Duration,
+) -> Result<(u64, JoinHandle<()>), SnapshotError> {
+    let (means, record) = (server.snapshots.means()?, served_share(server, share)?);
+    let (method, volume) = (
+        method_of(server, share).await?,
+        u64::from_le_bytes(random()),
+    );
+    let state = SnapshotState::Making(server.store.node(), server.store.incarnation());
+    let snapshot = Snapshot {
+        volume,
+        origin,
+        method: Some(method),
+        state,
+    };
+    let mut time_s = now_s(server);
+    let work = loop {
+        if let Some(work) = Work::enter(server, share, time_s) {
+            match change(
+                server,
+                share,
+                SnapshotCommand::Add(time_s, snapshot.clone()),
+            )
+            .await
+            {
+                Err(SnapshotError::Rejected(Rejection::Exists)) => {}
+                done => break done.map(|()| work)?,
+            }
+        }
+        time_s += 1;
+    };
+    let order = server.store.with_state(|state| SnapshotOrder {
+        previous: previous(state, share, method),
+        writable: matches!(origin, SnapshotOrigin::Backup(set) if state.shadow_set(set).is_some_and(|set| set.is_writable)),
+        ..SnapshotOrder::new(record, time_s, volume, method)
+    });
+    Ok((
+        time_s,
+        tokio::spawn(work.run(means, order, origin, cache_wait)),
+    ))
+}
+
+fn previous(state: &State, share: ShareId, method: SnapshotMethod) -> Option<String> {
+    let alike = state
+        .snapshots_of(share)?
+        .snapshots
+        .values()
+        .rev()
+        .filter(|other| other.method == Some(method));
+    alike
+        .filter_map(Snapshot::content)
+        .map(|content| content.location.clone())
+        .next()
+}
+
+/// A snapshot that this node is at. One that the records give to this node without it is given up.
+struct Work {
+    server: Arc<Server>,
+    share: ShareId,
+    time_s: u64,
+    progress: Arc<SnapshotProgress>,
+}
+
+impl Work {
+    fn enter(server: &Arc<Server>, share: ShareId, time_s: u64) -> Option<Self> {
+        let mut all = server.snapshots.under_way.lock();
+        let is_free = !all.contains_key(&(share, time_s));
+        is_free.then(|| Self {
+            server: Arc::clone(server),
+            share,
+            time_s,
+            progress: Arc::clone(all.entry((share, time_s)).or_default()),
+        })
+    }
+
+    async fn run(
+        self,
+        means: Means,
+        order: SnapshotOrder,
+        origin: SnapshotOrigin,
+        cache_wait: Duration,
+    ) {
+        let unwritten =
+            caches::write_back_everywhere(&self.server, &*means.peers, self.share, cache_wait)
+                .await;
+        let (maker, job, progress) = (
+            Arc::clone(&means.maker),
+            order.clone(),
+            Arc::clone(&self.progress),
+        );
+        let made = on_thread(move || maker.make(&job, &progress))
+            .await
+            .and_then(|content| match content.flaws.first() {
+                // A backup program cannot be told of a torn file in any other way.
+                Some(flaw) if matches!(origin, SnapshotOrigin::Backup(_)) => Err(flaw.clone()),
+                _ => Ok(SnapshotContent {
+                    flaws: [content.flaws, unwritten].concat(),
+                    ..content
+                }),
+            });
+        let (share, snapshot) = (order.share.name.clone(), token(self.time_s));
+        let recorded = change(
+            &self.server,
+            self.share,
+            SnapshotCommand::Finish(self.time_s, made.clone()),
+        )
+        .await;
+        match made.and_then(|content| {
+            recorded
+                .clone()
+                .map(|()| content)
+                .map_err(|error| error.to_string())
+        }) {
+            Ok(content) => tracing::info!(
+                share,
+                snapshot,
+                flaws = content.flaws.len(),
+                "snapshot made"
+            ),
+            Err(because) => tracing::warn!(share, snapshot, because, "snapshot not made"),
+        }
+        // Its record may have been forgotten before all of it was on disk.
+        if let Err(SnapshotError::Rejected(_)) = recorded
+            && let Err(because) = on_thread(move || means.maker.remove(&order)).await
+        {
+            tracing::warn!(
+                share,
+                snapshot,
+                because,
+                "a snapshot that was given up may stay on disk"
+            );
+        }
+    }
+}
+
+impl Drop for Work {
+    fn drop(&mut self) {
+        self.server
+            .snapshots
+            .under_way
+            .lock()
+            .remove(&(self.share, self.time_s));
+    }
+}

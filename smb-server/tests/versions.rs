@@ -1,0 +1,245 @@
+//! Previous versions, and the caches of clients before a snapshot.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::{os::unix::fs::PermissionsExt as _, path::Path, sync::Arc, time::Duration};
+
+use persistence_model::{
+    NodeId, Share, ShareId, SnapshotCommand, SnapshotContent, SnapshotMethod, SnapshotOrigin,
+};
+use smb_backend::{PosixBackend, SnapshotJob, SnapshotProgress, SnapshotTool};
+use smb_proto::context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, TimeWarp};
+use smb_proto::{
+    fsctl::{Snapshots, code},
+    message::create::CreateRequest,
+};
+use smb_server::snapshots::{self, SnapshotMaker, SnapshotOrder, token};
+use smb_server::{Peers, StoreExt as _, store::BoxFuture};
+use smb_types::{AccessMask, CreateDisposition, FileTime, Guid, NtStatus};
+
+use crate::rig::{
+    Rig,
+    machine::{Machine, existing, folder, kept, plain},
+    requests::on_disk,
+};
+
+const DATA: ShareId = ShareId(1);
+
+/// One node that makes copies.
+struct Alone(PosixBackend);
+
+fn job(order: &SnapshotOrder) -> SnapshotJob {
+    SnapshotJob {
+        tool: SnapshotTool::Copies,
+        directory: String::new(),
+        name: order.name.clone(),
+        previous: None,
+        quiet_after: Duration::MAX,
+        writable: false,
+    }
+}
+
+impl SnapshotMaker for Alone {
+    fn best_method(&self, _: &Share) -> Result<SnapshotMethod, String> {
+        Ok(SnapshotMethod::Copies)
+    }
+
+    fn make(
+        &self,
+        order: &SnapshotOrder,
+        progress: &SnapshotProgress,
+    ) -> Result<SnapshotContent, String> {
+        Ok(SnapshotContent {
+            location: self
+                .0
+                .make_snapshot(&job(order), progress)
+                .unwrap()
+                .location,
+            ..SnapshotContent::default()
+        })
+    }
+
+    fn remove(&self, order: &SnapshotOrder) -> Result<(), String> {
+        self.0
+            .remove_snapshot(&job(order))
+            .map_err(|error| error.to_string())
+    }
+}
+
+impl Peers for Alone {
+    fn ask(&self, _: NodeId, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Option<Vec<u8>>> {
+        Box::pin(async { None })
+    }
+}
+
+async fn start(directory: &Path) -> (Rig, Machine) {
+    let (rig, node) = (
+        on_disk(directory),
+        Arc::new(Alone(PosixBackend::open_root(directory).unwrap())),
+    );
+    tokio::spawn(snapshots::run(
+        rig.server.clone(),
+        node.clone(),
+        node,
+        rig.stop.clone(),
+    ));
+    let machine = Machine::new(&rig, 1, "data").await;
+    (rig, machine)
+}
+
+async fn snapshot(rig: &Rig, wait: Duration) -> (u64, Vec<String>) {
+    let (time_s, task) = snapshots::begin(&rig.server, DATA, SnapshotOrigin::Operator, wait)
+        .await
+        .unwrap();
+    task.await.unwrap();
+    (
+        time_s,
+        rig.store.with_state(|state| {
+            state
+                .snapshot_at(DATA, time_s)
+                .unwrap()
+                .content()
+                .unwrap()
+                .flaws
+                .clone()
+        }),
+    )
+}
+
+fn as_of(time_s: u64, name: &str) -> CreateRequest {
+    let warp = TimeWarp {
+        timestamp: FileTime::from_unix(time_s.cast_signed(), 0),
+    };
+    CreateRequest {
+        contexts: vec![CreateContextRequest::TimeWarp(warp)],
+        desired_access: AccessMask::READ_DATA,
+        ..existing(name)
+    }
+}
+
+// MS-SMB2 3.3.5.9.4, 3.3.5.15.1
+#[tokio::test]
+async fn a_version_is_found_by_time_or_name_and_never_changed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (rig, mut m) = start(dir.path()).await;
+    m.open(&folder(plain("d"))).await;
+    let file = m
+        .open(&CreateRequest {
+            share_access: Default::default(),
+            ..plain(r"d\f")
+        })
+        .await;
+    m.write(file, 0, b"old").await.unwrap();
+    let (then, _) = snapshot(&rig, Duration::ZERO).await;
+    m.write(file, 0, b"new").await.unwrap();
+    m.open(&plain(r"d\later")).await;
+    let (name, listed) = (
+        token(then),
+        m.fsctl(file, code::SRV_ENUMERATE_SNAPSHOTS, &[])
+            .await
+            .unwrap(),
+    );
+    assert_eq!(Snapshots::decode(&listed).unwrap().names, [&*name]);
+
+    let by_name = [format!(r"{name}\d\f"), format!(r"D\{name}\F")].map(|name| existing(&name));
+    for request in by_name.into_iter().chain([as_of(then, r"d\f")]) {
+        let old = m
+            .open(&CreateRequest {
+                desired_access: AccessMask::MAXIMUM_ALLOWED,
+                ..request
+            })
+            .await;
+        assert_eq!(m.write(old, 0, b"bad").await, Err(NtStatus::ACCESS_DENIED));
+        assert_eq!(m.read(old).await, b"old");
+    }
+    let folder = m.open(&as_of(then, "d")).await;
+    assert_eq!(m.list(folder).await.len(), 1);
+    for change in [
+        CreateRequest {
+            desired_access: AccessMask::DELETE,
+            ..as_of(then, r"d\f")
+        },
+        CreateRequest {
+            create_disposition: CreateDisposition::Overwrite,
+            ..as_of(then, r"d\f")
+        },
+        CreateRequest {
+            create_disposition: CreateDisposition::OpenIf,
+            ..as_of(then, r"d\f:s")
+        },
+    ] {
+        assert_eq!(
+            m.create(&change).await,
+            Err(NtStatus::MEDIA_WRITE_PROTECTED)
+        );
+    }
+    snapshots::change(&rig.server, DATA, SnapshotCommand::Remove(then))
+        .await
+        .unwrap();
+    assert_eq!(
+        m.create(&as_of(then, r"d\f")).await,
+        Err(NtStatus::OBJECT_NAME_NOT_FOUND)
+    );
+}
+
+#[tokio::test]
+async fn rights_are_those_of_then_and_a_handle_comes_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let (rig, mut m) = start(dir.path()).await;
+    let put = |name: &str, data, mode| {
+        std::fs::write(dir.path().join(name), data).unwrap();
+        std::fs::set_permissions(dir.path().join(name), std::fs::Permissions::from_mode(mode))
+            .unwrap();
+    };
+    put("open", "old", 0o644);
+    put("closed", "old", 0o600);
+    let (then, _) = snapshot(&rig, Duration::ZERO).await;
+    put("open", "new", 0o600);
+    put("closed", "new", 0o644);
+    assert_eq!(
+        m.create(&as_of(then, "closed")).await,
+        Err(NtStatus::ACCESS_DENIED)
+    );
+
+    let (mut request, create_guid) = (as_of(then, "open"), Guid([5; 16]));
+    request
+        .contexts
+        .push(CreateContextRequest::DurableRequestV2(DurableRequestV2 {
+            timeout_ms: 0,
+            flags: 2,
+            create_guid,
+        }));
+    let file_id = m.open(&request).await;
+    m.client.hang_up();
+    m.client.served.await.unwrap();
+    let mut m = Machine::new(&rig, 1, "data").await;
+    request.contexts = vec![CreateContextRequest::DurableReconnectV2(
+        DurableReconnectV2 {
+            file_id,
+            create_guid,
+            flags: 2,
+        },
+    )];
+    let back = m.open(&request).await;
+    assert_eq!(m.read(back).await, b"old");
+}
+
+#[tokio::test]
+async fn caches_are_written_first_or_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let (rig, mut m) = start(dir.path()).await;
+    let file = m.open(&kept("f", 1)).await;
+    let ((then, flaws), ()) = tokio::join!(snapshot(&rig, Duration::MAX), async {
+        let notice = m.next_break().await;
+        m.write(file, 0, b"cached").await.unwrap();
+        m.acknowledge(&notice).await;
+    });
+    let old = m.open(&as_of(then, "f")).await;
+    assert_eq!((m.read(old).await, flaws), (b"cached".to_vec(), vec![]));
+
+    m.open(&kept("silent", 2)).await;
+    let (_, flaws) = snapshot(&rig, Duration::ZERO).await;
+    assert!(
+        flaws[0].starts_with("alice at 127.0.0.1") && flaws[0].ends_with(": silent"),
+        "{flaws:?}"
+    );
+}
