@@ -90,6 +90,8 @@ pub enum VariantWord {
     TwoWriters,
     /// Kill all nodes and start them again
     All,
+    /// The leader, with an offload token and a snapshot in the making
+    Backup,
     /// Each of them
     AllVariants,
 }
@@ -103,6 +105,7 @@ impl VariantWord {
             Self::Follower => vec![Variant::Follower],
             Self::TwoWriters => vec![Variant::TwoWriters],
             Self::All => vec![Variant::All],
+            Self::Backup => vec![Variant::Backup],
             Self::AllVariants => Variant::EVERY.to_vec(),
         }
     }

@@ -22,7 +22,7 @@ async fn acknowledged_blocks_survive_every_kind_of_death() {
     let reports = failover(&options, |story| println!("{story}"))
         .await
         .unwrap();
-    assert_eq!(reports.len(), 4);
+    assert_eq!(reports.len(), 5);
     for report in &reports {
         assert!(report.is_good(), "{}", report.story());
         assert!(

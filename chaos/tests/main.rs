@@ -2,6 +2,7 @@
 //! compiled again.
 
 mod addresses;
+mod backups;
 mod clusterfs;
 mod costs;
 mod dashboard;
@@ -22,7 +23,9 @@ mod names;
 mod narrow_link;
 mod notify;
 mod permissions;
+mod quotas;
 mod released;
+mod samba_tools;
 mod shares;
 mod silence;
 mod simulation;

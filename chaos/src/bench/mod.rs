@@ -19,6 +19,7 @@ mod io;
 mod notify;
 mod office;
 pub mod opens;
+mod outage;
 pub mod printer;
 mod records;
 mod rows;
@@ -63,6 +64,8 @@ pub enum Section {
     Io,
     /// Opens while the leader dies and while snapshots are taken
     Trouble,
+    /// From a kill to the next write, with `ca` on and off
+    Outage,
     /// Many handles of one client whose node dies
     Handles,
     /// Messages and bytes between nodes per operation
@@ -75,7 +78,7 @@ pub enum Section {
 
 impl Section {
     /// All, in their order.
-    pub const EVERY: [Self; 14] = [
+    pub const EVERY: [Self; 15] = [
         Self::Disk,
         Self::Commits,
         Self::Deaths,
@@ -86,6 +89,7 @@ impl Section {
         Self::Notify,
         Self::Io,
         Self::Trouble,
+        Self::Outage,
         Self::Handles,
         Self::Wire,
         Self::Records,
@@ -106,6 +110,7 @@ impl Section {
             Self::Notify => "notify",
             Self::Io => "io",
             Self::Trouble => "trouble",
+            Self::Outage => "outage",
             Self::Handles => "handles",
             Self::Wire => "wire",
             Self::Records => "records",
@@ -247,6 +252,9 @@ pub async fn bench(options: &BenchOptions) -> anyhow::Result<bool> {
     }
     if wants(Section::Trouble) {
         trouble::trouble(printer, scale, &options.cluster).await?;
+    }
+    if wants(Section::Outage) {
+        outage::outage(printer, scale, &options.cluster).await?;
     }
     if wants(Section::Handles) {
         good &= handles::handles(printer, scale, &options.cluster).await?;

@@ -395,6 +395,24 @@ impl PersistentFile {
         }
     }
 
+    /// An FSCTL that may be repeated; gives its output.
+    pub async fn fsctl(&self, code: u32, input: &[u8]) -> Result<Vec<u8>, ClientError> {
+        let mut attempts = self.attempts();
+        loop {
+            let Some((channel, file_id)) = self.ready_or_wait(&mut attempts).await? else {
+                continue;
+            };
+            match channel
+                .tree
+                .fsctl(file_id, code, input, again(&channel, &attempts))
+                .await
+            {
+                Ok(output) => return Ok(output),
+                Err(error) => sever_if_needed(&channel, attempts.failed(error).await?),
+            };
+        }
+    }
+
     /// The file's sizes.
     pub async fn standard_information(&self) -> Result<FileStandardInformation, ClientError> {
         let mut attempts = self.attempts();

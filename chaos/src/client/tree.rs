@@ -7,6 +7,7 @@ use smb_proto::info::{DirectoryClass, DirectoryEntry, FileClass, FileStandardInf
 use smb_proto::message::close::{CloseRequest, CloseResponse};
 use smb_proto::message::create::{CreateRequest, CreateResponse};
 use smb_proto::message::flush::FlushRequest;
+use smb_proto::message::ioctl::{IOCTL_FLAG_IS_FSCTL, IoctlRequest, IoctlResponse};
 use smb_proto::message::lock::{LockElement, LockRequest};
 use smb_proto::message::oplock_break::{LeaseBreakAck, OplockBreak, OplockBreakRequest};
 use smb_proto::message::query_directory::{
@@ -224,6 +225,29 @@ impl Tree {
             .await?
             .succeeded("FLUSH")
             .map(drop)
+    }
+
+    /// An FSCTL; gives its output.
+    pub async fn fsctl(
+        &self,
+        file_id: FileId,
+        ctl_code: u32,
+        input: &[u8],
+        again: Try,
+    ) -> Result<Vec<u8>, ClientError> {
+        let request = IoctlRequest {
+            ctl_code,
+            file_id,
+            input: input.to_vec(),
+            max_output_response: 1 << 16,
+            flags: IOCTL_FLAG_IS_FSCTL,
+            ..IoctlRequest::default()
+        };
+        let reply = self
+            .ask(Command::Ioctl, again, 0, |out| request.encode(out))
+            .await?
+            .succeeded("IOCTL")?;
+        Ok(IoctlResponse::decode(&reply.message)?.output)
     }
 
     /// QUERY_INFO of the class with sizes and the delete-pending mark.

@@ -53,6 +53,8 @@ const SUITES: &[&str] = &[
     "smb2.delete-on-close-perms",
     "smb2.winattr",
     "smb2.streams",
+    "smb2.timestamps",
+    "smb2.dirlease",
     "smb2.ioctl",
     "smb2.maxfid",
     "smb2.name-mangling",

@@ -4,6 +4,7 @@
 //! `writer` writes, `intruder` tries to get in between, `run` is one run from start to evidence,
 //! `report` says what was seen; `drain` empties a node on purpose.
 
+mod backup;
 pub mod drain;
 pub mod intruder;
 pub mod report;
@@ -30,11 +31,19 @@ pub enum Variant {
     TwoWriters,
     /// All of them; they are started again at once.
     All,
+    /// The leader's, with the writer, an offload token and a snapshot in the making on it.
+    Backup,
 }
 
 impl Variant {
     /// Every variant.
-    pub const EVERY: [Self; 4] = [Self::Leader, Self::Follower, Self::TwoWriters, Self::All];
+    pub const EVERY: [Self; 5] = [
+        Self::Leader,
+        Self::Follower,
+        Self::TwoWriters,
+        Self::All,
+        Self::Backup,
+    ];
 }
 
 impl fmt::Display for Variant {
@@ -44,6 +53,7 @@ impl fmt::Display for Variant {
             Self::Follower => "follower",
             Self::TwoWriters => "two-writers",
             Self::All => "all",
+            Self::Backup => "backup",
         })
     }
 }

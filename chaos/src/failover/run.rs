@@ -8,6 +8,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::Variant;
+use super::backup::Backup;
 use super::intruder::{History, Intruder};
 use super::report::RunReport;
 use super::writer::{Writer, offset, region};
@@ -67,13 +68,13 @@ async fn roles(cluster: &Cluster, variant: Variant, rng: &mut Rng) -> anyhow::Re
     let follower = others[pick];
     let third = others[(pick + 1) % others.len()];
     let victim = match variant {
-        Variant::Leader | Variant::All => leader,
+        Variant::Leader | Variant::Backup | Variant::All => leader,
         Variant::Follower => follower,
         Variant::TwoWriters => [leader, follower][usize::try_from(rng.next() % 2).unwrap_or(0)],
     };
     let writers = match variant {
         Variant::TwoWriters => vec![victim, if victim == leader { follower } else { leader }],
-        Variant::Leader | Variant::Follower | Variant::All => vec![victim],
+        Variant::Leader | Variant::Backup | Variant::Follower | Variant::All => vec![victim],
     };
     let killed = if variant == Variant::All {
         (0..count).collect()
@@ -83,7 +84,9 @@ async fn roles(cluster: &Cluster, variant: Variant, rng: &mut Rng) -> anyhow::Re
     let intruder = match variant {
         Variant::All => (0..count).collect(),
         Variant::TwoWriters => vec![third],
-        Variant::Leader | Variant::Follower => (0..count).filter(|n| *n != victim).collect(),
+        Variant::Leader | Variant::Backup | Variant::Follower => {
+            (0..count).filter(|n| *n != victim).collect()
+        }
     };
     Ok(Roles {
         writers,
@@ -254,6 +257,26 @@ async fn kill(
 pub async fn run(cluster: &mut Cluster, plan: RunPlan) -> anyhow::Result<RunReport> {
     let mut rng = Rng::new(plan.seed);
     let roles = roles(cluster, plan.variant, &mut rng).await?;
+    if plan.variant != Variant::Backup {
+        return write_and_kill(cluster, plan, roles, rng).await;
+    }
+    let backup = Backup::begin(cluster, roles.killed[0], plan.seed).await?;
+    let mut report = write_and_kill(cluster, plan, roles, rng).await?;
+    let checked = tokio::time::timeout(RESUME_LIMIT, backup.check(cluster))
+        .await
+        .context("the watch is silent, or the snapshot stays");
+    report
+        .errors
+        .extend(checked.flatten().err().map(|error| format!("{error:#}")));
+    Ok(report)
+}
+
+async fn write_and_kill(
+    cluster: &mut Cluster,
+    plan: RunPlan,
+    roles: Roles,
+    mut rng: Rng,
+) -> anyhow::Result<RunReport> {
     let mut work = Work::start(cluster, &plan, &roles).await?;
     work.warmed_up().await?;
     work.written(usize::try_from(rng.between(10, 200))?).await?;

@@ -1,0 +1,224 @@
+//! Previous versions and shadow copies on real clusters, with Samba's clients.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use chaos::client::{OpenPlan, Session, Tree, Try};
+use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD, PLAIN_SHARE, USER};
+use serde_json::json;
+use smb_types::NtStatus;
+
+use crate::samba_tools::{has, install, operator, samba, until};
+
+const SNAPSHOTS: &str = "/api/v1/shares/snapshots";
+
+async fn smbclient(cluster: &Cluster, node: usize, share: &str, commands: &str) -> String {
+    samba(
+        cluster,
+        node,
+        USER,
+        &["smbclient", &format!("//HOST/{share}"), "-c", commands],
+    )
+    .await
+}
+
+async fn rpcclient(cluster: &Cluster, node: usize, command: &str) -> String {
+    samba(cluster, node, USER, &["rpcclient", "HOST", "-c", command]).await
+}
+
+async fn put(cluster: &Cluster, share: &str, text: &str) -> String {
+    std::fs::write(cluster.directory().join("report"), text).unwrap();
+    smbclient(cluster, 2, share, "put report").await
+}
+
+async fn snapshots(cluster: &Cluster) -> serde_json::Value {
+    cluster.admin_get(2, SNAPSHOTS).await.unwrap()[0]["snapshots"].take()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scheduled_snapshot_restores_a_file_after_the_death_of_its_maker() {
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    put(&cluster, CA_SHARE, "yesterday").await;
+    operator(
+        &cluster,
+        0,
+        "snapshot schedule share --weekly 4 --method copies",
+    )
+    .await;
+    until(async || snapshots(&cluster).await[0]["state"] == "ready").await;
+    let first = snapshots(&cluster).await[0].take();
+    let name = first["name"].as_str().unwrap();
+    put(&cluster, CA_SHARE, "today").await;
+    cluster.kill(0).unwrap();
+    cluster.restart(0).await.unwrap();
+    cluster.wait_ready().await.unwrap();
+
+    has(
+        &smbclient(&cluster, 1, CA_SHARE, "allinfo report").await,
+        name,
+    );
+    let restore = format!("del report; scopy {name}/report report; get report -");
+    has(
+        &smbclient(&cluster, 1, CA_SHARE, &restore).await,
+        "yesterday",
+    );
+    operator(&cluster, 1, "snapshot schedule share --off").await;
+    has(
+        &operator(&cluster, 1, "snapshot create share").await,
+        "ready",
+    );
+    operator(&cluster, 0, &format!("snapshot remove share {name}")).await;
+    until(async || snapshots(&cluster).await[0]["name"] != name).await;
+    assert!(!std::path::Path::new(first["path"].as_str().unwrap()).exists());
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shadow_copy_outlives_its_node_and_half_a_one_is_removed() {
+    let options = ClusterOptions {
+        users: vec![format!("ann:{PASSWORD}")],
+        ..ClusterOptions::default()
+    };
+    let mut cluster = Cluster::start(&options).await.unwrap();
+    let script = r#"[ "$1" = create ] || exec rm -rf "copies/$3"
+        mkdir -p copies; cp -a "$2" "copies/$3"; echo "$PWD/copies/$3"
+        if rm fatal; then kill -9 $PPID; fi"#;
+    install(&mut cluster, "snapshot", script).await;
+    operator(&cluster, 0, "snapshot schedule share --method program").await;
+    operator(&cluster, 0, "group member remove administrators ann").await;
+    let create = "fss_create_expose backup rw share";
+    has(
+        &samba(&cluster, 0, "ann", &["rpcclient", "HOST", "-c", create]).await,
+        "0x80070005",
+    );
+    put(&cluster, CA_SHARE, "frozen").await;
+    let said = rpcclient(&cluster, 1, create).await;
+    has(&said, "exposed as a snapshot");
+    let (set, copy) = (&said[..36], &said.split_once("@{").unwrap().1[..36]);
+    let shadow = format!("share@{{{copy}}}");
+
+    std::fs::write(cluster.directory().join("fatal"), "").unwrap();
+    has(
+        &rpcclient(&cluster, 1, create).await,
+        "CommitShadowCopySet failed",
+    );
+    until(async || snapshots(&cluster).await[1].is_null()).await;
+    put(&cluster, CA_SHARE, "present").await;
+    has(
+        &smbclient(&cluster, 0, &shadow, "get report -").await,
+        "frozen",
+    );
+    put(&cluster, &shadow, "recovered").await;
+    has(
+        &rpcclient(&cluster, 2, &format!("fss_get_mapping share {set} {copy}")).await,
+        &shadow,
+    );
+    has(
+        &rpcclient(&cluster, 0, &format!("fss_recovery_complete {set}")).await,
+        "marked recovery complete",
+    );
+    has(&put(&cluster, &shadow, "too late").await, "ACCESS_DENIED");
+    has(
+        &smbclient(&cluster, 0, &shadow, "get report -").await,
+        "recovered",
+    );
+    has(
+        &smbclient(&cluster, 0, CA_SHARE, "get report -").await,
+        "present",
+    );
+    has(
+        &rpcclient(&cluster, 0, &format!("fss_delete share {set} {copy}")).await,
+        "deleted",
+    );
+    has(
+        &smbclient(&cluster, 2, &shadow, "ls").await,
+        "BAD_NETWORK_NAME",
+    );
+    until(async || snapshots(&cluster).await == json!([])).await;
+    assert_eq!(
+        cluster
+            .directory()
+            .join("copies")
+            .read_dir()
+            .unwrap()
+            .count(),
+        0
+    );
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn smbtorture_makes_shadow_copies_with_signed_binds_in_both_syntaxes() {
+    let options = ClusterOptions {
+        nodes: 1,
+        shares: vec!["fsrvp_share".to_owned()],
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(&options).await.unwrap();
+    operator(&cluster, 0, "snapshot schedule fsrvp_share --method copies").await;
+    let tests = [
+        "create_simple",
+        "sc_set_abort",
+        "bad_id",
+        "sc_share_io",
+        "share_sd",
+        "enum_created",
+    ];
+    for (test, syntax) in tests
+        .into_iter()
+        .zip(["sign,ndr64", "seal"].into_iter().cycle())
+    {
+        let words = [
+            "smbtorture",
+            &format!("ncacn_np:HOST[{syntax}]"),
+            &format!("rpc.fsrvp.fsrvp.{test}"),
+        ];
+        has(
+            &samba(&cluster, 0, USER, &words).await,
+            &format!("success: fsrvp.{test}"),
+        );
+    }
+    cluster.stop().await.unwrap();
+}
+
+/// As a shadow copy's share is removed when it becomes read-only.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_share_takes_the_handles_that_only_their_node_knows() {
+    let cluster = Cluster::start(&ClusterOptions {
+        nodes: 1,
+        ..ClusterOptions::default()
+    })
+    .await
+    .unwrap();
+    let (session, _breaks) = Session::connect(cluster.nodes[0].smb, &cluster.identity(), 0)
+        .await
+        .unwrap();
+    let (tree, mut files) = (
+        Tree::connect(&session, "HOLDFAST", PLAIN_SHARE)
+            .await
+            .unwrap(),
+        Vec::new(),
+    );
+    for name in 0..20 {
+        files.push(
+            tree.create(
+                &OpenPlan::read_write(&name.to_string()).request(),
+                Try::default(),
+            )
+            .await
+            .unwrap()
+            .file_id,
+        );
+    }
+    cluster
+        .order(0, "/api/v1/shares/remove", &json!({"name": PLAIN_SHARE}))
+        .await
+        .unwrap();
+    for file in files.into_iter().rev() {
+        let refused = tree
+            .write(file, 0, "x".into(), Try::default())
+            .await
+            .unwrap_err();
+        assert!(refused.status().is_some_and(NtStatus::is_error));
+    }
+    until(async || cluster.admin_get(0, "/api/v1/handles").await.unwrap() == json!([])).await;
+    cluster.stop().await.unwrap();
+}
