@@ -31,8 +31,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// While requests wait, a probe is sent after so much silence: a host that lost power
 /// closes no connection.
 const ASK_PAUSE: Duration = Duration::from_secs(1);
-/// Number of a probe: its answer says only that the peer runs.
-const ASK_ID: u64 = u64::MAX;
 /// Pause before a failed connection is tried again.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
 /// Longest wait for a connection, whatever the request allows.

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::super::framing::{self, OPENING_BYTES_MAX, Waiting};
-use super::{ASK_ID, ASK_PAUSE, Answer, Lane, Peers, QUEUE_FRAMES_MAX, SILENCE_MAX, Shared};
+use super::{ASK_PAUSE, Answer, Lane, Peers, QUEUE_FRAMES_MAX, SILENCE_MAX, Shared};
 use crate::error::CallError;
 use crate::faults::{Passed, Point};
 use crate::pki;
@@ -222,7 +222,11 @@ pub(super) async fn keep_awake(shared: &Shared, frames: mpsc::Sender<Waiting>) {
             return;
         }
         if silent >= ASK_PAUSE / 2
-            && let Ok(frame) = framing::frame(ASK_ID, &Request::Standing, OPENING_BYTES_MAX)
+            && let Ok(frame) = framing::frame(
+                shared.next_id.fetch_add(1, Ordering::Relaxed),
+                &Request::Standing,
+                OPENING_BYTES_MAX,
+            )
         {
             // A full queue is being written, or its peer is silent: that shows.
             drop(frames.try_send(frame.into()));
@@ -238,9 +242,14 @@ pub(super) async fn run(
     bytes_max: usize,
 ) {
     let read = async {
+        let mut newest = 0;
         loop {
             let (id, envelope) = framing::read(&mut input, bytes_max).await?;
-            *shared.received.lock() = Instant::now();
+            // The late answer to an older request does not show that requests still get through.
+            if id > newest {
+                newest = id;
+                *shared.received.lock() = Instant::now();
+            }
             let response = framing::decode::<Response>(&envelope)?;
             if let Some(tell) = shared.waiting.lock().remove(&id) {
                 // Who waited may have given up in this moment.
@@ -255,5 +264,37 @@ pub(super) async fn run(
     };
     if let Err(err) = ended {
         tracing::debug!(%err, "a connection to a peer ended");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_answer_is_delivered_and_is_no_sign_that_requests_get_through() {
+        let began = Instant::now();
+        let (tell, late) = oneshot::channel();
+        let shared = Shared {
+            next_id: AtomicU64::new(3),
+            waiting: Mutex::new([(1, tell)].into()),
+            received: Mutex::new(began),
+            closed: CancellationToken::new(),
+        };
+        let (mut peer, input) = tokio::io::duplex(OPENING_BYTES_MAX);
+        let answering = async move {
+            for id in [2, 1] {
+                tokio::time::sleep(ASK_PAUSE).await;
+                let frame = framing::frame(id, &Response::Index(id), OPENING_BYTES_MAX);
+                peer.write_all(&frame.ok().unwrap()).await.unwrap();
+            }
+        };
+        let reading = run(&shared, input, std::future::pending(), OPENING_BYTES_MAX);
+        tokio::join!(answering, reading);
+        assert!(matches!(late.await, Ok(Response::Index(1))));
+        assert_eq!(*shared.received.lock(), began + ASK_PAUSE);
     }
 }
