@@ -22,3 +22,4 @@ mod silent;
 mod tree_connect;
 mod vanished;
 mod versions;
+mod windows_recordings;

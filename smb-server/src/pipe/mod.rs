@@ -18,7 +18,7 @@ use dcerpc_rs::{
     interface::{
         fsrvp::{FSRVP, FsrvpStub},
         lsarpc::{self, LSARPC},
-        mgmt::managed,
+        mgmt::managed_as,
         samr::{self, SAMR},
         srvsvc::{self, SRVSVC},
         wkssvc::{self, WKSSVC},
@@ -31,6 +31,7 @@ use crate::{
     error::Refusal,
     receive::RequestContext,
     state::{Pipe, Server},
+    store::StoreExt as _,
 };
 use accounts::Accounts;
 use in_use::InUse;
@@ -75,13 +76,22 @@ pub(crate) fn announce(server: &Server, map: &EndpointMap) {
     }
 }
 
+/// For whom a client gets the ticket of a bind.
+// windows: its VSS provider asks for this name before it binds.
+fn principal(server: &Server) -> String {
+    server.store.with_state(|state| match state.domain() {
+        Some(domain) => format!("{}@{}", domain.account, domain.realm),
+        None => format!("host/{}", server.config.server_name),
+    })
+}
+
 /// What is behind the pipe; made at its first use.
 pub(crate) fn association<'a>(ctx: &RequestContext, pipe: &'a Pipe) -> &'a PipeAssociation {
     pipe.association.get_or_init(|| {
         let opener = Arc::new(Opener::new(ctx));
         let provider = Arc::new(Provider::new(&ctx.server, Arc::clone(&opener)));
         let services = match (pipe.name.as_str(), ctx.server.endpoints.get()) {
-            (MAPPER, Some(map)) => managed(EndpointMapper::new(Arc::clone(map)).into()),
+            (MAPPER, Some(map)) => EndpointMapper::new(Arc::clone(map)).into(),
             ("lsarpc", _) => InterfaceSet::new().with(Arc::new(lsarpc::interface(Arc::new(
                 Accounts::new(&ctx.server, opener.clone()),
             )))),
@@ -104,7 +114,7 @@ pub(crate) fn association<'a>(ctx: &RequestContext, pipe: &'a Pipe) -> &'a PipeA
             local: Some(ctx.connection.local),
             security: ctx.server.pipe_security.get().cloned(),
             groups: Arc::clone(&ctx.server.pipe_groups),
-            ..PipeConfig::new(&pipe.name, services)
+            ..PipeConfig::new(&pipe.name, managed_as(services, principal(&ctx.server)))
         })
     })
 }

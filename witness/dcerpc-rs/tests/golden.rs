@@ -377,3 +377,43 @@ fn a_backup_between_sambas_client_and_server() {
     );
     assert_eq!(same::<vss::DeleteRequest>("delete in").copy, copy);
 }
+
+#[test]
+fn a_backup_between_windows_machines() {
+    use dcerpc_rs::interface::fsrvp as vss;
+
+    fn same<P: Parameters>(name: &str) -> P {
+        let stub = &vectors::named(include_str!("vectors/fsrvp-windows.hex"))[name];
+        let parameters = P::from_stub(stub, TransferSyntax::Ndr64).unwrap();
+        let mut ours = parameters.to_stub(TransferSyntax::Ndr64);
+        if name == "mapping out" {
+            // Windows gives all pointers one number; any but 0 will do.
+            (ours[48], ours[56]) = (0, 0);
+        }
+        assert_eq!(&ours, stub, "{name}");
+        parameters
+    }
+    assert_eq!(
+        same::<vss::PathRequest>("supported in").share,
+        r"\\SUT\SHAREFOLDER\"
+    );
+    assert_eq!(
+        same::<vss::SupportedAnswer>("supported out").owner.unwrap(),
+        "SUT"
+    );
+    assert_eq!(same::<vss::VersionAnswer>("version out").max, 1);
+    assert_eq!(same::<vss::ContextRequest>("context in").context, 9);
+    let [set, copy] = ["start out", "add out"].map(|name| same::<vss::IdAnswer>(name).id);
+    assert_eq!(same::<vss::AddRequest>("add in").set, set);
+    assert_eq!(same::<vss::TimedRequest>("commit in").timeout_ms, 60_000);
+    assert_eq!(same::<vss::MappingRequest>("mapping in").copy, copy);
+    let vss::MappingDetail::Level1(Some(mapping)) =
+        same::<vss::MappingAnswer>("mapping out").mapping
+    else {
+        panic!("no mapping")
+    };
+    assert_eq!(
+        mapping.exposed.unwrap().to_lowercase(),
+        format!("sharefolder@{{{copy}}}")
+    );
+}

@@ -31,8 +31,8 @@ const DEVICE_PIPE: u32 = 0x11;
 const MOUNTED: u32 = 0x20;
 /// FILE_READ_ONLY_DEVICE.
 const READ_ONLY: u32 = 0x2;
-/// Aligned device and partition.
-const SECTOR_FLAGS: u32 = 3;
+/// Aligned device and partition; FSCTL_FILE_LEVEL_TRIM is taken.
+const SECTOR_FLAGS: u32 = 0x1 | 0x2 | 0x8;
 
 /// Answers one class.
 pub(super) fn query(

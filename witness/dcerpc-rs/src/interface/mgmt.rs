@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use uuid::{Uuid, uuid};
 
-use super::{CallContext, InterfaceSet};
+use super::{CallContext, CallFuture, Interface, InterfaceSet};
 use crate::fault::Fault;
 use crate::ndr::{Ndr, NdrError, NdrReader, NdrWriter, NoParameters};
 use crate::syntax::{SyntaxId, TransferSyntax};
@@ -17,6 +17,9 @@ pub const MGMT: SyntaxId = SyntaxId::new(uuid!("afa8bd80-7d8a-11c9-bef4-08002b10
 
 const STATUS_OK: u32 = 0;
 const STATUS_ACCESS_DENIED: u32 = 5;
+const STATUS_STRING_TOO_LONG: u32 = 1_743;
+/// rpc__mgmt_inq_princ_name.
+const PRINCIPAL_OPNUM: u16 = 4;
 /// Interfaces of one answer that are read.
 const INTERFACES_MAX: usize = 1_024;
 
@@ -136,15 +139,71 @@ pub struct Management {
 
 /// These interfaces, and their management beside them.
 pub fn managed(interfaces: InterfaceSet) -> InterfaceSet {
+    let management = management_of(&interfaces);
+    interfaces.with(Arc::new(management))
+}
+
+/// As [`managed`], and it tells the name for which callers get their Kerberos tickets.
+pub fn managed_as(interfaces: InterfaceSet, principal: String) -> InterfaceSet {
+    let management = management_of(&interfaces);
+    interfaces.with(Arc::new(WithPrincipal {
+        management,
+        principal,
+    }))
+}
+
+fn management_of(interfaces: &InterfaceSet) -> ManagementStub<Management> {
     let ids = interfaces.syntaxes().chain([MGMT]);
-    let interfaces_with = ids
-        .map(|SyntaxId { uuid, major, minor }| InterfaceId { uuid, major, minor })
-        .collect();
-    let management = Management {
-        interfaces: interfaces_with,
+    ManagementStub(Arc::new(Management {
+        interfaces: ids
+            .map(|SyntaxId { uuid, major, minor }| InterfaceId { uuid, major, minor })
+            .collect(),
         calls: AtomicU32::new(0),
-    };
-    interfaces.with(Arc::new(ManagementStub(Arc::new(management))))
+    }))
+}
+
+struct WithPrincipal {
+    management: ManagementStub<Management>,
+    principal: String,
+}
+
+impl WithPrincipal {
+    /// The name is the same for every security package.
+    // MS-RPCE 2.2.1.3.4
+    fn answer(&self, stub: &[u8], syntax: TransferSyntax) -> Result<Vec<u8>, Fault> {
+        let mut reader = NdrReader::new(stub, syntax);
+        let (_package, room) = (reader.u32()?, reader.u32()? as usize);
+        let (name, status) = match room {
+            0 => return Err(NdrError("no room for the end of a string").into()),
+            _ if room <= self.principal.len() => ("", STATUS_STRING_TOO_LONG),
+            _ => (self.principal.as_str(), STATUS_OK),
+        };
+        let mut out = NdrWriter::new(syntax);
+        for length in [room, 0, name.len() + 1] {
+            out.length(length);
+        }
+        out.bytes(name.as_bytes());
+        out.u8(0);
+        out.u32(status);
+        Ok(out.finish())
+    }
+}
+
+impl Interface for WithPrincipal {
+    fn syntax(&self) -> SyntaxId {
+        MGMT
+    }
+
+    fn speaks(&self, transfer: TransferSyntax) -> bool {
+        self.management.speaks(transfer)
+    }
+
+    fn call(&self, opnum: u16, stub: Vec<u8>, context: CallContext) -> CallFuture {
+        if opnum == PRINCIPAL_OPNUM {
+            return Box::pin(std::future::ready(self.answer(&stub, context.transfer)));
+        }
+        self.management.call(opnum, stub, context)
+    }
 }
 
 impl ManagementServer for Management {
