@@ -6,10 +6,11 @@ mod fuse;
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use smb_backend::{
     Backend as _, BackendError, FileKey, FileKind, OpenHow, Overwrite, PosixBackend, RelPath,
-    Stability, Want,
+    SnapshotJob, SnapshotProgress, SnapshotTool, Stability, Want,
 };
 use smb_types::Guid;
 
@@ -339,6 +340,42 @@ fn a_refused_reservation_leaves_others_their_room() {
             file.free_spare_room().unwrap();
             assert_eq!((free(), file.metadata().unwrap().size), (before, 4));
             assert_eq!(file.metadata().unwrap().last_write, written);
+        },
+    );
+}
+
+#[test]
+fn a_btrfs_snapshot_holds_what_its_share_deleted() {
+    apart(
+        "a_btrfs_snapshot_holds_what_its_share_deleted",
+        "mkfs.btrfs",
+        |work| {
+            sh(
+                "mkdir m; truncate -s 256M img; mkfs.btrfs -q img; mount -o loop img m
+            head -c 1M /dev/urandom > m/gone; head -c 2M /dev/urandom > m/kept",
+                work,
+            );
+            let share = PosixBackend::open_root(&work.join("m")).unwrap();
+            let job = SnapshotJob {
+                tool: share.snapshot_tool(),
+                directory: work.join("m").display().to_string(),
+                name: "first".to_owned(),
+                previous: None,
+                quiet_after: Duration::ZERO,
+                writable: false,
+            };
+            assert_eq!(job.tool, SnapshotTool::Btrfs);
+            let made = share
+                .make_snapshot(&job, &SnapshotProgress::default())
+                .unwrap();
+            let path = format!("{}/{}", job.directory, made.location);
+            sh("rm m/gone; sync -f m", work);
+            assert_eq!(
+                job.tool.held_bytes(&path, Duration::MAX).unwrap(),
+                Some(1 << 20)
+            );
+            share.remove_snapshot(&job).unwrap();
+            assert!(!Path::new(&path).exists());
         },
     );
 }

@@ -65,6 +65,8 @@ pub struct SnapshotView {
     pub path: Option<String>,
     /// New room that it took; none where the file system does not tell.
     pub bytes: Option<u64>,
+    /// Bytes that it alone holds now; only when `room` is asked for, on btrfs and ZFS.
+    pub held_bytes: Option<u64>,
     /// Files so far, at the node that is making it.
     pub files: Option<u64>,
     /// Caches that were not written, and files that are missing or torn; ten at most.
@@ -77,6 +79,9 @@ pub struct OfSnapshots {
     /// To this share.
     #[serde(default)]
     pub share: Option<String>,
+    /// Measure `held_bytes`, which may take minutes.
+    #[serde(default)]
+    pub room: bool,
 }
 
 /// Begins a snapshot.

@@ -3,7 +3,7 @@
 use std::{
     path::Path,
     sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use admin_api::answer::Done;
@@ -21,11 +21,12 @@ use persistence_model::{
     Rejection, Retention, SCHEDULED_MAX, SNAPSHOTS_MAX, Share, ShareSnapshots, Snapshot,
     SnapshotCommand, SnapshotOrigin, SnapshotState,
 };
+use smb_backend::SnapshotTool;
 use smb_server::{
     Server,
     snapshots::{self, CACHE_WAIT, SnapshotError, token, typed_time},
 };
-use tokio::time::timeout;
+use tokio::{sync::Semaphore, time::timeout};
 
 use super::{
     Admin, Problem,
@@ -44,6 +45,8 @@ const CHOICES: [Option<SnapshotMethod>; METHODS.len()] = [
 ];
 /// Longest wait for a file system within an answer.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// Longest time in which the room of snapshots is measured.
+const MEASURING_MAX: Duration = Duration::from_mins(3);
 
 impl From<SnapshotError> for Problem {
     fn from(error: SnapshotError) -> Self {
@@ -159,6 +162,7 @@ fn view(admin: &Admin, share: &Share, unix_s: u64, snapshot: &Snapshot) -> Snaps
                 .map(|progress| progress.bytes.load(Relaxed)),
             |content| content.bytes,
         ),
+        held_bytes: None,
         files: progress.map(|progress| progress.files.load(Relaxed)),
         flaws: content
             .map(|content| content.flaws.clone())
@@ -218,15 +222,41 @@ pub(super) async fn list(
         snapshots::on_thread(move || Ok(paths.into_iter().map(free).collect::<Vec<_>>())),
     );
     let mut free = asked.await.into_iter().flatten().flatten();
-    Ok(Json(
-        shares
-            .iter()
-            .map(|share| ShareSnapshotsView {
-                free_bytes: free.next().flatten(),
-                ..share_view(&admin, share)
-            })
-            .collect(),
-    ))
+    let view = |share| ShareSnapshotsView {
+        free_bytes: free.next().flatten(),
+        ..share_view(&admin, share)
+    };
+    let all = shares.iter().map(view).collect();
+    Ok(Json(if of.room { measured(all).await? } else { all }))
+}
+
+/// One caller at a time, for btrfs walks over all files.
+async fn measured(mut all: Vec<ShareSnapshotsView>) -> Result<Vec<ShareSnapshotsView>, Problem> {
+    static MEASURING: Semaphore = Semaphore::const_new(1);
+    let turn = MEASURING.try_acquire().map_err(|_| {
+        Problem::new(
+            StatusCode::CONFLICT,
+            "this node is measuring already: ask again later",
+        )
+    })?;
+    let measure = move || {
+        let (_turn, began) = (turn, Instant::now());
+        for one in all.iter_mut().flat_map(|share| &mut share.snapshots) {
+            let (tool, path) = match (one.method.as_deref(), &one.path) {
+                (Some("btrfs"), Some(path)) => (SnapshotTool::Btrfs, path),
+                (Some("zfs"), Some(path)) => (SnapshotTool::Zfs, path),
+                _ => continue,
+            };
+            match tool.held_bytes(path, MEASURING_MAX.saturating_sub(began.elapsed())) {
+                Ok(bytes) => one.held_bytes = bytes,
+                Err(error) => one.flaws.push(format!("not measured: {error}")),
+            }
+        }
+        Ok(all)
+    };
+    snapshots::on_thread(measure)
+        .await
+        .map_err(|error| Problem::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
 }
 
 pub(super) async fn create(

@@ -40,6 +40,9 @@ pub enum SnapshotCommand {
         ask: LookArgs,
         /// Of this share only
         share: Option<String>,
+        /// Measure what each one alone holds now, on btrfs and ZFS. Takes up to three minutes
+        #[arg(long)]
+        room: bool,
     },
     /// Removes a snapshot, or ends one that is being made
     Remove {
@@ -101,9 +104,13 @@ pub struct ScheduleArgs {
 pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
     match command {
         SnapshotCommand::Create { of, wait } => show(&of.ask, &create(of, *wait)?, line),
-        SnapshotCommand::List { ask, share } => show(
+        SnapshotCommand::List { ask, share, room } => show(
             ask,
-            &list(&AdminClient::of(&ask.at)?, share.as_deref())?,
+            &if *room {
+                measured(ask, share.as_deref())?
+            } else {
+                list(&AdminClient::of(&ask.at)?, share.as_deref())?
+            },
             |all| {
                 let none = || "no snapshot; `holdfast snapshot create SHARE` makes one".to_owned();
                 all.iter()
@@ -169,6 +176,15 @@ fn list(client: &AdminClient, share: Option<&str>) -> Result<Vec<ShareSnapshotsV
         || ROUTE.to_owned(),
         |share| format!("{ROUTE}?share={}", escaped(share)),
     ))
+}
+
+fn measured(ask: &LookArgs, share: Option<&str>) -> Result<Vec<ShareSnapshotsView>, Failure> {
+    let progress = ProgressBar::new_spinner().with_message("measuring");
+    progress.enable_steady_tick(PAUSE);
+    let only = share
+        .map(|share| format!("&share={}", escaped(share)))
+        .unwrap_or_default();
+    AdminClient::patient(&ask.at)?.get(&format!("{ROUTE}?room=true{only}"))
 }
 
 fn create(of: &OfShare, wait_s: Option<u64>) -> Result<SnapshotView, Failure> {
@@ -242,6 +258,9 @@ fn line(snapshot: &SnapshotView) -> String {
     let room = snapshot
         .bytes
         .map(|bytes| format!("  took {}", HumanBytes(bytes)))
+        .or(snapshot
+            .held_bytes
+            .map(|bytes| format!("  holds {}", HumanBytes(bytes))))
         .unwrap_or_default();
     let first = format!(
         "{name}  {state:<8}  {origin:<8}  {}{room}",

@@ -42,6 +42,31 @@ pub enum SnapshotTool {
     Program(PathBuf),
 }
 
+impl SnapshotTool {
+    /// The bytes that only the snapshot at this path holds now; None where that cannot be asked.
+    ///
+    /// # Errors
+    /// The file system's program is missing, fails, or takes longer than `limit`.
+    pub fn held_bytes(&self, path: &str, limit: Duration) -> io::Result<Option<u64>> {
+        let said = match self {
+            Self::Btrfs => program::run(
+                Path::new("btrfs"),
+                &["filesystem", "du", "-s", "--raw", path],
+                limit,
+            )?,
+            Self::Zfs => zfs::sizes(path, limit)?,
+            _ => return Ok(None),
+        };
+        // Both end with a line of all its bytes and its own.
+        let own = said
+            .lines()
+            .last()
+            .and_then(|line| line.split_whitespace().nth(1)?.parse().ok());
+        own.map(Some)
+            .ok_or_else(|| io::Error::other(format!("no size in {said:?}")))
+    }
+}
+
 /// One snapshot.
 #[derive(Clone, Debug)]
 pub struct SnapshotJob {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::super::{mounts, program::run};
 use super::PROGRAM_MAX;
@@ -36,6 +37,20 @@ fn location(points: impl Iterator<Item = PathBuf>, directory: &Path, name: &str)
         .join(name)
         .join(directory.strip_prefix(&point).ok()?);
     place.into_os_string().into_string().ok()
+}
+
+/// `referenced` and `used` of the snapshot that holds a place.
+pub(super) fn sizes(location: &str, limit: Duration) -> io::Result<String> {
+    let (point, rest) = location
+        .split_once(".zfs/snapshot/")
+        .ok_or(io::ErrorKind::InvalidInput)?;
+    let name = rest.split('/').next().unwrap_or(rest);
+    let snapshot = format!("{}@{name}", dataset_of(point)?);
+    run(
+        Path::new("zfs"),
+        &["list", "-Hp", "-o", "referenced,used", &snapshot],
+        limit,
+    )
 }
 
 pub(super) fn remove(directory: &str, name: &str) -> io::Result<()> {
