@@ -3,7 +3,7 @@
 set -uo pipefail
 cd "$(dirname "$0")/../.."
 log=$(mktemp)
-trap 'rm -f "$log"' EXIT
+trap 'rm -f "$log" "$log.beside"' EXIT
 t0=$(date +%s)
 say() { echo "== $* ($(($(date +%s) - t0)) s)"; }
 say format
@@ -34,7 +34,22 @@ while IFS=$'\t' read -r manifest _ name program; do
 done <<<"$list"
 # The tests that start real clusters come last and one at a time: two cores carry one cluster.
 while IFS=$'\t' read -r manifest _ name program; do
-  case $manifest in */chaos/Cargo.toml) run "$manifest" "$name" "$program" --test-threads=1 ;; esac
+  case $manifest:$name in
+    */chaos/Cargo.toml:all)
+      # Real clusters mostly wait; simulated ones know no real time and take what is left.
+      (
+        log=/dev/null
+        renice -n 19 -p "$BASHPID" >/dev/null
+        run "$manifest" "$name" "$program" --test-threads=1 simulation::
+        exit "$rc"
+      ) >"$log.beside" &
+      beside=$!
+      run "$manifest" "$name" "$program" --test-threads=1 --skip simulation::
+      wait "$beside" || rc=1
+      tee -a "$log" <"$log.beside"
+      ;;
+    */chaos/Cargo.toml:*) run "$manifest" "$name" "$program" --test-threads=1 ;;
+  esac
 done <<<"$list"
 # What the documentation shows, compiled and run.
 cargo test --workspace --doc --quiet 2>&1 | tee -a "$log" | grep -vE '^$|^running 0|: ok\. 0 passed'
