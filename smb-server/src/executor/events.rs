@@ -73,7 +73,7 @@ impl Events {
     /// Waits for the next event that a task of this socket wants.
     pub(super) fn watch(&self, watched: &Watched) {
         if !self.is_over(watched) {
-            self.ask_for(watched, watched.socket.wanted());
+            self.ask_for(watched);
         }
     }
 
@@ -87,7 +87,10 @@ impl Events {
         is_over
     }
 
-    fn ask_for(&self, watched: &Watched, wanted: u32) {
+    fn ask_for(&self, watched: &Watched) {
+        // Reader and writer may ask at once, and the kernel keeps what was said last.
+        let _turn = watched.socket.asking.lock();
+        let wanted = watched.socket.wanted();
         if wanted == 0 {
             return;
         }
@@ -131,9 +134,10 @@ impl Events {
                 _ => {
                     // What is woken may drop the socket, which needs the lock.
                     let socket = self.sockets.read().get(&name).cloned();
-                    if let Some(socket) = socket {
-                        let wanted = socket.happened(flags);
-                        self.ask_for(&Watched { socket, name }, wanted);
+                    if let Some(socket) = socket
+                        && socket.happened(flags) != 0
+                    {
+                        self.ask_for(&Watched { socket, name });
                     }
                 }
             }

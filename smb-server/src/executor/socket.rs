@@ -18,6 +18,7 @@ use std::{
 };
 
 use futures::task::AtomicWaker;
+use parking_lot::Mutex;
 use rustix::event::epoll::EventFlags;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -42,6 +43,8 @@ pub(super) struct Socket {
     ready: AtomicU32,
     /// What a task waits for.
     wanted: AtomicU32,
+    /// Held while the kernel is told what is wanted.
+    pub(super) asking: Mutex<()>,
     reader: AtomicWaker,
     writer: AtomicWaker,
 }
@@ -121,6 +124,7 @@ impl Registered {
             // The first attempt tells.
             ready: AtomicU32::new(READABLE | WRITABLE),
             wanted: AtomicU32::new(0),
+            asking: Mutex::default(),
             reader: AtomicWaker::new(),
             writer: AtomicWaker::new(),
         });
