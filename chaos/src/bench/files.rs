@@ -2,7 +2,7 @@
 //! listing and deleting them. One client with one connection, as Explorer and `cp` work.
 
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use serde_json::json;
@@ -16,12 +16,14 @@ use smb_types::{AccessMask, CreateDisposition, CreateOptions, FileId, ShareAcces
 use super::beside::Servers;
 use super::opens::tree;
 use super::printer::{Printer, median, ratio};
-use super::{Scale, Section, Target, trees};
+use super::turns::in_turn;
+use super::{BenchOptions, Section, Target, trees};
 use crate::client::{OpenPlan, Tree, Try};
-use crate::cluster::ClusterOptions;
 
 /// Bytes of a file.
 const FILE_BYTES: usize = 4 << 10;
+/// Files that one server gets before the next one has its turn.
+const FILES_OF_TURN: usize = 100;
 /// FileAllInformation: what a client asks for when it looks at a file.
 const ALL_INFORMATION: u8 = 18;
 
@@ -63,31 +65,30 @@ impl What {
 }
 
 /// Measures and prints.
-pub(super) async fn files(
-    printer: Printer,
-    scale: &Scale,
-    options: &ClusterOptions,
-) -> anyhow::Result<()> {
+pub(super) async fn files(options: &BenchOptions) -> anyhow::Result<()> {
+    let (printer, scale) = (options.printer, &options.scale);
     printer.section(
         Section::Files,
         &["Files of 4 KiB per second, one after the other on one connection, signed; entries per second of listings; medians",
           "of rounds in turns with smbd. In brackets: ours to smbd's."],
     );
-    let mut servers = Servers::start(printer, Section::Files, options).await?;
+    let mut servers = Servers::start(Section::Files, options).await?;
     servers.add_continuously_available();
     let mut rates = vec![vec![Vec::new(); servers.targets.len()]; What::EVERY.len()];
     for round in 0..scale.rounds {
-        for (place, (target, _)) in servers.targets.iter().enumerate() {
+        let (dir, mut trees) = (format!("round-{round}"), Vec::new());
+        for (target, _) in &servers.targets {
             let tree = tree(target).await?;
-            let dir = format!("round-{round}");
             make_directory(&tree, &dir).await?;
-            for (what, rates) in What::EVERY.iter().zip(&mut rates) {
-                let began = Instant::now();
-                for number in 0..scale.small_files {
-                    work(&tree, *what, &format!("{dir}\\file-{number}.txt")).await?;
-                }
-                rates[place].push(per_second(scale.small_files, began));
+            trees.push(tree);
+        }
+        for (what, rates) in What::EVERY.iter().zip(&mut rates) {
+            let took = with_all(&trees, *what, &dir, scale.small_files).await?;
+            for (rates, took) in rates.iter_mut().zip(took) {
+                rates.push(f64::from(scale.small_files) / took.as_secs_f64());
             }
+        }
+        for tree in trees {
             tree.session.log_off().await?;
         }
     }
@@ -100,9 +101,9 @@ pub(super) async fn files(
         for (_, share) in &servers.targets {
             fill(&share.join(format!("list-{entries}")), *entries)?;
         }
-        for _ in 0..scale.rounds {
-            for ((target, _), rates) in servers.targets.iter().zip(&mut rates) {
-                rates.push(list(target, *entries).await?);
+        for round in 0..scale.rounds {
+            for place in in_turn(rates.len(), round) {
+                rates[place].push(list(&servers.targets[place].0, *entries).await?);
             }
         }
         print(
@@ -116,6 +117,26 @@ pub(super) async fn files(
         print(printer, &servers.targets, &name, &rates);
     }
     servers.stop().await
+}
+
+/// Does the same with each file at each server; gives the time that each server took.
+async fn with_all(
+    trees: &[Tree],
+    what: What,
+    dir: &str,
+    files: u32,
+) -> anyhow::Result<Vec<Duration>> {
+    let mut took = vec![Duration::ZERO; trees.len()];
+    for (turn, first) in (0..files).step_by(FILES_OF_TURN).enumerate() {
+        for place in in_turn(trees.len(), turn) {
+            let began = Instant::now();
+            for number in (first..files).take(FILES_OF_TURN) {
+                work(&trees[place], what, &format!("{dir}\\file-{number}.txt")).await?;
+            }
+            took[place] += began.elapsed();
+        }
+    }
+    Ok(took)
 }
 
 fn print(printer: Printer, targets: &[(Target, PathBuf)], name: &str, rates: &[Vec<f64>]) {

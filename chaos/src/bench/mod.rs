@@ -26,6 +26,7 @@ mod rows;
 pub mod smbd;
 mod trees;
 mod trouble;
+mod turns;
 mod wire;
 mod witness;
 
@@ -236,10 +237,10 @@ pub async fn bench(options: &BenchOptions) -> anyhow::Result<bool> {
         cluster.stop().await?;
     }
     if wants(Section::Rows) {
-        rows::rows(printer, scale, &options.cluster).await?;
+        rows::rows(options).await?;
     }
     if wants(Section::Files) {
-        files::files(printer, scale, &options.cluster).await?;
+        files::files(options).await?;
     }
     if wants(Section::Office) {
         office::office(printer, scale, &options.cluster).await?;

@@ -14,13 +14,15 @@ use super::beside::{Servers, WITH_CA};
 use super::files::rename;
 use super::opens::{OpenClass, tree};
 use super::printer::{Printer, median, ratio};
-use super::{Scale, Section, Target};
+use super::turns::in_turn;
+use super::{BenchOptions, Scale, Section, Target};
 use crate::client::{ClientError, Tree, Try};
-use crate::cluster::ClusterOptions;
 
 const CONNECTIONS: [usize; 2] = [1, 4];
 /// Requests of a connection under way at one time; opens and echoes come one by one.
 const UNDER_WAY: usize = 4;
+/// How long one server is measured before the next one has its turn.
+const TURN: Duration = Duration::from_millis(100);
 /// Bytes of the file that is read and written.
 const FILE_BYTES: u64 = 8 << 20;
 
@@ -105,17 +107,14 @@ impl What {
 }
 
 /// Measures and prints.
-pub(super) async fn rows(
-    printer: Printer,
-    scale: &Scale,
-    options: &ClusterOptions,
-) -> anyhow::Result<()> {
+pub(super) async fn rows(options: &BenchOptions) -> anyhow::Result<()> {
+    let (printer, scale) = (options.printer, &options.scale);
     printer.section(
         Section::Rows,
         &["Requests per second to one node, what is read in the page cache; medians of rounds in turns with smbd.",
           "In brackets: ours to the other's. With ca, handles are persistent: opens, locks and writes are on disk before their answers."],
     );
-    let mut servers = Servers::start(printer, Section::Rows, options).await?;
+    let mut servers = Servers::start(Section::Rows, options).await?;
     servers.add_continuously_available();
     servers.let_plain().await?;
     let rows = Protection::EVERY
@@ -132,12 +131,7 @@ pub(super) async fn rows(
             })
             .collect();
         for connections in CONNECTIONS {
-            let mut rates = vec![Vec::new(); targets.len()];
-            for _ in 0..scale.rounds {
-                for (target, rates) in targets.iter().zip(&mut rates) {
-                    rates.push(rate(target, what, connections, scale.seconds).await?);
-                }
-            }
+            let rates = rates(&targets, what, connections, scale).await?;
             print(printer, &targets, (protection, what, connections), &rates);
         }
     }
@@ -171,21 +165,47 @@ fn print(printer: Printer, targets: &[Target], row: (Protection, What, usize), r
     printer.row(Section::Rows, &text, values);
 }
 
-/// Requests per second on all connections together.
-async fn rate(
-    target: &Target,
+/// Requests per second on all connections together: by server, then by round.
+async fn rates(
+    targets: &[Target],
     what: What,
     connections: usize,
-    seconds: f64,
-) -> anyhow::Result<f64> {
-    let mut workers = Vec::new();
-    for number in 0..connections {
-        workers.push(Worker::prepare(target, what, number).await?);
+    scale: &Scale,
+) -> anyhow::Result<Vec<Vec<f64>>> {
+    let mut workers = vec![Vec::new(); targets.len()];
+    for (target, workers) in targets.iter().zip(&mut workers) {
+        for number in 0..connections {
+            workers.push(Worker::prepare(target, what, number).await?);
+        }
     }
-    let (began, mut lanes) = (Instant::now(), JoinSet::new());
-    let until = began + Duration::from_secs_f64(seconds);
-    for worker in &workers {
-        for lane in 0..what.under_way() {
+    let round = Duration::from_secs_f64(scale.seconds);
+    let (mut rates, mut turns) = (vec![Vec::new(); targets.len()], 0..);
+    for _ in 0..scale.rounds {
+        let mut sums = vec![(0, Duration::ZERO); targets.len()];
+        let count = usize::try_from(round.as_millis().div_ceil(TURN.as_millis()))?;
+        for turn in turns.by_ref().take(count.max(1)) {
+            for place in in_turn(targets.len(), turn) {
+                let began = Instant::now();
+                sums[place].0 += work(&workers[place], began + TURN).await?;
+                sums[place].1 += began.elapsed();
+            }
+        }
+        for (rates, (done, took)) in rates.iter_mut().zip(sums) {
+            rates.push(f64::from(done) / took.as_secs_f64());
+        }
+    }
+    for worker in workers.iter().flatten() {
+        worker.tree.close(worker.file, Try::default()).await?;
+        worker.tree.session.log_off().await?;
+    }
+    Ok(rates)
+}
+
+/// One turn of one server; returns the number of requests.
+async fn work(workers: &[Arc<Worker>], until: Instant) -> anyhow::Result<u32> {
+    let mut lanes = JoinSet::new();
+    for worker in workers {
+        for lane in 0..worker.what.under_way() {
             lanes.spawn(Arc::clone(worker).work(lane as u64, until));
         }
     }
@@ -193,12 +213,7 @@ async fn rate(
     while let Some(ended) = lanes.join_next().await {
         done += ended??;
     }
-    let rate = f64::from(done) / began.elapsed().as_secs_f64();
-    for worker in workers {
-        worker.tree.close(worker.file, Try::default()).await?;
-        worker.tree.session.log_off().await?;
-    }
-    Ok(rate)
+    Ok(done)
 }
 
 /// One connection with its file.

@@ -1,11 +1,13 @@
 //! Whole trees and one large file, moved by Samba's smbclient: a client that is not ours.
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
 use tokio::process::Command;
 
+use super::turns::in_turn;
 use super::{Scale, Target};
 
 /// Files in each directory of the tree.
@@ -46,9 +48,13 @@ pub(super) async fn measure(
         ),
     ];
     let mut rates = vec![vec![Vec::new(); targets.len()]; jobs.len()];
-    for _ in 0..scale.rounds {
-        for (place, (target, shared)) in targets.iter().enumerate() {
+    for round in 0..scale.rounds {
+        for place in in_turn(targets.len(), round) {
+            let (target, shared) = &targets[place];
             for ((_, command, amount, (path, exists)), rates) in jobs.iter().zip(&mut rates) {
+                if command.starts_with("put") {
+                    warm_memory(dir.path(), mib)?;
+                }
                 let began = Instant::now();
                 smbclient(target, dir.path(), command).await?;
                 rates[place].push(f64::from(*amount) / began.elapsed().as_secs_f64());
@@ -59,6 +65,14 @@ pub(super) async fn measure(
         }
     }
     Ok(jobs.into_iter().map(|job| job.0).zip(rates).collect())
+}
+
+/// Fills and frees as much of the page cache as a file will need. A virtual machine gives free
+/// memory back to its host, and to get it again takes longer than a server needs for the file.
+fn warm_memory(dir: &Path, mib: u32) -> anyhow::Result<()> {
+    let (mut file, block) = (tempfile::tempfile_in(dir)?, vec![7; 1 << 20]);
+    (0..mib).try_for_each(|_| file.write_all(&block))?;
+    Ok(())
 }
 
 fn name_of(number: u32) -> String {
