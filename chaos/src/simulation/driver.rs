@@ -1,6 +1,7 @@
 //! Moves time on, makes the faults, mends them, and has the cluster judged.
 
 mod faults;
+mod healing;
 mod starved;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -451,79 +452,6 @@ impl Driver {
         };
         self.shared
             .with(|world| world.answers.contains_key(&number) || world.host(by).orders.is_none())
-    }
-
-    fn heal(&mut self) -> Result<(), String> {
-        self.mend_everything();
-        self.shared
-            .with(|world| world.say("everything is mended".to_owned()));
-        let begin = self.now();
-        let (all, deadline) = (self.nodes(), HEAL_MAX);
-        // A removal that is under way must be over before its node is let in again.
-        self.until(
-            HEAL_MAX * 2,
-            "end of a change of the membership",
-            |driver| driver.leaving_is_settled(),
-        )?;
-        // A node that was taken out hears from no other before it is let in again.
-        for &node in &all {
-            self.insist(Order::AddLearner(node), deadline)?;
-            self.insist(Order::Promote(node), deadline)?;
-        }
-        let voters = all.clone();
-        self.until(deadline, "complete group of voters", move |driver| {
-            driver.everybody_is_well()
-                && driver.shared.with(|world| {
-                    world
-                        .hosts
-                        .values()
-                        .all(|host| votes(host.status.as_ref()) == Some(voters.clone()))
-                })
-        })?;
-        self.healing = self.now() - begin;
-        let before = self.acknowledged();
-        self.until(deadline, "progress", |driver| {
-            driver.acknowledged() >= before + AFTER_HEALING
-        })?;
-        self.shared.with(|world| world.clients_go_on = false);
-        match self.service.clone() {
-            None => self.for_a_while(LAST_WORDS)?,
-            Some(service) => self.until(deadline, "end of all clients", |_| service.has_ended())?,
-        }
-        for &node in &all {
-            let number = self
-                .order(node, Order::ReadAll)
-                .ok_or("a healed node takes no orders")?;
-            self.until(deadline, "read of everything", |driver| {
-                driver
-                    .shared
-                    .with(|world| world.answers.contains_key(&number))
-            })?;
-            let answer = self.shared.with(|world| world.answers.remove(&number));
-            if let Some(Err(because)) = answer {
-                return Err(format!("node {node} cannot read after healing: {because}"));
-            }
-        }
-        Ok(())
-    }
-
-    /// Everybody runs, follows the same leader, and is in no doubt.
-    fn everybody_is_well(&self) -> bool {
-        self.shared.with(|world| {
-            let statuses: Option<Vec<_>> = world
-                .hosts
-                .values()
-                .map(|host| host.status.as_ref())
-                .collect();
-            let Some(statuses) = statuses else {
-                return false;
-            };
-            let leader = statuses[0].leader;
-            leader.is_some()
-                && statuses.iter().all(|status| {
-                    status.leader == leader && !status.in_doubt && status.stopped.is_none()
-                })
-        })
     }
 }
 
