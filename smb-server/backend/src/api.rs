@@ -204,6 +204,8 @@ pub struct Walk {
     /// What the path leads to, opened for [`Want::PATH_ONLY`], if the backend has come across it.
     /// None says nothing.
     pub end: Option<Opened>,
+    /// The backend has seen that the name is not there, in any spelling. False says nothing.
+    pub is_missing: bool,
     /// Without `end`: the directory that holds the path, if the backend has it open for
     /// [`Want::PATH_ONLY`] anyway.
     pub directory: Option<Arc<dyn BackendFile>>,
@@ -280,6 +282,7 @@ pub trait Backend: Send + Sync + Debug {
         Ok(Walk {
             on_the_way: self.security_on_the_way(path)?,
             end: None,
+            is_missing: false,
             directory: None,
         })
     }

@@ -39,10 +39,14 @@ pub fn is_speakable(name: &str) -> bool {
     !name.is_empty()
         && name != "."
         && name != ".."
-        && name.encode_utf16().count() <= NAME_UNITS_MAX
-        && !name
-            .chars()
-            .any(|c| c < ' ' || matches!(c, '"' | '/' | '\\' | ':' | '|' | '<' | '>' | '*' | '?'))
+        // No character has more units than bytes.
+        && (name.len() <= NAME_UNITS_MAX || name.encode_utf16().count() <= NAME_UNITS_MAX)
+        && !name.bytes().any(|byte| {
+            matches!(
+                byte,
+                ..b' ' | b'"' | b'/' | b'\\' | b':' | b'|' | b'<' | b'>' | b'*' | b'?'
+            )
+        })
         && !is_marker(name)
         && !is_deleted(name)
 }

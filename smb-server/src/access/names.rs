@@ -99,9 +99,14 @@ impl Unproven {
     }
 }
 
-/// The directory that holds a path, if the walk has left it open.
+/// What a walk has seen that did not come to a file.
 #[derive(Debug, Default)]
-pub(crate) struct Passed(pub(super) Option<Arc<dyn BackendFile>>);
+pub(crate) struct Passed {
+    /// The directory that holds the path, if the walk has left it open.
+    pub(super) directory: Option<Arc<dyn BackendFile>>,
+    /// The name is not there. False says nothing.
+    pub(crate) is_missing: bool,
+}
 
 /// What a path leads to, as it was met on the way there.
 #[derive(Debug)]
@@ -256,7 +261,7 @@ impl Names {
         let Some(parent) = at.path.parent().filter(|parent| !parent.is_root()) else {
             return false;
         };
-        let buffer = match passed.0.as_ref().and_then(|directory| directory.extras()) {
+        let buffer = match passed.directory.as_ref().and_then(|open| open.extras()) {
             Some(directory) => directory.reparse_point(),
             None => self.reparse_point_at(&parent),
         };

@@ -41,7 +41,11 @@ impl Asker {
         }
         let walk = blocking(|| self.names.walk(path))?;
         let reached = self.pass(path, &walk.on_the_way)?;
-        Ok((reached, walk.end.map(Met::new), Passed(walk.directory)))
+        let passed = Passed {
+            directory: walk.directory,
+            is_missing: walk.is_missing,
+        };
+        Ok((reached, walk.end.map(Met::new), passed))
     }
 
     /// Passes through the directories on the way to a path.

@@ -49,7 +49,7 @@ use self::errno::{error, walk_error};
 use self::file::PosixFile;
 use self::names::KnownNames;
 use self::node::{Home, Node, STATX, creation_of, kind_of};
-use self::resolve::{Resolved, open_beneath, spell};
+use self::resolve::{open_beneath, respell, spell};
 use self::root_file::RootFile;
 use self::shared::{Descriptors, Shared, attribute_bytes, umask};
 use self::stream::{OpenStreams, StreamFile};
@@ -180,12 +180,7 @@ impl PosixBackend {
 
     /// The path as spelled on disk; `NotFound` when the last component is missing.
     fn spelled(&self, path: &RelPath) -> Result<RelPath> {
-        match spell(self.shared.root.as_fd(), &self.shared.names, path)? {
-            Resolved::Found(found) => Ok(found),
-            Resolved::Missing(_) => Err(BackendError::NotFound {
-                path: path.as_str().to_owned(),
-            }),
-        }
+        spell(self.shared.root.as_fd(), &self.shared.names, path)?.found(path)
     }
 
     /// Opens a descriptor for names and attributes, in whatever spelling.
@@ -196,7 +191,8 @@ impl PosixBackend {
         let (fd, path) = match self.open_path(path, OFlags::PATH) {
             Ok(fd) => (fd, path.clone()),
             Err(Errno::NOENT) => {
-                let found = self.spelled(path)?;
+                let found = respell(self.shared.root.as_fd(), &self.shared.names, path)?;
+                let found = found.found(path)?;
                 (
                     self.open_path(&found, OFlags::PATH)
                         .map_err(|e| walk_error("openat2", path.as_str(), e))?,

@@ -282,8 +282,13 @@ impl Node {
         }
         if let Some(mode) = mode {
             // After the owner: a change of owner takes bits away.
-            fs::chmod(self.proc_path(), Mode::from_raw_mode(mode & 0o7777))
-                .map_err(|e| self.error("chmod", e))?;
+            let mode = Mode::from_raw_mode(mode & 0o7777);
+            let done = if self.is_path_only {
+                fs::chmod(self.proc_path(), mode)
+            } else {
+                fs::fchmod(&self.fd, mode)
+            };
+            done.map_err(|e| self.error("chmod", e))?;
         }
         Ok(())
     }

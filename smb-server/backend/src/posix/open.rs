@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, Statx};
 use rustix::io::Errno;
-use smb_types::CreateAction;
+use smb_types::{CreateAction, CreateDisposition};
 
 use super::PosixBackend;
 use super::errno::{error, walk_error};
 use super::file::PosixFile;
+use super::mapped_names::has_stand_ins;
 use super::node::{Node, creation_of, kind_of};
-use super::resolve::{Resolved, open_beneath, spell};
+use super::resolve::{Resolved, open_beneath, respell, spell};
 use crate::disposition::{Decision, when_found, when_missing};
 use crate::dosattrib::DosAttrib;
 use crate::meta::STORED_ATTRIBUTES;
@@ -30,8 +31,15 @@ const UNFINISHED: Mode = Mode::from_raw_mode(UNFINISHED_MODE);
 impl PosixBackend {
     /// Opens what has this name in whatever spelling, or makes it.
     pub(super) fn open_or_create(&self, path: &RelPath, how: &OpenHow) -> Result<Opened> {
-        // The usual case first: it exists in this very spelling.
-        let mut place = Resolved::Found(path.clone());
+        let (root, names) = (self.shared.root.as_fd(), &self.shared.names);
+        // The usual case first: it exists in this very spelling, or in none if it is to be new.
+        let is_new = how.disposition == CreateDisposition::Create;
+        // O_EXCL does not meet a name that is only shown like this one.
+        let mut place = if is_new && !has_stand_ins(path.as_str()) {
+            respell(root, names, path)?
+        } else {
+            Resolved::Found(path.clone())
+        };
         for _ in 0..OPEN_TRIES {
             let attempt = match &place {
                 Resolved::Found(found) => match self.open_found(found, how) {
@@ -54,7 +62,7 @@ impl PosixBackend {
                     done => return done,
                 }
             }
-            place = spell(self.shared.root.as_fd(), &self.shared.names, path)?;
+            place = spell(root, names, path)?;
         }
         // The name comes and goes, or is a link to nowhere.
         Err(BackendError::AccessDenied {

@@ -14,6 +14,8 @@ use super::names::{KnownNames, Names, STAMP};
 use crate::{BackendError, RelPath, Result, name};
 
 const RESOLVE: ResolveFlags = ResolveFlags::BENEATH.union(ResolveFlags::NO_MAGICLINKS);
+const STRAIGHT: ResolveFlags = RESOLVE.union(ResolveFlags::NO_SYMLINKS);
+const LISTABLE: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY);
 /// The kernel answers EAGAIN when a directory on the way is renamed; that cannot go on for ever.
 const RESOLVE_TRIES: usize = 64;
 const LIST_BUFFER_BYTES: usize = 32 * 1024;
@@ -32,8 +34,7 @@ pub(super) fn open_beneath(
 
 /// The same for names and attributes only, where no link is on the way: ELOOP else.
 pub(super) fn open_straight(root: BorrowedFd<'_>, path: &str) -> Result<OwnedFd, Errno> {
-    let resolve = RESOLVE | ResolveFlags::NO_SYMLINKS;
-    open_resolved(root, path, OFlags::PATH, Mode::empty(), resolve)
+    open_resolved(root, path, OFlags::PATH, Mode::empty(), STRAIGHT)
 }
 
 fn open_resolved(
@@ -64,19 +65,65 @@ pub(super) enum Resolved {
     Missing(RelPath),
 }
 
-/// Finds the spelling on disk. Called when the exact spelling was not found, or to create.
-pub(super) fn spell(root: BorrowedFd<'_>, known: &KnownNames, path: &RelPath) -> Result<Resolved> {
-    let exists = |p: &RelPath| open_beneath(root, p.as_str(), OFlags::PATH, Mode::empty()).is_ok();
-    if exists(path) {
-        return Ok(Resolved::Found(path.clone()));
+impl Resolved {
+    /// The spelling on disk of what was asked for; `NotFound` when it is missing.
+    pub(super) fn found(self, asked: &RelPath) -> Result<RelPath> {
+        match self {
+            Self::Found(found) => Ok(found),
+            Self::Missing(_) => Err(BackendError::NotFound {
+                path: asked.as_str().to_owned(),
+            }),
+        }
     }
+}
+
+/// Finds the spelling on disk.
+pub(super) fn spell(root: BorrowedFd<'_>, known: &KnownNames, path: &RelPath) -> Result<Resolved> {
+    match open_beneath(root, path.as_str(), OFlags::PATH, Mode::empty()) {
+        Ok(_) => Ok(Resolved::Found(path.clone())),
+        Err(Errno::NOENT) => respell(root, known, path),
+        Err(_) => spell_each(root, known, path),
+    }
+}
+
+/// The same of a path that was not found in this very spelling, or is about to be made in it.
+pub(super) fn respell(
+    root: BorrowedFd<'_>,
+    known: &KnownNames,
+    path: &RelPath,
+) -> Result<Resolved> {
     // Mostly the directory is spelled right and only its last name is new.
-    let right = path.parent().filter(|parent| exists(parent));
-    let mut components = path
-        .components()
-        .skip(right.as_ref().map_or(0, |r| r.components().count()))
-        .peekable();
-    let mut found = right.unwrap_or_default();
+    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+        return spell_each(root, known, path);
+    };
+    let Ok(directory) = open_listable(root, &parent) else {
+        return spell_each(root, known, path);
+    };
+    match find_in(directory.as_fd(), known, &parent, name)? {
+        Some(spelling) => (parent.join_again(&spelling))
+            .map(Resolved::Found)
+            .map_err(|e| BackendError::from_path(e, path.as_str())),
+        None => Ok(Resolved::Missing(parent)),
+    }
+}
+
+/// Opens a directory for [`find_in`].
+fn open_listable(root: BorrowedFd<'_>, directory: &RelPath) -> Result<OwnedFd, Errno> {
+    open_beneath(root, directory.as_str(), LISTABLE, Mode::empty())
+}
+
+/// The same where no link is on the way: ELOOP else.
+pub(super) fn open_listable_straight(
+    root: BorrowedFd<'_>,
+    directory: &RelPath,
+) -> Result<OwnedFd, Errno> {
+    open_resolved(root, directory.as_str(), LISTABLE, Mode::empty(), STRAIGHT)
+}
+
+/// Finds the spelling of one component after the other.
+fn spell_each(root: BorrowedFd<'_>, known: &KnownNames, path: &RelPath) -> Result<Resolved> {
+    let mut components = path.components().peekable();
+    let mut found = RelPath::default();
     while let Some(component) = components.next() {
         let exact = found
             .join_again(component)
@@ -89,7 +136,9 @@ pub(super) fn spell(root: BorrowedFd<'_>, known: &KnownNames, path: &RelPath) ->
             Err(Errno::NOENT) => {}
             Err(e) => return Err(walk_error("openat2", path.as_str(), e)),
         }
-        match find_in(root, known, &found, component)? {
+        let directory =
+            open_listable(root, &found).map_err(|e| walk_error("openat2", found.as_str(), e))?;
+        match find_in(directory.as_fd(), known, &found, component)? {
             Some(spelling) => {
                 found = found
                     .join_again(&spelling)
@@ -106,23 +155,16 @@ pub(super) fn spell(root: BorrowedFd<'_>, known: &KnownNames, path: &RelPath) ->
     Ok(Resolved::Found(found))
 }
 
-/// Looks through a directory for a name in any spelling; of several the first in byte order, so
-/// that all nodes choose alike.
-fn find_in(
-    root: BorrowedFd<'_>,
+/// Looks through a directory for a name in another spelling; of several the first in byte order, so
+/// that all nodes choose alike. `fd` must be open for reading and not be shared.
+pub(super) fn find_in(
+    fd: BorrowedFd<'_>,
     known: &KnownNames,
     directory: &RelPath,
     wanted: &str,
 ) -> Result<Option<String>> {
-    let fd = open_beneath(
-        root,
-        directory.as_str(),
-        OFlags::RDONLY | OFlags::DIRECTORY,
-        Mode::empty(),
-    )
-    .map_err(|e| walk_error("openat2", directory.as_str(), e))?;
     let look = || {
-        fs::statx(&fd, "", AtFlags::EMPTY_PATH, STAMP)
+        fs::statx(fd, "", AtFlags::EMPTY_PATH, STAMP)
             .map_err(|e| error("statx", directory.as_str(), e))
     };
     let by_short_name = name::may_be_short(wanted);
@@ -142,7 +184,7 @@ fn find_in(
     let mut names = Names::default();
     let mut best: Option<String> = None;
     let mut short: Option<String> = None;
-    for_each_raw(fd.as_fd(), directory.as_str(), |raw, _| {
+    for_each_raw(fd, directory.as_str(), |raw, _| {
         names.add(raw);
         let mapped = may_be_mapped.then(|| shown(raw));
         let raw = mapped.as_deref().map_or(raw, str::as_bytes);

@@ -5,12 +5,13 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::sync::Arc;
 
 use rustix::fs::{self, AtFlags, OFlags};
+use rustix::io::Errno;
 
 use super::PosixBackend;
 use super::file::PosixFile;
 use super::mapped_names::shown_path;
 use super::node::{Node, STATX};
-use super::resolve::open_straight;
+use super::resolve::{find_in, open_listable_straight, open_straight};
 use crate::{
     BackendError, BackendFile, FileKind, Metadata, Opened, RelPath, Result, Security, Walk,
 };
@@ -55,9 +56,25 @@ impl PosixBackend {
     /// open says that and finds the file.
     pub(super) fn walk_straight(&self, path: &RelPath) -> Result<Walk> {
         match self.straight_end(path) {
-            None => self.walk_with_links(path),
-            end => self.walk_through(path, &above(path), end),
+            Ok(Some(end)) => self.walk_through(path, &above(path), Some(end)),
+            Err(Errno::NOENT) if self.lacks(path) => Ok(Walk {
+                is_missing: true,
+                ..self.walk_through(path, &above(path), None)?
+            }),
+            Ok(None) | Err(_) => self.walk_with_links(path),
         }
+    }
+
+    /// Tells whether the directory of a path that was not found is there as it is spelled, and has
+    /// the name in no other spelling.
+    fn lacks(&self, path: &RelPath) -> bool {
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+            return false;
+        };
+        open_listable_straight(self.shared.root.as_fd(), &parent).is_ok_and(|directory| {
+            let found = find_in(directory.as_fd(), &self.shared.names, &parent, name);
+            matches!(found, Ok(None))
+        })
     }
 
     /// Reads the rights to directories that lead to a path, its own ones first.
@@ -74,6 +91,7 @@ impl PosixBackend {
         let mut walk = Walk {
             on_the_way: Vec::with_capacity(directories.len()),
             end,
+            is_missing: false,
             directory: None,
         };
         for directory in directories {
@@ -107,15 +125,15 @@ impl PosixBackend {
     }
 
     /// What has a path in this very spelling, if no link is on the way.
-    fn straight_end(&self, path: &RelPath) -> Option<Opened> {
+    fn straight_end(&self, path: &RelPath) -> Result<Option<Opened>, Errno> {
         let node = if path.is_root() {
             self.shared.root_node(false)
         } else {
-            let fd = open_straight(self.shared.root.as_fd(), path.as_str()).ok()?;
+            let fd = open_straight(self.shared.root.as_fd(), path.as_str())?;
             self.shared.node(fd, path.as_str(), false, false)
         };
-        let stat = node.statx().ok()?;
-        Some(self.opened(node, &stat, path))
+        let stat = node.statx().ok();
+        Ok(stat.map(|stat| self.opened(node, &stat, path)))
     }
 
     /// The metadata of an open file, if this very path leads to it: no descriptor is needed to see
@@ -191,6 +209,17 @@ mod tests {
             assert_eq!(walk.on_the_way, b.security_on_the_way(&p(path)).unwrap());
         }
         assert!(b.walk(&p("out\\passwd")).is_err());
+        symlink("nowhere", dir.path().join("d/dangling")).unwrap();
+        for (path, is_missing) in [
+            ("new", true),
+            ("d\\new", true),
+            ("d\\F", false),
+            ("d\\dangling", false),
+            ("D\\new", false),
+            ("way in\\new", false),
+        ] {
+            assert_eq!(b.walk(&p(path)).unwrap().is_missing, is_missing, "{path}");
+        }
         for missing in ["d\\new", "D\\new", "way in\\new"] {
             let directory = b.walk(&p(missing)).unwrap().directory.unwrap();
             assert_eq!(directory.key(), b.lookup(&p("d")).unwrap().metadata.key);

@@ -62,7 +62,11 @@ impl<'a> TargetFile<'a> {
             }
             met => met.map(|met| met.entry.metadata),
         };
-        let found = target.find()?;
+        let found = if passed.is_missing {
+            None
+        } else {
+            target.find()?
+        };
         target.is_behind_reparse_point = found.is_none()
             && match file_of_stream {
                 Some(metadata) => target.stops_at(Some(&metadata)),
