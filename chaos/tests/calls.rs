@@ -11,7 +11,7 @@ use bytes::Bytes;
 use chaos::client::{OpenPlan, Session, Tree, Try};
 use chaos::cluster::{Cluster, ClusterOptions, PLAIN_SHARE};
 use rustix::process::{PTracer, Pid, Signal, kill_process, set_ptracer};
-use smb_types::FileId;
+use smb_types::{CreateDisposition, FileId};
 
 /// Requests of a round, one after the other.
 const COUNT: u32 = 100;
@@ -19,11 +19,12 @@ const COUNT: u32 = 100;
 const ROUNDS_MAX: usize = 20;
 
 /// System calls and allocations of each.
-const LIMITS: [(Request, f64, f64); 4] = [
+const LIMITS: [(Request, f64, f64); 5] = [
     (Request::Write, 4.5, 16.5),
     (Request::Read, 4.5, 17.5),
     (Request::Echo, 3.5, 15.5),
     (Request::OpenClose, 22.5, 140.0),
+    (Request::CreateDelete, 50.5, 235.0),
 ];
 
 static ALLOCATIONS: AtomicU32 = AtomicU32::new(0);
@@ -56,6 +57,17 @@ enum Request {
     Write,
     Echo,
     OpenClose,
+    /// A new file that goes with its handle.
+    CreateDelete,
+}
+
+impl Request {
+    const fn messages(self) -> u32 {
+        match self {
+            Self::Read | Self::Write | Self::Echo => 1,
+            Self::OpenClose | Self::CreateDelete => 2,
+        }
+    }
 }
 
 /// strace on the connection threads.
@@ -89,12 +101,13 @@ impl Tracer {
         kill_process(Pid::from_child(&self.0), Signal::TERM).unwrap();
         let table = std::io::read_to_string(self.1).unwrap();
         self.0.wait().unwrap();
-        let total = table.lines().find_map(|line| line.strip_suffix("total"));
-        (
-            total.map_or(0, |total| total.trim().parse().unwrap()),
-            table,
-        )
+        (calls_of(&table, "total"), table)
     }
+}
+
+fn calls_of(table: &str, name: &str) -> u32 {
+    let line = table.lines().find_map(|line| line.strip_suffix(name));
+    line.map_or(0, |calls| calls.trim().parse().unwrap())
 }
 
 async fn send(tree: &Tree, file: FileId, request: Request) {
@@ -106,12 +119,20 @@ async fn send(tree: &Tree, file: FileId, request: Request) {
         }
         Request::Read => drop(tree.read(file, 0, 4096, again).await.unwrap()),
         Request::Echo => tree.session.echo().await.unwrap(),
-        Request::OpenClose => {
-            let plan = OpenPlan::read_write("opened.bin").request();
-            let opened = tree.create(&plan, again).await.unwrap();
-            tree.close(opened.file_id, again).await.unwrap();
+        Request::OpenClose => open_and_close(tree, OpenPlan::read_write("opened.bin")).await,
+        Request::CreateDelete => {
+            let plan = OpenPlan {
+                disposition: CreateDisposition::Create,
+                ..OpenPlan::deleting("new.bin")
+            };
+            open_and_close(tree, plan).await;
         }
     }
+}
+
+async fn open_and_close(tree: &Tree, plan: OpenPlan) {
+    let opened = tree.create(&plan.request(), Try::default()).await.unwrap();
+    tree.close(opened.file_id, Try::default()).await.unwrap();
 }
 
 /// The last round, if none is within the limits.
@@ -131,10 +152,9 @@ async fn excess(tree: &Tree, file: FileId, limits: (Request, f64, f64)) -> Optio
             "{request:?}: {} calls, {allocations} allocations\n{table}",
             each(calls)
         );
-        // With less than a receive and a send, not all was counted.
-        if (2.0..=calls_max).contains(&each(calls))
-            && (1.0..=allocations_max).contains(&allocations)
-        {
+        // A thread that has begun meanwhile is not traced: then answers are missing.
+        let is_whole = calls_of(&table, "writev") >= COUNT * request.messages();
+        if is_whole && each(calls) <= calls_max && (1.0..=allocations_max).contains(&allocations) {
             println!("{last}");
             return None;
         }

@@ -75,6 +75,50 @@ async fn opens_that_concern_no_other_node_are_in_no_log() {
     assert!(after.1 - before.1 < 50, "{before:?}, {after:?}");
 }
 
+/// New files cost their node no entry, and another node's client meets a name that is being given.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_files_are_in_no_log_until_another_node_wants_a_name() {
+    let cluster = Cluster::new(3, ClusterOptions::default()).await;
+    let at = cluster.session(1, 2).await;
+    until_delegated(&cluster, at, 1).await;
+    let name = NameClaim::new(file(2), "new");
+    let reserve = |at| {
+        Command::ReserveOpen(Box::new(OpenRequest {
+            file: None,
+            claim: Some(name),
+            ..request(at)
+        }))
+    };
+    let reserved = async || match cluster.run(2, reserve(at)).await {
+        Outcome::Reserved { open, .. } => open,
+        other => panic!("{other:?}"),
+    };
+    let finish = async |open, inode| {
+        let confirm = Command::ConfirmOpen {
+            open,
+            file: file(inode),
+            create_action: smb_types::CreateAction::Created,
+            is_directory: false,
+            by: at.incarnation,
+        };
+        assert!(matches!(cluster.run(2, confirm).await, Outcome::Opened(_)));
+        close(&cluster, at, open).await;
+    };
+    let before = cluster.store(2).status().raft.committed;
+    for inode in 10..1010 {
+        finish(reserved().await, inode).await;
+    }
+    assert!(cluster.store(2).status().raft.committed - before < 100);
+
+    let there = cluster.session(2, 3).await;
+    let open = reserved().await;
+    let waits = Outcome::MustWait { file: name.key() };
+    assert_eq!(cluster.run(3, reserve(there)).await, waits);
+    finish(open, 5).await;
+    let outcome = cluster.run(3, reserve(there)).await;
+    assert!(matches!(outcome, Outcome::Reserved { .. }), "{outcome:?}");
+}
+
 /// Another node's client gets the file as if all had been in the log: the client that caches is
 /// asked first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -15,6 +15,7 @@ mod files;
 mod fuzz;
 mod golden;
 mod interest;
+mod local_creation;
 mod locks;
 mod logons;
 mod node_end;

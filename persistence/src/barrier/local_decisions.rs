@@ -58,6 +58,13 @@ struct Books {
     seen: BTreeMap<FileKey, u32>,
 }
 
+impl Books {
+    /// Whether the log is about to hear of a file.
+    fn is_busy(&self, file: &FileKey) -> bool {
+        self.in_log.contains_key(file) || self.frozen.contains(file)
+    }
+}
+
 /// A command about some files is on its way.
 pub(super) struct InLog<'a> {
     local: &'a LocalDecisions,
@@ -155,6 +162,9 @@ impl Proposer {
     ) -> Result<Option<Outcome>, StoreError> {
         let open = match command {
             Command::OpenFile(request) => return Ok(self.open_here(request)),
+            Command::ReserveOpen(_) | Command::ConfirmOpen { .. } | Command::AbortOpen { .. } => {
+                return Ok(self.create_here(command));
+            }
             Command::Lock { open, .. } | Command::Unlock { open, .. } => {
                 return Ok(self.lock_here(command, *open));
             }
@@ -201,7 +211,7 @@ impl Proposer {
         let file = request.file?;
         let replica = &self.node.replica;
         let books = self.local.books.lock();
-        if books.in_log.contains_key(&file) || books.frozen.contains(&file) {
+        if books.is_busy(&file) {
             return None;
         }
         let is_settled = replica.is_settled(file);
@@ -221,11 +231,33 @@ impl Proposer {
         outcome
     }
 
+    fn create_here(&self, command: &Command) -> Option<Outcome> {
+        let books = self.local.books.lock();
+        let replica = &self.node.replica;
+        let met = self.node.with_state(|state| state.files_met_by(command));
+        if (met.iter()).any(|file| books.is_busy(file) || !replica.is_settled(*file)) {
+            return None;
+        }
+        let now = replica.log_time();
+        let (outcome, is_first) = replica.decide(|state| {
+            let is_first = !state.has_local_opens();
+            let may = |grip| !books.yielded.contains_key(&grip);
+            Some((state.create_here(now, command, may)?, is_first))
+        })?;
+        drop(books);
+        if matches!(outcome, Outcome::Opened(_)) {
+            self.local.opened.fetch_add(1, Ordering::Relaxed);
+        }
+        if is_first {
+            self.local.wake.notify_one();
+        }
+        Some(outcome)
+    }
+
     fn name_here(&self, command: &Command) -> Option<Outcome> {
         let books = self.local.books.lock();
         let replica = &self.node.replica;
-        let is_busy =
-            |file: &FileKey| books.in_log.contains_key(file) || books.frozen.contains(file);
+        let is_busy = |file: &FileKey| books.is_busy(file);
         let now = replica.log_time();
         replica.decide(|state| {
             if !state.has_local_opens() || state.files_met_by(command).iter().any(is_busy) {
@@ -242,7 +274,7 @@ impl Proposer {
         let (outcome, file, is_first) = replica.decide(|state| {
             let file = state.open(open)?.file?.unnamed();
             let is_first = !state.has_local_records();
-            if books.in_log.contains_key(&file) || books.frozen.contains(&file) {
+            if books.is_busy(&file) {
                 return None;
             }
             let may = |grip| !books.yielded.contains_key(&grip);

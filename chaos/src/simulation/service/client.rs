@@ -144,6 +144,20 @@ impl Client {
         self.service.shared.with(|world| world.clients_go_on)
     }
 
+    /// In one run of four, all clients prefer the same node. It gets all files then, and makes
+    /// them without the log until a client strays.
+    fn favourite(&self) -> Option<usize> {
+        let mut dice = Random::new(digest(self.service.shared.seed, b"favourite"));
+        let node = dice.below(self.nodes.len() as u64);
+        dice.one_in(4).then(|| usize::try_from(node).unwrap_or(0))
+    }
+
+    fn any_node(&mut self) -> SocketAddr {
+        let node = self.random.below(self.nodes.len() as u64);
+        let favourite = self.favourite().filter(|_| !self.random.one_in(8));
+        self.nodes[favourite.unwrap_or(usize::try_from(node).unwrap_or(0))].smb
+    }
+
     async fn pause(&mut self, most_ms: u64) {
         tokio::time::sleep(Duration::from_millis(1 + self.random.below(most_ms))).await;
     }
@@ -233,7 +247,8 @@ impl Client {
             witness: false,
             ..MountOptions::new(self.nodes.clone(), "HOLDFAST", SHARE, self.identity.clone())
         };
-        let first = usize::try_from(self.number).unwrap_or(0) % self.nodes.len();
+        let spread = usize::try_from(self.number).unwrap_or(0) % self.nodes.len();
+        let first = self.favourite().unwrap_or(spread);
         let mount = match Mount::connect(options, first, Timeline::default()).await {
             Ok(mount) => mount,
             Err(error) => return self.broke("mount", &error),
@@ -400,8 +415,7 @@ impl Client {
         // Their effects end with the session.
         let mut unknown: Vec<Call> = Vec::new();
         while self.goes_on() || !unknown.is_empty() {
-            let node = self.random.below(self.nodes.len() as u64);
-            let address = self.nodes[usize::try_from(node).unwrap_or(0)].smb;
+            let address = self.any_node();
             let Ok((session, _breaks)) = Session::connect(address, &self.identity, previous).await
             else {
                 self.pause(50).await;

@@ -6,7 +6,7 @@ use crate::arbiter::create::{Verdict, arbitrate};
 use crate::arbiter::{close, grant};
 use crate::command::{OpenRequest, claim, replay};
 use crate::effects::{CommandResult, Effects, live, refuse};
-use crate::id::{OpenId, fold_path};
+use crate::id::{FileKey, OpenId, fold_path};
 use crate::outcome::Outcome;
 use crate::record::{AppInstance, Open, OpenState};
 use crate::state::{RecordKey, State};
@@ -68,6 +68,30 @@ pub(crate) fn reserve(state: &mut State, fx: &mut Effects, r: &OpenRequest) -> C
         fx.changed(key);
         interest(state, fx, id, r);
     }
+    Ok(Outcome::Reserved {
+        open: id,
+        resumed: false,
+    })
+}
+
+/// The same at a file that is open nowhere, or at the key of the new name: see
+/// `state/local_reservations.rs`.
+pub(crate) fn reserve_at(
+    state: &mut State,
+    fx: &mut Effects,
+    r: &OpenRequest,
+    id: OpenId,
+    place: FileKey,
+) -> CommandResult {
+    admit(state, fx, r)?;
+    weigh(state, fx, r)?;
+    let placed = OpenRequest {
+        file: Some(place),
+        ..r.clone()
+    };
+    let record = grant::record_of(state, fx.now, id, &placed, OpenState::Reserved);
+    state.insert_open(record);
+    grant::enlist(state, id, place);
     Ok(Outcome::Reserved {
         open: id,
         resumed: false,

@@ -94,9 +94,7 @@ impl State {
 
     /// Whether a file that a rename replaces is open nowhere.
     fn is_unused(&self, file: FileKey, by: &Open, may: impl Fn(Grip) -> bool) -> bool {
-        !self.has_record_of(file)
-            && !self.is_open_here(file)
-            && self.is_held_and_calm(file, by, may)
+        self.is_unopened(file) && self.is_held_and_calm(file, by, may)
     }
 
     fn is_held_and_calm(&self, file: FileKey, by: &Open, may: impl Fn(Grip) -> bool) -> bool {

@@ -134,7 +134,8 @@ impl State {
     ) -> Option<Outcome> {
         let key = r.file?;
         let (grip, holder) = self.holder_of(key)?;
-        if holder.incarnation != r.incarnation || !self.is_for_one_node(r) {
+        let changes = r.overwrites || r.claim.is_some();
+        if holder.incarnation != r.incarnation || changes || !self.is_for_one_node(r) {
             return None;
         }
         let is_new = !self.has_record_of(key) || self.local.files.contains(&key);
@@ -148,9 +149,7 @@ impl State {
         if !is_possible || may_keep_locks || !may(grip) {
             return None;
         }
-        self.local.next += 1;
-        let id = OpenId::given_locally(r.incarnation, self.local.next);
-        self.local.opens.insert(id);
+        let id = self.next_local(r.incarnation);
         if !is_new {
             self.local.beside.insert((key, id));
         }
@@ -171,6 +170,24 @@ impl State {
             "a local open concerns nobody else"
         );
         Some(outcome)
+    }
+
+    /// The id of one more of them.
+    pub(super) fn next_local(&mut self, incarnation: Incarnation) -> OpenId {
+        self.local.next += 1;
+        let id = OpenId::given_locally(incarnation, self.local.next);
+        self.local.opens.insert(id);
+        id
+    }
+
+    /// Takes note of what has become of a local open that was alone at a file: it is there, at
+    /// another one that it has alone, or gone.
+    pub(super) fn note_local(&mut self, id: OpenId, before: FileKey) {
+        self.local.files.remove(&before);
+        match self.opens.get(&id).and_then(|open| open.file) {
+            Some(file) => _ = self.local.files.insert(file),
+            None => self.local.forget(before, id),
+        }
     }
 
     /// Decides what is said of a local open alone; None: the log has to.
@@ -222,13 +239,11 @@ impl State {
 
     /// Whether a request asks for nothing that other nodes must know or that must outlive this
     /// one.
-    fn is_for_one_node(&self, r: &OpenRequest) -> bool {
+    pub(super) fn is_for_one_node(&self, r: &OpenRequest) -> bool {
         let is_persistent = matches!(r.durability, RequestedDurability::Persistent { .. })
             && self.share(r.share).is_none_or(|share| share.settings.ca);
-        !r.overwrites
-            && !r.replay
+        !r.replay
             && !is_persistent
-            && r.claim.is_none()
             && r.app_instance.is_none()
             && r.path.len() <= PATH_BYTES_MAX
             && (!r.is_directory || (!deletes(r) && self.is_harmless_directory(r)))
@@ -249,6 +264,7 @@ impl State {
         let goes_with = |open: &Open| {
             let is_uncached = open.lease.is_none() && open.oplock.level == OplockLevel::None;
             !self.deletes_at_close(open.id)
+                && open.state == OpenState::Open
                 && open.pending_path.is_none()
                 && ((open.lease.is_some() && open.lease == r.lease_id())
                     || (is_uncached && !caches))

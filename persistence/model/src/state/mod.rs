@@ -9,6 +9,7 @@ mod load;
 mod local_locks;
 mod local_names;
 mod local_opens;
+mod local_reservations;
 mod locks;
 mod pending_breaks;
 mod read;

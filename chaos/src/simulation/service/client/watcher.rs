@@ -37,8 +37,7 @@ impl Client {
     async fn log_on(&mut self, previous: &mut u64) -> Session {
         loop {
             self.pause(50).await;
-            let node = self.random.below(self.nodes.len() as u64);
-            let address = self.nodes[usize::try_from(node).unwrap_or(0)].smb;
+            let address = self.any_node();
             if let Ok((session, _breaks)) =
                 Session::connect(address, &self.identity, *previous).await
             {
