@@ -10,6 +10,7 @@
 //! Knows nothing of messages. Timers, and whatever is not spawned here, are tokio's.
 
 mod events;
+mod linger;
 mod loan;
 mod pool;
 mod socket;
@@ -118,6 +119,12 @@ pub fn expect_long() {
 /// a wake-up when no thread is idle, and hardly anything otherwise.
 pub fn step_aside() {
     pool::step_aside();
+}
+
+/// Takes a place again, if one is free, after the call for which this thread has left its own: then
+/// it sends its answer itself.
+pub(crate) fn step_back() {
+    pool::step_back();
 }
 
 /// Tells whether this thread has lost its place, or given it away.

@@ -122,6 +122,14 @@ pub(super) fn step_aside() {
     });
 }
 
+pub(super) fn step_back() {
+    HERE.with_borrow(|here| {
+        if let Some(here) = here {
+            here.pool.retake_place(&here.member);
+        }
+    });
+}
+
 /// Tells whether this thread has lost its place, or given it away.
 pub(super) fn is_aside() -> bool {
     is_here() && !has_place()
@@ -349,7 +357,10 @@ impl Pool {
                 None
             };
             let left = state.queue.len();
-            let waits = task.is_none() && left == 0;
+            let is_done = task.is_none() && left == 0;
+            // Only while another thread hears of all else.
+            let lingers = is_done && state.waiting > 0 && member.to_watch.lock().len() == 1;
+            let waits = is_done && !lingers;
             state.waiting += usize::from(waits);
             let is_much = left >= MANY && tasks == 0;
             let help = if is_much || (was_long && left > 0) {
@@ -368,6 +379,9 @@ impl Pool {
             if let Some(task) = task {
                 was_long = member.poll(task);
                 tasks += 1;
+            } else if lingers {
+                self.linger(member);
+                (tasks, was_long) = (0, false);
             } else {
                 self.watch_now(member);
                 looked = Some(Look {
@@ -376,6 +390,14 @@ impl Pool {
                 });
                 (tasks, was_long) = (0, false);
             }
+        }
+    }
+
+    /// Gives the client that this thread has served a moment for its next request.
+    fn linger(&self, member: &Member) {
+        let served = member.to_watch.lock().pop();
+        if let Some(watched) = served.filter(|watched| !watched.socket.linger()) {
+            self.events.watch(&watched);
         }
     }
 
@@ -430,6 +452,19 @@ impl Pool {
         drop(state);
         self.watch_now(member);
         Self::help(self, help);
+    }
+
+    fn retake_place(&self, member: &Member) {
+        if member.has_place.load(Ordering::Acquire) {
+            return;
+        }
+        let mut state = self.state.lock();
+        if state.at_work < self.places {
+            state.at_work += 1;
+            member.has_place.store(true, Ordering::Release);
+        }
+        drop(state);
+        self.alarm.wake();
     }
 
     /// Waits until there is a place for this thread; false when it is not needed any more.

@@ -23,6 +23,7 @@ use rustix::event::epoll::EventFlags;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{
+    linger::Linger,
     loan::Borrower,
     pool::{self, Pool},
 };
@@ -45,6 +46,7 @@ pub(super) struct Socket {
     wanted: AtomicU32,
     /// Held while the kernel is told what is wanted.
     pub(super) asking: Mutex<()>,
+    linger: Linger,
     reader: AtomicWaker,
     writer: AtomicWaker,
 }
@@ -69,6 +71,17 @@ impl Socket {
             self.writer.wake();
         }
         wanted & !bits
+    }
+
+    /// Waits for a moment for what its reader wants, in the place of an event; tells whether that
+    /// has come.
+    pub(super) fn linger(&self) -> bool {
+        let came = self.wanted() == READABLE && self.linger.at(self.as_fd());
+        if came {
+            // A writer that has begun to wait meanwhile asks for its event itself.
+            self.happened(EventFlags::IN);
+        }
+        came
     }
 
     /// What a task waits for.
@@ -125,6 +138,7 @@ impl Registered {
             ready: AtomicU32::new(READABLE | WRITABLE),
             wanted: AtomicU32::new(0),
             asking: Mutex::default(),
+            linger: Linger::default(),
             reader: AtomicWaker::new(),
             writer: AtomicWaker::new(),
         });

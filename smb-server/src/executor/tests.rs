@@ -13,7 +13,7 @@ use tokio::{
     sync::oneshot,
 };
 
-use super::{Executor, pool::Pool, spawn, step_aside};
+use super::{Executor, pool::Pool, spawn, step_aside, step_back};
 
 /// Longer than any machine needs.
 const LONG: Duration = Duration::from_secs(60);
@@ -120,6 +120,44 @@ fn what_a_thread_wakes_while_it_is_away_is_done_at_once() {
         told.send(answer.recv_timeout(LONG)).unwrap();
     });
     assert_eq!(hear.recv_timeout(LONG * 2).unwrap(), Ok(()));
+}
+
+#[test]
+fn a_thread_that_is_back_in_its_place_and_hangs_is_replaced() {
+    let (_runtime, executor) = start(2, 4);
+    let (told, hear) = mpsc::channel();
+    let pool = Arc::clone(&executor.spawner().0);
+    executor.spawner().spawn(async move {
+        step_aside();
+        until_the_watch_sleeps(&pool);
+        step_back();
+        let (tell, answer) = mpsc::channel();
+        spawn(async move { tell.send(()).unwrap() });
+        told.send(answer.recv_timeout(LONG)).unwrap();
+    });
+    assert_eq!(hear.recv_timeout(LONG * 2).unwrap(), Ok(()));
+}
+
+#[test]
+fn a_client_that_waits_for_each_answer_gets_each() {
+    let (_runtime, executor) = start(2, 4);
+    let (ours, mut client) = pair();
+    let (mut read, mut write) = executor.spawner().connection(ours).unwrap();
+    executor.spawner().spawn(async move {
+        while let Ok(byte) = read.read_u8().await {
+            write.write_u8(byte).await.unwrap();
+        }
+    });
+    let mut answer = [0];
+    for byte in (0..=u8::MAX).cycle().take(5_000) {
+        if byte == 0 {
+            // Too late for a thread that lingers.
+            std::iter::repeat_n((), 500).for_each(|()| std::thread::yield_now());
+        }
+        client.write_all(&[byte]).unwrap();
+        client.read_exact(&mut answer).unwrap();
+        assert_eq!(answer, [byte]);
+    }
 }
 
 #[test]

@@ -23,7 +23,7 @@ const SLOT_WAIT_SHORT: Duration = Duration::from_secs(1);
 /// Whether a request is usually done in a moment.
 fn is_short(ctx: &RequestContext) -> bool {
     let asked = match ctx.header.command {
-        Command::Echo | Command::Close => return true,
+        Command::Echo | Command::Close | Command::Lock => return true,
         Command::Read => {
             // MS-SMB2 2.2.19: Length follows StructureSize, Padding and Flags.
             let length = ctx.message.get(HEADER_SIZE + 4..HEADER_SIZE + 8);

@@ -36,6 +36,12 @@ impl SharePace {
         if self.sleeps() {
             executor::step_aside();
         }
+        let polled = self.sample(poll);
+        executor::step_back();
+        polled
+    }
+
+    fn sample<R>(&self, poll: impl FnOnce() -> R) -> R {
         if !(self.polls.fetch_add(1, Ordering::Relaxed)).is_multiple_of(EVERY) {
             return poll();
         }
