@@ -7,6 +7,7 @@ use std::path::Path;
 use bytes::Bytes;
 use chaos::client::{OpenPlan, Session, Tree, Try};
 use chaos::cluster::{Cluster, ClusterOptions, PLAIN_SHARE};
+use smb_types::FileId;
 
 /// Requests of a kind, one after the other.
 const COUNT: u64 = 500;
@@ -68,8 +69,7 @@ enum What {
     OpenClose,
 }
 
-#[tokio::test]
-async fn requests_wake_no_threads_and_make_few_calls() {
+async fn open_file() -> (Cluster, Tree, FileId) {
     let cluster = Cluster::start(&ClusterOptions {
         nodes: 1,
         ..ClusterOptions::default()
@@ -85,6 +85,13 @@ async fn requests_wake_no_threads_and_make_few_calls() {
         .unwrap();
     let plan = OpenPlan::read_write("costs.bin").request();
     let file = tree.create(&plan, Try::default()).await.unwrap().file_id;
+    (cluster, tree, file)
+}
+
+#[tokio::test]
+async fn requests_wake_no_threads_and_make_few_calls() {
+    let (cluster, tree, file) = open_file().await;
+    let (node, session) = (&cluster.nodes[0], &tree.session);
     let data = Bytes::from(vec![7; 4096]);
     let limits = [
         (What::Write, (1.2, 2.2, 1.3)),
@@ -126,4 +133,28 @@ async fn requests_wake_no_threads_and_make_few_calls() {
     }
     cluster.stop().await.unwrap();
     assert!(failed.is_empty(), "{failed:#?}");
+}
+
+/// Pages that a process has got from the kernel, as proc_pid_stat(5) has them in `minflt`.
+#[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
+fn page_faults(pid: i32) -> usize {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
+    let mut fields = stat.rsplit(") ").next().unwrap().split(' ');
+    fields.nth(7).unwrap().parse().unwrap()
+}
+
+#[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
+#[tokio::test]
+async fn the_longest_requests_use_their_memory_again() {
+    const BYTES: usize = 8 << 20;
+    const WRITES: usize = 32;
+    let (cluster, tree, file) = open_file().await;
+    let data = Bytes::from(vec![7; BYTES]);
+    let before = page_faults(cluster.nodes[0].pid);
+    for _ in 0..WRITES {
+        (tree.write(file, 0, data.clone(), Try::default()).await).unwrap();
+    }
+    let faults = page_faults(cluster.nodes[0].pid) - before;
+    cluster.stop().await.unwrap();
+    assert!(faults < WRITES * (BYTES / 4096) / 2, "{faults} page faults");
 }

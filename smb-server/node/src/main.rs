@@ -21,6 +21,14 @@ use holdfast::{
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// jemalloc's settings. By itself it gives blocks of 8 MiB back at once, and the next long request
+/// has to get each of its pages from the kernel again.
+#[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
+#[expect(unsafe_code, reason = "jemalloc reads a C string under this name")]
+#[unsafe(export_name = "_rjem_malloc_conf")]
+#[used]
+static ALLOCATOR_SETTINGS: &[u8; 21] = b"oversize_threshold:0\0";
+
 /// Threads for what is neither the SMB service nor the replication.
 const WORKERS: usize = 2;
 
