@@ -92,6 +92,7 @@ async fn open_file() -> (Cluster, Tree, FileId) {
 async fn requests_wake_no_threads_and_make_few_calls() {
     let (cluster, tree, file) = open_file().await;
     let (node, session) = (&cluster.nodes[0], &tree.session);
+    let plan = OpenPlan::read_write("costs.bin").request();
     let data = Bytes::from(vec![7; 4096]);
     let limits = [
         (What::Write, (1.2, 2.2, 1.3)),
