@@ -250,6 +250,21 @@ async fn a_deleted_file_keeps_its_name_until_its_streams_are_closed() {
 
 // MS-SMB2 3.3.5.9.12, 3.3.7.1
 #[tokio::test]
+async fn a_handle_that_outlives_its_node_is_closed_by_the_records_or_not_answered() {
+    let rig = Rig::new();
+    let mut client = rig.ready("data").await;
+    let plain = opened(&mut client, &create("a", CreateDisposition::Create)).await;
+    let request = persistent(create("vm", CreateDisposition::Create));
+    let file_id = opened(&mut client, &request).await.file_id;
+    rig.store.set_mute(true);
+    let (status, _) = close(&mut client, plain.file_id, 0).await;
+    assert_eq!(status, NtStatus::SUCCESS, "it ends with its node anyway");
+    let request = CloseRequest { flags: 0, file_id };
+    let answer = client.try_request(Command::Close, |out| request.encode(out));
+    assert!(answer.await.is_none());
+}
+
+#[tokio::test]
 async fn a_persistent_handle_outlives_its_connection() {
     let rig = Rig::new();
     let mut client = rig.ready("data").await;

@@ -26,7 +26,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Answers the request.
 // MS-SMB2 3.3.5.10
 // A CLOSE does not fail because the record is gone already, nor because the store cannot take it
-// now. It fails when the file system says that data were lost; the open is gone all the same.
+// now. It fails when the file system says that data were lost; the open is gone all the same. A
+// handle that would outlive this node is not said to be closed before the records have heard of it.
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
     let request = CloseRequest::decode(&ctx.message)?;
     let open = ctx.open(request.file_id)?;
@@ -52,7 +53,12 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         if open.deletes_on_close() && open.deleted_under.lock().is_none() {
             mark_deleted(&ctx.server, &open, Some(open.parent_lease_key));
         }
-        close_record(&ctx.server, &open).await;
+        let is_kept =
+            open.is_persistent || open.is_durable || open.is_resilient.load(Ordering::Acquire);
+        if !close_record(&ctx.server, &open).await && is_kept {
+            // Its client comes back for it, here or at another node, and closes it again.
+            return Err(crate::StoreError::Unknown.into());
+        }
     }
     finished?;
     Ok(Response::success(|out| response.encode(out)))
@@ -147,13 +153,17 @@ async fn remove_alone(server: &Arc<Server>, open: &Open) -> bool {
         && server.store.note_removed(id)
 }
 
-/// Tells the records, and deletes what is to be deleted now.
-async fn close_record(server: &Arc<Server>, open: &Arc<Open>) {
+/// Tells the records, and deletes what is to be deleted now. False: they are told later, if this
+/// node lives.
+async fn close_record(server: &Arc<Server>, open: &Arc<Open>) -> bool {
     if remove_alone(server, open).await && propose_close(server, open.open_id).await.is_ok() {
-        return;
+        return true;
     }
     match propose_close(server, open.open_id).await {
-        Ok(outcome) => delete_if_last(server, open, outcome).await,
+        Ok(outcome) => {
+            delete_if_last(server, open, outcome).await;
+            true
+        }
         Err(_) => {
             // Others would meet the share modes of an open without an owner: it is told as soon as
             // there is a leader.
@@ -172,6 +182,7 @@ async fn close_record(server: &Arc<Server>, open: &Arc<Open>) {
                     }
                 }
             });
+            false
         }
     }
 }
