@@ -138,6 +138,33 @@ async fn a_file_that_is_about_to_be_deleted_before_the_records_have_it_is_made_a
 }
 
 #[tokio::test]
+async fn the_mark_of_a_file_that_has_lost_its_name_refuses_no_create() {
+    let (rig, disk) = rig();
+    let mut holder = rig.ready("data").await;
+    let request = CreateRequest {
+        desired_access: AccessMask::DELETE,
+        share_access: ShareAccess::ALL,
+        create_disposition: CreateDisposition::Create,
+        name: "vm".to_owned(),
+        ..CreateRequest::default()
+    };
+    let made = holder.request(Command::Create, |out| request.encode(out));
+    assert_eq!(made.await.0.status(), NtStatus::SUCCESS);
+    let (open, by) = rig.store.with_state(|state| {
+        let open = state.opens().next().unwrap();
+        (open.id, open.owner.unwrap().incarnation)
+    });
+    let mark = Record::SetDeletePending { open, on: true, by };
+    assert_eq!(rig.store.apply(&mark), Outcome::Done);
+    let below = disk.clone();
+    let hook = Fault::hook(Op::Open, move |_, _: &str| remove(&below));
+    disk.inject(hook.on("vm").when(When::After).times(1));
+    let mut client = rig.ready("data").await;
+    let made = create(&mut client, false).await;
+    assert_eq!(made.create_action, CreateAction::Created);
+}
+
+#[tokio::test]
 async fn a_replay_opens_anew_what_went_before_its_first_answer() {
     let (rig, disk) = rig();
     let mut client = rig.ready("data").await;

@@ -375,7 +375,7 @@ impl OpenAttempt<'_> {
                 self.done(&grant, handle, &metadata).await
             }
             // An open of a file that has lost the name is not in the way of this one.
-            Outcome::Refused(NtStatus::SHARING_VIOLATION)
+            Outcome::Refused(NtStatus::SHARING_VIOLATION | NtStatus::DELETE_PENDING)
                 if target.look_again(found, &handle)?.is_none() =>
             {
                 Ok(AttemptEnd::Again)
