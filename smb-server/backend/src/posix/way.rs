@@ -11,7 +11,7 @@ use super::PosixBackend;
 use super::file::PosixFile;
 use super::mapped_names::shown_path;
 use super::node::{Node, STATX};
-use super::resolve::{find_in, open_listable_straight, open_straight};
+use super::resolve::{Resolved, find_in, open_listable_straight, open_straight};
 use crate::{
     BackendError, BackendFile, FileKind, Metadata, Opened, RelPath, Result, Security, Walk,
 };
@@ -57,24 +57,28 @@ impl PosixBackend {
     pub(super) fn walk_straight(&self, path: &RelPath) -> Result<Walk> {
         match self.straight_end(path) {
             Ok(Some(end)) => self.walk_through(path, &above(path), Some(end)),
-            Err(Errno::NOENT) if self.lacks(path) => Ok(Walk {
-                is_missing: true,
-                ..self.walk_through(path, &above(path), None)?
-            }),
+            Err(Errno::NOENT) => match self.respell_straight(path) {
+                Some(Resolved::Missing(_)) => Ok(Walk {
+                    is_missing: true,
+                    ..self.walk_through(path, &above(path), None)?
+                }),
+                // In this spelling its directory need not be read again.
+                Some(Resolved::Found(found)) => self.walk_with_links(&found),
+                None => self.walk_with_links(path),
+            },
             Ok(None) | Err(_) => self.walk_with_links(path),
         }
     }
 
-    /// Tells whether the directory of a path that was not found is there as it is spelled, and has
-    /// the name in no other spelling.
-    fn lacks(&self, path: &RelPath) -> bool {
-        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-            return false;
-        };
-        open_listable_straight(self.shared.root.as_fd(), &parent).is_ok_and(|directory| {
-            let found = find_in(directory.as_fd(), &self.shared.names, &parent, name);
-            matches!(found, Ok(None))
-        })
+    /// Looks for the last name of a path that was not found, if its directory is there as it is
+    /// spelled and no link is on the way.
+    fn respell_straight(&self, path: &RelPath) -> Option<Resolved> {
+        let (parent, name) = (path.parent()?, path.file_name()?);
+        let directory = open_listable_straight(self.shared.root.as_fd(), &parent).ok()?;
+        match find_in(directory.as_fd(), &self.shared.names, &parent, name).ok()? {
+            Some(spelling) => parent.join_again(&spelling).ok().map(Resolved::Found),
+            None => Some(Resolved::Missing(parent)),
+        }
     }
 
     /// Reads the rights to directories that lead to a path, its own ones first.
@@ -203,7 +207,7 @@ mod tests {
             assert_eq!(walk.on_the_way, b.security_on_the_way(&p(path)).unwrap());
         }
         // These are looked up, with all that this brings.
-        for path in ["D\\F", "way in\\f", "link", "d\\new", "out"] {
+        for path in ["D\\F", "d\\F", "way in\\f", "link", "LINK", "d\\new", "out"] {
             let walk = b.walk(&p(path)).unwrap();
             assert!(walk.end.is_none(), "{path}");
             assert_eq!(walk.on_the_way, b.security_on_the_way(&p(path)).unwrap());
