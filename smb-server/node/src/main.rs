@@ -15,19 +15,8 @@ use holdfast::{
     logging,
 };
 
-/// For what all threads allocate and free all the time (docs/design/data-path.md, Memory
-/// allocator).
 #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-/// jemalloc's settings. By itself it gives blocks of 8 MiB back at once, and the next long request
-/// has to get each of its pages from the kernel again.
-#[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
-#[expect(unsafe_code, reason = "jemalloc reads a C string under this name")]
-#[unsafe(export_name = "_rjem_malloc_conf")]
-#[used]
-static ALLOCATOR_SETTINGS: &[u8; 21] = b"oversize_threshold:0\0";
+mod jemalloc;
 
 /// Threads for what is neither the SMB service nor the replication.
 const WORKERS: usize = 2;
@@ -67,6 +56,8 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Serve(args) => {
             stop_on_panic();
             c_allocator::configure();
+            #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
+            jemalloc::configure();
             holdfast::descriptors::exceed_limits(false);
             block_on(daemon::serve(
                 args.at.config.clone(),
