@@ -13,6 +13,7 @@ use smb_types::LeaseState;
 use tokio::task::JoinSet;
 
 use super::printer::{Printer, median, ratio};
+use super::turns::in_turn;
 use super::{Scale, Section};
 use crate::client::tree::durable_grant;
 use crate::client::{ClientIdentity, OpenPlan, Session, Tree, Try, random};
@@ -214,10 +215,9 @@ pub async fn opens(printer: Printer, scale: &Scale, targets: &[Target]) -> anyho
     for connections in CONNECTIONS {
         for class in OpenClass::EVERY {
             let mut rounds: Vec<Vec<OpenRow>> = vec![Vec::new(); targets.len()];
-            for _ in 0..scale.rounds {
-                for (target, rows) in targets.iter().zip(&mut rounds) {
-                    rows.push(open_load(target, class, connections, scale.seconds).await?);
-                }
+            for place in (0..scale.rounds).flat_map(|round| in_turn(targets.len(), round)) {
+                let row = open_load(&targets[place], class, connections, scale.seconds).await?;
+                rounds[place].push(row);
             }
             let ours = rate(rounds.first().map_or(&[][..], Vec::as_slice));
             for (target, rows) in targets.iter().zip(&rounds) {
@@ -244,8 +244,19 @@ pub async fn opens(printer: Printer, scale: &Scale, targets: &[Target]) -> anyho
             );
         }
     }
-    for target in targets {
-        let (write, read) = throughput(target, scale.mib).await?;
+    sequential(printer, scale, targets).await
+}
+
+/// Measures and prints the rows of throughput.
+async fn sequential(printer: Printer, scale: &Scale, targets: &[Target]) -> anyhow::Result<()> {
+    let mut rates = vec![(Vec::new(), Vec::new()); targets.len()];
+    for place in (0..scale.rounds).flat_map(|round| in_turn(targets.len(), round)) {
+        let (write, read) = throughput(&targets[place], scale.mib).await?;
+        rates[place].0.push(write);
+        rates[place].1.push(read);
+    }
+    for (target, (writes, reads)) in targets.iter().zip(&rates) {
+        let (write, read) = (median(writes), median(reads));
         let text = format!(
             "{:<14} sequential       {:>5}  write {write:.0} MiB/s, read {read:.0} MiB/s",
             target.name, 1

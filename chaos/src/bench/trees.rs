@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use tokio::process::Command;
@@ -12,6 +12,8 @@ use super::{Scale, Target};
 
 /// Files in each directory of the tree.
 const FILES_OF_DIRECTORY: u32 = 20;
+/// How often the large file is moved in a round: from one put to the next the rate may halve.
+const LARGE_TURNS_OF_ROUND: usize = 5;
 
 /// Rates of one row: by server, then by round.
 type Rates = Vec<Vec<f64>>;
@@ -24,47 +26,75 @@ pub(super) async fn measure(
     let dir = tempfile::tempdir()?;
     let (files, mib) = (scale.small_files, u32::try_from(2 * scale.mib)?);
     prepare(dir.path(), files, mib).await?;
-    let last = name_of(files - 1);
-    // Each with its amount, and a path that is there afterwards or not.
-    let jobs = [
-        (
-            format!("tar x {files}"),
-            "tar x tree.tar",
-            files,
-            (&*last, true),
-        ),
-        (
+    let (tree, last) = (Path::new("tree"), PathBuf::from(name_of(files - 1)));
+    let large = Path::new("large");
+    let small_jobs = [
+        Job::new(format!("tar x {files}"), "tar x tree.tar", (&last, true)),
+        Job::new(
             format!("delete tree {files}"),
             "deltree tree",
-            files,
-            ("tree", false),
-        ),
-        (format!("put {mib} MiB"), "put large", mib, ("large", true)),
-        (
-            format!("get {mib} MiB"),
-            "get large /dev/null",
-            mib,
-            ("large", true),
+            (tree, false),
         ),
     ];
-    let mut rates = vec![vec![Vec::new(); targets.len()]; jobs.len()];
-    for round in 0..scale.rounds {
-        for place in in_turn(targets.len(), round) {
+    let large_jobs = [
+        Job::new(format!("put {mib} MiB"), "put large", (large, true)),
+        Job::new(
+            format!("get {mib} MiB"),
+            "get large /dev/null",
+            (large, true),
+        ),
+    ];
+    let mut rows = Vec::new();
+    for (jobs, amount, turns) in [
+        (small_jobs, files, scale.rounds),
+        (large_jobs, mib, scale.rounds * LARGE_TURNS_OF_ROUND),
+    ] {
+        let mut rates = vec![vec![Vec::new(); targets.len()]; jobs.len()];
+        for place in (0..turns).flat_map(|turn| in_turn(targets.len(), turn)) {
             let (target, shared) = &targets[place];
-            for ((_, command, amount, (path, exists)), rates) in jobs.iter().zip(&mut rates) {
-                if command.starts_with("put") {
+            for (job, rates) in jobs.iter().zip(&mut rates) {
+                if job.command.starts_with("put") {
                     warm_memory(dir.path(), mib)?;
                 }
-                let began = Instant::now();
-                smbclient(target, dir.path(), command).await?;
-                rates[place].push(f64::from(*amount) / began.elapsed().as_secs_f64());
-                let is_done = shared.join(path).exists() == *exists;
-                ensure!(is_done, "{command} had no effect at {}", target.name);
+                let took = job.run(target, shared, dir.path()).await?;
+                rates[place].push(f64::from(amount) / took.as_secs_f64());
             }
-            std::fs::remove_file(shared.join("large"))?;
+            if shared.join(large).exists() {
+                std::fs::remove_file(shared.join(large))?;
+            }
+        }
+        rows.extend(jobs.into_iter().map(|job| job.name).zip(rates));
+    }
+    Ok(rows)
+}
+
+/// One command of smbclient.
+struct Job<'a> {
+    /// Of its row.
+    name: String,
+    command: &'static str,
+    /// A path of the share, and whether it is there afterwards.
+    effect: (&'a Path, bool),
+}
+
+impl<'a> Job<'a> {
+    const fn new(name: String, command: &'static str, effect: (&'a Path, bool)) -> Self {
+        Self {
+            name,
+            command,
+            effect,
         }
     }
-    Ok(jobs.into_iter().map(|job| job.0).zip(rates).collect())
+
+    async fn run(&self, target: &Target, shared: &Path, dir: &Path) -> anyhow::Result<Duration> {
+        let (command, (path, exists)) = (self.command, self.effect);
+        let began = Instant::now();
+        smbclient(target, dir, command).await?;
+        let took = began.elapsed();
+        let is_done = shared.join(path).exists() == exists;
+        ensure!(is_done, "{command} had no effect at {}", target.name);
+        Ok(took)
+    }
 }
 
 /// Fills and frees as much of the page cache as a file will need. A virtual machine gives free
