@@ -1,11 +1,13 @@
 //! A thread that has answered a client looks for its next request for a moment before it sleeps.
 //!
 //! To wake a processor that has gone idle takes longer than to serve a small request. Only a client
-//! that is back within the moment gains, so one that was not is waited for ever more rarely.
+//! that is back within the moment gains, so one that was not is waited for ever more rarely. There is
+//! one wait for each answer: the packets of a long request would keep a thread looking for as long
+//! as they come.
 
 use std::{
     os::fd::BorrowedFd,
-    sync::atomic::{AtomicU32, Ordering},
+    sync::atomic::{AtomicBool, AtomicU32, Ordering},
     thread,
     time::{Duration, Instant},
 };
@@ -24,9 +26,16 @@ pub(super) struct Linger {
     pause: AtomicU32,
     /// Times that are still to be left out.
     left: AtomicU32,
+    /// Whether the client has been written to since the last wait.
+    is_answered: AtomicBool,
 }
 
 impl Linger {
+    /// The client has been written to.
+    pub(super) fn answered(&self) {
+        self.is_answered.store(true, Ordering::Relaxed);
+    }
+
     /// Waits for a moment, if that may pay; tells whether there is something to read now.
     pub(super) fn at(&self, socket: BorrowedFd<'_>) -> bool {
         self.if_due(|| {
@@ -43,6 +52,9 @@ impl Linger {
     }
 
     fn if_due(&self, wait: impl FnOnce() -> bool) -> bool {
+        if !self.is_answered.swap(false, Ordering::Relaxed) {
+            return false;
+        }
         if let Some(left) = self.left.load(Ordering::Relaxed).checked_sub(1) {
             self.left.store(left, Ordering::Relaxed);
             return false;
@@ -71,10 +83,11 @@ mod tests {
 
     use super::*;
 
-    /// How often a client is waited for in so many times.
+    /// How often a client is waited for after so many answers.
     fn waits(linger: &Linger, times: u32, comes: bool) -> u32 {
         let mut waits = 0;
         for _ in 0..times {
+            linger.answered();
             linger.if_due(|| {
                 waits += 1;
                 comes
@@ -94,12 +107,27 @@ mod tests {
     }
 
     #[test]
+    fn the_pieces_of_a_request_are_not_waited_for() {
+        let linger = Linger::default();
+        assert!(!linger.if_due(|| true));
+        linger.answered();
+        assert!(linger.if_due(|| true));
+        assert!(!linger.if_due(|| true));
+    }
+
+    fn after_an_answer() -> Linger {
+        let linger = Linger::default();
+        linger.answered();
+        linger
+    }
+
+    #[test]
     fn a_request_and_the_end_are_found_and_silence_is_given_up() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
-        assert!(!Linger::default().at(ours.as_fd()));
+        assert!(!after_an_answer().at(ours.as_fd()));
         theirs.write_all(b"next").unwrap();
-        assert!(Linger::default().at(ours.as_fd()));
+        assert!(after_an_answer().at(ours.as_fd()));
         let (ours, _) = UnixStream::pair().unwrap();
-        assert!(Linger::default().at(ours.as_fd()));
+        assert!(after_an_answer().at(ours.as_fd()));
     }
 }

@@ -166,7 +166,10 @@ impl Registered {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     socket.exhausted(WRITABLE);
                 }
-                written => return Poll::Ready(written),
+                written => {
+                    socket.linger.answered();
+                    return Poll::Ready(written);
+                }
             }
         }
     }
