@@ -143,10 +143,12 @@ impl Node {
     pub(super) fn dosattrib(&self) -> DosAttrib {
         // A file system without extended attributes, or a file that may not have them, has default
         // attributes.
-        match self.xattr(dosattrib::XATTR_NAME) {
-            Ok(Some(value)) => DosAttrib::decode(&value),
-            Ok(None) | Err(_) => DosAttrib::default(),
-        }
+        self.try_dosattrib().unwrap_or_default()
+    }
+
+    pub(super) fn try_dosattrib(&self) -> Result<DosAttrib> {
+        let value = self.xattr(dosattrib::XATTR_NAME)?;
+        Ok(value.map_or_else(DosAttrib::default, |value| DosAttrib::decode(&value)))
     }
 
     pub(super) fn set_dosattrib(&self, value: DosAttrib) -> Result<()> {

@@ -150,8 +150,13 @@ impl PosixBackend {
             AtFlags::NO_AUTOMOUNT
         };
         let stat = fs::statx(&self.shared.root, path.as_str(), flags, STATX).ok()?;
-        (file.node.key_of(&stat) == file.key())
-            .then(|| file.node.metadata_of(&stat, file.node.dosattrib()))
+        if file.node.key_of(&stat) != file.key() {
+            return None;
+        }
+        // A file system that goes by paths, as many of FUSE do, knows a descriptor no longer when
+        // the name is gone that it was opened by.
+        let attributes = file.node.try_dosattrib().ok()?;
+        Some(file.node.metadata_of(&stat, attributes))
     }
 
     /// Where a path leads when every link on it is followed; None when it is not there, or has a
