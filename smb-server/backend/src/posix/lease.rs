@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use rustix::io::Errno;
 
 use super::marker::RootId;
+use super::mounts::{self, Mount};
 
 /// Longest wait in place. A client that works gives a file back in milliseconds.
 const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -38,7 +39,18 @@ pub(super) fn until_broken<T>(mut open: impl FnMut() -> Result<T, Errno>) -> Res
 #[must_use]
 pub fn waits_for_program(root: RootId) -> bool {
     let locks = std::fs::read_to_string("/proc/locks").unwrap_or_default();
-    locks.lines().any(|line| is_breaking(line, root.device))
+    let is_on = |device| locks.lines().any(|line| is_breaking(line, device));
+    is_on(root.device)
+        || (locks.contains("BREAKING") && above(root.device, &mounts::read()).any(is_on))
+}
+
+/// The file systems of which a device may be a subvolume. btrfs gives each a number of its own, and
+/// neither /proc/locks nor the mount table uses that.
+fn above(device: (u32, u32), mounts: &[Mount]) -> impl Iterator<Item = (u32, u32)> {
+    let is_mounted = mounts.iter().any(|mount| mount.numbers() == Some(device));
+    (mounts.iter())
+        .filter(move |mount| !is_mounted && mount.kind == "btrfs")
+        .filter_map(Mount::numbers)
 }
 
 /// Reads a line of /proc/locks (proc_locks(5)).
@@ -54,6 +66,17 @@ fn is_breaking(line: &str, (major, minor): (u32, u32)) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_subvolume_counts_as_btrfs_and_another_mount_does_not() {
+        let mounts = [
+            "25 1 8:1 / / rw - ext4 /dev/sda1 rw",
+            "26 25 0:40 / /srv rw - btrfs /dev/sdb rw",
+        ]
+        .map(|line| mounts::parse(line.as_bytes()).unwrap());
+        assert_eq!(above((0, 41), &mounts).collect::<Vec<_>>(), [(0, 40)]);
+        assert_eq!(above((8, 1), &mounts).count(), 0);
+    }
 
     #[test]
     fn only_leases_that_are_being_broken_are_waited_for() {

@@ -24,6 +24,14 @@ pub(super) struct Mount {
     hash: u64,
 }
 
+impl Mount {
+    /// Major and minor number of its device.
+    pub(super) fn numbers(&self) -> Option<(u32, u32)> {
+        let (major, minor) = self.device.split_once(':')?;
+        major.parse().ok().zip(minor.parse().ok())
+    }
+}
+
 /// Reads the table. A name in it need not be UTF-8.
 pub(super) fn read() -> Vec<Mount> {
     std::fs::read("/proc/self/mountinfo")
@@ -33,7 +41,7 @@ pub(super) fn read() -> Vec<Mount> {
         .collect()
 }
 
-fn parse(line: &[u8]) -> Option<Mount> {
+pub(super) fn parse(line: &[u8]) -> Option<Mount> {
     let text = |field: &[u8]| String::from_utf8(field.to_vec()).ok();
     let mut fields = line.split(|byte| *byte == b' ');
     let id = text(fields.next()?)?.parse().ok()?;
