@@ -356,17 +356,15 @@ impl OpenAttempt<'_> {
             maximal: handle.maximal,
             overwrites,
         })?;
-        let outcome = if overwrites {
+        // A supposed replay may be none. Others wait for its reservation; an open that is taken
+        // back would have refused them.
+        let outcome = if overwrites || self.is_known {
             self.reserve(&request).await?
         } else {
             let command = || Command::OpenFile(Box::new(request.clone()));
             propose_and_wait(self.ctx, command, None).await?
         };
         match outcome {
-            Outcome::Opened(grant) if self.is_known => {
-                backend_handle::close(&self.ctx.server, grant.open).await;
-                Ok(AttemptEnd::NoReplay)
-            }
             Outcome::Opened(grant) => {
                 let Some(metadata) = target.look_again(found, &handle)? else {
                     backend_handle::close(&self.ctx.server, grant.open).await;
@@ -387,6 +385,10 @@ impl OpenAttempt<'_> {
             } => {
                 let change = self.take_up(target, open);
                 self.complete(target, open, change).await
+            }
+            Outcome::Reserved { open, .. } if self.is_known => {
+                self.abort(open).await;
+                Ok(AttemptEnd::NoReplay)
             }
             Outcome::Reserved { open, .. } if overwrites => {
                 let change = self.overwrite(target, found, handle);
