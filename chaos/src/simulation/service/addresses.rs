@@ -7,6 +7,7 @@ use std::sync::Arc;
 use holdfast::addresses::{Interfaces, Refusal};
 use persistence_model::{AddressCommand, PublicAddress};
 use raftstore::environment::Clock;
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::super::Bug;
@@ -24,11 +25,14 @@ pub(super) struct Presence {
     /// Ends with the process: another one beside it removes the address then.
     run: Arc<ProcessRun>,
     clock: Clock,
+    /// Each host counts its own time, from its last start: a clock is read with that of its host.
+    host: Handle,
     until: Instant,
 }
 
 impl Presence {
     fn is_there(&self) -> bool {
+        let _host = self.host.enter();
         !self.run.is_over() && self.clock.now() < self.until
     }
 }
@@ -76,6 +80,7 @@ impl Interfaces for SimulatedInterfaces {
                 node,
                 run: self.process.run.clone(),
                 clock: self.process.clock.clone(),
+                host: Handle::current(),
                 until,
             });
             others
