@@ -349,6 +349,26 @@ async fn a_replayed_create_gets_its_first_answer() {
     assert_eq!(rig.store.with_state(|state| state.opens().count()), 1);
 }
 
+// MS-SMB2 3.3.5.9.10
+#[tokio::test]
+async fn a_supposed_replay_that_is_none_leaves_the_file_as_it_was() {
+    let rig = Rig::new();
+    let mut first = rig.ready("data").await;
+    let request = persistent(create("vm", CreateDisposition::Create));
+    opened(&mut first, &request).await;
+    // The same CreateGuid of another client names another CREATE.
+    let mut other = rig.connect_as(Guid([3; 16]), "data").await;
+    let mut deleting = request.clone();
+    deleting.desired_access |= AccessMask::DELETE;
+    deleting.create_options |= CreateOptions::DELETE_ON_CLOSE;
+    assert_eq!(
+        answered(&mut other, &deleting, true).await,
+        Err(NtStatus::OBJECT_NAME_COLLISION)
+    );
+    assert_eq!(rig.store.with_state(|state| state.opens().count()), 1);
+    opened(&mut other, &create("vm", CreateDisposition::Open)).await;
+}
+
 /// How far a node has come with a CREATE when it dies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Died {
