@@ -1,9 +1,9 @@
 //! A thread that has answered a client looks for its next request for a moment before it sleeps.
 //!
 //! To wake a processor that has gone idle takes longer than to serve a small request. Only a client
-//! that is back within the moment gains, so one that was not is waited for ever more rarely. There is
-//! one wait for each answer: the packets of a long request would keep a thread looking for as long
-//! as they come.
+//! that is back within the moment gains, so one that was not is waited for ever more rarely.
+//! There is one wait for each answer: the packets of a long request would keep a thread looking for
+//! as long as they come.
 
 use std::{
     os::fd::BorrowedFd,
