@@ -356,9 +356,15 @@ async fn a_supposed_replay_that_is_none_leaves_the_file_as_it_was() {
     let mut first = rig.ready("data").await;
     let request = persistent(create("vm", CreateDisposition::Create));
     opened(&mut first, &request).await;
-    // The same CreateGuid of another client names another CREATE.
+    // Another client's CreateGuid names its own CREATE, unless it asks for a persistent handle.
     let mut other = rig.connect_as(Guid([3; 16]), "data").await;
-    let mut deleting = request.clone();
+    let mut deleting = create("vm", CreateDisposition::Create);
+    let durable = DurableRequestV2 {
+        timeout_ms: 0,
+        flags: 0,
+        create_guid: GUID,
+    };
+    deleting.contexts = vec![CreateContextRequest::DurableRequestV2(durable)];
     deleting.desired_access |= AccessMask::DELETE;
     deleting.create_options |= CreateOptions::DELETE_ON_CLOSE;
     assert_eq!(
