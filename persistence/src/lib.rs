@@ -19,6 +19,7 @@
 //!   .observe(Fn(&Event))                                    called inside apply, must be quick
 //!   .begin_io(file, open) -> IoGuard                         before an I/O is judged; kept until it is done: barriers wait for it
 //!   .suspect(node)                                          have the port of a node probed now
+//!   .fence_with(agent) .confirm_dead(node)                  own fence; an operator's confirmation
 //!   .status() .watch_leader() .has_leader() .create_token(ttl) .promote(node) .remove(node) .transfer_leader(node) .drain(node, on)
 //!   .move_share(share, node)                                another owner of an asymmetric share
 //!   .certificates() .renew_certificate() .renew_authority() .retire_authority()
@@ -52,6 +53,8 @@ pub use events::history::{EventPosition, NoPosition, PlacedEvent, Scope};
 pub use events::watch::{EventStream, WatchError};
 pub use liveness::exclusive::Exclusive;
 pub use liveness::failure_detector::Death;
+pub use liveness::fence::{FenceAgent, fence_command};
+pub use liveness::fence_program::run_fence_program;
 pub use liveness::node_lease::ServiceState;
 pub use liveness::quorum::{Quorum, Seen};
 pub use peer::app_message::{AskError, PROGRAM_BYTES_MAX, ProgramHandler};

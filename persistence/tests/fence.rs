@@ -4,11 +4,14 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::*;
-use persistence::{Fence, Scope};
-use persistence_model::NodeId;
+use futures::future::BoxFuture;
+use persistence::{Fence, FenceAgent, Scope, Store, StoreError};
+use persistence_model::{Node, NodeId};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 const LEASE: Duration = Duration::from_secs(3);
@@ -122,6 +125,95 @@ async fn a_fence_that_fails_is_tried_again_and_nobody_is_dead_before_it_succeeds
         !early.load(std::sync::atomic::Ordering::SeqCst),
         "declared dead although the fence had failed"
     );
+}
+
+/// A fence that the test answers: each run is a node and the way to its result.
+struct Manual(mpsc::UnboundedSender<Run>);
+type Run = (NodeId, oneshot::Sender<Result<(), String>>);
+
+impl FenceAgent for Manual {
+    fn fence<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<(), String>> {
+        let (answer, result) = oneshot::channel();
+        drop(self.0.send((node.id, answer)));
+        Box::pin(async { result.await.unwrap_or(Err("no route".to_owned())) })
+    }
+}
+
+/// A cluster with such a fence, its leader, and the other nodes.
+async fn with_manual_fence() -> (Cluster, mpsc::UnboundedReceiver<Run>, [u64; 3]) {
+    let options = ClusterOptions {
+        lease: LEASE,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::new(3, options).await;
+    let (sender, runs) = mpsc::unbounded_channel();
+    for id in cluster.ids() {
+        let agent = Arc::new(Manual(sender.clone()));
+        cluster.store(id).fence_with(agent);
+    }
+    let leader = cluster.authority().await;
+    let mut ids = cluster.ids();
+    ids.sort_by_key(|id| *id != leader);
+    (cluster, runs, ids.try_into().unwrap())
+}
+
+async fn until(mut is_so: impl FnMut() -> bool) {
+    let wait = async {
+        while !is_so() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(SOON, wait).await.unwrap();
+}
+
+fn fence_failure(store: &Store, node: u64) -> Option<String> {
+    store.with_state(|state| state.fence_failure(NodeId(node)).map(str::to_owned))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_answers_again_stops_its_fence_and_keeps_its_incarnation() {
+    let (cluster, mut runs, [_, silent, other]) = with_manual_fence().await;
+    let incarnation = cluster.store(silent).incarnation();
+    cluster.faults.isolate(silent, &cluster.ids());
+    drop(timeout(SOON, runs.recv()).await.unwrap());
+    until(|| fence_failure(cluster.store(other), silent).is_some()).await;
+    let (node, mut running) = timeout(SOON, runs.recv()).await.unwrap().unwrap();
+    assert_eq!(node, NodeId(silent));
+    cluster.faults.heal();
+    timeout(SOON, running.closed()).await.unwrap();
+    until(|| cluster.store(silent).lease_valid()).await;
+    assert_eq!(cluster.store(silent).incarnation(), incarnation);
+    until(|| fence_failure(cluster.store(other), silent).is_none()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fence_is_stopped_when_its_leader_loses_the_quorum() {
+    let (cluster, mut runs, [_, silent, other]) = with_manual_fence().await;
+    cluster.faults.isolate(silent, &cluster.ids());
+    let (_, mut running) = timeout(SOON, runs.recv()).await.unwrap().unwrap();
+    cluster.faults.isolate(other, &cluster.ids());
+    timeout(SOON, running.closed()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_confirms_the_death_of_a_silent_node_only() {
+    let (cluster, mut runs, [leader, silent, other]) = with_manual_fence().await;
+    let asked = cluster.store(other);
+    let refused = asked.confirm_dead(NodeId(silent)).await;
+    assert!(
+        matches!(&refused, Err(StoreError::Refused(why)) if why.contains("is alive")),
+        "{refused:?}"
+    );
+    assert!(asked.confirm_dead(NodeId(9)).await.is_err());
+    cluster.faults.isolate(silent, &cluster.ids());
+    drop(timeout(SOON, runs.recv()).await.unwrap());
+    until(|| fence_failure(asked, silent).as_deref() == Some("no route")).await;
+    for _ in 0..2 {
+        asked.confirm_dead(NodeId(silent)).await.unwrap();
+        assert!(!asked.with_state(|state| state.node(NodeId(silent)).unwrap().is_live()));
+    }
+    assert_eq!(fence_failure(asked, silent), None);
+    assert!(cluster.store(leader).lease_valid());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -267,6 +267,13 @@ impl State {
                 command::snapshot::apply(self, &mut fx, *share, change)
             }
             Command::Shadow(set, step) => command::shadow::apply(self, &mut fx, *set, step),
+            Command::Fence(change) => command::fence::apply(self, change),
+            Command::ReclaimWaits(session, share, open) => {
+                command::reclaim_wait::wait(self, &fx, *session, *share, *open)
+            }
+            Command::ShareOptionSet(share, option, on) => {
+                command::share_option::set(self, &mut fx, *share, *option, *on)
+            }
             // One consent goes with one command.
             Command::Consented { .. } => reject(Rejection::Changed),
             Command::LogonFailed { name } => command::user::logon_failed(self, &mut fx, name),

@@ -18,7 +18,7 @@ pub const FORMAT_VERSION: u16 = 1;
 /// Newest format version of commands. Those of a version came with the format level of the same
 /// number: see
 /// [`Command::format`].
-pub const COMMAND_VERSION_NEWEST: u16 = 5;
+pub const COMMAND_VERSION_NEWEST: u16 = 6;
 /// No payload is longer; decoding claims no more memory than this for one value.
 pub const PAYLOAD_BYTES_MAX: usize = 4 << 20;
 
@@ -64,6 +64,12 @@ pub enum Kind {
     Snapshots = 23,
     /// `ShadowSet`. Written from format level 5 on.
     ShadowSet = 24,
+    /// `FenceSettings`. Written from format level 6 on.
+    FenceSettings = 25,
+    /// `NodeFence`. Written from format level 6 on.
+    NodeFence = 26,
+    /// `ShareOptions`. Written from format level 6 on.
+    ShareOptions = 27,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -72,7 +78,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 19] = [
+    pub const RECORDS: [Self; 22] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -92,6 +98,9 @@ impl Kind {
         Self::PublicAddress,
         Self::Snapshots,
         Self::ShadowSet,
+        Self::FenceSettings,
+        Self::NodeFence,
+        Self::ShareOptions,
     ];
 }
 

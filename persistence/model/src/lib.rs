@@ -25,8 +25,8 @@ pub mod state;
 
 pub use class::Class;
 pub use command::{
-    AddressCommand, Barrier, BreakTarget, Command, DisconnectReason, Footprint, IoKind,
-    OpenRequest, ReclaimKind, ReclaimLease, ReclaimRequest, Releases, RequestedDurability,
+    AddressCommand, Barrier, BreakTarget, Command, DisconnectReason, FenceCommand, Footprint,
+    IoKind, OpenRequest, ReclaimKind, ReclaimLease, ReclaimRequest, Releases, RequestedDurability,
     RequestedLease, RequestedOplock, SCHEDULED_MAX, SNAPSHOTS_MAX, ShadowCommand, SnapshotCommand,
     Subject, is_account_name,
 };
@@ -39,13 +39,15 @@ pub use outcome::{Applied, DurableGrant, Grant, LeaseGrant, Outcome, Rejection};
 pub use record::block::client_ip;
 pub use record::{
     AddressFinding, AddressHolder, AdminRole, AdminToken, AppInstance, Away, ByteRangeLock,
-    ClientBlock, Cluster, ClusterSettings, Coherence, DateMark, Dates, Delegation, DeleteId,
-    Domain, Durability, FileState, Grip, Group, Holder, JoinToken, Lease, Leases, Link, LockPage,
-    LockSequence, LockSequences, LogonFailures, Network, Node, NodeAddresses, NodeState,
-    OnBreakTimeout, Open, OpenSet, OpenState, Oplock, Owner, PendingDelete, PublicAddress,
-    Retention, Session, ShadowCopy, ShadowSet, ShadowStatus, Share, SharePlacement, ShareSettings,
-    ShareSnapshots, ShareTrouble, SmallList, Snapshot, SnapshotContent, SnapshotMethod,
-    SnapshotOrigin, SnapshotState, StackedLock, UnixUser, User, Volume,
+    CEPH_FENCE, CEPHFS_SNAPSHOTS_KEPT, CephSession, ClientBlock, Cluster, ClusterSettings,
+    Coherence, DateMark, Dates, Delegation, DeleteId, Domain, Durability, FENCE_REASON_BYTES_MAX,
+    FenceSettings, FileState, Grip, Group, Holder, JoinToken, Lease, Leases, Link, LockPage,
+    LockSequence, LockSequences, LogonFailures, Network, Node, NodeAddresses, NodeFence, NodeState,
+    NodeStorage, OnBreakTimeout, Open, OpenSet, OpenState, Oplock, Owner, PendingDelete,
+    PublicAddress, Retention, Session, ShadowCopy, ShadowSet, ShadowStatus, Share, ShareOption,
+    ShareOptions, SharePlacement, ShareSettings, ShareSnapshots, ShareTrouble, SmallList, Snapshot,
+    SnapshotContent, SnapshotMethod, SnapshotOrigin, SnapshotState, StackedLock, UnixUser, User,
+    Volume,
 };
 pub use restore::{LeftBehind, RestoreOptions};
 pub use shard::{RaftGroup, Route, SLOTS, shard, slot};

@@ -75,6 +75,7 @@ impl State {
         let kept = self.close_opens(&mut fx, options.keep_handles);
         (left.opens_kept, left.opens) = (kept, left.opens - kept);
         self.nodes.clear();
+        self.node_fences.clear();
         self.sessions.clear();
         self.tokens.clear();
         self.dates.join_tokens.clear();

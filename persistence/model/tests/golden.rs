@@ -341,6 +341,15 @@ fn commands_and_records_are_read_and_written() {
     assert!(kinds.insert(codec::Kind::PublicAddress as u8));
     // And `snapshots.rs`.
     kinds.extend([codec::Kind::Snapshots as u8, codec::Kind::ShadowSet as u8]);
+    // And `fence.rs`.
+    kinds.extend(
+        [
+            codec::Kind::FenceSettings,
+            codec::Kind::NodeFence,
+            codec::Kind::ShareOptions,
+        ]
+        .map(|kind| kind as u8),
+    );
     assert_eq!(
         kinds,
         codec::Kind::RECORDS.map(|kind| kind as u8).into(),

@@ -11,6 +11,7 @@ mod dates;
 mod delegation;
 mod disconnected;
 mod domain;
+mod fence;
 mod files;
 mod fuzz;
 mod golden;

@@ -573,6 +573,9 @@ impl Driver {
                     path: o.path.to_string(),
                     ..reconnect(at, o.id, 0, None)
                 };
+                if self.w.state.session(at.session).is_some() {
+                    self.run(Command::ReclaimWaits(at.session, o.share, Some(o.id)));
+                }
                 let outcome = self.run(Command::ReclaimOpen(Box::new(r)));
                 if o.is_detached()
                     && o.is_persistent()

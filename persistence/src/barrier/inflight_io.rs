@@ -281,6 +281,17 @@ impl InflightIo {
         .await;
     }
 
+    /// Counts the accesses to a volume as done, though their guards live on.
+    pub(crate) fn abandon(&self, volume: u64) {
+        for shard in &self.shards {
+            let mut accesses = shard.lock().inflight.clone();
+            accesses.retain(|access| access.file.volume == volume);
+            for access in accesses {
+                self.end(&access.file, access.ticket);
+            }
+        }
+    }
+
     async fn until(&self, done: impl Fn() -> bool) {
         loop {
             let mut next = std::pin::pin!(self.drained.notified());

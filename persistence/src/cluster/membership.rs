@@ -166,7 +166,7 @@ impl Membership {
             }
             if Instant::now() >= deadline {
                 let because = format!(
-                    "node {node} does not stop serving; stop it, wait until it is declared dead, and try again"
+                    "node {node} does not stop serving: stop it, wait until it is declared dead, and try again. If its fence fails, make sure that its machine is off and run `holdfast node confirm-dead {node}`"
                 );
                 return Err(StoreError::Refused(because));
             }

@@ -1,36 +1,32 @@
 //! Finds out which nodes are dead, and has that declared, while this node has authority.
 //!
 //! A refused connection to a node's own port is a death certificate and needs no waiting. Silence
-//! counts when the node's lease has certainly ended, and only after its fence has closed.
+//! counts when the node's lease has certainly ended, and only after its fence has closed
+//! (`fencing.rs`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use persistence_model::{Incarnation, Node, NodeId, Outcome};
+use persistence_model::{Incarnation, NodeId};
 use raftstore::{CallError, Probe};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::barrier::propose::Proposer;
-use crate::liveness::fence;
+use crate::liveness::fencing::Fencing;
 use crate::liveness::lease_grantor::{LeaseGrantor, Review};
-use crate::liveness::node_end::{NodeEnd, first_part};
+use crate::liveness::node_end::NodeEnd;
 use crate::liveness::one_per_node::OnePerNode;
 use crate::peer::rpc::{Answer, Call};
 use crate::replica::local_node::LocalNode;
-use crate::replica::log_entry::Entry;
 
-/// Longest wait for one declaration of death.
-const DECLARE_MAX: Duration = Duration::from_secs(5);
 /// Pause before something that failed is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 /// Pause while another node has authority: its end wakes the detector.
 const IDLE_PAUSE: Duration = Duration::from_secs(3600);
-/// Pause before a fence that failed is tried again.
-const FENCE_PAUSE: Duration = Duration::from_secs(2);
 /// Longest wait for the answer to an attending call, which the other node gives after
 /// [`ATTEND`].
 const ATTEND_MAX: Duration = Duration::from_secs(10);
@@ -75,6 +71,8 @@ pub(crate) struct FailureDetector {
     proposer: Arc<Proposer>,
     grantor: Arc<LeaseGrantor>,
     node_end: Arc<NodeEnd>,
+    fencing: Arc<Fencing>,
+    confirmations: OnePerNode,
     probes: OnePerNode,
     reports: OnePerNode,
     /// When the connections of nodes ended.
@@ -87,11 +85,14 @@ impl FailureDetector {
         proposer: Arc<Proposer>,
         grantor: Arc<LeaseGrantor>,
         node_end: Arc<NodeEnd>,
+        fencing: Arc<Fencing>,
     ) -> Self {
         Self {
             proposer,
             grantor,
             node_end,
+            fencing,
+            confirmations: OnePerNode::default(),
             probes: OnePerNode::default(),
             reports: OnePerNode::default(),
             lost: Mutex::default(),
@@ -106,6 +107,8 @@ impl FailureDetector {
 
     fn remember(&self, death: Death) {
         let mut deaths = self.deaths.lock();
+        // An earlier verdict on this incarnation was withdrawn.
+        deaths.retain(|known| (known.node, known.incarnation) != (death.node, death.incarnation));
         if deaths.len() == DEATHS_MAX {
             deaths.pop_front();
         }
@@ -162,19 +165,29 @@ impl FailureDetector {
     fn review(self: &Arc<Self>, authority: u64, attended: &mut Attended) -> Duration {
         let Some(Review {
             silent,
+            needs_confirmation,
             overdue,
             pause,
         }) = self.grantor.review()
         else {
             return RETRY_PAUSE;
         };
-        for (node, incarnation) in silent {
+        if needs_confirmation {
+            let own = self.clone();
+            self.node().spawn(async move {
+                if let Some(_running) = own.confirmations.try_start(own.node().id) {
+                    own.grantor.confirm(authority).await;
+                }
+            });
+        }
+        for verdict in silent {
+            let (node, incarnation) = (verdict.node, verdict.incarnation);
             tracing::warn!(
                 node = node.0,
                 incarnation = incarnation.0,
                 "node silent for longer than its lease: declaring it dead after its fence"
             );
-            let (own, found) = (self.clone(), Instant::now());
+            let found = Instant::now();
             let lease = self.node().config.lease;
             self.remember(Death {
                 node,
@@ -183,10 +196,11 @@ impl FailureDetector {
                 last_seen: found.checked_sub(lease).unwrap_or(found),
                 found,
             });
-            self.node()
-                .spawn(async move { own.fence_and_declare(authority, node, incarnation).await });
+            self.node().spawn(self.fencing.clone().carry_out(verdict));
         }
+        self.fencing.clear_failures(authority);
         for node in overdue {
+            self.fencing.prepare(node);
             let own = self.clone();
             self.node().spawn(async move { own.probe(node, 1).await });
         }
@@ -260,9 +274,9 @@ impl FailureDetector {
                 incarnation = incarnation.0,
                 "node process dead, its port refuses connections: declaring it dead"
             );
-            let own = self.clone();
+            let fencing = self.fencing.clone();
             self.node()
-                .spawn(async move { own.declare(authority, node, incarnation).await });
+                .spawn(async move { fencing.declare(authority, node, incarnation).await });
         }
     }
 
@@ -285,64 +299,6 @@ impl FailureDetector {
             pause = (pause * 2).min(PROBE_PAUSE_MAX);
         }
         true
-    }
-
-    /// Closes the fence behind a silent node and declares it dead.
-    async fn fence_and_declare(&self, authority: u64, node: NodeId, incarnation: Incarnation) {
-        let own = self.node();
-        let is_due = || {
-            self.grantor.own_authority() == Some(authority)
-                && own.live_incarnation(node) == Some(incarnation)
-        };
-        while is_due() {
-            // A former leader believes every other node silent. It must not fence any: this read
-            // fails where it is cut off, and shows it the new authority where it is not.
-            if own.raft.read_barrier(own.config.lease).await.is_err() {
-                sleep(RETRY_PAUSE).await;
-                continue;
-            }
-            let record: Option<Node> = own.with_state(|state| state.node(node).cloned());
-            let Some(record) = record.filter(|_| is_due()) else {
-                return;
-            };
-            match fence::close(&own.config.fence, &record).await {
-                Ok(()) => return self.declare(authority, node, incarnation).await,
-                Err(error) => {
-                    tracing::error!(node = node.0, %error, "fence of a silent node failed: its handles stay blocked until the fence succeeds or the node returns; check the fence command");
-                    sleep(FENCE_PAUSE).await;
-                }
-            }
-        }
-    }
-
-    /// Declares a condemned incarnation dead, under the authority that condemned it.
-    async fn declare(&self, authority: u64, node: NodeId, incarnation: Incarnation) {
-        while self.grantor.own_authority() == Some(authority)
-            && self.node().live_incarnation(node) == Some(incarnation)
-        {
-            let entry = Entry::Guarded {
-                authority,
-                command: first_part(node, incarnation),
-            };
-            match self.proposer.propose(entry, DECLARE_MAX).await {
-                Ok(Outcome::Done) => {
-                    tracing::warn!(
-                        node = node.0,
-                        incarnation = incarnation.0,
-                        "node declared dead: its persistent handles can be reclaimed on other nodes"
-                    );
-                    return;
-                }
-                Ok(outcome) => {
-                    tracing::debug!(node = node.0, ?outcome, "a declaration of death was void");
-                    return;
-                }
-                Err(error) => {
-                    tracing::debug!(node = node.0, %error, "a declaration of death has to be repeated");
-                    sleep(RETRY_PAUSE).await;
-                }
-            }
-        }
     }
 
     /// Brings a suspicion to the node that has authority.

@@ -2,76 +2,66 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::Arc;
-use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use persistence_model::Node;
+use persistence_model::{Node, NodeId};
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use tokio::process::Command;
 
 use crate::config::Fence;
 use crate::error::OpenError;
+use crate::liveness::fence_program::run_fence_program;
 
-/// Why a fence did not close.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum FenceError {
-    #[error("it could not be run: {0}")]
-    Run(#[from] io::Error),
-    #[error("it was not done in time")]
-    Timeout,
-    #[error("it ended with {0}")]
-    Failed(String),
+/// Makes sure that a silent node cannot touch the storage any more.
+pub trait FenceAgent: Send + Sync + 'static {
+    /// Fences a node that has been silent for longer than its lease. `Ok` means that the effect is
+    /// proven; an error is shown to the operator. The future is dropped when the node answers again
+    /// or the quorum is lost, and must stop its work then.
+    fn fence<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<(), String>>;
+
+    /// A node is late with its renewal, and may have to be fenced soon. Called repeatedly; must
+    /// neither wait nor have any effect on the node.
+    fn prepare(&self, _node: NodeId) {}
 }
 
-/// Closes the fence behind a node that has been silent for longer than its lease.
-pub(crate) async fn close(fence: &Fence, node: &Node) -> Result<(), FenceError> {
+impl FenceAgent for Fence {
+    fn fence<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<(), String>> {
+        close(self, node).boxed()
+    }
+}
+
+/// The command that fences a node by a program, with the node in its environment.
+#[must_use]
+pub fn fence_command(program: &Path, args: &[String], node: &Node) -> Command {
+    let address = node.addresses.raft.ip();
+    let mut command = Command::new(program);
+    command
+        .args(args)
+        .env("HOLDFAST_NODE_ID", node.id.0.to_string())
+        .env("HOLDFAST_NODE_NAME", &node.name)
+        .env("HOLDFAST_NODE_ADDRESS", address.to_string());
+    command
+}
+
+async fn close(fence: &Fence, node: &Node) -> Result<(), String> {
     match fence {
         Fence::None => Ok(()),
         Fence::Command {
             program,
             args,
             timeout,
-        } => run(program, args, *timeout, node).await,
+        } => run_fence_program(fence_command(program, args, node), *timeout)
+            .await
+            .map(drop),
         // It last fed its watchdog while it had its lease, which has expired.
         Fence::Watchdog { timeout, .. } => {
             tokio::time::sleep(*timeout).await;
             Ok(())
         }
-    }
-}
-
-async fn run(
-    program: &Path,
-    args: &[String],
-    timeout: Duration,
-    node: &Node,
-) -> Result<(), FenceError> {
-    let mut child = Command::new(program)
-        .args(args)
-        .env("HOLDFAST_NODE_ID", node.id.0.to_string())
-        .env("HOLDFAST_NODE_NAME", &node.name)
-        .env(
-            "HOLDFAST_NODE_ADDRESS",
-            node.addresses.raft.ip().to_string(),
-        )
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()?;
-    let ended = tokio::time::timeout(timeout, child.wait())
-        .await
-        .map_err(|_| FenceError::Timeout)??;
-    match (ended.code(), ended.signal()) {
-        (Some(0), _) => Ok(()),
-        (Some(code), _) => Err(FenceError::Failed(format!("exit code {code}"))),
-        (None, signal) => Err(FenceError::Failed(format!(
-            "signal {}",
-            signal.unwrap_or_default()
-        ))),
     }
 }
 
@@ -176,7 +166,9 @@ impl Watchdog {
 
 #[cfg(test)]
 mod tests {
-    use persistence_model::{Incarnation, LogTime, NodeAddresses, NodeId, NodeState};
+    use std::time::Duration;
+
+    use persistence_model::{Incarnation, LogTime, NodeAddresses, NodeState};
 
     use super::*;
 
@@ -213,25 +205,26 @@ mod tests {
         let long = Duration::from_secs(20);
         let told = "test \"$HOLDFAST_NODE_ID $HOLDFAST_NODE_NAME $HOLDFAST_NODE_ADDRESS\" = '4 four 127.0.0.9'";
         close(&shell(told, long), &node()).await.unwrap();
-        assert!(
-            matches!(close(&shell("exit 3", long), &node()).await, Err(FenceError::Failed(why)) if why == "exit code 3")
+        let error = async |fence: Fence| close(&fence, &node()).await.unwrap_err();
+        assert_eq!(
+            error(shell("echo no route to the BMC >&2; exit 3", long)).await,
+            "/bin/sh failed with exit code 3: no route to the BMC"
         );
-        assert!(
-            matches!(close(&shell("kill -9 $$", long), &node()).await, Err(FenceError::Failed(why)) if why == "signal 9")
+        assert_eq!(
+            error(shell("kill -9 $$", long)).await,
+            "/bin/sh failed with signal 9"
         );
-        assert!(matches!(
-            close(&shell("sleep 60", Duration::from_millis(20)), &node()).await,
-            Err(FenceError::Timeout)
-        ));
+        assert_eq!(
+            error(shell("sleep 60", Duration::from_millis(20))).await,
+            "/bin/sh timed out after 20 ms"
+        );
         let missing = Fence::Command {
             program: "/nowhere/fence".into(),
             args: Vec::new(),
             timeout: long,
         };
-        assert!(matches!(
-            close(&missing, &node()).await,
-            Err(FenceError::Run(_))
-        ));
+        let text = error(missing).await;
+        assert!(text.starts_with("/nowhere/fence cannot be run"), "{text}");
     }
 
     #[tokio::test]

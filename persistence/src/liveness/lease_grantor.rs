@@ -3,17 +3,18 @@
 //! The leader takes authority with an entry of the log. A renewal is answered only after a
 //! linearizable read has shown that the authority still stands, so no lease is granted after
 //! another node took it; the node that takes it waits one full lease before silence counts as
-//! death.
+//! death. An authority lasts for one term: a leader that is elected again takes a new one, and so
+//! carries out nothing that it decided while it had no quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use persistence_model::{Incarnation, NodeId};
-use raftstore::{Passed, Point};
+use raftstore::{Leader, Passed, Point};
 
 use crate::barrier::propose::Proposer;
-use crate::liveness::lease_table::{LeaseTable, Position, Renewal};
+use crate::liveness::lease_table::{LeaseTable, Position, Renewal, Verdict};
 use crate::liveness::stalled_nodes::StalledNodes;
 use crate::peer::rpc::Answer;
 
@@ -29,13 +30,17 @@ pub(crate) struct LeaseGrantor {
     proposer: Arc<Proposer>,
     /// `None` while this process has taken no authority.
     table: Mutex<Option<LeaseTable>>,
+    /// The leadership in which the table's authority was taken.
+    leadership: Mutex<Option<Leader>>,
     stalled: Arc<StalledNodes>,
 }
 
 /// What the leases say at one moment.
 pub(crate) struct Review {
-    /// Silent for longer than their lease: condemned now.
-    pub(crate) silent: Vec<(NodeId, Incarnation)>,
+    /// New verdicts: silent for longer than their lease.
+    pub(crate) silent: Vec<Verdict>,
+    /// No renewal has asked a quorum lately.
+    pub(crate) needs_confirmation: bool,
     /// Late with their renewal.
     pub(crate) overdue: Vec<NodeId>,
     /// Until then nothing has to be done.
@@ -48,22 +53,27 @@ impl LeaseGrantor {
             stalled: Arc::new(StalledNodes::new(proposer.node.clone())),
             proposer,
             table: Mutex::default(),
+            leadership: Mutex::default(),
         }
     }
 
-    /// The authority that this process has taken, if it is the present one as far as this replica
-    /// knows.
+    /// The authority that this process has taken in the present term, if it is the present one as
+    /// far as this replica knows.
     pub(crate) fn own_authority(&self) -> Option<u64> {
         let node = &self.proposer.node;
         let present = node.replica.authority()?;
         let taken = self.table.lock().as_ref().map(LeaseTable::authority)?;
-        (present.index == taken && present.node == node.id).then_some(taken)
+        let leadership = *self.leadership.lock();
+        (present.index == taken && present.node == node.id && node.raft.leader() == leadership)
+            .then_some(taken)
     }
 
     /// Takes authority if this node leads and does not have it. `false`: to be tried again.
     pub(crate) async fn claim(&self) -> bool {
         let node = &self.proposer.node;
-        if !node.leads() || self.own_authority().is_some() {
+        let leadership = node.raft.leader();
+        let leads = leadership.is_some_and(|leader| leader.node_id == node.id.0);
+        if !leads || self.own_authority().is_some() {
             return true;
         }
         match self.proposer.take_authority(TAKE_MAX).await {
@@ -76,6 +86,7 @@ impl LeaseGrantor {
                 let (lease_ms, margin_ms) = (ms(node.config.lease), ms(node.config.margin));
                 let table = LeaseTable::new(index, lease_ms, margin_ms, node.now_ms());
                 *self.table.lock() = Some(table);
+                *self.leadership.lock() = leadership;
                 self.own_authority().is_some()
             }
             Err(error) => {
@@ -90,29 +101,71 @@ impl LeaseGrantor {
         self.table.lock().take();
     }
 
-    /// Condemns the silent. `None` when this process has no authority.
+    /// Finds the silent nodes. `None` when this process has no authority.
     pub(crate) fn review(&self) -> Option<Review> {
         let node = &self.proposer.node;
         let now_ms = node.now_ms();
         let mut table = self.table.lock();
         let table = table.as_mut()?;
         table.follow(now_ms, node.live_nodes());
-        let silent = table.condemn_silent(node.id, now_ms);
+        let silent = table.find_silent(node.id, now_ms);
         let next_ms = table.next_look_ms(node.id, now_ms);
         Some(Review {
             silent,
+            needs_confirmation: table.needs_confirmation(node.id, now_ms),
             overdue: table.overdue(node.id, now_ms),
             pause: Duration::from_millis(next_ms.saturating_sub(now_ms)),
         })
     }
 
+    /// Uses the table and the time, if this authority still stands.
+    fn under<R>(&self, authority: u64, work: impl FnOnce(&mut LeaseTable, u64) -> R) -> Option<R> {
+        if self.own_authority() != Some(authority) {
+            return None;
+        }
+        let node = &self.proposer.node;
+        let mut table = self.table.lock();
+        let table = table
+            .as_mut()
+            .filter(|table| table.authority() == authority)?;
+        let now_ms = node.now_ms();
+        table.follow(now_ms, node.live_nodes());
+        Some(work(table, now_ms))
+    }
+
+    /// Asks a quorum whether this authority still stands.
+    pub(crate) async fn confirm(&self, authority: u64) -> bool {
+        let node = &self.proposer.node;
+        node.raft.read_barrier(node.config.lease / 2).await.is_ok()
+            && self.under(authority, LeaseTable::confirm).is_some()
+    }
+
     /// Decides the death of an incarnation, under the authority that has seen it: from now on it
     /// gets no lease. `false` when that is decided already, or the authority has ended.
     pub(crate) fn condemn(&self, authority: u64, node: NodeId, incarnation: Incarnation) -> bool {
-        let mut table = self.table.lock();
-        table
-            .as_mut()
-            .is_some_and(|table| table.authority() == authority && table.condemn(node, incarnation))
+        self.under(authority, |table, _| table.condemn(node, incarnation)) == Some(true)
+    }
+
+    /// The verdict on a node that is waiting for its fence.
+    pub(crate) fn verdict_on(&self, node: NodeId) -> Option<Verdict> {
+        self.under(self.own_authority()?, |table, _| table.verdict_on(node))?
+    }
+
+    /// Tells whether a verdict may be acted on: its term and quorum last, and the node is silent.
+    pub(crate) fn stands(&self, verdict: Verdict) -> bool {
+        self.under(verdict.authority, |table, now| table.stands(verdict, now)) == Some(true)
+    }
+
+    /// Makes a verdict final, if it stands: the node gets no lease any more.
+    pub(crate) fn carry_out(&self, verdict: Verdict) -> bool {
+        self.under(verdict.authority, |table, now| {
+            table.carry_out(verdict, now)
+        }) == Some(true)
+    }
+
+    /// Tells whether a node renews its lease under this authority.
+    pub(crate) fn is_well(&self, authority: u64, node: NodeId) -> bool {
+        self.under(authority, |table, _| table.is_well(node)) == Some(true)
     }
 
     /// Answers a node that asks for its lease, and says up to where it has applied the log; `None`
@@ -174,16 +227,12 @@ impl LeaseGrantor {
     ) -> Option<Renewal> {
         let node = &self.proposer.node;
         let index = self.own_authority()?;
+        self.under(index, |table, now| table.heard(from, incarnation, now))?;
         // After this, the replica shows every authority that was taken before the question came in.
         let log = node.raft.read_barrier(node.config.lease / 4).await.ok()?;
-        if self.own_authority() != Some(index) {
-            return None;
-        }
-        let now_ms = node.now_ms();
         let position = applied.map(|applied| Position { applied, log });
-        let mut table = self.table.lock();
-        let table = table.as_mut().filter(|table| table.authority() == index)?;
-        table.follow(now_ms, node.live_nodes());
-        Some(table.renew(from, incarnation, position, now_ms))
+        self.under(index, |table, now| {
+            table.renew(from, incarnation, position, now)
+        })
     }
 }

@@ -51,6 +51,8 @@ pub(crate) struct LeaseRenewal {
     stalled: Mutex<Option<String>>,
     /// Nothing of an earlier incarnation can touch a file any more: the machine need not be reset.
     is_idle: AtomicBool,
+    /// This process has had an incarnation.
+    has_served: AtomicBool,
     /// Why this node does not serve yet, for people.
     hindrance: Mutex<Option<String>>,
 }
@@ -75,6 +77,7 @@ impl LeaseRenewal {
             addresses: watch::Sender::new(None),
             stalled: Mutex::default(),
             is_idle: AtomicBool::new(false),
+            has_served: AtomicBool::new(false),
             hindrance: Mutex::default(),
         }
     }
@@ -158,7 +161,6 @@ impl LeaseRenewal {
     pub(crate) async fn run(self: Arc<Self>) {
         let node = &self.proposer.node;
         let mut addresses = self.addresses.subscribe();
-        let mut is_first = true;
         loop {
             let Ok(wanted) = addresses
                 .wait_for(Option::is_some)
@@ -169,7 +171,7 @@ impl LeaseRenewal {
             };
             let Some(mut wanted) = wanted else { continue };
             // What clients were told while this process lives holds until it ends.
-            if !is_first
+            if self.has_served.load(Ordering::Relaxed)
                 && let Some(smb) = node
                     .with_state(|state| state.node(node.id).map(|node| node.addresses.smb.clone()))
             {
@@ -184,7 +186,7 @@ impl LeaseRenewal {
             };
             self.is_idle.store(false, Ordering::Relaxed);
             self.lease.start_incarnation(incarnation);
-            is_first = false;
+            self.has_served.store(true, Ordering::Relaxed);
             tracing::info!(
                 node = node.id.0,
                 incarnation = incarnation.0,
@@ -203,10 +205,50 @@ impl LeaseRenewal {
     /// Registers a new incarnation.
     async fn join(&self, addresses: NodeAddresses) -> Option<Incarnation> {
         self.exclusive_ended().await;
-        self.wait_known().await;
-        if !self.has_caught_up().await {
+        let catch_up = async {
+            self.wait_known().await;
+            self.has_caught_up().await
+        };
+        if !self.while_announcing(|| self.idle_former(), catch_up).await {
             return None;
         }
+        // From here on the live incarnation may be the new one.
+        let former = self.idle_former();
+        self.while_announcing(|| former, self.register(addresses))
+            .await
+    }
+
+    /// Keeps telling the leader of an incarnation that has stopped. Otherwise this machine would be
+    /// fenced for that incarnation's silence while it catches up.
+    async fn while_announcing<T>(
+        &self,
+        former: impl Fn() -> Option<Incarnation>,
+        work: impl Future<Output = T>,
+    ) -> T {
+        let announce = async {
+            loop {
+                tokio::time::sleep(self.proposer.node.config.lease / 4).await;
+                if let Some(former) = former() {
+                    self.announce_end(former).await;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            done = work => done,
+            never = announce => never,
+        }
+    }
+
+    /// An incarnation of this node that counts as live, and cannot touch a file any more.
+    fn idle_former(&self) -> Option<Incarnation> {
+        let node = &self.proposer.node;
+        let is_idle =
+            self.is_idle.load(Ordering::Relaxed) || !self.has_served.load(Ordering::Relaxed);
+        node.live_incarnation(node.id).filter(|_| is_idle)
+    }
+
+    async fn register(&self, addresses: NodeAddresses) -> Option<Incarnation> {
         self.node_end.end_own_former().await;
         let node = &self.proposer.node;
         let mut incarnations = node.replica.watch_incarnations();
@@ -265,6 +307,26 @@ impl LeaseRenewal {
         false
     }
 
+    /// Has the end of an idle incarnation declared. The leader is told beside the log, which may
+    /// stand still for longer than it waits before a fence.
+    async fn announce_end(&self, incarnation: Incarnation) {
+        let node = &self.proposer.node;
+        let Some(leader) = node.raft.leader() else {
+            return;
+        };
+        if leader.node_id != node.id.0 {
+            let (leader, call) = (NodeId(leader.node_id), Call::Stopped { incarnation });
+            let answer = node.call(leader, &call, node.config.lease / 4).await;
+            // An older version needs the log.
+            if !matches!(answer, Ok(Answer::Nonsense)) {
+                return;
+            }
+        }
+        // This node may not apply it, and then hears of no outcome.
+        let end = Entry::Plain(first_part(node.id, incarnation));
+        drop(self.proposer.propose(end, END_MAX).await);
+    }
+
     fn note_stalled(&self, because: Option<String>) {
         let mut stalled = self.stalled.lock();
         if *stalled != because
@@ -291,13 +353,12 @@ impl LeaseRenewal {
             self.exclusive_ended().await;
             tokio::time::sleep(config.margin).await;
         };
-        if tokio::time::timeout(config.lease, landed).await.is_err() {
+        let patience = config.lease + config.margin;
+        if tokio::time::timeout(patience, landed).await.is_err() {
             return;
         }
         self.is_idle.store(true, Ordering::Relaxed);
-        let end = Entry::Plain(first_part(node.id, incarnation));
-        // This node does not apply it, so it hears of no outcome.
-        drop(self.proposer.propose(end, END_MAX).await);
+        self.announce_end(incarnation).await;
     }
 
     /// Which living node has an address at which this one wants to serve.

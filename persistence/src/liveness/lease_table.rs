@@ -3,8 +3,10 @@
 //!
 //! Lives in the memory of the node that has authority, and begins anew with every authority. Every
 //! node counts as renewed when it begins, because an earlier authority may have renewed any lease
-//! up to that moment, but not after it (it asks a quorum each time). Knows nothing of sockets, of
-//! why a node is silent or applies nothing, or of how its death is announced.
+//! up to that moment, but not after it (it asks a quorum each time). Silence counts only while a
+//! quorum answers, and a verdict that rests on silence is withdrawn when the node answers or the
+//! quorum does not. Knows nothing of sockets, of why a node is silent or applies nothing, or of
+//! how its death is announced.
 
 use std::collections::BTreeMap;
 
@@ -18,16 +20,53 @@ pub(crate) struct LeaseTable {
     authority: u64,
     lease_ms: u64,
     margin_ms: u64,
-    looked_ms: u64,
+    /// When a quorum last confirmed this authority.
+    confirmed_ms: u64,
+    /// How many verdicts were made.
+    verdicts: u64,
     nodes: BTreeMap<NodeId, Given>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Given {
     incarnation: Incarnation,
+    /// Its silence counts from here. No lease was granted later.
     renewed_ms: u64,
-    condemned: bool,
+    standing: Standing,
     progress: Progress,
+    /// Its last renewal was refused because it applies nothing.
+    is_stalled: bool,
+    /// Its last renewal under this authority was granted, and it has not been silent since.
+    is_well: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Alive,
+    /// To be fenced, by the verdict of this number.
+    Silent(u64),
+    /// Its death is decided for good.
+    Dead,
+}
+
+impl Given {
+    /// Counts its silence from now on, and withdraws a verdict that rests on earlier silence.
+    fn restart_silence(&mut self, now_ms: u64) {
+        self.renewed_ms = self.renewed_ms.max(now_ms);
+        if self.standing != Standing::Dead {
+            self.standing = Standing::Alive;
+        }
+    }
+}
+
+/// The finding that a node has been silent for longer than its lease. It may be withdrawn until
+/// [`LeaseTable::carry_out`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Verdict {
+    pub(crate) authority: u64,
+    pub(crate) node: NodeId,
+    pub(crate) incarnation: Incarnation,
+    number: u64,
 }
 
 /// How far a node and the log are when the node asks for its lease.
@@ -57,7 +96,8 @@ impl LeaseTable {
             authority,
             lease_ms,
             margin_ms,
-            looked_ms: now_ms,
+            confirmed_ms: now_ms,
+            verdicts: 0,
             nodes: BTreeMap::new(),
         }
     }
@@ -82,11 +122,50 @@ impl LeaseTable {
                 given.unwrap_or(Given {
                     incarnation,
                     renewed_ms: now_ms,
-                    condemned: false,
+                    standing: Standing::Alive,
                     progress: Progress::default(),
+                    is_stalled: false,
+                    is_well: false,
                 }),
             );
         }
+    }
+
+    /// A quorum has confirmed this authority just now. After a time without one, nodes may have
+    /// been silent because the network was down for all, or this process was stopped: all get
+    /// another lease.
+    pub(crate) fn confirm(&mut self, now_ms: u64) {
+        if !self.has_quorum(now_ms) {
+            self.nodes
+                .values_mut()
+                .for_each(|given| given.restart_silence(now_ms));
+        }
+        self.confirmed_ms = self.confirmed_ms.max(now_ms);
+    }
+
+    fn has_quorum(&self, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.confirmed_ms) <= self.lease_ms / 2
+    }
+
+    /// Tells whether a quorum has to be asked, because no renewal has done so lately.
+    pub(crate) fn needs_confirmation(&self, own: NodeId, now_ms: u64) -> bool {
+        self.nodes.keys().any(|node| *node != own)
+            && now_ms.saturating_sub(self.confirmed_ms) >= self.lease_ms / 4
+    }
+
+    /// A node's request for its lease has arrived: it is not silent, whatever comes of the request.
+    pub(crate) fn heard(&mut self, node: NodeId, incarnation: Incarnation, now_ms: u64) {
+        if let Some(given) = self.given(node, incarnation)
+            && !given.is_stalled
+        {
+            given.restart_silence(now_ms);
+        }
+    }
+
+    fn given(&mut self, node: NodeId, incarnation: Incarnation) -> Option<&mut Given> {
+        self.nodes
+            .get_mut(&node)
+            .filter(|given| given.incarnation == incarnation && given.standing != Standing::Dead)
     }
 
     /// A node asks for its lease. The caller has made sure, after the question arrived, that this
@@ -99,67 +178,85 @@ impl LeaseTable {
         position: Option<Position>,
         now_ms: u64,
     ) -> Renewal {
+        self.confirm(now_ms);
         let lease_ms = self.lease_ms;
-        match self.nodes.get_mut(&node) {
-            Some(given) if given.incarnation == incarnation && !given.condemned => {
-                let stalled_ms = position.map_or(0, |Position { applied, log }| {
-                    given.progress.update(applied, log, now_ms, lease_ms / 2)
-                });
-                if stalled_ms > lease_ms {
-                    return Renewal::Stalled;
-                }
-                given.renewed_ms = given.renewed_ms.max(now_ms);
-                Renewal::Granted
-            }
-            _ => Renewal::Over,
+        let Some(given) = self.given(node, incarnation) else {
+            return Renewal::Over;
+        };
+        let stalled_ms = position.map_or(0, |Position { applied, log }| {
+            given.progress.update(applied, log, now_ms, lease_ms / 2)
+        });
+        given.is_stalled = stalled_ms > lease_ms;
+        given.is_well = !given.is_stalled;
+        if given.is_stalled {
+            return Renewal::Stalled;
         }
+        given.restart_silence(now_ms);
+        Renewal::Granted
     }
 
     /// Decides the death of this incarnation: from now on it gets no lease. Says whether that is
     /// news.
     pub(crate) fn condemn(&mut self, node: NodeId, incarnation: Incarnation) -> bool {
-        match self.nodes.get_mut(&node) {
-            Some(given) if given.incarnation == incarnation && !given.condemned => {
-                given.condemned = true;
-                true
-            }
-            _ => false,
-        }
+        let given = self.given(node, incarnation);
+        given.map(|given| given.standing = Standing::Dead).is_some()
     }
 
-    /// Decides the death of everybody whose lease has certainly ended.
-    ///
-    /// A look that comes much too late says that this process itself was stopped, and with it
-    /// perhaps everybody's renewals: then all get another lease. `own` is never silent.
-    pub(crate) fn condemn_silent(
-        &mut self,
-        own: NodeId,
-        now_ms: u64,
-    ) -> Vec<(NodeId, Incarnation)> {
-        if now_ms.saturating_sub(self.looked_ms) > self.lease_ms / 2 {
-            self.nodes
-                .values_mut()
-                .for_each(|given| given.renewed_ms = given.renewed_ms.max(now_ms));
+    /// New verdicts on the nodes whose lease has certainly ended. `own` is never silent.
+    pub(crate) fn find_silent(&mut self, own: NodeId, now_ms: u64) -> Vec<Verdict> {
+        if !self.has_quorum(now_ms) {
+            return Vec::new();
         }
-        self.looked_ms = self.looked_ms.max(now_ms);
         let patience_ms = self.lease_ms.saturating_add(self.margin_ms);
         let mut silent = Vec::new();
         for (node, given) in &mut self.nodes {
             if *node != own
-                && !given.condemned
+                && given.standing == Standing::Alive
                 && now_ms.saturating_sub(given.renewed_ms) > patience_ms
             {
-                given.condemned = true;
-                silent.push((*node, given.incarnation));
+                self.verdicts += 1;
+                (given.standing, given.is_well) = (Standing::Silent(self.verdicts), false);
+                silent.push(*node);
             }
         }
-        silent
+        let verdict = |node| self.verdict_on(node);
+        silent.into_iter().filter_map(verdict).collect()
+    }
+
+    /// The verdict on a node that is neither withdrawn nor carried out.
+    pub(crate) fn verdict_on(&self, node: NodeId) -> Option<Verdict> {
+        let given = self.nodes.get(&node)?;
+        let Standing::Silent(number) = given.standing else {
+            return None;
+        };
+        Some(Verdict {
+            authority: self.authority,
+            node,
+            incarnation: given.incarnation,
+            number,
+        })
+    }
+
+    /// Tells whether a verdict may be acted on now.
+    pub(crate) fn stands(&self, verdict: Verdict, now_ms: u64) -> bool {
+        self.has_quorum(now_ms) && self.verdict_on(verdict.node) == Some(verdict)
+    }
+
+    /// Makes a verdict final, if it stands.
+    pub(crate) fn carry_out(&mut self, verdict: Verdict, now_ms: u64) -> bool {
+        self.stands(verdict, now_ms) && self.condemn(verdict.node, verdict.incarnation)
+    }
+
+    /// Tells whether a node has renewed its lease under this authority, and not been silent since.
+    pub(crate) fn is_well(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|given| given.is_well)
     }
 
     /// The nodes that have not renewed for more than half a lease.
     pub(crate) fn overdue(&self, own: NodeId, now_ms: u64) -> Vec<NodeId> {
         let late = |given: &Given| {
-            !given.condemned && now_ms.saturating_sub(given.renewed_ms) > self.lease_ms / 2
+            given.standing != Standing::Dead
+                && now_ms.saturating_sub(given.renewed_ms) > self.lease_ms / 2
         };
         self.nodes
             .iter()
@@ -170,20 +267,25 @@ impl LeaseTable {
 
     /// When to look again at the latest.
     pub(crate) fn next_look_ms(&self, own: NodeId, now_ms: u64) -> u64 {
+        let regular = now_ms.saturating_add(self.lease_ms / 4);
+        if !self.has_quorum(now_ms) {
+            return regular;
+        }
         let patience_ms = self
             .lease_ms
             .saturating_add(self.margin_ms)
             .saturating_add(1);
-        let ends = self
-            .nodes
-            .iter()
-            .filter(|(node, given)| **node != own && !given.condemned);
-        let first = ends
-            .map(|(_, given)| given.renewed_ms.saturating_add(patience_ms))
-            .min();
-        let regular = now_ms.saturating_add(self.lease_ms / 4);
-        first
-            .map_or(regular, |first| first.min(regular))
+        let others = || self.nodes.iter().filter(|(node, _)| **node != own);
+        let ends = others()
+            .filter(|(_, given)| given.standing == Standing::Alive)
+            .map(|(_, given)| given.renewed_ms.saturating_add(patience_ms));
+        // Early enough to ask a quorum before its last answer is too old.
+        let confirmation = others()
+            .next()
+            .map(|_| self.confirmed_ms.saturating_add(self.lease_ms / 3))
+            .filter(|due| *due > now_ms);
+        ends.chain(confirmation)
+            .fold(regular, u64::min)
             .max(now_ms.saturating_add(1))
     }
 }
@@ -209,7 +311,9 @@ mod tests {
         let mut now_ms = from_ms;
         while now_ms < to_ms {
             now_ms = table.next_look_ms(OWN, now_ms).min(to_ms);
-            all.extend(table.condemn_silent(OWN, now_ms));
+            table.confirm(now_ms);
+            let silent = table.find_silent(OWN, now_ms).into_iter();
+            all.extend(silent.map(|verdict| (verdict.node, verdict.incarnation)));
         }
         all
     }
@@ -229,6 +333,7 @@ mod tests {
         assert_eq!(table.renew(B.0, Incarnation(12), None, 2500), Renewal::Over);
         assert_eq!(table.overdue(OWN, 2600), [B.0]);
         assert_eq!(look_until(&mut table, 2500, 4000), [B]);
+        assert!(table.carry_out(table.verdict_on(B.0).unwrap(), 4000));
         assert_eq!(table.renew(B.0, B.1, None, 4000), Renewal::Over);
         assert!(!table.condemn(B.0, B.1));
         assert!(table.condemn(A.0, A.1));
@@ -244,7 +349,7 @@ mod tests {
         let mut table = LeaseTable::new(77, 2000, 200, 1000);
         table.follow(1000, [(OWN, Incarnation(11)), A]);
         let mut renew = |applied, log, now_ms| {
-            assert_eq!(table.condemn_silent(OWN, now_ms), []);
+            assert_eq!(table.find_silent(OWN, now_ms), []);
             let position = Some(Position { applied, log });
             table.renew(A.0, A.1, position, now_ms)
         };
@@ -257,6 +362,7 @@ mod tests {
         assert_eq!(renew(9000, 9001, 11_000), Renewal::Granted);
         assert_eq!(renew(9000, 9001, 11_001), Renewal::Stalled);
         assert_eq!(look_until(&mut table, 11_001, 13_200), []);
+        table.heard(A.0, A.1, 13_200);
         assert_eq!(look_until(&mut table, 13_200, 13_201), [A]);
     }
 
@@ -277,9 +383,50 @@ mod tests {
     #[test]
     fn a_look_that_comes_too_late_condemns_nobody() {
         let mut table = table();
-        assert_eq!(table.condemn_silent(OWN, 60_000), []);
+        assert_eq!(table.find_silent(OWN, 60_000), []);
+        table.confirm(60_000);
         assert_eq!(look_until(&mut table, 60_000, 62_200), []);
         assert_eq!(look_until(&mut table, 62_200, 62_201), [A, B]);
+    }
+
+    #[test]
+    fn a_node_that_answers_before_its_fence_has_succeeded_keeps_its_lease() {
+        let mut table = table();
+        assert_eq!(look_until(&mut table, 1000, 3300), [A, B]);
+        let (a, b) = (
+            table.verdict_on(A.0).unwrap(),
+            table.verdict_on(B.0).unwrap(),
+        );
+        table.heard(A.0, A.1, 3300);
+        assert!(!table.stands(a, 3300) && !table.carry_out(a, 3300));
+        assert!(table.stands(b, 3300));
+        assert_eq!(table.renew(B.0, B.1, None, 3300), Renewal::Granted);
+        assert!(table.is_well(B.0) && !table.carry_out(b, 3300));
+        // A later verdict does not revive the earlier one.
+        assert_eq!(look_until(&mut table, 3300, 5501), [A, B]);
+        assert!(!table.stands(a, 5501) && !table.is_well(B.0));
+    }
+
+    #[test]
+    fn a_verdict_ends_with_its_quorum_and_silence_is_counted_again() {
+        let mut table = table();
+        assert_eq!(look_until(&mut table, 1000, 3300), [A, B]);
+        let verdict = table.verdict_on(A.0).unwrap();
+        assert!(table.stands(verdict, 4300));
+        assert!(!table.stands(verdict, 4301) && !table.carry_out(verdict, 4301));
+        assert!(table.needs_confirmation(OWN, 4301));
+        table.confirm(4400);
+        assert!(!table.stands(verdict, 4400));
+        assert_eq!(look_until(&mut table, 4400, 6600), []);
+        assert_eq!(look_until(&mut table, 6600, 6601), [A, B]);
+    }
+
+    #[test]
+    fn a_node_that_is_alone_asks_no_quorum() {
+        let mut table = LeaseTable::new(77, 2000, 200, 1000);
+        table.follow(1000, [(OWN, Incarnation(11))]);
+        assert!(!table.needs_confirmation(OWN, 9000));
+        assert_eq!(table.next_look_ms(OWN, 1500), 2000);
     }
 
     #[test]

@@ -4,6 +4,8 @@ pub(crate) mod exclusive;
 pub(crate) mod expiry;
 pub(crate) mod failure_detector;
 pub(crate) mod fence;
+pub(crate) mod fence_program;
+pub(crate) mod fencing;
 pub(crate) mod lease_grantor;
 pub(crate) mod lease_renewal;
 pub(crate) mod lease_table;

@@ -52,6 +52,13 @@ pub(crate) enum Call {
     BringOpens,
     /// A message of the sender's file service; answered as `Program` is.
     Service { question: Vec<u8> },
+    /// An operator vouches that this silent node is off: declare it dead without its fence.
+    ConfirmDead {
+        node: NodeId,
+        incarnation: Incarnation,
+    },
+    /// This incarnation of the sender has stopped serving and has no I/O left: it needs no fence.
+    Stopped { incarnation: Incarnation },
 }
 
 /// The answer.
@@ -167,6 +174,13 @@ mod tests {
         assert_eq!(encode(&Call::Consent { grip }), [12, 0, 5]);
         assert_eq!(encode(&Call::BringOpens), [13]);
         assert_eq!(encode(&Call::Service { question: vec![7] }), [14, 1, 7]);
+        let confirm = Call::ConfirmDead {
+            node: NodeId(3),
+            incarnation: Incarnation(4),
+        };
+        assert_eq!(encode(&confirm), [15, 3, 4]);
+        let incarnation = Incarnation(4);
+        assert_eq!(encode(&Call::Stopped { incarnation }), [16, 4]);
         for answer in [Answer::Over, Answer::Renewed { lease_ms: 70_000 }] {
             assert_eq!(decode::<Answer>(&encode(&answer)), Some(answer));
         }

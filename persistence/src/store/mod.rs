@@ -5,11 +5,12 @@
 //! ```text
 //! Admissions ─ Membership ─ Certificates        cluster/    who belongs to it
 //!      FailureDetector ─ LeaseRenewal           liveness/   who may serve
-//!           LeaseGrantor ─ NodeEnd
+//!           Fencing ─ LeaseGrantor ─ NodeEnd
 //!                Proposer                       barrier/    commands and their outcomes
 //!                LocalNode                      replica/    the records and the replication
 //! ```
 
+mod fencing;
 mod members;
 mod peer_calls;
 
@@ -42,6 +43,7 @@ use crate::liveness::exclusive::Exclusive;
 use crate::liveness::expiry;
 use crate::liveness::failure_detector::{Death, FailureDetector};
 use crate::liveness::fence::Watchdog;
+use crate::liveness::fencing::Fencing;
 use crate::liveness::lease_grantor::LeaseGrantor;
 use crate::liveness::lease_renewal::LeaseRenewal;
 use crate::liveness::node_end::NodeEnd;
@@ -74,6 +76,7 @@ struct Parts {
     proposer: Arc<Proposer>,
     grantor: Arc<LeaseGrantor>,
     detector: Arc<FailureDetector>,
+    fencing: Arc<Fencing>,
     renewal: Arc<LeaseRenewal>,
     quorum: Arc<QuorumProbe>,
     certificates: Arc<Certificates>,
@@ -505,10 +508,12 @@ impl Parts {
         let proposer = Arc::new(proposer);
         let grantor = Arc::new(LeaseGrantor::new(proposer.clone()));
         let node_end = Arc::new(NodeEnd::new(proposer.clone()));
+        let fencing = Arc::new(Fencing::new(proposer.clone(), grantor.clone()));
         let detector = Arc::new(FailureDetector::new(
             proposer.clone(),
             grantor.clone(),
             node_end.clone(),
+            fencing.clone(),
         ));
         let renewal = Arc::new(LeaseRenewal::new(
             proposer.clone(),
@@ -549,6 +554,7 @@ impl Parts {
             proposer,
             grantor,
             detector,
+            fencing,
             renewal,
             quorum,
             certificates,

@@ -98,6 +98,10 @@ impl Parts {
                 self.proposer.suspect(node);
                 Answer::Done
             }
+            Call::Stopped { incarnation } => self.fencing.answer_stopped(from, incarnation),
+            Call::ConfirmDead { node, incarnation } => {
+                self.fencing.answer_confirmation(node, incarnation).await
+            }
             Call::Attend => {
                 let stop = &self.node.stop;
                 stop.run_until_cancelled(tokio::time::sleep(ATTEND)).await;

@@ -58,6 +58,10 @@ impl Command {
                 Class::Persistent
             }
             Self::Address(change) => change.class(),
+            Self::Fence(change) => change.class(),
+            Self::ShareOptionSet(..) => Class::Persistent,
+            // Forgotten, the old timeouts would end the handles too early.
+            Self::ReclaimWaits(..) => Class::Persistent,
             Self::Snapshot(..) | Self::Shadow(..) => Class::Persistent,
             // It is needed after the next time without a leader.
             Self::DateNote(_) => Class::Persistent,

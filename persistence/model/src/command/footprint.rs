@@ -178,9 +178,10 @@ impl Command {
             Self::BreakUndeliverable {
                 target: BreakTarget::Lease(lease),
             } => plain(Subject::Lease(*lease)),
-            Self::NodeJoin { .. } | Self::NodeEnd { .. } | Self::Expire { .. } => {
-                plain(Subject::AllOpens)
-            }
+            Self::NodeJoin { .. }
+            | Self::NodeEnd { .. }
+            | Self::Expire { .. }
+            | Self::ReclaimWaits(..) => plain(Subject::AllOpens),
             // They end sessions, and close what is open.
             Self::ShareRemove { .. }
             | Self::Snapshot(..)
@@ -190,6 +191,7 @@ impl Command {
             | Self::UserRemove { .. } => everywhere(Subject::AllOpens),
             Self::ShareAdd { .. }
             | Self::ShareChange { .. }
+            | Self::ShareOptionSet(..)
             | Self::ShareMove { .. }
             | Self::UserAdd { .. }
             | Self::UserMap { .. }
@@ -209,6 +211,7 @@ impl Command {
             Self::Consented { command, .. } => command.footprint(),
             Self::ClusterInit { .. }
             | Self::Address(_)
+            | Self::Fence(_)
             | Self::Delegate { .. }
             | Self::BringOpens { .. }
             | Self::NodeRemove { .. }

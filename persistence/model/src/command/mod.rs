@@ -19,6 +19,7 @@ pub(crate) mod disconnect;
 pub(crate) mod domain;
 pub(crate) mod durability;
 pub(crate) mod expire;
+pub mod fence;
 pub mod footprint;
 pub(crate) mod group;
 pub(crate) mod lock;
@@ -26,12 +27,14 @@ pub(crate) mod node;
 pub(crate) mod node_end;
 pub(crate) mod open;
 pub(crate) mod reclaim;
+pub(crate) mod reclaim_wait;
 pub(crate) mod rename;
 mod replay;
 pub mod request;
 pub(crate) mod session;
 pub(crate) mod shadow;
 pub(crate) mod share;
+pub(crate) mod share_option;
 pub(crate) mod snapshot;
 pub(crate) mod token;
 pub(crate) mod user;
@@ -46,11 +49,12 @@ use crate::codec::FORMAT_VERSION;
 use crate::id::{FileKey, Incarnation, LeaseId, NameClaim, NodeId, OpenId, SessionId, ShareId};
 use crate::record::{
     AdminToken, ByteRangeLock, ClusterSettings, DateMark, DeleteId, Domain, FileState, Grip,
-    LockSequence, Network, NodeAddresses, Open, SharePlacement, ShareSettings, ShareTrouble,
-    UnixUser,
+    LockSequence, Network, NodeAddresses, Open, ShareOption, SharePlacement, ShareSettings,
+    ShareTrouble, UnixUser,
 };
 
 pub use address::AddressCommand;
+pub use fence::FenceCommand;
 pub use footprint::{Barrier, Footprint, Releases, Subject};
 pub use request::{
     BreakTarget, DisconnectReason, IoKind, OpenRequest, ReclaimKind, ReclaimLease, ReclaimRequest,
@@ -557,6 +561,13 @@ pub enum Command {
     Snapshot(ShareId, SnapshotCommand),
     /// A step of a shadow copy set. → Done | Rejected
     Shadow(Guid, ShadowCommand),
+    /// A change that concerns fencing. → Done | Rejected
+    Fence(FenceCommand),
+    /// A client waits for a share's storage: its disconnected handles there, and the one that it
+    /// asks for, do not time out yet. → Done | Rejected
+    ReclaimWaits(SessionId, ShareId, Option<OpenId>),
+    /// Switches an option of a share on or off. → Done | Rejected
+    ShareOptionSet(ShareId, ShareOption, bool),
 }
 
 impl Command {
@@ -569,6 +580,7 @@ impl Command {
             Self::Delegate { .. } | Self::BringOpens { .. } | Self::Consented { .. } => 3,
             Self::Address(_) => 4,
             Self::Snapshot(..) | Self::Shadow(..) => 5,
+            Self::Fence(_) | Self::ReclaimWaits(..) | Self::ShareOptionSet(..) => 6,
             _ => FORMAT_VERSION,
         }
     }

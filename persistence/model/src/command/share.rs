@@ -239,6 +239,7 @@ pub(crate) fn remove(state: &mut State, fx: &mut Effects, id: ShareId) -> Comman
     }
     discard(state, fx, id);
     super::shadow::forget_share(state, fx, id);
+    super::share_option::forget_share(state, id);
     Ok(Outcome::Done)
 }
 

@@ -8,6 +8,7 @@ pub mod dates;
 pub mod delegation;
 pub mod delete;
 pub mod domain;
+pub mod fence;
 pub mod file;
 pub mod group;
 pub mod lease;
@@ -20,6 +21,7 @@ pub mod public_address;
 pub mod session;
 pub mod shadow_set;
 pub mod share;
+pub mod share_options;
 pub mod small_list;
 pub mod snapshots;
 pub mod token;
@@ -32,6 +34,9 @@ pub use dates::{DateMark, Dates};
 pub use delegation::{Delegation, Grip, Holder};
 pub use delete::{DeleteId, PendingDelete};
 pub use domain::Domain;
+pub use fence::{
+    CEPH_FENCE, CephSession, FENCE_REASON_BYTES_MAX, FenceSettings, NodeFence, NodeStorage,
+};
 pub use file::{FileState, Link};
 pub use group::Group;
 pub use lease::{Lease, Leases};
@@ -46,10 +51,11 @@ pub use shadow_set::{ShadowCopy, ShadowSet, ShadowStatus};
 pub use share::{
     Coherence, Network, OnBreakTimeout, Share, SharePlacement, ShareSettings, ShareTrouble, Volume,
 };
+pub use share_options::{ShareOption, ShareOptions};
 pub use small_list::SmallList;
 pub use snapshots::{
-    Retention, ShareSnapshots, Snapshot, SnapshotContent, SnapshotMethod, SnapshotOrigin,
-    SnapshotState,
+    CEPHFS_SNAPSHOTS_KEPT, Retention, ShareSnapshots, Snapshot, SnapshotContent, SnapshotMethod,
+    SnapshotOrigin, SnapshotState,
 };
 pub use token::JoinToken;
 pub use user::{LogonFailures, UnixUser, User};

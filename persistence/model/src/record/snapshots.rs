@@ -9,6 +9,9 @@ use crate::id::{Incarnation, NodeId, ShareId};
 
 const HOUR_S: u64 = 3600;
 const DAY_S: u64 = 24 * HOUR_S;
+/// Snapshots of one share on CephFS that a schedule leaves. Ceph takes 100 of one directory
+/// (`mds_max_snaps_per_dir`); the rest is for the next one and for backups.
+pub const CEPHFS_SNAPSHOTS_KEPT: usize = 90;
 /// 1970 began on a Thursday; weeks begin on Monday.
 const SINCE_MONDAY_S: u64 = 3 * DAY_S;
 /// A scheduled snapshot is tried again so long after a failure.
@@ -161,6 +164,21 @@ impl ShareSnapshots {
         !has_just_failed && !self.scheduled().any(is_in_the_way)
     }
 
+    /// The oldest scheduled snapshots that have to go so that CephFS takes further ones. The newest
+    /// one always stays.
+    #[must_use]
+    pub fn over_cephfs_limit(&self) -> Vec<u64> {
+        let counts = |snapshot: &Snapshot| {
+            snapshot.method == Some(SnapshotMethod::Cephfs) && snapshot.content().is_some()
+        };
+        let all = self.snapshots.values().filter(|one| counts(one)).count();
+        let scheduled = self.scheduled().filter(|(_, snapshot)| counts(snapshot));
+        let mut oldest: Vec<u64> = scheduled.map(|(time_s, _)| time_s).collect();
+        oldest.pop();
+        oldest.truncate(all.saturating_sub(CEPHFS_SNAPSHOTS_KEPT));
+        oldest
+    }
+
     /// Scheduled snapshots that no period keeps. Only periods with a snapshot count: neither an
     /// outage nor a wrong clock removes them all.
     pub(crate) fn surplus(&self) -> Vec<u64> {
@@ -176,5 +194,35 @@ impl ShareSnapshots {
         ready
             .filter(|time_s| !kept.is_empty() && !kept.contains(time_s))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_scheduled_snapshots_make_way_on_cephfs() {
+        let with = |count: u64, method| {
+            let snapshot = |time_s| Snapshot {
+                volume: time_s,
+                origin: if time_s < 3 {
+                    SnapshotOrigin::Operator
+                } else {
+                    SnapshotOrigin::Schedule
+                },
+                method: Some(method),
+                state: SnapshotState::Ready(SnapshotContent::default()),
+            };
+            ShareSnapshots {
+                snapshots: (0..count)
+                    .map(|time_s| (time_s, snapshot(time_s)))
+                    .collect(),
+                ..ShareSnapshots::default()
+            }
+        };
+        assert_eq!(with(90, SnapshotMethod::Cephfs).over_cephfs_limit(), [0; 0]);
+        assert_eq!(with(92, SnapshotMethod::Cephfs).over_cephfs_limit(), [3, 4]);
+        assert_eq!(with(200, SnapshotMethod::Btrfs).over_cephfs_limit(), [0; 0]);
     }
 }

@@ -11,9 +11,9 @@ use super::index::Builder;
 use super::{RecordKey, State};
 use crate::codec::{self, DecodeError, Kind};
 use crate::record::{
-    AdminToken, ClientBlock, Cluster, Dates, Delegation, Domain, FileState, Group, JoinToken,
-    LockPage, Node, Open, PendingDelete, PublicAddress, Session, ShadowSet, Share, ShareSnapshots,
-    User,
+    AdminToken, ClientBlock, Cluster, Dates, Delegation, Domain, FenceSettings, FileState, Group,
+    JoinToken, LockPage, Node, NodeFence, Open, PendingDelete, PublicAddress, Session, ShadowSet,
+    Share, ShareOptions, ShareSnapshots, User,
 };
 
 /// A stored record that is decoded, and not yet part of a state.
@@ -42,6 +42,9 @@ enum Record {
     PublicAddress(PublicAddress),
     Snapshots(ShareSnapshots),
     ShadowSet(ShadowSet),
+    FenceSettings(FenceSettings),
+    NodeFence(NodeFence),
+    ShareOptions(ShareOptions),
 }
 
 /// A state in the making.
@@ -107,6 +110,12 @@ impl Record {
             Self::Snapshots(codec::decode(Kind::Snapshots, value)?)
         } else if kind == Kind::ShadowSet as u8 {
             Self::ShadowSet(codec::decode(Kind::ShadowSet, value)?)
+        } else if kind == Kind::FenceSettings as u8 {
+            Self::FenceSettings(codec::decode(Kind::FenceSettings, value)?)
+        } else if kind == Kind::NodeFence as u8 {
+            Self::NodeFence(codec::decode(Kind::NodeFence, value)?)
+        } else if kind == Kind::ShareOptions as u8 {
+            Self::ShareOptions(codec::decode(Kind::ShareOptions, value)?)
         } else {
             return Err(DecodeError::Key);
         };
@@ -138,6 +147,9 @@ impl Record {
             Self::PublicAddress(r) => RecordKey::PublicAddress(r.address),
             Self::Snapshots(r) => RecordKey::Snapshots(r.share),
             Self::ShadowSet(r) => RecordKey::ShadowSet(r.id),
+            Self::FenceSettings(_) => RecordKey::FenceSettings,
+            Self::NodeFence(r) => RecordKey::NodeFence(r.node),
+            Self::ShareOptions(r) => RecordKey::ShareOptions(r.share),
         }
     }
 }
@@ -187,6 +199,9 @@ impl Loader {
             Record::PublicAddress(r) => state.public_addresses.insert(r.address, r).is_none(),
             Record::Snapshots(r) => state.snapshots.insert(r.share, r).is_none(),
             Record::ShadowSet(r) => state.shadow_sets.insert(r.id, r).is_none(),
+            Record::FenceSettings(r) => state.fence_settings.replace(r).is_none(),
+            Record::NodeFence(r) => state.node_fences.insert(r.node, r).is_none(),
+            Record::ShareOptions(r) => state.share_options.insert(r.share, r).is_none(),
         };
         if is_new {
             Ok(())

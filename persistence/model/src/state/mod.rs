@@ -24,9 +24,9 @@ use smb_types::Guid;
 use crate::codec::{self, DecodeError, Kind};
 use crate::id::{FileKey, NodeId, OpenId, SessionId, ShareId};
 use crate::record::{
-    AdminToken, ClientBlock, Cluster, Dates, Delegation, DeleteId, Domain, FileState, Group,
-    JoinToken, Network, Node, Open, PendingDelete, PublicAddress, Session, ShadowSet, Share,
-    ShareSnapshots, User, lock_page::LockPages,
+    AdminToken, ClientBlock, Cluster, Dates, Delegation, DeleteId, Domain, FenceSettings,
+    FileState, Group, JoinToken, Network, Node, NodeFence, Open, PendingDelete, PublicAddress,
+    Session, ShadowSet, Share, ShareOptions, ShareSnapshots, User, lock_page::LockPages,
 };
 pub use accounts::Account;
 use hash::Table;
@@ -57,6 +57,9 @@ pub(crate) enum RecordKey {
     PublicAddress(IpAddr),
     Snapshots(ShareId),
     ShadowSet(Guid),
+    FenceSettings,
+    NodeFence(NodeId),
+    ShareOptions(ShareId),
 }
 
 /// The replicated state. Changed by `apply` only.
@@ -84,6 +87,9 @@ pub struct State {
     pub(crate) public_addresses: BTreeMap<IpAddr, PublicAddress>,
     pub(crate) snapshots: BTreeMap<ShareId, ShareSnapshots>,
     pub(crate) shadow_sets: BTreeMap<Guid, ShadowSet>,
+    pub(crate) fence_settings: Option<FenceSettings>,
+    pub(crate) node_fences: BTreeMap<NodeId, NodeFence>,
+    pub(crate) share_options: BTreeMap<ShareId, ShareOptions>,
     /// Locks that do not fit into the records of their opens: see `locks.rs`.
     lock_pages: Table<OpenId, Box<LockPages>>,
     /// How many they are.
@@ -134,6 +140,9 @@ impl PartialEq for State {
             && self.public_addresses == o.public_addresses
             && self.snapshots == o.snapshots
             && self.shadow_sets == o.shadow_sets
+            && self.fence_settings == o.fence_settings
+            && self.node_fences == o.node_fences
+            && self.share_options == o.share_options
             && self.lock_pages == o.lock_pages
     }
 }
@@ -205,7 +214,14 @@ impl State {
                     .map(|k| RecordKey::PublicAddress(*k)),
             )
             .chain(self.snapshots.keys().map(|k| RecordKey::Snapshots(*k)))
-            .chain(self.shadow_sets.keys().map(|k| RecordKey::ShadowSet(*k)));
+            .chain(self.shadow_sets.keys().map(|k| RecordKey::ShadowSet(*k)))
+            .chain([RecordKey::FenceSettings])
+            .chain(self.node_fences.keys().map(|k| RecordKey::NodeFence(*k)))
+            .chain(
+                self.share_options
+                    .keys()
+                    .map(|k| RecordKey::ShareOptions(*k)),
+            );
         keys.filter_map(|k| self.encode_record(&k).map(|v| (k.to_bytes(), v)))
             .collect()
     }
@@ -293,6 +309,18 @@ impl State {
                 .shadow_sets
                 .get(k)
                 .map(|r| codec::encode(Kind::ShadowSet, r)),
+            RecordKey::FenceSettings => self
+                .fence_settings
+                .as_ref()
+                .map(|r| codec::encode(Kind::FenceSettings, r)),
+            RecordKey::NodeFence(k) => self
+                .node_fences
+                .get(k)
+                .map(|r| codec::encode(Kind::NodeFence, r)),
+            RecordKey::ShareOptions(k) => self
+                .share_options
+                .get(k)
+                .map(|r| codec::encode(Kind::ShareOptions, r)),
         }
     }
 }
@@ -334,6 +362,9 @@ impl RecordKey {
             ),
             Self::Snapshots(k) => with(Kind::Snapshots, &k.0.to_be_bytes()),
             Self::ShadowSet(k) => with(Kind::ShadowSet, &k.0),
+            Self::FenceSettings => vec![Kind::FenceSettings as u8],
+            Self::NodeFence(k) => with(Kind::NodeFence, &k.0.to_be_bytes()),
+            Self::ShareOptions(k) => with(Kind::ShareOptions, &k.0.to_be_bytes()),
             // IPv4 before IPv6, as addresses sort.
             Self::PublicAddress(IpAddr::V4(v4)) => {
                 with(Kind::PublicAddress, &[&[4], &v4.octets()[..]].concat())

@@ -1,0 +1,146 @@
+//! The fence setting, the storage sessions of nodes, and fences that fail.
+
+use serde::{Deserialize, Serialize};
+
+use crate::class::Class;
+use crate::effects::{CommandResult, reject};
+use crate::id::{Incarnation, NodeId};
+use crate::outcome::{Outcome, Rejection};
+use crate::record::{FENCE_REASON_BYTES_MAX, FenceSettings, NodeFence, NodeStorage};
+use crate::state::{RecordKey, State};
+
+/// A change that concerns fencing. New ones are added at the end: the position is part of the
+/// format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum FenceCommand {
+    /// Changes the cluster's fence.
+    Set {
+        /// The new setting.
+        settings: FenceSettings,
+        /// The setting that it was derived from; the command is rejected if that has changed.
+        instead_of: Option<FenceSettings>,
+    },
+    /// A node reports all its storage, before it serves clients from it.
+    Storage {
+        /// The node.
+        node: NodeId,
+        /// Its present incarnation.
+        by: Incarnation,
+        /// Its storage.
+        storage: NodeStorage,
+    },
+    /// The fence of a silent node has failed, or the node answers again.
+    Failure {
+        /// The node.
+        node: NodeId,
+        /// Its present incarnation.
+        incarnation: Incarnation,
+        /// Why the fence failed; None: the node answers again.
+        reason: Option<String>,
+    },
+}
+
+impl FenceCommand {
+    pub(crate) const fn class(&self) -> Class {
+        match self {
+            // A forgotten session would not be evicted.
+            Self::Set { .. } | Self::Storage { .. } => Class::Persistent,
+            // It is only displayed, and reported again after the next try.
+            Self::Failure { .. } => Class::Volatile,
+        }
+    }
+}
+
+pub(crate) fn apply(state: &mut State, command: &FenceCommand) -> CommandResult {
+    match command {
+        FenceCommand::Set {
+            settings,
+            instead_of,
+        } => {
+            if state.fence_settings != *instead_of {
+                return reject(Rejection::Changed);
+            }
+            if settings.check().is_err() {
+                return reject(Rejection::InvalidName);
+            }
+            state.fence_settings = Some(settings.clone());
+            state.touch(RecordKey::FenceSettings);
+        }
+        FenceCommand::Storage { node, by, storage } => {
+            if !storage.is_within_limits() {
+                return reject(Rejection::LimitReached);
+            }
+            record_of(state, *node, *by)?.storage = storage.clone();
+        }
+        FenceCommand::Failure {
+            node,
+            incarnation,
+            reason,
+        } => {
+            if reason.as_ref().map_or(0, String::len) > FENCE_REASON_BYTES_MAX {
+                return reject(Rejection::LimitReached);
+            }
+            record_of(state, *node, *incarnation)?
+                .failure
+                .clone_from(reason);
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+/// The record of a live incarnation, to be changed; it replaces that of an earlier one.
+fn record_of(
+    state: &mut State,
+    node: NodeId,
+    incarnation: Incarnation,
+) -> CommandResult<&mut NodeFence> {
+    match state.node(node) {
+        None => return reject(Rejection::NoSuchNode),
+        Some(known) if !known.is_live() || known.incarnation != incarnation => {
+            return reject(Rejection::StaleIncarnation);
+        }
+        Some(_) => {}
+    }
+    state.touch(RecordKey::NodeFence(node));
+    let empty = || NodeFence {
+        node,
+        incarnation,
+        storage: NodeStorage::default(),
+        failure: None,
+    };
+    let record = state.node_fences.entry(node).or_insert_with(empty);
+    if record.incarnation != incarnation {
+        *record = empty();
+    }
+    Ok(record)
+}
+
+impl State {
+    /// The cluster's fence; None if it was never set.
+    #[must_use]
+    pub fn fence_settings(&self) -> Option<&FenceSettings> {
+        self.fence_settings.as_ref()
+    }
+
+    /// The storage that an incarnation has reported.
+    #[must_use]
+    pub fn node_storage(&self, node: NodeId, incarnation: Incarnation) -> Option<&NodeStorage> {
+        let record = self.node_fences.get(&node)?;
+        (record.incarnation == incarnation).then_some(&record.storage)
+    }
+
+    /// The storage that a node has reported last, in whichever incarnation.
+    #[must_use]
+    pub fn last_node_storage(&self, node: NodeId) -> Option<&NodeStorage> {
+        self.node_fences.get(&node).map(|record| &record.storage)
+    }
+
+    /// Why a silent node cannot be declared dead, if its fence has failed.
+    #[must_use]
+    pub fn fence_failure(&self, node: NodeId) -> Option<&str> {
+        let live = self.node(node).filter(|node| node.is_live())?;
+        let record = self.node_fences.get(&node)?;
+        let failure = record.failure.as_deref();
+        failure.filter(|_| record.incarnation == live.incarnation)
+    }
+}

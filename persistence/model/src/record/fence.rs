@@ -1,0 +1,118 @@
+//! Fencing: the cluster's setting, and what is needed to fence each node.
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{Incarnation, NodeId, ShareId};
+
+/// The name of the built-in fence that evicts CephFS sessions.
+pub const CEPH_FENCE: &str = "ceph";
+/// Most fence levels.
+const LEVELS_MAX: usize = 4;
+/// Longest name of a fence level.
+const NAME_BYTES_MAX: usize = 64;
+/// Limits of the timeout for one level.
+const TIMEOUT_MS: std::ops::RangeInclusive<u32> = 1000..=600_000;
+/// Most CephFS mounts of one node.
+const SESSIONS_MAX: usize = 256;
+/// Most bytes of text in all sessions of one node: the report must fit into one log entry.
+const SESSION_TEXT_BYTES_MAX: usize = 64 << 10;
+/// Longest reason of a failed fence.
+pub const FENCE_REASON_BYTES_MAX: usize = 2048;
+
+/// How silent nodes are fenced.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FenceSettings {
+    /// Tried in order until one succeeds: [`CEPH_FENCE`], or the file name of a fence program.
+    pub levels: Vec<String>,
+    /// Timeout for one level.
+    pub timeout_ms: u32,
+}
+
+impl Default for FenceSettings {
+    fn default() -> Self {
+        Self {
+            levels: Vec::new(),
+            timeout_ms: 30_000,
+        }
+    }
+}
+
+impl FenceSettings {
+    /// Checks names and limits.
+    ///
+    /// # Errors
+    /// A message for the operator.
+    pub fn check(&self) -> Result<(), String> {
+        if self.levels.len() > LEVELS_MAX {
+            return Err(format!("a fence has at most {LEVELS_MAX} levels"));
+        }
+        // A name is looked up in the fence directories of each node, and must not lead out of them.
+        let is_name = |name: &str| {
+            let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+            name.len() <= NAME_BYTES_MAX
+                && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+                && name.chars().all(is_allowed)
+        };
+        if let Some(name) = self.levels.iter().find(|name| !is_name(name)) {
+            return Err(format!(
+                "{name:?} is not the name of a fence: write ceph, or the file name of a fence program without its directory"
+            ));
+        }
+        if !TIMEOUT_MS.contains(&self.timeout_ms) {
+            let (least, most) = TIMEOUT_MS.into_inner();
+            return Err(format!("fence-timeout-ms must be {least} to {most}"));
+        }
+        Ok(())
+    }
+
+    /// Tells whether one of the levels evicts CephFS sessions.
+    #[must_use]
+    pub fn evicts_ceph_sessions(&self) -> bool {
+        self.levels.iter().any(|level| level == CEPH_FENCE)
+    }
+}
+
+/// One CephFS mount of a node, as its metadata servers know it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct CephSession {
+    /// The fsid of the Ceph cluster.
+    pub fsid: String,
+    /// The client id, as in `client.4115`.
+    pub client: u64,
+    /// Where the node has mounted it.
+    pub mount_point: String,
+    /// A share on this mount.
+    pub share: ShareId,
+}
+
+/// The storage that a node uses for its shares.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct NodeStorage {
+    /// Its CephFS mounts.
+    pub ceph: Vec<CephSession>,
+    /// It also serves a continuously available share that no eviction cuts it off from.
+    pub has_other: bool,
+}
+
+impl NodeStorage {
+    /// Tells whether it is small enough to be recorded.
+    #[must_use]
+    pub fn is_within_limits(&self) -> bool {
+        let text = |session: &CephSession| session.fsid.len() + session.mount_point.len();
+        self.ceph.len() <= SESSIONS_MAX
+            && self.ceph.iter().map(text).sum::<usize>() <= SESSION_TEXT_BYTES_MAX
+    }
+}
+
+/// What concerns the fence of one incarnation. Stays after its end, until the next one reports.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NodeFence {
+    /// The node.
+    pub node: NodeId,
+    /// The incarnation.
+    pub incarnation: Incarnation,
+    /// Its storage.
+    pub storage: NodeStorage,
+    /// It is silent and its fence has failed, for this reason.
+    pub failure: Option<String>,
+}
