@@ -263,6 +263,12 @@ pub trait Backend: Send + Sync + Debug {
     /// Tells about the volume.
     fn volume(&self) -> Result<VolumeInfo>;
 
+    /// Writes to a file that no other node uses, past every cache. Does not return while the
+    /// storage hangs.
+    fn probe_storage(&self) -> crate::StorageProbe {
+        crate::StorageProbe::Unknown
+    }
+
     /// Tells what it can do.
     fn capabilities(&self) -> Capabilities;
 

@@ -241,7 +241,8 @@ fn status_of(source: &io::Error) -> NtStatus {
         Some(Errno::NOTCONN | Errno::NODEV | Errno::SHUTDOWN | Errno::NXIO | Errno::HOSTDOWN) => {
             NtStatus::VOLUME_DISMOUNTED
         }
-        Some(Errno::STALE) => NtStatus::FILE_INVALID,
+        // The kernel's CephFS client reports EBADF for what was open when it was evicted.
+        Some(Errno::STALE | Errno::BADF) => NtStatus::FILE_INVALID,
         Some(Errno::TXTBSY | Errno::BUSY | Errno::AGAIN) => NtStatus::SHARING_VIOLATION,
         Some(Errno::MLINK) => NtStatus::TOO_MANY_LINKS,
         Some(Errno::NOMEM) => NtStatus::INSUFFICIENT_RESOURCES,

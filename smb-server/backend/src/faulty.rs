@@ -6,11 +6,11 @@ use std::collections::VecDeque;
 use std::fmt::{self, Debug};
 use std::sync::Arc;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use crate::{
     Backend, BackendError, BackendFile, Capabilities, CreateArgs, DescriptorStore, DirEntry, Ea,
-    Entry, FileKey, FileKind, Metadata, OpenHow, Opened, Overwrite, Range, RelPath, Result,
+    Entry, FileKey, FileKind, Gate, Metadata, OpenHow, Opened, Overwrite, Range, RelPath, Result,
     Security, SetBasic, Stability, StreamInfo, VolumeInfo,
 };
 
@@ -55,39 +55,6 @@ pub enum When {
 type Maker = Arc<dyn Fn(&str) -> BackendError + Send + Sync>;
 /// Called at the operation, such as to wait for another thread or to record it.
 type Hook = Arc<dyn Fn(Op, &str) + Send + Sync>;
-
-/// Holds up calls until it is opened, as a file system does that hangs.
-#[derive(Clone, Default, Debug)]
-pub struct Gate(Arc<(Mutex<GateState>, Condvar)>);
-
-#[derive(Default, Debug)]
-struct GateState {
-    is_open: bool,
-    waiting: usize,
-}
-
-impl Gate {
-    /// Lets all calls go on, those that come later, too.
-    pub fn open(&self) {
-        self.0.0.lock().is_open = true;
-        self.0.1.notify_all();
-    }
-
-    /// How many calls hang.
-    #[must_use]
-    pub fn waiting(&self) -> usize {
-        self.0.0.lock().waiting
-    }
-
-    fn pass(&self) {
-        let mut state = self.0.0.lock();
-        state.waiting += 1;
-        while !state.is_open {
-            self.0.1.wait(&mut state);
-        }
-        state.waiting -= 1;
-    }
-}
 
 /// One fault: the first rule that fits an operation is applied to it and counted down.
 #[derive(Clone)]
@@ -256,6 +223,7 @@ impl Script {
 pub struct FaultyBackend {
     inner: Arc<dyn Backend>,
     script: Arc<Script>,
+    is_shared: bool,
 }
 
 impl fmt::Debug for FaultyBackend {
@@ -273,6 +241,16 @@ impl FaultyBackend {
         Self {
             inner,
             script: Arc::default(),
+            is_shared: false,
+        }
+    }
+
+    /// Passes for a file system that other machines use, too.
+    #[must_use]
+    pub fn shared(self) -> Self {
+        Self {
+            is_shared: true,
+            ..self
         }
     }
 
@@ -310,8 +288,14 @@ impl Backend for FaultyBackend {
         self.script.run(Op::Volume, "", || self.inner.volume())
     }
 
+    fn probe_storage(&self) -> crate::StorageProbe {
+        self.inner.probe_storage()
+    }
+
     fn capabilities(&self) -> Capabilities {
-        self.inner.capabilities()
+        let mut can = self.inner.capabilities();
+        can.shared |= self.is_shared;
+        can
     }
 
     fn descriptor_store(&self) -> DescriptorStore {

@@ -15,6 +15,7 @@ mod dosattrib;
 mod error;
 mod extras;
 mod faulty;
+mod gate;
 mod key;
 mod memory;
 mod meta;
@@ -35,17 +36,19 @@ pub use api::{
 pub use dir_cursor::DirCursor;
 pub use error::{BackendError, Result};
 pub use extras::{FileExtras, Quota, Quotas};
-pub use faulty::{Fault, FaultyBackend, Gate, Op, When};
+pub use faulty::{Fault, FaultyBackend, Op, When};
+pub use gate::Gate;
 pub use key::FileKey;
 pub use memory::MemoryBackend;
-pub use meta::{FileKind, Metadata, SetBasic, VolumeInfo};
+pub use meta::{FileKind, Metadata, SetBasic, StorageProbe, VolumeInfo};
 pub use path::{PATH_BYTES_MAX, PathError, RelPath};
 pub use posix::{
-    CoherenceCheck, LargeValues, MountPoints, Observed, Observer, OutsideChange, OutsideKind,
-    PosixBackend, RootId, RootStatus, Sight, SnapshotJob, SnapshotMade, SnapshotProgress,
-    SnapshotTool, change_for_check, check_large_values, ensure_marker, forget_unmounted,
-    has_retired_values, inspect_root, is_same_directory, is_same_volume, look_for_check,
-    replace_marker, set_share_roots, touch_marker, volume_of_marker, waits_for_program,
+    CephMount, CoherenceCheck, LargeValues, MountPoints, NameChange, NamePeers, Observed, Observer,
+    OutsideChange, OutsideKind, PosixBackend, RootId, RootStatus, Sight, SnapshotJob, SnapshotMade,
+    SnapshotProgress, SnapshotTool, change_for_check, check_large_values, ensure_marker,
+    forget_unmounted, has_retired_values, inspect_root, is_same_directory, is_same_volume,
+    look_for_check, probe_storage_at, recent_name_changes, replace_marker, set_share_roots,
+    volume_of_marker, wait_for_mount_of, waits_for_program,
 };
 pub use security::{
     DescriptorStore, PosixEntry, PosixWho, Security, StoredDescriptor, UNFINISHED_MODE, UnixOwner,

@@ -105,8 +105,30 @@ pub(crate) fn shown_allocation(taken: u64, stored: FileAttributes, size: u64, bl
     if stored.contains(FileAttributes::SPARSE_FILE) {
         taken
     } else {
-        taken.max(size.checked_next_multiple_of(block.max(1)).unwrap_or(size))
+        let cluster = cluster_of(block).into();
+        taken.max(size.checked_next_multiple_of(cluster).unwrap_or(size))
     }
+}
+
+/// The cluster size that clients see for a file system's block size. What is larger than any
+/// cluster of ReFS is a size for efficient I/O (4 MiB on CephFS, 1 MiB on NFS), not a unit of
+/// allocation.
+pub(crate) fn cluster_of(block: u64) -> u32 {
+    match u32::try_from(block) {
+        Ok(block @ 512..=65_536) if block.is_power_of_two() => block,
+        Ok(_) | Err(_) => 4096,
+    }
+}
+
+/// What came of a write to a file that no other node uses.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StorageProbe {
+    /// It is on stable storage: whatever waits, waits for single files.
+    Answers,
+    /// The mount has lost its session with the servers, and all file descriptors that were open.
+    DescriptorsLost,
+    /// Nothing could be written, which shows nothing.
+    Unknown,
 }
 
 /// What the volume says of itself; equal on all nodes except for the space counts.
@@ -134,4 +156,23 @@ pub struct VolumeInfo {
     pub read_only: bool,
     /// Identity of the root directory on this machine; None in memory.
     pub root: Option<RootId>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Block sizes of ext4, XFS with large blocks, ZFS, NFS and CephFS.
+    #[test]
+    fn a_size_for_efficient_io_is_no_cluster() {
+        let blocks = [4096, 65_536, 128 << 10, 1 << 20, 4 << 20, 0];
+        assert_eq!(
+            blocks.map(cluster_of),
+            [4096, 65_536, 4096, 4096, 4096, 4096]
+        );
+        assert_eq!(
+            shown_allocation(512, FileAttributes::NONE, 1, 4 << 20),
+            4096
+        );
+    }
 }

@@ -2,6 +2,9 @@
 //! its own. Needs root.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+#[path = "../../../chaos/tests/skip.rs"]
+mod skip;
+
 mod fuse;
 
 use std::path::Path;
@@ -44,7 +47,7 @@ fn apart(test: &str, tool: &str, work: impl FnOnce(&Path)) {
         .args(["--mount", "sh", "-c", &format!("command -v {tool}")])
         .output();
     if !may.is_ok_and(|output| output.status.success()) {
-        eprintln!("{test} needs root and {tool}: nothing was tested");
+        skip::skip(&format!("{test} needs root and {tool}"));
         return;
     }
     let own = std::env::current_exe().unwrap();

@@ -36,6 +36,13 @@ pub struct Capabilities {
     pub single_times: bool,
     /// Space can be given back in the middle of a file. Without: zeros are written.
     pub holes: bool,
+    /// Disk space can be reserved for a file. Without: no file keeps its space, so TRIM frees it
+    /// in every file.
+    #[serde(default)]
+    pub reserves_space: bool,
+    /// Other machines use it too, and keep their rights in it for a while when they die.
+    #[serde(default)]
+    pub shared: bool,
     /// The file system tells where the holes of a file are. Without: a file has none.
     pub finds_holes: bool,
     /// Files can share blocks (reflink). Without: copies are made.

@@ -186,6 +186,8 @@ impl Backend for MemoryBackend {
 
     fn capabilities(&self) -> Capabilities {
         Capabilities {
+            reserves_space: true,
+            shared: false,
             kind: "memory".to_owned(),
             writable: true,
             rename_without_replacing: true,

@@ -5,7 +5,7 @@
 //! named here; the rest of this room asks here and has a safe way without it
 //! (docs/design/files.md, Capabilities of file systems).
 
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::fs::{
@@ -14,9 +14,9 @@ use rustix::fs::{
 };
 use rustix::io::{self, Errno, ReadWriteFlags};
 
-use super::mounts;
 use super::node::{STATX, key_of};
 use super::update_lock;
+use super::{ceph, mounts};
 use crate::Capabilities;
 use crate::name::MARKER;
 use crate::xname::{VALUE_BYTES_MAX, XATTR_NAME_BYTES_MAX};
@@ -35,9 +35,10 @@ const FILES: [&str; 4] = ["one", "two", "three", "four"];
 /// Tries everything. A root in which nothing can be made can do nothing: nothing is changed there
 /// either.
 pub(super) fn probe(root: &OwnedFd) -> Capabilities {
-    let file_system = file_system_of(root).unwrap_or_default();
+    let file_system = mounts::of(root).map(|mount| mount.kind).unwrap_or_default();
     let none = Capabilities {
         kind: file_system,
+        shared: fs::fstatfs(root).is_ok_and(|status| mounts::is_shared(&status)),
         ..Capabilities::default()
     };
     // Asked of the root, because a new directory would have to be written to disk.
@@ -56,18 +57,6 @@ pub(super) fn probe(root: &OwnedFd) -> Capabilities {
         tracing::warn!(%errno, file_system = found.kind, "a file system's capabilities could not be probed to the end");
         found
     })
-}
-
-/// What the kernel calls the file system.
-fn file_system_of(root: &OwnedFd) -> Option<String> {
-    let info = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", root.as_raw_fd())).ok()?;
-    let mount = info
-        .lines()
-        .find_map(|line| line.strip_prefix("mnt_id:"))?
-        .trim();
-    let mount: u64 = mount.parse().ok()?;
-    let own = mounts::read().into_iter().find(|other| other.id == mount)?;
-    Some(own.kind)
 }
 
 /// FUSE keeps `flock` of a directory to one mount, NFS refuses it; both say that a directory is
@@ -163,7 +152,7 @@ impl<'a> Room<'a> {
         };
         let is_local = !is_remote_or_fuse(&found.kind);
         found.writable = true;
-        found.directory_sync = can_sync && is_local;
+        found.directory_sync = can_sync && (is_local || ceph::is_cephfs(&found.kind));
         found.directory_locks = is_local && update_lock::can_lock_whole(&self.directory);
         found.file_locks = update_lock::can_lock_byte(&one);
         found.birth_times = fs::statx(&one, "", AtFlags::EMPTY_PATH, STATX)
@@ -203,6 +192,7 @@ impl<'a> Room<'a> {
             1,
         )
         .is_ok();
+        found.reserves_space = reserves_space(&two);
         found.finds_holes = fs::ftruncate(&two, HOLE_BYTES).is_ok()
             && fs::seek(&two, SeekFrom::Data(0)) == Err(Errno::NXIO);
         // The end of a file in the midst of a block is cloned to the end of another one only.
@@ -223,6 +213,24 @@ impl<'a> Room<'a> {
         found.attribute_name_bytes_max = longest_xattr_name(&two);
         Ok(found)
     }
+}
+
+/// CephFS accepts a reservation and ignores it, and counts the blocks of a file by its size.
+fn reserves_space(file: &OwnedFd) -> bool {
+    const BYTES: u64 = 256 << 10;
+    let blocks = || fs::statx(file, "", AtFlags::EMPTY_PATH, STATX).map(|stat| stat.stx_blocks);
+    let grows = || -> Result<bool, Errno> {
+        fs::ftruncate(file, BYTES)?;
+        let before = blocks()?;
+        match fs::fallocate(file, FallocateFlags::empty(), 0, BYTES) {
+            Err(Errno::NOSPC | Errno::DQUOT) => Ok(true),
+            done => done.and_then(|()| Ok(blocks()? > before)),
+        }
+    };
+    let grew = grows().unwrap_or(false);
+    // Later probes need it empty, and fail by themselves if it is not.
+    let _ = fs::ftruncate(file, 0);
+    grew
 }
 
 fn is_old(directory: &OwnedFd) -> bool {

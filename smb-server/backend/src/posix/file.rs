@@ -424,14 +424,22 @@ impl BackendFile for PosixFile {
     }
 
     fn names(&self) -> Result<Vec<String>> {
-        self.list_names()
+        let mut names = self.list_names()?;
+        names.retain(|name| !self.shared.is_reserved(name));
+        Ok(names)
     }
 
     fn entry(&self, name: &str) -> Result<Option<DirEntry>> {
+        if self.shared.is_reserved(name) {
+            return Ok(None);
+        }
         self.look_at_entry(name, true)
     }
 
     fn entry_by_name(&self, name: &str) -> Result<Option<DirEntry>> {
+        if self.shared.is_reserved(name) {
+            return Ok(None);
+        }
         self.look_at_entry(name, false)
     }
 

@@ -17,6 +17,7 @@ use smb_types::Guid;
 use super::errno::error;
 use super::node::STATX;
 use super::volumes::{self, UNIQUE_MOUNT};
+use super::{ceph, mounts};
 use crate::key::fnv1a;
 use crate::name::MARKER;
 use crate::{BackendError, Result};
@@ -72,6 +73,8 @@ pub struct RootStatus {
     pub is_read_only: bool,
     /// Ordinary users have less than 1 MiB of space.
     pub is_full: bool,
+    /// The file system is of a kind that several machines mount.
+    pub is_shared: bool,
     /// Where the directory is, without links.
     pub path: Option<PathBuf>,
 }
@@ -81,15 +84,25 @@ pub struct RootStatus {
 /// # Errors
 /// `NotFound` or `NotADirectory` if there is no directory.
 pub fn inspect_root(directory: &Path) -> Result<RootStatus> {
-    let root = open(directory)?;
-    let space = fs::fstatvfs(&root).map_err(|e| error("statvfs", "", e))?;
+    let root = open(directory).map_err(|failure| {
+        if ceph::is_evicted(directory) {
+            return error("open", &directory.display().to_string(), Errno::NOTCONN);
+        }
+        failure
+    })?;
+    let status = fs::fstatfs(&root).map_err(|e| error("statfs", "", e))?;
+    let flags = fs::StatVfsMountFlags::from_bits_retain(status.f_flags.unsigned_abs());
+    let free_bytes = status
+        .f_bavail
+        .saturating_mul(status.f_frsize.unsigned_abs());
     Ok(RootStatus {
         root: RootId::of(&root)?,
         marker: read(&root)?,
         volume: volumes::known(&stat(&root)?),
-        is_read_only: space.f_flag.contains(fs::StatVfsMountFlags::RDONLY) || !may_write(&root),
+        is_read_only: flags.contains(fs::StatVfsMountFlags::RDONLY) || !may_write(&root),
         // Some file systems report 0 blocks in total.
-        is_full: space.f_bavail.saturating_mul(space.f_frsize) < FULL_BYTES && space.f_blocks > 0,
+        is_full: free_bytes < FULL_BYTES && status.f_blocks > 0,
+        is_shared: mounts::is_shared(&status),
         path: std::fs::read_link(format!("/proc/self/fd/{}", root.as_raw_fd())).ok(),
     })
 }
@@ -104,25 +117,6 @@ fn may_write(root: &OwnedFd) -> bool {
         AtFlags::empty(),
     );
     !matches!(asked, Err(Errno::ACCESS | Errno::PERM | Errno::ROFS))
-}
-
-/// Changes a time of the marker, and waits until the file system has taken it: only a change shows
-/// that one which hangs does so. Any answer does, an error too.
-pub fn touch_marker(directory: &Path) {
-    let Ok(root) = open(directory) else { return };
-    let now = fs::Timespec {
-        tv_sec: 0,
-        tv_nsec: fs::UTIME_NOW,
-    };
-    let _ = fs::utimensat(
-        &root,
-        MARKER,
-        &fs::Timestamps {
-            last_access: now,
-            last_modification: now,
-        },
-        AtFlags::SYMLINK_NOFOLLOW,
-    );
 }
 
 /// Creates the marker unless one exists, and returns its UUID. If several nodes do this at the

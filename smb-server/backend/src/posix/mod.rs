@@ -2,11 +2,14 @@
 //! every node.
 //!
 //! It keeps one descriptor, the root; everything else is found below it. It remembers nothing but
-//! which names large directories lack (`names`), because other nodes change the same directory.
+//! which names large directories lack (`names`) and, on CephFS, attributes (`attribute_cache`),
+//! because other nodes change the same directory.
 //! Changes that read before they write (attributes, streams, appended bytes) are kept apart by
 //! locks of a file of its own (`hold`).
 
+mod attribute_cache;
 mod capabilities;
+mod ceph;
 mod coherence;
 mod errno;
 mod file;
@@ -17,15 +20,17 @@ mod leftovers;
 pub(crate) mod mapped_names;
 mod marker;
 mod mounts;
+mod name_changes;
 mod names;
 mod node;
+mod node_file;
 mod observer;
 mod open;
 mod program;
 mod quota;
 mod rename;
+mod reserved_names;
 mod resolve;
-mod root_file;
 mod shared;
 mod snapshot;
 mod sparse_copy;
@@ -45,17 +50,19 @@ use rustix::fs::{self, AtFlags, Mode, OFlags};
 use rustix::io::Errno;
 use smb_types::Guid;
 
+use self::attribute_cache::AttributeCache;
 use self::errno::{error, walk_error};
 use self::file::PosixFile;
 use self::names::KnownNames;
 use self::node::{Home, Node, STATX, creation_of, kind_of};
+use self::node_file::NodeFile;
 use self::resolve::{open_beneath, respell, spell};
-use self::root_file::RootFile;
 use self::shared::{Descriptors, Shared, attribute_bytes, umask};
 use self::stream::{OpenStreams, StreamFile};
 use self::update_lock::UpdateLocks;
 use self::volumes::Claim;
 use crate::api::still_there;
+use crate::meta::cluster_of;
 use crate::security::is_unfinished;
 use crate::xname;
 
@@ -66,13 +73,16 @@ use crate::{
     FileKind, Metadata, MustBe, OpenHow, Opened, RelPath, Result, Security, Stability, StreamInfo,
     VolumeInfo, Walk,
 };
+pub use ceph::CephMount;
 pub use large::{LargeValues, check_large_values, has_retired_values};
 pub use lease::waits_for_program;
 pub use marker::{
     RootId, RootStatus, ensure_marker, inspect_root, is_same_directory, is_same_volume,
-    replace_marker, touch_marker, volume_of_marker,
+    replace_marker, volume_of_marker,
 };
 pub use mounts::MountPoints;
+pub use name_changes::{NameChange, NamePeers, recent_name_changes};
+pub use node_file::{probe_storage_at, wait_for_mount_of};
 pub use observer::{Observed, Observer, OutsideChange, OutsideKind};
 pub use snapshot::{SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
 pub use volumes::{forget_unmounted, set_share_roots};
@@ -123,7 +133,6 @@ impl PosixBackend {
         let names = KnownNames::new();
         let streams = OpenStreams::default();
         let holds = UpdateLocks::new();
-        let root_file = RootFile::default();
         let (root, (claim, volume)) = (Arc::new(root), claim.unzip());
         let large = large::LargeStore {
             root: Arc::clone(&root),
@@ -131,6 +140,7 @@ impl PosixBackend {
             supplement: None,
             condition: Default::default(),
         };
+        let attributes = AttributeCache::new(ceph::is_cephfs(&capabilities.kind));
         let shared = Shared {
             root,
             _claim: claim,
@@ -140,10 +150,11 @@ impl PosixBackend {
             descriptors,
             capabilities,
             tells_at_hand: AtomicBool::new(true),
-            root_file,
+            node_file: NodeFile::default(),
             home: Arc::new(Home {
                 attribute_bytes,
                 large,
+                attributes,
                 snapshot: None,
             }),
             snapshots: Default::default(),
@@ -154,6 +165,31 @@ impl PosixBackend {
         Ok(Self {
             shared: Arc::new(shared),
         })
+    }
+
+    /// Is used by this node of a cluster. On shared storage the server's own files are opened now:
+    /// later a dead machine's rights could make that wait.
+    #[must_use]
+    pub fn for_node(self, node: u64) -> Self {
+        let mut shared = Arc::into_inner(self.shared).expect("nothing is open yet");
+        let keep = shared.capabilities.shared;
+        shared.node_file = NodeFile::new(&shared.root, node, keep);
+        if keep {
+            shared.holds.keep_open(&shared.root);
+        }
+        Self {
+            shared: Arc::new(shared),
+        }
+    }
+
+    /// Exchanges the changes of large directories with the other nodes.
+    #[must_use]
+    pub fn with_name_peers(self, peers: Arc<dyn NamePeers>) -> Self {
+        let mut shared = Arc::into_inner(self.shared).expect("nothing is open yet");
+        shared.names.share_with(peers, shared.capabilities.shared);
+        Self {
+            shared: Arc::new(shared),
+        }
     }
 
     /// Goes without what the file system can do beyond the least.
@@ -248,7 +284,7 @@ impl Backend for Attempt<'_> {
             serial: u32::try_from((id >> 32) ^ (id & 0xffff_ffff)).expect("32 bits"),
             id,
             creation: creation_of(&stat),
-            cluster_bytes: u32::try_from(vfs.f_frsize).unwrap_or(4096).max(512),
+            cluster_bytes: cluster_of(vfs.f_frsize),
             sector_bytes: 512,
             name_units_max: u32::try_from(vfs.f_namemax).unwrap_or(255).min(255),
             read_only: vfs.f_flag.contains(fs::StatVfsMountFlags::RDONLY),

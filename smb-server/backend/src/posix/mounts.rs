@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
+
+use rustix::fs::StatFs;
 
 use super::volumes;
 use crate::key::fnv1a;
@@ -39,6 +42,33 @@ pub(super) fn read() -> Vec<Mount> {
         .split(|byte| *byte == b'\n')
         .filter_map(parse)
         .collect()
+}
+
+/// The mount that a file descriptor is on.
+pub(super) fn of(fd: &OwnedFd) -> Option<Mount> {
+    let info = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", fd.as_raw_fd())).ok()?;
+    let id = info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?;
+    let id: u64 = id.trim().parse().ok()?;
+    read().into_iter().find(|mount| mount.id == id)
+}
+
+/// The mount that a path is on, by its spelling alone: asks no file system.
+pub(super) fn containing(path: &Path) -> Option<Mount> {
+    let above = read().into_iter().filter(|m| path.starts_with(&m.point));
+    above.max_by_key(|mount| mount.point.as_os_str().len())
+}
+
+/// Tells whether a file system is of a kind that several machines mount (statfs(2), `f_type`).
+pub(super) fn is_shared(status: &StatFs) -> bool {
+    const FUSE: u32 = 0x6573_5546;
+    const NFS: u32 = 0x6969;
+    const CEPH: u32 = 0x00c3_6400;
+    const GFS2: u32 = 0x0116_1970;
+    const OCFS2: u32 = 0x7461_636f;
+    const GPFS: u32 = 0x4750_4653;
+    const LUSTRE: u32 = 0x0bd0_0bd0;
+    u32::try_from(status.f_type)
+        .is_ok_and(|kind| [FUSE, NFS, CEPH, GFS2, OCFS2, GPFS, LUSTRE].contains(&kind))
 }
 
 pub(super) fn parse(line: &[u8]) -> Option<Mount> {

@@ -3,17 +3,19 @@
 //!
 //! Knows hashes only, never where a name leads: a name that may be there is looked for on disk as
 //! before. Other nodes and programs change the same directories, so what is known counts for the
-//! directory as it was when it was read, told by its times, and for some seconds at most
-//! (docs/design/files.md, Names in large directories).
+//! directory as it was when it was read, told by its times, and as the nodes say that they have
+//! changed it since; for some seconds at most (docs/design/files.md, Names in large directories).
 
 use std::collections::{HashMap, HashSet};
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLockReadGuard};
 use rustix::fs::{self, AtFlags, Statx, StatxFlags, StatxTimestamp};
 
+use super::name_changes::{self, NameChange, NamePeers};
 use crate::key::fnv1a;
 use crate::name::fold;
 
@@ -22,10 +24,11 @@ pub(super) const STAMP: StatxFlags = StatxFlags::INO
     .union(StatxFlags::CTIME)
     .union(StatxFlags::MTIME)
     .union(StatxFlags::BTIME);
-/// Smaller directories are read: that takes less than a tenth of a millisecond.
+/// Smaller local directories are read: that takes less than a tenth of a millisecond.
 const NAMES_MIN: usize = 256;
 /// Names of all directories together; about 18 bytes each.
 const NAMES_MAX: usize = 1 << 20;
+const DIRECTORIES_MAX: usize = NAMES_MAX / NAMES_MIN;
 /// A directory that had not changed for so long when it was read shows every later change in its
 /// times.
 const SETTLED_AFTER: Duration = Duration::from_millis(50);
@@ -33,6 +36,10 @@ const SETTLED_AFTER: Duration = Duration::from_millis(50);
 /// changing, whose times another may hide behind.
 const TRUST: Duration = Duration::from_secs(10);
 const TRUST_CHANGING: Duration = Duration::from_secs(1);
+/// A directory that is slow to read counts for so many times that long, up to `TRUST`.
+const TRUST_PER_READ: u32 = 32;
+/// What is read in less time is read again instead of asking the other nodes.
+const WORTH_ASKING: Duration = Duration::from_millis(1);
 /// Locks of directories: who reads one, or changes one that is known, does it alone in this
 /// process.
 const STRIPES: usize = 256;
@@ -46,9 +53,26 @@ pub(super) struct KnownNames {
     stripes: [Mutex<()>; STRIPES],
     trust: Duration,
     trust_changing: Duration,
+    peers: Option<Peers>,
     /// How often a directory was read.
     #[cfg(test)]
     learned: AtomicUsize,
+}
+
+#[derive(Debug)]
+struct Peers {
+    nodes: Arc<dyn NamePeers>,
+    /// They share the file system over a network. There any directory is slow to read, and a
+    /// change takes so long that another node's may hide behind it: they are always asked.
+    are_remote: bool,
+}
+
+/// What is known of a name.
+enum Finding {
+    Missing,
+    Unknown,
+    /// Missing, unless another node has changed the directory since then.
+    MissingAt(Instant),
 }
 
 #[derive(Debug, Default)]
@@ -60,8 +84,14 @@ struct Known {
 
 #[derive(Debug)]
 struct Directory {
-    stamp: Stamp,
+    /// Its times when it was read, and after each known change since.
+    stamps: HashSet<u64>,
     hashes: HashSet<u64>,
+    read_in: Duration,
+    /// A node has changed it since it was read.
+    is_changed: bool,
+    /// The changes of other nodes are known up to here.
+    asked: Instant,
     until: Instant,
     last_used: u64,
 }
@@ -99,6 +129,18 @@ impl Stamp {
         }
     }
 
+    /// The same number at every node.
+    fn digest(&self) -> u64 {
+        let bytes = |(seconds, nanoseconds): (i64, u32)| {
+            (seconds.to_le_bytes().into_iter()).chain(nanoseconds.to_le_bytes())
+        };
+        fnv1a(
+            [self.changed, self.modified, self.born]
+                .into_iter()
+                .flat_map(bytes),
+        )
+    }
+
     /// Whether the last change was long ago by the clock of this machine.
     fn is_settled(&self) -> bool {
         let (seconds, nanoseconds) = self.changed;
@@ -122,10 +164,15 @@ fn hash(name: &str) -> u64 {
 }
 
 /// The names of a directory, while it is read.
-#[derive(Debug, Default)]
-pub(super) struct Names(Vec<u64>);
+#[derive(Debug)]
+pub(super) struct Names(Vec<u64>, Instant);
 
 impl Names {
+    /// Before the directory's times are taken.
+    pub(super) fn begin() -> Self {
+        Self(Vec::new(), Instant::now())
+    }
+
     /// One of them as it is on disk.
     pub(super) fn add(&mut self, raw: &[u8]) {
         // A name that is no text is never asked for; of too many none is kept.
@@ -154,36 +201,117 @@ impl KnownNames {
             stripes,
             trust,
             trust_changing,
+            peers: None,
             #[cfg(test)]
             learned: AtomicUsize::new(0),
         }
     }
 
+    /// Tells other nodes of its changes, and asks for theirs.
+    pub(super) fn share_with(&mut self, nodes: Arc<dyn NamePeers>, are_remote: bool) {
+        self.peers = Some(Peers { nodes, are_remote });
+    }
+
+    fn is_remote(&self) -> bool {
+        self.peers.as_ref().is_some_and(|peers| peers.are_remote)
+    }
+
     /// Whether a directory is known to have this name in no spelling. `stat` is what statx says of
-    /// it now.
+    /// it now. May ask the other nodes: the caller must not be [`Self::alone`].
     pub(super) fn lacks(&self, stat: &Statx, name: &str) -> bool {
+        match self.find(stat, name) {
+            Finding::Missing => true,
+            Finding::Unknown => false,
+            Finding::MissingAt(asked) => self.lacks_after_asking(stat, name, asked) == Some(true),
+        }
+    }
+
+    /// The same without asking.
+    pub(super) fn is_known_to_lack(&self, stat: &Statx, name: &str) -> bool {
+        matches!(self.find(stat, name), Finding::Missing)
+    }
+
+    fn find(&self, stat: &Statx, name: &str) -> Finding {
         if self.count.load(Ordering::Acquire) == 0 {
-            return false;
+            return Finding::Unknown;
         }
         let mut known = self.known.lock();
         let uses = known.uses + 1;
         known.uses = uses;
         let Some(directory) = known.directories.get_mut(&Identity::of(stat)) else {
-            return false;
+            return Finding::Unknown;
         };
-        if directory.stamp != Stamp::of(stat) || Instant::now() >= directory.until {
-            return false;
+        if Instant::now() >= directory.until || directory.hashes.contains(&hash(name)) {
+            return Finding::Unknown;
         }
         directory.last_used = uses;
-        !directory.hashes.contains(&hash(name))
+        let is_current = directory.stamps.contains(&Stamp::of(stat).digest());
+        let must_ask = self.peers.as_ref().is_some_and(|peers| {
+            peers.are_remote || (!is_current && directory.read_in >= WORTH_ASKING)
+        });
+        match (must_ask, is_current) {
+            (true, _) => Finding::MissingAt(directory.asked),
+            (false, true) => Finding::Missing,
+            (false, false) => Finding::Unknown,
+        }
+    }
+
+    fn lacks_after_asking(&self, stat: &Statx, name: &str, since: Instant) -> Option<bool> {
+        let (identity, asked) = (Identity::of(stat), Instant::now());
+        let mut changes = (self.peers.as_ref()?.nodes).changes(identity.inode, asked - since)?;
+        changes.extend(name_changes::recorded(identity.inode, since.elapsed())?);
+        let mut known = self.known.lock();
+        let directory = self.enter(&mut known, identity, &changes)?;
+        if directory.asked >= since {
+            directory.asked = directory.asked.max(asked);
+        }
+        let is_current = directory.stamps.contains(&Stamp::of(stat).digest());
+        Some(is_current && !directory.hashes.contains(&hash(name)))
+    }
+
+    /// Enters changes. The times after one count if those before it do.
+    fn enter<'a>(
+        &self,
+        known: &'a mut Known,
+        identity: Identity,
+        changes: &[NameChange],
+    ) -> Option<&'a mut Directory> {
+        let directory = known.directories.get_mut(&identity)?;
+        for added in changes.iter().filter_map(|change| change.added) {
+            known.names += usize::from(directory.hashes.insert(added));
+        }
+        let mut has_grown = true;
+        while std::mem::take(&mut has_grown) {
+            for change in changes {
+                if directory.stamps.contains(&change.before) {
+                    has_grown |= directory.stamps.insert(change.after);
+                    directory.is_changed = true;
+                }
+            }
+        }
+        if directory.is_changed {
+            let trust = self.trust_while_changing(directory.read_in);
+            directory.until = directory.until.min(Instant::now() + trust);
+        }
+        Some(directory)
+    }
+
+    /// Long enough that reading it again takes a small part of the time, whatever its size.
+    fn trust_while_changing(&self, read_in: Duration) -> Duration {
+        if self.trust_changing.is_zero() {
+            return Duration::ZERO;
+        }
+        self.trust_changing
+            .max((read_in * TRUST_PER_READ).min(self.trust))
     }
 
     /// Takes note of all names of a directory. `before` is what statx said of it before it was
     /// read.
-    pub(super) fn learn(&self, before: &Statx, Names(names): Names) {
+    pub(super) fn learn(&self, before: &Statx, Names(names, began): Names) {
         #[cfg(test)]
         self.learned.fetch_add(1, Ordering::Relaxed);
-        let worth_it = (NAMES_MIN..=NAMES_MAX).contains(&names.len());
+        let least = if self.is_remote() { 0 } else { NAMES_MIN };
+        let worth_it = (least..=NAMES_MAX).contains(&names.len());
         let hashes: HashSet<u64> = if worth_it {
             names.into_iter().collect()
         } else {
@@ -194,7 +322,7 @@ impl KnownNames {
         known.forget(identity);
         let count = hashes.len();
         if worth_it {
-            while known.names + count > NAMES_MAX {
+            while known.names + count > NAMES_MAX || known.directories.len() >= DIRECTORIES_MAX {
                 let Some(oldest) = known
                     .directories
                     .iter()
@@ -205,19 +333,22 @@ impl KnownNames {
                 };
                 known.forget(oldest);
             }
-            let stamp = Stamp::of(before);
+            let (stamp, read_in) = (Stamp::of(before), began.elapsed());
             let until = Instant::now()
                 + if stamp.is_settled() {
                     self.trust
                 } else {
-                    self.trust_changing
+                    self.trust_while_changing(read_in)
                 };
             let last_used = known.uses;
             known.directories.insert(
                 identity,
                 Directory {
-                    stamp,
+                    stamps: [stamp.digest()].into(),
                     hashes,
+                    read_in,
+                    is_changed: false,
+                    asked: began,
                     until,
                     last_used,
                 },
@@ -229,8 +360,26 @@ impl KnownNames {
 
     /// Keeps this process's other readers and changers of a directory waiting.
     pub(super) fn alone(&self, stat: &Statx) -> MutexGuard<'_, ()> {
-        let stripe = usize::try_from(stat.stx_ino % STRIPES as u64).expect("less than STRIPES");
-        self.stripes[stripe].lock()
+        self.stripe(stat).lock()
+    }
+
+    /// The same if that takes no waiting.
+    pub(super) fn alone_at_once(&self, stat: &Statx) -> Option<MutexGuard<'_, ()>> {
+        self.stripe(stat).try_lock()
+    }
+
+    /// Whether a directory has been read, however long ago.
+    pub(super) fn has(&self, stat: &Statx) -> bool {
+        self.count.load(Ordering::Acquire) > 0
+            && self
+                .known
+                .lock()
+                .directories
+                .contains_key(&Identity::of(stat))
+    }
+
+    fn stripe(&self, stat: &Statx) -> &Mutex<()> {
+        &self.stripes[usize::try_from(stat.stx_ino % STRIPES as u64).expect("less than STRIPES")]
     }
 
     /// Before this process adds or removes a name in a directory; after it, tell what was done.
@@ -239,18 +388,19 @@ impl KnownNames {
         let stat = statx(directory)?;
         let alone = self.alone(&stat);
         let identity = Identity::of(&stat);
-        let is_known = self.count.load(Ordering::Acquire) > 0
-            && self.known.lock().directories.contains_key(&identity);
+        let is_known = self.has(&stat);
         // Anew: it may have changed while others were waited for.
         let before = if is_known {
             Some(Stamp::of(&statx(directory)?))
         } else {
-            None
+            self.is_remote().then(|| Stamp::of(&stat))
         };
+        let is_told = before.is_some() && self.peers.is_some();
         Some(DirectoryChange {
             names: self,
             identity,
             before,
+            told: is_told.then(|| name_changes::begin(identity.inode)),
             _alone: alone,
         })
     }
@@ -269,8 +419,10 @@ impl Known {
 pub(super) struct DirectoryChange<'a> {
     names: &'a KnownNames,
     identity: Identity,
-    /// Of one that is known.
+    /// Of one that this node or another may know.
     before: Option<Stamp>,
+    /// Other nodes may ask for it.
+    told: Option<RwLockReadGuard<'static, ()>>,
     _alone: MutexGuard<'a, ()>,
 }
 
@@ -278,21 +430,22 @@ impl DirectoryChange<'_> {
     /// A name was added or removed: what is known of the directory goes on counting, if it counted
     /// before. What was removed is looked for on disk until the directory is read again.
     pub(super) fn made(self, directory: &OwnedFd, added: Option<&str>) {
-        let (Some(before), Some(after)) = (self.before, statx(directory)) else {
-            return;
-        };
-        let mut known = self.names.known.lock();
-        let Some(entry) = known
-            .directories
-            .get_mut(&self.identity)
-            .filter(|entry| entry.stamp == before)
+        let Some((before, after)) = self
+            .before
+            .and_then(|before| Some((before, statx(directory)?)))
         else {
             return;
         };
-        let is_new = added.is_some_and(|name| entry.hashes.insert(hash(name)));
-        entry.stamp = Stamp::of(&after);
-        entry.until = entry.until.min(Instant::now() + self.names.trust_changing);
-        known.names += usize::from(is_new);
+        let change = NameChange {
+            before: before.digest(),
+            after: Stamp::of(&after).digest(),
+            added: added.map(hash),
+        };
+        if self.told.is_some() {
+            name_changes::record(self.identity.inode, change);
+        }
+        self.names
+            .enter(&mut self.names.known.lock(), self.identity, &[change]);
     }
 }
 
@@ -469,6 +622,77 @@ mod tests {
         }
     }
 
+    /// The other nodes of this test are in this process, and may be silent.
+    #[derive(Debug, Default)]
+    struct Nodes(std::sync::atomic::AtomicBool);
+
+    impl NamePeers for Nodes {
+        fn changes(&self, inode: u64, within: Duration) -> Option<Vec<NameChange>> {
+            let answers = !self.0.load(Ordering::Relaxed);
+            name_changes::recent_name_changes(inode, within + LONG).filter(|_| answers)
+        }
+    }
+
+    /// A node that has read a directory, and a second one that creates names in it.
+    fn two_nodes(nodes: &Arc<Nodes>) -> (Rig, impl Fn(&Rig, &str) + use<>) {
+        let node = || KnownNames {
+            peers: Some(Peers {
+                nodes: nodes.clone(),
+                are_remote: true,
+            }),
+            ..KnownNames::trusting(LONG, LONG)
+        };
+        let (rig, other) = (Rig::new(node(), 1000), node());
+        assert_eq!(rig.finds("missing"), None);
+        let create = move |rig: &Rig, name: &str| {
+            spell(rig.root.as_fd(), &other, &RelPath::parse_smb(name).unwrap()).unwrap();
+            let begun = other.changing(&rig.root).unwrap();
+            rig.foreign(|| {
+                drop(std::fs::remove_file(rig.path(name)));
+                std::fs::write(rig.path(name), b"").unwrap();
+            });
+            begun.made(&rig.root, Some(name));
+        };
+        (rig, create)
+    }
+
+    #[test]
+    fn names_that_two_nodes_create_in_turn_cost_no_reading() {
+        let nodes = Arc::default();
+        let (rig, other_creates) = two_nodes(&nodes);
+        let reads = rig.reads(|| {
+            for n in 0..20 {
+                other_creates(&rig, &format!("theirs {n}"));
+                assert_eq!(rig.finds(&format!("own {n}")), None);
+                rig.create(&format!("own {n}"));
+            }
+        });
+        assert_eq!(reads, 0);
+        other_creates(&rig, "last");
+        assert_eq!(rig.finds("LAST").as_deref(), Some("last"));
+        // A program's change is explained by no node, not even by a later change of one.
+        rig.foreign(|| {
+            drop(std::fs::remove_file(rig.path("local")));
+            std::fs::write(rig.path("local"), b"").unwrap();
+        });
+        other_creates(&rig, "later");
+        assert_eq!(rig.finds("LOCAL").as_deref(), Some("local"));
+        other_creates(&rig, "untold");
+        nodes.0.store(true, Ordering::Relaxed);
+        assert_eq!(rig.finds("UNTOLD").as_deref(), Some("untold"));
+    }
+
+    #[test]
+    fn a_name_that_another_node_creates_during_an_own_change_is_found() {
+        let (rig, other_creates) = two_nodes(&Arc::default());
+        let change = |dir: &Path| {
+            other_creates(&rig, "theirs");
+            std::fs::write(dir.join("own"), b"").unwrap();
+        };
+        rig.own(change, Some("own"));
+        assert_eq!(rig.finds("THEIRS").as_deref(), Some("theirs"));
+    }
+
     #[test]
     fn nothing_counts_for_ever_and_small_directories_are_not_remembered() {
         let rig = Rig::new(KnownNames::trusting(Duration::ZERO, Duration::ZERO), 1000);
@@ -502,7 +726,7 @@ mod tests {
             stat.stx_ino = inode;
             stat
         };
-        let names = |count: usize| Names((0..count as u64).collect());
+        let names = |count: usize| Names((0..count as u64).collect(), Instant::now());
         known.learn(&directory(1), names(NAMES_MAX / 2));
         known.learn(&directory(2), names(NAMES_MAX / 2));
         assert!(

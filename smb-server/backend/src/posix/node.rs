@@ -15,12 +15,13 @@ use rustix::fs::{Gid, Uid};
 use rustix::io::Errno;
 use smb_types::{FileAttributes, FileTime};
 
+use super::attribute_cache::AttributeCache;
 use super::errno::error;
 use super::large::LargeStore;
 use super::lease;
 use super::volumes::{self, SUBVOLUME};
 use crate::dosattrib::{self, DosAttrib};
-use crate::meta::{shown_allocation, visible_attributes};
+use crate::meta::{cluster_of, shown_allocation, visible_attributes};
 use crate::security::decode_posix_acl;
 use crate::xname::{self, VALUE_BYTES_MAX};
 use crate::{
@@ -59,6 +60,7 @@ pub(super) struct Home {
     /// What the file system counts among a file's blocks for its attributes, in bytes.
     pub(super) attribute_bytes: u64,
     pub(super) large: LargeStore,
+    pub(super) attributes: AttributeCache,
     /// The volume id of a snapshot: its files may have device and inode of their origins.
     pub(super) snapshot: Option<u64>,
 }
@@ -107,7 +109,7 @@ impl Node {
 
     pub(super) fn metadata(&self) -> Result<Metadata> {
         let stat = self.statx()?;
-        Ok(self.metadata_of(&stat, self.dosattrib()))
+        Ok(self.metadata_of(&stat, self.dosattrib_at(&stat).unwrap_or_default()))
     }
 
     /// What statx and `user.DOSATTRIB` saw, as a client wants it.
@@ -146,8 +148,18 @@ impl Node {
         self.try_dosattrib().unwrap_or_default()
     }
 
-    pub(super) fn try_dosattrib(&self) -> Result<DosAttrib> {
+    fn try_dosattrib(&self) -> Result<DosAttrib> {
         let value = self.xattr(dosattrib::XATTR_NAME)?;
+        Ok(value.map_or_else(DosAttrib::default, |value| DosAttrib::decode(&value)))
+    }
+
+    /// An attribute after a statx.
+    fn xattr_at(&self, stat: &Statx, name: &'static str) -> Result<Option<Vec<u8>>> {
+        self.home.attributes.get(stat, name, || self.xattr(name))
+    }
+
+    pub(super) fn dosattrib_at(&self, stat: &Statx) -> Result<DosAttrib> {
+        let value = self.xattr_at(stat, dosattrib::XATTR_NAME)?;
         Ok(value.map_or_else(DosAttrib::default, |value| DosAttrib::decode(&value)))
     }
 
@@ -195,13 +207,21 @@ impl Node {
     }
 
     /// What is on disk about the rights to it. `xattr`: where descriptors are kept, if anywhere.
-    pub(super) fn security(&self, xattr: Option<&str>) -> Result<Security> {
+    pub(super) fn security(&self, xattr: Option<&'static str>) -> Result<Security> {
         self.security_of(&self.statx()?, xattr)
     }
 
     /// The same after a statx.
-    pub(super) fn security_of(&self, stat: &Statx, xattr: Option<&str>) -> Result<Security> {
-        let stored = match xattr.map(|xattr| self.xattr(xattr)).transpose()?.flatten() {
+    pub(super) fn security_of(
+        &self,
+        stat: &Statx,
+        xattr: Option<&'static str>,
+    ) -> Result<Security> {
+        let stored = match xattr
+            .map(|xattr| self.xattr_at(stat, xattr))
+            .transpose()?
+            .flatten()
+        {
             None => StoredDescriptor::None,
             Some(value) => {
                 let value = self
@@ -218,9 +238,9 @@ impl Node {
         let kind = kind_of(stat);
         let (mut acl, mut default_acl) = (Vec::new(), Vec::new());
         if stored == StoredDescriptor::None {
-            acl = self.posix_acl(POSIX_ACL)?;
+            acl = self.posix_acl(stat, POSIX_ACL)?;
             if kind == FileKind::Directory {
-                default_acl = self.posix_acl(POSIX_DEFAULT_ACL)?;
+                default_acl = self.posix_acl(stat, POSIX_DEFAULT_ACL)?;
             }
         }
         Ok(Security {
@@ -236,13 +256,12 @@ impl Node {
     }
 
     /// A POSIX access list; empty when there is none, or the file system has no such lists.
-    fn posix_acl(&self, xattr: &str) -> Result<Vec<PosixEntry>> {
-        let value = match self.xattr(xattr) {
-            Ok(value) => value,
-            Err(BackendError::NotSupported { .. }) => None,
-            Err(error) => return Err(error),
+    fn posix_acl(&self, stat: &Statx, xattr: &'static str) -> Result<Vec<PosixEntry>> {
+        let read = || match self.xattr(xattr) {
+            Err(BackendError::NotSupported { .. }) => Ok(None),
+            read => read,
         };
-        let Some(value) = value else {
+        let Some(value) = self.home.attributes.get(stat, xattr, read)? else {
             return Ok(Vec::new());
         };
         // A list that is not understood must not count as none: the bits of the mode alone could
@@ -505,7 +524,7 @@ fn allocation_of(stat: &Statx, attribute_bytes: u64) -> u64 {
     let blocks = stat.stx_blocks.saturating_mul(512);
     let needed = stat
         .stx_size
-        .next_multiple_of(u64::from(stat.stx_blksize.max(1)));
+        .next_multiple_of(cluster_of(stat.stx_blksize.into()).into());
     let without = blocks.saturating_sub(attribute_bytes);
     if without >= needed || blocks < stat.stx_size {
         without

@@ -112,7 +112,7 @@ impl PosixBackend {
 
     /// What is open and was not changed.
     pub(super) fn opened(&self, node: Node, stat: &Statx, path: &RelPath) -> Opened {
-        let metadata = node.metadata_of(stat, node.dosattrib());
+        let metadata = node.metadata_of(stat, node.dosattrib_at(stat).unwrap_or_default());
         Opened {
             file: Arc::new(PosixFile::new(self.shared.clone(), node, stat)),
             action: CreateAction::Opened,
@@ -167,7 +167,7 @@ impl PosixBackend {
         let node = match kind {
             FileKind::File => {
                 let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL;
-                let fd = open_beneath(self.shared.root.as_fd(), path.as_str(), flags, UNFINISHED)
+                let fd = open_beneath(parent.as_fd(), &name, flags, UNFINISHED)
                     .map_err(|e| walk_error("create", path.as_str(), e))?;
                 self.shared.node(fd, path.as_str(), true, true)
             }

@@ -170,10 +170,9 @@ impl PosixBackend {
         kind: FileKind,
         stability: Stability,
     ) -> Result<()> {
-        let path = &self.spelled(path)?;
+        let (node, path) = &self.node(path)?;
         let shown = || path.as_str().to_owned();
         let (parent, name) = self.parent_of(path)?;
-        let (node, _) = self.node(path)?;
         let stat = node.statx()?;
         match (kind, kind_of(&stat)) {
             (FileKind::File, FileKind::Directory) => {
@@ -206,7 +205,7 @@ impl PosixBackend {
         let unlink = || fs::unlinkat(&parent, &*on_disk(&parent, &name), flags);
         let mut removed = unlink();
         if matches!(removed, Err(Errno::NOTEMPTY | Errno::EXIST)) {
-            self.remove_leftovers(&node)?;
+            self.remove_leftovers(node)?;
             removed = unlink();
         }
         removed.map_err(|e| error("unlink", path.as_str(), e))?;

@@ -5,7 +5,7 @@
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, RawDir, ResolveFlags, Statx};
+use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, RawDir, ResolveFlags};
 use rustix::io::Errno;
 
 use super::errno::{error, walk_error};
@@ -115,9 +115,9 @@ fn open_listable(root: BorrowedFd<'_>, directory: &RelPath) -> Result<OwnedFd, E
 /// The same where no link is on the way: ELOOP else.
 pub(super) fn open_listable_straight(
     root: BorrowedFd<'_>,
-    directory: &RelPath,
+    directory: &str,
 ) -> Result<OwnedFd, Errno> {
-    open_resolved(root, directory.as_str(), LISTABLE, Mode::empty(), STRAIGHT)
+    open_resolved(root, directory, LISTABLE, Mode::empty(), STRAIGHT)
 }
 
 /// Finds the spelling of one component after the other.
@@ -169,19 +169,25 @@ pub(super) fn find_in(
     };
     let by_short_name = name::may_be_short(wanted);
     let may_be_mapped = by_short_name || has_stand_ins(wanted);
-    let is_missing = |stat: &Statx| !may_be_mapped && known.lacks(stat, wanted);
+    let mut names = Names::begin();
     let mut stat = look()?;
-    if is_missing(&stat) {
+    if !may_be_mapped && known.lacks(&stat, wanted) {
         return Ok(None);
     }
     // One thread reads it, and no other of this process changes it meanwhile: the others know what
     // it found.
-    let _alone = known.alone(&stat);
-    stat = look()?;
-    if is_missing(&stat) {
-        return Ok(None);
-    }
-    let mut names = Names::default();
+    let alone = known.alone_at_once(&stat).filter(|_| !known.has(&stat));
+    let _alone = if let Some(alone) = alone {
+        alone
+    } else {
+        let alone = known.alone(&stat);
+        names = Names::begin();
+        stat = look()?;
+        if !may_be_mapped && known.is_known_to_lack(&stat, wanted) {
+            return Ok(None);
+        }
+        alone
+    };
     let mut best: Option<String> = None;
     let mut short: Option<String> = None;
     for_each_raw(fd, directory.as_str(), |raw, _| {

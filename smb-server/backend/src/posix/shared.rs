@@ -15,7 +15,7 @@ use super::errno::error;
 use super::marker;
 use super::names::KnownNames;
 use super::node::{Home, Node, STATX, creation_of, kind_of};
-use super::root_file::RootFile;
+use super::node_file::NodeFile;
 use super::stream::OpenStreams;
 use super::update_lock::{UpdateLock, UpdateLocks};
 use super::volumes::Claim;
@@ -38,7 +38,7 @@ pub(super) struct Shared {
     /// The file system says what it has in memory, as far as is known.
     pub(super) tells_at_hand: AtomicBool,
     /// For what the file system cannot do with directories.
-    pub(super) root_file: RootFile,
+    pub(super) node_file: NodeFile,
     pub(super) home: Arc<Home>,
     /// Its snapshots that have open files, by volume id.
     pub(super) snapshots: Mutex<BTreeMap<u64, Weak<Self>>>,
@@ -167,7 +167,7 @@ impl Shared {
     /// Puts the names of a directory on disk, and its attributes; its descriptor may be O_PATH.
     pub(super) fn sync_directory(&self, directory: &OwnedFd, path: &str) -> Result<()> {
         if !self.capabilities.directory_sync {
-            return self.root_file.sync(&self.root);
+            return self.node_file.sync(&self.root);
         }
         let fd = fs::openat(
             directory,
@@ -185,7 +185,7 @@ impl Shared {
             return Ok(());
         }
         if !self.capabilities.directory_sync && kind_of(&node.statx()?) == FileKind::Directory {
-            return self.root_file.sync(&self.root);
+            return self.node_file.sync(&self.root);
         }
         fs::fsync(node.reopen(OFlags::RDONLY)?).map_err(|e| node.error("fsync", e))
     }

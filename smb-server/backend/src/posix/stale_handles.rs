@@ -7,7 +7,9 @@
 use std::sync::Arc;
 
 use rustix::fs::{self, AtFlags, StatxFlags};
+use rustix::io::Errno;
 
+use super::errno::error;
 use super::{Attempt, PosixBackend};
 use crate::{
     Backend, BackendError, BackendFile, Capabilities, CreateArgs, DescriptorStore, Entry, FileKey,
@@ -51,7 +53,22 @@ impl PosixBackend {
                 );
             }
         };
-        until_fresh(refresh, || attempt(Attempt(self)))
+        for path in paths {
+            self.shared.check_not_reserved(path)?;
+        }
+        until_fresh(refresh, || {
+            attempt(Attempt(self)).map_err(|failure| self.unless_mount_is_lost(failure))
+        })
+    }
+
+    /// A stale handle is taken for a missing file in the end, which is wrong if the root is stale.
+    fn unless_mount_is_lost(&self, failure: BackendError) -> BackendError {
+        let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC;
+        if failure.is_stale() && fs::statx(&self.shared.root, "", flags, StatxFlags::MODE).is_err()
+        {
+            return error("statx", failure.path(), Errno::NOTCONN);
+        }
+        failure
     }
 }
 
@@ -66,6 +83,10 @@ impl Backend for PosixBackend {
 
     fn quotas(&self) -> Option<Arc<dyn crate::Quotas>> {
         self.quota_keeper()
+    }
+
+    fn probe_storage(&self) -> crate::StorageProbe {
+        self.shared.node_file.probe(&self.shared.root)
     }
 
     fn volume(&self) -> Result<VolumeInfo> {

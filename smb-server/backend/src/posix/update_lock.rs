@@ -4,9 +4,11 @@
 //! What is locked is a byte of a file of the server's own, in the share's root, which stands for
 //! the file that changes. The users' files are never locked: programs that lock those (`lockf`,
 //! `flock`) may keep the lock for days. A file system without locks between its mounts keeps
-//! changes of one node apart only.
+//! changes of one node apart only. All nodes lock bytes of that one file, so it must never be
+//! replaced.
 
 use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nix::fcntl::{FcntlArg, fcntl};
@@ -16,10 +18,11 @@ use rustix::fs::{self, FlockOperation};
 use rustix::io::Errno;
 
 use super::node::Node;
-use super::root_file::RootFile;
+use super::node_file::open_own;
 use crate::Result;
 use crate::key::fnv1a;
 
+const LOCK_FILE: &str = ".holdfast-volume.lock";
 /// The byte that is locked to find out whether a file system has such locks: the last but one that
 /// a lock can name.
 const TRIED_BYTE: i64 = i64::MAX - 1;
@@ -37,19 +40,56 @@ const PAUSES: (Duration, Duration) = (Duration::from_micros(50), Duration::from_
 pub(super) struct UpdateLocks {
     /// Each serialises the changes of the files that hash to it.
     stripes: [Mutex<()>; STRIPES],
+    /// The lock file, where it is kept open. Threads share the descriptor and so its locks: the
+    /// same byte is always locked under the same mutex.
+    kept: Mutex<Option<Arc<OwnedFd>>>,
 }
 
-/// A file that no other process changes meanwhile. Closing the descriptor lets go.
+/// A file that no other process changes until this is dropped.
 #[derive(Debug)]
 pub(super) struct UpdateLock<'a> {
-    _file: Option<OwnedFd>,
+    /// The lock file and the byte that is locked.
+    held: Option<(Arc<OwnedFd>, i64)>,
     _process: MutexGuard<'a, ()>,
+}
+
+impl Drop for UpdateLock<'_> {
+    fn drop(&mut self) {
+        // Closing the last descriptor unlocks, too. One that cannot unlock has lost its locks.
+        if let Some((file, byte)) = &self.held
+            && Arc::strong_count(file) > 1
+        {
+            let _ = set_lock(file, *byte, libc::F_UNLCK);
+        }
+    }
 }
 
 impl UpdateLocks {
     pub(super) fn new() -> Self {
         Self {
             stripes: std::array::from_fn(|_| Mutex::new(())),
+            kept: Mutex::default(),
+        }
+    }
+
+    /// Keeps the lock file open from now on. To open it for writing would wait for a dead machine
+    /// that had it open; to lock a byte does not.
+    pub(super) fn keep_open(&self, root: &OwnedFd) {
+        *self.kept.lock() = open_own(root, LOCK_FILE).ok().map(Arc::new);
+    }
+
+    /// Locks a byte through the descriptor that is kept, if there is one and it still works.
+    fn lock_kept(&self, byte: i64, until: Instant) -> Result<Option<Arc<OwnedFd>>, Errno> {
+        let Some(file) = self.kept.lock().clone() else {
+            return Ok(None);
+        };
+        match lock(&file, byte, until) {
+            Ok(true) => Ok(Some(file)),
+            Err(Errno::AGAIN) => Err(Errno::AGAIN),
+            Ok(false) | Err(_) => {
+                *self.kept.lock() = None;
+                Ok(None)
+            }
         }
     }
 
@@ -60,15 +100,20 @@ impl UpdateLocks {
     pub(super) fn hold(&self, root: &OwnedFd, node: &Node) -> Result<UpdateLock<'_>> {
         let until = Instant::now() + WAIT_MAX;
         let hash = fnv1a(node.statx()?.stx_ino.to_le_bytes());
-        let stripe = usize::try_from(hash % STRIPES as u64).expect("less than STRIPES");
+        let stripe = usize::try_from((hash >> 2) % STRIPES as u64).expect("less than STRIPES");
         let process = self.stripes[stripe]
             .try_lock_until(until)
             .ok_or_else(|| node.error("lock", Errno::AGAIN))?;
         let byte = i64::try_from(hash >> 2).expect("62 bits");
-        let file = match RootFile::open(root) {
-            Ok(file) => lock(&file, byte, until)
-                .map_err(|errno| node.error("lock", errno))?
-                .then_some(file),
+        let failed = |errno| node.error("lock", errno);
+        if let Some(file) = self.lock_kept(byte, until).map_err(failed)? {
+            return Ok(UpdateLock {
+                held: Some((file, byte)),
+                _process: process,
+            });
+        }
+        let file = match open_own(root, LOCK_FILE) {
+            Ok(file) => lock(&file, byte, until).map_err(failed)?.then_some(file),
             // Without the file this node's own changes are still kept apart.
             Err(
                 Errno::ROFS
@@ -82,7 +127,7 @@ impl UpdateLocks {
             Err(errno) => return Err(node.error("open the lock file", errno)),
         };
         Ok(UpdateLock {
-            _file: file,
+            held: file.map(|file| (Arc::new(file), byte)),
             _process: process,
         })
     }
@@ -119,9 +164,13 @@ pub(super) fn can_lock_whole(directory: &OwnedFd) -> bool {
 }
 
 fn try_lock(file: &OwnedFd, byte: i64) -> Result<(), Errno> {
+    set_lock(file, byte, libc::F_WRLCK)
+}
+
+fn set_lock(file: &OwnedFd, byte: i64, how: i32) -> Result<(), Errno> {
     let kind = |kind: i32| i16::try_from(kind).expect("a small number");
     let lock = libc::flock {
-        l_type: kind(libc::F_WRLCK),
+        l_type: kind(how),
         l_whence: kind(libc::SEEK_SET),
         l_start: byte,
         l_len: 1,

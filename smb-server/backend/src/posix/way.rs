@@ -4,7 +4,7 @@
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::sync::Arc;
 
-use rustix::fs::{self, AtFlags, OFlags};
+use rustix::fs::{self, AtFlags, OFlags, Statx};
 use rustix::io::Errno;
 
 use super::PosixBackend;
@@ -12,9 +12,7 @@ use super::file::PosixFile;
 use super::mapped_names::shown_path;
 use super::node::{Node, STATX};
 use super::resolve::{Resolved, find_in, open_listable_straight, open_straight};
-use crate::{
-    BackendError, BackendFile, FileKind, Metadata, Opened, RelPath, Result, Security, Walk,
-};
+use crate::{BackendError, BackendFile, FileKind, Metadata, RelPath, Result, Security, Walk};
 
 /// The directories on the way to a path, the root first.
 fn above(path: &RelPath) -> Vec<RelPath> {
@@ -30,6 +28,7 @@ impl PosixBackend {
     }
 
     fn walk_with_links(&self, path: &RelPath) -> Result<Walk> {
+        self.shared.check_not_reserved(path)?;
         let mut directories = above(path);
         // A link leads there by another way: the directories on that one count, too.
         // What is not there yet is going to be where its directory is.
@@ -43,58 +42,106 @@ impl PosixBackend {
             .or_else(new)
             .filter(|real| real != path)
         {
+            self.shared.check_not_reserved(&real)?;
             directories.extend(
                 above(&real)
                     .into_iter()
                     .filter(|directory| !path.starts_with(directory)),
             );
         }
-        self.walk_through(path, &directories, None)
+        self.walk_through(path, &directories)
     }
 
-    /// The same with what is there. The usual path has no link and is spelled as on disk: then one
-    /// open says that and finds the file.
+    /// The same with what is there. The usual path has no link and is spelled as on disk: then each
+    /// of its names is looked up once, which is a round trip on network file systems.
     pub(super) fn walk_straight(&self, path: &RelPath) -> Result<Walk> {
-        match self.straight_end(path) {
-            Ok(Some(end)) => self.walk_through(path, &above(path), Some(end)),
-            Err(Errno::NOENT) => match self.respell_straight(path) {
-                Some(Resolved::Missing(_)) => Ok(Walk {
-                    is_missing: true,
-                    ..self.walk_through(path, &above(path), None)?
-                }),
+        let Some((on_the_way, directory, stat)) = self.descend(path) else {
+            return self.walk_with_links(path);
+        };
+        let mut walk = Walk {
+            on_the_way,
+            end: None,
+            is_missing: false,
+            directory: None,
+        };
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+            walk.end = Some(self.opened(directory, &stat, path));
+            return Ok(walk);
+        };
+        match open_straight(directory.fd.as_fd(), name) {
+            Ok(fd) => {
+                let node = self.shared.node(fd, path.as_str(), false, false);
+                let Ok(stat) = node.statx() else {
+                    return self.walk_with_links(path);
+                };
+                walk.end = Some(self.opened(node, &stat, path));
+            }
+            Err(Errno::NOENT) => match self.respell_in(&directory, &parent, name) {
+                Some(Resolved::Missing(_)) => {
+                    walk.is_missing = true;
+                    walk.directory = Some(Arc::new(PosixFile::new(
+                        self.shared.clone(),
+                        directory,
+                        &stat,
+                    )));
+                }
                 // In this spelling its directory need not be read again.
-                Some(Resolved::Found(found)) => self.walk_with_links(&found),
-                None => self.walk_with_links(path),
+                Some(Resolved::Found(found)) => return self.walk_with_links(&found),
+                None => return self.walk_with_links(path),
             },
-            Ok(None) | Err(_) => self.walk_with_links(path),
+            Err(_) => return self.walk_with_links(path),
         }
+        Ok(walk)
     }
 
-    /// Looks for the last name of a path that was not found, if its directory is there as it is
-    /// spelled and no link is on the way.
-    fn respell_straight(&self, path: &RelPath) -> Option<Resolved> {
-        let (parent, name) = (path.parent()?, path.file_name()?);
-        let directory = open_listable_straight(self.shared.root.as_fd(), &parent).ok()?;
-        match find_in(directory.as_fd(), &self.shared.names, &parent, name).ok()? {
+    /// Opens each directory on the way from the one before: gives their rights, and the last one.
+    /// None if one is a link, spelled otherwise, or in trouble.
+    fn descend(&self, path: &RelPath) -> Option<(Vec<Security>, Node, Statx)> {
+        let mut node = self.shared.root_node(false);
+        let (mut stat, mut on_the_way) = (node.statx().ok()?, Vec::new());
+        for directory in above(path) {
+            if let Some(name) = directory.file_name() {
+                // See `directory`.
+                let readable = self.shared.capabilities.silent_close;
+                let open = if readable {
+                    open_listable_straight
+                } else {
+                    open_straight
+                };
+                let fd = open(node.fd.as_fd(), name).ok()?;
+                node = self.shared.node(fd, directory.as_str(), readable, false);
+                stat = node.statx().ok()?;
+            }
+            let security = node.security_of(&stat, self.shared.descriptors.xattr());
+            on_the_way.push(security.ok().filter(|of| of.kind == FileKind::Directory)?);
+        }
+        Some((on_the_way, node, stat))
+    }
+
+    /// Looks for a name that was not found in its directory in this spelling.
+    fn respell_in(&self, directory: &Node, parent: &RelPath, name: &str) -> Option<Resolved> {
+        let own;
+        let listable = if directory.readable {
+            directory.fd.as_fd()
+        } else {
+            own = open_listable_straight(directory.fd.as_fd(), "").ok()?;
+            own.as_fd()
+        };
+        match find_in(listable, &self.shared.names, parent, name).ok()? {
             Some(spelling) => parent.join_again(&spelling).ok().map(Resolved::Found),
-            None => Some(Resolved::Missing(parent)),
+            None => Some(Resolved::Missing(parent.clone())),
         }
     }
 
     /// Reads the rights to directories that lead to a path, its own ones first.
-    fn walk_through(
-        &self,
-        path: &RelPath,
-        directories: &[RelPath],
-        end: Option<Opened>,
-    ) -> Result<Walk> {
+    fn walk_through(&self, path: &RelPath, directories: &[RelPath]) -> Result<Walk> {
         let missing = || BackendError::ParentNotFound {
             path: path.as_str().to_owned(),
         };
-        let parent = end.is_none().then(|| path.parent()).flatten();
+        let parent = path.parent();
         let mut walk = Walk {
             on_the_way: Vec::with_capacity(directories.len()),
-            end,
+            end: None,
             is_missing: false,
             directory: None,
         };
@@ -128,18 +175,6 @@ impl PosixBackend {
         self.node(path).map(|(node, _)| node)
     }
 
-    /// What has a path in this very spelling, if no link is on the way.
-    fn straight_end(&self, path: &RelPath) -> Result<Option<Opened>, Errno> {
-        let node = if path.is_root() {
-            self.shared.root_node(false)
-        } else {
-            let fd = open_straight(self.shared.root.as_fd(), path.as_str())?;
-            self.shared.node(fd, path.as_str(), false, false)
-        };
-        let stat = node.statx().ok();
-        Ok(stat.map(|stat| self.opened(node, &stat, path)))
-    }
-
     /// The metadata of an open file, if this very path leads to it: no descriptor is needed to see
     /// that. Whatever else is there is looked up as any name.
     pub(super) fn seen_again(&self, path: &RelPath, file: &PosixFile) -> Option<Metadata> {
@@ -155,7 +190,7 @@ impl PosixBackend {
         }
         // A file system that goes by paths, as many of FUSE do, knows a descriptor no longer when
         // the name is gone that it was opened by.
-        let attributes = file.node.try_dosattrib().ok()?;
+        let attributes = file.node.dosattrib_at(&stat).ok()?;
         Some(file.node.metadata_of(&stat, attributes))
     }
 

@@ -18,6 +18,10 @@ impl PosixFile {
 
     /// Makes a range read as zeros, and keeps its room: at once where the file system can.
     pub(super) fn clear(&self, range: Range) -> Result<()> {
+        let can = &self.shared.capabilities;
+        if can.holes && !can.reserves_space {
+            return self.punch(range);
+        }
         self.zero(range, FallocateFlags::ZERO_RANGE)
     }
 

@@ -2,6 +2,7 @@
 //! nor which ones there are.
 
 mod btrfs;
+mod cephfs;
 mod copies;
 mod supplement;
 mod zfs;
@@ -13,8 +14,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
-use rustix::fs::{self, AtFlags, Mode};
-
 use super::{
     KnownNames, PosixBackend, UpdateLocks, errno::error, large::LargeStore, marker, node::Home,
     program, shared::Shared, tree,
@@ -24,8 +23,6 @@ pub(super) use supplement::Supplement;
 
 /// In the root of a share: its copies, or btrfs snapshots.
 const SNAPSHOTS: &str = ".holdfast-volume.snapshots";
-/// In every directory of CephFS.
-const CEPH: &str = ".snap";
 /// A program is killed after this time.
 const PROGRAM_MAX: Duration = Duration::from_mins(10);
 
@@ -115,7 +112,7 @@ impl PosixBackend {
         match self.shared.capabilities.kind.as_str() {
             "btrfs" if btrfs::is_subvolume(&self.shared.root) => SnapshotTool::Btrfs,
             "zfs" => SnapshotTool::Zfs,
-            "ceph" | "fuse.ceph-fuse" => SnapshotTool::Ceph,
+            kind if super::ceph::is_cephfs(kind) => SnapshotTool::Ceph,
             _ => SnapshotTool::Copies,
         }
     }
@@ -150,13 +147,7 @@ impl PosixBackend {
                 &mut made,
             )?,
             SnapshotTool::Zfs => made.location = zfs::make(&job.directory, name)?,
-            SnapshotTool::Ceph => {
-                let make = |all| fs::mkdirat(all, name, Mode::RWXU);
-                tree::directory(root, CEPH).and_then(make).map_err(|error| {
-                    io::Error::other(format!("mkdir {CEPH}/{name}: {error}: the share must be on CephFS, and its key needs the flag `s`"))
-                })?;
-                made.location = format!("{CEPH}/{name}");
-            }
+            SnapshotTool::Ceph => made.location = cephfs::make(root, name)?,
             SnapshotTool::Program(path) => {
                 let access = if job.writable { "rw" } else { "ro" };
                 let said =
@@ -190,9 +181,7 @@ impl PosixBackend {
         let done = match &job.tool {
             SnapshotTool::Btrfs => below(SNAPSHOTS).and_then(|all| btrfs::remove(&all, name)),
             SnapshotTool::Copies => below(SNAPSHOTS).and_then(|all| tree::remove(&all, name)),
-            SnapshotTool::Ceph => {
-                below(CEPH).and_then(|all| fs::unlinkat(all, name, AtFlags::REMOVEDIR))
-            }
+            SnapshotTool::Ceph => cephfs::remove(&self.shared.root, name),
             SnapshotTool::Zfs if self.shared.capabilities.kind != "zfs" => Ok(()),
             SnapshotTool::Zfs => return zfs::remove(&job.directory, name),
             SnapshotTool::Program(path) => {
@@ -241,9 +230,10 @@ impl PosixBackend {
             descriptors: share.descriptors,
             capabilities: share.capabilities.clone(),
             tells_at_hand: AtomicBool::new(true),
-            root_file: Default::default(),
+            node_file: Default::default(),
             home: Arc::new(Home {
                 attribute_bytes: share.home.attribute_bytes,
+                attributes: Default::default(),
                 large,
                 snapshot: Some(volume),
             }),

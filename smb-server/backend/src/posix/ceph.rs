@@ -1,0 +1,65 @@
+//! What identifies a CephFS mount to its metadata servers. Runs no program.
+
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+
+use rustix::fs;
+
+use super::node::read_growing;
+use super::{PosixBackend, marker, mounts};
+
+/// A mount of CephFS, by the kernel's client or by ceph-fuse.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CephMount {
+    /// Where it is mounted.
+    pub mount_point: PathBuf,
+    /// The fsid of its cluster and its client id; None where the client does not report them
+    /// (Linux before 5.12).
+    pub session: Option<(String, u64)>,
+}
+
+pub(super) fn is_cephfs(kind: &str) -> bool {
+    matches!(kind, "ceph" | "fuse.ceph-fuse")
+}
+
+impl CephMount {
+    /// The mount that a directory is on, if that is CephFS.
+    #[must_use]
+    pub fn at(directory: &Path) -> Option<Self> {
+        Self::of(&marker::open(directory).ok()?)
+    }
+
+    fn of(root: &OwnedFd) -> Option<Self> {
+        let mount = mounts::of(root).filter(|mount| is_cephfs(&mount.kind))?;
+        let text = |name: &str| {
+            let value = read_growing(|buffer| fs::fgetxattr(root, name, buffer)).ok()?;
+            Some(
+                String::from_utf8(value)
+                    .ok()?
+                    .trim_end_matches('\0')
+                    .to_owned(),
+            )
+        };
+        let client = text("ceph.client_id").and_then(|id| id.strip_prefix("client")?.parse().ok());
+        Some(Self {
+            mount_point: mount.point,
+            session: text("ceph.cluster_fsid").zip(client),
+        })
+    }
+}
+
+impl PosixBackend {
+    /// The mount that the share is on, if that is CephFS.
+    #[must_use]
+    pub fn ceph_mount(&self) -> Option<CephMount> {
+        let shared = &self.shared;
+        is_cephfs(&shared.capabilities.kind).then(|| CephMount::of(&shared.root))?
+    }
+}
+
+/// Tells whether a path is on a CephFS mount that has lost its session. ceph-fuse then reports
+/// every name as missing, its own mount point included.
+pub(super) fn is_evicted(path: &Path) -> bool {
+    mounts::containing(path)
+        .is_some_and(|mount| is_cephfs(&mount.kind) && fs::stat(&mount.point).is_err())
+}

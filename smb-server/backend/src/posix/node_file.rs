@@ -1,0 +1,119 @@
+//! A file in the root of a share that only one node uses, so that no dead machine has rights on it.
+//!
+//! Writing it shows whether the storage answers, whatever single files wait. On shared storage its
+//! node keeps it open: that descriptor dies with all others of the mount, and a question about the
+//! file has to be answered by that node's mount. Clients cannot speak its name.
+
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use rustix::fs::{self, AtFlags, Mode, OFlags, StatxFlags};
+use rustix::io::Errno;
+
+use super::errno::error;
+use super::marker;
+use super::resolve::open_beneath;
+use crate::name::MARKER;
+use crate::{BackendError, Result, StorageProbe};
+
+/// Its size goes round below this.
+const SIZES: u64 = 4096;
+
+/// The file of one node in one share.
+#[derive(Debug, Default)]
+pub(super) struct NodeFile {
+    node: u64,
+    kept: Option<OwnedFd>,
+    syncs: AtomicU64,
+}
+
+/// Opens a file of the server's own in the root, and creates it if it is missing.
+pub(super) fn open_own(root: &OwnedFd, name: &str) -> Result<OwnedFd, Errno> {
+    let open = |flags, mode| open_beneath(root.as_fd(), name, flags | OFlags::NOFOLLOW, mode);
+    // What may create waits for those that make or remove another name in the root.
+    match open(OFlags::RDWR, Mode::empty()) {
+        Err(Errno::NOENT) => open(OFlags::RDWR | OFlags::CREATE, Mode::RUSR | Mode::WUSR),
+        done => done,
+    }
+}
+
+fn name_of(node: u64) -> String {
+    format!("{MARKER}.node.{node}")
+}
+
+impl NodeFile {
+    /// `keep`: opens it now and keeps it open, unless the share cannot be written.
+    pub(super) fn new(root: &OwnedFd, node: u64, keep: bool) -> Self {
+        Self {
+            node,
+            kept: keep.then(|| open_own(root, &name_of(node)).ok()).flatten(),
+            syncs: AtomicU64::new(0),
+        }
+    }
+
+    fn with<R>(&self, root: &OwnedFd, work: impl Fn(&OwnedFd) -> Result<R, Errno>) -> Result<R> {
+        let name = name_of(self.node);
+        match &self.kept {
+            Some(file) => work(file),
+            None => open_own(root, &name).and_then(|file| work(&file)),
+        }
+        // An open file has no name to miss.
+        .map_err(|errno| {
+            if errno == Errno::NOENT {
+                Errno::STALE
+            } else {
+                errno
+            }
+        })
+        .map_err(|errno| error("sync", &name, errno))
+    }
+
+    /// Puts everything on disk that was changed before, names included. A journal keeps its order:
+    /// what is synced takes along what is older. The size changes each time, so that there is
+    /// something to sync.
+    pub(super) fn sync(&self, root: &OwnedFd) -> Result<()> {
+        let size = self.syncs.fetch_add(1, Ordering::Relaxed) % SIZES + 1;
+        self.with(root, |file| {
+            fs::ftruncate(file, size)?;
+            fs::fsync(file)
+        })
+    }
+
+    /// Writes to the storage, past every cache. Does not return while the storage hangs.
+    pub(super) fn probe(&self, root: &OwnedFd) -> StorageProbe {
+        let written = self.with(root, |file| {
+            rustix::io::pwrite(file, b"\n", 0)?;
+            fs::fsync(file)
+        });
+        match written {
+            Ok(()) => StorageProbe::Answers,
+            Err(BackendError::Io { .. }) if self.kept.is_some() => StorageProbe::DescriptorsLost,
+            Err(_) => StorageProbe::Unknown,
+        }
+    }
+}
+
+/// [`crate::Backend::probe_storage`] for a share that is not open. Nothing is written into a
+/// directory without a marker.
+#[must_use]
+pub fn probe_storage_at(directory: &Path, node: u64) -> StorageProbe {
+    match marker::open(directory) {
+        Ok(root) if matches!(marker::read(&root), Ok(Some(_))) => {
+            NodeFile::new(&root, node, false).probe(&root)
+        }
+        Ok(_) | Err(_) => StorageProbe::Unknown,
+    }
+}
+
+/// Returns when another node's mount of CephFS has answered, or has lost its session: the size of a
+/// file that it had open for writing is known only then.
+pub fn wait_for_mount_of(directory: &Path, node: u64) {
+    // Any answer does, an error too.
+    let _ = fs::statx(
+        fs::CWD,
+        directory.join(name_of(node)),
+        AtFlags::STATX_FORCE_SYNC | AtFlags::SYMLINK_NOFOLLOW,
+        StatxFlags::SIZE | StatxFlags::MTIME,
+    );
+}

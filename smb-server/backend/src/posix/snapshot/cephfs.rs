@@ -1,0 +1,67 @@
+//! Snapshots of CephFS: a directory in `.snap`.
+//!
+//! Below a subvolume Ceph takes snapshots of the subvolume's root only. Every directory below shows
+//! such a snapshot as `.snap/_NAME_INODE`, with the inode number of that root.
+
+use std::io;
+use std::os::fd::OwnedFd;
+
+use rustix::fs::{self, AtFlags, Mode, OFlags};
+use rustix::io::Errno;
+
+use super::super::tree;
+
+/// In every directory of CephFS.
+const SNAP: &str = ".snap";
+
+/// The share's root and the directories above it on the same mount, with their inode numbers.
+fn upwards(root: &OwnedFd) -> impl Iterator<Item = (OwnedFd, u64)> {
+    let open = |below: &OwnedFd, name: &str| {
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        let directory = fs::openat(below, name, flags, Mode::empty()).ok()?;
+        let stat = fs::fstat(&directory).ok()?;
+        Some((directory, stat))
+    };
+    let above = move |(below, was): &(OwnedFd, fs::Stat)| {
+        open(below, "..").filter(|(_, is)| is.st_dev == was.st_dev && is.st_ino != was.st_ino)
+    };
+    std::iter::successors(open(root, "."), above).map(|(directory, stat)| (directory, stat.st_ino))
+}
+
+/// Takes a snapshot; returns where the share's root shows it.
+pub(super) fn make(root: &OwnedFd, name: &str) -> io::Result<String> {
+    let mut failure = Errno::NOENT;
+    for (depth, (directory, inode)) in upwards(root).enumerate() {
+        match tree::directory(&directory, SNAP).and_then(|all| fs::mkdirat(all, name, Mode::RWXU)) {
+            Ok(()) if depth == 0 => return Ok(format!("{SNAP}/{name}")),
+            Ok(()) => return Ok(format!("{SNAP}/_{name}_{inode}")),
+            Err(errno) => failure = errno,
+        }
+        if failure != Errno::PERM {
+            break;
+        }
+    }
+    let remedy = match failure {
+        Errno::MLINK => {
+            "Ceph's limit of snapshots in one directory is reached (mds_max_snaps_per_dir, 100 by default): remove some"
+        }
+        Errno::PERM | Errno::ACCESS => {
+            "the CephFS key needs the flag `s`, and the file system `allow_new_snaps`. Below a subvolume, mount the subvolume's own directory, not the UUID directory in it"
+        }
+        _ => "the share must be on CephFS",
+    };
+    Err(io::Error::other(format!(
+        "mkdir {SNAP}/{name}: {failure}: {remedy}"
+    )))
+}
+
+/// Removes a snapshot from the directory that it was taken of.
+pub(super) fn remove(root: &OwnedFd, name: &str) -> Result<(), Errno> {
+    for (directory, _) in upwards(root) {
+        let all = tree::directory(&directory, SNAP)?;
+        if tree::found(fs::statat(&all, name, AtFlags::SYMLINK_NOFOLLOW))?.is_some() {
+            return fs::unlinkat(all, name, AtFlags::REMOVEDIR);
+        }
+    }
+    Err(Errno::NOENT)
+}
