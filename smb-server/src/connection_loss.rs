@@ -171,6 +171,16 @@ pub fn clients_of_share(server: &Server, share: ShareId) -> BTreeSet<IpAddr> {
         .collect()
 }
 
+/// Tells whether a session's client would reclaim its handles in a share after a disconnect.
+pub(crate) fn keeps_handles(session: &Session, share: ShareId) -> bool {
+    let is_promised = |open: &Arc<Open>| {
+        open.tree.share.share_id == share
+            && (open.is_durable || open.is_resilient.load(std::sync::atomic::Ordering::Acquire))
+    };
+    let is_ca = |tree: &Arc<TreeConnect>| tree.share.share_id == share && tree.share.is_ca;
+    session.trees().iter().any(is_ca) || session.opens().iter().any(is_promised)
+}
+
 /// Ends all use of a share whose file system is gone or was remounted; returns the clients'
 /// addresses.
 ///
@@ -193,11 +203,7 @@ pub fn drop_share(server: &Arc<Server>, share: ShareId) -> BTreeSet<IpAddr> {
             .channel_connections()
             .into_iter()
             .filter_map(|id| server.connection(id));
-        let is_promised = |open: &Arc<Open>| {
-            open.tree.share.share_id == share
-                && (open.is_durable || open.is_resilient.load(std::sync::atomic::Ordering::Acquire))
-        };
-        if trees.iter().any(|tree| tree.share.is_ca) || session.opens().iter().any(is_promised) {
+        if keeps_handles(&session, share) {
             for connection in connections {
                 connection.disconnect(Disconnect::because(
                     "a share that the client uses is not served at this node any more",

@@ -310,7 +310,7 @@ async fn a_file_of_fixed_size_keeps_its_room() {
     trim.encode(&mut trimmed);
     for (ctl_code, input) in [
         (code::SET_ZERO_DATA, zero.to_bytes()),
-        (code::FILE_LEVEL_TRIM, trimmed),
+        (code::FILE_LEVEL_TRIM, trimmed.clone()),
     ] {
         let (status, _) = ioctl(&mut client, ctl_code, id, input, 64).await;
         assert_eq!(status, NtStatus::SUCCESS);
@@ -318,6 +318,17 @@ async fn a_file_of_fixed_size_keeps_its_room() {
         let taken = std::os::unix::fs::MetadataExt::blocks(&file) * 512;
         assert!(taken >= SIZE, "{ctl_code:#x} leaves {taken} bytes");
     }
+    let share = smb_server::StoreExt::with_state(&*rig.store, |state| {
+        state.share_by_name("plain").unwrap().id
+    });
+    let trim_all = persistence_model::ShareOption::TrimAll;
+    rig.store.apply(&persistence_model::Command::ShareOptionSet(
+        share, trim_all, true,
+    ));
+    let (status, _) = ioctl(&mut client, code::FILE_LEVEL_TRIM, id, trimmed, 64).await;
+    let file = std::fs::metadata(directory.path().join("disk.vhdx")).unwrap();
+    assert_eq!(status, NtStatus::SUCCESS);
+    assert!(std::os::unix::fs::MetadataExt::blocks(&file) * 512 < SIZE / 2);
 }
 
 // MS-FSA 2.1.4.17

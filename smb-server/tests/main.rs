@@ -18,6 +18,7 @@ mod rig;
 mod sealing;
 mod session;
 mod share_health;
+mod shared_storage;
 mod silent;
 mod tree_connect;
 mod vanished;

@@ -241,6 +241,11 @@ impl Names {
         &self.capabilities
     }
 
+    /// See [`Backend::probe_storage`].
+    pub(crate) fn probe_storage(&self) -> smb_backend::StorageProbe {
+        self.backend.probe_storage()
+    }
+
     /// Where security descriptors are kept.
     pub(crate) fn descriptor_store(&self) -> DescriptorStore {
         self.backend.descriptor_store()

@@ -6,7 +6,7 @@ use std::{pin::pin, time::Duration};
 use smb_proto::{Command, HEADER_SIZE};
 use smb_types::NtStatus;
 
-use super::{RequestContext, dispatch};
+use super::{RequestContext, dispatch, handle_timeouts, storage_error};
 use crate::{
     error::Refusal,
     executor,
@@ -67,7 +67,10 @@ pub(super) async fn carry_out(ctx: &mut RequestContext) -> Result<Response, Refu
         Some(slot) => slot,
         None => wait_for_slot(ctx, &io).await?,
     };
-    let handler = pin!(dispatch(ctx));
+    let handler = pin!(async {
+        let answer = dispatch(ctx).await;
+        answer.map_err(|refusal| storage_error::judge(ctx, refusal))
+    });
     io.run(slot, handler).await
 }
 
@@ -75,6 +78,11 @@ pub(super) async fn carry_out(ctx: &mut RequestContext) -> Result<Response, Refu
 /// connection's other requests go on, and the client hears that this one is pending.
 async fn wait_for_slot<'a>(ctx: &mut RequestContext, io: &'a ShareIo) -> Result<Slot<'a>, Refusal> {
     let mut slot = pin!(io.slot());
+    let may_reclaim = ctx
+        .tree
+        .as_ref()
+        .filter(|_| ctx.header.command == Command::Create);
+    let _held = may_reclaim.map(|tree| handle_timeouts::hold(ctx, tree.share.share_id, None));
     let whole = ctx.server.config.share_wait;
     let short = SLOT_WAIT_SHORT.min(whole);
     if let Ok(slot) = tokio::time::timeout(short, &mut slot).await {

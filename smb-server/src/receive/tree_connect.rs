@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
-use persistence_model::{Node, NodeState};
+use persistence_model::{Node, NodeState, ShareTrouble};
 use smb_proto::message::{
     error_response::{ERROR_ID_SHARE_REDIRECT, REDIRECT_ADDRESSES_MAX, ShareRedirect},
     negotiate::Capabilities,
@@ -13,7 +13,7 @@ use smb_proto::message::{
 };
 use smb_types::{AccessMask, Dialect, NtStatus};
 
-use super::RequestContext;
+use super::{RequestContext, handle_timeouts};
 use crate::{
     error::Refusal,
     limits::Limit,
@@ -67,7 +67,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     // Before 3.1.1 the field is reserved.
     let may_redirect = ctx.negotiated().dialect == Dialect::Smb311
         && request.flags.contains(TreeConnectFlags::REDIRECT_TO_OWNER);
-    let share = match ctx.server.share(request.share_name()).await {
+    let share = match open_share(ctx, request.share_name()).await {
         Err(refusal) if may_redirect => {
             return Err(elsewhere(&ctx.server, request.share_name()).unwrap_or(refusal));
         }
@@ -137,6 +137,24 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     // Related requests go on with the tree; this response itself need not be encrypted for it.
     ctx.chain.tree = Some(tree);
     Ok(reply)
+}
+
+/// Finds the share. A client that its storage keeps out cannot reclaim its handles, so they do not
+/// time out meanwhile.
+async fn open_share(ctx: &RequestContext, name: &str) -> Result<Arc<Share>, Refusal> {
+    let server = &ctx.server;
+    let with_handles_away = server.store.with_state(|state| {
+        let share = state.share_by_name(name)?;
+        (state.detached_count() > 0).then_some(share.id)
+    });
+    let Some(id) = with_handles_away else {
+        return server.share(name).await;
+    };
+    let _held = handle_timeouts::hold(ctx, id, None);
+    if server.share_health.trouble(id) == Some(ShareTrouble::Hung) {
+        handle_timeouts::extend(server, ctx.session()?.session_id, id, None).await;
+    }
+    server.share(name).await
 }
 
 /// What the share demands, and how it lists.

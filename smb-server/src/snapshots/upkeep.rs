@@ -148,6 +148,10 @@ async fn make(
     places: &Semaphore,
 ) -> Result<(), SnapshotError> {
     let _place = places.acquire().await;
+    let over_limit = |state: &State| Some(state.snapshots_of(share)?.over_cephfs_limit());
+    for time_s in server.store.with_state(over_limit).unwrap_or_default() {
+        change(server, share, SnapshotCommand::Remove(time_s)).await?;
+    }
     let (_, task) = begin(server, share, SnapshotOrigin::Schedule, CACHE_WAIT).await?;
     task.await
         .map_err(|error| SnapshotError::Unavailable(error.to_string()))

@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use persistence_model::{FileKey, NameClaim, ShareId};
-use smb_backend::{Capabilities, DescriptorStore};
+use smb_backend::{Capabilities, DescriptorStore, StorageProbe};
 
 use super::share_io::ShareIo;
 use crate::access::{Names, Reached, ShareRules};
@@ -82,6 +82,19 @@ impl Share {
     #[must_use]
     pub fn capabilities(&self) -> Option<Capabilities> {
         self.names().map(|names| names.capabilities().clone())
+    }
+
+    /// Tells whether its file system is one that other machines use, too.
+    pub(crate) fn is_on_shared_storage(&self) -> bool {
+        self.names()
+            .is_some_and(|names| names.capabilities().shared)
+    }
+
+    /// Finds out whether its storage answers; does not return while that hangs.
+    #[must_use]
+    pub fn probe_storage(&self) -> StorageProbe {
+        self.names()
+            .map_or(StorageProbe::Unknown, |names| names.probe_storage())
     }
 
     /// What the share itself allows.

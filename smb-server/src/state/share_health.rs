@@ -16,6 +16,8 @@ struct Entry {
     trouble: Option<ShareTrouble>,
     /// A deletion could not be carried out here: another node must be assigned.
     needs_handover: bool,
+    /// A request has found its descriptors dead.
+    needs_probe: bool,
 }
 
 /// Health of all shares at this node. A share without an entry is healthy.
@@ -69,6 +71,20 @@ impl ShareHealth {
             .lock()
             .get_mut(&share)
             .is_some_and(|entry| std::mem::take(&mut entry.needs_handover))
+    }
+
+    /// Requests a check that also writes to the share's storage.
+    pub(crate) fn request_probe_of(&self, share: ShareId) {
+        self.shares.lock().entry(share).or_default().needs_probe = true;
+        self.request_check_of(share);
+    }
+
+    /// Takes the request for such a check, if there is one.
+    pub fn take_probe_request(&self, share: ShareId) -> bool {
+        self.shares
+            .lock()
+            .get_mut(&share)
+            .is_some_and(|entry| std::mem::take(&mut entry.needs_probe))
     }
 
     /// Removes a deleted share.

@@ -135,6 +135,8 @@ impl ShareIos {
 pub struct ShareIo {
     name: String,
     slots: Semaphore,
+    /// Reclaims may take half of the slots: all of them may wait for one dead machine.
+    pub(crate) reclaims: Semaphore,
     /// Per slot: microseconds from `epoch` until its call began, plus one; 0 while it is free.
     begun: Box<[AtomicU64]>,
     epoch: Instant,
@@ -207,6 +209,7 @@ impl ShareIo {
         Self {
             name: name.to_owned(),
             slots: Semaphore::new(calls_max),
+            reclaims: Semaphore::new(calls_max.div_ceil(2)),
             begun: (0..calls_max).map(|_| AtomicU64::new(0)).collect(),
             epoch: Instant::now(),
             waiting: AtomicUsize::new(0),
@@ -398,7 +401,7 @@ impl ShareIo {
                 share,
                 seconds,
                 under_way,
-                "the file system of a share hangs at this node: look at its mount and its disks; other shares are served, and this one again when the call returns"
+                "a call to the file system of a share hangs at this node: the storage is unavailable, or it waits for a dead machine that had the file open"
             ),
             (Some(before), None) => {
                 let seconds = now.saturating_duration_since(before).as_secs();

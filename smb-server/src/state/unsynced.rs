@@ -67,6 +67,14 @@ pub struct Unsynced {
 }
 
 impl Unsynced {
+    /// Tells whether everything that was written is known to be on stable storage.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        [&self.written, &self.in_doubt, &self.lost]
+            .iter()
+            .all(|ranges| ranges.0.is_empty())
+    }
+
     /// These bytes were written, but for all that is known only to a cache.
     pub fn wrote(&mut self, offset: u64, length: u64) {
         let end = offset.saturating_add(length);

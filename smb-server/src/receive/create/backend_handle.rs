@@ -190,6 +190,14 @@ pub(super) fn open_recorded(
     find_recorded(share, record)?.ok_or(NOT_VISIBLE)
 }
 
+/// Tells whether the file of an open can be opened again.
+pub(crate) fn is_still_there(server: &Server, open: &Open) -> bool {
+    let record = server
+        .store
+        .with_state(|state| state.open(open.open_id).cloned());
+    record.is_some_and(|record| matches!(find_recorded(&open.tree.share, &record), Ok(Some(_))))
+}
+
 const NOT_VISIBLE: Refusal = Refusal::new(
     NtStatus::FILE_NOT_AVAILABLE,
     "the file of the open is not visible at this node now",

@@ -17,6 +17,8 @@ pub(crate) mod target;
 mod target_file;
 mod version;
 
+pub(crate) use backend_handle::is_still_there;
+
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};

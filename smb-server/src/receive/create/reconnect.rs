@@ -3,11 +3,14 @@
 //! The record says whether it may have it; this opens the file again and never lets a file system
 //! error cost the record.
 
+use std::sync::Arc;
+
 use persistence_model::{
     Command, DurableGrant, Grant, LeaseGrant, Open as Record, OpenId, Outcome, ReclaimKind,
     ReclaimLease, ReclaimRequest, State,
 };
 use smb_types::{CreateAction, NtStatus};
+use tokio::sync::SemaphorePermit;
 
 use super::{
     backend_handle::{self, BackendHandle},
@@ -19,10 +22,11 @@ use crate::{
     blocking::blocking,
     error::Refusal,
     receive::{
-        RequestContext,
+        RequestContext, handle_timeouts,
         wait::{Freed, Holder, wait_for_holder},
     },
     send::Response,
+    state::Share,
     store::StoreExt as _,
 };
 
@@ -35,10 +39,14 @@ pub(super) async fn reconnect(
     params: &CreateParams,
     reconnect: Reconnect,
 ) -> Result<Response, Refusal> {
+    let share = Arc::clone(&ctx.tree()?.share);
+    let _held = handle_timeouts::hold(ctx, share.share_id, Some(OpenId(reconnect.persistent)));
     loop {
+        let turn = take_turn(ctx, &share, reconnect).await?;
         // The file is opened first: an error of the file system then leaves the record as it is,
         // for the next try.
         let prepared = prepare(ctx, reconnect)?;
+        drop(turn);
         let command = Command::ReclaimOpen(Box::new(request(ctx, params, reconnect)?));
         tracing::trace!(?command, "reconnect");
         match ctx.server.propose(command).await? {
@@ -99,6 +107,34 @@ pub(super) async fn reconnect(
                 ));
             }
         }
+    }
+}
+
+/// On shared storage the file of a dead node's handle may not open for a minute or more. The client
+/// hears that its request is pending, and only some reclaims wait in the file system at once.
+async fn take_turn<'a>(
+    ctx: &mut RequestContext,
+    share: &'a Share,
+    reconnect: Reconnect,
+) -> Result<Option<SemaphorePermit<'a>>, Refusal> {
+    let Some(io) = share.io.as_ref().filter(|_| share.is_on_shared_storage()) else {
+        return Ok(None);
+    };
+    let own = ctx.server.store.node();
+    let was_elsewhere = ctx.server.store.with_state(|state| {
+        let away = state.open(OpenId(reconnect.persistent))?.away.as_ref()?;
+        Some(away.node != own)
+    });
+    if was_elsewhere == Some(true) {
+        ctx.go_async().await?;
+    }
+    let cancelled = ctx.cancelled();
+    match cancelled.run_until_cancelled(io.reclaims.acquire()).await {
+        Some(turn) => Ok(turn.ok()),
+        None => Err(Refusal::new(
+            NtStatus::CANCELLED,
+            "cancelled while it waited",
+        )),
     }
 }
 

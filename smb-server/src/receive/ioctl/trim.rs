@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use persistence_model::IoKind;
+use persistence_model::{IoKind, ShareOption, State};
 use smb_backend::{Range, Stability};
 use smb_proto::{
     fsctl::{TrimRequest, TrimResponse},
@@ -21,9 +21,21 @@ use crate::{
         io::{self, Touch},
     },
     state::Open,
+    store::StoreExt as _,
 };
 
-/// Frees the ranges of a sparse file.
+/// Tells whether files that are not sparse give their disk space back, too.
+// deviation: where the file system reserves no space, a file has none to keep.
+fn frees_all_files(ctx: &RequestContext, open: &Open) -> bool {
+    let share = &open.tree.share;
+    let Some(can) = share.names().map(|names| names.capabilities()) else {
+        return false;
+    };
+    let is_chosen = |state: &State| state.share_has(share.share_id, ShareOption::TrimAll);
+    can.holes && (!can.reserves_space || ctx.server.store.with_state(is_chosen))
+}
+
+/// Frees the ranges of a file.
 pub(super) async fn trim(
     ctx: &mut RequestContext,
     open: &Arc<Open>,
@@ -39,9 +51,10 @@ pub(super) async fn trim(
     let file = open.file_with(AccessMask::WRITE_DATA)?;
     // MS-FSA 2.1.5.10.6
     // A file that is not sparse keeps its room, as a virtual disk of fixed size must.
-    let is_sparse = blocking(|| file.metadata())?
-        .attributes
-        .contains(FileAttributes::SPARSE_FILE);
+    let frees = frees_all_files(ctx, open)
+        || blocking(|| file.metadata())?
+            .attributes
+            .contains(FileAttributes::SPARSE_FILE);
     let mut done = 0;
     for range in &input.ranges {
         if range.offset.checked_add(range.length).is_none() {
@@ -57,7 +70,7 @@ pub(super) async fn trim(
             }),
         )
         .await?;
-        if is_sparse {
+        if frees {
             blocking(|| {
                 change_data(&ctx.server, open, file, || {
                     Ok(file.zero_range(Range {

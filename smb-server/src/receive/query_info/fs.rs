@@ -184,7 +184,7 @@ fn sectors(volume: &VolumeInfo) -> FileFsSectorSizeInformation {
     FileFsSectorSizeInformation {
         logical_bytes_per_sector: volume.sector_bytes,
         physical_bytes_per_sector_for_atomicity: volume.sector_bytes,
-        physical_bytes_per_sector_for_performance: volume.cluster_bytes,
+        physical_bytes_per_sector_for_performance: volume.sector_bytes,
         effective_physical_bytes_per_sector_for_atomicity: volume.sector_bytes,
         flags: SECTOR_FLAGS,
         byte_offset_for_sector_alignment: 0,

@@ -1,0 +1,64 @@
+//! A request has failed on shared storage: was it the file, or only this node's way to it?
+//!
+//! File descriptors die while their mount lives when a CephFS client is evicted and reconnects, or
+//! an NFS server forgets its file handles. The client is then disconnected instead of being given
+//! the error: it reclaims its handles, which opens the files again, and repeats the request.
+
+use std::sync::Arc;
+
+use smb_backend::StorageProbe;
+use smb_types::NtStatus;
+
+use super::{RequestContext, create::is_still_there};
+use crate::{blocking::waiting, connection_loss, error::Refusal, state::Share};
+
+const RECONNECT: Refusal = Refusal::new(
+    NtStatus::CONNECTION_DISCONNECTED,
+    "the file descriptors of the client's handles are dead: it has to reclaim them",
+);
+
+/// What the client gets for a request that was refused.
+pub(super) fn judge(ctx: &RequestContext, refusal: Refusal) -> Refusal {
+    let may_be_lost = [
+        NtStatus::IO_DEVICE_ERROR,
+        NtStatus::FILE_INVALID,
+        NtStatus::VOLUME_DISMOUNTED,
+    ];
+    let (Some(tree), Some(session)) = (&ctx.tree, &ctx.session) else {
+        return refusal;
+    };
+    let share = &tree.share;
+    if !may_be_lost.contains(&refusal.status) || !share.is_on_shared_storage() {
+        return refusal;
+    }
+    let file_id = *ctx.request.file_id.lock();
+    let open = file_id.and_then(|id| session.open(id));
+    // Lost data must be reported, whatever becomes of the handle.
+    let is_lossless = open
+        .as_ref()
+        .is_none_or(|open| open.unsynced.lock().is_empty());
+    let can_reclaim = is_lossless && connection_loss::keeps_handles(session, share.share_id);
+    let is_dead = is_mount_lost(ctx, share)
+        || (can_reclaim
+            && refusal.status == NtStatus::FILE_INVALID
+            && open.is_some_and(|open| is_still_there(&ctx.server, &open)));
+    if is_dead && can_reclaim {
+        RECONNECT
+    } else {
+        refusal
+    }
+}
+
+/// Tells whether all descriptors of a share are dead, and closes the share then.
+fn is_mount_lost(ctx: &RequestContext, share: &Arc<Share>) -> bool {
+    let server = &ctx.server;
+    if !server.is_in_use(share) {
+        return true;
+    }
+    if waiting(|| share.probe_storage()) != StorageProbe::DescriptorsLost {
+        return false;
+    }
+    // The share's monitor disconnects the other clients; this request is answered first.
+    server.share_health.request_probe_of(share.share_id);
+    true
+}
