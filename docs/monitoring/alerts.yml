@@ -16,6 +16,12 @@ groups:
         annotations:
           summary: '{{ $value }} nodes are down'
           description: '`holdfast status` names them. A second failure can stop the cluster.'
+      - alert: HoldfastFenceFailed
+        expr: 'max by (job) (holdfast_nodes_fence_failed) > 0'
+        labels: { severity: critical }
+        annotations:
+          summary: 'a silent node cannot be fenced: its handles and floating IPs are blocked'
+          description: 'Repair the fence, or switch the machine off and run `holdfast node confirm-dead`.'
       - alert: HoldfastNoLeader
         expr: 'sum by (job) (holdfast_leads) == 0'
         for: 30s

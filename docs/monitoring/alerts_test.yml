@@ -150,3 +150,10 @@ tests:
       - expr: 'count(ALERTS{alertname="HoldfastRecordsLost",alertstate="firing"}) or vector(0)'
         eval_time: 15m
         exp_samples: [{ labels: '{}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_nodes_fence_failed{instance="fs1:8450",job="holdfast"}', values: '1x20' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="HoldfastFenceFailed",alertstate="firing"}) or vector(0)'
+        eval_time: 1m
+        exp_samples: [{ labels: '{}', value: 1 }]

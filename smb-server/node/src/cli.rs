@@ -115,6 +115,13 @@ pub enum Command {
     /// started by the node
     #[command(hide = true)]
     KeepAddresses(crate::addresses::keep::KeepArgs),
+    /// Evicts the CephFS sessions of a silent node: run by the packaged fence script `ceph`
+    #[command(hide = true)]
+    EvictCeph {
+        /// Only check that eviction works
+        #[arg(long)]
+        check: bool,
+    },
     /// Writes manual pages, completions and an example configuration: for packages
     #[command(hide = true)]
     Manual(crate::command::manual::ManualArgs),

@@ -33,9 +33,10 @@ use crate::{
     bind::bind,
     cluster_view::{Carrier, Records},
     config::Config,
-    data_dir, descriptors, discovery,
+    data_dir, descriptors, discovery, disk_space,
     domain::DomainLink,
     exit::{DATA, Failure, NO_INPUT, UNAVAILABLE},
+    fence::{self, Fencer},
     hooks::{Hooks, NodeName},
     identity,
     kerberos::{self, Keytab, ServiceKeys},
@@ -97,6 +98,7 @@ pub async fn serve(file: PathBuf, watch_stdin: bool, refill: bool) -> Result<(),
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
     let services = Services {
         config: Arc::clone(&config),
+        fencer: Fencer::install(&store, config.fence()),
         store: store.clone(),
         keytab,
         faults,
@@ -120,13 +122,17 @@ pub async fn serve(file: PathBuf, watch_stdin: bool, refill: bool) -> Result<(),
     // Clients are let go first, so that they move while this node can still say where to.
     stop.cancel();
     tasks.close();
+    wait_for_connections(&tasks).await;
+    store.shutdown().await;
+    hand_over(&config.data_dir);
+    why
+}
+
+async fn wait_for_connections(tasks: &TaskTracker) {
     let drained = tokio::time::timeout(Duration::from_secs(5), tasks.wait()).await;
     if drained.is_err() {
         tracing::warn!("connections still open at shutdown: they were cut");
     }
-    store.shutdown().await;
-    hand_over(&config.data_dir);
-    why
 }
 
 fn former_stay(error: &std::io::Error) -> Failure {
@@ -159,6 +165,7 @@ fn hand_over(dir: &Path) {
 struct Services {
     config: Arc<Config>,
     store: Store,
+    fencer: Arc<Fencer>,
     keytab: Option<Keytab>,
     faults: Option<Faults>,
     metrics: PrometheusHandle,
@@ -203,6 +210,7 @@ impl Services {
             &smb_listeners,
             &observer,
             &self.audit,
+            &self.fencer,
         );
         tasks.spawn(Arc::clone(&observer).run(stop.clone()));
         let parts = smb_service::Parts {
@@ -211,11 +219,7 @@ impl Services {
             current: Arc::clone(&current),
             smb_listeners: Arc::clone(&smb_listeners),
             rpc,
-            shares: ShareMonitor::new(
-                store.clone(),
-                Arc::clone(&registrations),
-                Arc::clone(&hooks),
-            ),
+            shares: self.share_monitor(&registrations, &hooks),
         };
         tasks.spawn_on(smb_service::run(parts, stop.clone()), smb_runtime.handle());
         let admin = Arc::new(Admin {
@@ -228,6 +232,7 @@ impl Services {
             current,
             observer,
             config: Arc::clone(config),
+            fencer: self.fencer,
             faults: self.faults,
             metrics: self.metrics,
             shown: self.shown,
@@ -240,6 +245,19 @@ impl Services {
         tasks.spawn(admin::listen::serve(listeners, app, stop.clone()));
     }
 
+    fn share_monitor(
+        &self,
+        registrations: &Arc<Registrations>,
+        hooks: &Arc<Hooks>,
+    ) -> Arc<ShareMonitor> {
+        ShareMonitor::new(
+            self.store.clone(),
+            Arc::clone(registrations),
+            Arc::clone(hooks),
+            Arc::clone(&self.fencer),
+        )
+    }
+
     /// Metrics, certificates, disk room, addresses of nodes, the account in the domain.
     fn start_upkeep(&self) {
         let (config, store) = (&self.config, &self.store);
@@ -249,7 +267,9 @@ impl Services {
             stop.clone(),
         ));
         tasks.spawn(Arc::clone(&self.shown).follow(stop.clone()));
-        tasks.spawn(watch_room(Arc::clone(config), stop.clone()));
+        tasks.spawn(disk_space::watch(Arc::clone(config), stop.clone()));
+        let evict = fence::evict_dead_mounts(Arc::clone(&self.fencer));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(evict));
         let found = moved::forget_when_serving(store.clone(), config.data_dir.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(found));
         #[cfg(feature = "krb5")]
@@ -507,38 +527,8 @@ fn account(state: &State, user: &str) -> Option<Account> {
     })
 }
 
-/// Pause between two looks at the disk.
-const ROOM_PAUSE: Duration = Duration::from_secs(20);
-/// Below this, and below a twentieth of the disk, an operator should look.
-const ROOM_LOW_BYTES: u64 = 2 << 30;
 /// How long a removed node waits to hear that it is.
 const FAREWELL_MAX: Duration = Duration::from_secs(30);
-
-/// Warns while the disk of the data directory fills: a node that cannot write stops.
-async fn watch_room(config: Arc<Config>, stop: CancellationToken) {
-    let mut warned = u64::MAX;
-    loop {
-        match identity::room(&config.data_dir) {
-            Ok((free, all)) if free < ROOM_LOW_BYTES && free < all / 20 => {
-                // Again when half of what was left is gone.
-                if free < warned / 2 {
-                    warned = free;
-                    let (dir, free_mib) = (config.data_dir.display(), free >> 20);
-                    tracing::warn!(%dir, free_mib, "the disk of the data directory is nearly full: make room, this node stops when it cannot write");
-                }
-            }
-            Ok(_) => warned = u64::MAX,
-            Err(failure) => tracing::warn!(%failure, "free space of the data directory unknown"),
-        }
-        if stop
-            .run_until_cancelled(tokio::time::sleep(ROOM_PAUSE))
-            .await
-            .is_none()
-        {
-            return;
-        }
-    }
-}
 
 /// Returns when this node does not belong to the cluster any more. An error when it was removed
 /// before it was started.

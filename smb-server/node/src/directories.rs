@@ -48,7 +48,9 @@ pub(crate) async fn inspect(path: String) -> DirectoryView {
 }
 
 /// Runs file system calls on their own thread; None after a timeout.
-async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+pub(crate) async fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
     let (teller, told) = tokio::sync::oneshot::channel();
     let works = move || {
         // The receiver is gone after a timeout.

@@ -101,6 +101,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Audit(args) => command::audit::run(args),
         Command::Completions(args) => command::manual::completions(args),
         Command::KeepAddresses(args) => addresses::keep::run(args),
+        Command::EvictCeph { check } => holdfast::fence::ceph::run_script(*check),
         Command::Manual(args) => command::manual::write(args),
     }
 }

@@ -14,9 +14,11 @@ use crate::{
     config::Config,
     directories, doctor,
     domain::{secure_channel::SecureChannel, wire::DomainRequest},
+    fence::Fencer,
     observer::Observer,
     registrations::{self, Registrations},
     smb_listeners::{self, SmbListeners},
+    storage::name_peers,
 };
 
 /// Size of an answer from which on no further audit entry is added, bytes.
@@ -44,6 +46,12 @@ pub(crate) enum Request {
     Failovers,
     /// The newest audit entries with a number below `before`.
     Audit { before: Option<u64>, limit: usize },
+    /// Evicts these CephFS sessions of a node.
+    Evict { node: NodeId, clients: Vec<u64> },
+    /// Checks whether the node could do that.
+    CheckEviction,
+    /// The node's latest changes to a large directory.
+    NameChanges { inode: u64, within: Duration },
 }
 
 /// Audit entries, newest first.
@@ -71,19 +79,20 @@ pub fn answer(
     smb_listeners: &Arc<SmbListeners>,
     observer: &Arc<Observer>,
     audit: &AuditLog,
+    fencer: &Arc<Fencer>,
 ) {
     let (registrations, smb_listeners, audit) = (
         Arc::downgrade(registrations),
         Arc::downgrade(smb_listeners),
         audit.clone(),
     );
-    let observer = Arc::downgrade(observer);
+    let (observer, fencer) = (Arc::downgrade(observer), Arc::clone(fencer));
     let channel = SecureChannel::new(store.clone());
     let (records, config) = (store.clone(), Arc::clone(config));
     store.answer_programs(Arc::new(move |from, question| {
         let (channel, records, config) = (Arc::clone(&channel), records.clone(), Arc::clone(&config));
         let (registrations, smb_listeners, audit) = (registrations.upgrade(), smb_listeners.upgrade(), audit.clone());
-        let observer = observer.upgrade();
+        let (observer, fencer) = (observer.upgrade(), Arc::clone(&fencer));
         async move {
             let request = match serde_json::from_slice::<Request>(&question) {
                 Ok(request) => request,
@@ -101,7 +110,10 @@ pub fn answer(
                     page(&audit, before, limit).await.map_or_else(|_| Vec::new(), |page| encode(&page))
                 }
                 (Request::Domain(question), ..) => encode(&channel.answer(question).await),
-                (Request::Examine, ..) => encode(&doctor::report(&records, &config).await),
+                (Request::Examine, ..) => encode(&doctor::report(&records, &config, &fencer).await),
+                (Request::Evict { node, clients }, ..) => encode(&fencer.answer_evict(node, &clients).await),
+                (Request::CheckEviction, ..) => encode(&fencer.check_eviction().await),
+                (Request::NameChanges { inode, within }, ..) => encode(&name_peers::answer(inode, within).await),
                 (Request::Coherence(step), ..) => encode(&coherence::answer(step).await),
                 (Request::Condition, ..) => observer.map_or_else(Vec::new, |own| encode(&own.condition())),
                 (Request::Failovers, ..) => observer.map_or_else(Vec::new, |own| encode(&newest(own.failovers()))),

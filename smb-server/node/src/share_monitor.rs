@@ -3,7 +3,10 @@
 //!
 //! A share is checked at start, after changes of the mount table that concern it, on request, and
 //! periodically. A file system that hangs keeps the thread that asks it, and delays no other share.
+//! A share hangs when a write to this node's own file there does: other files may be waiting for a
+//! dead machine.
 
+mod check;
 mod places;
 mod schedule;
 mod threads;
@@ -12,7 +15,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     future::ready,
     net::IpAddr,
-    path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -23,24 +25,28 @@ use persistence::{Scope, Store, WatchError};
 use persistence_model::{
     Command, Event, Node, NodeId, NodeState, Outcome, Share, ShareId, ShareTrouble,
 };
-use smb_backend::RootId;
-use smb_server::{Server, connection_loss, events, state::share_health::diagnose};
-use tokio::sync::oneshot;
+use smb_server::{Server, connection_loss, events};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::{
+    check::{Check, Running, Step, calls_hang},
     places::Places,
-    schedule::{Due, HUNG_AFTER, Schedule},
+    schedule::{Due, Schedule},
     threads::Threads,
 };
 use crate::{
     cluster_view::addresses,
+    fence::Fencer,
     hooks::{HookEvent, Hooks, KnownNodes},
     registrations::{AddressWord, Registrations, Request},
 };
 
-/// A share that hangs or became read-only is left to its clients for so long: by then the other
-/// nodes have found out whether it is the same for them.
+/// Shares that are opened at one time before a client asks for them.
+const OPENING_MAX: usize = 4;
+/// A share that hangs or became read-only is left to its clients while other nodes serve it for so
+/// long: by then they have found out whether it is the same for them, and this node whether its
+/// trouble has ended with theirs.
 const MOVE_AFTER: Duration = Duration::from_secs(20);
 /// Timeout for recording a share's health in the cluster.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,6 +56,9 @@ pub struct ShareMonitor {
     store: Store,
     registrations: Arc<Registrations>,
     hooks: Arc<Hooks>,
+    fencer: Arc<Fencer>,
+    /// Limits the shares that are opened at one time before a client asks for them.
+    opening: Arc<Semaphore>,
     /// Shares that hang or became read-only.
     ailing: Mutex<BTreeMap<ShareId, Ailing>>,
 }
@@ -57,36 +66,18 @@ pub struct ShareMonitor {
 /// A share that is better used at another node, if there is one.
 struct Ailing {
     trouble: ShareTrouble,
+    /// Since when other nodes have served it meanwhile.
     since: Instant,
     /// Its clients were asked to move.
     is_left: bool,
-}
-
-/// Result of a check.
-struct Check {
-    trouble: Option<ShareTrouble>,
-    root: Option<RootId>,
-    /// Where the directory is, without links.
-    path: Option<PathBuf>,
-    /// Calls that do not return wait for a local program, not for the file system.
-    waits_for_program: bool,
-}
-
-impl Check {
-    const fn hung() -> Self {
-        Self {
-            trouble: Some(ShareTrouble::Hung),
-            root: None,
-            path: None,
-            waits_for_program: false,
-        }
-    }
 }
 
 /// What has come of something that was due.
 enum Progress {
     /// A file system has answered.
     Answered(Box<Share>, Check),
+    /// A check waits for a single file, and the storage answers.
+    Waits(Box<Share>, Running),
     /// A check has had its consequences.
     Done(ShareId),
     /// A share was found to hang without a check of its own.
@@ -96,11 +87,18 @@ enum Progress {
 impl ShareMonitor {
     /// Creates the monitor; [`Self::run`] starts it.
     #[must_use]
-    pub fn new(store: Store, registrations: Arc<Registrations>, hooks: Arc<Hooks>) -> Arc<Self> {
+    pub fn new(
+        store: Store,
+        registrations: Arc<Registrations>,
+        hooks: Arc<Hooks>,
+        fencer: Arc<Fencer>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             store,
             registrations,
             hooks,
+            fencer,
+            opening: Arc::new(Semaphore::new(OPENING_MAX)),
             ailing: Mutex::default(),
         })
     }
@@ -135,6 +133,10 @@ impl ShareMonitor {
                         schedule.answered(share.id, Instant::now());
                         places.seen(share.id, check.path.clone());
                         steps.push(self.finish(&server, *share, check));
+                    }
+                    Progress::Waits(share, running) => {
+                        schedule.answered(share.id, Instant::now());
+                        steps.push(self.wait_for(&server, &threads, *share, running).boxed());
                     }
                     Progress::Done(share) => schedule.done(share, Instant::now()),
                     Progress::Reported => {}
@@ -197,7 +199,7 @@ impl ShareMonitor {
     fn begin<'a>(
         &'a self,
         server: &'a Arc<Server>,
-        threads: &Threads,
+        threads: &'a Threads,
         due: Due,
     ) -> BoxFuture<'a, Progress> {
         let (Due::Look(id) | Due::HangsWithOthers(id)) = due;
@@ -211,54 +213,61 @@ impl ShareMonitor {
             };
             return tell.boxed();
         }
-        let (sender, result) = oneshot::channel();
-        let checked = share.clone();
         let hangs_somewhere = self.store.with_state(|state| {
             state
                 .nodes()
                 .any(|node| node.is_live() && node.troubles.get(&id) == Some(&ShareTrouble::Hung))
         });
-        let calls_hang = calls_hang(server, id);
-        let started = threads.run(move || {
-            let path = Path::new(&checked.settings.path);
-            // What is only read may come from a cache.
-            if hangs_somewhere {
-                smb_backend::touch_marker(path);
+        // What is only read may come from a cache.
+        let probes =
+            server.share_health.take_probe_request(id) || hangs_somewhere || calls_hang(server, id);
+        match Running::start(server, threads, &share, probes) {
+            Ok(running) => self.wait_for(server, threads, share, running).boxed(),
+            Err(error) => {
+                tracing::warn!(share = share.name, %error, "share not checked: no thread could be started");
+                ready(Progress::Done(id)).boxed()
             }
-            let root = smb_backend::inspect_root(path);
-            let trouble = diagnose(&checked, &root);
-            let root = root.ok();
-            let id = root.as_ref().map(|root| root.root);
-            // The receiver is gone if the incarnation has ended.
-            let _ = sender.send(Check {
-                trouble,
-                root: id,
-                path: root.and_then(|root| root.path),
-                waits_for_program: calls_hang && id.is_some_and(smb_backend::waits_for_program),
-            });
-        });
-        if let Err(error) = started {
-            tracing::warn!(share = share.name, %error, "share not checked: no thread could be started");
-            return ready(Progress::Done(id)).boxed();
         }
-        self.wait_for(server, share, result).boxed()
     }
 
     /// Waits for the file system. While it does not answer, the share hangs.
     async fn wait_for(
         &self,
         server: &Arc<Server>,
+        threads: &Threads,
         share: Share,
-        mut result: oneshot::Receiver<Check>,
+        mut running: Running,
     ) -> Progress {
         loop {
-            match tokio::time::timeout(HUNG_AFTER, &mut result).await {
-                Ok(Ok(check)) => return Progress::Answered(Box::new(share), check),
-                // The thread has panicked.
-                Ok(Err(_)) => return Progress::Done(share.id),
-                Err(_) => self.apply(server, &share, &Check::hung()).await,
+            match running.next(server, threads, &share).await {
+                Step::Done(check) => return Progress::Answered(Box::new(share), check),
+                Step::Lost => return Progress::Done(share.id),
+                Step::Hung => self.apply(server, &share, &Check::hung()).await,
+                Step::Waits => {
+                    let before = server.share_health.trouble(share.id);
+                    self.apply(server, &share, &Check::waiting(before)).await;
+                    return Progress::Waits(Box::new(share), running);
+                }
             }
         }
+    }
+
+    /// Opens a continuously available share on shared storage before a client asks for it. That
+    /// writes to its root, which would wait for a dead machine just when its clients come.
+    fn open_early(&self, server: &Arc<Server>, share: &Share) {
+        if !share.settings.ca
+            || server.share_in_use(share.id).is_some()
+            || server.share_io(share).oldest().is_some()
+        {
+            return;
+        }
+        let (server, name) = (Arc::clone(server), share.name.clone());
+        let opening = Arc::clone(&self.opening);
+        tokio::spawn(async move {
+            let _turn = opening.acquire().await;
+            // A failure is logged, and the next check tries again.
+            drop(server.share(&name).await);
+        });
     }
 
     fn finish<'a>(
@@ -276,18 +285,14 @@ impl ShareMonitor {
 
     /// Acts on the result of a check.
     async fn apply(&self, server: &Arc<Server>, share: &Share, check: &Check) {
-        // Requests that do not return count more than a check that was answered from a cache.
-        let now = if calls_hang(server, share.id) && !check.waits_for_program {
-            Some(ShareTrouble::Hung)
-        } else {
-            check.trouble
-        };
+        let now = check.trouble;
         let before = server.share_health.record_check(share.id, now);
         let was_served = before.is_none_or(ShareTrouble::is_served);
         let is_served = now.is_none_or(ShareTrouble::is_served);
-        let is_remounted = check
-            .root
-            .is_some_and(|root| !server.is_root_of(share.id, root));
+        let is_remounted = check.has_lost_descriptors
+            || check
+                .root
+                .is_some_and(|root| !server.is_root_of(share.id, root));
         // What hangs may go on.
         let is_gone = |trouble: Option<ShareTrouble>| {
             trouble.is_some_and(|trouble| !trouble.is_served() && trouble != ShareTrouble::Hung)
@@ -308,7 +313,7 @@ impl ShareMonitor {
                     share = name,
                     path,
                     clients = count,
-                    "share reopened: its file system was remounted"
+                    "share reopened: its file system was remounted, or has reconnected"
                 ),
             }
             self.move_clients(share, clients);
@@ -323,6 +328,9 @@ impl ShareMonitor {
                 "share served again at this node"
             );
             events::start_due_deletions(server);
+        }
+        if is_served && check.is_shared {
+            self.open_early(server, share);
         }
         self.leave_to_others(server, share, now);
         self.report(server, share, now).await;
@@ -375,16 +383,17 @@ impl ShareMonitor {
         if entry.trouble != trouble {
             *entry = begins();
         }
-        if entry.is_left
-            || entry.since.elapsed() < MOVE_AFTER
-            || self.fit_addresses(share.id).is_empty()
-        {
+        if self.fit_addresses(share.id).is_empty() {
+            entry.since = Instant::now();
+        }
+        if entry.is_left || entry.since.elapsed() < MOVE_AFTER {
             return;
         }
         entry.is_left = true;
         drop(ailing);
         // Read-only files can be read on; what hangs keeps its clients from looking elsewhere.
         let clients = if trouble == ShareTrouble::Hung {
+            self.fence_own_writes(share);
             connection_loss::drop_share(server, share.id)
         } else {
             connection_loss::clients_of_share(server, share.id)
@@ -396,6 +405,22 @@ impl ShareMonitor {
             "{trouble}, and does so at this node only: its clients are sent to others"
         );
         self.move_clients(share, clients);
+    }
+
+    /// A handle is not taken over while a write hangs in it. After an eviction none can arrive.
+    fn fence_own_writes(&self, share: &Share) {
+        let (fencer, store, share) = (Arc::clone(&self.fencer), self.store.clone(), share.clone());
+        tokio::spawn(async move {
+            match fencer.evict_own(&share).await {
+                Ok(true) => store.abandon_io(share.settings.volume.id),
+                Ok(false) => {}
+                Err(error) => tracing::error!(
+                    share = share.name,
+                    error,
+                    "this node's CephFS session was not evicted: handles with a write in progress stay blocked until the storage answers"
+                ),
+            }
+        });
     }
 
     /// SMB addresses of the other nodes where the share has no trouble.
@@ -474,11 +499,6 @@ impl ShareMonitor {
             ),
         }
     }
-}
-
-/// Tells whether requests of clients wait for a share's file system for too long.
-fn calls_hang(server: &Server, share: ShareId) -> bool {
-    server.config.share_ios.hung().borrow().contains_key(&share)
 }
 
 /// The share that an event makes worth a look.

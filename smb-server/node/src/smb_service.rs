@@ -17,6 +17,7 @@ use crate::{
     config::Config,
     daemon::Rpc,
     descriptors,
+    fence::sessions::StorageSessions,
     links::SystemLinks,
     service_manager,
     share_monitor::ShareMonitor,
@@ -147,7 +148,10 @@ async fn serve_incarnation(parts: &Parts, incarnation: Incarnation, ended: Cance
                 .map(|cluster| (cluster.net_name.clone(), cluster.server_guid))
         })
         .unwrap_or_else(|| ("HOLDFAST".to_owned(), Guid::ZERO));
+    let sessions = StorageSessions::new(store.clone(), incarnation);
     let storage = Arc::new(Storage {
+        sessions: Arc::clone(&sessions),
+        runtime: tokio::runtime::Handle::current(),
         programs: config.programs.clone(),
         store: store.clone(),
     });
@@ -174,6 +178,8 @@ async fn serve_incarnation(parts: &Parts, incarnation: Incarnation, ended: Cance
         records,
         ended.clone(),
     ));
+    let reports = sessions.run();
+    tasks.spawn(ended.clone().run_until_cancelled_owned(reports));
     tasks.spawn(Arc::clone(shares).run(Arc::clone(&server), ended.clone()));
     tasks.spawn(snapshots);
     tasks.spawn(

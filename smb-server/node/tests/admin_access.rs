@@ -1,6 +1,9 @@
 //! The admin API of real nodes: TLS, socket credentials, roles, and the audit log.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+#[path = "../../../chaos/tests/skip.rs"]
+mod skip;
+
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
     net::{SocketAddr, TcpStream},
@@ -493,7 +496,7 @@ fn check_audit(demo: &Demo) {
 #[test]
 fn the_socket_admits_no_other_user() {
     if !rustix::process::geteuid().is_root() {
-        // Only root can run a process as another user.
+        skip::skip("only root can run a process as another user");
         return;
     }
     let demo = Demo::start(1, "127.0.123");

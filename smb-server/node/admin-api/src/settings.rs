@@ -55,6 +55,12 @@ pub struct SettingsView {
     /// What is said of the server where it is listed.
     #[serde(default)]
     pub comment: String,
+    /// The fence levels, in the order in which they are tried.
+    #[serde(default)]
+    pub fence: Vec<String>,
+    /// Timeout for one fence level.
+    #[serde(default)]
+    pub fence_timeout_ms: u32,
 }
 
 /// Other settings; what is left out stays as it is.
@@ -82,10 +88,16 @@ pub struct SettingsChange {
     /// What is said of the server where it is listed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
+    /// The fence levels: `ceph`, or names of fence programs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fence: Option<Vec<String>>,
+    /// Timeout for one fence level.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fence_timeout_ms: Option<u32>,
 }
 
 /// Names of the options, as `cluster set` knows them.
-pub const OPTION_NAMES: [&str; 7] = [
+pub const OPTION_NAMES: [&str; 9] = [
     "signing",
     "encryption",
     "lockout-threshold",
@@ -93,6 +105,8 @@ pub const OPTION_NAMES: [&str; 7] = [
     "list-anonymously",
     "break-timeout-ms",
     "comment",
+    "fence",
+    "fence-timeout-ms",
 ];
 
 impl SettingsChange {
@@ -126,6 +140,8 @@ impl SettingsChange {
                     number("1000 to 180000 milliseconds; 0: the specification's times")?
             }
             "comment" => self.comment = Some(text.to_owned()),
+            "fence" => self.fence = Some(fence_levels(text)),
+            "fence-timeout-ms" => self.fence_timeout_ms = number("milliseconds")?,
             "list-anonymously" => {
                 self.list_anonymously = match value.as_str() {
                     "on" | "yes" | "true" => Some(true),
@@ -142,4 +158,17 @@ impl SettingsChange {
         }
         Ok(())
     }
+}
+
+/// The levels in a list like `ceph,ipmi`; `none` is the empty one.
+fn fence_levels(text: &str) -> Vec<String> {
+    let names = text.split([',', ' ']);
+    let names = names.filter(|name| !name.is_empty() && !name.eq_ignore_ascii_case("none"));
+    // Other names are those of files, whose case counts.
+    let known = |name: &str| {
+        let mut own = ["ceph", "ipmi", "libvirt"].into_iter();
+        let own = own.find(|own| own.eq_ignore_ascii_case(name));
+        own.unwrap_or(name).to_owned()
+    };
+    names.map(known).collect()
 }

@@ -101,6 +101,11 @@ fn of_nodes(facts: &Facts<'_>) -> Vec<Matter> {
     for node in &status.nodes {
         let name = format!("Node {} ({})", node.id, node.name);
         match node.state.as_str() {
+            _ if node.fence_failure.is_some() => found.push(Matter::bad(
+                format!("{name} is silent and cannot be fenced"),
+                format!("{} handles are blocked", node.opens),
+                "repair the fence, or switch the machine off and confirm that it is dead",
+            )),
             "down" => {
                 let away = facts.activity.away;
                 let who = match away {

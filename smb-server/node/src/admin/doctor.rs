@@ -11,5 +11,5 @@ use crate::doctor;
 /// Every live node looks at itself.
 pub(super) async fn examine(State(admin): State<Arc<Admin>>) -> Json<Vec<Examined>> {
     let views = shares::views(&admin).await;
-    Json(doctor::examine(&admin.store, &admin.config, &views).await)
+    Json(doctor::examine(&admin.store, &admin.config, &admin.fencer, &views).await)
 }

@@ -103,6 +103,13 @@ fn look_at_records(admin: &Admin) {
     for (state, count) in nodes {
         metrics::gauge!("holdfast_nodes", "state" => state).set(f64::from(count));
     }
+    let unfenced = admin.store.with_state(|state| {
+        let nodes = state.nodes();
+        nodes
+            .filter_map(|node| state.fence_failure(node.id))
+            .count()
+    });
+    set("holdfast_nodes_fence_failed", unfenced as u64);
     set("holdfast_breaks_under_way", breaks as u64);
     set("holdfast_opens", opens as u64);
     set("holdfast_handles_away", away as u64);

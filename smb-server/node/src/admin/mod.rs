@@ -14,6 +14,7 @@ mod doctor;
 pub mod domain;
 pub mod events;
 pub mod faults;
+mod fence;
 pub mod figures;
 pub mod groups;
 pub mod in_use;
@@ -52,8 +53,9 @@ use serde::Deserialize;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    audit::AuditLog, config::Config, domain::DomainLink, hooks::Hooks, observer::Observer,
-    rate_limit::PerMinute, registrations::Registrations, smb_listeners::SmbListeners, smb_service,
+    audit::AuditLog, config::Config, domain::DomainLink, fence::Fencer, hooks::Hooks,
+    observer::Observer, rate_limit::PerMinute, registrations::Registrations,
+    smb_listeners::SmbListeners, smb_service,
 };
 use listen::tls::ServerCertificates;
 
@@ -73,6 +75,7 @@ pub struct Admin {
     pub(crate) current: smb_service::Current,
     pub(crate) observer: Arc<Observer>,
     pub(crate) config: Arc<Config>,
+    pub(crate) fencer: Arc<Fencer>,
     /// Only where they are asked for.
     pub(crate) faults: Option<Faults>,
     pub(crate) metrics: PrometheusHandle,
@@ -219,6 +222,8 @@ fn decisions() -> Router<Arc<Admin>> {
         .route("/api/v1/tokens", post(change::token_create))
         .route("/api/v1/nodes/drain", post(change::node_drain))
         .route("/api/v1/nodes/remove", post(change::node_remove))
+        .route("/api/v1/nodes/confirm-dead", post(fence::confirm_dead))
+        .route("/api/v1/fence/detect", post(fence::detect))
         .route("/api/v1/nodes/lead", post(change::node_lead))
         .route("/api/v1/nodes/promote", post(change::node_promote))
         .route("/api/v1/nodes/replace", post(change::node_replace))

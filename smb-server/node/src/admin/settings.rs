@@ -10,7 +10,10 @@ use admin_api::{
 use axum::{Json, extract::State, http::StatusCode};
 use persistence_model::{ClusterSettings, Command, Outcome, Rejection};
 
-use super::{Admin, Problem, change::Answer};
+use super::{
+    Admin, Problem,
+    change::{Answer, carry_out},
+};
 
 /// How often a change is made anew because another command changed the settings.
 const TRIES: usize = 8;
@@ -39,8 +42,14 @@ pub(super) async fn show(State(admin): State<Arc<Admin>>) -> Json<SettingsView> 
             .unwrap_or_default();
         (net_name, state.settings())
     });
+    let fence = admin
+        .store
+        .with_state(|state| state.fence_settings().cloned());
+    let fence = fence.unwrap_or_default();
     Json(SettingsView {
         net_name,
+        fence: fence.levels,
+        fence_timeout_ms: fence.timeout_ms,
         signing: Demand::of(settings.signing_required),
         encryption: Demand::of(settings.encryption_required),
         lockout_threshold: settings.lockout_threshold,
@@ -56,6 +65,7 @@ pub(super) async fn set(
     State(admin): State<Arc<Admin>>,
     Json(change): Json<SettingsChange>,
 ) -> Answer<Done> {
+    let fence = super::fence::command_for(&admin, &change)?;
     for _ in 0..TRIES {
         let before = admin.store.with_state(|state| state.settings());
         let command = Command::ClusterSet {
@@ -70,7 +80,12 @@ pub(super) async fn set(
             Outcome::Rejected(rejection) => {
                 return Err(Problem::new(StatusCode::CONFLICT, rejection.to_string()));
             }
-            _ => return Ok(Json(Done { done: true })),
+            _ => {
+                return match fence {
+                    Some(command) => carry_out(&admin, command).await,
+                    None => Ok(Json(Done { done: true })),
+                };
+            }
         }
     }
     Err(Problem::new(
@@ -88,10 +103,17 @@ mod tests {
     #[test]
     fn options_by_name() {
         let mut change = SettingsChange::default();
-        for (name, value) in OPTION_NAMES
-            .into_iter()
-            .zip(["offered", "Required", "5", "30", "on", "9000", " Of Us "])
-        {
+        for (name, value) in OPTION_NAMES.into_iter().zip([
+            "offered",
+            "Required",
+            "5",
+            "30",
+            "on",
+            "9000",
+            " Of Us ",
+            "Ceph, ipmi",
+            "9000",
+        ]) {
             change.set(name, value).unwrap();
         }
         let settings = applied(&change, &ClusterSettings::default());
@@ -105,6 +127,10 @@ mod tests {
             comment: "Of Us".to_owned(),
         };
         assert_eq!(settings, expected);
+        assert_eq!(
+            change.fence,
+            Some(vec!["ceph".to_owned(), "ipmi".to_owned()])
+        );
         assert_eq!(
             applied(&SettingsChange::default(), &expected),
             expected,

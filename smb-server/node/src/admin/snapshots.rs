@@ -16,6 +16,7 @@ use axum::{
     extract::{Query, State},
     http::StatusCode,
 };
+use persistence_model::CEPHFS_SNAPSHOTS_KEPT;
 use persistence_model::SnapshotMethod::{self, Btrfs, Cephfs, Copies, Program, Zfs};
 use persistence_model::{
     Rejection, Retention, SCHEDULED_MAX, SNAPSHOTS_MAX, Share, ShareSnapshots, Snapshot,
@@ -318,6 +319,18 @@ pub(super) async fn schedule(
         daily: body.daily.unwrap_or(keep.daily),
         weekly: body.weekly.unwrap_or(keep.weekly),
     };
+    if keep.total() > CEPHFS_SNAPSHOTS_KEPT {
+        let used = match method {
+            Some(method) => method,
+            None => snapshots::method_of(&*server(&admin)?, share.id).await?,
+        };
+        if used == Cephfs {
+            return Err(bad(format!(
+                "CephFS takes 100 snapshots of one directory: keep at most {CEPHFS_SNAPSHOTS_KEPT} in all, not {}",
+                keep.total()
+            )));
+        }
+    }
     snapshots::change(
         &*server(&admin)?,
         share.id,

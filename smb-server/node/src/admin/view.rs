@@ -135,6 +135,7 @@ fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
     // Without voters it is part of the problem.
     attention.extend(own.hindrance.clone().filter(|_| quorum.voters() > 0));
     attention.extend(waiting_nodes(admin, &own, quorum));
+    attention.extend(admin.store.with_state(super::fence::attention));
     attention.extend(other_name(admin));
     attention.extend(super::public_addresses::without_node(admin));
     attention.extend(super::snapshots::failing(admin));
@@ -175,6 +176,7 @@ fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
                 }
                 .to_owned(),
                 reach: reach(quorum, node.id),
+                fence_failure: state.fence_failure(node.id).map(str::to_owned),
                 incarnation: node.incarnation.0,
                 smb: node.addresses.smb.clone(),
                 admin: node.addresses.admin,

@@ -23,6 +23,9 @@ const OPTIONS_HELP: &str = "Options of a cluster:
   break-timeout-ms=NUMBER       longest time a client has to answer a lease or oplock break;
                                 0: 35 s, persistent handles 180 s (leases) and 60 s (oplocks)
   comment=TEXT                  what is said of the server where it is listed
+  fence=LEVEL,...|none          how a silent node is fenced, tried in order: ceph (evicts its CephFS sessions), ipmi,
+                                libvirt, or a program in /etc/holdfast/fence; takeover.fence of the leader comes last
+  fence-timeout-ms=NUMBER       timeout for one level
 They hold on every node for the next connection or session; sessions that exist go on as they are.";
 
 /// `cluster`.
@@ -102,6 +105,11 @@ fn lines(settings: &SettingsView) -> Vec<String> {
         ),
         format!("  break-timeout-ms={}", settings.break_timeout_ms),
         format!("  comment={}", settings.comment),
+        match settings.fence.as_slice() {
+            [] => "  fence=none".to_owned(),
+            levels => format!("  fence={}", levels.join(",")),
+        },
+        format!("  fence-timeout-ms={}", settings.fence_timeout_ms),
     ]
 }
 

@@ -1,5 +1,7 @@
 //! `holdfast node` and `holdfast token`.
 
+use std::io::IsTerminal as _;
+
 use admin_api::{
     answer::Done,
     nodes::{
@@ -15,7 +17,7 @@ use crate::{
     arg_types::{raft_address, smb_address},
     args::{At, LookArgs, NodeArgs, TokenArgs},
     client::AdminClient,
-    exit::{Failure, UNAVAILABLE},
+    exit::{Failure, UNAVAILABLE, USAGE},
 };
 
 /// `node`.
@@ -31,6 +33,8 @@ pub enum NodeCommand {
     Lead(NodeArgs),
     /// Makes a node that only follows vote. Nodes that join do by themselves
     Promote(NodeArgs),
+    /// Declares a silent node dead when its fence fails. Switch its machine off first
+    ConfirmDead(ConfirmDeadArgs),
     /// Removes a node for good: one that serves stops first, a leader hands over
     Remove(RemoveArgs),
     /// Removes a node that is lost, and makes the token for the one that takes its place
@@ -52,6 +56,22 @@ pub struct DrainArgs {
     /// How long to wait for its handles to be reclaimed at other nodes, s; 0: do not wait
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(0..=DRAIN_SECONDS_MAX))]
     pub wait: u64,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// A node whose machine is off.
+#[derive(Debug, Args)]
+pub struct ConfirmDeadArgs {
+    /// Which node to ask.
+    #[command(flatten)]
+    pub at: At,
+    /// The silent node
+    pub id: u64,
+    /// Do not ask: the machine is off, or cut off from the storage
+    #[arg(long)]
+    pub yes: bool,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -160,11 +180,46 @@ pub fn run(command: &NodeCommand) -> Result<(), Failure> {
         NodeCommand::Undrain(args) => undrain(args),
         NodeCommand::Lead(args) => post(args, "/api/v1/nodes/lead", "leads"),
         NodeCommand::Promote(args) => post(args, "/api/v1/nodes/promote", "votes"),
+        NodeCommand::ConfirmDead(args) => confirm_dead(args),
         NodeCommand::Remove(args) => remove(args),
         NodeCommand::Replace(args) => replace(args),
         NodeCommand::Address(args) => address(args),
         NodeCommand::Addresses(args) => addresses(args),
     }
+}
+
+fn confirm_dead(args: &ConfirmDeadArgs) -> Result<(), Failure> {
+    let (client, id) = (AdminClient::patient(&args.at)?, args.id);
+    if !args.yes {
+        ask_whether_off(id)?;
+    }
+    let done: Done = client.post("/api/v1/nodes/confirm-dead", &NodeWord { id })?;
+    if args.json {
+        return say_json(&done);
+    }
+    say(&format!(
+        "node {id} is declared dead: its handles and floating IPs go to the other nodes"
+    ));
+    Ok(())
+}
+
+fn ask_whether_off(id: u64) -> Result<(), Failure> {
+    let risk = format!(
+        "Other nodes take over the files of node {id} without fencing it. If its machine still runs, it can corrupt them."
+    );
+    if !std::io::stdin().is_terminal() {
+        let message = format!("{risk} Make sure that it is off, then add --yes");
+        return Err(Failure::new(USAGE, message));
+    }
+    warn(&format!(
+        "{risk}\nIs the machine off? Type yes to continue:"
+    ));
+    let mut typed = String::new();
+    let read = std::io::stdin().read_line(&mut typed);
+    if read.is_ok() && typed.trim().eq_ignore_ascii_case("yes") {
+        return Ok(());
+    }
+    Err(Failure::new(USAGE, "not confirmed: nothing was changed"))
 }
 
 fn remove(args: &RemoveArgs) -> Result<(), Failure> {

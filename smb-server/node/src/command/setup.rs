@@ -17,7 +17,7 @@ use serde::Serialize;
 
 use self::{
     progress::Progress,
-    service::{next_token, start_service, wait_until_it_serves},
+    service::{check_cephfs, next_token, start_service, wait_until_it_serves},
 };
 use super::{
     init::{self, Beginning, Membership},
@@ -412,6 +412,12 @@ pub async fn run(args: &SetupArgs, plan: Plan) -> Result<(), Failure> {
         })?;
     } else {
         print(&plan, &member, started, token.as_deref());
+    }
+    if started {
+        check_cephfs(&plan.config)
+            .await
+            .iter()
+            .for_each(|line| warn(line));
     }
     plan.progress.end();
     Ok(())

@@ -35,6 +35,7 @@ const OPTIONS_HELP: &str = "Options of a share:
   map=on|off                    files belong on disk to the user who makes them (`user map`)
   force-user=UID[:GID]|NAME     to whom the other files belong on disk; empty: to the user of the node's process
   ca-timeout=SECONDS            how long a handle waits for its client when its node is gone; 0: the usual 60
+  trim-all=on|off               TRIM frees disk space in files that are not sparse, such as fixed virtual disks
   on-break-timeout=downgrade|revoke|default  what becomes of handles whose client does not answer a break:
                                 they stay without a cache, or are closed; default: revoke where ca=on";
 
@@ -322,6 +323,7 @@ fn add(args: &ShareArgs) -> Result<(), Failure> {
         force_user: options.force_user,
         on_break_timeout: options.on_break_timeout,
         ca_timeout: options.ca_timeout,
+        trim_all: options.trim_all.unwrap_or(false),
         ..ShareView::default()
     };
     let added: Added = client.post("/api/v1/shares", &share)?;
@@ -420,6 +422,9 @@ fn lines(share: &ShareView) -> Vec<String> {
     }
     if let Some(choice) = share.on_break_timeout {
         lines.push(format!("  on-break-timeout={}", choice.word()));
+    }
+    if share.trim_all {
+        lines.push("  trim-all=on".to_owned());
     }
     if let Some(seconds) = share.ca_timeout {
         lines.push(format!("  ca-timeout={seconds}"));

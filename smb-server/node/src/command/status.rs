@@ -131,6 +131,11 @@ impl Check {
         }
         let down = status.nodes.iter().filter(|node| node.state == "down");
         critical.extend(down.map(|node| format!("node {} is down", node.name)));
+        let unfenced = status
+            .nodes
+            .iter()
+            .filter(|node| node.fence_failure.is_some());
+        critical.extend(unfenced.map(|node| format!("node {} cannot be fenced", node.name)));
         let mut warnings: Vec<String> = Vec::new();
         for trouble in &status.troubles {
             let text = format!(

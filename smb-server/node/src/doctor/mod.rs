@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     config::Config,
+    fence::Fencer,
     peer::{self, Request},
 };
 
@@ -40,12 +41,13 @@ pub(crate) struct NodeReport {
 }
 
 /// Looks at this node.
-pub(crate) async fn report(store: &Store, config: &Arc<Config>) -> NodeReport {
+pub(crate) async fn report(store: &Store, config: &Arc<Config>, fencer: &Fencer) -> NodeReport {
     let on_machine = {
         let config = Arc::clone(config);
         tokio::task::spawn_blocking(move || machine::examine(&config, true))
     };
-    let mut findings = node::examine(store, config).await;
+    let (mut findings, fence) = tokio::join!(node::examine(store, config), fencer.examine());
+    findings.extend(fence);
     findings.extend(on_machine.await.unwrap_or_default());
     NodeReport {
         findings,
@@ -58,6 +60,7 @@ pub(crate) async fn report(store: &Store, config: &Arc<Config>) -> NodeReport {
 pub(crate) async fn examine(
     store: &Store,
     config: &Arc<Config>,
+    fencer: &Fencer,
     views: &[ShareView],
 ) -> Vec<Examined> {
     let own = store.node();
@@ -68,7 +71,7 @@ pub(crate) async fn examine(
     let count = nodes.len();
     let looks = nodes.into_iter().map(|(id, name)| async move {
         let findings = if id == own {
-            let mut findings = report(store, config).await.findings;
+            let mut findings = report(store, config, fencer).await.findings;
             findings.extend(shares::examine(views, count));
             findings
         } else {

@@ -9,14 +9,11 @@ use std::{
 
 use futures::future::join_all;
 use persistence::Store;
-use persistence_model::{Node, NodeId, Share};
+use persistence_model::{Node, NodeId};
 use tokio::net::{TcpStream, lookup_host};
 
 use super::Finding;
-use crate::{
-    config::{Config, FenceConfig},
-    domain::service_names,
-};
+use crate::{config::Config, domain::service_names};
 
 /// A port that answers later than this does not.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
@@ -28,7 +25,6 @@ const CERTIFICATE_DAYS_LOW: i64 = 30;
 pub(super) async fn examine(store: &Store, config: &Config) -> Vec<Finding> {
     let (mut findings, names) = tokio::join!(ports(store), names(store, config));
     findings.extend(names);
-    findings.extend(fence(store, config));
     findings.extend(certificate(store));
     findings.extend(principals(store, config));
     findings
@@ -167,26 +163,6 @@ async fn look_up(name: String, targets: &Targets) -> Finding {
     let found = tokio::time::timeout(LOOKUP_MAX, lookup_host((name.as_str(), 445))).await;
     let found = found.into_iter().flatten().flatten();
     targets.judge(&name, &found.map(|at| at.ip()).collect())
-}
-
-fn fence(store: &Store, config: &Config) -> Option<Finding> {
-    let has_ca = |share: &Share| share.settings.ca;
-    let (share, nodes) = store.with_state(|state| {
-        let share = state.shares().find(|share| has_ca(share));
-        (share.map(|share| share.name.clone()), state.nodes().count())
-    });
-    let share = share.filter(|_| nodes > 1)?;
-    Some(if config.takeover.fence == FenceConfig::None {
-        Finding::doubtful(
-            "fence",
-            format!(
-                "there is none, and {share} is continuously available: what a machine was writing when it stood still may reach a file after another node has taken it over"
-            ),
-            "takeover.fence: docs/operations/fencing.md has a script for each kind of machine",
-        )
-    } else {
-        Finding::good("fence", "there is one")
-    })
 }
 
 fn certificate(store: &Store) -> Option<Finding> {

@@ -1,6 +1,7 @@
 //! The file systems of shares, as the file service gets them: opened, and with their snapshots.
 
 pub(crate) mod check;
+pub(crate) mod name_peers;
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -13,7 +14,7 @@ use smb_server::{
     snapshots::{SnapshotMaker, SnapshotOrder},
 };
 
-use crate::config::Programs;
+use crate::{config::Programs, fence::sessions::StorageSessions};
 
 /// The format level from which all nodes read large values.
 const LARGE_LEVEL: u16 = 5;
@@ -25,6 +26,8 @@ pub(crate) const NO_PROGRAM: &str =
 pub(crate) struct Storage {
     pub(crate) programs: Programs,
     pub(crate) store: persistence::Store,
+    pub(crate) sessions: Arc<StorageSessions>,
+    pub(crate) runtime: tokio::runtime::Handle,
 }
 
 /// Only with its marker: nothing is done in the place of a missing mount.
@@ -39,7 +42,18 @@ fn text(error: impl ToString) -> String {
 
 impl BackendFactory for Storage {
     fn backend(&self, share: &Share) -> Result<Arc<dyn Backend>, BackendError> {
-        let (backend, store) = (open(share)?, self.store.clone());
+        let store = self.store.clone();
+        let peers = Arc::new(name_peers::OtherNodes {
+            store: store.clone(),
+            runtime: self.runtime.clone(),
+        });
+        let backend = open(share)?.for_node(store.node().0).with_name_peers(peers);
+        let recorded = self.sessions.opened(share.id, backend.ceph_mount());
+        recorded.map_err(|error| BackendError::Io {
+            op: "recording the CephFS session",
+            path: share.settings.path.clone(),
+            source: std::io::Error::other(error),
+        })?;
         backend
             .keep_large_values_if(move || store.with_state(|state| state.level()) >= LARGE_LEVEL);
         Ok(Arc::new(match &self.programs.quota {

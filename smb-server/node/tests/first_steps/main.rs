@@ -394,7 +394,7 @@ fn two_machines_are_set_up_and_looked_at() {
         ["doubtful", "doubtful"],
         "{looked}"
     );
-    doctor::assert_cure(&looked, "fence", "fencing.md has a script for each kind");
+    doctor::assert_cure(&looked, "fence", "`holdfast cluster set fence=NAME`");
     doctor::assert_cure(&looked, "shares", "`holdfast share verify files`");
     // Never verified.
     assert_eq!(verdicts(&looked, "shares"), ["doubtful"], "{looked}");

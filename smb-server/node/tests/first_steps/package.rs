@@ -21,7 +21,7 @@ struct Fence {
 impl Fence {
     /// Runs it against node fs2 with a tool that acts like this. Returns whether it has succeeded,
     /// and the calls of the tool.
-    fn run(&self, arguments: &[&str], address: &str, tool: &str) -> (bool, Vec<String>) {
+    fn run(&self, arguments: &[&str], tool: &str) -> (bool, Vec<String>) {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str| dir.path().join(name);
         write_script(&file(self.tool), &format!("echo \"$*\" >>calls\n{tool}"));
@@ -35,7 +35,6 @@ impl Fence {
             .env("PATH", path_with(dir.path()))
             .env("FENCE_CONF", file("fence.conf"))
             .env("HOLDFAST_NODE_NAME", "fs2")
-            .env("HOLDFAST_NODE_ADDRESS", address)
             .output();
         let calls = std::fs::read_to_string(file("calls")).unwrap_or_default();
         let calls = calls.lines().map(str::to_owned).collect();
@@ -43,13 +42,13 @@ impl Fence {
     }
 
     fn fence(&self, tool: &str) -> (bool, Vec<String>) {
-        self.run(&[], "192.0.2.12:7450", tool)
+        self.run(&[], tool)
     }
 
     /// The calls of a dry run, which fails when the tool does.
     fn check(&self) -> Vec<String> {
-        assert!(!self.run(&["check"], "", "exit 1").0);
-        let (is_good, calls) = self.run(&["check"], "", "");
+        assert!(!self.run(&["check"], "exit 1").0);
+        let (is_good, calls) = self.run(&["check"], "");
         assert!(is_good);
         calls
     }
@@ -73,6 +72,14 @@ fn the_ipmi_fence_succeeds_only_when_the_power_is_off() {
     assert!(!ipmi.fence("echo Chassis Power is on").0);
     assert!(!ipmi.fence("exit 1").0);
     assert_eq!(ipmi.check(), [call(1, "status"), call(2, "status")]);
+    assert!(
+        !ipmi.run(&["check"], "case $* in *bmc1*) exit 1 ;; esac").0,
+        "every node counts"
+    );
+    assert_eq!(
+        ipmi.run(&["check", "fs2"], ""),
+        (true, vec![call(2, "status")])
+    );
     let unknown = Fence {
         conf: "fs22 bmc admin /p\n",
         ..ipmi
@@ -80,46 +87,67 @@ fn the_ipmi_fence_succeeds_only_when_the_power_is_off() {
     assert_eq!(unknown.fence(off), (false, Vec::new()));
 }
 
+/// A `virsh` whose hosts 1 and 2 have `guest2` in these states; `-`: unreachable, `+`: no such
+/// guest. The words are those of libvirt 9.
+fn virsh(states: [&str; 2]) -> String {
+    format!(
+        r#"[ "$LC_ALL" = C ] || exit 9
+host=${{3#test:///}}
+case $host in 1) state='{}' ;; 2) state='{}' ;; esac
+[ ! -e destroyed$host ] || state='shut off (destroyed)'
+case $state:$4 in
+  -:*) exit 1 ;;
+  +:list) echo guest1 ;;
+  *:list) printf 'guest1\nguest2\n' ;;
+  *:destroy) : >destroyed$host ;;
+  *:domstate) echo "$state" ;;
+esac"#,
+        states[0], states[1]
+    )
+}
+
 #[test]
-fn the_libvirt_fence_succeeds_only_when_the_guest_is_off() {
+fn the_libvirt_fence_succeeds_only_when_the_guest_runs_nowhere() {
     let libvirt = Fence {
         script: "libvirt",
         tool: "virsh",
-        conf: "fs1 test:///1 guest1\nfs2 test:///2 guest2\n",
+        conf: "fs1 test:///1 guest1\r\nfs2 test:///2 guest2\r\n",
     };
-    let call = |n: u8, verb| format!("--quiet -c test:///{n} {verb} guest{n}");
-    let off = r#"[ "$LC_ALL" = C ] && echo shut off"#;
-    let calls = vec![call(2, "destroy"), call(2, "domstate")];
-    assert_eq!(libvirt.fence(off), (true, calls));
-    let was_off = format!("[ $4 != destroy ] && {off}");
-    assert!(libvirt.fence(&was_off).0, "a fence may run twice");
-    assert!(!libvirt.fence("echo running").0);
-    assert!(!libvirt.fence("exit 1").0);
-    assert_eq!(libvirt.check(), [call(1, "domstate"), call(2, "domstate")]);
+    let (running, migrated) = ("running (booted)", "shut off (migrated)");
+    for (states, is_fenced, destroyed_on) in [
+        (["+", running], true, Some(2)),
+        (["-", running], true, Some(2)),
+        (["+", "paused (user)"], true, Some(2)),
+        (["+", "shut off (destroyed)"], true, None),
+        (["running (migrated)", migrated], true, Some(1)),
+        (["+", migrated], false, None),
+        (["+", "+"], false, None),
+        (["-", "shut off (unknown)"], false, None),
+        (["+", "-"], false, None),
+    ] {
+        let (has_succeeded, calls) = libvirt.fence(&virsh(states));
+        let destroyed = calls.into_iter().find(|call| call.contains("destroy"));
+        let expected = destroyed_on.map(|host| format!("--quiet -c test:///{host} destroy guest2"));
+        assert_eq!(
+            (has_succeeded, destroyed),
+            (is_fenced, expected),
+            "{states:?}"
+        );
+    }
+    for (states, is_good) in [
+        (["+", running], true),
+        (["-", running], false),
+        (["+", migrated], false),
+    ] {
+        let (has_succeeded, calls) = libvirt.run(&["check", "fs2"], &virsh(states));
+        assert_eq!(has_succeeded, is_good, "{states:?}");
+        assert!(calls.iter().all(|call| !call.contains("destroy")));
+    }
     let unknown = Fence {
         conf: "",
         ..libvirt
     };
-    assert_eq!(unknown.fence(off), (false, Vec::new()));
-}
-
-#[test]
-fn the_ceph_fence_blocks_the_one_address() {
-    let ceph = Fence {
-        script: "ceph",
-        tool: "ceph",
-        conf: "",
-    };
-    for (address, range) in [
-        ("192.0.2.12:7450", "192.0.2.12/32"),
-        ("[2001:db8::12]:7450", "2001:db8::12/128"),
-    ] {
-        let call = format!("osd blocklist range add {range} 31536000");
-        assert_eq!(ceph.run(&[], address, ""), (true, vec![call]));
-    }
-    assert!(!ceph.fence("exit 1").0);
-    assert_eq!(ceph.run(&[], "", ""), (false, Vec::new()));
-    assert_eq!(ceph.check(), ["osd blocklist ls"]);
+    assert_eq!(unknown.fence(&virsh(["+", running])), (false, Vec::new()));
 }
 
 #[test]

@@ -61,6 +61,9 @@ pub struct ShareView {
     /// 60.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_timeout: Option<u32>,
+    /// TRIM frees disk space in files that are not sparse, too.
+    #[serde(default)]
+    pub trim_all: bool,
     /// Who may do how much through it. Not read when a share is added.
     #[serde(default)]
     pub acl: Vec<EntryView>,

@@ -83,13 +83,16 @@ pub struct ShareOptions {
     /// usual 60.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_timeout: Option<u32>,
+    /// TRIM frees disk space in files that are not sparse, too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trim_all: Option<bool>,
 }
 
 /// Longest time that a handle waits for its client, s.
 pub const CA_TIMEOUT_S_MAX: u32 = 300;
 
 /// Names of the options, as `share set` knows them.
-pub const OPTION_NAMES: [&str; 13] = [
+pub const OPTION_NAMES: [&str; 14] = [
     "path",
     "comment",
     "ca",
@@ -103,6 +106,7 @@ pub const OPTION_NAMES: [&str; 13] = [
     "force-user",
     "on-break-timeout",
     "ca-timeout",
+    "trim-all",
 ];
 
 impl ShareOptions {
@@ -147,6 +151,7 @@ impl ShareOptions {
             "hosts-allow" => self.hosts_allow = list(),
             "access-based-enumeration" => self.access_based_enumeration = switch()?,
             "map" => self.map = switch()?,
+            "trim-all" => self.trim_all = switch()?,
             "force-user" => self.force_user = Some(value.trim().to_owned()),
             "on-break-timeout" => {
                 self.on_break_timeout = match value.trim() {

@@ -3,7 +3,7 @@
 use admin_api::{
     answer::Done,
     in_use::{BlockRequest, Ended, Ending, Filter},
-    nodes::{Drain, Drained},
+    nodes::{Drain, Drained, NodeWord},
     witness::{ClientMove, NotifyResult, ShareMove},
 };
 use axum::http::StatusCode;
@@ -22,6 +22,7 @@ pub(super) async fn carry_out(
 ) -> Result<String, Failed> {
     match action {
         Action::Drain { node, on } => drain(api, *node, *on).await,
+        Action::ConfirmDead { node } => confirm_dead(api, *node).await,
         Action::MoveClient { client } => {
             let body = ClientMove {
                 client: client.clone(),
@@ -81,6 +82,14 @@ pub(super) async fn carry_out(
             Ok(format!("{client} is let in again."))
         }
     }
+}
+
+async fn confirm_dead(api: &Api, node: u64) -> Result<String, Failed> {
+    let body = NodeWord { id: node };
+    let _: Done = api.post("/api/v1/nodes/confirm-dead", &body).await?;
+    Ok(format!(
+        "Node {node} is declared dead: its handles and floating IPs go to the other nodes."
+    ))
 }
 
 async fn drain(api: &Api, node: u64, on: bool) -> Result<String, Failed> {

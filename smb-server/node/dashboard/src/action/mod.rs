@@ -24,6 +24,8 @@ use admin_api::in_use::{Filter, HandleView};
 pub(crate) enum Action {
     /// A node asks its clients to move, or serves again.
     Drain { node: u64, on: bool },
+    /// A silent node is declared dead without its fence.
+    ConfirmDead { node: u64 },
     /// A client is told by the witness to go to another node.
     MoveClient { client: String },
     /// A share that one node owns gets another owner.
@@ -51,6 +53,7 @@ impl Action {
                 node: node()?,
                 on: false,
             },
+            "confirm-dead" => Self::ConfirmDead { node: node()? },
             "move" => Self::MoveClient {
                 client: text("client")?,
             },

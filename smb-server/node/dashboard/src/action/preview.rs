@@ -18,6 +18,17 @@ const HANDLES_MAX: usize = 10_000;
 pub(super) async fn of(api: &Api, action: &Action) -> Result<Preview, Failed> {
     match action {
         Action::Drain { node, on: true } => drain(api, *node).await,
+        Action::ConfirmDead { node } => Ok(Preview {
+            title: format!("Confirm that node {node} is dead"),
+            lines: vec![
+                "Other nodes take over its files and floating IPs without fencing it.".to_owned(),
+                "If its machine still runs, it can corrupt those files. Switch it off first."
+                    .to_owned(),
+            ],
+            handles: Vec::new(),
+            choice: html! {},
+            button: "The machine is off",
+        }),
         Action::Drain { node, on: false } => Ok(Preview {
             title: format!("Let node {node} serve again"),
             lines: vec![

@@ -158,6 +158,7 @@ pub(crate) mod tests {
     /// Two nodes that serve.
     pub(crate) fn status() -> Status {
         let node = |id: u64| NodeView {
+            fence_failure: None,
             id,
             name: format!("fs{id}"),
             state: "up".to_owned(),

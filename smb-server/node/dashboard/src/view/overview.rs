@@ -120,6 +120,9 @@ fn of_node(
             @if is_operator {
                 td data-label="Actions" {
                     @match node.state.as_str() {
+                        _ if node.fence_failure.is_some() => {
+                            (action("confirm-dead", &[("node", &id)], "Confirm dead …"))
+                        },
                         "up" => (action("drain", &[("node", &id)], "Drain …")),
                         "draining" => (action("undrain", &[("node", &id)], "Serve again …")),
                         _ => "–",

@@ -110,6 +110,10 @@ pub(super) const HELP: &[(&str, &str)] = &[
         "Committed entries that this node knows and has not applied",
     ),
     (
+        "holdfast_nodes_fence_failed",
+        "Silent nodes whose fence fails: their handles and floating IPs are blocked",
+    ),
+    (
         "holdfast_nodes",
         "Nodes of the cluster, by state: up, draining, down",
     ),

@@ -24,8 +24,8 @@ use axum::{
 };
 use futures::future::join_all;
 use persistence_model::{
-    Command, NodeId, Outcome, Rejection, Share, ShareId, SharePlacement, ShareSettings,
-    State as Records,
+    Command, NodeId, Outcome, Rejection, Share, ShareId, ShareOption, SharePlacement,
+    ShareSettings, State as Records,
 };
 
 use super::{
@@ -113,6 +113,7 @@ pub(super) async fn add(
         force_user: share.force_user,
         on_break_timeout: share.on_break_timeout,
         ca_timeout: share.ca_timeout,
+        trim_all: None,
     };
     let plain = ShareSettings {
         path: share.path,
@@ -153,7 +154,7 @@ pub(super) async fn add(
     .await
     .map_err(bad)?;
     let marker = settings.volume.marker;
-    let name = share.name;
+    let (name, is_ca) = (share.name.clone(), settings.ca);
     let placement = if is_owned {
         SharePlacement::Owner(share.owner.map(NodeId))
     } else {
@@ -165,10 +166,28 @@ pub(super) async fn add(
         placement,
     };
     _ = carry_out(&admin, command).await?;
+    set_trim_all(&admin, &share.name, share.trim_all).await?;
+    let mut warnings = directory::missing_at(&admin, &path, marker).await;
+    if is_ca {
+        warnings.extend(admin.fencer.adopt_cephfs().await);
+    }
     Ok(Json(Added {
         done: true,
-        warnings: directory::missing_at(&admin, &path, marker).await,
+        warnings,
     }))
+}
+
+/// Sets the option `trim-all`, which has a record of its own, unless it is so already.
+async fn set_trim_all(admin: &Admin, name: &str, on: bool) -> Result<(), Problem> {
+    let option = ShareOption::TrimAll;
+    let differs = admin.store.with_state(|state| {
+        let share = state.share_by_name(name)?.id;
+        (state.share_has(share, option) != on).then_some(share)
+    });
+    if let Some(share) = differs {
+        _ = carry_out(admin, Command::ShareOptionSet(share, option, on)).await?;
+    }
+    Ok(())
 }
 
 /// Creates the marker for the directory at a share's path, after a restore or a change of the file
@@ -298,10 +317,16 @@ pub(super) async fn set(
         }
     })
     .await?;
-    let warnings = match moved {
+    if let Some(on) = request.options.trim_all {
+        set_trim_all(&admin, &request.name, on).await?;
+    }
+    let mut warnings = match moved {
         Some(new) => new.missing(&admin).await,
         None => Vec::new(),
     };
+    if request.options.ca == Some(true) || request.options.path.is_some() {
+        warnings.extend(admin.fencer.adopt_cephfs().await);
+    }
     Ok(Json(Added {
         done: true,
         warnings,

@@ -82,6 +82,7 @@ pub(super) fn view(
         map: settings.map,
         force_user: settings.force_user.map(of_unix),
         on_break_timeout: options::view_of(settings.on_break_timeout),
+        trim_all: records.share_has(*id, persistence_model::ShareOption::TrimAll),
         ca_timeout: Some(settings.ca_timeout_ms / 1000).filter(|seconds| *seconds > 0),
         acl: acl.into_iter().map(entry).collect(),
         descriptors: served

@@ -9,6 +9,7 @@ use std::{
 use admin_api::{
     client::{ClientError, Connection, Endpoint},
     nodes::{CreateTokenRequest, Token},
+    shares::Added,
     status::Status,
 };
 use tokio::process::Command;
@@ -96,4 +97,12 @@ pub(super) async fn next_token(config: &Config) -> Option<String> {
     let token: Result<Token, ClientError> =
         connection(config).post("/api/v1/tokens", &wanted).await;
     token.ok().map(|token| token.token)
+}
+
+/// Has the node check eviction if a continuously available share is on CephFS; returns what the
+/// operator has to know. If the node cannot be asked, `holdfast doctor` reports the same.
+pub(super) async fn check_cephfs(config: &Config) -> Vec<String> {
+    let checked: Result<Added, ClientError> =
+        connection(config).post("/api/v1/fence/detect", &()).await;
+    checked.map(|checked| checked.warnings).unwrap_or_default()
 }

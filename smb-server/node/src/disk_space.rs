@@ -1,0 +1,38 @@
+//! Watches the free space of the data directory.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio_util::sync::CancellationToken;
+
+use crate::{config::Config, identity};
+
+/// Pause between two looks at the disk.
+const ROOM_PAUSE: Duration = Duration::from_secs(20);
+/// Below this, and below a twentieth of the disk, an operator should look.
+const ROOM_LOW_BYTES: u64 = 2 << 30;
+
+/// Warns while the disk of the data directory fills: a node that cannot write stops.
+pub(crate) async fn watch(config: Arc<Config>, stop: CancellationToken) {
+    let mut warned = u64::MAX;
+    loop {
+        match identity::room(&config.data_dir) {
+            Ok((free, all)) if free < ROOM_LOW_BYTES && free < all / 20 => {
+                // Again when half of what was left is gone.
+                if free < warned / 2 {
+                    warned = free;
+                    let (dir, free_mib) = (config.data_dir.display(), free >> 20);
+                    tracing::warn!(%dir, free_mib, "the disk of the data directory is nearly full: make room, this node stops when it cannot write");
+                }
+            }
+            Ok(_) => warned = u64::MAX,
+            Err(failure) => tracing::warn!(%failure, "free space of the data directory unknown"),
+        }
+        if stop
+            .run_until_cancelled(tokio::time::sleep(ROOM_PAUSE))
+            .await
+            .is_none()
+        {
+            return;
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! Whether the fence would work, found out without fencing: for `doctor`, `setup` and `share add`.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use persistence_model::{
+    CEPH_FENCE, Command, FenceCommand, FenceSettings, Node, NodeId, Outcome, Share,
+};
+use smb_backend::CephMount;
+
+use super::{Fencer, Level, ceph, programs::Program};
+use crate::{
+    directories::on_thread,
+    doctor::Finding,
+    peer::{self, Request},
+};
+
+/// Longest check of one level; another node waits for `doctor`'s answer a little longer.
+const CHECK_MAX: Duration = Duration::from_secs(12);
+const SLOW_FAILOVER: &str = "when a machine loses power, its open files stay blocked for about a minute, until Ceph times its session out";
+
+/// Refuses a level whose program this node does not have.
+pub(crate) fn find_programs(settings: &FenceSettings) -> Result<(), String> {
+    let named = settings.levels.iter().filter(|name| *name != CEPH_FENCE);
+    named
+        .map(|name| Program::named(name, CHECK_MAX).find())
+        .try_for_each(|found| found.map(drop))
+}
+
+impl Fencer {
+    /// The continuously available shares, each with its CephFS mount at this node, if it has one.
+    async fn ca_shares(&self) -> Vec<(String, Option<CephMount>)> {
+        let shares: Vec<Share> = self.store.with_state(|state| {
+            let ca = state.shares().filter(|share| share.settings.ca);
+            ca.cloned().collect()
+        });
+        let mount = |share: Share| (share.name, CephMount::at(share.settings.path.as_ref()));
+        let mounts = on_thread(move || shares.into_iter().map(mount).collect());
+        mounts.await.unwrap_or_default()
+    }
+
+    /// Checks that this node could evict its own mounts and those that the other nodes have
+    /// recorded.
+    pub(crate) async fn check_eviction(&self) -> Result<(), String> {
+        let mut mounts = Vec::new();
+        for (share, mount) in self.ca_shares().await {
+            if let Some(mount) = mount {
+                let unknown = || {
+                    format!(
+                        "the CephFS client under {share} does not report ceph.client_id: that needs Linux 5.12 or ceph-fuse 16"
+                    )
+                };
+                mounts.push(mount.session.ok_or_else(unknown)?);
+            }
+        }
+        self.store.with_state(|state| {
+            let well = state
+                .nodes()
+                .filter(|n| n.is_live() && n.troubles.is_empty());
+            let storage = well.filter_map(|node| state.node_storage(node.id, node.incarnation));
+            let sessions = storage.flat_map(|storage| &storage.ceph);
+            mounts.extend(sessions.map(|session| (session.fsid.clone(), session.client)));
+        });
+        ceph::within(CHECK_MAX, ceph::check(&mounts)).await
+    }
+
+    /// If a continuously available share is on CephFS: checks on every node that eviction works,
+    /// and makes it the cluster's fence unless the operator has chosen one. Returns what the
+    /// operator has to know.
+    pub(crate) async fn adopt_cephfs(&self) -> Vec<String> {
+        let shares = self.ca_shares().await;
+        if shares.iter().all(|(_, mount)| mount.is_none()) {
+            return Vec::new();
+        }
+        let chosen = self
+            .store
+            .with_state(|state| state.fence_settings().cloned());
+        if chosen
+            .as_ref()
+            .is_some_and(|chosen| !chosen.evicts_ceph_sessions())
+        {
+            return vec![format!(
+                "CephFS without the ceph fence: {SLOW_FAILOVER}. For a failover within seconds put ceph first in `holdfast cluster set fence=`"
+            )];
+        }
+        let failures = self.check_eviction_everywhere().await;
+        if !failures.is_empty() {
+            let (effect, then) = match chosen {
+                Some(_) => ("the ceph fence cannot run on every node", ""),
+                None => (
+                    SLOW_FAILOVER,
+                    "; then run `holdfast cluster set fence=ceph`",
+                ),
+            };
+            let remedy = format!("{effect}. To fix that, {}{then}", ceph::key_remedy());
+            return failures.into_iter().chain([remedy]).collect();
+        }
+        if chosen.is_some() {
+            return Vec::new();
+        }
+        let set = FenceCommand::Set {
+            settings: FenceSettings {
+                levels: vec![CEPH_FENCE.to_owned()],
+                ..FenceSettings::default()
+            },
+            instead_of: None,
+        };
+        vec![match self.store.propose(Command::Fence(set)).await {
+            Ok(Outcome::Done) => {
+                "CephFS detected, and eviction works on every node: the cluster's fence is now ceph"
+                    .to_owned()
+            }
+            _ => format!(
+                "the fence was not set, so {SLOW_FAILOVER}: run `holdfast cluster set fence=ceph`"
+            ),
+        }]
+    }
+
+    async fn check_eviction_everywhere(&self) -> Vec<String> {
+        let nodes: Vec<NodeId> = self.store.with_state(|state| {
+            let live = state.nodes().filter(|node| node.is_live());
+            live.map(|node| node.id).collect()
+        });
+        let ask = |node| async move {
+            let answer = peer::ask(&self.store, node, &Request::CheckEviction, 2 * CHECK_MAX).await;
+            let checked: Result<(), String> = answer.unwrap_or_else(|none| Err(none.because));
+            let error = checked.err()?;
+            Some(format!("node {node} cannot evict CephFS sessions: {error}"))
+        };
+        let answers = join_all(nodes.into_iter().map(ask)).await;
+        answers.into_iter().flatten().collect()
+    }
+
+    /// Checks every level from this node, for every other node.
+    pub(crate) async fn examine(&self) -> Vec<Finding> {
+        let own = self.store.node();
+        let others: Vec<Node> = self.store.with_state(|state| {
+            let others = state.nodes().filter(|node| node.id != own);
+            others.cloned().collect()
+        });
+        if others.is_empty() {
+            return Vec::new();
+        }
+        let (levels, shares) = (self.levels(), self.ca_shares().await);
+        let checks = levels
+            .iter()
+            .map(|level| self.examine_level(level, &others));
+        let mut findings = join_all(checks).await.concat();
+        let has_more = levels.iter().any(|level| !matches!(level, Level::Ceph));
+        let on = |ceph: bool| shares.iter().find(|(_, mount)| mount.is_some() == ceph);
+        if let Some((share, _)) = on(true).filter(|_| !self.evicts()) {
+            findings.push(Finding::doubtful(
+                "fence",
+                format!(
+                    "{share} is on CephFS, and the cluster's fence is not ceph: {SLOW_FAILOVER}"
+                ),
+                format!(
+                    "{}; then run `holdfast cluster set fence=ceph`",
+                    ceph::key_remedy()
+                ),
+            ));
+        }
+        if let Some((share, _)) = on(false).filter(|_| !has_more) {
+            findings.push(Finding::doubtful(
+                "fence",
+                format!("there is none for {share}, which is continuously available: a write that a frozen machine had begun may reach a file after another node has taken it over"),
+                "`holdfast cluster set fence=NAME`: docs/operations/fencing.md has a fence for each kind of machine",
+            ));
+        }
+        findings
+    }
+
+    async fn examine_level(&self, level: &Level, others: &[Node]) -> Vec<Finding> {
+        match level {
+            Level::Ceph => vec![match self.check_eviction().await {
+                Ok(()) => Finding::good("fence", "ceph: this node can evict CephFS sessions"),
+                Err(error) => Finding::bad("fence", format!("ceph: {error}"), ceph::key_remedy()),
+            }],
+            Level::Program(program) => {
+                join_all(others.iter().map(|node| examine_program(program, node))).await
+            }
+            Level::Watchdog => vec![Finding::good("fence", "a watchdog is configured")],
+        }
+    }
+}
+
+async fn examine_program(program: &Program, node: &Node) -> Finding {
+    let (path, name) = (program.path.display(), &node.name);
+    let checked = tokio::time::timeout(CHECK_MAX, program.check(name)).await;
+    match checked.unwrap_or_else(|_| Err(format!("{path} does not answer"))) {
+        Ok(true) => Finding::good("fence", format!("{path} can fence {name}")),
+        Ok(false) => Finding::doubtful(
+            "fence",
+            format!("{path} has no check, so it is unknown whether it can fence {name}"),
+            "add `check NODE` to the program: docs/operations/fencing.md",
+        ),
+        Err(error) => Finding::bad(
+            "fence",
+            format!("{name} cannot be fenced: {error}"),
+            "repair it: while every level fails, the handles of a dead machine stay blocked",
+        ),
+    }
+}
