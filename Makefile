@@ -3,6 +3,8 @@
 #   ARGS                 passed to the program behind the target, e.g. make demo ARGS="--nodes 5"
 SHELL := /bin/bash
 ARGS ?=
+# The commits of the released versions: 0.1.0 and 0.2.0.
+RELEASES := fd6b848 7e56df6a
 ENV := chaos/scripts/setup.sh && . chaos/scripts/env.sh
 BUILD := $(ENV) && cargo build -p holdfast -p chaos && exec $$CARGO_TARGET_DIR/debug
 # The program alone, with dependencies as every other build has them: nothing is compiled again for the tests.
@@ -11,12 +13,19 @@ PROGRAM := $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && exec $$C
 OPTIMISED := $(ENV) && CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo build -p holdfast -p chaos && \
   install -D -t $$CARGO_TARGET_DIR/optimised $$CARGO_TARGET_DIR/debug/{holdfast,chaos}
 
-.PHONY: demo test package upgrade clusterfs failover linux conformance garbage soak chaos bench logons lint deny
+.PHONY: help demo check test package upgrade clusterfs machines failover linux conformance garbage soak chaos bench logons lint deny
+.DEFAULT_GOAL := demo
+
+help: ## this list
+	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "make %-12s %s\n", $$1, $$2}' Makefile
 
 demo: ## three nodes, one continuously available share, until Ctrl-C
 	@$(PROGRAM) demo $(ARGS)
 
-test: ## everything that must hold before landing
+check: ## format, clippy, and the tests that need no cluster; ARGS filters the tests by name
+	@chaos/scripts/setup.sh tests && $(ENV) && chaos/scripts/test.sh --quick $(ARGS)
+
+test: ## everything that must hold before landing; ARGS filters the tests by name
 	@chaos/scripts/setup.sh tests && $(ENV) && chaos/scripts/test.sh $(ARGS)
 
 package: ## the Debian package of the program, optimised
@@ -25,12 +34,16 @@ package: ## the Debian package of the program, optimised
 failover: ## kill nodes under writing clients and compare every acknowledged block
 	@$(BUILD)/chaos failover $(ARGS)
 
-upgrade: ## replace a released program (FROM=COMMIT, default: the first one) by today's under clients that write
-	@$(ENV) && from=$$(chaos/scripts/released.sh $(FROM)) && cargo build -p holdfast -p chaos && \
-	  exec $$CARGO_TARGET_DIR/debug/chaos upgrade --from "$$from" $(ARGS)
+upgrade: ## replace each released version (or FROM=COMMIT) by today's under clients that write
+	@$(ENV) && cargo build -p holdfast -p chaos && for commit in $(or $(FROM),$(RELEASES)); do \
+	  from=$$(chaos/scripts/released.sh $$commit) && $$CARGO_TARGET_DIR/debug/chaos upgrade --from "$$from" $(ARGS) || exit; done
 
-clusterfs: ## three nodes on a GlusterFS mount each, and the backend's tests on local file systems; prints a table
+clusterfs: ## three nodes on a GlusterFS mount each, the backend's tests on local file systems, then `make machines`
 	@chaos/scripts/setup.sh clusterfs && $(ENV) && chaos/scripts/clusterfs.sh $(ARGS)
+	@$(if $(ARGS),,$(MAKE) --no-print-directory machines)
+
+machines: ## three machines on CephFS, GlusterFS and NFS lose power, networks and servers; ARGS go to `chaos machines`; as root
+	@chaos/scripts/setup.sh machines && $(ENV) && chaos/scripts/machines/all.sh $(ARGS)
 
 linux: ## the SMB client of Debian's kernel, under QEMU, against three nodes; as root
 	@chaos/scripts/setup.sh linux && $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && \
@@ -59,7 +72,7 @@ bench: ## throughput and latency beside a flush of the disk and beside peers, pr
 logons: ## logons a second as a member of a domain, beside Samba's smbd as a member of the same one; as root
 	@chaos/scripts/setup.sh tests && $(OPTIMISED) && exec chaos/scripts/logons.sh $$CARGO_TARGET_DIR/optimised/holdfast $(ARGS)
 
-lint:
+lint: ## format and clippy
 	@chaos/scripts/setup.sh tests && $(ENV) && cargo fmt --all --check && cargo clippy --workspace --all-targets -- -D warnings
 
 deny: ## licences, sources and known vulnerabilities of everything that the program is made of

@@ -14,4 +14,9 @@ fi
 chaos/scripts/setup.sh tests || echo "bench: smbd cannot be installed here; its rows will say that it is absent" >&2
 # As it is installed, and as the peers are: optimised. RocksDB is the one that every profile is linked with.
 cargo build --release -p holdfast -p chaos --features chaos/etcd || exit
-exec "$CARGO_TARGET_DIR/release/chaos" bench "$@"
+chaos=$CARGO_TARGET_DIR/release/chaos
+[ "${1:-}" = cephfs ] || exec "$chaos" bench "$@"
+# On one ceph-fuse mount of the lab, whose own nodes are ended first.
+shift
+exec "$chaos" machines --exec "for n in 1 2 3; do \$LAB_SH crash \$n; done
+  \$LAB_SH at 1 \"$chaos bench --shares-on /srv/shared --mds-socket \$LAB/ceph/run/mds.a.asok ${*:---only rows,files,names}\""

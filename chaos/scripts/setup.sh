@@ -2,9 +2,10 @@
 # Installs what a fresh Debian or Ubuntu machine lacks: a C++ compiler and libclang (RocksDB), MIT's Kerberos library, smbclient and
 # smbtorture (tests).
 # `setup.sh tests`: also a key distribution centre and a domain controller, ip and iptables, for tests in network namespaces, bindfs, for a mount of each node,
-# Chromium, promtool and strace.
+# Chromium, promtool, strace and Ceph.
 # `setup.sh clusterfs`: also GlusterFS, bindfs and the programs that format file systems.
 # `setup.sh linux`: also QEMU, and what its guest is made of.
+# `setup.sh machines`: what `clusterfs` and `linux` need, Ceph and the NFS server.
 # Says nothing and changes nothing when all of it is there.
 set -euo pipefail
 need=() idle=()
@@ -23,6 +24,7 @@ if [ "${1:-}" = tests ]; then
   command -v krb5kdc >/dev/null || need+=(krb5-kdc)
   command -v kadmin.local >/dev/null || need+=(krb5-admin-server)
   command -v kinit >/dev/null || need+=(krb5-user)
+  command -v setfattr >/dev/null || need+=(attr)
   command -v strace >/dev/null || need+=(strace)
   command -v bindfs >/dev/null || need+=(bindfs)
   command -v mkfs.xfs >/dev/null || need+=(xfsprogs)
@@ -36,7 +38,14 @@ if [ "${1:-}" = tests ]; then
   command -v adcli >/dev/null || need+=(adcli)
   command -v samba >/dev/null || { need+=(samba); idle+=(smbd nmbd samba-ad-dc); }
 fi
-if [ "${1:-}" = clusterfs ]; then
+if [[ ${1:-} =~ ^(tests|machines)$ ]]; then
+  for program in ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse; do command -v $program >/dev/null || need+=($program); done
+  command -v ceph >/dev/null || { need+=(ceph-common); idle+=(ceph.target); }
+fi
+if [ "${1:-}" = machines ]; then
+  [ -e /usr/sbin/rpc.nfsd ] || { need+=(nfs-kernel-server); idle+=(nfs-server); }
+fi
+if [[ ${1:-} =~ ^(clusterfs|machines)$ ]]; then
   PATH=$PATH:/usr/sbin:/sbin
   command -v glusterd >/dev/null || need+=(glusterfs-server)
   command -v glusterfs >/dev/null || need+=(glusterfs-client)
@@ -45,7 +54,7 @@ if [ "${1:-}" = clusterfs ]; then
   command -v mkfs.btrfs >/dev/null || need+=(btrfs-progs)
   command -v ip >/dev/null || need+=(iproute2)
 fi
-if [ "${1:-}" = linux ]; then
+if [[ ${1:-} =~ ^(linux|machines)$ ]]; then
   PATH=$PATH:/usr/sbin:/sbin
   command -v qemu-system-x86_64 >/dev/null || need+=(qemu-system-x86)
   dpkg -s busybox-static >/dev/null 2>&1 || need+=(busybox-static)

@@ -1,19 +1,28 @@
 #!/bin/bash
-# Everything that must hold before landing: format, lints, every test of the workspace. Ends with one line that counts the tests.
+# `test.sh [--quick] [FILTER...]`: format, lints, and the tests of the workspace. Ends with one line that counts the tests.
+# --quick: only the tests that start no cluster. FILTER: only the tests with one of these texts in their name.
+# A test that cannot run on this machine prints "SKIPPED: reason" and returns; it is counted as skipped.
 set -uo pipefail
 cd "$(dirname "$0")/../.."
+quick=
+[ "${1:-}" != --quick ] || { quick=yes; shift; }
+filters=("$@")
 log=$(mktemp)
 trap 'rm -f "$log" "$log.beside"' EXIT
 t0=$(date +%s)
 say() { echo "== $* ($(($(date +%s) - t0)) s)"; }
 say format
 cargo fmt --all --check || { echo "test: run cargo fmt --all"; exit 1; }
-say "licences and sources"
-chaos/scripts/deny.sh
-case $? in
-  0 | 69) ;; # 69: the tool is not to be had here
-  *) echo "test: .deny.toml does not allow what the program is made of"; exit 1 ;;
-esac
+if [ -z "$quick${filters[*]}" ]; then
+  say "licences and sources"
+  chaos/scripts/deny.sh
+  case $? in
+    0 | 69) ;; # 69: the tool is not to be had here
+    *) echo "test: .deny.toml does not allow what the program is made of"; exit 1 ;;
+  esac
+fi
+say lints
+cargo clippy --workspace --all-targets -- -D warnings || { echo "test: clippy found something"; exit 1; }
 say "build the program and the tests"
 # The features are those of `make demo`: neither builds anything again that the other has built.
 cargo test --workspace --lib --bins --tests --no-run --message-format=json-render-diagnostics >"$log" || exit 1
@@ -26,16 +35,25 @@ run() { # manifest, name, program, arguments...
   local dir=${1%/Cargo.toml} name=$2 program=$3
   shift 3
   echo "     Running ${dir##*/} $name"
-  (cd "$dir" && CARGO_MANIFEST_DIR=$dir "$program" "$@" </dev/null) 2>&1 | tee -a "$log"
+  (cd "$dir" && CARGO_MANIFEST_DIR=$dir "$program" "$@" "${filters[@]}" </dev/null) 2>&1 | tee -a "$log"
   [ "${PIPESTATUS[0]}" = 0 ] || { echo "test: failed: cargo test -p ${dir##*/} ($name)"; rc=1; }
 }
-while IFS=$'\t' read -r manifest _ name program; do
+starts_clusters() { # manifest, kind, name
+  case ${1#"$PWD"/}:$2:$3 in
+    smb-server/node/Cargo.toml:test:tidy | smb-server/node/Cargo.toml:test:interface) return 1 ;;
+    chaos/Cargo.toml:test:* | raftstore/Cargo.toml:test:* | persistence/Cargo.toml:test:* | smb-server/node/Cargo.toml:test:*) ;;
+    *) return 1 ;;
+  esac
+}
+while IFS=$'\t' read -r manifest kind name program; do
+  [ -z "$quick" ] || ! starts_clusters "$manifest" "$kind" "$name" || continue
   case $manifest in */chaos/Cargo.toml) ;; *) run "$manifest" "$name" "$program" ;; esac
 done <<<"$list"
 # The tests that start real clusters come last and one at a time: two cores carry one cluster.
-while IFS=$'\t' read -r manifest _ name program; do
-  case $manifest:$name in
-    */chaos/Cargo.toml:all)
+while IFS=$'\t' read -r manifest kind name program; do
+  [ -z "$quick" ] || ! starts_clusters "$manifest" "$kind" "$name" || continue
+  case $manifest:$name:${filters[*]} in
+    */chaos/Cargo.toml:all:)
       # Real clusters mostly wait; simulated ones know no real time and take what is left.
       (
         log=/dev/null
@@ -51,16 +69,18 @@ while IFS=$'\t' read -r manifest _ name program; do
     */chaos/Cargo.toml:*) run "$manifest" "$name" "$program" --test-threads=1 ;;
   esac
 done <<<"$list"
-# What the documentation shows, compiled and run.
-cargo test --workspace --doc --quiet 2>&1 | tee -a "$log" | grep -vE '^$|^running 0|: ok\. 0 passed'
-[ "${PIPESTATUS[0]}" = 0 ] || { echo "test: failed: cargo test --workspace --doc"; rc=1; }
-passed=$(sed -n 's/^test result: .* \([0-9]*\) passed; .*/\1/p' "$log" | awk '{n+=$1} END{print n+0}')
-failed=$(sed -n 's/^test result: .* \([0-9]*\) failed; .*/\1/p' "$log" | awk '{n+=$1} END{print n+0}')
-if ((rc == 0)); then
-  say lints
-  cargo clippy --workspace --all-targets -- -D warnings || { echo "test: clippy found something"; rc=1; }
+if [ -z "$quick${filters[*]}" ]; then
+  # What the documentation shows, compiled and run.
+  cargo test --workspace --doc --quiet 2>&1 | tee -a "$log" | grep -vE '^$|^running 0|: ok\. 0 passed'
+  [ "${PIPESTATUS[0]}" = 0 ] || { echo "test: failed: cargo test --workspace --doc"; rc=1; }
 fi
+count() { sed -n "s/^test result: .* \([0-9]*\) $1; .*/\1/p" "$log" | awk '{n+=$1} END{print n+0}'; }
+skipped=$(grep -c 'SKIPPED: ' "$log")
+passed=$(($(count passed) - skipped))
+failed=$(count failed)
 say done
-if ((rc != 0)) && ((${failed:-0} == 0)); then failed=1; fi
-echo "${passed:-0} passed, ${failed:-0} failed"
-[ "${failed:-0}" = 0 ] && [ "${passed:-0}" -gt 0 ]
+grep -o 'SKIPPED: .*' "$log" | sort | uniq -c
+if ((rc != 0 && failed == 0)); then failed=1; fi
+((passed + failed + skipped > 0)) || echo "test: no test has \"${filters[*]}\" in its name"
+echo "$passed passed, $failed failed, $skipped skipped"
+((failed == 0 && passed > 0))

@@ -49,6 +49,8 @@ pub enum Command {
     /// Runs a cluster on file systems that each node has mounted for itself (GlusterFS), and the
     /// backend's tests on local ones
     Clusterfs(ClusterfsArgs),
+    /// Runs three machines on real shared storage, and takes their power, networks and servers away
+    Machines(crate::machines::MachinesArgs),
     /// Runs whole clusters on simulated machines, each decided by one seed
     Simulate(SimulateArgs),
     /// Holds a short conversation with any server that grants persistent handles
@@ -305,6 +307,12 @@ pub struct BenchArgs {
     /// Another build of the program, measured in turns with the first where only requests count
     #[arg(long, value_name = "PATH")]
     pub against: Option<PathBuf>,
+    /// Put the shares of the sections rows, files and names below this directory
+    #[arg(long, value_name = "DIR")]
+    pub shares_on: Option<PathBuf>,
+    /// The admin socket of the Ceph MDS behind it, to count its requests per file
+    #[arg(long, value_name = "PATH", requires = "shares_on")]
+    pub mds_socket: Option<PathBuf>,
     /// Another server to measure beside ours
     #[arg(long, value_name = "HOST:PORT", requires_all = ["peer_share", "peer_user_file"])]
     pub peer: Option<SocketAddr>,

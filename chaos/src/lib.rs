@@ -22,6 +22,7 @@ pub mod clusterfs;
 pub mod conformance;
 pub mod failover;
 pub mod garbage;
+pub mod machines;
 pub mod probe;
 pub mod soak;
 pub mod storm;

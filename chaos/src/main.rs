@@ -15,6 +15,7 @@ use chaos::clusterfs::{self, ClusterfsOptions, Kind};
 use chaos::conformance::{ConformanceOptions, conformance, default_list, own_network, update};
 use chaos::failover::{FailoverOptions, failover, report};
 use chaos::garbage::{Scale as GarbageScale, garbage, siege};
+use chaos::machines::{self, MachinesArgs};
 use chaos::simulation::table::{Series, run_series};
 use chaos::simulation::{Program, Run};
 use chaos::soak::{Curve, cluster_at_rest::cluster_at_rest, plot::svg, rest::at_rest, soak};
@@ -71,6 +72,7 @@ async fn run(command: Command) -> anyhow::Result<bool> {
         #[cfg(feature = "etcd")]
         Command::EtcdLoad => chaos::bench::etcd::load::run().await.map(|()| true),
         Command::Clusterfs(args) => run_clusterfs(args).await,
+        Command::Machines(args) => run_machines(args).await,
         Command::Storm(args) => run_storm(args).await,
         Command::Upgrade(args) => run_upgrade(args).await,
         Command::Soak(args) => run_soak(args).await,
@@ -215,6 +217,8 @@ async fn run_bench(args: BenchArgs) -> anyhow::Result<bool> {
         cluster,
         scale,
         against: args.against,
+        shares_on: args.shares_on,
+        mds_socket: args.mds_socket,
         peer,
         sections,
         printer: Printer { json: args.json },
@@ -252,6 +256,24 @@ async fn run_soak(args: SoakArgs) -> anyhow::Result<bool> {
 }
 
 /// Begins anew in namespaces of its own, and does the work there.
+async fn run_machines(args: MachinesArgs) -> anyhow::Result<bool> {
+    let Some(directory) = &args.inside else {
+        anyhow::ensure!(
+            rustix::process::geteuid().is_root(),
+            "only root can make the machines"
+        );
+        return clusterfs::enter(&std::env::current_exe()?, std::env::args_os().skip(1)).await;
+    };
+    let print = |row: &machines::Row| {
+        if args.json {
+            println!("{}", serde_json::json!(row));
+        } else {
+            println!("{row}");
+        }
+    };
+    machines::machines(&args, directory, print).await
+}
+
 async fn run_clusterfs(args: ClusterfsArgs) -> anyhow::Result<bool> {
     let Some(directory) = args.inside else {
         let program = std::env::current_exe().context("this program does not know where it is")?;

@@ -77,7 +77,7 @@ async fn rights(server: &Target, add: Option<Ace>) -> SecurityDescriptor {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_smbd_has_written_is_served_as_it_was() {
     if !rustix::process::geteuid().is_root() {
-        eprintln!("nothing was tested: smbd needs root");
+        crate::skip::skip("smbd needs root");
         return;
     }
     let dir = tempfile::tempdir().unwrap();

@@ -10,6 +10,7 @@ mod descriptors;
 mod discovery;
 mod domain;
 mod failover;
+mod fencing;
 mod from_samba;
 mod garbage;
 mod hung_share;
@@ -17,6 +18,7 @@ mod in_use;
 mod lent_reads;
 mod linux;
 mod logons;
+mod machines;
 mod manners;
 mod members;
 mod monitoring;
@@ -30,12 +32,16 @@ mod samba_tools;
 mod shares;
 mod silence;
 mod simulation;
+mod skip;
 mod witness;
 
 /// A test that was run once more in other surroundings: a name that no test has would pass, too.
 fn assert_passed(surroundings: &str, output: &std::process::Output) {
     let said = [&output.stdout[..], &output.stderr].concat();
     let said = String::from_utf8_lossy(&said);
+    if let Some((_, reason)) = said.split_once("SKIPPED: ") {
+        skip::skip(reason.lines().next().unwrap_or_default());
+    }
     assert!(
         output.status.success() && said.contains("1 passed"),
         "{surroundings}: {said}"
@@ -57,7 +63,7 @@ fn can_mount(script: &str) -> bool {
         .output();
     let can = tried.as_ref().is_ok_and(|output| output.status.success());
     if !can {
-        eprintln!("nothing was tested, for this cannot be mounted here: {script}: {tried:?}");
+        skip::skip(&format!("this cannot be mounted here: {script}: {tried:?}"));
     }
     can
 }

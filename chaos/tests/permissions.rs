@@ -401,6 +401,7 @@ async fn owners_on_disk(world: &World) {
     // Only who has all users' numbers can give files away.
     let numbers = std::fs::read_to_string("/proc/self/uid_map").unwrap();
     if !rustix::process::geteuid().is_root() || !numbers.trim_end().ends_with("4294967295") {
+        crate::skip::skip("only root can give files to other users");
         return;
     }
     let password = write_secret(world.folder.path(), "password of carl", PASSWORD).unwrap();

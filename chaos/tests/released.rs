@@ -1,10 +1,12 @@
-//! What released programs have stored opens whole: a cluster of format 1 (three nodes that were
+//! What released programs have stored opens whole: a cluster of each release (three nodes that were
 //! killed at one moment, with a backup of that moment) is started by today's program, which must
 //! say of it what the program of that day said.
 //!
-//! Its addresses, 127.0.90.11 to .13, are among its records, and so are the paths of its shares:
-//! /srv/released/1, which no machine need have.
+//! Its addresses are among its records, and so are the paths of its shares: /srv/released/N, which
+//! no machine need have.
 #![allow(clippy::unwrap_used, reason = "tests")]
+
+mod files;
 
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
@@ -41,28 +43,51 @@ const LISTS: [(&str, &[&str], &[&str]); 6] = [
 /// Longer than any machine needs.
 const LONG: Duration = Duration::from_secs(60);
 
+/// A released version.
+#[derive(Clone, Copy)]
+struct Release {
+    /// Its format level, which names its archive.
+    level: u16,
+    /// Where its cluster was.
+    place: &'static str,
+    /// The first three numbers of its addresses.
+    loopback: &'static str,
+}
+
+const FIRST: Release = Release {
+    level: 1,
+    place: "/srv/released/1",
+    loopback: "127.0.90",
+};
+const SECOND: Release = Release {
+    level: 5,
+    place: "/srv/released/2",
+    loopback: "127.0.45",
+};
+
 /// The unpacked cluster.
-struct Released(tempfile::TempDir);
+struct Released(tempfile::TempDir, Release);
 
 impl Released {
-    fn unpack() -> Self {
+    fn unpack(release: Release) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let packed = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/format-1.tar.gz");
+        let packed = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join(format!("tests/released/format-{}.tar.gz", release.level));
         let unpacked = Command::new("tar")
-            .args(["--no-same-owner", "-xzf"])
+            .args(["--xattrs", "--xattrs-include=*", "-xzf"])
             .arg(packed)
             .arg("-C")
             .arg(dir.path())
             .status();
         assert!(unpacked.unwrap().success());
-        let released = Self(dir);
+        let released = Self(dir, release);
         let token = released.0.path().join("token.viewer");
         std::fs::set_permissions(token, std::fs::Permissions::from_mode(0o600)).unwrap();
         for node in 1..=3 {
             let file = released.config(node);
             let text = std::fs::read_to_string(&file).unwrap();
             let own = released.0.path().to_str().unwrap();
-            std::fs::write(&file, text.replace("/srv/released/1", own)).unwrap();
+            std::fs::write(&file, text.replace(release.place, own)).unwrap();
         }
         released
     }
@@ -103,14 +128,19 @@ impl Released {
         running
     }
 
+    /// What the program of that day said.
+    fn expected(&self, name: &str) -> Value {
+        let file = self.0.path().join(format!("expected.{name}.json"));
+        serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap()
+    }
+
     /// Compares all lists with what was said when they were stored.
     fn compare(&self, without: &[&str]) {
         for (name, command, passing) in LISTS {
             if without.contains(&name) {
                 continue;
             }
-            let file = self.0.path().join(format!("expected.{name}.json"));
-            let expected: Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
+            let expected = self.expected(name);
             let mut lost = Vec::new();
             differences(name, &expected, &self.ask(command), passing, &mut lost);
             assert!(lost.is_empty(), "{lost:#?}");
@@ -128,13 +158,17 @@ impl Released {
         };
         assert_eq!([&token["name"], &token["role"]], [expected[0], expected[1]]);
         // The list was made in the token's first day.
-        let time = |key: &str| token[key].as_u64().unwrap();
-        let days = (time("expires_unix_s") - time("made_unix_s") - 1) / (24 * 3600);
-        assert_eq!(days.to_string(), expected[2]);
+        let made = token["made_unix_s"].as_u64().unwrap();
+        let days = token["expires_unix_s"]
+            .as_u64()
+            .map(|end| (end - made - 1) / (24 * 3600));
+        assert_eq!(days, expected[2].parse().ok());
         self.ask(&["admin", "ca", "--to", file("ca.pem").to_str().unwrap()]);
         let with_token = |arguments: &[&str]| {
             let mut command = Command::new(program_beside_us().unwrap());
-            command.args(arguments).args(["--node", "127.0.90.11:8450"]);
+            command
+                .args(arguments)
+                .args(["--node", &format!("{}.11:8450", self.1.loopback)]);
             command.arg("--ca").arg(file("ca.pem"));
             command.arg("--token-file").arg(file("token.viewer"));
             command.output().unwrap()
@@ -201,11 +235,10 @@ impl Drop for Running {
     }
 }
 
-#[tokio::test]
-async fn a_cluster_of_format_1_opens_whole() {
-    let released = Released::unpack();
-    let mut demo = Command::new(program_beside_us().unwrap());
-    demo.args(["demo", "--json", "--loopback", "127.0.90"])
+/// Starts a released cluster by this command, and compares everything but its files.
+async fn start_and_compare(released: &Released, mut demo: Command) -> Running {
+    let loopback = released.1.loopback;
+    demo.args(["demo", "--json", "--loopback", loopback])
         .args(["--net-name", "RELEASED", "--dir"])
         .arg(released.0.path().join("cluster"));
     let running = Running::start(demo, true);
@@ -213,12 +246,64 @@ async fn a_cluster_of_format_1_opens_whole() {
     released.compare_tokens();
     for (user, password) in USERS {
         let identity = ClientIdentity::new(user, password);
-        for node in ["127.0.90.11:4450", "127.0.90.13:4450"] {
+        for node in [11, 13].map(|host| format!("{loopback}.{host}:4450")) {
             let logged_on = Session::connect(node.parse().unwrap(), &identity, 0).await;
             assert!(logged_on.is_ok(), "{user} at {node}: {:?}", logged_on.err());
         }
     }
-    drop(running);
+    running
+}
+
+#[tokio::test]
+async fn a_cluster_of_format_1_opens_whole() {
+    let released = Released::unpack(FIRST);
+    let demo = Command::new(program_beside_us().unwrap());
+    drop(start_and_compare(&released, demo).await);
     let _restored = released.restore();
     released.compare(&["handles"]);
+}
+
+#[tokio::test]
+async fn a_cluster_of_format_5_opens_whole_with_its_files_and_snapshots() {
+    // Only root can unpack its security descriptors, and put its shares where they were.
+    if !crate::can_mount("touch f && setfattr -n security.NTACL -v x f && mount -t tmpfs srv /srv")
+    {
+        return;
+    }
+    let released = Released::unpack(SECOND);
+    let mut demo = Command::new("unshare");
+    let script =
+        "mount -t tmpfs srv /srv && mkdir -p $1 && mount --bind \"$0\" $1 && shift && exec \"$@\"";
+    demo.args(["--mount", "sh", "-ec", script]);
+    demo.arg(released.0.path()).arg(SECOND.place);
+    demo.arg(program_beside_us().unwrap());
+    let running = start_and_compare(&released, demo).await;
+    let mut lost = Vec::new();
+    let locks = released.ask(&["locks"]);
+    differences(
+        "locks",
+        &released.expected("locks"),
+        &locks,
+        &["since", "node"],
+        &mut lost,
+    );
+    // The schedule adds and removes snapshots of its own.
+    let [was, is] = [
+        released.expected("snapshot"),
+        released.ask(&["snapshot", "list"]),
+    ]
+    .map(|mut shares| {
+        for share in shares.as_array_mut().unwrap() {
+            let all = share["snapshots"].as_array_mut().unwrap();
+            all.retain(|snapshot| snapshot["origin"] != "schedule");
+        }
+        shares
+    });
+    differences("snapshot", &was, &is, &["free_bytes"], &mut lost);
+    assert!(lost.is_empty(), "{lost:#?}");
+    let node = format!("{}.12:4450", SECOND.loopback).parse().unwrap();
+    files::compare(node, &released.expected("files")).await;
+    drop(running);
+    let _restored = released.restore();
+    released.compare(&["handles", "share"]);
 }

@@ -179,3 +179,23 @@ fn scenarios_keep_every_promise() {
         }
     }
 }
+
+/// Seeds that are no multiple of three have a fence.
+#[test]
+fn no_node_is_fenced_for_an_outage_of_all_links() {
+    for (nodes, seed) in [3, 5]
+        .into_iter()
+        .flat_map(|nodes| [1, 2, 4, 5].map(|seed| (nodes, seed)))
+    {
+        let report = make(Run {
+            program: Program::Service,
+            scenario: Some(Scenario::SwitchOutage),
+            keep_trace: true,
+            ..run(nodes, seed)
+        });
+        let fenced = report.lines.iter().find(|line| line.contains(" fences "));
+        assert_eq!(fenced, None, "{nodes} nodes, seed {seed}");
+        assert_eq!(report.broken, [""; 0], "{nodes} nodes, seed {seed}");
+        assert_eq!(report.faults.values().sum::<u64>(), 2);
+    }
+}

@@ -1,6 +1,10 @@
 # Sourced: a Linux machine under QEMU, with Debian's kernel and this machine's programs (read-only).
 # It has an interface at each of tap1 and tap2, and runs the lines that `guest` gives it.
 
+# QEMU's options for the machine itself.
+GUEST_MACHINE=(-accel tcg -cpu max -m 1024 -nodefaults -display none -no-reboot -append "console=ttyS0 panic=-1 mitigations=off"
+  -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap)
+
 # Prints the folder with `vmlinuz` and `initrd`, which are made once.
 guest_image() {
   local out work version module name
@@ -16,7 +20,7 @@ guest_image() {
   mkdir -p "$out" "$work"/root/{bin,dev,host,modules}
   cp "$(command -v busybox)" "$work/root/bin/"
   for name in virtio_pci virtio_net 9pnet_virtio 9p aesni-intel cmac ccm gcm ctr ecb ghash sha512 md4 nls_utf8 cifs \
-    crc32c loop quota_v2 ext4 xfs; do
+    crc32c loop quota_v2 ext4 xfs virtio_blk overlay cbc ceph nfsv4 nfsd; do
     modprobe -d "$work/kernel" -S "$version" --show-depends "$name" 2>/dev/null || true
   done | awk '$1 == "insmod" && !seen[$2]++ {print $2}' | while read -r module; do
     cp "$module" "$work/root/modules/" && echo "/modules/${module##*/}"
@@ -36,7 +40,8 @@ done
 exec <>/dev/ttyS1 >&0 2>&0
 stty raw -echo
 echo ready
-chroot /host /usr/bin/env -i PATH=/usr/sbin:/usr/bin HOME=/run /bin/sh -c 'cat | sh'
+# As the root of its mounts, not by chroot: programs there can make mount namespaces.
+exec switch_root /host /usr/bin/env -i PATH=/usr/sbin:/usr/bin HOME=/run /bin/sh -c 'cat | sh'
 INIT
   chmod 755 "$work/root/init"
   cp "$work"/kernel/boot/vmlinuz-* "$out/vmlinuz"
@@ -49,10 +54,8 @@ INIT
 guest_start() {
   local image=$1 log=$2
   coproc GUEST {
-    exec qemu-system-x86_64 -accel tcg -cpu max -m 1024 -nodefaults -display none -no-reboot \
-      -kernel "$image/vmlinuz" -initrd "$image/initrd" -append "console=ttyS0 panic=-1 mitigations=off" \
+    exec qemu-system-x86_64 "${GUEST_MACHINE[@]}" -kernel "$image/vmlinuz" -initrd "$image/initrd" \
       -serial "file:$log" -serial stdio \
-      -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap \
       -nic tap,ifname=tap1,script=no,downscript=no,model=virtio-net-pci \
       -nic tap,ifname=tap2,script=no,downscript=no,model=virtio-net-pci
   }

@@ -3,15 +3,44 @@
 
 use std::path::PathBuf;
 
-use super::smbd::Smbd;
+use super::smbd::{Smbd, make_public};
 use super::trouble::target;
 use super::{BenchOptions, Section, Target};
-use crate::cluster::{CA_SHARE, Cluster, ClusterOptions, PLAIN_SHARE};
+use crate::cluster::{CA_SHARE, Cluster, ClusterOptions, PLAIN_SHARE, Storage};
 
 /// The name of our continuously available share in the rows.
 pub(super) const WITH_CA: &str = "ours with ca";
 /// What makes smbd's calls synchronous.
 const SYNCHRONOUS: &str = " aio read size = 0\n aio write size = 0\n";
+
+/// Holds the shares of all servers, on the file system that is measured.
+pub(super) struct ShareRoots(tempfile::TempDir);
+
+impl ShareRoots {
+    pub(super) fn new(options: &BenchOptions) -> anyhow::Result<Self> {
+        let place = options.shares_on.clone().unwrap_or_else(std::env::temp_dir);
+        Ok(Self(tempfile::tempdir_in(place)?))
+    }
+
+    fn of(&self, server: &str) -> PathBuf {
+        self.0.path().join(server.replace(' ', "-"))
+    }
+
+    pub(super) fn share(&self, server: &str, share: &str) -> PathBuf {
+        self.of(server).join(share)
+    }
+
+    /// Makes the shares of a cluster.
+    pub(super) fn storage(&self, server: &str) -> anyhow::Result<Storage> {
+        for share in [CA_SHARE, PLAIN_SHARE] {
+            make_public(&self.share(server, share))?;
+        }
+        Ok(Storage {
+            directory: self.of(server),
+            start_with: None,
+        })
+    }
+}
 
 /// Servers that are measured in turns, ours first.
 pub(super) struct Servers {
@@ -21,6 +50,7 @@ pub(super) struct Servers {
     clusters: Vec<Cluster>,
     _peers: Vec<Smbd>,
     _dir: tempfile::TempDir,
+    roots: ShareRoots,
 }
 
 impl Servers {
@@ -29,19 +59,24 @@ impl Servers {
         let other = (options.against.clone()).map(|program| ("other build", Some(program)));
         let builds = std::iter::once(("ours", options.cluster.program.clone())).chain(other);
         let (mut targets, mut clusters, mut peers) = (Vec::new(), Vec::new(), Vec::new());
+        let roots = ShareRoots::new(options)?;
         for (name, program) in builds {
             let cluster = Cluster::start(&ClusterOptions {
                 nodes: 1,
                 program,
+                storage: Some(roots.storage(name)?),
                 ..options.cluster.clone()
             })
             .await?;
-            targets.push(share_of(&cluster, name, PLAIN_SHARE));
+            targets.push((
+                share_of(&cluster, name, PLAIN_SHARE),
+                roots.share(name, PLAIN_SHARE),
+            ));
             clusters.push(cluster);
         }
         let dir = tempfile::tempdir()?;
         for (name, settings) in [("smbd", ""), ("smbd synchronous", SYNCHRONOUS)] {
-            match Smbd::start(dir.path(), name, settings).await {
+            match Smbd::sharing(roots.share(name, "share"), dir.path(), name, settings).await {
                 Ok(peer) => {
                     targets.push((peer.target.clone(), peer.shared.clone()));
                     peers.push(peer);
@@ -54,13 +89,15 @@ impl Servers {
             clusters,
             _peers: peers,
             _dir: dir,
+            roots,
         })
     }
 
     /// Measures our continuously available share, too, after the plain one.
     pub(super) fn add_continuously_available(&mut self) {
         let target = share_of(&self.clusters[0], WITH_CA, CA_SHARE);
-        self.targets.insert(1, target);
+        self.targets
+            .insert(1, (target, self.roots.share("ours", CA_SHARE)));
     }
 
     /// Has ours serve sessions that do not sign, as smbd does by itself.
@@ -82,11 +119,10 @@ impl Servers {
     }
 }
 
-fn share_of(cluster: &Cluster, name: &str, share: &str) -> (Target, PathBuf) {
-    let target = Target {
+fn share_of(cluster: &Cluster, name: &str, share: &str) -> Target {
+    Target {
         name: name.to_owned(),
         share: share.to_owned(),
         ..target(cluster, 0)
-    };
-    (target, cluster.directory().join("shares").join(share))
+    }
 }

@@ -17,7 +17,7 @@ use super::beside::Servers;
 use super::opens::tree;
 use super::printer::{Printer, median, ratio};
 use super::turns::in_turn;
-use super::{BenchOptions, Section, Target, trees};
+use super::{BenchOptions, Section, Target, mds, trees};
 use crate::client::{OpenPlan, Tree, Try};
 
 /// Bytes of a file.
@@ -75,6 +75,8 @@ pub(super) async fn files(options: &BenchOptions) -> anyhow::Result<()> {
     let mut servers = Servers::start(Section::Files, options).await?;
     servers.add_continuously_available();
     let mut rates = vec![vec![Vec::new(); servers.targets.len()]; What::EVERY.len()];
+    let mut requests = rates.clone();
+    let mds = options.mds_socket.as_deref();
     for round in 0..scale.rounds {
         let (dir, mut trees) = (format!("round-{round}"), Vec::new());
         for (target, _) in &servers.targets {
@@ -82,10 +84,11 @@ pub(super) async fn files(options: &BenchOptions) -> anyhow::Result<()> {
             make_directory(&tree, &dir).await?;
             trees.push(tree);
         }
-        for (what, rates) in What::EVERY.iter().zip(&mut rates) {
-            let took = with_all(&trees, *what, &dir, scale.small_files).await?;
-            for (rates, took) in rates.iter_mut().zip(took) {
-                rates.push(f64::from(scale.small_files) / took.as_secs_f64());
+        for (row, what) in What::EVERY.into_iter().enumerate() {
+            let costs = with_all(&trees, what, &dir, scale.small_files, mds).await?;
+            for (place, (took, asked)) in costs.into_iter().enumerate() {
+                rates[row][place].push(f64::from(scale.small_files) / took.as_secs_f64());
+                requests[row][place].push(f64::from(asked) / f64::from(scale.small_files));
             }
         }
         for tree in trees {
@@ -95,6 +98,9 @@ pub(super) async fn files(options: &BenchOptions) -> anyhow::Result<()> {
     for (what, rates) in What::EVERY.iter().zip(&rates) {
         let name = format!("{} {}", what.name(), scale.small_files);
         print(printer, &servers.targets, &name, rates);
+    }
+    for (what, requests) in What::EVERY.iter().zip(&requests).filter(|_| mds.is_some()) {
+        print_requests(printer, &servers.targets, what.name(), requests);
     }
     for entries in scale.listings {
         let mut rates = vec![Vec::new(); servers.targets.len()];
@@ -119,21 +125,23 @@ pub(super) async fn files(options: &BenchOptions) -> anyhow::Result<()> {
     servers.stop().await
 }
 
-/// Does the same with each file at each server; gives the time that each server took.
+/// Does the same with each file at each server; gives the time and the MDS requests of each.
 async fn with_all(
     trees: &[Tree],
     what: What,
     dir: &str,
     files: u32,
-) -> anyhow::Result<Vec<Duration>> {
-    let mut took = vec![Duration::ZERO; trees.len()];
+    mds: Option<&Path>,
+) -> anyhow::Result<Vec<(Duration, u32)>> {
+    let mut took = vec![(Duration::ZERO, 0); trees.len()];
     for (turn, first) in (0..files).step_by(FILES_OF_TURN).enumerate() {
         for place in in_turn(trees.len(), turn) {
-            let began = Instant::now();
+            let (before, began) = (mds::requests(mds)?, Instant::now());
             for number in (first..files).take(FILES_OF_TURN) {
                 work(&trees[place], what, &format!("{dir}\\file-{number}.txt")).await?;
             }
-            took[place] += began.elapsed();
+            took[place].0 += began.elapsed();
+            took[place].1 += u32::try_from(mds::requests(mds)? - before)?;
         }
     }
     Ok(took)
@@ -159,12 +167,25 @@ fn print(printer: Printer, targets: &[(Target, PathBuf)], name: &str, rates: &[V
     );
 }
 
+fn print_requests(printer: Printer, targets: &[(Target, PathBuf)], name: &str, each: &[Vec<f64>]) {
+    let (mut text, mut named) = (format!("MDS requests: {name:<13}"), serde_json::Map::new());
+    for ((target, _), rounds) in targets.iter().zip(each) {
+        text += &format!("   {} {:.1}", target.name, median(rounds));
+        named.insert(target.name.clone(), json!(median(rounds)));
+    }
+    printer.row(
+        Section::Files,
+        &text,
+        json!({"what": name, "mds_requests": named}),
+    );
+}
+
 fn per_second(count: u32, began: Instant) -> f64 {
     f64::from(count) / began.elapsed().as_secs_f64()
 }
 
 /// Puts files into a directory without the server.
-fn fill(directory: &Path, entries: u32) -> anyhow::Result<()> {
+pub(super) fn fill(directory: &Path, entries: u32) -> anyhow::Result<()> {
     std::fs::create_dir_all(directory)?;
     for number in 0..entries {
         std::fs::File::create(directory.join(format!("a file of some length {number:06}.docx")))?;

@@ -16,6 +16,8 @@ mod files;
 mod handles;
 pub mod helper;
 mod io;
+mod mds;
+mod names;
 mod notify;
 mod office;
 pub mod opens;
@@ -57,6 +59,8 @@ pub enum Section {
     Rows,
     /// Many small files, and listings, beside smbd
     Files,
+    /// New names in a small and a large directory, at one node and at two in turn
+    Names,
     /// Many clients at three nodes, with the same documents
     Office,
     /// A directory that is watched at one node and changed at another
@@ -79,13 +83,14 @@ pub enum Section {
 
 impl Section {
     /// All, in their order.
-    pub const EVERY: [Self; 15] = [
+    pub const EVERY: [Self; 16] = [
         Self::Disk,
         Self::Commits,
         Self::Deaths,
         Self::Opens,
         Self::Rows,
         Self::Files,
+        Self::Names,
         Self::Office,
         Self::Notify,
         Self::Io,
@@ -107,6 +112,7 @@ impl Section {
             Self::Opens => "opens",
             Self::Rows => "rows",
             Self::Files => "files",
+            Self::Names => "names",
             Self::Office => "office",
             Self::Notify => "notify",
             Self::Io => "io",
@@ -199,6 +205,10 @@ pub struct BenchOptions {
     pub scale: Scale,
     /// Another build of the program, for the rows that measure two in turns.
     pub against: Option<PathBuf>,
+    /// Where the shares are that are measured beside smbd; None: in a temporary directory.
+    pub shares_on: Option<PathBuf>,
+    /// The admin socket of the Ceph MDS behind them.
+    pub mds_socket: Option<PathBuf>,
     /// Another SMB server.
     pub peer: Option<Target>,
     /// Which sections.
@@ -241,6 +251,9 @@ pub async fn bench(options: &BenchOptions) -> anyhow::Result<bool> {
     }
     if wants(Section::Files) {
         files::files(options).await?;
+    }
+    if wants(Section::Names) {
+        names::names(options).await?;
     }
     if wants(Section::Office) {
         office::office(printer, scale, &options.cluster).await?;

@@ -34,18 +34,29 @@ impl Smbd {
     /// # Errors
     /// It is not installed, or does not run for this user.
     pub async fn start(dir: &Path, name: &str, settings: &str) -> anyhow::Result<Self> {
+        let shared = dir.join(name.replace(' ', "-")).join("share");
+        Self::sharing(shared, dir, name, settings).await
+    }
+
+    /// The same with its share elsewhere.
+    pub(super) async fn sharing(
+        shared: std::path::PathBuf,
+        dir: &Path,
+        name: &str,
+        settings: &str,
+    ) -> anyhow::Result<Self> {
         let dir = dir.join(name.replace(' ', "-"));
-        std::fs::create_dir_all(dir.join("share"))?;
-        make_public(&dir.join("share"))?;
+        std::fs::create_dir_all(&dir)?;
+        make_public(&shared)?;
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
             .local_addr()?
             .port();
-        let place = dir.display();
+        let (place, path) = (dir.display(), shared.display());
         let text = format!(
             "[global]\n netbios name = BENCH\n workgroup = WORKGROUP\n interfaces = 127.0.0.1/8\n bind interfaces only = yes\n smb ports = {port}\n \
              disable netbios = yes\n disable spoolss = yes\n load printers = no\n passdb backend = tdbsam\n \
              private dir = {place}\n lock directory = {place}\n state directory = {place}\n cache directory = {place}\n pid directory = {place}\n \
-             ncalrpc dir = {place}/rpc\n log file = {place}/log\n{settings}\n[share]\n path = {place}/share\n read only = no\n"
+             ncalrpc dir = {place}/rpc\n log file = {place}/log\n{settings}\n[share]\n path = {path}\n read only = no\n"
         );
         let conf = dir.join("smb.conf");
         std::fs::write(&conf, text)?;
@@ -68,7 +79,7 @@ impl Smbd {
         (tokio::time::timeout(START_MAX, accepts).await).context("smbd accepts no connection")?;
         Ok(Self {
             _process: process,
-            shared: dir.join("share"),
+            shared,
             target: Target {
                 name: name.to_owned(),
                 address,
@@ -97,8 +108,10 @@ async fn set_password(conf: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn make_public(dir: &Path) -> anyhow::Result<()> {
+/// Makes a directory that all may write.
+pub(super) fn make_public(dir: &Path) -> anyhow::Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
+    std::fs::create_dir_all(dir)?;
     Ok(std::fs::set_permissions(
         dir,
         std::fs::Permissions::from_mode(0o777),

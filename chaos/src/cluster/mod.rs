@@ -72,8 +72,8 @@ pub struct Storage {
     /// The directory, by the same path at every node. The shares are directories in it.
     pub directory: PathBuf,
     /// A program that gets the number of a node and its command, makes the node's mount, and
-    /// becomes the command.
-    pub start_with: PathBuf,
+    /// becomes the command. None: all nodes use the one mount that is there.
+    pub start_with: Option<PathBuf>,
 }
 
 impl Default for ClusterOptions {
@@ -169,7 +169,9 @@ fn demo(options: &ClusterOptions, program: &Path, directory: &Path) -> anyhow::R
             .arg("--share")
             .arg(PLAIN_SHARE),
         Some(storage) => {
-            command.arg("--start-with").arg(&storage.start_with);
+            if let Some(program) = &storage.start_with {
+                command.arg("--start-with").arg(program);
+            }
             for (name, options) in [(CA_SHARE, ",ca"), (PLAIN_SHARE, "")] {
                 command.arg("--share").arg(format!(
                     "{name}={}{options}",
@@ -226,7 +228,7 @@ impl Cluster {
         let start_with = options
             .storage
             .as_ref()
-            .map(|storage| storage.start_with.clone());
+            .and_then(|storage| storage.start_with.clone());
         let nodes = announced
             .nodes
             .into_iter()

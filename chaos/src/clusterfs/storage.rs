@@ -184,7 +184,7 @@ impl Mounted {
     pub(super) fn storage(&self) -> Storage {
         Storage {
             directory: self.place.join("at"),
-            start_with: self.place.join("start"),
+            start_with: Some(self.place.join("start")),
         }
     }
 

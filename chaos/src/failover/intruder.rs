@@ -75,8 +75,13 @@ impl Intruder {
 
     /// Tries until told to stop.
     pub async fn run(self, history: History, stop: CancellationToken) {
+        self.run_every(EVERY, history, stop).await;
+    }
+
+    /// Tries at this pace until told to stop.
+    pub async fn run_every(self, pause: Duration, history: History, stop: CancellationToken) {
         let mut foothold: Option<Foothold> = None;
-        let mut ticks = tokio::time::interval(EVERY);
+        let mut ticks = tokio::time::interval(pause);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut round = 0;
         while !stop.is_cancelled() {

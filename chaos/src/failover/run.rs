@@ -399,9 +399,19 @@ pub async fn check_blocks(
     path: &str,
     writers: &[Arc<Writer>],
 ) -> anyhow::Result<Vec<String>> {
+    check_blocks_through(mount_options(cluster), node, path, writers).await
+}
+
+/// [`check_blocks`] for any cluster that a client can mount.
+pub(crate) async fn check_blocks_through(
+    options: MountOptions,
+    node: usize,
+    path: &str,
+    writers: &[Arc<Writer>],
+) -> anyhow::Result<Vec<String>> {
     let options = MountOptions {
         witness: false,
-        ..mount_options(cluster)
+        ..options
     };
     let mount = Mount::connect(options, node, Timeline::default())
         .await

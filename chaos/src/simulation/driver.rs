@@ -178,6 +178,7 @@ impl Driver {
             world.now = now;
             (std::mem::take(&mut world.ends), world.broken.len())
         });
+        self.note_impaired();
         // What comes after a broken promise proves nothing.
         if broken > 0 {
             return Err("the run ends here".to_owned());
@@ -390,9 +391,12 @@ impl Driver {
     fn is_ready_for_the_next_fault(&self) -> bool {
         match self.run.scenario {
             Some(Scenario::OneAfterTheOther) => self.everybody_is_well(),
-            Some(Scenario::Narrow | Scenario::StuckDisk | Scenario::StuckMachine) => {
-                self.mends.is_empty() && self.everybody_is_well()
-            }
+            Some(
+                Scenario::Narrow
+                | Scenario::StuckDisk
+                | Scenario::StuckMachine
+                | Scenario::SwitchOutage,
+            ) => self.mends.is_empty() && self.everybody_is_well(),
             _ => true,
         }
     }

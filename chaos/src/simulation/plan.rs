@@ -25,6 +25,8 @@ pub(super) enum Cut {
 pub(super) enum Fault {
     /// The links between these nodes and the others are cut, both ways.
     Partition { side: BTreeSet<u64>, how: Cut },
+    /// All links between nodes are cut: the switch is away.
+    Outage(Cut),
     /// The link from one node to another is cut, one way.
     OneWay { from: u64, to: u64 },
     /// A node hears none of the others, and they hear it.
@@ -77,6 +79,7 @@ impl Fault {
             Self::Partition {
                 how: Cut::Vanished, ..
             } => "partition (messages vanish)",
+            Self::Outage(_) => "outage of all links",
             Self::OneWay { .. } => "one-way partition",
             Self::Deaf(_) => "deaf node",
             Self::Narrow(_) => "only small messages pass",
@@ -94,6 +97,31 @@ impl Fault {
             Self::DiskError { .. } => "disk error",
             Self::SlowDisk { .. } => "slow disk",
             Self::Trap(_) => "at a point",
+        }
+    }
+
+    /// The nodes that it sets apart from the others, so that they may deserve a fence.
+    pub(super) fn singles_out(&self) -> BTreeSet<u64> {
+        match self {
+            Self::Partition { side: nodes, .. } | Self::Kill(nodes) | Self::PowerLoss(nodes) => {
+                nodes.clone()
+            }
+            Self::OneWay { from, to } => [*from, *to].into(),
+            Self::Deaf(node)
+            | Self::Narrow(node)
+            | Self::StuckDisk(node)
+            | Self::StuckMachine(node)
+            | Self::DiskFull(node)
+            | Self::Slow { node, .. }
+            | Self::SlowDisk { node, .. }
+            | Self::DiskError { node, .. } => [*node].into(),
+            Self::Outage(_)
+            | Self::ClockRate { .. }
+            | Self::ClockJump { .. }
+            | Self::Transfer(_)
+            | Self::Snapshot(_)
+            | Self::Leave(_)
+            | Self::Trap(_) => BTreeSet::new(),
         }
     }
 }
@@ -128,6 +156,8 @@ pub enum Scenario {
     StuckMachine,
     /// Every node gets two hundredths of a processor.
     Starved,
+    /// All links are cut for longer than any lease, and come back at once.
+    SwitchOutage,
 }
 
 impl Scenario {
@@ -146,6 +176,7 @@ impl Scenario {
         Self::StuckDisk,
         Self::StuckMachine,
         Self::Starved,
+        Self::SwitchOutage,
     ];
 
     /// Whether one node alone is in trouble: then the others must go on while it is.
@@ -163,6 +194,7 @@ impl Scenario {
             | Self::LeaderHalfCutOff
             | Self::WrongClocks
             | Self::FalseFlush
+            | Self::SwitchOutage
             | Self::Starved => false,
         }
     }
@@ -197,6 +229,8 @@ impl Scenario {
                 side: [leader].into(),
                 how: Cut::Dropped,
             },
+            (Self::SwitchOutage, 0) => Fault::Outage(Cut::Held),
+            (Self::SwitchOutage, 1) => Fault::Outage(Cut::Vanished),
             (Self::LeaderHalfCutOff, 0) => Fault::OneWay {
                 from: leader,
                 to: next,
@@ -386,6 +420,8 @@ impl Plan {
             62..66 => Fault::Narrow(of_interest(self)),
             66..68 => Fault::StuckDisk(of_interest(self)),
             68..70 => Fault::StuckMachine(of_interest(self)),
+            70..73 => Fault::Outage(Cut::Held),
+            73..75 => Fault::Outage(Cut::Vanished),
             _ => Fault::Trap(self.trap(leader)),
         }
     }

@@ -119,8 +119,16 @@ impl Watch {
     }
 
     fn spring(&self, node: u64, point: Point, deed: Deed) -> Reaction {
-        self.shared
-            .with(|world| world.say(format!("node {node} at {point}: {deed:?}")));
+        self.shared.with(|world| {
+            world.say(format!("node {node} at {point}: {deed:?}"));
+            let lasts = match deed {
+                Deed::Delay(time) => time,
+                _ => Duration::ZERO,
+            };
+            let until = world.now + lasts;
+            let host = world.host(node);
+            host.impaired_until = host.impaired_until.max(until);
+        });
         let all: BTreeSet<u64> = self
             .shared
             .with(|world| world.hosts.keys().copied().collect());

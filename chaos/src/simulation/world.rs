@@ -66,6 +66,8 @@ pub(super) struct Host {
     pub(super) orders: Option<mpsc::UnboundedSender<(u64, Order)>>,
     /// The replica of the running process.
     pub(super) ledger: Option<Arc<Ledger>>,
+    /// The last moment at which it had trouble that the other nodes did not have.
+    pub(super) impaired_until: Duration,
 }
 
 /// What an entry of the log was when the first node applied it.
@@ -172,6 +174,7 @@ impl World {
                     clock: None,
                     orders: None,
                     ledger: None,
+                    impaired_until: Duration::ZERO,
                 },
             )
         };

@@ -18,9 +18,20 @@ const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 pub(super) struct Browser {
     port: u16,
     session: String,
-    /// Ends with this value, and the browser with it.
-    _driver: Child,
+    /// Leads a process group, which the browser is in.
+    driver: Child,
     _profile: tempfile::TempDir,
+}
+
+impl Drop for Browser {
+    /// A browser outlives its driver.
+    fn drop(&mut self) {
+        let leader = self.driver.id().and_then(|id| i32::try_from(id).ok());
+        if let Some(group) = leader.and_then(rustix::process::Pid::from_raw) {
+            // The driver is not reaped yet, so the group exists.
+            let _ = rustix::process::kill_process_group(group, rustix::process::Signal::KILL);
+        }
+    }
 }
 
 impl Browser {
@@ -32,6 +43,7 @@ impl Browser {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
+            .process_group(0)
             .kill_on_drop(true)
             .spawn()
             .expect("chromedriver is installed: chaos/scripts/setup.sh tests");
@@ -59,7 +71,7 @@ impl Browser {
         let mut browser = Self {
             port,
             session: String::new(),
-            _driver: driver,
+            driver,
             _profile: profile,
         };
         let wanted = json!({"capabilities": {"alwaysMatch": {

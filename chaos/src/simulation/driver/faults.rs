@@ -18,7 +18,11 @@ impl Driver {
             .with(|world| world.say(format!("fault: {fault:?}")));
         let until = self.now() + time;
         match &fault {
-            Fault::Partition { .. } | Fault::OneWay { .. } | Fault::Deaf(_) | Fault::Narrow(_) => {
+            Fault::Partition { .. }
+            | Fault::Outage(_)
+            | Fault::OneWay { .. }
+            | Fault::Deaf(_)
+            | Fault::Narrow(_) => {
                 self.mends.push((until, fault));
                 self.cut_again();
                 return;
@@ -122,9 +126,11 @@ impl Driver {
         self.shared
             .with(|world| world.say(format!("mended: {fault:?}")));
         match fault {
-            Fault::Partition { .. } | Fault::OneWay { .. } | Fault::Deaf(_) | Fault::Narrow(_) => {
-                self.cut_again()
-            }
+            Fault::Partition { .. }
+            | Fault::Outage(_)
+            | Fault::OneWay { .. }
+            | Fault::Deaf(_)
+            | Fault::Narrow(_) => self.cut_again(),
             Fault::StuckDisk(node) => self.watch.hold(*node, Point::LogWait, false),
             Fault::StuckMachine(node) => self.watch.hold(*node, Point::ApplyWait, false),
             Fault::Slow { node, .. } => self.set_latency(*node, LATENCY.1),
@@ -165,13 +171,15 @@ impl Driver {
                     for &one in side {
                         for &other in all.difference(side) {
                             cut.extend([(one, other), (other, one)]);
-                            match how {
-                                Cut::Held => self.sim.hold(host_name(one), host_name(other)),
-                                Cut::Dropped => {
-                                    self.sim.partition(host_name(one), host_name(other))
-                                }
-                                Cut::Vanished => self.shared.faults.isolate(one, &[other]),
-                            }
+                            self.cut_link(one, other, *how);
+                        }
+                    }
+                }
+                Fault::Outage(how) => {
+                    for &one in &all {
+                        for &other in all.range(one + 1..) {
+                            cut.extend([(one, other), (other, one)]);
+                            self.cut_link(one, other, *how);
                         }
                     }
                 }
@@ -196,6 +204,28 @@ impl Driver {
             }
         }
         self.shared.with(|world| world.cut = cut);
+    }
+
+    fn cut_link(&self, one: u64, other: u64, how: Cut) {
+        match how {
+            Cut::Held => self.sim.hold(host_name(one), host_name(other)),
+            Cut::Dropped => self.sim.partition(host_name(one), host_name(other)),
+            Cut::Vanished => self.shared.faults.isolate(one, &[other]),
+        }
+    }
+
+    /// Notes which nodes are in trouble of their own now.
+    pub(super) fn note_impaired(&self) {
+        let faults = self.mends.iter();
+        let singled_out: Vec<u64> = faults.flat_map(|(_, fault)| fault.singles_out()).collect();
+        self.shared.with(|world| {
+            for (node, host) in &mut world.hosts {
+                let is_up = host.status.as_ref().is_some_and(|status| !status.in_doubt);
+                if !is_up || singled_out.contains(node) {
+                    host.impaired_until = host.impaired_until.max(world.now);
+                }
+            }
+        });
     }
 
     pub(super) fn mend_everything(&mut self) {

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod client;
+mod fence;
 mod node;
 mod store;
 mod verdict;

@@ -33,8 +33,8 @@ pub(super) const SMB_PORT: u16 = 445;
 pub(super) const SHARE: &str = "files";
 pub(super) const USER: (&str, &str) = ("alice", "secret");
 /// Node leases. Clocks are wrong by up to a fifth and jump, so the margin is wide.
-const LEASE: Duration = Duration::from_millis(600);
-const MARGIN: Duration = Duration::from_millis(600);
+pub(super) const LEASE: Duration = Duration::from_millis(600);
+pub(super) const MARGIN: Duration = Duration::from_millis(600);
 /// A file is wanted by one node after the other all the time, and delegated again soon.
 const SHARED: Duration = Duration::from_millis(50);
 /// Validity of a join token.
@@ -49,6 +49,7 @@ pub(super) async fn run(service: Service, node: u64) -> turmoil::Result {
         Err(OpenError::Start(error)) => return process.does_not_start(&error).await,
         Err(error) => return Err(error.into()),
     };
+    super::fence::install(&process, &store);
     let current = Current::default();
     observe(&store, &current);
     let own = turmoil::lookup(host_name(node));

@@ -1,0 +1,21 @@
+#!/bin/bash
+# Every fault on every shared file system, and the series behind docs/figures.md. With arguments: that one run of `chaos machines`.
+set -euo pipefail
+cd "$(dirname "$0")/../../.."
+cargo build -p holdfast -p chaos
+chaos=$CARGO_TARGET_DIR/debug/chaos
+# The guests' kernel is fetched here: the lab has no network but its own.
+case "$*" in '' | *ceph-kernel* | *nfs*) . chaos/scripts/linux/guest.sh && guest_image >/dev/null ;; esac
+(($# == 0)) || exec "$chaos" machines "$@"
+failed=0
+run() { echo "== $*" && "$chaos" machines "$@" || failed=1; }
+run --on ceph-fuse
+run --on ceph-fuse --fault power-loss --runs 10
+run --on ceph-fuse --fault power-loss --runs 10 --lease-ms 1000
+run --on ceph-fuse --fault switch --runs 50
+run --on ceph-fuse --fence none
+run --on glusterfs
+run --on ceph-kernel --fence ceph
+run --on ceph-kernel --fence none
+run --on nfs
+exit "$failed"

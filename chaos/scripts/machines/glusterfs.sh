@@ -1,0 +1,41 @@
+# Sourced by lab.sh: a GlusterFS volume with three replicas, set up and mounted as docs/operations/filesystems.md says.
+
+G=$LAB/gluster
+gluster() { /usr/sbin/gluster --mode=script "$@"; }
+
+start_server() {
+  local cache
+  mkdir -p "$G"/{work/run,b1,b2,b3}
+  # Its daemons and their command line meet at fixed paths: these are the lab's own.
+  mount -t tmpfs tmpfs /run && mount -t tmpfs tmpfs /var/log && mkdir /run/gluster /var/log/glusterfs
+  [ ! -d /var/lib/glusterd ] || mount -t tmpfs tmpfs /var/lib/glusterd
+  cat >"$G/glusterd.vol" <<END
+volume management
+type mgmt/glusterd
+option working-directory $G/work
+option run-directory $G/work/run
+option transport-type socket
+option transport.address-family inet
+option transport.socket.bind-address $SERVER
+option ping-timeout 0
+end-volume
+END
+  glusterd -f "$G/glusterd.vol" -p "$G/glusterd.pid" -l "$G/glusterd.log" -L WARNING
+  await glusterd gluster volume list
+  gluster volume create files replica 3 "$SERVER:$G"/b{1,2,3} force
+  for cache in quick-read stat-prefetch io-cache read-ahead readdir-ahead write-behind open-behind; do
+    gluster volume set files "performance.$cache" off
+  done
+  gluster volume set files cluster.post-op-delay-secs 0
+  gluster volume start files
+}
+
+install_client() { # N ETC
+  echo "$SERVER:/files $MOUNT glusterfs attribute-timeout=0,entry-timeout=0,direct-io-mode=enable,log-file=/var/log/gluster.log 0 0" >"$2/fstab"
+}
+
+restart_server() {
+  kill -9 "$(cat "$G"/work/run/vols/files/*b3.pid)"
+  sleep 1
+  gluster volume start files force
+}

@@ -1,0 +1,162 @@
+#!/bin/bash
+# Three machines on shared storage, and what can happen to them. `chaos machines` calls this, in namespaces of its own.
+#
+#   up                       networks, storage, machines and cluster
+#   at N COMMAND             runs a shell command on machine N
+#   crash N | crash-mount N  kills the node's process; with it the process behind its mount
+#   power-off N | freeze N | thaw N
+#   cut NET N... | switch-off | plug   takes machines off a network (clients, raft, storage), all off all, all back
+#   restart-server           kills and starts the MDS, the NFS server or a brick
+#   recover N                does what an operator would do, until all nodes serve; prints what `status` asked for
+#   fenced                   how often a node was fenced
+#
+# LAB: an empty directory. STORAGE: ceph-fuse, glusterfs, ceph-kernel or nfs. HOLDFAST: the program.
+# FENCE: the cluster's setting, or `auto` for what `share add` chooses. LEASE_MS: of the nodes.
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+package=$(cd "$here/../../../smb-server/node/package" && pwd)
+export PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C.UTF-8
+# Machine N has the address PREFIX.1N in each network; clients and storage servers are at PREFIX.1.
+declare -A NETWORK=([clients]=192.0.2 [raft]=198.51.100 [storage]=203.0.113)
+SERVER=${NETWORK[storage]}.1
+MOUNT=/srv/shared
+
+await() { # WHAT COMMAND...
+  local what=$1 end=$((SECONDS + 300))
+  shift
+  until "$@" >"$LAB/await.out" 2>&1; do
+    ((SECONDS < end)) || { echo "lab: no $what after five minutes: $(tail -n 5 "$LAB/await.out")" >&2; return 1; }
+    sleep 0.2
+  done
+}
+
+case $STORAGE in
+  ceph-fuse) . "$here/namespace.sh" && . "$here/ceph.sh" ;;
+  glusterfs) . "$here/namespace.sh" && . "$here/glusterfs.sh" ;;
+  ceph-kernel) . "$here/qemu.sh" && . "$here/ceph.sh" ;;
+  nfs) . "$here/qemu.sh" && . "$here/nfs.sh" ;;
+esac
+
+link_of() { echo "${1:0:4}$2"; }
+disconnect() { local network=$1 n; shift; for n; do ip link set "$(link_of "$network" "$n")" nomaster; done; }
+unplug() { local network; for network in "${!NETWORK[@]}"; do disconnect "$network" "$1"; done; }
+plug() {
+  local network n
+  for network in "${!NETWORK[@]}"; do
+    for n in "$@"; do ! is_on "$n" || ip link set "$(link_of "$network" "$n")" master "$network" up; done
+  done
+}
+
+# The node runs as the packaged unit has it run, as far as that goes without systemd: its capabilities, no new
+# privileges, /usr and /etc read-only, and mounts of its own.
+write_starter() {
+  local capabilities
+  capabilities=$(sed -n 's/^CapabilityBoundingSet=//p' "$package/deb/holdfast.service" | tr 'A-Z' 'a-z' | sed 's/cap_/+/g; s/ /,/g')
+  cat >"$LAB/start-node" <<END
+#!/bin/sh
+[ -n "\${1:-}" ] || exec setsid -f unshare --mount --propagation slave "\$0" inside </dev/null >>/var/lib/node.log 2>&1
+for place in /usr /etc; do mount --rbind \$place \$place && mount -o remount,bind,ro \$place; done
+echo \$\$ >/run/holdfast.pid
+exec setpriv --no-new-privs --bounding-set -all,$capabilities holdfast serve
+END
+  chmod +x "$LAB/start-node"
+}
+
+# What is on a machine's disk after its installation.
+install_machine() {
+  local n=$1 etc=$LAB/m$1/etc
+  mkdir -p "$etc/holdfast"
+  cat >"$etc/holdfast/holdfast.toml" <<END
+name = "fs$n"
+data_dir = "/var/lib/holdfast"
+[listen]
+smb = ["${NETWORK[clients]}.1$n:445"]
+mapper = "${NETWORK[clients]}.1$n:135"
+witness = "${NETWORK[clients]}.1$n:13501"
+admin = "${NETWORK[clients]}.1$n:8450"
+raft = "${NETWORK[raft]}.1$n:7450"
+[smb]
+announce = false
+[takeover]
+lease_ms = $LEASE_MS
+END
+  install_client "$n" "$etc"
+}
+
+boot() {
+  power_on "$1"
+  plug "$1"
+  at "$1" "mkdir -p $MOUNT /run/bin && ln -sf '$HOLDFAST' /run/bin/holdfast && mount $MOUNT"
+}
+
+status() { at "$1" "holdfast status --json 2>/dev/null || true"; }
+serves() { status "$1" | jq -en 'input | .serving and all(.nodes[]; .state == "up") and .troubles == []'; }
+runs() { at "$1" 'kill -0 $(cat /run/holdfast.pid) && ! grep -q "^State:.Z" /proc/$(cat /run/holdfast.pid)/status' 2>/dev/null; }
+
+up() {
+  local network n token
+  ip link set lo up
+  for network in "${!NETWORK[@]}"; do
+    ip link add "$network" address 02:00:00:00:00:01 up type bridge
+    # A bridge without a port has no carrier.
+    ip link add "$(link_of "$network" 0)" master "$network" up type veth peer "$(link_of "$network" 00)"
+    ip link set "$(link_of "$network" 00)" up
+    [ "$network" = raft ] || ip address add "${NETWORK[$network]}.1/24" dev "$network"
+  done
+  write_starter
+  start_server
+  for n in 1 2 3; do install_machine "$n"; done
+  for n in 1 2 3; do boot "$n" & done
+  for n in 1 2 3; do wait -n; done
+  at 1 "mkdir -m 777 $MOUNT/share && echo '$PASSWORD' | holdfast init --net-name FILES --user '$USER_NAME' --password-stdin"
+  at 1 "$LAB/start-node"
+  await "first node" serves 1
+  for n in 2 3; do
+    token=$(at 1 "holdfast token")
+    at "$n" "echo $token | holdfast join --token-stdin && $LAB/start-node"
+    await "node $n" serves "$n"
+  done
+  [ "$FENCE" = auto ] || at 1 "holdfast cluster set fence=$FENCE fence-timeout-ms=$FENCE_TIMEOUT_MS"
+  at 1 "holdfast share add share=$MOUNT/share,ca"
+  for n in 1 2 3; do await "share at node $n" at "$n" "test -e $MOUNT/share/.holdfast-volume.node.$n"; done
+}
+
+# Runs the command that `status` names for a machine, if it names one.
+follow_advice() {
+  local command
+  command=$(status "$1" | jq -r '.attention[]?' | sed -n "s/.* On fs$1, run: //p")
+  [ -z "$command" ] || { echo "$command" >>"$LAB/advice" && at "$1" "$command"; }
+  serves "$1" && at "$1" "timeout 10 ls $MOUNT/share"
+}
+
+recover() {
+  local n
+  : >"$LAB/advice"
+  plug 1 2 3
+  is_on "$1" || boot "$1"
+  if ! runs "$1"; then
+    at "$1" "stat -f $MOUNT >/dev/null 2>&1 || { umount -l $MOUNT && mount $MOUNT; }; $LAB/start-node"
+  fi
+  for n in "$1" 1 2 3; do await "recovery of node $n" follow_advice "$n"; done
+  cat "$LAB/advice"
+}
+
+verb=$1
+shift
+case $verb in
+  up) up ;;
+  at) at "$@" ;;
+  crash) at "$1" 'kill -9 $(cat /run/holdfast.pid)' ;;
+  # The machine's own processes are the only ones that it sees.
+  crash-mount) at "$1" 'kill -9 -1' ;;
+  power-off) unplug "$1" && power_off "$1" ;;
+  freeze) unplug "$1" && freeze "$1" ;;
+  thaw) thaw "$1" && plug "$1" ;;
+  cut) disconnect "$@" ;;
+  switch-off) for n in 1 2 3; do unplug "$n"; done ;;
+  plug) plug 1 2 3 ;;
+  restart-server) restart_server ;;
+  recover) recover "$1" ;;
+  fenced) for n in 1 2 3; do at "$n" "cat /var/lib/node.log"; done | grep -cE 'node fenced|CephFS sessions? evicted' || true ;;
+  *) sed -n '2,14s/^# \?//p' "$0" >&2 && exit 64 ;;
+esac

@@ -1,0 +1,157 @@
+//! The machines, their networks and their storage: `chaos/scripts/machines/lab.sh`, by its verbs.
+//! Knows nothing of SMB but where the nodes serve it.
+
+use std::ffi::OsString;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::ValueEnum;
+use tokio::process::Command;
+
+use super::{MachinesArgs, word};
+use crate::client::{ClientIdentity, Endpoint, MountOptions};
+use crate::cluster::{CA_SHARE, PASSWORD, USER, program_beside_us};
+
+const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/machines/lab.sh");
+/// Machines of the cluster.
+pub(super) const NODES: usize = 3;
+/// How long a client tries: longer than any storage keeps a dead machine's rights.
+pub(super) const PATIENCE: Duration = Duration::from_secs(240);
+
+/// What the machines mount.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Storage {
+    /// CephFS through ceph-fuse
+    CephFuse,
+    /// GlusterFS with three replicas
+    Glusterfs,
+    /// CephFS through the kernel's client
+    CephKernel,
+    /// NFS 4.2, with the kernel's client and server
+    Nfs,
+}
+
+impl Storage {
+    /// Tells whether its machines are guests of QEMU.
+    pub(super) const fn is_emulated(self) -> bool {
+        matches!(self, Self::CephKernel | Self::Nfs)
+    }
+}
+
+/// A running lab. It ends with its namespaces.
+pub(super) struct Lab {
+    environment: Vec<(&'static str, OsString)>,
+    pub(super) storage: Storage,
+    /// The cluster's fence evicts CephFS sessions.
+    pub(super) evicts: bool,
+}
+
+impl Lab {
+    pub(super) async fn start(args: &MachinesArgs, directory: &Path) -> anyhow::Result<Self> {
+        let program = match &args.holdfast {
+            Some(program) => std::path::absolute(program)?,
+            None => program_beside_us()?,
+        };
+        let usual_lease_ms = if args.on.is_emulated() { 10_000 } else { 2000 };
+        let lease_ms = args.lease_ms.unwrap_or(usual_lease_ms);
+        let mut lab = Self {
+            environment: vec![
+                ("LAB", directory.into()),
+                ("LAB_SH", SCRIPT.into()),
+                ("STORAGE", word(&args.on).into()),
+                ("HOLDFAST", program.into()),
+                ("FENCE", args.fence.clone().into()),
+                ("LEASE_MS", lease_ms.to_string().into()),
+                ("USER_NAME", USER.into()),
+                ("PASSWORD", PASSWORD.into()),
+            ],
+            storage: args.on,
+            evicts: false,
+        };
+        if let Err(error) = lab.run(&["up"]).await {
+            return Err(error.context(lab.log_ends().await));
+        }
+        let settings = lab.run(&["at", "1", "holdfast cluster show"]).await?;
+        lab.evicts = settings.contains("fence=ceph");
+        Ok(lab)
+    }
+
+    /// Runs a verb of the script; returns what it printed.
+    pub(super) async fn run(&self, words: &[&str]) -> anyhow::Result<String> {
+        // Files, not pipes: the daemons that it starts would keep those open.
+        let [output, errors] = [(); 2].map(|()| tempfile::NamedTempFile::new());
+        let (output, errors) = (output?, errors?);
+        let status = Command::new(SCRIPT)
+            .args(words)
+            .envs(self.environment.iter().cloned())
+            .stdin(Stdio::null())
+            .stdout(output.reopen()?)
+            .stderr(errors.reopen()?)
+            .status()
+            .await
+            .with_context(|| format!("{SCRIPT} cannot be started"))?;
+        let errors = std::fs::read_to_string(errors.path())?;
+        anyhow::ensure!(
+            status.success(),
+            "lab.sh {}: {}",
+            words.join(" "),
+            errors.trim()
+        );
+        Ok(std::fs::read_to_string(output.path())?)
+    }
+
+    /// Runs a command of the caller's; tells whether it succeeded.
+    pub(super) async fn exec(&self, command: &str) -> anyhow::Result<bool> {
+        let mut shell = Command::new("bash");
+        shell
+            .args(["-c", command])
+            .envs(self.environment.iter().cloned());
+        Ok(shell.status().await?.success())
+    }
+
+    /// How often a node was fenced so far.
+    pub(super) async fn fenced(&self) -> anyhow::Result<u64> {
+        Ok(self.run(&["fenced"]).await?.trim().parse()?)
+    }
+
+    /// The last lines of the nodes that can be asked.
+    pub(super) async fn log_ends(&self) -> String {
+        let mut ends = String::new();
+        for node in ["1", "2", "3"] {
+            let end = self
+                .run(&["at", node, "tail -n 25 /var/lib/node.log"])
+                .await;
+            ends += &format!("--- node {node}\n{}", end.unwrap_or_default());
+        }
+        ends
+    }
+}
+
+/// The nodes as a client knows them.
+pub(super) fn endpoints() -> Vec<Endpoint> {
+    let endpoint = |id: u8| {
+        let at = |port| SocketAddr::from(([192, 0, 2, 10 + id], port));
+        Endpoint {
+            id: id.into(),
+            smb: at(445),
+            mapper: Some(at(135)),
+        }
+    };
+    (1..).take(NODES).map(endpoint).collect()
+}
+
+/// Another client machine with the lab's user.
+pub(super) fn identity() -> ClientIdentity {
+    ClientIdentity::new(USER, PASSWORD)
+}
+
+/// The options of such a client.
+pub(super) fn mount_options() -> MountOptions {
+    MountOptions {
+        patience: PATIENCE,
+        ..MountOptions::new(endpoints(), "FILES", CA_SHARE, identity())
+    }
+}

@@ -1,0 +1,213 @@
+//! One fault: a writer at the machine that it hits, an intruder and a bystander at each other one.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use smb_types::NtStatus;
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::bystander::{self, Seen};
+use super::lab::{self, Lab, NODES, PATIENCE};
+use super::{Fault, Row, word};
+use crate::checker::intruder::Attempt;
+use crate::client::{Mount, Timeline};
+use crate::cluster::CA_SHARE;
+use crate::failover::intruder::{History, Intruder};
+use crate::failover::run::{check_blocks_through, wait};
+use crate::failover::writer::{Writer, region};
+
+/// Blocks that are acknowledged before the fault, after it, and after the recovery.
+const BLOCKS: usize = 16;
+/// How long the switch is away, run by run: around every timeout of Raft, the lease and TCP.
+const OUTAGES_MS: [u64; 10] = [4000, 500, 2300, 900, 7000, 1500, 3100, 700, 5000, 8000];
+/// How long a machine is without its storage network where no fence ends the wait.
+const STORAGE_OUTAGE: Duration = Duration::from_secs(40);
+/// How long a fence could still follow from an outage that has ended: longer than a lease.
+const AFTERMATH: Duration = Duration::from_secs(3);
+
+/// The clients of a run.
+struct Clients {
+    writer: Arc<Writer>,
+    history: History,
+    tasks: Vec<JoinHandle<()>>,
+    bystanders: Vec<JoinHandle<Seen>>,
+    stop: CancellationToken,
+}
+
+impl Clients {
+    async fn start(lab: &Lab, fault: Fault, victim: usize, path: &str) -> anyhow::Result<Self> {
+        let mount = Mount::connect(lab::mount_options(), victim, Timeline::default()).await?;
+        let writer = Writer::open(&mount, path, victim as u64, 0).await?;
+        // One machine carries storage, nodes and clients: the pace leaves them room.
+        let slowness = if lab.storage.is_emulated() { 10 } else { 1 };
+        writer.spread_over(Duration::from_secs(200) * slowness);
+        let (stop, history) = (CancellationToken::new(), History::default());
+        let mut others = lab::endpoints();
+        others.remove(victim);
+        let (mut tasks, mut bystanders) = (Vec::new(), Vec::new());
+        for node in others {
+            let intruder = Intruder {
+                nodes: vec![node],
+                share: CA_SHARE.to_owned(),
+                path: path.to_owned(),
+                victim: 0,
+                identity: lab::identity(),
+                epoch: Instant::now(),
+            };
+            let pause = Duration::from_millis(200) * slowness;
+            tasks.push(tokio::spawn(intruder.run_every(
+                pause,
+                history.clone(),
+                stop.clone(),
+            )));
+            let name = format!("{path}-beside-{}", node.id);
+            let work = bystander::run(node, name, !fault.hits_all(), pause, stop.clone());
+            bystanders.push(tokio::spawn(work));
+        }
+        Ok(Self {
+            writer,
+            history,
+            tasks,
+            bystanders,
+            stop,
+        })
+    }
+
+    /// Waits until the writer has some blocks more, or has failed.
+    async fn written(&self) -> anyhow::Result<()> {
+        let (writer, before) = (&self.writer, self.writer.count());
+        let is_done = || writer.count() >= before + BLOCKS || !writer.errors().is_empty();
+        wait(PATIENCE, is_done).await.context("the writer")
+    }
+
+    /// Waits until another node has acknowledged a write, or the writer has failed.
+    async fn moved_from(&self, victim: usize) -> anyhow::Result<()> {
+        let writer = &self.writer;
+        let is_elsewhere = || {
+            let last = writer.acknowledged().pop_last();
+            last.is_some_and(|(_, block)| block.by.node_id != victim as u64 + 1)
+        };
+        let is_done = || is_elsewhere() || !writer.errors().is_empty();
+        wait(PATIENCE, is_done).await.context("the takeover")
+    }
+
+    /// Stops intruders and bystanders, and notes what they have seen.
+    async fn stop_others(&mut self, row: &mut Row) -> anyhow::Result<()> {
+        self.stop.cancel();
+        for task in self.tasks.drain(..) {
+            tokio::time::timeout(PATIENCE, task)
+                .await
+                .context("an intruder")??;
+        }
+        for task in self.bystanders.drain(..) {
+            let seen = task.await?;
+            row.bystander_s = row.bystander_s.max(seen.longest.as_secs_f64());
+            row.failures.extend(seen.errors);
+            if seen.rounds == 0 {
+                row.failures.push("a bystander was never served".to_owned());
+            }
+        }
+        let records = self.history.records();
+        let forbidden = records.iter().filter(|r| r.attempt != Attempt::SharedOpen);
+        let granted = forbidden.filter(|record| record.status == NtStatus::SUCCESS);
+        row.failures.extend(
+            granted
+                .take(1)
+                .map(|r| format!("the intruder got in: {r:?}")),
+        );
+        Ok(())
+    }
+}
+
+/// Makes the row's fault once, and adds what came of it. The cluster is whole again afterwards.
+pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Result<()> {
+    let (fault, victim) = (row.fault, number % NODES);
+    let (path, machine) = (
+        format!("{}-{number}", word(&fault)),
+        (victim + 1).to_string(),
+    );
+    let fenced_before = lab.fenced().await?;
+    let mut clients = Clients::start(lab, fault, victim, &path).await?;
+    let (writer, stop_writer) = (Arc::clone(&clients.writer), CancellationToken::new());
+    let writing = tokio::spawn(Arc::clone(&writer).run(stop_writer.clone()));
+    clients.written().await?;
+    wait(PATIENCE, || clients.history.records().len() >= 6)
+        .await
+        .context("the intruders")?;
+
+    let began = Instant::now();
+    make(lab, fault, &machine, number).await?;
+    if fault.hits_all() {
+        sleep(AFTERMATH).await;
+    } else if fault != Fault::StorageNetwork || lab.evicts {
+        clients.moved_from(victim).await?;
+    }
+    clients.written().await?;
+    row.first_write_s
+        .push(first_write(&writer, began).as_secs_f64());
+    if fault == Fault::Freeze {
+        lab.run(&["thaw", &machine]).await?;
+    }
+    let advice = lab.run(&["recover", &machine]).await?;
+    row.advice.extend(advice.lines().map(str::to_owned));
+    clients.written().await?;
+    clients.stop_others(row).await?;
+    stop_writer.cancel();
+    writing.await?;
+
+    row.failures.extend(writer.errors().into_iter().take(1));
+    // An unlock of exactly what was locked proves that handle and lock lasted to the end.
+    for step in [
+        writer.file.unlock(region(0)).await,
+        writer.file.close().await,
+    ] {
+        row.failures
+            .extend(step.err().map(|error| format!("handle lost: {error}")));
+    }
+    let is_fenced = lab.fenced().await? > fenced_before;
+    row.fenced += u64::from(is_fenced);
+    if is_fenced && (fault.hits_all() || fault == Fault::Crash) {
+        row.failures
+            .push(format!("run {number}: a healthy machine was fenced"));
+    }
+    row.blocks += writer.count();
+    // Through the machine that was hit: it has to serve again, and to see what the others wrote.
+    let lost = check_blocks_through(lab::mount_options(), victim, &path, &[writer]).await?;
+    row.failures.extend(lost.into_iter().take(3));
+    Ok(())
+}
+
+/// Makes a fault. One that ends by itself has ended when this returns.
+async fn make(lab: &Lab, fault: Fault, machine: &str, number: usize) -> anyhow::Result<()> {
+    let verb: &[&str] = match fault {
+        Fault::Crash => &["crash", machine],
+        Fault::CrashWithMount => &["crash-mount", machine],
+        Fault::PowerLoss => &["power-off", machine],
+        Fault::Freeze => &["freeze", machine],
+        Fault::StorageNetwork => &["cut", "storage", machine],
+        Fault::RaftNetwork => &["cut", "raft", machine],
+        Fault::Switch => &["switch-off"],
+        Fault::ServerRestart => &["restart-server"],
+    };
+    lab.run(verb).await?;
+    let lasts = match fault {
+        Fault::Switch => Duration::from_millis(OUTAGES_MS[number % OUTAGES_MS.len()]),
+        Fault::StorageNetwork if !lab.evicts => STORAGE_OUTAGE,
+        _ => return Ok(()),
+    };
+    sleep(lasts).await;
+    lab.run(&["plug"]).await.map(drop)
+}
+
+/// From the fault to the end of the writer's longest wait after it.
+fn first_write(writer: &Writer, fault: Instant) -> Duration {
+    let mut times: Vec<Instant> = writer.acknowledged().values().map(|a| a.at).collect();
+    times.retain(|at| *at > fault);
+    times.push(fault);
+    times.sort();
+    let longest = times.windows(2).max_by_key(|pair| pair[1] - pair[0]);
+    longest.map_or(Duration::ZERO, |pair| pair[1] - fault)
+}

@@ -1,0 +1,90 @@
+//! A fence that fails, as an operator meets it: in `doctor`, status, metrics, and with a way out.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::time::{Duration, Instant};
+
+use chaos::cluster::{Cluster, ClusterOptions, http};
+use rustix::process::{Pid, Signal, kill_process};
+
+/// Longer than any machine needs.
+const LONG: Duration = Duration::from_secs(120);
+
+/// Repeats a command at a node until its output has this text.
+async fn until_it_says(
+    cluster: &Cluster,
+    node: usize,
+    arguments: &[&str],
+    text: &str,
+) -> Option<i32> {
+    let end = Instant::now() + LONG;
+    loop {
+        let (code, said) = cluster.command(node, arguments).await.unwrap();
+        if said.contains(text) {
+            return code;
+        }
+        assert!(Instant::now() < end, "no {text:?} in: {said}");
+    }
+}
+
+/// A cluster whose nodes have a fence program that notes its calls and fails.
+async fn with_failing_fence() -> Cluster {
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let program = cluster.directory().join("fence");
+    let script = "#!/bin/sh\n# holdfast-fence: check\necho \"$* $HOLDFAST_NODE_ID\" >>\"$0.calls\"\necho the BMC has no power >&2\nexit 1\n";
+    std::fs::write(&program, script).unwrap();
+    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+    for node in 0..3 {
+        let file = cluster.config_file(node).unwrap();
+        let fence = format!("kind = \"command\"\nprogram = {program:?}\ntimeout_ms = 60000");
+        let text = std::fs::read_to_string(&file).unwrap();
+        std::fs::write(&file, text.replace("kind = \"none\"", &fence)).unwrap();
+        cluster.kill(node).unwrap();
+        cluster.restart(node).await.unwrap();
+        cluster.wait_ready().await.unwrap();
+    }
+    cluster
+}
+
+#[tokio::test]
+async fn a_fence_that_fails_is_critical_until_an_operator_confirms_the_death() {
+    let cluster = with_failing_fence().await;
+    let asked = cluster.leader().await.unwrap();
+    let silent = &cluster.nodes[(asked + 1) % 3];
+    let (id, pid) = (silent.id.to_string(), Pid::from_raw(silent.pid).unwrap());
+    let run = async |arguments: &[&str]| cluster.command(asked, arguments).await.unwrap();
+
+    let (code, said) = run(&["doctor"]).await;
+    assert!(
+        code != Some(0) && said.contains("the BMC has no power"),
+        "{said}"
+    );
+    let (code, said) = run(&["cluster", "set", "fence=no-such-program"]).await;
+    assert!(code != Some(0) && said.contains("does not exist"), "{said}");
+    let (code, said) = run(&["node", "confirm-dead", &id, "--yes"]).await;
+    assert!(code != Some(0) && said.contains("is alive"), "{said}");
+    // The first level has nothing to evict here, so the second one has to succeed.
+    assert_eq!(run(&["cluster", "set", "fence=ceph"]).await.0, Some(0));
+
+    kill_process(pid, Signal::STOP).unwrap();
+    let advice = format!("holdfast node confirm-dead {id}");
+    let code = until_it_says(&cluster, asked, &["status", "--check"], &advice).await;
+    assert_eq!(code, Some(2), "critical");
+    let socket = &cluster.nodes[asked].socket;
+    let (_, metrics) = http::get_patiently(socket, "/metrics").await.unwrap();
+    assert!(String::from_utf8_lossy(&metrics).contains("holdfast_nodes_fence_failed 1"));
+    let (code, said) = run(&["node", "confirm-dead", &id]).await;
+    assert!(code == Some(64) && said.contains("--yes"), "{said}");
+    let (code, said) = run(&["node", "confirm-dead", &id, "--yes"]).await;
+    assert_eq!(code, Some(0), "{said}");
+    let (_, said) = run(&["status", "--check"]).await;
+    assert!(
+        said.contains("is down") && !said.contains(&advice),
+        "{said}"
+    );
+    until_it_says(&cluster, asked, &["audit"], "confirm-dead").await;
+
+    kill_process(pid, Signal::CONT).unwrap();
+    cluster.wait_ready().await.unwrap();
+    cluster.stop().await.unwrap();
+}

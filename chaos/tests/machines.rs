@@ -1,0 +1,26 @@
+//! The short form of `make machines`: three machines on a real CephFS, and one loses power.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::process::Command;
+
+use serde_json::Value;
+
+/// What the lab needs beyond FUSE.
+const OVERLAY: &str = "mkdir u w m && mount -t overlay -o lowerdir=/etc,upperdir=u,workdir=w etc m && unshare --net ip link add b type bridge";
+
+#[test]
+fn a_machine_on_cephfs_loses_power_and_its_session_is_evicted() {
+    if !crate::can_mount(&format!("{} && {OVERLAY}", crate::FUSE)) {
+        return;
+    }
+    let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
+        .args(["machines", "--json", "--fault", "power-loss"])
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{said}{errors}");
+    let row: Value = serde_json::from_str(&said).unwrap();
+    // `share add` has chosen the fence by itself.
+    assert_eq!(row["fenced"], 1, "{row}");
+}
