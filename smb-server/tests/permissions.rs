@@ -1279,6 +1279,15 @@ async fn who_waits_for_a_file_that_is_being_made(world: World) {
     );
     world.member("Administrators", "bob", true);
     assert_eq!(try_open(&mut bob, "left", AccessMask::DELETE).await, OK);
+    world.on_disk("dir", FileKind::Directory, (0, 0), UNFINISHED_MODE);
+    let inside = create(
+        &mut bob,
+        "dir\\f",
+        ALL,
+        CreateOptions::NONE,
+        CreateDisposition::Create,
+    );
+    assert_eq!(inside.await.err(), Some(NtStatus::OBJECT_PATH_NOT_FOUND));
 }
 
 async fn rename(client: &mut Client, id: FileId, to: &str) -> NtStatus {

@@ -2,7 +2,7 @@
 
 . "$here/../linux/guest.sh"
 
-# Python takes many seconds to start under emulation.
+# Python takes many seconds to start under emulation; `ceph` runs niced there, or Raft would starve.
 FENCE_TIMEOUT_MS=180000
 
 is_on() { [ -e "$LAB/m$1/pid" ]; }
@@ -44,6 +44,7 @@ power_on() {
   )
   at "$n" "hostname fs$n && $configure mkdir /run/etc /run/work && cp -r $disk/etc/. /run/etc &&
     mount -t overlay -o lowerdir=/etc,upperdir=/run/etc,workdir=/run/work etc /etc && mount /dev/vda /var/lib &&
+    mkdir -p /run/bin && printf '#!/bin/sh\nexec nice -n 19 /usr/bin/ceph \"\$@\"\n' >/run/bin/ceph && chmod +x /run/bin/ceph &&
     mount -t tmpfs srv /srv && mount -t tmpfs log /var/log && mount --make-rshared /"
 }
 

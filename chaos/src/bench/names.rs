@@ -17,7 +17,7 @@ pub(super) async fn names(options: &BenchOptions) -> anyhow::Result<()> {
     let (printer, scale) = (options.printer, &options.scale);
     printer.section(
         Section::Names,
-        &["Milliseconds per new file of 4 KiB in a directory with so many entries; means. In brackets: large to small."],
+        &["Milliseconds per new file of 4 KiB in a directory with so many entries, after the first; means. In brackets: large to small."],
     );
     let roots = ShareRoots::new(options)?;
     let cluster = Cluster::start(&ClusterOptions {
@@ -42,6 +42,10 @@ pub(super) async fn names(options: &BenchOptions) -> anyhow::Result<()> {
     for (size, entries) in sizes.into_iter().enumerate() {
         let dir = format!("of-{entries}");
         fill(&roots.share("ours", PLAIN_SHARE).join(&dir), entries)?;
+        // Each node reads the directory once.
+        for (node, tree) in trees.iter().enumerate() {
+            work(tree, What::CopyIn, &format!("{dir}\\first-{node}")).await?;
+        }
         for (nodes, means) in (1..).zip(&mut means) {
             let began = Instant::now();
             for (number, tree) in (0..scale.small_files).zip(trees[..nodes].iter().cycle()) {

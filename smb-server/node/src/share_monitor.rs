@@ -30,7 +30,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    check::{Check, Running, Step, calls_hang},
+    check::{Check, CheckState, Running, calls_hang},
     places::Places,
     schedule::{Due, Schedule},
     threads::Threads,
@@ -240,10 +240,10 @@ impl ShareMonitor {
     ) -> Progress {
         loop {
             match running.next(server, threads, &share).await {
-                Step::Done(check) => return Progress::Answered(Box::new(share), check),
-                Step::Lost => return Progress::Done(share.id),
-                Step::Hung => self.apply(server, &share, &Check::hung()).await,
-                Step::Waits => {
+                CheckState::Done(check) => return Progress::Answered(Box::new(share), check),
+                CheckState::Lost => return Progress::Done(share.id),
+                CheckState::Hung => self.apply(server, &share, &Check::hung()).await,
+                CheckState::Waits => {
                     let before = server.share_health.trouble(share.id);
                     self.apply(server, &share, &Check::waiting(before)).await;
                     return Progress::Waits(Box::new(share), running);

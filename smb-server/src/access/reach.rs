@@ -53,6 +53,13 @@ impl Asker {
         let mut parent = None;
         let own = path.components().count() - usize::from(path.snapshot().is_some());
         for (depth, directory) in on_the_way.iter().enumerate() {
+            // It lacks the ACL that it will pass on, and its creator has no answer yet.
+            if directory.is_unfinished() {
+                return Err(Refusal::new(
+                    NtStatus::OBJECT_PATH_NOT_FOUND,
+                    "a directory on the way is being created",
+                ));
+            }
             // Behind the path's own directories come those of a link.
             let is_parent = depth + 1 == own;
             let is_open_to_all = matches!(directory.stored, StoredDescriptor::Bytes(_));

@@ -11,7 +11,7 @@ use std::fmt::Debug;
 use std::io::IoSlice;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use rustix::buffer::spare_capacity;
 use rustix::fs::{self, OFlags, SeekFrom, Statx, Timespec, Timestamps};
@@ -38,6 +38,8 @@ pub(super) struct PosixFile {
     pub(super) node: Node,
     key: FileKey,
     kind: FileKind,
+    /// The allocation size that was set through this open, where space cannot be reserved.
+    unreserved: AtomicU64,
 }
 
 /// A descriptor that can do more than the file's own.
@@ -86,6 +88,7 @@ impl PosixFile {
             key: node.key_of(stat),
             node,
             kind: kind_of(stat),
+            unreserved: AtomicU64::new(0),
         }
     }
 
@@ -173,6 +176,7 @@ impl PosixFile {
         if size > OFFSET_MAX {
             return Err(self.too_large());
         }
+        self.unreserved.store(0, Relaxed);
         fs::ftruncate(fd, size).map_err(|e| self.node.error("ftruncate", e))
     }
 
@@ -389,7 +393,9 @@ impl BackendFile for PosixFile {
     }
 
     fn metadata(&self) -> Result<Metadata> {
-        self.node.metadata()
+        let mut metadata = self.node.metadata()?;
+        metadata.allocation = metadata.allocation.max(self.unreserved.load(Relaxed));
+        Ok(metadata)
     }
 
     fn set_basic(&self, set: &SetBasic) -> Result<()> {

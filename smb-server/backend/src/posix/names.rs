@@ -4,7 +4,7 @@
 //! Knows hashes only, never where a name leads: a name that may be there is looked for on disk as
 //! before. Other nodes and programs change the same directories, so what is known counts for the
 //! directory as it was when it was read, told by its times, and as the nodes say that they have
-//! changed it since; for some seconds at most (docs/design/files.md, Names in large directories).
+//! changed it since; for a limited time (docs/design/files.md, Names in large directories).
 
 use std::collections::{HashMap, HashSet};
 use std::os::fd::OwnedFd;
@@ -36,8 +36,10 @@ const SETTLED_AFTER: Duration = Duration::from_millis(50);
 /// changing, whose times another may hide behind.
 const TRUST: Duration = Duration::from_secs(10);
 const TRUST_CHANGING: Duration = Duration::from_secs(1);
-/// A directory that is slow to read counts for so many times that long, up to `TRUST`.
+/// A directory that is slow to read counts for so many times that long, up to a limit: reading it
+/// again then takes a small part of the time, whatever its size.
 const TRUST_PER_READ: u32 = 32;
+const TRUST_MAX: Duration = Duration::from_mins(10);
 /// What is read in less time is read again instead of asking the other nodes.
 const WORTH_ASKING: Duration = Duration::from_millis(1);
 /// Locks of directories: who reads one, or changes one that is known, does it alone in this
@@ -184,6 +186,14 @@ impl Names {
     }
 }
 
+/// No trust stays none.
+fn lengthened(trust: Duration, read_in: Duration) -> Duration {
+    if trust.is_zero() {
+        return trust;
+    }
+    trust.max((read_in * TRUST_PER_READ).min(TRUST_MAX))
+}
+
 fn statx(directory: &OwnedFd) -> Option<Statx> {
     fs::statx(directory, "", AtFlags::EMPTY_PATH, STAMP).ok()
 }
@@ -290,19 +300,10 @@ impl KnownNames {
             }
         }
         if directory.is_changed {
-            let trust = self.trust_while_changing(directory.read_in);
+            let trust = lengthened(self.trust_changing, directory.read_in);
             directory.until = directory.until.min(Instant::now() + trust);
         }
         Some(directory)
-    }
-
-    /// Long enough that reading it again takes a small part of the time, whatever its size.
-    fn trust_while_changing(&self, read_in: Duration) -> Duration {
-        if self.trust_changing.is_zero() {
-            return Duration::ZERO;
-        }
-        self.trust_changing
-            .max((read_in * TRUST_PER_READ).min(self.trust))
     }
 
     /// Takes note of all names of a directory. `before` is what statx said of it before it was
@@ -336,9 +337,9 @@ impl KnownNames {
             let (stamp, read_in) = (Stamp::of(before), began.elapsed());
             let until = Instant::now()
                 + if stamp.is_settled() {
-                    self.trust
+                    lengthened(self.trust, read_in)
                 } else {
-                    self.trust_while_changing(read_in)
+                    lengthened(self.trust_changing, read_in)
                 };
             let last_used = known.uses;
             known.directories.insert(

@@ -34,7 +34,13 @@ pub(crate) use dead_mounts::evict_dead_mounts;
 /// Ceph's list of sessions is used for so long after it was asked for.
 const LIST_AGE_MAX: Duration = Duration::from_secs(5);
 
-type Listing = Shared<BoxFuture<'static, Result<Arc<Sessions>, String>>>;
+/// Ceph's sessions, listed while a node was late with its renewal.
+struct Listing {
+    asked: Instant,
+    sessions: Shared<BoxFuture<'static, Result<Arc<Sessions>, String>>>,
+    /// A further try lists again.
+    is_used: bool,
+}
 
 /// One way to fence a node.
 #[derive(Debug)]
@@ -51,8 +57,7 @@ pub struct Fencer {
     store: Store,
     /// `takeover.fence`.
     configured: Fence,
-    /// Ceph's sessions, listed while a node was late with its renewal.
-    listings: Mutex<BTreeMap<NodeId, (Instant, Listing)>>,
+    listings: Mutex<BTreeMap<NodeId, Listing>>,
 }
 
 impl Fencer {
@@ -215,10 +220,17 @@ impl Fencer {
     }
 
     async fn evict(&self, node: NodeId, sessions: &[CephSession]) -> Result<(), String> {
-        let listing = self.listing(node);
-        // A further try lists again.
-        self.listings.lock().remove(&node);
-        let evict = async { listing.await?.evict_mounts(sessions).await };
+        let prepared = self.listings.lock().get_mut(&node).and_then(|listing| {
+            let was_used = std::mem::replace(&mut listing.is_used, true);
+            (!was_used && listing.asked.elapsed() < LIST_AGE_MAX).then(|| listing.sessions.clone())
+        });
+        let evict = async {
+            let listed = match prepared {
+                Some(listed) => listed.await?,
+                None => Arc::new(Sessions::list().await?),
+            };
+            listed.evict_mounts(sessions).await
+        };
         ceph::within(self.timeout(), evict).await?;
         let clients: Vec<u64> = sessions.iter().map(|session| session.client).collect();
         tracing::warn!(
@@ -229,18 +241,24 @@ impl Fencer {
         Ok(())
     }
 
-    /// Ceph's sessions, as they were a moment ago at the earliest.
-    fn listing(&self, node: NodeId) -> Listing {
+    /// Lists Ceph's sessions ahead of a fence. Only one list is asked for at a time: on a slow
+    /// machine or cluster more would delay the fence.
+    fn prepare_listing(&self, node: NodeId) {
         let timeout = self.timeout();
         let mut listings = self.listings.lock();
-        listings.retain(|_, (asked, _)| asked.elapsed() < LIST_AGE_MAX);
-        let (_, listing) = listings.entry(node).or_insert_with(|| {
-            let listing = ceph::within(timeout, Sessions::list());
-            let listing = listing.map(|list| list.map(Arc::new)).boxed().shared();
-            tokio::spawn(listing.clone());
-            (Instant::now(), listing)
+        listings.retain(|_, listing| {
+            listing.asked.elapsed() < LIST_AGE_MAX || listing.sessions.peek().is_none()
         });
-        listing.clone()
+        listings.entry(node).or_insert_with(|| {
+            let sessions = ceph::within(timeout, Sessions::list());
+            let sessions = sessions.map(|list| list.map(Arc::new)).boxed().shared();
+            tokio::spawn(sessions.clone());
+            Listing {
+                asked: Instant::now(),
+                sessions,
+                is_used: false,
+            }
+        });
     }
 }
 
@@ -262,7 +280,7 @@ impl FenceAgent for Agent {
             && fencer.evicts()
             && !fencer.storage_of(node).ceph.is_empty()
         {
-            drop(fencer.listing(node));
+            fencer.prepare_listing(node);
         }
     }
 }

@@ -51,7 +51,7 @@ impl Check {
 }
 
 /// What has become of a check.
-pub(super) enum Step {
+pub(super) enum CheckState {
     Done(Check),
     /// It waits for the share's root or marker, and the storage answers.
     Waits,
@@ -90,10 +90,15 @@ impl Running {
     }
 
     /// Waits for news, [`HUNG_AFTER`] at most.
-    pub(super) async fn next(&mut self, server: &Server, threads: &Threads, share: &Share) -> Step {
+    pub(super) async fn next(
+        &mut self,
+        server: &Server,
+        threads: &Threads,
+        share: &Share,
+    ) -> CheckState {
         let hung_at = Instant::now() + HUNG_AFTER;
         if let Ok(result) = timeout(SLOW_AFTER, &mut self.result).await {
-            return result.map_or(Step::Lost, Step::Done);
+            return result.map_or(CheckState::Lost, CheckState::Done);
         }
         // Only an open share has a probe that needs neither its root nor its marker.
         if self.probe.is_none() && server.share_in_use(share.id).is_some() {
@@ -115,11 +120,11 @@ impl Running {
         let news = async {
             tokio::select! {
                 biased;
-                result = result => result.map_or(Step::Lost, Step::Done),
-                () = answers => Step::Waits,
+                result = result => result.map_or(CheckState::Lost, CheckState::Done),
+                () = answers => CheckState::Waits,
             }
         };
-        timeout_at(hung_at, news).await.unwrap_or(Step::Hung)
+        timeout_at(hung_at, news).await.unwrap_or(CheckState::Hung)
     }
 }
 

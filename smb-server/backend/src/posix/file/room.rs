@@ -1,6 +1,7 @@
 //! Room that is reserved for a file before there are data for it.
 
 use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::atomic::Ordering::Relaxed;
 
 use rustix::fs::{self, FallocateFlags, Statx, Timespec, Timestamps};
 use rustix::io::Errno;
@@ -10,6 +11,7 @@ use crate::{BackendError, Result};
 
 /// What `stx_blocks` counts.
 const BLOCK_BYTES: u64 = 512;
+const CLUSTER_BYTES: u64 = 4096;
 
 impl PosixFile {
     // MS-FSA 2.1.5.15.1
@@ -54,6 +56,11 @@ impl PosixFile {
         }
         if bytes > OFFSET_MAX {
             return Err(self.too_large());
+        }
+        if !self.shared.capabilities.reserves_space {
+            // Clients expect to read back the allocation size that they have set.
+            self.unreserved
+                .store(bytes.next_multiple_of(CLUSTER_BYTES), Relaxed);
         }
         match fs::fallocate(fd, FallocateFlags::KEEP_SIZE, 0, bytes) {
             Ok(()) | Err(Errno::OPNOTSUPP) => Ok(()),
