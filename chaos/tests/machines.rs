@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// What the lab needs beyond FUSE.
-const OVERLAY: &str = "mkdir u w m && mount -t overlay -o lowerdir=/etc,upperdir=u,workdir=w etc m && unshare --net ip link add b type bridge";
+const OVERLAY: &str = "mkdir u w m && mount -t overlay -o lowerdir=/etc,upperdir=u,workdir=w etc m && unshare --net ip link add name lab type bridge";
 
 #[test]
 fn a_machine_on_cephfs_loses_power_and_its_session_is_evicted() {
