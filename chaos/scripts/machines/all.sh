@@ -2,7 +2,8 @@
 # Every fault on every shared file system, and the series behind docs/figures.md. With arguments: that one run of `chaos machines`.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
-cargo build -p holdfast -p chaos
+# Optimised: emulated guests cannot carry the build of the tests.
+CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo build -p holdfast -p chaos
 chaos=$CARGO_TARGET_DIR/debug/chaos
 # The guests' kernel is fetched here: the lab has no network but its own.
 case "$*" in '' | *ceph-kernel* | *nfs*) . chaos/scripts/linux/guest.sh && guest_image >/dev/null ;; esac
