@@ -5,7 +5,7 @@
 # Chromium, promtool, strace and Ceph.
 # `setup.sh clusterfs`: also GlusterFS, bindfs and the programs that format file systems.
 # `setup.sh linux`: also QEMU, and what its guest is made of.
-# `setup.sh machines`: what `clusterfs` and `linux` need, Ceph and the NFS server.
+# `setup.sh machines`: what `clusterfs` and `linux` need, Ceph, the NFS server, and what installs and boots a Debian in a container.
 # Says nothing and changes nothing when all of it is there.
 set -euo pipefail
 need=() idle=()
@@ -44,6 +44,9 @@ if [[ ${1:-} =~ ^(tests|machines)$ ]]; then
 fi
 if [ "${1:-}" = machines ]; then
   [ -e /usr/sbin/rpc.nfsd ] || { need+=(nfs-kernel-server); idle+=(nfs-server); }
+  [ -e /usr/sbin/debootstrap ] || need+=(debootstrap)
+  command -v systemd-nspawn >/dev/null || need+=(systemd-container)
+  command -v expect >/dev/null || need+=(expect)
 fi
 if [[ ${1:-} =~ ^(clusterfs|machines)$ ]]; then
   PATH=$PATH:/usr/sbin:/sbin

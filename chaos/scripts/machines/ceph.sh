@@ -7,17 +7,17 @@ daemon() { # NAME PROGRAM ARGUMENTS...
   echo $! >"$C/run/$1.pid"
   disown
 }
+# The Nth block of commands in the manual's page.
+page_commands() { awk -v n="$1" '/^ *```/ {fences++; next} fences == 2 * n - 1 {sub(/^ +/, ""); print}' "$here/../../../docs/operations/cephfs.md"; }
 mds_is_active() { ceph daemon "$C/run/mds.a.asok" status | grep -q '"state": "up:active"'; }
 
 start_server() {
   local osd
-  mkdir -p "$C"/{run,log,mon,osd,mds,mgr/no-modules}
-  cat >"$C/client.conf" <<END
+  mkdir -p "$C"/{admin,run,log,mon,osd,mds,mgr/no-modules}
+  cat >"$C/ceph.conf" <<END
 [global]
 fsid = $(cat /proc/sys/kernel/random/uuid)
 mon_host = [v2:$SERVER:3300,v1:$SERVER:6789]
-END
-  cat "$C/client.conf" - >"$C/ceph.conf" <<END
 public_network = ${NETWORK[storage]}.0/24
 keyring = $C/keyring
 run_dir = $C/run
@@ -60,21 +60,13 @@ END
   ceph osd pool create data 4
   ceph fs new cephfs meta data
   await "active MDS" mds_is_active
-  # The commands of docs/operations/cephfs.md.
-  ceph fs authorize cephfs client.holdfast / rwps -o "$C/ceph.client.holdfast.keyring"
-  ceph auth get-or-create client.holdfast-fence mon 'allow r, allow command "osd blocklist"' mds 'allow *' \
-    -o "$C/ceph.client.holdfast-fence.keyring"
+  (cd "$C/admin" && eval "$(page_commands 1)")
 }
 
 install_client() { # N ETC
   mkdir -p "$2/ceph"
-  cp "$C/client.conf" "$2/ceph/ceph.conf"
-  cp "$C"/ceph.client.holdfast{,-fence}.keyring "$2/ceph/"
-  if [ "$STORAGE" = ceph-fuse ]; then
-    echo "none $MOUNT fuse.ceph ceph.id=holdfast,_netdev 0 0"
-  else
-    echo ":/ $MOUNT ceph name=holdfast,recover_session=clean,_netdev 0 0"
-  fi >"$2/fstab"
+  cp "$C"/admin/* "$2/ceph/"
+  page_commands 3 | if [ "$STORAGE" = ceph-fuse ]; then grep fuse.ceph; else grep -v fuse.ceph; fi >"$2/fstab"
 }
 
 restart_server() {

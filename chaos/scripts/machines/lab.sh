@@ -8,10 +8,11 @@
 #   cut NET N... | switch-off | plug   takes machines off a network (clients, raft, storage), all off all, all back
 #   restart-server           kills and starts the MDS, the NFS server or a brick
 #   recover N                does what an operator would do, until all nodes serve; prints what `status` asked for
-#   fenced                   how often a node was fenced
+#   fenced | log N           how often a node was fenced; a node's last log messages
 #
 # LAB: an empty directory. STORAGE: ceph-fuse, glusterfs, ceph-kernel or nfs. HOLDFAST: the program.
 # FENCE: the cluster's setting, or `auto` for what `share add` chooses. LEASE_MS: of the nodes.
+# PACKAGE: if set, the machines install it and run systemd (installed.sh).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 package=$(cd "$here/../../../smb-server/node/package" && pwd)
@@ -93,21 +94,18 @@ status() { at "$1" "holdfast status --json 2>/dev/null || true"; }
 serves() { status "$1" | jq -en 'input | .serving and all(.nodes[]; .state == "up") and .troubles == []'; }
 runs() { at "$1" 'kill -0 $(cat /run/holdfast.pid) && ! grep -q "^State:.Z" /proc/$(cat /run/holdfast.pid)/status' 2>/dev/null; }
 
-up() {
-  local network n token
-  ip link set lo up
-  for network in "${!NETWORK[@]}"; do
-    ip link add "$network" address 02:00:00:00:00:01 up type bridge
-    # A bridge without a port has no carrier.
-    ip link add "$(link_of "$network" 0)" master "$network" up type veth peer "$(link_of "$network" 00)"
-    ip link set "$(link_of "$network" 00)" up
-    [ "$network" = raft ] || ip address add "${NETWORK[$network]}.1/24" dev "$network"
-  done
+crash() { at "$1" 'kill -9 $(cat /run/holdfast.pid)'; }
+# The machine's own processes are the only ones that it sees.
+crash_with_mount() { at "$1" 'kill -9 -1'; }
+node_log() { at "$1" 'cat /var/lib/node.log'; }
+
+restart_if_dead() {
+  runs "$1" || at "$1" "stat -f $MOUNT >/dev/null 2>&1 || { umount -l $MOUNT && mount $MOUNT; }; $LAB/start-node"
+}
+
+form_cluster() {
+  local n token
   write_starter
-  start_server
-  for n in 1 2 3; do install_machine "$n"; done
-  for n in 1 2 3; do boot "$n" & done
-  for n in 1 2 3; do wait -n; done
   at 1 "mkdir -m 777 $MOUNT/share && echo '$PASSWORD' | holdfast init --net-name FILES --user '$USER_NAME' --password-stdin"
   at 1 "$LAB/start-node"
   await "first node" serves 1
@@ -116,6 +114,23 @@ up() {
     at "$n" "echo $token | holdfast join --token-stdin && $LAB/start-node"
     await "node $n" serves "$n"
   done
+}
+
+up() {
+  local network n
+  ip link set lo up
+  for network in "${!NETWORK[@]}"; do
+    ip link add "$network" address 02:00:00:00:00:01 up type bridge
+    # A bridge without a port has no carrier.
+    ip link add "$(link_of "$network" 0)" master "$network" up type veth peer "$(link_of "$network" 00)"
+    ip link set "$(link_of "$network" 00)" up
+    [ "$network" = raft ] || ip address add "${NETWORK[$network]}.1/24" dev "$network"
+  done
+  start_server
+  for n in 1 2 3; do install_machine "$n"; done
+  for n in 1 2 3; do boot "$n" & done
+  for n in 1 2 3; do wait -n; done
+  form_cluster
   [ "$FENCE" = auto ] || at 1 "holdfast cluster set fence=$FENCE fence-timeout-ms=$FENCE_TIMEOUT_MS"
   at 1 "holdfast share add share=$MOUNT/share,ca"
   for n in 1 2 3; do await "share at node $n" at "$n" "test -e $MOUNT/share/.holdfast-volume.node.$n"; done
@@ -133,22 +148,21 @@ recover() {
   local n
   : >"$LAB/advice"
   plug 1 2 3
-  is_on "$1" || boot "$1"
-  if ! runs "$1"; then
-    at "$1" "stat -f $MOUNT >/dev/null 2>&1 || { umount -l $MOUNT && mount $MOUNT; }; $LAB/start-node"
-  fi
+  is_on "$1" || boot "$1" >&2
+  restart_if_dead "$1"
   for n in "$1" 1 2 3; do await "recovery of node $n" follow_advice "$n"; done
   cat "$LAB/advice"
 }
+
+[ -z "${PACKAGE:-}" ] || . "$here/installed.sh"
 
 verb=$1
 shift
 case $verb in
   up) up ;;
   at) at "$@" ;;
-  crash) at "$1" 'kill -9 $(cat /run/holdfast.pid)' ;;
-  # The machine's own processes are the only ones that it sees.
-  crash-mount) at "$1" 'kill -9 -1' ;;
+  crash) crash "$1" ;;
+  crash-mount) crash_with_mount "$1" ;;
   power-off) unplug "$1" && power_off "$1" ;;
   freeze) unplug "$1" && freeze "$1" ;;
   thaw) thaw "$1" && plug "$1" ;;
@@ -157,6 +171,7 @@ case $verb in
   plug) plug 1 2 3 ;;
   restart-server) restart_server ;;
   recover) recover "$1" ;;
-  fenced) for n in 1 2 3; do at "$n" "cat /var/lib/node.log"; done | grep -cE 'node fenced|CephFS sessions? evicted' || true ;;
-  *) sed -n '2,14s/^# \?//p' "$0" >&2 && exit 64 ;;
+  fenced) for n in 1 2 3; do node_log "$n"; done | grep -cE 'node fenced|CephFS sessions? evicted' || true ;;
+  log) node_log "$1" | tail -n 25 ;;
+  *) sed -n '2,15s/^# \?//p' "$0" >&2 && exit 64 ;;
 esac

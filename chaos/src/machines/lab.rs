@@ -57,12 +57,14 @@ impl Lab {
         };
         let usual_lease_ms = if args.on.is_emulated() { 10_000 } else { 2000 };
         let lease_ms = args.lease_ms.unwrap_or(usual_lease_ms);
+        let package = args.package.as_ref().map(std::path::absolute).transpose()?;
         let mut lab = Self {
             environment: vec![
                 ("LAB", directory.into()),
                 ("LAB_SH", SCRIPT.into()),
                 ("STORAGE", word(&args.on).into()),
                 ("HOLDFAST", program.into()),
+                ("PACKAGE", package.unwrap_or_default().into()),
                 ("FENCE", args.fence.clone().into()),
                 ("LEASE_MS", lease_ms.to_string().into()),
                 ("USER_NAME", USER.into()),
@@ -121,9 +123,7 @@ impl Lab {
     pub(super) async fn log_ends(&self) -> String {
         let mut ends = String::new();
         for node in ["1", "2", "3"] {
-            let end = self
-                .run(&["at", node, "tail -n 25 /var/lib/node.log"])
-                .await;
+            let end = self.run(&["log", node]).await;
             ends += &format!("--- node {node}\n{}", end.unwrap_or_default());
         }
         ends

@@ -1,0 +1,96 @@
+# Sourced by lab.sh after namespace.sh: a machine is a bare Debian that systemd boots in a container, with one network. It is
+# set up with the commands of docs/operations/cephfs.md, which are read from that page. The packaged unit runs its node.
+
+NETWORK=([clients]=${NETWORK[clients]} [storage]=${NETWORK[storage]})
+
+at() {
+  nsenter --target "$(first_process "$1")" --net --mount --pid --uts --ipc --root --wd \
+    env -i PATH="$PATH" HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive sh -ec "cd /root; $2"
+}
+
+systemd_below() { pgrep -x -P "$(pgrep -P "$1")" systemd 2>/dev/null; }
+
+power_on() {
+  local n=$1 disk=$LAB/m$1 groups group container pid
+  mkdir -p "$disk"/{upper,work,root}
+  # Its systemd gets a control group of its own. Those of earlier labs are empty, and are removed here.
+  groups=$(findmnt -n -t cgroup2 -o TARGET | sed -n 1p)$(sed -n 's/^0:://p' /proc/self/cgroup)/holdfast-lab
+  find "$groups" -mindepth 1 -depth -type d -mmin +10 -delete 2>/dev/null || true
+  mkdir -p "$groups" && group=$(mktemp -d "$groups/fs$n.XXXXXX")
+  (
+    export DEBIAN=$("$here/debian.sh")
+    echo $BASHPID >"$group/cgroup.procs"
+    exec setsid unshare --cgroup --pid --fork --mount-proc --propagation private bash -ec '
+      mount -t tmpfs tmpfs /run && mount -t tmpfs tmpfs /sys/fs/cgroup && mount -t cgroup2 none /sys/fs/cgroup
+      mount -t overlay -o "lowerdir=$DEBIAN,upperdir=$0/upper,workdir=$0/work" root "$0/root"
+      exec systemd-nspawn --quiet --boot --directory "$0/root" --machine "$1" --register=no --keep-unit --private-network \
+        --link-journal=no --console=read-only --bind /dev/fuse' "$disk" "fs$n"
+  ) </dev/null >>"$disk/console" 2>&1 &
+  container=$!
+  disown
+  await "machine $n" systemd_below "$container"
+  pid=$(systemd_below "$container")
+  echo "$pid" >"$disk/pid"
+  ip link add "$(link_of clients "$n")" type veth peer eth0 netns "$pid" address "02:00:00:00:01:0$n"
+}
+
+plug() {
+  local n
+  for n in "$@"; do ! is_on "$n" || ip link set "$(link_of clients "$n")" master clients up; done
+}
+unplug() { disconnect clients "$1"; }
+
+install_machine() {
+  local etc=$LAB/m$1/upper/etc
+  mkdir -p "$etc"/systemd/{network,system/multi-user.target.wants} "$LAB/m$1/upper/root"
+  echo "fs$1" >"$etc/hostname"
+  printf '[Match]\nName=eth0\n[Network]\nAddress=%s.1%s/24\nGateway=%s.1\nLinkLocalAddressing=no\n' \
+    "${NETWORK[clients]}" "$1" "${NETWORK[clients]}" >"$etc/systemd/network/eth0.network"
+  ln -s /lib/systemd/system/systemd-networkd.service "$etc/systemd/system/multi-user.target.wants/"
+  cp "$PACKAGE" "$C"/admin/* "$LAB/m$1/upper/root/"
+}
+
+boot() {
+  power_on "$1"
+  plug "$1"
+  await "network of machine $1" at "$1" "ip route | grep -q default"
+}
+
+# Runs a command at a terminal of machine N, and answers its questions: N COMMAND QUESTION ANSWER...
+answer() {
+  local n=$1 command=$2
+  shift 2
+  expect -f - "$here/lab.sh" "$n" "$command" "$@" <<'END' | tr -d '\r'
+set timeout 120
+spawn -noecho [lindex $argv 0] at [lindex $argv 1] [lindex $argv 2]
+foreach {question answer} [lrange $argv 3 end] {
+  expect -re "$question\[^\n\]*: $" { send -- "$answer\r" } default { exit 1 }
+}
+expect eof
+exit [lindex [wait] 3]
+END
+}
+
+form_cluster() {
+  local n token
+  for n in 1 2 3; do
+    at "$n" "yes | $(page_commands 2) && echo '$(page_commands 3 | grep fuse.ceph)' >>/etc/fstab" &
+  done
+  for n in 1 2 3; do wait -n; done
+  for n in 1 2 3; do at "$n" "mkdir -p $MOUNT && mount $MOUNT"; done
+  answer 1 "$(page_commands 4)" 'Name of the new cluster' FILES administrator "$USER_NAME" \
+    Password "$PASSWORD" Again "$PASSWORD" 'first share' '' | tee "$LAB/setup.out"
+  token=$(tail -n 1 "$LAB/setup.out")
+  answer 2 "$(page_commands 5)" token "$token"
+  answer 3 "$(page_commands 5)" token "$(at 1 'holdfast token')"
+  at 2 "$(page_commands 6)" 2>&1 | tee "$LAB/share.out"
+  grep -qF "$(page_commands 7)" "$LAB/share.out"
+  at 3 "holdfast doctor"
+  at 1 "mkdir -m 777 $MOUNT/share"
+}
+
+crash() { at "$1" 'systemctl kill --kill-whom=main --signal=KILL holdfast'; }
+crash_with_mount() { at "$1" 'systemctl kill --signal=KILL holdfast; kill -9 $(pidof ceph-fuse)'; }
+# systemd does that.
+restart_if_dead() { :; }
+node_log() { at "$1" 'journalctl --unit holdfast --output cat'; }
