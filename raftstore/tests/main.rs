@@ -10,3 +10,4 @@ mod lost;
 mod offline;
 mod one_way;
 mod standstill;
+mod stuck_connections;

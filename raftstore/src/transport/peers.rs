@@ -31,6 +31,12 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// While requests wait, a probe is sent after so much silence: a host that lost power
 /// closes no connection.
 const ASK_PAUSE: Duration = Duration::from_secs(1);
+/// When requests have timed out for so long, a second connection is tried. One connection can be
+/// stuck while the peer is well: a packet filter forgot it, or TCP has backed off during an outage.
+/// Waiting for [`SILENCE_MAX`] would outlast a node lease, and a healthy node would be fenced.
+const STUCK_AFTER: Duration = Duration::from_millis(250);
+/// Longest wait for one try of a second connection.
+const REPLACE_MAX: Duration = Duration::from_millis(500);
 /// Pause before a failed connection is tried again.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
 /// Longest wait for a connection, whatever the request allows.
@@ -71,6 +77,8 @@ pub(crate) struct Peers {
 #[derive(Default)]
 struct Link {
     state: tokio::sync::Mutex<LinkState>,
+    /// Held while a second connection is tried.
+    replacing: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Default)]
@@ -83,6 +91,8 @@ struct Shared {
     next_id: AtomicU64,
     waiting: Mutex<BTreeMap<u64, oneshot::Sender<Response>>>,
     received: Mutex<Instant>,
+    /// When the first request was sent that timed out with nothing received since.
+    unanswered_since: Mutex<Option<Instant>>,
     closed: CancellationToken,
 }
 
@@ -174,7 +184,12 @@ impl Peers {
             .ok_or(CallError::UnknownNode { node })?;
         let link = self.links.lock().entry((node, lane)).or_default().clone();
         let connection = match link.ready(&address) {
-            Some(connection) => connection,
+            Some(connection) => {
+                if connection.is_stuck() {
+                    self.replace(link, node, lane, address);
+                }
+                connection
+            }
             None => self.connect(link, node, lane, address, deadline).await?,
         };
         let (id, frame) = connection.frame(request, self.frame_bytes_max)?;
@@ -214,6 +229,27 @@ impl Peers {
             Ok(Ok(None) | Err(_)) => Err(unreachable("this node stops")),
             Err(_) => Err(unreachable("connecting took too long")),
         }
+    }
+
+    /// Opens a second connection in the background. It replaces the first if that is still stuck.
+    fn replace(self: &Arc<Self>, link: Arc<Link>, node: u64, lane: Lane, address: String) {
+        let Ok(replacing) = link.replacing.clone().try_lock_owned() else {
+            return;
+        };
+        let peers = Arc::clone(self);
+        tokio::spawn(async move {
+            let _replacing = replacing;
+            let open = Connection::open(&peers, node, lane, address);
+            let Ok(Ok(second)) = tokio::time::timeout(REPLACE_MAX, open).await else {
+                return tokio::time::sleep(RECONNECT_PAUSE).await;
+            };
+            let mut state = link.state.lock().await;
+            if let Some(stuck) = state.connection.take_if(|first| first.is_stuck()) {
+                tracing::debug!(node, ?lane, "a stuck connection to a peer is replaced");
+                stuck.shared.closed.cancel();
+                state.connection = Some(Arc::new(second));
+            }
+        });
     }
 
     /// Looks whether a node's port accepts connections.
@@ -335,6 +371,7 @@ pub(crate) struct Answer {
     id: u64,
     answer: oneshot::Receiver<Response>,
     node: u64,
+    sent: Instant,
     deadline: Instant,
 }
 
@@ -344,7 +381,7 @@ impl Answer {
         match timeout_at(self.deadline, &mut self.answer).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(_)) => Err(CallError::Lost { node: self.node }),
-            Err(_) => Err(self.connection.timed_out(self.node)),
+            Err(_) => Err(self.connection.timed_out(self.node, self.sent)),
         }
     }
 }

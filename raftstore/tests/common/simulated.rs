@@ -13,7 +13,7 @@ use raftstore::environment::runtime::seed_thread;
 use raftstore::environment::{Clock, Environment, Network, Random, SimulatedDisk};
 use raftstore::pki::NodeIdentity;
 use raftstore::{Config, Faults, RaftStore, StartError};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use uuid::Uuid;
 
 use super::Map;
@@ -33,6 +33,7 @@ pub struct Ports(Arc<Mutex<BTreeMap<String, mpsc::Sender<Stream>>>>);
 struct MemoryNetwork {
     ports: Ports,
     faults: Faults,
+    freeze: Arc<Notify>,
     node: u64,
 }
 
@@ -45,8 +46,17 @@ impl Network for MemoryNetwork {
         if self.faults.is_cut(self.node, to) || self.faults.is_cut(to, self.node) {
             return std::future::pending().boxed();
         }
+        let freeze = self.freeze.clone();
         async move {
-            let (near, far) = tokio::io::duplex(PIPE_BYTES);
+            let (near, mut one) = tokio::io::duplex(PIPE_BYTES);
+            let (mut other, far) = tokio::io::duplex(PIPE_BYTES);
+            tokio::spawn(async move {
+                tokio::select! {
+                    biased;
+                    () = freeze.notified() => std::future::pending().await,
+                    _ = tokio::io::copy_bidirectional(&mut one, &mut other) => {}
+                }
+            });
             let refused = |_| io::Error::from(io::ErrorKind::ConnectionRefused);
             port.ok_or(io::ErrorKind::ConnectionRefused)?
                 .send(Box::new(far))
@@ -118,6 +128,7 @@ pub struct Machines {
     pub disks: BTreeMap<u64, SimulatedDisk>,
     pub nodes: BTreeMap<u64, (RaftStore, Arc<Map>)>,
     ports: Ports,
+    freeze: Arc<Notify>,
     seed: u64,
 }
 
@@ -133,6 +144,7 @@ impl Machines {
             disks,
             nodes: BTreeMap::new(),
             ports: Ports::default(),
+            freeze: Arc::default(),
             seed,
         };
         for node in 1..=size {
@@ -162,6 +174,12 @@ impl Machines {
             .unwrap();
     }
 
+    /// The connections that exist carry nothing any more and do not end, as when a packet filter
+    /// has forgotten them. New ones work.
+    pub fn freeze_connections(&self) {
+        self.freeze.notify_waiters();
+    }
+
     pub fn store(&self, node: u64) -> &RaftStore {
         &self.nodes[&node].0
     }
@@ -178,6 +196,7 @@ impl Machines {
         let network = MemoryNetwork {
             ports: self.ports.clone(),
             faults: self.faults.clone(),
+            freeze: self.freeze.clone(),
             node,
         };
         let random = Random::new(self.seed.wrapping_mul(31).wrapping_add(node));

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::super::framing::{self, OPENING_BYTES_MAX, Waiting};
-use super::{ASK_PAUSE, Answer, Lane, Peers, QUEUE_FRAMES_MAX, SILENCE_MAX, Shared};
+use super::{ASK_PAUSE, Answer, Lane, Peers, QUEUE_FRAMES_MAX, SILENCE_MAX, STUCK_AFTER, Shared};
 use crate::error::CallError;
 use crate::faults::{Passed, Point};
 use crate::pki;
@@ -25,6 +25,11 @@ impl Connection {
     /// It leads to this address and has not broken.
     pub(super) fn is_to(&self, address: &str) -> bool {
         self.address == address && !self.shared.closed.is_cancelled()
+    }
+
+    /// Requests have timed out for a while, and nothing has arrived.
+    pub(super) fn is_stuck(&self) -> bool {
+        (self.shared.unanswered_since.lock()).is_some_and(|since| since.elapsed() >= STUCK_AFTER)
     }
 
     pub(super) async fn open(
@@ -114,6 +119,7 @@ impl Connection {
             next_id: AtomicU64::new(1),
             waiting: Mutex::default(),
             received: Mutex::new(Instant::now()),
+            unanswered_since: Mutex::default(),
             closed: peers.stop.child_token(),
         });
         let (input, output) = tokio::io::split(stream);
@@ -180,6 +186,7 @@ impl Connection {
             id,
             answer,
             node,
+            sent: Instant::now(),
             deadline,
         };
         // Closing drops every waiting sender; one that was added after that must see it here.
@@ -189,12 +196,16 @@ impl Connection {
         match timeout_at(deadline, answer.connection.frames.send(frame)).await {
             Ok(Ok(())) => Ok(answer),
             Ok(Err(_)) => Err(CallError::Lost { node }),
-            Err(_) => Err(answer.connection.timed_out(node)),
+            Err(_) => Err(answer.connection.timed_out(node, answer.sent)),
         }
     }
 
-    pub(super) fn timed_out(&self, node: u64) -> CallError {
-        if self.shared.received.lock().elapsed() > SILENCE_MAX {
+    pub(super) fn timed_out(&self, node: u64, sent: Instant) -> CallError {
+        let received = *self.shared.received.lock();
+        if received <= sent {
+            self.shared.unanswered_since.lock().get_or_insert(sent);
+        }
+        if received.elapsed() > SILENCE_MAX {
             self.shared.closed.cancel();
         }
         CallError::Timeout { node }
@@ -249,6 +260,7 @@ pub(super) async fn run(
             if id > newest {
                 newest = id;
                 *shared.received.lock() = Instant::now();
+                *shared.unanswered_since.lock() = None;
             }
             let response = framing::decode::<Response>(&envelope)?;
             if let Some(tell) = shared.waiting.lock().remove(&id) {
@@ -282,6 +294,7 @@ mod tests {
             next_id: AtomicU64::new(3),
             waiting: Mutex::new([(1, tell)].into()),
             received: Mutex::new(began),
+            unanswered_since: Mutex::default(),
             closed: CancellationToken::new(),
         };
         let (mut peer, input) = tokio::io::duplex(OPENING_BYTES_MAX);

@@ -1,0 +1,30 @@
+//! Connections that carry nothing any more, between nodes that are well.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::time::Duration;
+
+use crate::common::simulated::Machines;
+use tokio::time::Instant;
+
+/// What a renewal waits at the default node lease.
+const TRY_MAX: Duration = Duration::from_millis(500);
+/// The default node lease: a node that reaches no leader for longer is fenced.
+const NODE_LEASE: Duration = Duration::from_secs(2);
+
+#[tokio::test(start_paused = true)]
+async fn a_node_reaches_the_leader_again_within_a_node_lease() {
+    for seed in 0..8 {
+        let machines = Machines::new(3, seed).await;
+        let follower = machines.store(3);
+        follower.read_barrier(NODE_LEASE).await.unwrap();
+        machines.freeze_connections();
+        let frozen = Instant::now();
+        while follower.read_barrier(TRY_MAX).await.is_err() {
+            assert!(frozen.elapsed() < NODE_LEASE, "seed {seed}");
+        }
+        assert!(frozen.elapsed() > Duration::ZERO, "nothing was frozen");
+        for (store, _) in machines.nodes.values() {
+            store.shutdown().await;
+        }
+    }
+}
