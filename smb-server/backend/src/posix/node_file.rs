@@ -1,4 +1,5 @@
-//! A file in the root of a share that only one node uses, so that no dead machine has rights on it.
+//! A file in a share that only one node uses, so that no dead machine has rights on it. It lies in
+//! a directory of its own: CephFS gives a client that lists a directory rights on every entry.
 //!
 //! Writing it shows whether the storage answers, whatever single files wait. On shared storage its
 //! node keeps it open: that descriptor dies with all others of the mount, and a question about the
@@ -39,7 +40,21 @@ pub(super) fn open_own(root: &OwnedFd, name: &str) -> Result<OwnedFd, Errno> {
 }
 
 fn name_of(node: u64) -> String {
+    format!("{}/probe", directory_of(node))
+}
+
+fn directory_of(node: u64) -> String {
     format!("{MARKER}.node.{node}")
+}
+
+fn open_of_node(root: &OwnedFd, node: u64) -> Result<OwnedFd, Errno> {
+    match open_own(root, &name_of(node)) {
+        Err(Errno::NOENT) => match fs::mkdirat(root, directory_of(node), Mode::RWXU) {
+            Ok(()) | Err(Errno::EXIST) => open_own(root, &name_of(node)),
+            Err(errno) => Err(errno),
+        },
+        done => done,
+    }
 }
 
 impl NodeFile {
@@ -47,7 +62,7 @@ impl NodeFile {
     pub(super) fn new(root: &OwnedFd, node: u64, keep: bool) -> Self {
         Self {
             node,
-            kept: keep.then(|| open_own(root, &name_of(node)).ok()).flatten(),
+            kept: keep.then(|| open_of_node(root, node).ok()).flatten(),
             syncs: AtomicU64::new(0),
         }
     }
@@ -56,7 +71,7 @@ impl NodeFile {
         let name = name_of(self.node);
         match &self.kept {
             Some(file) => work(file),
-            None => open_own(root, &name).and_then(|file| work(&file)),
+            None => open_of_node(root, self.node).and_then(|file| work(&file)),
         }
         // An open file has no name to miss.
         .map_err(|errno| {
