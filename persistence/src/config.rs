@@ -95,6 +95,8 @@ pub struct StoreConfig {
     pub proposal_timeout: Duration,
     /// For so long no node decides by itself about a file that two nodes wanted.
     pub shared_for: Duration,
+    /// A node gives the delegation of a single file back after this time.
+    pub delegated_for: Duration,
     /// How fast nodes notice each other's silence.
     pub timing: Timing,
     /// Limits of the replication.
@@ -127,6 +129,7 @@ impl StoreConfig {
             boot_id: None,
             proposal_timeout: Duration::from_secs(20),
             shared_for: Duration::from_secs(600),
+            delegated_for: Duration::from_secs(60),
             timing: Timing::default(),
             limits: Limits::default(),
             versions: Versions::default(),

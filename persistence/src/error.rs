@@ -60,6 +60,15 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// Whether the same command may succeed later.
+    #[must_use]
+    pub const fn is_transient(&self) -> bool {
+        match self {
+            Self::NoLeader | Self::NoMajority(_) | Self::NotApplied(_) | Self::Unknown => true,
+            Self::TooLarge { .. } | Self::Stopping | Self::Refused(_) => false,
+        }
+    }
+
     /// The answer to a command whose only good outcome is another one.
     pub(crate) fn rejected(outcome: &Outcome) -> Self {
         Self::Refused(match outcome {

@@ -2,10 +2,15 @@
 //! other node wants it, and never against another client's right.
 #![allow(clippy::unwrap_used, reason = "a failing test may panic")]
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
 use crate::common::Cluster;
 use crate::common::*;
 use persistence::Scope;
 use persistence_model::*;
+use raftstore::{Point, Reaction, Watcher};
 use smb_types::{Guid, LeaseState};
 use tokio::time::timeout;
 
@@ -342,4 +347,58 @@ async fn an_open_with_a_lock_survives_the_consent_for_all_files() {
         cluster.run(3, Command::OpenFile(Box::new(alone(b)))).await,
         refused
     );
+}
+
+/// A holder that lives and does not consent is reported by the node whose client waits.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_consent_that_does_not_come_is_reported() {
+    struct Withholds(AtomicBool);
+    impl Watcher for Withholds {
+        fn at(&self, _node: u64, point: Point) -> Reaction {
+            if point == Point::DelegationBeforeEnd && self.0.load(Ordering::SeqCst) {
+                Reaction::Hold
+            } else {
+                Reaction::Go
+            }
+        }
+    }
+    let cluster = Cluster::new(3, ClusterOptions::default()).await;
+    let (a, b) = (cluster.session(1, 2).await, cluster.session(2, 3).await);
+    until_delegated(&cluster, a, 1).await;
+    let withholds = Arc::new(Withholds(AtomicBool::new(true)));
+    cluster.faults.set_watcher(withholds.clone());
+    let (store, open) = (cluster.store(3), Command::OpenFile(Box::new(caching(b, 1))));
+    let reported = async {
+        while store.unresponsive_holders() != [NodeId(2)] {
+            let waited = store
+                .propose_within(open.clone(), Duration::from_secs(1))
+                .await;
+            assert!(waited.is_err(), "{waited:?}");
+        }
+    };
+    timeout(SOON, reported).await.unwrap();
+    withholds.0.store(false, Ordering::SeqCst);
+    cluster.opened(caching(b, 1)).await;
+    assert_eq!(store.unresponsive_holders(), []);
+}
+
+/// The opens of 16 files with long paths are larger than a log entry.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_opens_with_long_paths_reach_another_node() {
+    let cluster = Cluster::new(3, ClusterOptions::default()).await;
+    let a = cluster.session(1, 2).await;
+    until_delegated(&cluster, a, 1).await;
+    let b = cluster.session(2, 3).await;
+    let long = |at, inode| OpenRequest {
+        path: format!("{inode:04050}"),
+        ..caching(at, inode)
+    };
+    for inode in (10..26).flat_map(|inode| [inode; 3]) {
+        cluster.opened(long(a, inode)).await;
+    }
+    let outcome = cluster
+        .run(3, Command::OpenFile(Box::new(long(b, 10))))
+        .await;
+    assert_eq!(outcome, Outcome::MustWait { file: file(10) });
+    assert_eq!(cluster.store(3).with_state(State::open_count), 48);
 }

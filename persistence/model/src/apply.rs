@@ -2,6 +2,7 @@
 
 use crate::class::Class;
 use crate::command::{self, Command};
+use crate::delegation;
 use crate::effects::{Effects, reject};
 use crate::id::LogTime;
 use crate::outcome::{Applied, Outcome, Rejection};
@@ -251,7 +252,7 @@ impl State {
                 node,
                 incarnation,
                 files,
-            } => command::delegation::delegate(self, &mut fx, *node, *incarnation, files),
+            } => delegation::apply::delegate(self, &mut fx, *node, *incarnation, files),
             Command::BringOpens {
                 node,
                 incarnation,
@@ -259,9 +260,10 @@ impl State {
                 files,
                 back,
             } => {
-                let had = command::delegation::Local { opens, files, back };
-                command::delegation::bring(self, &mut fx, *node, *incarnation, &had)
+                let granted = delegation::apply::Granted { opens, files };
+                delegation::apply::bring(self, &mut fx, (*node, *incarnation), &granted, back)
             }
+            Command::Flush(flush) => delegation::apply::flush(self, &mut fx, flush),
             Command::Address(change) => command::address::apply(self, &mut fx, change),
             Command::Snapshot(share, change) => {
                 command::snapshot::apply(self, &mut fx, *share, change)

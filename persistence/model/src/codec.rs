@@ -70,6 +70,8 @@ pub enum Kind {
     NodeFence = 26,
     /// `ShareOptions`. Written from format level 6 on.
     ShareOptions = 27,
+    /// `FlushMark`. Written from format level 6 on.
+    FlushMark = 28,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -78,7 +80,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 22] = [
+    pub const RECORDS: [Self; 23] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -101,6 +103,7 @@ impl Kind {
         Self::FenceSettings,
         Self::NodeFence,
         Self::ShareOptions,
+        Self::FlushMark,
     ];
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::hash::Hasher;
 
 use serde::{Deserialize, Serialize};
-use smb_types::upcase::upcase;
+use smb_types::upcase::{eq_ignore_case, upcase};
 use smb_types::{ClientGuid, LeaseKey};
 
 macro_rules! ids {
@@ -169,6 +169,19 @@ pub fn fold_path(path: &str) -> String {
         return folded;
     }
     upcase(&folded)
+}
+
+/// The rest of `path` below `directory`, in any spelling; empty for the directory itself.
+pub(crate) fn path_below<'a>(directory: &str, path: &'a str) -> Option<&'a str> {
+    let mut rest = path.trim_matches(['/', '\\']);
+    for name in directory.split(['/', '\\']).filter(|name| !name.is_empty()) {
+        let (first, more) = rest.split_once(['/', '\\']).unwrap_or((rest, ""));
+        if !eq_ignore_case(first, name) {
+            return None;
+        }
+        rest = more;
+    }
+    Some(rest)
 }
 
 #[cfg(test)]

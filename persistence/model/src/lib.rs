@@ -13,6 +13,7 @@ pub mod codec;
 pub mod command;
 #[cfg(test)]
 mod cost;
+pub mod delegation;
 mod effects;
 pub mod event;
 pub mod id;
@@ -25,11 +26,12 @@ pub mod state;
 
 pub use class::Class;
 pub use command::{
-    AddressCommand, Barrier, BreakTarget, Command, DisconnectReason, FenceCommand, Footprint,
-    IoKind, OpenRequest, ReclaimKind, ReclaimLease, ReclaimRequest, Releases, RequestedDurability,
-    RequestedLease, RequestedOplock, SCHEDULED_MAX, SNAPSHOTS_MAX, ShadowCommand, SnapshotCommand,
-    Subject, is_account_name,
+    AddressCommand, Barrier, BreakTarget, Command, DisconnectReason, FenceCommand, Flush,
+    Footprint, IoKind, OpenRequest, ReclaimKind, ReclaimLease, ReclaimRequest, Releases,
+    RequestedDurability, RequestedLease, RequestedOplock, SCHEDULED_MAX, SNAPSHOTS_MAX,
+    ShadowCommand, SnapshotCommand, Subject, is_account_name,
 };
+pub use delegation::{LocalRule, Permit, WithLocks};
 pub use event::{BreakFailure, Event};
 pub use id::{
     FileKey, Incarnation, LeaseId, LogTime, NameClaim, NodeId, OpenId, SessionId, ShareId,
@@ -41,9 +43,9 @@ pub use record::{
     AddressFinding, AddressHolder, AdminRole, AdminToken, AppInstance, Away, ByteRangeLock,
     CEPH_FENCE, CEPHFS_SNAPSHOTS_KEPT, CephSession, ClientBlock, Cluster, ClusterSettings,
     Coherence, DateMark, Dates, Delegation, DeleteId, Domain, Durability, FENCE_REASON_BYTES_MAX,
-    FenceSettings, FileState, Grip, Group, Holder, JoinToken, Lease, Leases, Link, LockPage,
-    LockSequence, LockSequences, LogonFailures, Network, Node, NodeAddresses, NodeFence, NodeState,
-    NodeStorage, OnBreakTimeout, Open, OpenSet, OpenState, Oplock, Owner, PendingDelete,
+    FenceSettings, FileState, FlushMark, Grip, Group, Holder, JoinToken, Lease, Leases, Link,
+    LockPage, LockSequence, LockSequences, LogonFailures, Network, Node, NodeAddresses, NodeFence,
+    NodeState, NodeStorage, OnBreakTimeout, Open, OpenSet, OpenState, Oplock, Owner, PendingDelete,
     PublicAddress, Retention, Session, ShadowCopy, ShadowSet, ShadowStatus, Share, ShareOption,
     ShareOptions, SharePlacement, ShareSettings, ShareSnapshots, ShareTrouble, SmallList, Snapshot,
     SnapshotContent, SnapshotMethod, SnapshotOrigin, SnapshotState, StackedLock, UnixUser, User,

@@ -87,6 +87,8 @@ impl State {
         // Their holders need the new cluster's authority anyway.
         self.admin_tokens.clear();
         self.delegations.clear();
+        self.index.ended_delegations.clear();
+        self.flush_marks.clear();
         self.free_addresses(options.renamed.is_some());
         self.pending_deletes.clear();
         self.blocks.values_mut().for_each(|block| block.since = now);

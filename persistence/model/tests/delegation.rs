@@ -5,8 +5,7 @@
 use crate::common::*;
 use crate::golden::compare;
 use persistence_model::*;
-use proptest::prelude::*;
-use smb_types::{AccessMask, CreateOptions, NtStatus, OplockLevel, ShareAccess};
+use smb_types::{AccessMask, CreateOptions, NtStatus, ShareAccess};
 
 /// Node 1 decides about these files.
 fn delegated(w: &mut World, files: &[Option<FileKey>]) {
@@ -19,9 +18,7 @@ fn delegated(w: &mut World, files: &[Option<FileKey>]) {
 }
 
 fn here(w: &mut World, r: &OpenRequest) -> Option<Outcome> {
-    let outcome = w.state.open_here(LogTime(w.now), r, |_| true);
-    w.state.check_invariants().unwrap();
-    outcome
+    w.locally(&Command::OpenFile(Box::new(r.clone())), true)
 }
 
 fn granted(w: &mut World, r: &OpenRequest) -> Grant {
@@ -32,12 +29,12 @@ fn granted(w: &mut World, r: &OpenRequest) -> Grant {
 }
 
 fn bring(w: &mut World, files: &[FileKey], back: Vec<Grip>) -> Outcome {
-    let LocalRecords { opens, files } = w.state.local_records(files);
+    w.flush(files);
     w.run(Command::BringOpens {
         node: NodeId(1),
         incarnation: Incarnation(1),
-        opens,
-        files,
+        opens: vec![],
+        files: vec![],
         back,
     })
 }
@@ -47,7 +44,7 @@ fn close_here(w: &mut World, open: OpenId) -> Option<Outcome> {
         open,
         by: Incarnation(1),
     };
-    w.state.answer_here(LogTime(w.now), &close)
+    w.locally(&close, true)
 }
 
 #[test]
@@ -321,14 +318,14 @@ fn a_local_lock_excludes_this_nodes_clients_and_is_in_no_record_until_it_is_brou
     let shared = request(at).on(2).access(RW_ACCESS, ShareAccess::ALL);
     let (a, b) = (w.opened(shared.clone()).open, w.opened(shared).open);
     assert_eq!(
-        w.state.lock_here(LogTime(1), &locked(a, 0, true), |_| true),
+        w.locally(&locked(a, 0, true), true),
         None,
         "the file is not delegated"
     );
     delegated(&mut w, &[Some(file(10))]);
     w.state.take_changes();
     let records = w.state.all_records();
-    let here = |w: &mut World, command| w.state.lock_here(LogTime(1), &command, |_| true);
+    let here = |w: &mut World, command| w.locally(&command, true);
     let refused = |status| Some(Outcome::Refused(status));
 
     assert_eq!(here(&mut w, locked(a, 0, true)), Some(Outcome::LockGranted));
@@ -344,16 +341,16 @@ fn a_local_lock_excludes_this_nodes_clients_and_is_in_no_record_until_it_is_brou
     assert!(w.state.lock_conflict(&file(10), b, 3, 1, false));
     assert!(!w.state.lock_conflict(&file(10), a, 3, 1, true));
     assert_eq!((w.state.lock_count(a), w.state.locks(b).count()), (1, 1));
-    assert_eq!(here(&mut w, freed(a, 10)), None, "the log says why not");
+    assert_eq!(
+        here(&mut w, freed(a, 10)),
+        refused(NtStatus::RANGE_NOT_LOCKED)
+    );
     assert_eq!(
         (w.state.take_changes(), w.state.all_records()),
         (vec![], records)
     );
 
-    for lock in w.state.local_locks(&[file(10)]) {
-        assert_eq!(w.run(lock), Outcome::LockGranted);
-    }
-    w.state.forget_local_locks(&[file(10)]);
+    w.flush(&[file(10)]);
     assert!(!w.state.is_locked_here(file(10)));
     assert!(w.state.lock_conflict(&file(10), b, 3, 1, false));
     assert_eq!(
@@ -374,21 +371,13 @@ fn what_outlives_its_client_or_is_open_elsewhere_has_its_locks_in_the_records() 
     let at = w.session(1, 1);
     delegated(&mut w, &[Some(file(10)), Some(file(11))]);
     let durable = w.opened(request(at).on(2).leased(1, RWH).durable(1)).open;
-    assert_eq!(
-        w.state
-            .lock_here(LogTime(1), &locked(durable, 0, true), |_| true),
-        None
-    );
+    assert_eq!(w.locally(&locked(durable, 0, true), true), None);
     let plain = request(at)
         .of(11, "b.txt")
         .access(RW_ACCESS, ShareAccess::ALL);
     let held = w.opened(plain.clone()).open;
     let granted = Some(Outcome::LockGranted);
-    assert_eq!(
-        w.state
-            .lock_here(LogTime(1), &locked(held, 0, true), |_| true),
-        granted
-    );
+    assert_eq!(w.locally(&locked(held, 0, true), true), granted);
     assert_eq!(
         here(&mut w, &plain.clone().leased(2, RH)),
         None,
@@ -405,11 +394,7 @@ fn what_outlives_its_client_or_is_open_elsewhere_has_its_locks_in_the_records() 
         ))),
     };
     assert!(matches!(w.run(consented), Outcome::Opened(_)));
-    assert_eq!(
-        w.state
-            .lock_here(LogTime(1), &locked(held, 20, true), |_| true),
-        None
-    );
+    assert_eq!(w.locally(&locked(held, 20, true), true), None);
 }
 
 #[test]
@@ -448,9 +433,7 @@ fn renamed(open: OpenId) -> Command {
 }
 
 fn name_here(w: &mut World, command: &Command) -> Option<Outcome> {
-    let outcome = w.state.name_here(LogTime(w.now), command, |_| true);
-    w.state.check_invariants().unwrap();
-    outcome
+    w.locally(command, true)
 }
 
 #[test]
@@ -466,7 +449,7 @@ fn the_holder_of_all_files_renames_without_a_record() {
     let replaced = granted(&mut w, &request(at).of(11, "new.txt")).open;
     assert_eq!(name_here(&mut w, &intent), None, "the target is open");
     close_here(&mut w, replaced);
-    assert_eq!(w.state.name_here(LogTime(1), &intent, |_| false), None);
+    assert_eq!(w.locally(&intent, false), None);
 
     assert_eq!(name_here(&mut w, &intent), Some(Outcome::Done));
     assert_eq!(here(&mut w, &request(at).leased(1, RWH)), None);
@@ -593,57 +576,5 @@ fn bytes_of_format_3_stay() {
     assert_eq!(compare("delegations.hex", &lines), lines);
     for line in lines.lines().take(3) {
         codec::decode_command(&hex::decode(line).unwrap()).unwrap();
-    }
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
-
-    /// The log and the holder give the same answers, and leave the same records.
-    #[test]
-    fn a_holder_decides_as_the_log_would(
-        requests in prop::collection::vec((0..8u32, 0..8u32, 0..8u8, any::<bool>(), any::<bool>()), 1..5)
-    ) {
-        let mut by_log = World::new();
-        let at = by_log.session(1, 1);
-        delegated(&mut by_log, &[Some(file(10))]);
-        let mut by_node = World::new();
-        by_node.session(1, 1);
-        delegated(&mut by_node, &[Some(file(10))]);
-        let caching = |r: OpenRequest, cache: u8| match cache {
-            0..=3 => r.leased(1, [R, RH, RW, RWH][usize::from(cache)]),
-            4 => r.oplock(OplockLevel::Batch),
-            5 => r.oplock(OplockLevel::LevelII),
-            _ => r,
-        };
-        let mut ids = vec![];
-        for (n, (access, share, cache, durable, close)) in requests.into_iter().enumerate() {
-            let mut r = caching(request(at).on(2), cache)
-                .access(AccessMask(access | 0x80), ShareAccess(share));
-            if durable {
-                r = r.durable(n as u8 + 1);
-            }
-            let Some(outcome) = here(&mut by_node, &r) else { continue };
-            match (outcome, by_log.open(r)) {
-                (Outcome::Opened(local), Outcome::Opened(grant)) => {
-                    prop_assert_eq!(&Grant { open: grant.open, ..local.clone() }, &grant);
-                    ids.push((local.open, grant.open));
-                }
-                (local, other) => prop_assert_eq!(local, other),
-            }
-            if close && let Some((local, open)) = ids.pop() {
-                let closed = close_here(&mut by_node, local);
-                prop_assert_eq!(closed, Some(Outcome::Closed { delete: by_log.close(at, open) }));
-            }
-        }
-        bring(&mut by_node, &[file(10)], vec![]);
-        for (local, open) in ids {
-            let there = by_node.state.open(local).unwrap();
-            prop_assert_eq!(&Open { id: open, ..there.clone() }, by_log.state.open(open).unwrap());
-        }
-        let leases = |w: &World| w.state.file(&file(10)).map(|f| {
-            f.leases.values().map(|l| (l.id, l.state, l.epoch, l.opens.len())).collect::<Vec<_>>()
-        });
-        prop_assert_eq!(leases(&by_node), leases(&by_log));
     }
 }

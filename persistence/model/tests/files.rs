@@ -589,8 +589,10 @@ fn renames() {
     w.run(Command::Expire { at_most: u32::MAX });
     assert!(w.state.open(child).is_none() && w.state.open(near).is_none());
     assert_eq!(w.run(intent(d, "moved", false, None)), Outcome::Done);
-    // An open made beneath it in between is moved along.
     let c = w.session(3, 3);
+    w.waits(request(c).of(12, "DIR\\sub\\f"));
+    // Beside version 0.2.0, an open made beneath it in between is moved along.
+    w.state.set_level(5);
     let late = w.opened(request(c).of(12, "DIR\\sub\\f")).open;
     w.run(done(d, true));
     assert_eq!(

@@ -346,6 +346,7 @@ fn commands_and_records_are_read_and_written() {
         [
             codec::Kind::FenceSettings,
             codec::Kind::NodeFence,
+            codec::Kind::FlushMark,
             codec::Kind::ShareOptions,
         ]
         .map(|kind| kind as u8),

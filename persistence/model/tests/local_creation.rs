@@ -46,9 +46,7 @@ fn confirm(open: OpenId) -> Command {
 }
 
 fn here(w: &mut World, command: &Command) -> Option<Outcome> {
-    let outcome = w.state.create_here(LogTime(w.now), command, |_| true);
-    w.state.check_invariants().unwrap();
-    outcome
+    w.locally(command, true)
 }
 
 fn reserved(outcome: Option<Outcome>) -> OpenId {
@@ -61,12 +59,12 @@ fn reserved(outcome: Option<Outcome>) -> OpenId {
 /// Brings what a command would meet, as its proposer does.
 fn bring_for(w: &mut World, command: &Command, back: Vec<Grip>) {
     let met = w.state.local_files_met_by(command);
-    let LocalRecords { opens, files } = w.state.local_records(&met);
+    w.flush(&met);
     let bring = Command::BringOpens {
         node: NodeId(1),
         incarnation: BY,
-        opens,
-        files,
+        opens: vec![],
+        files: vec![],
         back,
     };
     assert_eq!(w.run(bring), Outcome::Done);
@@ -153,16 +151,17 @@ fn what_meets_another_open_or_must_last_is_left_to_the_log() {
     ] {
         assert_eq!(here(&mut w, &reserve(&r)), None, "{r:?}");
     }
-    let given_up = (w.state).create_here(LogTime(1), &reserve(&new(at, "new")), |_| false);
+    let given_up = w.locally(&reserve(&new(at, "new")), false);
     assert_eq!(given_up, None);
 
-    let (now, reader) = (LogTime(w.now), request(at).on(2));
+    let reader = request(at).on(2);
+    let read = Command::OpenFile(Box::new(reader.clone()));
     let open = reserved(here(&mut w, &reserve(&reader.clone().overwriting())));
-    assert_eq!(w.state.open_here(now, &reader, |_| true), None);
+    assert_eq!(here(&mut w, &read), None);
     here(&mut w, &Command::AbortOpen { open, by: BY }).unwrap();
 
     let open = reserved(here(&mut w, &reserve(&new(at, "new"))));
-    w.state.open_here(now, &reader, |_| true).unwrap();
+    here(&mut w, &read).unwrap();
     assert_eq!(here(&mut w, &reserve(&reader.overwriting())), None);
     assert_eq!(here(&mut w, &confirm(open)), None, "another came first");
     bring_for(&mut w, &confirm(open), vec![]);

@@ -128,6 +128,10 @@ fn step() -> impl Strategy<Value = Action> {
     ]
 }
 
+const PERMIT: Permit<'static> = Permit {
+    uses: &|_| true,
+    is_settled: true,
+};
 const KINDS: [IoKind; 9] = [
     IoKind::Read,
     IoKind::Write,
@@ -767,7 +771,7 @@ proptest! {
                 4 => r.oplock(OplockLevel::Batch).durable(key),
                 _ => r,
             };
-            if let Some(Outcome::Opened(grant)) = busy.open_here(now, &r, |_| true) {
+            if let Some(Outcome::Opened(grant)) = busy.decide_locally(now, &Command::OpenFile(Box::new(r)), PERMIT) {
                 local.push(grant.open);
             }
             let class = c.class(&plain);
@@ -775,7 +779,7 @@ proptest! {
             prop_assert_eq!(busy.apply_in_class(now, c), (class, applied), "{:?}", c);
             prop_assert_eq!(plain.take_changes(), busy.take_changes(), "{:?}", c);
             if close && let Some(open) = local.pop() {
-                busy.answer_here(now, &Command::CloseOpen { open, by: Incarnation(1) });
+                busy.decide_locally(now, &Command::CloseOpen { open, by: Incarnation(1) }, PERMIT);
             }
         }
         prop_assert_eq!(plain.all_records(), busy.all_records());

@@ -10,19 +10,16 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use persistence_model::{
-    Command, Durability, FileKey, Grip, LogTime, Node, NodeId, OpenId, Outcome, State,
+    Command, Durability, FileKey, Grip, LogTime, Node, NodeId, OpenId, Outcome, State, WithLocks,
 };
 use raftstore::{Passed, Point};
 use tokio::time::Instant;
 
-use super::local_decisions::Locks;
 use super::propose::Proposer;
 use crate::error::StoreError;
 use crate::peer::rpc::{Answer, Call};
 use crate::replica::log_entry::Entry;
 
-/// From this format level on, files are delegated.
-const LEVEL: u16 = 3;
 /// Pause between two looks at what is to be done, as long as there is something.
 const LOOK_PAUSE: Duration = Duration::from_millis(25);
 /// An open that has lasted so long goes into the records: then it outlives this node if that was
@@ -32,8 +29,11 @@ const LOCAL_MS: u64 = 50;
 const LOCKED_MS: u64 = 1000;
 /// A delegation that was given up for another node, and that no node has taken, is given back.
 const UNUSED_MAX: Duration = Duration::from_secs(2);
-/// Delegations that are given back at once when there are too many.
-const BACK_AT_ONCE: usize = 1024;
+/// Delegations that one command asks for or gives back: at most 48 KiB.
+const DELEGATIONS_AT_ONCE: usize = 1024;
+/// A holder that has not consented for half this time is reported, until this long after the last
+/// request.
+const REFUSAL_REPORTED: Duration = Duration::from_secs(10);
 /// Longest wait for a command of this part's own.
 const OWN_MAX: Duration = Duration::from_secs(5);
 /// One try to get another node's answer, and the pause before the next one.
@@ -44,14 +44,47 @@ const MOVES_MAX: u32 = 5;
 
 /// Looks after the delegations and local opens of this node. Costs nothing while there are none.
 pub(crate) async fn run(proposer: Arc<Proposer>) {
+    let period = proposer.node.config.delegated_for / 4;
+    let mut next_review = Instant::now() + period;
+    // There is nothing to review before the first delegation or doubt.
+    let mut is_idle = true;
     loop {
-        proposer.local.wake.notified().await;
-        // Most opens end before that.
-        tokio::time::sleep(LOOK_PAUSE).await;
-        while tend(&proposer).await {
+        let woken = proposer.local.wake.notified();
+        if is_idle {
+            woken.await;
+        } else {
+            drop(tokio::time::timeout_at(next_review, woken).await);
+        }
+        loop {
+            // Most opens end before that.
             tokio::time::sleep(LOOK_PAUSE).await;
+            let has_more = tend(&proposer).await;
+            is_idle = false;
+            if Instant::now() >= next_review {
+                is_idle = !review(&proposer).await;
+                next_review = Instant::now() + period;
+            }
+            if !has_more {
+                break;
+            }
         }
     }
+}
+
+/// Gives old delegations back: their files may have been deleted, and a file in use is asked for
+/// again. Tells whether there is anything to review later.
+async fn review(proposer: &Arc<Proposer>) -> bool {
+    let node = &proposer.node;
+    let has_doubts = proposer.local.expire_doubts();
+    let held: Vec<(Grip, LogTime)> = match node.live_incarnation(node.id) {
+        Some(own) => node.with_state(|state| state.delegations_of(own).collect()),
+        None => Vec::new(),
+    };
+    let age = u64::try_from(node.config.delegated_for.as_millis()).unwrap_or(u64::MAX);
+    let now = node.replica.log_time();
+    let old = held.iter().filter(|(_, since)| since.plus(age) <= now);
+    give_back(proposer, &old.map(|(grip, _)| *grip).collect::<Vec<_>>()).await;
+    has_doubts || !held.is_empty()
 }
 
 /// One round. Says whether there is more to do, now or later.
@@ -64,24 +97,28 @@ async fn tend(proposer: &Arc<Proposer>) -> bool {
         lasting.map(|(file, _)| file).collect()
     };
     if let Err(error) = proposer
-        .bring(Locks::Stay, lasting, Instant::now() + OWN_MAX)
+        .flush(WithLocks::No, lasting, Instant::now() + OWN_MAX)
         .await
     {
         tracing::debug!(%error, "opens that last are known to this node alone");
     }
+    node.replica.decide(State::prune_local_locks);
     let locked = |state: &State| {
         let until = now.0.saturating_sub(LOCKED_MS);
         state.locked_files(LogTime(until))
     };
     if let Err(error) = proposer
-        .bring(Locks::Too, locked, Instant::now() + OWN_MAX)
+        .flush(WithLocks::Yes, locked, Instant::now() + OWN_MAX)
         .await
     {
         tracing::debug!(%error, "locks that last are known to this node alone");
     }
     ask_for_more(proposer).await;
     let given_up = proposer.local.given_up(node);
-    give_back(proposer, &given_up).await;
+    let unused = given_up
+        .iter()
+        .filter(|(_, since)| since.elapsed() >= UNUSED_MAX);
+    give_back(proposer, &unused.map(|(grip, _)| *grip).collect::<Vec<_>>()).await;
     !given_up.is_empty() || node.with_state(State::has_local_records)
 }
 
@@ -91,11 +128,18 @@ async fn ask_for_more(proposer: &Proposer) {
     let wanted = proposer.local.take_wanted();
     let (files, incarnation) = node.with_state(|state| {
         let incarnation = state.node(node.id).filter(|n| Node::is_live(n));
-        let is_free = |file: &Option<FileKey>| state.may_be_delegated(now, *file, node.id);
+        let is_free = |file: &Option<FileKey>| {
+            state.delegates() && state.may_be_delegated(now, *file, node.id)
+        };
         let files: Vec<Option<FileKey>> = if is_free(&None) {
             vec![None]
         } else {
-            wanted.into_iter().map(Some).filter(is_free).collect()
+            wanted
+                .into_iter()
+                .map(Some)
+                .filter(is_free)
+                .take(DELEGATIONS_AT_ONCE)
+                .collect()
         };
         (files, incarnation.map(|n| n.incarnation))
     });
@@ -112,47 +156,44 @@ async fn ask_for_more(proposer: &Proposer) {
     }
 }
 
-async fn give_back(proposer: &Arc<Proposer>, given_up: &[(Grip, Instant)]) {
+async fn give_back(proposer: &Arc<Proposer>, grips: &[Grip]) {
     let node = &proposer.node;
     let Some(incarnation) = node.live_incarnation(node.id) else {
         return;
     };
-    let spare = node.with_state(|state| state.delegations_to_give_back(incarnation, BACK_AT_ONCE));
-    // They go with the next round, when no open is made under them any more.
-    proposer.local.give_up(&spare);
-    let is_old = |(_, since): &&(Grip, Instant)| since.elapsed() >= UNUSED_MAX;
-    let back: Vec<Grip> = given_up
-        .iter()
-        .filter(is_old)
-        .map(|(grip, _)| *grip)
-        .collect();
-    if back.is_empty() {
-        return;
+    for back in grips.chunks(DELEGATIONS_AT_ONCE) {
+        proposer.local.give_up(back);
+        let covered = |state: &State| {
+            back.iter()
+                .flat_map(|grip| covered_by(state, *grip))
+                .collect()
+        };
+        let command = Command::BringOpens {
+            node: node.id,
+            incarnation,
+            opens: Vec::new(),
+            files: Vec::new(),
+            back: back.to_vec(),
+        };
+        let given_back = async {
+            proposer
+                .flush(WithLocks::Yes, covered, Instant::now() + OWN_MAX)
+                .await?;
+            proposer.propose(Entry::Plain(command), OWN_MAX).await
+        };
+        if let Err(error) = given_back.await {
+            return tracing::debug!(%error, "delegations are not given back yet");
+        }
     }
-    let under = |state: &State| {
-        let local = state.local_files().into_iter().map(|(file, _)| file);
-        let is_under =
-            |file: &FileKey| back.iter().any(|grip| grip.file.is_none_or(|f| f == *file));
-        (local.chain(state.locked_files(LogTime(u64::MAX))))
-            .filter(is_under)
-            .collect()
-    };
-    if proposer
-        .bring(Locks::Too, under, Instant::now() + OWN_MAX)
-        .await
-        .is_err()
-    {
-        return;
-    }
-    let tell = Command::BringOpens {
-        node: node.id,
-        incarnation,
-        opens: Vec::new(),
-        files: Vec::new(),
-        back,
-    };
-    if let Err(error) = proposer.propose(Entry::Plain(tell), OWN_MAX).await {
-        tracing::debug!(%error, "delegations without use are not given back yet");
+}
+
+/// The files that may have local opens or locks under a delegation.
+fn covered_by(state: &State, grip: Grip) -> Vec<FileKey> {
+    match grip.file {
+        Some(file) => vec![file],
+        None => (state.local_files().into_iter().map(|(file, _)| file))
+            .chain(state.locked_files(LogTime(u64::MAX)))
+            .collect(),
     }
 }
 
@@ -172,11 +213,11 @@ impl Proposer {
         let files = self.node.with_state(|state| state.files_met_by(&command));
         let mut on_its_way = self.local.enter_log(files);
         let locks = if command.weighs_locks() {
-            Locks::Too
+            WithLocks::Yes
         } else {
-            Locks::Stay
+            WithLocks::No
         };
-        self.bring(locks, |state| state.local_files_met_by(&command), deadline)
+        self.flush(locks, |state| state.local_files_met_by(&command), deadline)
             .await?;
         let moved = match &command {
             Command::RenameIntent { open, .. } => Some(*open),
@@ -186,9 +227,7 @@ impl Proposer {
             Some(directory) => self.move_directory(directory, command, deadline).await,
             None => self.decide_by_log(command, deadline).await,
         };
-        if outcome == Err(StoreError::Unknown) {
-            on_its_way.stays();
-        }
+        on_its_way.has_ended = outcome != Err(StoreError::Unknown);
         outcome
     }
 
@@ -230,7 +269,7 @@ impl Proposer {
             .is_some_and(|durable| durable.kind == Durability::Persistent);
         let (has_holder, all_are_free) = self.node.with_state(|state| {
             let now = self.node.replica.log_time();
-            let has_holder = state.level() < LEVEL || state.holder_of(grant.file).is_some();
+            let has_holder = !state.delegates() || state.holder_of(grant.file).is_some();
             let all_are_free = !has_holder && state.may_be_delegated(now, None, self.node.id);
             (has_holder, all_are_free)
         });
@@ -251,13 +290,8 @@ impl Proposer {
         }
         self.local.give_up(&[grip]);
         self.local.wake.notify_one();
-        let covered = |state: &State| match grip.file {
-            Some(file) => vec![file],
-            None => (state.local_files().into_iter().map(|(f, _)| f))
-                .chain(state.locked_files(LogTime(u64::MAX)))
-                .collect(),
-        };
-        self.answer_when_brought(covered).await
+        self.answer_when_brought(|state| covered_by(state, grip))
+            .await
     }
 
     /// Another node moves a directory, and has to know what is open beneath it.
@@ -271,7 +305,7 @@ impl Proposer {
         which: impl Fn(&State) -> Vec<FileKey>,
     ) -> Answer {
         match self
-            .bring(Locks::Too, which, Instant::now() + ASK_TRY)
+            .flush(WithLocks::Yes, which, Instant::now() + ASK_TRY)
             .await
         {
             Ok(()) => Answer::Done,
@@ -318,10 +352,14 @@ impl Proposer {
                 }
             };
             match answer {
-                Ok(Answer::Done) => return Ok(()),
+                Ok(Answer::Done) => {
+                    self.local.refusals.lock().remove(&node);
+                    return Ok(());
+                }
                 Ok(_) => {}
                 Err(_) => self.suspect(node),
             }
+            self.note_refusal(node);
             if is_over() {
                 return Ok(());
             }
@@ -332,6 +370,26 @@ impl Proposer {
             }
             drop(tokio::time::timeout(ASK_PAUSE, incarnations.changed()).await);
         }
+    }
+
+    fn note_refusal(&self, holder: NodeId) {
+        let (now, mut refusals) = (Instant::now(), self.local.refusals.lock());
+        let (since, last) = refusals.entry(holder).or_insert((now, now));
+        if now - *last > REFUSAL_REPORTED {
+            *since = now;
+        }
+        *last = now;
+    }
+
+    /// The live nodes that clients of this node have been waiting for in vain.
+    pub(crate) fn unresponsive_holders(&self) -> Vec<NodeId> {
+        let refusals = self.local.refusals.lock().clone();
+        let lasting = refusals.into_iter().filter(|(node, (since, last))| {
+            *last - *since >= REFUSAL_REPORTED / 2
+                && last.elapsed() <= REFUSAL_REPORTED
+                && self.node.live_incarnation(*node).is_some()
+        });
+        lasting.map(|(node, _)| node).collect()
     }
 
     fn is_directory(&self, open: OpenId) -> bool {
@@ -373,7 +431,7 @@ impl Proposer {
     /// Returns when the local opens of every node are in this node's records.
     async fn bring_everywhere(self: &Arc<Self>, deadline: Instant) -> Result<(), StoreError> {
         let all = |state: &State| state.local_files().into_iter().map(|(f, _)| f).collect();
-        self.bring(Locks::Stay, all, deadline).await?;
+        self.flush(WithLocks::No, all, deadline).await?;
         let others = self
             .node
             .with_state(|state| state.other_holders(self.node.id));

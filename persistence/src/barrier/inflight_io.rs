@@ -191,6 +191,22 @@ impl InflightIo {
             || !(self.shard(&file).lock().inflight.iter()).any(|access| access.file == file)
     }
 
+    /// Waits for the accesses to these files that are in progress now.
+    pub(crate) async fn drained_before_now(&self, files: &[FileKey]) {
+        for file in files.iter().filter(|file| !self.is_idle(**file)) {
+            let tickets = || -> Vec<_> {
+                let shard = self.shard(file).lock();
+                let accesses = shard.inflight.iter().filter(|access| access.file == *file);
+                accesses.map(|access| access.ticket).collect()
+            };
+            self.closers.fetch_add(1, Ordering::SeqCst);
+            let _closer = Closer(self);
+            let earlier = tickets();
+            self.until(|| !tickets().iter().any(|ticket| earlier.contains(ticket)))
+                .await;
+        }
+    }
+
     /// Waits until what the answer to the entry `index` waits for is done, be it to this node's
     /// client or to another node. The entry must have been applied. An entry that gives no client
     /// anything is answered at once, even if it took an open from an access: the client that is

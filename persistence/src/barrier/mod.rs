@@ -3,5 +3,6 @@
 pub(crate) mod delegations;
 pub(crate) mod inflight_io;
 pub(crate) mod local_decisions;
+mod local_flush;
 pub(crate) mod propose;
 pub(crate) mod unconfirmed_revocations;

@@ -434,6 +434,7 @@ impl LeaseRenewal {
             let began = std::time::Instant::now();
             let answer = self.ask_renewal(incarnation).await;
             metrics::histogram!("holdfast_lease_renewal_seconds").record(began.elapsed());
+            tracing::trace!(incarnation = incarnation.0, ?answer, "node lease renewal");
             let pause = match answer {
                 Some(Answer::Renewed { lease_ms }) => {
                     config

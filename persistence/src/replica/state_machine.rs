@@ -479,9 +479,7 @@ impl Machine for StateMachine {
         self.history.forget();
         let old = {
             let mut placed = self.placed.write();
-            if let Some(incarnation) = new.node(self.node).map(|node| node.incarnation) {
-                new.adopt_local(&placed.state, incarnation);
-            }
+            new.adopt_local(&placed.state, self.node);
             std::mem::replace(&mut placed.state, new)
         };
         self.authority.send_replace(authority);

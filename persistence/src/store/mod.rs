@@ -11,6 +11,7 @@
 //! ```
 
 mod fencing;
+mod holders;
 mod members;
 mod peer_calls;
 

@@ -76,7 +76,15 @@ fn told(error: persistence::StoreError) -> StoreError {
 
 impl smb_server::Store for IncarnationStore {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, StoreError>> {
-        Box::pin(async move { self.store.propose(command).await.map_err(told) })
+        Box::pin(async move {
+            match self.store.propose(command).await {
+                // No later try would fit into a log entry.
+                Err(persistence::StoreError::TooLarge { .. }) => Ok(Outcome::Refused(
+                    smb_types::NtStatus::INSUFFICIENT_RESOURCES,
+                )),
+                result => result.map_err(told),
+            }
+        })
     }
 
     fn read(&self, look: &mut dyn FnMut(&State)) {

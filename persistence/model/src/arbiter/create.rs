@@ -1,7 +1,7 @@
 //! May a CREATE have this file now? Everything the newcomer can meet: disconnected persistent
 //! opens, marks for deletion, share modes, caches.
 
-use smb_types::{AccessMask, LeaseState, NtStatus, OplockLevel};
+use smb_types::{AccessMask, LeaseState, NtStatus, OplockLevel, ShareAccess};
 
 use crate::arbiter::breaks::{Broken, break_lease, break_oplock, lease_ids, open_ids};
 use crate::arbiter::{close, share_mode};
@@ -17,8 +17,9 @@ use crate::state::State;
 pub(crate) enum Verdict {
     /// It may.
     Clear,
-    /// Breaks are under way, or another CREATE is half done; ask again when the file has changed.
-    Wait,
+    /// Breaks are under way, or another CREATE is half done; ask again when this file or stream has
+    /// changed.
+    Wait(FileKey),
     /// It may not.
     Refuse(NtStatus),
 }
@@ -74,7 +75,7 @@ pub(crate) fn arbitrate(
     if let (_, Some(limit)) = cache_limits(r) {
         let batch = |o: &Open| o.oplock.level == OplockLevel::Batch;
         if break_oplocks(state, fx, limit, key, own, batch) {
-            return Verdict::Wait;
+            return Verdict::Wait(key);
         }
     }
     match settle_share_modes(state, fx, r, key, own) {
@@ -82,7 +83,7 @@ pub(crate) fn arbitrate(
         other => return other,
     }
     if break_caches(state, fx, r, key, own) {
-        return Verdict::Wait;
+        return Verdict::Wait(key);
     }
     // Closing a durable open on the way may have been what the file's deletion waited for.
     if state.is_delete_pending(&key, r.share, &r.path) {
@@ -129,8 +130,29 @@ pub(crate) fn excluding<'a>(
     own: Option<OpenId>,
 ) -> impl Iterator<Item = &'a Open> {
     let wanted = (r.counted_access(), r.share_access);
-    others(state, key, own)
-        .filter(move |o| share_mode::conflict(wanted, (o.granted_access, o.share_access)))
+    let of_stream =
+        others(state, key, own).filter(move |o| share_mode::conflict(wanted, mode_of(o)));
+    let is_unnamed = key == key.unnamed();
+    let named = state
+        .named_streams(&key.unnamed())
+        .filter(move |_| is_unnamed);
+    let unnamed = state.file(&key.unnamed()).filter(|_| !is_unnamed);
+    let of_file = (named.chain(unnamed).filter(|_| state.holds_names()))
+        .flat_map(|stream| &stream.opens)
+        .filter_map(|id| state.open(*id))
+        .filter(move |o| {
+            let (file, stream) = if is_unnamed {
+                (wanted, mode_of(o))
+            } else {
+                (mode_of(o), wanted)
+            };
+            share_mode::stream_conflict(file.0, stream)
+        });
+    of_stream.chain(of_file)
+}
+
+fn mode_of(open: &Open) -> (AccessMask, ShareAccess) {
+    (open.granted_access, open.share_access)
 }
 
 fn others(state: &State, key: FileKey, own: Option<OpenId>) -> impl Iterator<Item = &Open> {
@@ -140,6 +162,7 @@ fn others(state: &State, key: FileKey, own: Option<OpenId>) -> impl Iterator<Ite
         .flat_map(|f| &f.opens)
         .filter(move |id| Some(**id) != own)
         .filter_map(|id| state.open(*id))
+        .chain(state.opens_beside(key))
 }
 
 /// A persistent open whose client is away must be found as it was left.
@@ -201,14 +224,15 @@ fn settle_share_modes(
     own: Option<OpenId>,
 ) -> Verdict {
     // Each round ends the function or closes at least one open.
-    for _ in 0..=others(state, key, own).count() {
-        let (mut to_ask, mut to_close, mut half_done) = (Vec::new(), Vec::new(), false);
+    for _ in 0..=excluding(state, r, key, own).count() {
+        let (mut to_ask, mut to_close, mut half_done) = (Vec::new(), Vec::new(), None);
         for o in excluding(state, r, key, own) {
-            let held = o.lease.and_then(|l| state.lease(&key, l));
+            let stream = o.file.unwrap_or(key);
+            let held = o.lease.and_then(|l| state.lease(&stream, l));
             match held {
-                _ if o.state == OpenState::Reserved => half_done = true,
+                _ if o.state == OpenState::Reserved => half_done = Some(stream),
                 Some(l) if l.state.contains(LeaseState::HANDLE) && Some(l.id) != r.lease_id() => {
-                    to_ask.push(l.id)
+                    to_ask.push((stream, l.id))
                 }
                 // A durable open without its client and without H can never be reclaimed; it is not
                 // worth a refusal.
@@ -218,21 +242,23 @@ fn settle_share_modes(
                 _ => return Verdict::Refuse(NtStatus::SHARING_VIOLATION),
             }
         }
-        if half_done {
-            return Verdict::Wait;
+        if let Some(stream) = half_done {
+            return Verdict::Wait(stream);
         }
         if to_ask.is_empty() && to_close.is_empty() {
             return Verdict::Clear;
         }
-        let mut wait = false;
+        let mut wait = None;
         to_close
             .into_iter()
             .for_each(|id| close::take(state, fx, id));
-        for lease in to_ask {
-            wait |= break_lease(state, fx, key, lease, LeaseState::RW) == Broken::Pending;
+        for (stream, lease) in to_ask {
+            if break_lease(state, fx, stream, lease, LeaseState::RW) == Broken::Pending {
+                wait = Some(stream);
+            }
         }
-        if wait {
-            return Verdict::Wait;
+        if let Some(stream) = wait {
+            return Verdict::Wait(stream);
         }
     }
     Verdict::Refuse(NtStatus::SHARING_VIOLATION)

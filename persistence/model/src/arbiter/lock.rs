@@ -61,5 +61,6 @@ fn others_meet(
         .filter_map(|id| state.open(*id))
         .filter(|o| !o.locks.is_empty() && !close::goes_with_its_node(state, o))
         .any(|o| state.locks_meet(o.id, offset, length, which))
-        || state.local_locks_meet(*file, open, (offset, length), which)
+        || (state.locks_here(*file))
+            .any(|(other, locks)| other != open && locks.meets(offset, length, which))
 }

@@ -6,5 +6,6 @@ pub(crate) mod breaks;
 pub(crate) mod close;
 pub(crate) mod create;
 pub(crate) mod grant;
+mod io;
 pub(crate) mod lock;
 pub(crate) mod share_mode;

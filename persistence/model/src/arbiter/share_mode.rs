@@ -20,6 +20,15 @@ pub(crate) fn conflict(a: (AccessMask, ShareAccess), b: (AccessMask, ShareAccess
     a.0.intersects(COUNTED) && b.0.intersects(COUNTED) && (denied(a.0, b.1) || denied(b.0, a.1))
 }
 
+/// Tells whether an open of a file with this access and an open of one of its named streams exclude
+/// each other: deleting a file deletes its streams.
+// MS-FSA 2.1.5.1.2.1
+pub(crate) fn stream_conflict(file: AccessMask, stream: (AccessMask, ShareAccess)) -> bool {
+    file.contains(AccessMask::DELETE)
+        && stream.0.intersects(COUNTED)
+        && !stream.1.contains(ShareAccess::DELETE)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,29 +1,15 @@
 //! ClaimName, and what CREATE and rename do of the same: no name is given in a directory in which
-//! another open is about to give it.
+//! another open is about to give it, and no file is opened by that name meanwhile.
 //!
 //! File systems keep two files from having one name in one spelling. That two spellings are one
 //! name is known here.
 
 use smb_types::NtStatus;
 
-use crate::command::Command;
 use crate::effects::{CommandResult, Effects, owned, refuse};
 use crate::id::{Incarnation, NameClaim, OpenId};
 use crate::outcome::Outcome;
 use crate::state::State;
-
-impl Command {
-    /// The name that a command is about to give, and the incarnation that proposes it.
-    pub(crate) fn claim(&self) -> Option<(NameClaim, Incarnation)> {
-        match self {
-            Self::ReserveOpen(r) => Some((r.claim?, r.incarnation)),
-            Self::RenameIntent { claim, by, .. } | Self::ClaimName { claim, by, .. } => {
-                Some(((*claim)?, *by))
-            }
-            _ => None,
-        }
-    }
-}
 
 /// A hard link is about to be made, or has been.
 pub(crate) fn claim(

@@ -211,6 +211,11 @@ impl Command {
             Self::BringOpens { opens, .. } => {
                 opens.iter().map(|o| o.class).max().unwrap_or_default()
             }
+            Self::Flush(flush) => {
+                let locked = flush.locks.iter().map(|(open, _)| of_open(open));
+                let opens = flush.opens.iter().map(|o| o.class);
+                opens.chain(locked).max().unwrap_or_default()
+            }
             Self::Delegate { .. }
             | Self::AbortOpen { .. }
             | Self::DeleteDone { .. }
@@ -357,7 +362,7 @@ fn changed_by_create(
     });
     let handles = create::excluding(state, r, file, own)
         .filter(|o| o.lease.is_some() && o.lease != r.lease_id())
-        .filter_map(|o| state.lease(&file, o.lease?))
+        .filter_map(|o| state.lease(&o.file?, o.lease?))
         .filter(|l| exceeds(l, LeaseState::RW));
     moved
         .max(caches)
@@ -392,12 +397,6 @@ fn moved_by_rename(state: &State, id: OpenId) -> Class {
         .and_then(|key| state.file(&key))
         .into_iter()
         .flat_map(|f| f.opens.iter().copied());
-    let streams = state.opens_of_streams(open.share, &open.path);
-    let beneath = if open.is_directory {
-        state.opens_beneath(open.share, &open.path)
-    } else {
-        Vec::new()
-    };
     // A lease has one path, also where its other opens have the file by another name.
     let with_leases = |id: OpenId| {
         let file = state
@@ -408,7 +407,10 @@ fn moved_by_rename(state: &State, id: OpenId) -> Class {
             .flat_map(|f| f.opens.iter().copied())
             .chain([id])
     };
-    let others = streams.into_iter().chain(beneath).flat_map(with_leases);
+    let others = state
+        .opens_moving_with(open)
+        .into_iter()
+        .flat_map(with_leases);
     let moved = opens
         .chain(others)
         .filter_map(|id| state.open(id))

@@ -59,7 +59,7 @@ pub(crate) fn confirm(
         // The file was unknown, or is another one now: the place has to be won here.
         match arbitrate(state, fx, &r, key, Some(id)) {
             Verdict::Clear => {}
-            Verdict::Wait => return Err(Outcome::MustWait { file: key }),
+            Verdict::Wait(file) => return Err(Outcome::MustWait { file }),
             Verdict::Refuse(status) => {
                 close::take_back(state, fx, id, r.node);
                 return refuse(status);

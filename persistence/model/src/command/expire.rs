@@ -16,6 +16,7 @@ pub(crate) fn expire(state: &mut State, fx: &mut Effects, at_most: u32) -> Comma
     let breaks = expire_leases(state, fx, at_most) + expire_oplocks(state, fx, at_most);
     let opens = expire_opens(state, fx, at_most);
     expire_tokens(state, fx);
+    state.expire_delegations(fx.now, at_most);
     user::expire_lockouts(state, fx);
     Ok(Outcome::Expired { opens, breaks })
 }

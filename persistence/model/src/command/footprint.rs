@@ -214,6 +214,7 @@ impl Command {
             | Self::Fence(_)
             | Self::Delegate { .. }
             | Self::BringOpens { .. }
+            | Self::Flush(_)
             | Self::NodeRemove { .. }
             | Self::SessionOpen {
                 previous_session: None,

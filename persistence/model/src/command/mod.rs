@@ -13,7 +13,6 @@ pub(crate) mod close;
 pub(crate) mod cluster;
 pub(crate) mod confirm;
 pub(crate) mod dates;
-pub(crate) mod delegation;
 pub(crate) mod delete;
 pub(crate) mod disconnect;
 pub(crate) mod domain;
@@ -57,8 +56,8 @@ pub use address::AddressCommand;
 pub use fence::FenceCommand;
 pub use footprint::{Barrier, Footprint, Releases, Subject};
 pub use request::{
-    BreakTarget, DisconnectReason, IoKind, OpenRequest, ReclaimKind, ReclaimLease, ReclaimRequest,
-    RequestedDurability, RequestedLease, RequestedOplock,
+    BreakTarget, DisconnectReason, Flush, IoKind, OpenRequest, ReclaimKind, ReclaimLease,
+    ReclaimRequest, RequestedDurability, RequestedLease, RequestedOplock,
 };
 pub use shadow::ShadowCommand;
 pub use snapshot::{SCHEDULED_MAX, SNAPSHOTS_MAX, SnapshotCommand};
@@ -532,7 +531,7 @@ pub enum Command {
         /// Which files; None stands for all.
         files: Vec<Option<FileKey>>,
     },
-    /// A node tells what it has decided by itself, and gives delegations back. → Done | Rejected
+    /// A node gives delegations back; 0.2.0 also sends its local opens with it. → Done | Rejected
     BringOpens {
         /// Which node.
         node: NodeId,
@@ -568,6 +567,8 @@ pub enum Command {
     ReclaimWaits(SessionId, ShareId, Option<OpenId>),
     /// Switches an option of a share on or off. → Done | Rejected
     ShareOptionSet(ShareId, ShareOption, bool),
+    /// A node records the opens and locks that it has granted locally. → Done | Rejected
+    Flush(Box<Flush>),
 }
 
 impl Command {
@@ -580,7 +581,9 @@ impl Command {
             Self::Delegate { .. } | Self::BringOpens { .. } | Self::Consented { .. } => 3,
             Self::Address(_) => 4,
             Self::Snapshot(..) | Self::Shadow(..) => 5,
-            Self::Fence(_) | Self::ReclaimWaits(..) | Self::ShareOptionSet(..) => 6,
+            Self::Fence(_) | Self::ReclaimWaits(..) | Self::ShareOptionSet(..) | Self::Flush(_) => {
+                6
+            }
             _ => FORMAT_VERSION,
         }
     }

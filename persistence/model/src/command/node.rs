@@ -155,6 +155,9 @@ pub(crate) fn end(
         Some(n) if n.is_live() => declare(state, fx, id),
         Some(_) => {}
     }
+    if state.delegates() {
+        state.forget_delegations_of(id);
+    }
     end_part(
         state,
         fx,

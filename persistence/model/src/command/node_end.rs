@@ -171,16 +171,7 @@ fn affected(state: &State, subject: Subject<'_>) -> Affected {
 
 /// What a rename of this open moves or meets besides its file.
 fn around(state: &State, open: &Open, new_path: &str) -> Vec<OpenId> {
-    let beneath = if open.is_directory {
-        state.opens_beneath(open.share, &open.path)
-    } else {
-        Vec::new()
-    };
     let there = state.opens_of_path(open.share, new_path).map(|o| o.id);
-    state
-        .opens_of_streams(open.share, &open.path)
-        .into_iter()
-        .chain(beneath)
-        .chain(there)
-        .collect()
+    let moved = state.opens_moving_with(open);
+    moved.into_iter().chain(there).collect()
 }

@@ -4,7 +4,7 @@ use smb_types::{AccessMask, NtStatus};
 
 use crate::arbiter::create::{Verdict, arbitrate};
 use crate::arbiter::{close, grant};
-use crate::command::{OpenRequest, claim, replay};
+use crate::command::{OpenRequest, claim, rename, replay};
 use crate::effects::{CommandResult, Effects, live, refuse};
 use crate::id::{FileKey, OpenId, fold_path};
 use crate::outcome::Outcome;
@@ -42,7 +42,7 @@ pub(crate) fn open_as(
     Ok(Outcome::Opened(grant::answer(state, id)))
 }
 
-/// The same for a file whose record stays as it is: see `state/local_opens.rs`.
+/// The same for a file whose record stays as it is: see `state/local.rs`.
 pub(crate) fn open_beside(
     state: &mut State,
     fx: &mut Effects,
@@ -62,7 +62,7 @@ pub(crate) fn reserve(state: &mut State, fx: &mut Effects, r: &OpenRequest) -> C
     admit(state, fx, r)?;
     weigh(state, fx, r)?;
     let id = next_open(state);
-    state.insert_open(grant::record_of(state, fx.now, id, r, OpenState::Reserved));
+    state.insert_open(reservation(state, fx, id, r, r));
     if let Some(key) = r.file {
         grant::enlist(state, id, key);
         fx.changed(key);
@@ -75,7 +75,7 @@ pub(crate) fn reserve(state: &mut State, fx: &mut Effects, r: &OpenRequest) -> C
 }
 
 /// The same at a file that is open nowhere, or at the key of the new name: see
-/// `state/local_reservations.rs`.
+/// `delegation/reservations.rs`.
 pub(crate) fn reserve_at(
     state: &mut State,
     fx: &mut Effects,
@@ -89,13 +89,26 @@ pub(crate) fn reserve_at(
         file: Some(place),
         ..r.clone()
     };
-    let record = grant::record_of(state, fx.now, id, &placed, OpenState::Reserved);
-    state.insert_open(record);
+    state.insert_open(reservation(state, fx, id, r, &placed));
     grant::enlist(state, id, place);
     Ok(Outcome::Reserved {
         open: id,
         resumed: false,
     })
+}
+
+/// The record of a reservation for `placed`. It holds the name only if `r` creates a file.
+fn reservation(
+    state: &State,
+    fx: &Effects,
+    id: OpenId,
+    r: &OpenRequest,
+    placed: &OpenRequest,
+) -> Open {
+    Open {
+        claim: r.claim.filter(|_| r.file.is_none()),
+        ..grant::record_of(state, fx.now, id, placed, OpenState::Reserved)
+    }
 }
 
 /// A grant that denies others something must be known to all nodes that have the file open.
@@ -141,14 +154,17 @@ fn weigh(state: &mut State, fx: &mut Effects, r: &OpenRequest) -> CommandResult<
     {
         return refuse(NtStatus::INVALID_PARAMETER);
     }
+    if let Some(name) = r.claim.filter(|_| r.file.is_none() || state.holds_names()) {
+        claim::check_free(state, None, name)?;
+    }
+    rename::check_steady(state, None, r.share, &r.path)?;
     let Some(file) = r.file else {
-        return r
-            .claim
-            .map_or(Ok(()), |name| claim::check_free(state, None, name));
+        return Ok(());
     };
+    rename::check_none_in_other_share(state, r.share, file)?;
     match arbitrate(state, fx, r, file, None) {
         Verdict::Clear => Ok(()),
-        Verdict::Wait => Err(Outcome::MustWait { file }),
+        Verdict::Wait(file) => Err(Outcome::MustWait { file }),
         Verdict::Refuse(status) => refuse(status),
     }
 }

@@ -10,7 +10,7 @@ use crate::arbiter::close::let_go;
 use crate::command::{IoKind, claim, open::PATH_BYTES_MAX};
 use crate::effects::{CommandResult, Effects, file_of, owned, refuse};
 use crate::event::Event;
-use crate::id::{FileKey, Incarnation, LeaseId, NameClaim, OpenId, ShareId};
+use crate::id::{FileKey, Incarnation, LeaseId, NameClaim, OpenId, ShareId, path_below};
 use crate::outcome::Outcome;
 use crate::record::{Link, Open, PendingDelete};
 use crate::state::State;
@@ -46,12 +46,15 @@ pub(crate) fn intent(
     if let Some(name) = to.claim {
         claim::check_free(state, Some(id), name)?;
     }
+    check_steady(state, Some(id), open.share, to.path)?;
     if let Some(target) = to.target.filter(|t| *t != key) {
         settle_target(state, fx, target, (open.share, to.path), to.replace)?;
     }
     if open.is_directory {
         settle_children(state, fx, &open)?;
     }
+    let stranded = stranded(state, &open, to.path);
+    ask_to_close(state, fx, &stranded)?;
     if breaks::break_for(state, fx, key, Some(id), IoKind::Rename) {
         return Err(Outcome::MustWait { file: key });
     }
@@ -65,6 +68,81 @@ pub(crate) fn intent(
     fx.changed(key);
     fx.interest_in(state, key);
     Ok(Outcome::Done)
+}
+
+/// Waits while a directory above a path is being renamed, from there or to there.
+pub(crate) fn check_steady(
+    state: &State,
+    own: Option<OpenId>,
+    share: ShareId,
+    path: &str,
+) -> CommandResult<()> {
+    let is_above = |directory: &&Open| {
+        let names = [Some(&directory.path), directory.pending_path.as_ref()];
+        let path = state.path_in(share, path, directory.share);
+        let is_below = |name: &Arc<str>| {
+            path_below(name, path.as_deref()?)
+                .filter(|rest| !rest.is_empty())
+                .map(drop)
+        };
+        Some(directory.id) != own
+            && names
+                .into_iter()
+                .flatten()
+                .any(|name| is_below(name).is_some())
+    };
+    let mut moving = state
+        .moving_directories(share)
+        .filter(|_| state.holds_names());
+    wait_for_rename(moving.find(is_above))
+}
+
+/// Waits while a file is being renamed through another share: it may leave this one.
+pub(crate) fn check_none_in_other_share(
+    state: &State,
+    share: ShareId,
+    file: FileKey,
+) -> CommandResult<()> {
+    if !state.holds_names() || state.nested_with(share).next().is_none() {
+        return Ok(());
+    }
+    let opens = state
+        .file(&file.unnamed())
+        .into_iter()
+        .flat_map(|f| &f.opens);
+    let mut opens = opens.filter_map(|id| state.open(*id));
+    wait_for_rename(opens.find(|o| o.share != share && o.pending_path.is_some()))
+}
+
+fn wait_for_rename(renaming: Option<&Open>) -> CommandResult<()> {
+    match renaming {
+        None => Ok(()),
+        Some(open) if open.is_detached() => refuse(NtStatus::FILE_NOT_AVAILABLE),
+        Some(open) => Err(Outcome::MustWait {
+            file: file_of(open),
+        }),
+    }
+}
+
+/// The opens of a file and its streams in shares that a rename takes the file out of. They could
+/// not be reclaimed.
+fn stranded(state: &State, open: &Open, new_path: &str) -> Vec<OpenId> {
+    let mut opens = Vec::new();
+    for (share, path) in state.moving_paths(open) {
+        if state.path_in(open.share, new_path, share).is_none() {
+            opens.extend(same_file(state, share, &path, file_of(open)));
+            opens.extend(state.opens_of_streams(share, &path));
+        }
+    }
+    opens
+}
+
+fn same_file(state: &State, share: ShareId, path: &str, file: FileKey) -> Vec<OpenId> {
+    let opens = state.opens_of_path(share, path);
+    opens
+        .filter(|o| o.file == Some(file))
+        .map(|o| o.id)
+        .collect()
 }
 
 /// Another open of the file that has announced a rename and not finished it.
@@ -99,7 +177,14 @@ fn settle_target(
     if !replace {
         return refuse(NtStatus::OBJECT_NAME_COLLISION);
     }
-    let opens = breaks::open_ids(state, target);
+    let mut opens = breaks::open_ids(state, target);
+    if state.holds_names() && target == target.unnamed() {
+        opens.extend(
+            state
+                .named_streams(&target)
+                .flat_map(|stream| &stream.opens),
+        );
+    }
     ask_to_close(state, fx, &opens)
 }
 
@@ -107,7 +192,7 @@ fn settle_target(
 // A directory with open files beneath it does not move. Those of disconnected persistent clients
 // count like any other.
 fn settle_children(state: &mut State, fx: &mut Effects, directory: &Open) -> CommandResult<()> {
-    let children = state.opens_beneath(directory.share, &directory.path);
+    let children = state.opens_within_directory(directory);
     ask_to_close(state, fx, &children)
 }
 
@@ -182,15 +267,16 @@ pub(crate) fn done(
         return Ok(Outcome::Done);
     }
     let waiting = waiting_removals(state, open.share, &open.path);
-    let same: Vec<OpenId> = state
-        .opens_of_path(open.share, &open.path)
-        .filter(|o| o.file == Some(key))
-        .map(|o| o.id)
-        .collect();
-    for other in same {
-        move_open(state, fx, other, &new_path);
+    for (share, old) in state.moving_paths(&open) {
+        let Some(new) = state.path_in(open.share, &new_path, share) else {
+            continue;
+        };
+        let new: Arc<str> = new.into();
+        for other in same_file(state, share, &old, key) {
+            move_open(state, fx, other, &new);
+        }
+        move_prefixed(state, fx, (share, key), &old, &new);
     }
-    move_prefixed(state, fx, open.share, &open.path, &new_path);
     // The streams that they waited for have another name now.
     waiting
         .into_iter()
@@ -217,9 +303,23 @@ fn waiting_removals(state: &State, share: ShareId, path: &str) -> Vec<PendingDel
 }
 
 /// Opens beneath a moved directory, and streams of a moved file.
-fn move_prefixed(state: &mut State, fx: &mut Effects, share: ShareId, old: &str, new: &str) {
-    let streams = state.opens_of_streams(share, old);
-    let beneath = state.opens_beneath(share, old);
+fn move_prefixed(
+    state: &mut State,
+    fx: &mut Effects,
+    (share, file): (ShareId, FileKey),
+    old: &str,
+    new: &str,
+) {
+    let mut streams = state.opens_of_streams(share, old);
+    let mut beneath = state.opens_beneath(share, old);
+    if state.holds_names() {
+        // The old name may be another file's by now.
+        let key_of = |id: &OpenId| state.open(*id).and_then(|o| o.file);
+        streams.retain(|id| key_of(id).is_some_and(|key| key.unnamed() == file.unnamed()));
+        // An open that is about to be renamed into the directory is not beneath it yet.
+        let is_below = |open: &Open| path_below(old, &open.path).is_some();
+        beneath.retain(|id| state.open(*id).is_some_and(is_below));
+    }
     for id in streams.into_iter().chain(beneath) {
         let Some(path) = state.open(id).map(|o| o.path.clone()) else {
             continue;

@@ -7,7 +7,7 @@ use smb_types::{
 };
 
 use crate::id::{FileKey, Incarnation, LeaseId, NameClaim, NodeId, OpenId, SessionId, ShareId};
-use crate::record::AppInstance;
+use crate::record::{AppInstance, ByteRangeLock, FileState, Open};
 
 /// Why opens lose their session.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -125,8 +125,8 @@ pub struct OpenRequest {
     pub file: Option<FileKey>,
     /// Path in the share.
     pub path: String,
-    /// The name that it gives to a new file (ReserveOpen only): no other request gives it in any
-    /// spelling until this has come to an end.
+    /// The name in its directory. The reservation of a new file holds it, in every spelling, until
+    /// it ends. From format level 6 on, the open of an existing file waits while the name is held.
     pub claim: Option<NameClaim>,
     /// A directory.
     pub is_directory: bool,
@@ -205,4 +205,21 @@ pub struct ReclaimRequest {
     pub lease: Option<ReclaimLease>,
     /// The name in the request; compared with the lease's.
     pub path: String,
+}
+
+/// Opens and byte-range locks that a node has granted locally, on their way into the records.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Flush {
+    /// The node.
+    pub node: NodeId,
+    /// Its present incarnation.
+    pub incarnation: Incarnation,
+    /// Rises with every flush of the node; a flush that is sent again keeps its number.
+    pub sequence: u64,
+    /// The opens.
+    pub opens: Vec<Open>,
+    /// Those of their files that have no record, with all their opens and leases.
+    pub files: Vec<FileState>,
+    /// Locks of these opens, or of recorded ones.
+    pub locks: Vec<(OpenId, Vec<ByteRangeLock>)>,
 }

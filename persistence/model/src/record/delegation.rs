@@ -12,8 +12,26 @@ pub struct Delegation {
     pub file: Option<FileKey>,
     /// The node that decides; None: the log does, as several nodes use the file.
     pub holder: Option<Holder>,
-    /// Without a holder: before this time there is no new one.
+    /// Without a holder: before this time there is no new one. With one: the time of the grant.
     pub free_from: LogTime,
+}
+
+impl Delegation {
+    /// Its place in the index of delegations without a holder.
+    pub(crate) fn ended(&self) -> Option<(LogTime, Option<FileKey>)> {
+        self.holder.is_none().then_some((self.free_from, self.file))
+    }
+}
+
+/// The last flush of a node that the log has applied. A flush that is sent again is ignored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FlushMark {
+    /// The node.
+    pub node: NodeId,
+    /// The incarnation that sent the flush.
+    pub incarnation: Incarnation,
+    /// The number of the flush.
+    pub sequence: u64,
 }
 
 /// The node that has a delegation.

@@ -31,7 +31,7 @@ pub use admin_token::{AdminRole, AdminToken};
 pub use block::ClientBlock;
 pub use cluster::{Cluster, ClusterSettings};
 pub use dates::{DateMark, Dates};
-pub use delegation::{Delegation, Grip, Holder};
+pub use delegation::{Delegation, FlushMark, Grip, Holder};
 pub use delete::{DeleteId, PendingDelete};
 pub use domain::Domain;
 pub use fence::{

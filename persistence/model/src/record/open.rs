@@ -9,7 +9,7 @@ use smb_types::{
 };
 
 use crate::class::Class;
-use crate::command::OpenRequest;
+use crate::command::request::OpenRequest;
 use crate::id::{
     FileKey, Incarnation, LeaseId, LogTime, NameClaim, NodeId, OpenId, SessionId, ShareId,
 };

@@ -1,23 +1,18 @@
-//! Which node decides without the log about which files ([`Delegation`]).
-//!
-//! A holder opens by itself what no other node has open. So a command of another node that gives
-//! the file an open needs the holder's consent. The holder of all files gives names, too: a command
-//! of another node that claims one needs its consent.
+//! The table of delegations: which node decides about which files without the log ([`Delegation`]).
 
 use super::{RecordKey, State};
-use crate::command::{Command, ReclaimKind, Subject};
-use crate::effects::Effects;
 use crate::id::{FileKey, Incarnation, LogTime, NodeId};
-use crate::record::{Delegation, Grip, Holder, Node};
+use crate::record::{Delegation, FlushMark, Grip, Holder, Node};
 
 /// No cluster has more of them.
 const DELEGATIONS_MAX: usize = 1 << 16;
-/// From here on holders give back what they do not use.
-const DELEGATIONS_MANY: usize = DELEGATIONS_MAX / 2;
 
 /// Format level from which on no node gets a file while another one has all files, and that one
 /// gives names.
 const COVERED_LEVEL: u16 = 4;
+/// Format level from which on flushes are numbered and delegations expire. Below it this version
+/// decides nothing locally.
+const FLUSH_LEVEL: u16 = 6;
 
 impl State {
     /// The node that decides about a file, and by which delegation.
@@ -40,7 +35,7 @@ impl State {
     }
 
     /// The node that gives names without the log: the holder of all files.
-    pub(super) fn holder_of_names(&self) -> Option<(Grip, Holder)> {
+    pub(crate) fn holder_of_names(&self) -> Option<(Grip, Holder)> {
         let holder = self.delegations.get(&None)?.holder?;
         let grip = Grip {
             file: None,
@@ -71,23 +66,28 @@ impl State {
         nodes
     }
 
-    /// Some of a holder's delegations, the oldest first, when there are many in all.
+    /// Whether the cluster's format level lets this version take and use delegations.
     #[must_use]
-    pub fn delegations_to_give_back(&self, of: Incarnation, at_most: usize) -> Vec<Grip> {
-        if self.delegations.len() < DELEGATIONS_MANY {
-            return Vec::new();
-        }
-        let grip = |delegation: &Delegation| {
+    pub fn delegates(&self) -> bool {
+        self.level() >= FLUSH_LEVEL
+    }
+
+    /// How many delegations are recorded, with and without a holder.
+    #[must_use]
+    pub fn delegation_count(&self) -> usize {
+        self.delegations.len()
+    }
+
+    /// The single files that are delegated to an incarnation, with the time of each grant.
+    pub fn delegations_of(&self, of: Incarnation) -> impl Iterator<Item = (Grip, LogTime)> {
+        self.delegations.values().filter_map(move |delegation| {
             let holder = delegation.holder.filter(|h| h.incarnation == of)?;
-            Some(Grip {
+            let grip = Grip {
                 file: Some(delegation.file?),
                 grant: holder.grant,
-            })
-        };
-        let mut own: Vec<Grip> = self.delegations.values().filter_map(grip).collect();
-        own.sort_unstable_by_key(|grip| grip.grant);
-        own.truncate(at_most);
-        own
+            };
+            Some((grip, delegation.free_from))
+        })
     }
 
     fn holds(&self, holder: &Holder) -> bool {
@@ -102,81 +102,77 @@ impl State {
         self.file(&file).is_some() || self.named_streams(&file).next().is_some()
     }
 
-    /// The file that may get a new open by a command, and the incarnation that proposes it, if the
-    /// command names one.
-    fn entered_by(&self, command: &Command) -> Option<(FileKey, Option<Incarnation>)> {
-        match (command.footprint().subject, command) {
-            (Subject::Create(r), _) => Some((r.file?, Some(r.incarnation))),
-            (Subject::Reservation(_, file), Command::ConfirmOpen { by, .. }) => {
-                Some((file, Some(*by)))
-            }
-            (Subject::Rename { target, .. }, Command::RenameIntent { by, .. }) => {
-                Some((target?, Some(*by)))
-            }
-            (Subject::Reclaim(r), _) => {
-                let named = match r.kind {
-                    ReclaimKind::V2 { create_guid, .. } => Some(create_guid),
-                    ReclaimKind::V1 => None,
-                };
-                let by_guid = named
-                    .into_iter()
-                    .flat_map(|guid| self.opens_by_create_guid(guid));
-                let mut opens = self.open(r.open).into_iter().chain(by_guid);
-                // One that has its client is not given to another.
-                let file = opens.find(|open| open.is_detached())?.file?;
-                Some((file, Some(r.incarnation)))
-            }
-            // Caches are broken, and only records know of any.
-            (Subject::File(file), _) => (!self.has_record_of(file)).then_some((file, None)),
-            _ => None,
-        }
-    }
-
-    /// The holder whose consent a command needs.
-    #[must_use]
-    pub fn stands_in_the_way(&self, command: &Command) -> Option<(Grip, Holder)> {
-        if self.delegations.is_empty() {
-            return None;
-        }
-        if let Some((_, by)) = command.claim()
-            && let Some((grip, holder)) = self.holder_of_names()
-            && holder.incarnation != by
-        {
-            return Some((grip, holder));
-        }
-        let (file, by) = self.entered_by(command)?;
-        self.holder_of(file)
-            .filter(|(_, holder)| by != Some(holder.incarnation))
-    }
-
-    /// A command that was given up enters a file that is locally open: it has been decided by all,
-    /// and goes before.
-    pub(crate) fn clear_the_way(&mut self, fx: &mut Effects, command: &Command) {
-        if self.has_local_opens()
-            && let Some((file, _)) = self.entered_by(command)
-        {
-            self.revoke_local(fx, file.unnamed());
-        }
-    }
-
-    /// A holder has no use for its delegation any more, or has consented to its end. The file is
-    /// not delegated again before `free_from`.
-    pub(crate) fn end_delegation(&mut self, grip: Grip, free_from: LogTime) {
-        let Some(delegation) = self.delegations.get_mut(&grip.file) else {
-            return;
+    /// Replaces or removes the record of a delegation.
+    fn set_delegation(&mut self, file: Option<FileKey>, new: Option<Delegation>) {
+        let old = match new {
+            Some(new) => self.delegations.insert(file, new),
+            None => self.delegations.remove(&file),
         };
-        if delegation.holder.map(|holder| holder.grant) != Some(grip.grant) {
-            return;
+        let index = &mut self.index.ended_delegations;
+        if let Some(ended) = old.and_then(|old| old.ended()) {
+            index.remove(&ended);
         }
-        (delegation.holder, delegation.free_from) = (None, free_from);
-        self.touch(RecordKey::Delegation(grip.file));
+        index.extend(new.and_then(|new| new.ended()));
+        self.touch(RecordKey::Delegation(file));
+    }
+
+    fn is_granted(&self, grip: Grip) -> bool {
+        let holder = self.delegations.get(&grip.file).and_then(|d| d.holder);
+        holder.is_some_and(|holder| holder.grant == grip.grant)
+    }
+
+    /// A holder has consented to the end of its delegation. The file is not delegated again before
+    /// `free_from`.
+    pub(crate) fn end_delegation(&mut self, grip: Grip, free_from: LogTime) {
+        if self.is_granted(grip) {
+            let ended = Delegation {
+                file: grip.file,
+                holder: None,
+                free_from,
+            };
+            self.set_delegation(grip.file, Some(ended));
+        }
+    }
+
+    /// A holder gives a delegation back.
+    pub(crate) fn return_delegation(&mut self, grip: Grip, now: LogTime) {
+        if !self.delegates() {
+            self.end_delegation(grip, now);
+        } else if self.is_granted(grip) {
+            self.set_delegation(grip.file, None);
+        }
+    }
+
+    /// When the next delegation without a holder can be removed.
+    pub(super) fn next_delegation_expiry(&self) -> Option<LogTime> {
+        let (first, _) = self.index.ended_delegations.first()?;
+        self.delegates().then_some(*first)
+    }
+
+    /// Removes delegations without a holder that have no effect from `until` on, earliest first.
+    pub(crate) fn expire_delegations(&mut self, until: LogTime, at_most: usize) {
+        for _ in 0..at_most {
+            match self.index.ended_delegations.first() {
+                Some(&(end, file)) if end <= until && self.delegates() => {
+                    self.set_delegation(file, None);
+                }
+                _ => return,
+            }
+        }
+    }
+
+    /// Whether the table takes one more delegation. That of all files always fits, and one without
+    /// a holder makes room.
+    fn has_room_for(&self, file: Option<FileKey>) -> bool {
+        self.delegations.len() < DELEGATIONS_MAX
+            || (self.delegates() && (file.is_none() || !self.index.ended_delegations.is_empty()))
     }
 
     /// Whether a file, or all of them, would be given to a node that asks for it.
     #[must_use]
     pub fn may_be_delegated(&self, now: LogTime, file: Option<FileKey>, to: NodeId) -> bool {
         let is_free = self.delegations.get(&file).map_or_else(
-            || self.delegations.len() < DELEGATIONS_MAX,
+            || self.has_room_for(file),
             |present| {
                 present
                     .holder
@@ -223,8 +219,10 @@ impl State {
             holder: Some(holder),
             free_from: now,
         };
-        self.delegations.insert(file, delegation);
-        self.touch(RecordKey::Delegation(file));
+        self.set_delegation(file, Some(delegation));
+        if self.delegations.len() > DELEGATIONS_MAX {
+            self.expire_delegations(LogTime(u64::MAX), 1);
+        }
     }
 
     /// Forgets what a node had in former incarnations.
@@ -236,8 +234,21 @@ impl State {
             .map(|delegation| delegation.file)
             .collect();
         for file in gone {
-            self.delegations.remove(&file);
-            self.touch(RecordKey::Delegation(file));
+            self.set_delegation(file, None);
         }
+        if self.flush_marks.remove(&node).is_some() {
+            self.touch(RecordKey::FlushMark(node));
+        }
+    }
+
+    /// Whether the log has applied this flush, or a later one.
+    pub(crate) fn has_flushed(&self, node: NodeId, of: Incarnation, sequence: u64) -> bool {
+        let mark = self.flush_marks.get(&node);
+        mark.is_some_and(|mark| mark.incarnation == of && mark.sequence >= sequence)
+    }
+
+    pub(crate) fn set_flush_mark(&mut self, mark: FlushMark) {
+        self.flush_marks.insert(mark.node, mark);
+        self.touch(RecordKey::FlushMark(mark.node));
     }
 }

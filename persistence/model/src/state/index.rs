@@ -17,7 +17,7 @@ use super::hash::Table;
 use crate::id::{
     FileKey, LeaseId, LogTime, NameClaim, NodeId, OpenId, SessionId, ShareId, fold_path,
 };
-use crate::record::{FileState, Group, Open, OpenSet, Session, SmallList, User};
+use crate::record::{Delegation, FileState, Group, Open, OpenSet, Session, SmallList, User};
 
 /// Ways to find opens and leases other than by their id.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -50,6 +50,8 @@ pub(crate) struct Indexes {
     pub(crate) breaking_opens: BTreeSet<(LogTime, OpenId)>,
     /// Files with a lease break, by its deadline.
     pub(crate) breaking_files: BTreeSet<(LogTime, FileKey)>,
+    /// Delegations without a holder, by the time from which they have no effect.
+    pub(crate) ended_delegations: BTreeSet<(LogTime, Option<FileKey>)>,
     /// Users and groups by what else they are known by.
     pub(crate) accounts: Accounts,
 }
@@ -259,10 +261,10 @@ impl Indexes {
         }
     }
 
-    /// Whether a directory of a share is about to move, with what is open beneath it.
-    pub(crate) fn is_directory_moving(&self, share: ShareId) -> bool {
+    /// The opens through which directories of a share are about to move.
+    pub(crate) fn moving_in(&self, share: ShareId) -> impl Iterator<Item = OpenId> {
         let opens = (share, OpenId(0))..=(share, OpenId(u64::MAX));
-        self.moving_directories.range(opens).next().is_some()
+        self.moving_directories.range(opens).map(|(_, open)| *open)
     }
 
     fn note_names(&mut self, id: OpenId, names: &Names) {
@@ -415,6 +417,10 @@ impl Builder {
             .insert((Arc::clone(&s.user), s.id));
     }
 
+    pub(crate) fn delegation(&mut self, d: &Delegation) {
+        self.index.ended_delegations.extend(d.ended());
+    }
+
     pub(crate) fn user(&mut self, u: &User) {
         self.index.accounts.user_changed(None, Some(u));
     }
@@ -443,6 +449,9 @@ impl State {
         self.sessions.values().for_each(|s| builder.session(s));
         self.opens.values().for_each(|o| builder.open(o));
         self.files.values().for_each(|f| builder.file(f));
+        self.delegations
+            .values()
+            .for_each(|d| builder.delegation(d));
         builder.finish()
     }
 }

@@ -11,9 +11,9 @@ use super::index::Builder;
 use super::{RecordKey, State};
 use crate::codec::{self, DecodeError, Kind};
 use crate::record::{
-    AdminToken, ClientBlock, Cluster, Dates, Delegation, Domain, FenceSettings, FileState, Group,
-    JoinToken, LockPage, Node, NodeFence, Open, PendingDelete, PublicAddress, Session, ShadowSet,
-    Share, ShareOptions, ShareSnapshots, User,
+    AdminToken, ClientBlock, Cluster, Dates, Delegation, Domain, FenceSettings, FileState,
+    FlushMark, Group, JoinToken, LockPage, Node, NodeFence, Open, PendingDelete, PublicAddress,
+    Session, ShadowSet, Share, ShareOptions, ShareSnapshots, User,
 };
 
 /// A stored record that is decoded, and not yet part of a state.
@@ -45,6 +45,7 @@ enum Record {
     FenceSettings(FenceSettings),
     NodeFence(NodeFence),
     ShareOptions(ShareOptions),
+    FlushMark(FlushMark),
 }
 
 /// A state in the making.
@@ -116,6 +117,8 @@ impl Record {
             Self::NodeFence(codec::decode(Kind::NodeFence, value)?)
         } else if kind == Kind::ShareOptions as u8 {
             Self::ShareOptions(codec::decode(Kind::ShareOptions, value)?)
+        } else if kind == Kind::FlushMark as u8 {
+            Self::FlushMark(codec::decode(Kind::FlushMark, value)?)
         } else {
             return Err(DecodeError::Key);
         };
@@ -150,6 +153,7 @@ impl Record {
             Self::FenceSettings(_) => RecordKey::FenceSettings,
             Self::NodeFence(r) => RecordKey::NodeFence(r.node),
             Self::ShareOptions(r) => RecordKey::ShareOptions(r.share),
+            Self::FlushMark(r) => RecordKey::FlushMark(r.node),
         }
     }
 }
@@ -195,13 +199,17 @@ impl Loader {
             Record::Domain(r) => state.domain.replace(r).is_none(),
             Record::Dates(r) => std::mem::replace(&mut state.dates, r).is_empty(),
             Record::LockPage(r) => state.load_lock_page(r),
-            Record::Delegation(r) => state.delegations.insert(r.file, r).is_none(),
+            Record::Delegation(r) => {
+                self.index.delegation(&r);
+                state.delegations.insert(r.file, r).is_none()
+            }
             Record::PublicAddress(r) => state.public_addresses.insert(r.address, r).is_none(),
             Record::Snapshots(r) => state.snapshots.insert(r.share, r).is_none(),
             Record::ShadowSet(r) => state.shadow_sets.insert(r.id, r).is_none(),
             Record::FenceSettings(r) => state.fence_settings.replace(r).is_none(),
             Record::NodeFence(r) => state.node_fences.insert(r.node, r).is_none(),
             Record::ShareOptions(r) => state.share_options.insert(r.share, r).is_none(),
+            Record::FlushMark(r) => state.flush_marks.insert(r.node, r).is_none(),
         };
         if is_new {
             Ok(())

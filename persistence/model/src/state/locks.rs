@@ -20,10 +20,16 @@ const IN_PAGES_MAX: usize = 1 << 23;
 impl State {
     /// The locks of an open, in no order that means anything.
     pub fn locks(&self, open: OpenId) -> impl Iterator<Item = &ByteRangeLock> {
+        let local = self.local_locks_of(open).into_iter();
+        self.recorded_locks(open)
+            .chain(local.flat_map(LockPages::iter))
+    }
+
+    /// The locks of an open that the log knows.
+    pub(crate) fn recorded_locks(&self, open: OpenId) -> impl Iterator<Item = &ByteRangeLock> {
         let in_record = self.opens.get(&open).into_iter().flat_map(|o| &o.locks);
-        let in_pages = self.lock_pages.get(&open).map(|pages| &**pages);
-        let pages = in_pages.into_iter().chain(self.local_locks_of(open));
-        in_record.chain(pages.flat_map(LockPages::iter))
+        let in_pages = self.lock_pages.get(&open).into_iter();
+        in_record.chain(in_pages.flat_map(|pages| pages.iter()))
     }
 
     /// How many locks an open has.
@@ -62,6 +68,9 @@ impl State {
 
     /// Gives an open more locks.
     pub(crate) fn add_locks(&mut self, open: OpenId, new: &[ByteRangeLock]) {
+        if let Some(now) = self.local.deciding {
+            return self.add_local_locks(now, open, new);
+        }
         let has_pages = self.level() >= PAGES_LEVEL;
         let rest = self.edit_open(open, |o| {
             let mut held = std::mem::take(&mut o.locks).into_vec();
@@ -101,6 +110,9 @@ impl State {
                     length: *length,
                     exclusive,
                 };
+                if self.local.deciding.is_some() {
+                    return self.remove_local_lock(open, &lock);
+                }
                 match held.iter().position(|l| *l == lock) {
                     Some(at) => {
                         held.remove(at);
@@ -110,6 +122,9 @@ impl State {
                 }
             })
         });
+        if self.local.deciding.is_some() {
+            return all;
+        }
         // The check whether an open has locks reads only its record.
         if held.is_empty()
             && let Some(first) = self.lock_pages.get(&open).and_then(|pages| pages.first())

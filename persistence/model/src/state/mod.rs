@@ -6,11 +6,9 @@ mod delegations;
 mod hash;
 mod index;
 mod load;
-mod local_locks;
-mod local_names;
-mod local_opens;
-mod local_reservations;
+mod local;
 mod locks;
+mod nesting;
 mod pending_breaks;
 mod read;
 mod snapshots;
@@ -18,6 +16,7 @@ mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::OnceLock;
 
 use smb_types::Guid;
 
@@ -25,15 +24,20 @@ use crate::codec::{self, DecodeError, Kind};
 use crate::id::{FileKey, NodeId, OpenId, SessionId, ShareId};
 use crate::record::{
     AdminToken, ClientBlock, Cluster, Dates, Delegation, DeleteId, Domain, FenceSettings,
-    FileState, Group, JoinToken, Network, Node, NodeFence, Open, PendingDelete, PublicAddress,
-    Session, ShadowSet, Share, ShareOptions, ShareSnapshots, User, lock_page::LockPages,
+    FileState, FlushMark, Group, JoinToken, Network, Node, NodeFence, Open, PendingDelete,
+    PublicAddress, Session, ShadowSet, Share, ShareOptions, ShareSnapshots, User,
+    lock_page::LockPages,
 };
 pub use accounts::Account;
 use hash::Table;
 use index::Indexes;
 pub use load::{Loader, StoredRecord};
-use local_opens::LocalOpens;
-pub use local_opens::LocalRecords;
+use local::LocalLayer;
+pub use local::LocalRecords;
+use nesting::Nesting;
+
+/// The format level of [`State::holds_names`].
+const HELD_NAMES_LEVEL: u16 = 6;
 
 /// A record's place in the tables.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -60,6 +64,7 @@ pub(crate) enum RecordKey {
     FenceSettings,
     NodeFence(NodeId),
     ShareOptions(ShareId),
+    FlushMark(NodeId),
 }
 
 /// The replicated state. Changed by `apply` only.
@@ -90,13 +95,16 @@ pub struct State {
     pub(crate) fence_settings: Option<FenceSettings>,
     pub(crate) node_fences: BTreeMap<NodeId, NodeFence>,
     pub(crate) share_options: BTreeMap<ShareId, ShareOptions>,
+    pub(crate) flush_marks: BTreeMap<NodeId, FlushMark>,
     /// Locks that do not fit into the records of their opens: see `locks.rs`.
     lock_pages: Table<OpenId, Box<LockPages>>,
     /// How many they are.
     locks_in_pages: usize,
     pub(crate) index: Indexes,
     /// Opens that are in the tables above and no record.
-    local: LocalOpens,
+    local: LocalLayer,
+    /// Which shares contain each other; computed when first needed.
+    nesting: OnceLock<Nesting>,
     /// Format level of the cluster: see [`Self::level`].
     level: Level,
     dirty: BTreeSet<RecordKey>,
@@ -143,6 +151,7 @@ impl PartialEq for State {
             && self.fence_settings == o.fence_settings
             && self.node_fences == o.node_fences
             && self.share_options == o.share_options
+            && self.flush_marks == o.flush_marks
             && self.lock_pages == o.lock_pages
     }
 }
@@ -160,6 +169,13 @@ impl State {
     #[must_use]
     pub fn level(&self) -> u16 {
         self.level.0
+    }
+
+    /// Whether opens wait for names that are being changed, share modes span the streams of a file,
+    /// and renames follow into nested shares.
+    #[must_use]
+    pub fn holds_names(&self) -> bool {
+        self.level() >= HELD_NAMES_LEVEL
     }
 
     /// The cluster has agreed on a format level. It is no record: it comes from the cluster
@@ -221,7 +237,8 @@ impl State {
                 self.share_options
                     .keys()
                     .map(|k| RecordKey::ShareOptions(*k)),
-            );
+            )
+            .chain(self.flush_marks.keys().map(|k| RecordKey::FlushMark(*k)));
         keys.filter_map(|k| self.encode_record(&k).map(|v| (k.to_bytes(), v)))
             .collect()
     }
@@ -239,6 +256,9 @@ impl State {
     }
 
     pub(crate) fn touch(&mut self, key: RecordKey) {
+        if matches!(key, RecordKey::Share(_) | RecordKey::ShadowSet(_)) {
+            self.nesting.take();
+        }
         #[cfg(debug_assertions)]
         self.changed_now.push(key.clone());
         self.dirty.insert(key);
@@ -321,6 +341,10 @@ impl State {
                 .share_options
                 .get(k)
                 .map(|r| codec::encode(Kind::ShareOptions, r)),
+            RecordKey::FlushMark(k) => self
+                .flush_marks
+                .get(k)
+                .map(|r| codec::encode(Kind::FlushMark, r)),
         }
     }
 }
@@ -365,6 +389,7 @@ impl RecordKey {
             Self::FenceSettings => vec![Kind::FenceSettings as u8],
             Self::NodeFence(k) => with(Kind::NodeFence, &k.0.to_be_bytes()),
             Self::ShareOptions(k) => with(Kind::ShareOptions, &k.0.to_be_bytes()),
+            Self::FlushMark(k) => with(Kind::FlushMark, &k.0.to_be_bytes()),
             // IPv4 before IPv6, as addresses sort.
             Self::PublicAddress(IpAddr::V4(v4)) => {
                 with(Kind::PublicAddress, &[&[4], &v4.octets()[..]].concat())

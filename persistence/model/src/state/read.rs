@@ -10,8 +10,6 @@ use smb_types::{ClientGuid, CreateGuid, Guid, Sid};
 
 use super::State;
 use super::index::{NameDigest, digest_of_guid, digest_of_lease, parent_of};
-use crate::arbiter;
-use crate::command::IoKind;
 use crate::id::{
     FileKey, LeaseId, LogTime, NameClaim, NodeId, OpenId, SessionId, ShareId, fold_path,
 };
@@ -138,7 +136,7 @@ impl State {
     }
 
     /// The named streams of a file that are open somewhere.
-    pub fn named_streams(&self, file: &FileKey) -> impl Iterator<Item = &FileState> {
+    pub fn named_streams(&self, file: &FileKey) -> impl Iterator<Item = &FileState> + use<'_> {
         let (first, last) = (
             FileKey { stream: 1, ..*file },
             FileKey {
@@ -302,7 +300,7 @@ impl State {
     #[must_use]
     pub fn is_open_beneath(&self, directory: OpenId) -> bool {
         self.open(directory)
-            .is_some_and(|open| !self.opens_beneath(open.share, &open.path).is_empty())
+            .is_some_and(|open| !self.opens_within_directory(open).is_empty())
     }
 
     /// The opens beneath a directory, not of the directory itself; ascending by path, then id. One
@@ -528,27 +526,6 @@ impl State {
             .map(|(_, delete)| delete)
     }
 
-    /// Tells whether I/O of an open on these bytes meets a byte-range lock (FILE_LOCK_CONFLICT).
-    /// Empty I/O never does.
-    #[must_use]
-    pub fn lock_conflict(
-        &self,
-        file: &FileKey,
-        open: OpenId,
-        offset: u64,
-        length: u64,
-        write: bool,
-    ) -> bool {
-        arbiter::lock::io_conflict(self, file, open, offset, length, write)
-    }
-
-    /// Tells whether an operation of an open has to propose BreakForIo (or wait) first: another
-    /// open caches what it would make untrue.
-    #[must_use]
-    pub fn must_break_for(&self, file: &FileKey, by_open: OpenId, kind: IoKind) -> bool {
-        arbiter::breaks::must_break_for(self, file, Some(by_open), kind)
-    }
-
     /// Tells whether Expire would find work at this time.
     #[must_use]
     pub fn expiry_due(&self, now: LogTime) -> bool {
@@ -569,6 +546,7 @@ impl State {
             .chain(leases)
             .chain(tokens)
             .chain(lockouts)
+            .chain(self.next_delegation_expiry())
             .min()
     }
 }

@@ -129,6 +129,30 @@ impl World {
         self.last.outcome.clone()
     }
 
+    /// Lets the holder decide; `uses`: it has not given its delegations up.
+    pub fn locally(&mut self, command: &Command, uses: bool) -> Option<Outcome> {
+        let permit = Permit {
+            uses: &|_| uses,
+            is_settled: true,
+        };
+        let outcome = self
+            .state
+            .decide_locally(LogTime(self.now), command, permit);
+        self.state.check_invariants().unwrap();
+        outcome
+    }
+
+    /// Node 1 records its local opens and locks of these files; returns the commands.
+    pub fn flush(&mut self, files: &[FileKey]) -> Vec<Command> {
+        let (mut files, mut flushes) = (files.to_vec(), Vec::new());
+        let by = (NodeId(1), Incarnation(1));
+        while let Some(flush) = self.state.next_flush(by, &mut files, WithLocks::Yes) {
+            assert_eq!(self.run(flush.clone()), Outcome::Done);
+            flushes.push(flush);
+        }
+        flushes
+    }
+
     pub fn join(&mut self, n: u64) -> Incarnation {
         match self.run(Command::NodeJoin {
             node: NodeId(n),

@@ -1,13 +1,14 @@
-//! Delegate and BringOpens: a node decides about files without the log, and tells the log what has
-//! come of it.
+//! `Delegate`, `Flush` and `BringOpens`: a node takes delegations, records the opens and locks that
+//! it has granted, and gives delegations back.
 
 use crate::arbiter::close::{Loss, Lost, lose};
 use crate::arbiter::{grant, share_mode};
+use crate::command::Flush;
 use crate::effects::{CommandResult, Effects, live};
 use crate::event::Event;
 use crate::id::{FileKey, Incarnation, NodeId, OpenId};
 use crate::outcome::Outcome;
-use crate::record::{FileState, Grip, Open};
+use crate::record::{FileState, FlushMark, Grip, Open};
 use crate::state::State;
 
 /// Gives a node those of the files that are free; None stands for all files.
@@ -25,26 +26,71 @@ pub(crate) fn delegate(
     Ok(Outcome::Done)
 }
 
-/// What a node had for itself.
-pub(crate) struct Local<'a> {
+/// The opens that a node has granted locally.
+pub(crate) struct Granted<'a> {
     pub(crate) opens: &'a [Open],
     pub(crate) files: &'a [FileState],
-    pub(crate) back: &'a [Grip],
 }
 
-/// Takes local opens into the records, as they were granted.
+/// Records local opens and locks as they were granted, once.
+pub(crate) fn flush(state: &mut State, fx: &mut Effects, flush: &Flush) -> CommandResult {
+    let Flush {
+        node,
+        incarnation,
+        sequence,
+        ..
+    } = *flush;
+    live(state, fx, node, incarnation)?;
+    if state.has_flushed(node, incarnation, sequence) {
+        return Ok(Outcome::Done);
+    }
+    state.set_flush_mark(FlushMark {
+        node,
+        incarnation,
+        sequence,
+    });
+    let granted = Granted {
+        opens: &flush.opens,
+        files: &flush.files,
+    };
+    record_opens(state, fx, (node, incarnation), &granted);
+    for (id, locks) in &flush.locks {
+        state.forget_local_locks(*id);
+        // An open that was closed meanwhile has lost its locks.
+        let open = state.open(*id).filter(|open| open.is_owned_by(incarnation));
+        if open.is_some() {
+            state.add_locks(*id, locks);
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+/// Takes delegations back, and records the local opens of a node of version 0.2.0.
 pub(crate) fn bring(
     state: &mut State,
     fx: &mut Effects,
-    node: NodeId,
-    incarnation: Incarnation,
-    had: &Local<'_>,
+    (node, incarnation): (NodeId, Incarnation),
+    granted: &Granted<'_>,
+    back: &[Grip],
 ) -> CommandResult {
-    let Local { opens, files, back } = had;
     live(state, fx, node, incarnation)?;
+    record_opens(state, fx, (node, incarnation), granted);
+    for grip in back {
+        state.return_delegation(*grip, fx.now);
+    }
+    Ok(Outcome::Done)
+}
+
+/// An open is left out only if its share, session or lease has ended meanwhile.
+fn record_opens(
+    state: &mut State,
+    fx: &mut Effects,
+    (node, incarnation): (NodeId, Incarnation),
+    &Granted { opens, files }: &Granted<'_>,
+) {
     let keys = files.iter().map(|file| file.key);
     state.forget_local(keys.chain(opens.iter().filter_map(|open| open.file)));
-    for file in *files {
+    for file in files {
         let opens: Vec<&Open> = opens.iter().filter(|o| o.file == Some(file.key)).collect();
         // Said twice, as its first answer was lost.
         if opens.iter().any(|open| state.open(open.id).is_some()) {
@@ -79,10 +125,6 @@ pub(crate) fn bring(
             });
         }
     }
-    for grip in *back {
-        state.end_delegation(*grip, fx.now);
-    }
-    Ok(Outcome::Done)
 }
 
 fn enter(state: &mut State, fx: &mut Effects, node: NodeId, file: &FileState, opens: &[&Open]) {

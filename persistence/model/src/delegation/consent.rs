@@ -1,0 +1,157 @@
+//! Which delegations and local opens a command meets on its way through the log.
+//!
+//! A holder opens by itself files that no other node has open. So a command of another node that
+//! opens the file needs the holder's consent. The holder of all files gives names, too: a command
+//! of another node that gives one needs its consent.
+
+use super::table::FileConsent;
+use crate::command::{Command, DisconnectReason, ReclaimKind, Subject};
+use crate::effects::Effects;
+use crate::event::Event;
+use crate::id::{FileKey, Incarnation, NodeId, OpenId};
+use crate::record::{Grip, Holder};
+use crate::state::State;
+
+impl State {
+    /// The file for which a command needs consent, and the incarnation that needs none.
+    fn entered_by(&self, command: &Command) -> Option<(FileKey, Option<Incarnation>)> {
+        match command.delegation_row().file {
+            FileConsent::None => None,
+            FileConsent::Enters(file, by) => Some((file, Some(by))),
+            FileConsent::Reclaims(r) => {
+                let named = match r.kind {
+                    ReclaimKind::V2 { create_guid, .. } => Some(create_guid),
+                    ReclaimKind::V1 => None,
+                };
+                let by_guid = named
+                    .into_iter()
+                    .flat_map(|guid| self.opens_by_create_guid(guid));
+                let mut opens = self.open(r.open).into_iter().chain(by_guid);
+                // An open that has its client is not given to another.
+                let file = opens.find(|open| open.is_detached())?.file?;
+                Some((file, Some(r.incarnation)))
+            }
+            FileConsent::Breaks(file) => (!self.has_record_of(file)).then_some((file, None)),
+        }
+    }
+
+    /// The holder that has to consent to a command.
+    #[must_use]
+    pub fn stands_in_the_way(&self, command: &Command) -> Option<(Grip, Holder)> {
+        if self.delegation_count() == 0 {
+            return None;
+        }
+        if let Some((_, by)) = command.delegation_row().gives
+            && let Some((grip, holder)) = self.holder_of_names()
+            && holder.incarnation != by
+        {
+            return Some((grip, holder));
+        }
+        let (file, by) = self.entered_by(command)?;
+        self.holder_of(file)
+            .filter(|(_, holder)| by != Some(holder.incarnation))
+    }
+
+    /// Whether a node other than `node` may have a file open without a record.
+    #[must_use]
+    pub fn may_be_open_elsewhere(&self, file: FileKey, node: NodeId) -> bool {
+        self.holder_of(file)
+            .is_some_and(|(_, holder)| holder.node != node)
+    }
+
+    /// A command that its proposer has given up enters a file with local opens. All nodes apply it,
+    /// so the local opens are closed.
+    pub(crate) fn clear_the_way(&mut self, fx: &mut Effects, command: &Command) {
+        if !self.has_local_opens() {
+            return;
+        }
+        let Some((file, _)) = self.entered_by(command) else {
+            return;
+        };
+        let file = file.unnamed();
+        if !self.is_open_here(file) {
+            return;
+        }
+        for open in self.local_records(&[file]).opens {
+            if let Some(owner) = open.owner {
+                fx.event(Event::OpenTaken {
+                    open: open.id,
+                    node: owner.node,
+                    incarnation: owner.incarnation,
+                });
+            }
+        }
+        self.forget_local([file]);
+    }
+
+    /// The files with local opens that a command could meet: it must find them in the records.
+    #[must_use]
+    pub fn local_files_met_by(&self, command: &Command) -> Vec<FileKey> {
+        if !self.has_local_records() {
+            return Vec::new();
+        }
+        let mut files = match command.footprint().subject {
+            // With whatever is open beneath it.
+            Subject::Rename { open, .. } if self.open(open).is_some_and(|o| o.is_directory) => {
+                self.local_files().into_iter().map(|(f, _)| f).collect()
+            }
+            _ => self.files_met_by(command),
+        };
+        files.retain(|file| self.is_open_here(*file) || self.is_locked_here(*file));
+        files
+    }
+
+    /// The files that a command is about, as far as they are known.
+    #[must_use]
+    pub fn files_met_by(&self, command: &Command) -> Vec<FileKey> {
+        let of_open = |id: OpenId| self.open(id).and_then(|open| open.file);
+        let of_guid = |guid| {
+            let opens = self.opens_by_create_guid(guid);
+            opens.filter_map(|open| open.file)
+        };
+        let of_lease = |lease| self.files_of_lease(lease).map(|file| file.key);
+        let mut files: Vec<FileKey> = match command.footprint().subject {
+            Subject::Create(r) => (r.file.into_iter())
+                .chain(r.create_guid.into_iter().flat_map(of_guid))
+                .chain(r.lease_id().into_iter().flat_map(of_lease))
+                .collect(),
+            Subject::Reclaim(r) => {
+                let guid = match r.kind {
+                    ReclaimKind::V2 { create_guid, .. } => Some(create_guid),
+                    ReclaimKind::V1 => None,
+                };
+                (of_open(r.open).into_iter())
+                    .chain(guid.into_iter().flat_map(of_guid))
+                    .collect()
+            }
+            Subject::Reservation(open, file) => of_open(open).into_iter().chain([file]).collect(),
+            Subject::Open(open) | Subject::OwnOpen(open) | Subject::Renamed(open) => {
+                of_open(open).into_iter().collect()
+            }
+            Subject::File(file) | Subject::RemovedFile(file) => vec![file],
+            Subject::Lease(lease) => of_lease(lease).collect(),
+            Subject::Rename { open, target, .. } => {
+                of_open(open).into_iter().chain(target).collect()
+            }
+            Subject::Session(session) => match command {
+                // What it names is closed one by one.
+                Command::DisconnectOpens {
+                    why: DisconnectReason::TreeDisconnect(opens),
+                    ..
+                } => opens.iter().filter_map(|id| of_open(*id)).collect(),
+                _ => (self.opens_of_session(session))
+                    .filter_map(|open| open.file)
+                    .collect(),
+            },
+            Subject::AllOpens | Subject::Configuration => Vec::new(),
+        };
+        if let Some(name) = command.delegation_row().awaits {
+            let local = self.claimants(name).filter(|open| self.is_local(open.id));
+            files.extend(local.filter_map(|open| open.file).chain([name.key()]));
+        }
+        files.iter_mut().for_each(|file| *file = file.unnamed());
+        files.sort_unstable();
+        files.dedup();
+        files
+    }
+}

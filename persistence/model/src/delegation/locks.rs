@@ -1,0 +1,79 @@
+//! Local byte-range locks: of files that are open at no other node, through opens that end with
+//! their connection.
+
+use super::Permit;
+use crate::arbiter::close::{Loss, outlives};
+use crate::command::{Command, IoKind, lock};
+use crate::id::{Incarnation, LogTime, OpenId};
+use crate::outcome::Outcome;
+use crate::record::{Open, OpenState};
+use crate::state::State;
+
+/// An open with more locks has them in the records.
+const LOCAL_LOCKS_MAX: usize = 1024;
+
+impl State {
+    /// Decides `Lock` and `Unlock`.
+    pub(super) fn lock_here(
+        &mut self,
+        now: LogTime,
+        command: &Command,
+        permit: Permit<'_>,
+    ) -> Option<Outcome> {
+        match *command {
+            Command::Lock {
+                open,
+                ref elements,
+                fail_immediately,
+                sequence: None,
+                by,
+            } => {
+                let is_few = self.lock_count(open) + elements.len() <= LOCAL_LOCKS_MAX;
+                if !is_few || !permit.is_settled || !self.may_lock_here(open, by, permit) {
+                    return None;
+                }
+                let outcome = self.apply_locally(now, |state, fx| {
+                    lock::lock(state, fx, open, elements, fail_immediately, None, by)
+                });
+                // Only the log wakes a request that waits.
+                (!matches!(outcome, Outcome::LockConflict { .. })).then_some(outcome)
+            }
+            Command::Unlock {
+                open,
+                ref ranges,
+                sequence: None,
+                by,
+            } => {
+                self.local_locks_of(open)?;
+                let mut recorded = self.recorded_locks(open);
+                if recorded.any(|lock| ranges.contains(&(lock.offset, lock.length))) {
+                    return None;
+                }
+                drop(recorded);
+                Some(self.apply_locally(now, |state, fx| {
+                    lock::unlock(state, fx, open, ranges, None, by)
+                }))
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether no other client's cache, no other node and no later incarnation is concerned.
+    fn may_lock_here(&self, id: OpenId, by: Incarnation, permit: Permit<'_>) -> bool {
+        let is_ours = |open: &Open| open.is_owned_by(by) && open.state == OpenState::Open;
+        let Some((open, file)) = self.open(id).and_then(|o| Some((o, self.file(&o.file?)?))) else {
+            return false;
+        };
+        file.key == file.key.unnamed()
+            && self.decides_about(file.key, by, permit)
+            && is_ours(open)
+            && !outlives(self, open, Loss::Connection)
+            && file
+                .opens
+                .iter()
+                .filter_map(|id| self.open(*id))
+                .all(is_ours)
+            && file.leases.values().all(|lease| !lease.breaking)
+            && !self.must_break_for(&file.key, id, IoKind::Lock)
+    }
+}

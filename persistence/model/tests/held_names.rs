@@ -1,0 +1,195 @@
+//! A name is held while it changes, share modes span the streams of a file, and nested shares see
+//! each other's opens.
+#![allow(clippy::unwrap_used, reason = "a failing test may panic")]
+
+use crate::common::*;
+use persistence_model::*;
+use smb_types::{AccessMask, CreateAction, NtStatus, ShareAccess};
+
+fn name(text: &str) -> Option<NameClaim> {
+    Some(NameClaim::new(file(1), text))
+}
+
+fn announce(w: &mut World, at: At, open: OpenId, to: &str, target: Option<FileKey>) -> Outcome {
+    w.run(Command::RenameIntent {
+        open,
+        new_path: to.into(),
+        replace: true,
+        target,
+        claim: name(to),
+        by: at.incarnation,
+    })
+}
+
+fn conclude(w: &mut World, at: At, open: OpenId) {
+    assert_eq!(
+        w.run(Command::RenameDone {
+            open,
+            done: true,
+            by: at.incarnation
+        }),
+        Outcome::Done
+    );
+}
+
+fn stream(r: OpenRequest) -> OpenRequest {
+    OpenRequest {
+        file: r.file.map(|file| FileKey { stream: 1, ..file }),
+        path: format!("{}:s", r.path),
+        ..r
+    }
+}
+
+#[test]
+fn a_file_that_is_being_replaced_is_not_opened() {
+    let mut w = World::new();
+    let (a, b) = (w.session(1, 1), w.session(2, 2));
+    let saving = w.opened(request(a).of(11, "temp")).open;
+    assert_eq!(
+        announce(&mut w, a, saving, "doc", Some(file(10))),
+        Outcome::Done
+    );
+    let writer = OpenRequest {
+        claim: name("DOC"),
+        ..request(b).of(10, "doc")
+    };
+    let waits = Outcome::MustWait {
+        file: name("doc").unwrap().key(),
+    };
+    assert_eq!(w.open(writer.clone()), waits);
+    assert_eq!(
+        w.run(Command::ReserveOpen(Box::new(writer.clone().overwriting()))),
+        waits
+    );
+    conclude(&mut w, a, saving);
+    w.opened(writer);
+}
+
+#[test]
+fn a_file_with_an_open_stream_is_not_replaced() {
+    let mut w = World::new();
+    let at = w.session(1, 1);
+    w.opened(stream(request(at).of(10, "doc")));
+    let saving = w.opened(request(at).of(11, "temp")).open;
+    assert_eq!(
+        announce(&mut w, at, saving, "doc", Some(file(10))),
+        Outcome::Refused(NtStatus::ACCESS_DENIED)
+    );
+}
+
+#[test]
+fn the_creator_is_the_first_opener() {
+    let mut w = World::new();
+    let (a, b) = (w.session(1, 1), w.session(2, 2));
+    let claim = name("index.lock");
+    let create = OpenRequest {
+        file: None,
+        claim,
+        ..request(a).access(RW_ACCESS, ShareAccess::NONE)
+    };
+    let Outcome::Reserved { open, .. } = w.run(Command::ReserveOpen(Box::new(create))) else {
+        panic!("{:?}", w.last);
+    };
+    let reader = OpenRequest {
+        claim,
+        ..request(b).access(READ, ShareAccess::ALL)
+    };
+    w.waits(reader.clone());
+    let confirm = Command::ConfirmOpen {
+        open,
+        file: file(10),
+        create_action: CreateAction::Created,
+        is_directory: false,
+        by: a.incarnation,
+    };
+    assert!(matches!(w.run(confirm), Outcome::Opened(_)));
+    assert_eq!(w.refused(reader), NtStatus::SHARING_VIOLATION);
+}
+
+#[test]
+fn nothing_enters_a_directory_while_it_moves() {
+    let mut w = World::new();
+    let (a, b) = (w.session(1, 1), w.session(2, 2));
+    let moved = w.opened(request(a).of(10, "q\\a")).open;
+    let directory = w.opened(request(b).of(20, "p").directory()).open;
+    assert_eq!(announce(&mut w, b, directory, "r", None), Outcome::Done);
+    assert_eq!(
+        announce(&mut w, a, moved, "P\\sub\\a", None),
+        Outcome::MustWait { file: file(20) }
+    );
+    w.waits(request(a).of(11, "p\\b"));
+    w.waits(request(a).of(11, "r\\b"));
+    w.opened(request(a).of(12, "pp\\b"));
+    conclude(&mut w, b, directory);
+    assert_eq!(&*w.state.open(moved).unwrap().path, "q\\a");
+}
+
+// MS-FSA 2.1.5.1.2.1
+#[test]
+fn a_stream_that_does_not_share_deletion_excludes_it_in_both_orders() {
+    for stream_first in [true, false] {
+        let mut w = World::new();
+        let at = w.session(1, 1);
+        let mut both = [
+            request(at).access(AccessMask::DELETE, ShareAccess::ALL),
+            stream(request(at).access(READ, ShareAccess::READ)),
+        ];
+        if stream_first {
+            both.reverse();
+        }
+        let [first, second] = both;
+        w.opened(first);
+        assert_eq!(w.refused(second), NtStatus::SHARING_VIOLATION);
+        w.opened(stream(request(at).access(READ, ShareAccess::ALL)));
+    }
+}
+
+/// Share 4 is the directory `Dept` of share 2.
+fn nested() -> (World, At) {
+    let mut w = World::new();
+    let settings = ShareSettings {
+        path: "/srv/Dept".into(),
+        ..settings(true, false)
+    };
+    w.run(Command::ShareAdd {
+        name: "dept".into(),
+        settings,
+        placement: SharePlacement::AllNodes,
+    });
+    let at = w.session(1, 1);
+    (w, at)
+}
+
+#[test]
+fn a_directory_with_a_file_that_is_open_in_another_share_does_not_move() {
+    let (mut w, at) = nested();
+    let disk = w
+        .opened(request(at).on(4).of(10, "vm\\disk").persistent(1))
+        .open;
+    assert_eq!(w.state.opens_at(ShareId(2), "dept\\VM\\disk")[0].id, disk);
+    for (inode, path) in [(20, "dept\\vm"), (21, "DEPT")] {
+        let directory = w.opened(request(at).on(2).of(inode, path).directory()).open;
+        assert_eq!(
+            announce(&mut w, at, directory, "other", None),
+            Outcome::Refused(NtStatus::ACCESS_DENIED)
+        );
+        w.close(at, directory);
+    }
+}
+
+#[test]
+fn an_open_in_another_share_follows_its_file_or_keeps_it_there() {
+    let (mut w, at) = nested();
+    let inner = w.opened(request(at).on(4).of(10, "a")).open;
+    let outer = w.opened(request(at).on(2).of(10, "Dept\\a")).open;
+    assert_eq!(
+        announce(&mut w, at, outer, "a", None),
+        Outcome::Refused(NtStatus::ACCESS_DENIED)
+    );
+    assert_eq!(announce(&mut w, at, outer, "Dept\\b", None), Outcome::Done);
+    conclude(&mut w, at, outer);
+    assert_eq!(&*w.state.open(inner).unwrap().path, "b");
+    assert_eq!(announce(&mut w, at, inner, "c", None), Outcome::Done);
+    conclude(&mut w, at, inner);
+    assert_eq!(&*w.state.open(outer).unwrap().path, "Dept\\c");
+}
