@@ -11,6 +11,9 @@ use crate::{
     state::{Connection, Open, Server, Session, TreeConnect},
 };
 
+/// Opens that one command closes: at most 36 KiB.
+const CLOSED_AT_ONCE: usize = 4096;
+
 /// Pause between two tries to tell the store that opens have lost their session.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -142,12 +145,12 @@ pub(crate) async fn end_tree(
             open_ids.push(open.open_id);
         }
     }
-    if !open_ids.is_empty() {
+    for opens in open_ids.chunks(CLOSED_AT_ONCE) {
         propose_until_taken(
             server,
             Command::DisconnectOpens {
                 session: session.session_id,
-                why: DisconnectReason::TreeDisconnect(open_ids),
+                why: DisconnectReason::TreeDisconnect(opens.to_vec()),
             },
         )
         .await;

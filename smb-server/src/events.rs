@@ -4,14 +4,14 @@
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 use persistence_model::{
-    BreakFailure, Command, DisconnectReason, Event, Network, OpenId, OpenState, Outcome, SessionId,
-    ShareId,
+    BreakFailure, Class, Command, DisconnectReason, Event, Network, OpenId, OpenState, Outcome,
+    SessionId, ShareId,
 };
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     connection_loss, deletion, metrics as names, notify,
-    send::breaks,
+    send::{breaks, second_break},
     state::{Open, Server},
     store::{EventStream, StoreExt as _},
 };
@@ -93,7 +93,13 @@ fn handle(server: &Arc<Server>, event: &Event) {
                     ack_required: *ack_required,
                     only_here: nodes.len() == 1,
                 };
-                tokio::spawn(breaks::lease_break(Arc::clone(server), notice, server.pending_breaks.add(*file)));
+                let (server, before) = (Arc::clone(server), nodes.iter().take_while(|other| **other != node));
+                if nodes.first() == Some(&node) {
+                    let pending_break = server.pending_breaks.add(*file);
+                    tokio::spawn(breaks::lease_break(server, notice, pending_break));
+                } else {
+                    tokio::spawn(second_break::stand_by(server, notice, before.copied().collect()));
+                }
             }
         }
         Event::OplockBreak { open, node: owner, session, level, ack_required } => {
@@ -361,14 +367,19 @@ fn close_orphans(server: &Arc<Server>, before: &BTreeSet<OpenId>) -> BTreeSet<Op
             .collect()
     });
     let of_session = |session: SessionId| -> Vec<OpenId> {
+        let is_creating = server
+            .session(session)
+            .is_some_and(|session| session.is_reserving());
+        // A persistent reservation waits for the replay of its CREATE.
+        let may_be_orphan = |open: &&persistence_model::Open| match open.state {
+            OpenState::Open => open.create_guid.is_none(),
+            OpenState::Reserved => !is_creating && open.class != Class::Persistent,
+        };
         server.store.with_state(|state| {
             let opens = state
                 .opens_of_session(session)
-                .filter(|open| open.is_owned_by(incarnation) && open.create_guid.is_none());
-            opens
-                .filter(|open| open.state == OpenState::Open)
-                .map(|open| open.id)
-                .collect()
+                .filter(|open| open.is_owned_by(incarnation));
+            opens.filter(may_be_orphan).map(|open| open.id).collect()
         })
     };
     let mine: Vec<OpenId> = sessions.into_iter().flat_map(of_session).collect();
@@ -380,9 +391,13 @@ fn close_orphans(server: &Arc<Server>, before: &BTreeSet<OpenId>) -> BTreeSet<Op
         tracing::warn!(open = open.0, "open without a session closed");
         let server = Arc::clone(server);
         tokio::spawn(async move {
-            let command = Command::CloseOpen {
-                open,
-                by: server.store.incarnation(),
+            let by = server.store.incarnation();
+            let command = match server
+                .store
+                .with_state(|state| state.open(open).map(|open| open.state))
+            {
+                Some(OpenState::Reserved) => Command::AbortOpen { open, by },
+                _ => Command::CloseOpen { open, by },
             };
             if let Ok(Outcome::Closed {
                 delete: Some(delete),

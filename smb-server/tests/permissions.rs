@@ -1248,9 +1248,10 @@ async fn hidden_names_are_not_told(world: World) {
 /// Until a new file has its descriptor no client gets in; one that comes then waits for it.
 async fn who_waits_for_a_file_that_is_being_made(world: World) {
     let mut bob = world.bob().await;
-    // What another node has made so far.
-    world.on_disk("new", FileKind::File, (0, 0), UNFINISHED_MODE);
-    let opening = try_open(&mut bob, "new", AccessMask::READ_DATA);
+    // What another node has made so far, where Bob could not have made it.
+    world.on_disk("closed", FileKind::Directory, (0, 0), 0o755);
+    world.on_disk("closed\\new", FileKind::File, (0, 0), UNFINISHED_MODE);
+    let opening = try_open(&mut bob, "closed\\new", AccessMask::READ_DATA);
     let (found, ()) = tokio::join!(opening, async {
         let under_way = || {
             world
@@ -1265,20 +1266,24 @@ async fn who_waits_for_a_file_that_is_being_made(world: World) {
         }
         let file = world
             .disk
-            .open(&p("new"), &OpenHow::existing(Want::PATH_ONLY))
+            .open(&p("closed\\new"), &OpenHow::existing(Want::PATH_ONLY))
             .unwrap()
             .file;
         file.set_owner(None, None, Some(0o644)).unwrap();
     });
     assert_eq!(found, OK);
-    world.on_disk("left", FileKind::File, (0, 0), UNFINISHED_MODE);
+    world.on_disk("closed\\left", FileKind::File, (0, 0), UNFINISHED_MODE);
     assert_eq!(
-        try_open(&mut bob, "left", AccessMask::READ_DATA).await,
+        try_open(&mut bob, "closed\\left", AccessMask::READ_DATA).await,
         DENIED,
         "its maker has died"
     );
     world.member("Administrators", "bob", true);
-    assert_eq!(try_open(&mut bob, "left", AccessMask::DELETE).await, OK);
+    assert_eq!(
+        try_open(&mut bob, "closed\\left", AccessMask::DELETE).await,
+        NtStatus::OBJECT_NAME_NOT_FOUND,
+        "he may remove it now"
+    );
     world.on_disk("dir", FileKind::Directory, (0, 0), UNFINISHED_MODE);
     let inside = create(
         &mut bob,

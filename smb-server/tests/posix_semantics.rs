@@ -3,7 +3,7 @@
 #![allow(missing_docs, reason = "a test")]
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::{path::Path, time::Duration};
+use std::{fs::Permissions, os::unix::fs::PermissionsExt as _, path::Path, time::Duration};
 
 use crate::limits::Log;
 use crate::rig::{
@@ -15,7 +15,7 @@ use bytes::Bytes;
 use smb_proto::{
     Command,
     context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, dh2q},
-    info::{FileRenameInformation, RenameFlags},
+    info::{FileLinkInformation, FileRenameInformation, RenameFlags},
     message::{
         create::{CreateRequest, CreateResponse},
         read::{ReadRequest, ReadResponse},
@@ -23,7 +23,9 @@ use smb_proto::{
         write::WriteRequest,
     },
 };
-use smb_types::{AccessMask, CreateOptions, FileId, Guid, NtStatus, ShareAccess};
+use smb_types::{
+    AccessMask, CreateDisposition, CreateOptions, FileId, Guid, NtStatus, ShareAccess,
+};
 
 const DELETE: u32 = 1;
 const POSIX: u32 = 2;
@@ -277,4 +279,78 @@ async fn what_everybody_has_forgotten_is_removed() {
     // Time passes by itself here.
     let in_time = tokio::time::timeout(Duration::from_secs(7 * 24 * 3600), removed).await;
     assert!(in_time.is_ok(), "it is left for ever");
+}
+
+#[tokio::test]
+async fn a_handle_does_not_touch_the_file_that_has_taken_its_name() {
+    let directory = tempfile::tempdir().unwrap();
+    let at = |name: &str| directory.path().join(name);
+    let rig = on_disk(directory.path());
+    let mut machine = Machine::new(&rig, 1, "plain").await;
+    machine.open(&plain("log")).await;
+    let old = machine.open(&deleting("log")).await;
+    std::fs::rename(at("log"), at("log.1")).unwrap();
+    std::fs::write(at("log"), "new").unwrap();
+    let mut link = Vec::new();
+    FileLinkInformation {
+        replace_if_exists: false,
+        file_name: "linked".to_owned(),
+    }
+    .encode(&mut link);
+    let statuses = [
+        delete(&mut machine, old, DELETE | POSIX).await,
+        delete(&mut machine, old, DELETE).await,
+        replace(&mut machine, old, "moved", RenameFlags::NONE).await,
+        set(&mut machine, old, 11, link).await,
+    ];
+    assert_eq!(statuses, [NtStatus::OBJECT_NAME_NOT_FOUND; 4]);
+    machine.close(old).await;
+    assert_eq!(std::fs::read(at("log")).unwrap(), b"new");
+    assert!(at("log.1").exists() && !at("moved").exists() && !at("linked").exists());
+    // The refused rename holds no name.
+    machine.open(&plain("moved")).await;
+}
+
+#[tokio::test]
+async fn a_file_that_a_dead_node_had_begun_to_make_is_made_anew() {
+    let directory = tempfile::tempdir().unwrap();
+    let rig = on_disk(directory.path());
+    let mut machine = Machine::new(&rig, 1, "plain").await;
+    for (name, content, status) in [
+        ("left", "", NtStatus::SUCCESS),
+        ("kept", "data", NtStatus::OBJECT_NAME_COLLISION),
+    ] {
+        let path = directory.path().join(name);
+        std::fs::write(&path, content).unwrap();
+        std::fs::set_permissions(&path, Permissions::from_mode(smb_backend::UNFINISHED_MODE))
+            .unwrap();
+        let exclusive = CreateRequest {
+            create_disposition: CreateDisposition::Create,
+            ..plain(name)
+        };
+        assert_eq!(try_open(&mut machine, &exclusive).await, status);
+        assert_eq!(std::fs::read_to_string(path).unwrap(), content);
+    }
+    machine.open(&existing("left")).await;
+}
+
+// MS-FSA 2.1.5.1.2.1
+#[tokio::test]
+async fn a_stream_that_is_refused_is_not_left_behind() {
+    let rig = Rig::new();
+    let mut machine = Machine::new(&rig, 1, "plain").await;
+    machine.open(&plain("f")).await;
+    machine.open(&deleting("f")).await;
+    let keeps = CreateRequest {
+        share_access: ShareAccess::READ,
+        ..plain("f:s")
+    };
+    assert_eq!(
+        try_open(&mut machine, &keeps).await,
+        NtStatus::SHARING_VIOLATION
+    );
+    assert_eq!(
+        try_open(&mut machine, &existing("f:s")).await,
+        NtStatus::OBJECT_NAME_NOT_FOUND
+    );
 }

@@ -296,6 +296,11 @@ pub trait Backend: Send + Sync + Debug {
     /// Finds a file and the spelling of its path on disk.
     fn lookup(&self, path: &RelPath) -> Result<Entry>;
 
+    /// The identity of the file at a path.
+    fn key_at(&self, path: &RelPath) -> Result<FileKey> {
+        Ok(self.lookup(path)?.metadata.key)
+    }
+
     /// Looks whether a path leads to an open file: its metadata, or None when it leads to another
     /// one or to none.
     fn look_again(&self, path: &RelPath, file: &dyn BackendFile) -> Result<Option<Metadata>> {
@@ -420,9 +425,8 @@ pub trait BackendFile: Send + Sync + Debug + Any {
         AtHand::Unknown
     }
 
-    /// Puts as many of `length` bytes from `offset` into an empty pipe as it takes, without a copy:
-    /// later writes show in them. Tells how many; 0 where that cannot be done, the file ends before
-    /// the last of them, or they are not in memory.
+    /// Never called, and returns 0: pages that go out without a copy show later writes.
+    #[deprecated(since = "0.3.0", note = "the server copies the data of every READ")]
     fn lend(&self, _offset: u64, _length: usize, _pipe: BorrowedFd<'_>) -> usize {
         0
     }

@@ -53,8 +53,10 @@ pub(crate) struct New<'a> {
 /// What has a name that a client wants to give, and is to be replaced by it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Occupant {
-    /// Nothing has it, or nothing is to be replaced.
+    /// Nothing is to be replaced.
     None,
+    /// Nothing has it, and the client would replace a file that had.
+    Missing,
     /// The file itself, under another of its names.
     Itself,
     /// Another file.
@@ -333,10 +335,17 @@ impl Asker {
             ));
         }
         self.check_new_name(to, is_directory, occupant)?;
+        // Where the client may remove any name, a file that a local program makes in the last
+        // moment is replaced: some file systems need two steps to rename without replacing.
+        let removes_any = |parent: &Parent| parent.rights.contains(AccessMask::DELETE_CHILD);
         Ok(MayRename {
             from: from.clone(),
             to: to.path.clone(),
-            replace: occupant != Occupant::None,
+            replace: match occupant {
+                Occupant::None => false,
+                Occupant::Missing => !is_directory && to.parent.as_ref().is_some_and(removes_any),
+                Occupant::Itself | Occupant::Other => true,
+            },
         })
     }
 
@@ -362,7 +371,7 @@ impl Asker {
         Ok(MayLink {
             from: from.clone(),
             to: to.path.clone(),
-            replace: occupant != Occupant::None,
+            replace: matches!(occupant, Occupant::Itself | Occupant::Other),
         })
     }
 
@@ -422,6 +431,11 @@ impl Asker {
             to: to.to_owned(),
             replace,
         })
+    }
+
+    /// Tells whether the share has access-based enumeration.
+    pub(crate) fn hides_unreadable(&self) -> bool {
+        self.rules.access_based_enumeration
     }
 
     /// Tells whether listings of the directory show this name: all of them, but where the share

@@ -299,6 +299,11 @@ impl Names {
         Ok(entry)
     }
 
+    /// The identity of the file at a recorded path; for the server alone.
+    pub(crate) fn key_at(&self, path: &RelPath) -> Result<FileKey, BackendError> {
+        self.read(path, |fs, path| fs.key_at(path))
+    }
+
     /// Looks whether a name leads to an open file: its metadata, or None when it leads to another
     /// one or to none.
     pub(crate) fn look_again(
@@ -451,6 +456,19 @@ impl Names {
     ) -> Result<(), BackendError> {
         self.backend
             .finish_creation(&file.path, file.key(), &may.args(args))
+    }
+
+    /// Removes an empty file or directory that a CREATE had begun to make when its node died.
+    pub(crate) fn remove_abandoned(
+        &self,
+        may: &MayCreate,
+        key: FileKey,
+        stability: Stability,
+    ) -> Result<(), BackendError> {
+        match may.kind {
+            FileKind::File => self.backend.unlink(&may.path, Some(key), stability),
+            FileKind::Directory => self.backend.remove_dir(&may.path, Some(key), stability),
+        }
     }
 
     /// Puts a new file and its name on disk.

@@ -11,7 +11,6 @@
 
 mod events;
 mod linger;
-mod loan;
 mod pool;
 mod socket;
 #[cfg(test)]
@@ -22,7 +21,6 @@ use std::{future::Future, io, net::TcpStream, sync::Arc, thread};
 
 use tokio::runtime::Handle;
 
-pub(crate) use self::loan::{Borrower, Loan};
 pub use self::socket::{ReadHalf, WriteHalf};
 use self::{pool::Pool, socket::Registered};
 
@@ -96,11 +94,6 @@ pub fn spawn(future: impl Future<Output = ()> + Send + 'static) {
         Some(pool) => Pool::spawn(&pool, future),
         None => drop(tokio::spawn(future)),
     }
-}
-
-/// Tasks that `act` wakes are carried out before all others that wait.
-pub(crate) fn first<T>(act: impl FnOnce() -> T) -> T {
-    pool::first(act)
 }
 
 /// Tells whether this is one of the threads, which may be kept for a while.

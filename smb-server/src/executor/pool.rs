@@ -19,7 +19,7 @@ use async_task::Runnable;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::runtime::Handle;
 
-use super::{events::Events, loan::Pipes, socket::Watched, watch::Alarm};
+use super::{events::Events, socket::Watched, watch::Alarm};
 
 /// Tasks that a thread carries out before it looks for events again.
 const TASKS_PER_LOOK: u32 = 32;
@@ -40,7 +40,6 @@ pub(super) struct Pool {
     called: Condvar,
     pub(super) events: Events,
     pub(super) alarm: Alarm,
-    pub(super) pipes: Arc<Pipes>,
 }
 
 #[derive(Default)]
@@ -86,20 +85,11 @@ thread_local! {
     static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
     /// Bytes that the task has read since.
     static READ: Cell<usize> = const { Cell::new(0) };
-    /// Tasks that are woken now go before all others.
-    static FIRST: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The pool that this thread belongs to.
 pub(super) fn current() -> Option<Arc<Pool>> {
     HERE.with_borrow(|here| here.as_ref().map(|here| Arc::clone(&here.pool)))
-}
-
-pub(super) fn first<T>(act: impl FnOnce() -> T) -> T {
-    FIRST.set(true);
-    let done = act();
-    FIRST.set(false);
-    done
 }
 
 pub(super) fn is_here() -> bool {
@@ -230,7 +220,6 @@ impl Pool {
             called: Condvar::new(),
             events: Events::new()?,
             alarm: Alarm::default(),
-            pipes: Arc::default(),
         })
     }
 
@@ -278,7 +267,7 @@ impl Pool {
             drop(task);
             return;
         }
-        if (was_long || FIRST.get()) && !is_new && READ.get() == 0 {
+        if was_long && !is_new && READ.get() == 0 {
             state.queue.push_front(task);
         } else {
             state.queue.push_back(task);

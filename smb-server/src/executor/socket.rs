@@ -24,7 +24,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{
     linger::Linger,
-    loan::Borrower,
     pool::{self, Pool},
 };
 use crate::transport::{Unacknowledged, unacknowledged};
@@ -245,14 +244,6 @@ impl WriteHalf {
         let registered = Arc::downgrade(&self.0);
         // It fails on no socket that is connected.
         Box::new(move || unacknowledged(&registered.upgrade()?.watched.socket.stream).ok())
-    }
-
-    /// Makes loans that can be sent on this connection.
-    pub(crate) fn borrower(&self) -> Borrower {
-        Borrower {
-            socket: Arc::downgrade(&self.0),
-            pipes: Arc::clone(&self.0.pool.pipes),
-        }
     }
 }
 

@@ -21,7 +21,10 @@ use smb_backend::RelPath;
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 
 pub use self::{message::NamedChange, registry::NotifyRegistry, sources::run};
-use crate::state::{Open, Server};
+use crate::{
+    state::{Open, Server},
+    store::StoreExt as _,
+};
 
 /// Reports one change of a file or directory.
 pub fn report(
@@ -50,6 +53,35 @@ pub fn report_all(server: &Server, share: ShareId, changes: &[NamedChange<'_>]) 
     }
     route::follow_renames(server);
     route::route(server, share, changes, route::Origin::default());
+    let nested: Vec<ShareId> = server
+        .store
+        .with_state(|state| state.nested_with(share).collect());
+    for other in nested {
+        report_in(server, share, other, changes);
+    }
+}
+
+/// Reports the changes that also lie in another share to the watchers of that share.
+fn report_in(server: &Server, share: ShareId, other: ShareId, changes: &[NamedChange<'_>]) {
+    let path_there = |change: &NamedChange<'_>| {
+        let path = change.path.to_smb();
+        let path = server
+            .store
+            .with_state(|state| state.path_in(share, &path, other))?;
+        RelPath::parse_recorded(&path)
+            .ok()
+            .filter(|path| !path.is_root())
+    };
+    let paths: Vec<Option<RelPath>> = changes.iter().map(path_there).collect();
+    let there: Vec<NamedChange<'_>> = (changes.iter().zip(&paths))
+        .filter_map(|(change, path)| {
+            Some(NamedChange {
+                path: path.as_ref()?,
+                ..*change
+            })
+        })
+        .collect();
+    route::route(server, other, &there, route::Origin::default());
 }
 
 /// The records of a file have changed: requests that wait for it try again, and those that watch it

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use persistence_model::{Command, LeaseId, OpenId, Outcome, PendingDelete};
+use persistence_model::{Command, LeaseId, OpenId, Outcome};
 use smb_proto::message::close::{CLOSE_FLAG_POSTQUERY_ATTRIB, CloseRequest, CloseResponse};
 use smb_types::{AccessMask, NtStatus};
 
@@ -136,18 +136,9 @@ async fn remove_alone(server: &Arc<Server>, open: &Open) -> bool {
         return false;
     }
     let id = open.open_id;
-    let known = server.store.with_state(|state| {
-        let record = state
-            .open(id)
-            .filter(|_| state.is_local(id) && state.deletes_at_close(id))?;
-        Some(PendingDelete {
-            file: record.file?,
-            share: record.share,
-            path: record.path.to_string(),
-            is_directory: false,
-            node: server.store.node(),
-        })
-    });
+    let known = server
+        .store
+        .with_state(|state| state.removal_before_close(id));
     let Some(delete) = known else { return false };
     deletion::perform_before_close(server, &delete, deleter(open)).await
         && server.store.note_removed(id)

@@ -99,8 +99,6 @@ pub struct RequestContext {
     pub is_first: bool,
     /// Last element of its message.
     pub is_last: bool,
-    /// Its response goes out alone, neither signed nor encrypted.
-    pub(crate) is_answered_bare: bool,
     pub(crate) chain: Chain,
     /// Responses of earlier elements, not sent yet.
     pub(crate) finished: Vec<Outgoing>,

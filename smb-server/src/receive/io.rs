@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use persistence_model::{Command, IoKind, Outcome, State};
+use persistence_model::{Command, FileKey, IoKind, Outcome, State};
 use smb_backend::{BackendFile, Metadata, RelPath};
 use smb_types::NtStatus;
 
@@ -46,24 +46,11 @@ pub(crate) async fn check_conflicts(
 ) -> Result<IoGuard, Refusal> {
     let write = !matches!(kind, IoKind::Read);
     for _ in 0..BREAK_ROUNDS_MAX {
-        // Before the records are looked at, or what they say could change unnoticed before the file
-        // system is asked.
-        let guard = ctx.server.store.begin_io(open.file, open.open_id);
-        let (is_locked, cached) = read_confirmed(
-            ctx,
-            |state| {
-                let is_locked = touch.is_some_and(|touch| is_locked(state, open, touch, write));
-                (
-                    is_locked,
-                    state.must_break_for(&open.file, open.open_id, kind),
-                )
-            },
-            |(is_locked, _)| *is_locked,
-        )
+        let (guard, cached) = begin_unlocked(ctx, open, |state| {
+            let is_locked = touch.is_some_and(|touch| is_locked(state, open, touch, write));
+            (!is_locked).then(|| state.must_break_for(&open.file, open.open_id, kind))
+        })
         .await?;
-        if is_locked {
-            return Err(LOCK_CONFLICT);
-        }
         if !cached {
             check_still_owned(ctx, open)?;
             return Ok(guard);
@@ -100,23 +87,30 @@ fn is_locked(state: &State, open: &Open, touch: Touch, write: bool) -> bool {
     state.lock_conflict(&open.file, open.open_id, touch.offset, touch.length, write)
 }
 
-/// Looks at the local replica. A lock that it still has may be gone by the answer of another node:
-/// a conflict counts only when the replica has caught up.
+/// Announces an access and looks at the local replica; `look` returns `None` for a lock in the way.
+/// That lock may be gone by the answer of another node: it counts only when the replica has caught
+/// up. The access is not announced meanwhile, since a node that has lost the log must be able to
+/// say that it touches no file any more.
 ///
 /// # Errors
-/// FILE_NOT_AVAILABLE when it cannot.
-async fn read_confirmed<R>(
+/// FILE_LOCK_CONFLICT; FILE_NOT_AVAILABLE when the replica cannot catch up.
+async fn begin_unlocked<R>(
     ctx: &RequestContext,
-    look: impl Fn(&State) -> R,
-    is_conflict: impl Fn(&R) -> bool,
-) -> Result<R, Refusal> {
+    open: &Open,
+    look: impl Fn(&State) -> Option<R>,
+) -> Result<(IoGuard, R), Refusal> {
     let store = &ctx.server.store;
-    let seen = store.with_state(&look);
-    if !is_conflict(&seen) {
-        return Ok(seen);
+    let begin = || {
+        // Before the records are looked at, or what they say could change unnoticed before the file
+        // system is asked.
+        let guard = store.begin_io(open.file, open.open_id);
+        store.with_state(&look).map(|seen| (guard, seen))
+    };
+    if let Some(begun) = begin() {
+        return Ok(begun);
     }
     store.catch_up().await?;
-    Ok(store.with_state(&look))
+    begin().ok_or(LOCK_CONFLICT)
 }
 
 /// Announces that a file is read for an operation on another one, and makes sure that no byte-range
@@ -129,17 +123,8 @@ pub(crate) async fn clear_source(
     source: &Open,
     touch: Touch,
 ) -> Result<IoGuard, Refusal> {
-    let guard = ctx.server.store.begin_io(source.file, source.open_id);
-    if read_confirmed(
-        ctx,
-        |state| is_locked(state, source, touch, false),
-        |is| *is,
-    )
-    .await?
-    {
-        return Err(LOCK_CONFLICT);
-    }
-    Ok(guard)
+    let look = |state: &State| (!is_locked(state, source, touch, false)).then_some(());
+    Ok(begin_unlocked(ctx, source, look).await?.0)
 }
 
 /// Makes sure that no other node may speak for this open by now.
@@ -191,6 +176,60 @@ pub(crate) fn current_path(server: &Server, open: &Open) -> RelPath {
         return path.path;
     }
     known
+}
+
+/// The recorded path of an open, if it still leads to the open's file. A program outside SMB may
+/// have renamed or removed the file, and given its name to another one.
+///
+/// # Errors
+/// OBJECT_NAME_NOT_FOUND when it does not; what the file system says.
+pub(crate) fn own_path(server: &Server, open: &Open) -> Result<RelPath, Refusal> {
+    let path = current_path(server, open);
+    check_path(open, &path, open.file)?;
+    Ok(path)
+}
+
+/// As [`own_path`], for a request that changes no name: it is not refused because a client is
+/// renaming the file at this moment.
+///
+/// # Errors
+/// As [`own_path`].
+pub(crate) fn check_own_path(server: &Server, open: &Open) -> Result<(), Refusal> {
+    let path = current_path(server, open);
+    let is_renamed = || {
+        server.store.with_state(|state| {
+            let opens = state
+                .file(&open.file.unnamed())
+                .into_iter()
+                .flat_map(|file| &file.opens);
+            opens
+                .filter_map(|id| state.open(*id))
+                .any(|other| other.pending_path.is_some())
+        })
+    };
+    match check_path(open, &path, open.file) {
+        Err(_) if is_renamed() || current_path(server, open) != path => Ok(()),
+        checked => checked,
+    }
+}
+
+/// Makes sure that a path in the share of an open leads to this file.
+///
+/// # Errors
+/// As [`own_path`].
+pub(crate) fn check_path(open: &Open, path: &RelPath, file: FileKey) -> Result<(), Refusal> {
+    let names = open
+        .tree
+        .share
+        .names()
+        .ok_or(Refusal::invalid("no disk share"))?;
+    if open.tree.share.file_key(blocking(|| names.key_at(path))?) == file.unnamed() {
+        return Ok(());
+    }
+    Err(Refusal::new(
+        NtStatus::OBJECT_NAME_NOT_FOUND,
+        "the name of the open file belongs to another file by now",
+    ))
 }
 
 /// What the open's stream is called now: it may have been renamed, too.

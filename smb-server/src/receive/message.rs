@@ -175,7 +175,6 @@ fn new_context(
         bad_signature: false,
         is_first: true,
         is_last: true,
-        is_answered_bare: false,
         chain: Chain::default(),
         finished: Vec::new(),
         changed_directories: parent_lease::Changes::default(),
@@ -195,7 +194,6 @@ async fn one(ctx: &mut RequestContext, signature: Signature) -> Result<(), Disco
     // The key is kept from before the handler: LOGOFF takes the session away and is signed all the
     // same.
     let key = response_key(ctx);
-    ctx.is_answered_bare = ctx.is_first && ctx.is_last && key.is_none() && !ctx.is_encrypted();
     let result = match admitted {
         Ok(()) => carry_out(ctx).await,
         Err(refusal) => Err(refusal),
@@ -229,7 +227,7 @@ async fn one(ctx: &mut RequestContext, signature: Signature) -> Result<(), Disco
     // Nothing is said while another node may already speak for this one.
     hold(ctx).await?;
     ctx.counted = None;
-    let bytes = (ctx.message.len() as u64, response.body_bytes() as u64);
+    let bytes = (ctx.message.len() as u64, response.body().len() as u64);
     queue(ctx, response, key);
     count(ctx, bytes, ctx.server.clock.instant() - started);
     Ok(())

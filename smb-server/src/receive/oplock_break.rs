@@ -3,12 +3,12 @@
 //! It may come on another channel than the notification went out on; only file id and lease key
 //! count.
 
-use persistence_model::{Command, Outcome};
+use persistence_model::{Command, LeaseId, Outcome};
 use smb_proto::message::oplock_break::{LeaseBreakAck, OplockBreak, OplockBreakRequest};
 use smb_types::{NtStatus, OplockLevel};
 
 use super::RequestContext;
-use crate::{error::Refusal, send::Response};
+use crate::{error::Refusal, send::Response, store::StoreExt as _};
 
 /// Answers the request.
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
@@ -25,6 +25,19 @@ async fn lease(ctx: &mut RequestContext, acknowledged: LeaseBreakAck) -> Result<
         key: acknowledged.lease_key,
         state: acknowledged.state,
     };
+    // The client has heard of every break of this file before it gets the answer. A break that
+    // follows from the acknowledgement comes after it.
+    let lease = LeaseId {
+        client_guid: ctx.connection.client_guid(),
+        key: acknowledged.lease_key,
+    };
+    let file = ctx
+        .server
+        .store
+        .with_state(|state| Some(state.files_of_lease(lease).next()?.key));
+    if let Some(file) = file {
+        ctx.server.pending_breaks.told(file).await;
+    }
     match ctx.server.propose(command).await? {
         Outcome::LeaseAcked { state } => {
             let response = LeaseBreakAck {

@@ -109,7 +109,7 @@ fn cached_parents(
     server.store.with_state(|state| {
         for parent in paths.iter().filter_map(|path| path.parent()) {
             let parent = parent.to_smb();
-            let opens = state.opens_of_path(share.share_id, &parent);
+            let opens = state.opens_at(share.share_id, &parent).into_iter();
             let leased = opens.filter(|open| {
                 open.lease
                     .is_some_and(|lease| by.is_none_or(|by| by.key != lease.key))

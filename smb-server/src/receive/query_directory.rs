@@ -166,6 +166,10 @@ impl Listing<'_> {
 
     fn start_enumeration(&self, text: &str) -> Result<Enumeration, Refusal> {
         let pattern = Pattern::new(text);
+        // Single names and permissions are looked up by path, which may be another directory's.
+        if !pattern.has_wildcards() || self.asker.hides_unreadable() {
+            io::check_path(self.open, self.path, self.open.file)?;
+        }
         let source = if pattern.has_wildcards() {
             Source::All(DirCursor::new(self.directory.as_ref())?)
         } else {

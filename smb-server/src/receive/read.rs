@@ -1,11 +1,11 @@
-//! READ (MS-SMB2 3.3.5.12): from the file straight into the outgoing buffer, or to the socket.
+//! READ (MS-SMB2 3.3.5.12): from the file straight into the outgoing buffer.
 
 use std::sync::{Arc, atomic::Ordering};
 
 use persistence_model::IoKind;
 use smb_backend::{AtHand, BackendFile};
 use smb_proto::message::read::{ReadRequest, ReadResponse};
-use smb_types::{AccessMask, NtStatus, ShareAccess};
+use smb_types::{AccessMask, NtStatus};
 
 use super::{
     RequestContext,
@@ -14,16 +14,13 @@ use super::{
 use crate::{
     blocking::{blocking, waiting},
     error::Refusal,
-    executor::{self, Loan},
-    pipe,
+    executor, pipe,
     send::Response,
     state::{Open, Pipe},
 };
 
 /// Length of a response's fixed part.
 const FIXED: usize = 16;
-/// Shorter data is copied: its loan would take more calls than the copy takes time.
-const LOAN_BYTES_MIN: usize = 64 << 10;
 
 /// Answers the request.
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
@@ -65,11 +62,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         }),
     )
     .await?;
-    let loan = borrow(ctx, &open, &**file, request.offset, length);
-    let (mut response, count) = match loan {
-        Some(loan) => (lent(loan), length),
-        None => copied(&**file, request.offset, length)?,
-    };
+    let (mut response, count) = copied(&**file, request.offset, length)?;
     drop(guard);
     io::check_still_owned(ctx, &open)?;
     // MS-SMB2 3.3.5.12
@@ -86,35 +79,6 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         .store(end.min(request.offset + count as u64), Ordering::Relaxed);
     seal(&mut response, count);
     Ok(response)
-}
-
-/// The file's own pages, if they are in memory and can go out as they are. They change with the
-/// file until they have left, long after this access has ended: so only through an open that keeps
-/// all other writers away.
-fn borrow(
-    ctx: &RequestContext,
-    open: &Open,
-    file: &dyn BackendFile,
-    offset: u64,
-    length: usize,
-) -> Option<Loan> {
-    // A share mode binds others only through an open that reads or writes, as this one does.
-    let is_alone = !open.share_access.contains(ShareAccess::WRITE);
-    if length < LOAN_BYTES_MIN || !ctx.is_answered_bare || !is_alone {
-        return None;
-    }
-    let borrower = ctx.connection.outgoing.borrower.as_ref()?;
-    blocking(|| {
-        borrower.borrow(length, |done, pipe| {
-            file.lend(offset + done as u64, length - done, pipe)
-        })
-    })
-}
-
-fn lent(loan: Loan) -> Response {
-    let mut response = Response::from_body(NtStatus::SUCCESS, &[0; FIXED]);
-    response.loan = Some(Box::new(loan));
-    response
 }
 
 /// A response with the data behind room for its fixed part, and the number of bytes.

@@ -4,8 +4,6 @@
 use smb_auth::sealing::TRANSFORM_HEADER_LENGTH;
 use tokio::sync::oneshot;
 
-use crate::executor::Loan;
-
 /// Length of the direct-TCP prefix.
 pub const PREFIX: usize = 4;
 /// Room in front of every SMB2 header.
@@ -16,8 +14,6 @@ pub const HEADROOM: usize = PREFIX + TRANSFORM_HEADER_LENGTH;
 #[derive(Debug)]
 pub struct Frame {
     parts: Vec<(Vec<u8>, usize)>,
-    /// The bytes behind the only part.
-    loan: Option<Box<Loan>>,
     /// Hears where the frame ends in the stream, when it is written.
     receipt: Option<oneshot::Sender<u64>>,
 }
@@ -26,14 +22,9 @@ impl Frame {
     /// A message of parts, each `(buffer, start)`. The first part must have at least four bytes of
     /// room before `start`: the prefix goes there.
     #[must_use]
-    pub(crate) fn new(parts: Vec<(Vec<u8>, usize)>, loan: Option<Box<Loan>>) -> Self {
-        assert!(
-            loan.is_none() || parts.len() == 1,
-            "a loan ends no compound"
-        );
+    pub(crate) fn new(parts: Vec<(Vec<u8>, usize)>) -> Self {
         let mut frame = Self {
             parts,
-            loan,
             receipt: None,
         };
         let length = frame.len();
@@ -45,17 +36,6 @@ impl Frame {
             .expect("a message fits the transport: sizes were bounded when it was asked for");
         first[*start..*start + PREFIX].copy_from_slice(&prefix);
         frame
-    }
-
-    /// Whether it ends with lent bytes, which are not among its slices.
-    pub(crate) const fn has_loan(&self) -> bool {
-        self.loan.is_some()
-    }
-
-    /// The bytes before the lent ones, and those.
-    pub(crate) fn head_and_loan(&mut self) -> Option<(&[u8], &mut Loan)> {
-        let (buffer, start) = self.parts.first()?;
-        Some((&buffer[*start..], self.loan.as_deref_mut()?))
     }
 
     /// What tells where the frame ended in the stream, when it has been written to the socket.
@@ -88,8 +68,7 @@ impl Frame {
     /// Number of bytes.
     #[must_use]
     pub fn len(&self) -> usize {
-        let lent = self.loan.as_ref().map_or(0, |loan| loan.len());
-        self.slices().map(<[u8]>::len).sum::<usize>() + lent
+        self.slices().map(<[u8]>::len).sum()
     }
 
     /// A frame always has a prefix.

@@ -7,6 +7,7 @@ pub mod interim;
 pub mod notification;
 pub mod response;
 pub mod seal;
+pub(crate) mod second_break;
 pub mod writer;
 
 pub use frame::Frame;

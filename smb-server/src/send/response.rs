@@ -10,7 +10,6 @@ use smb_types::{Dialect, NtStatus};
 use super::frame::HEADROOM;
 use crate::{
     error::Refusal,
-    executor::Loan,
     state::{ConnectionId, Session},
 };
 
@@ -38,8 +37,6 @@ pub struct Response {
     /// Status of the header.
     pub status: NtStatus,
     buffer: Vec<u8>,
-    /// Bytes of a file behind the body.
-    pub(crate) loan: Option<Box<Loan>>,
     pub(crate) sign: SignWith,
     pub(crate) session_id: Option<u64>,
     pub(crate) tree_id: Option<u32>,
@@ -83,7 +80,6 @@ impl Response {
         Self {
             status,
             buffer,
-            loan: None,
             sign: SignWith::Session,
             session_id: None,
             tree_id: None,
@@ -129,11 +125,6 @@ impl Response {
     #[must_use]
     pub fn body(&self) -> &[u8] {
         &self.buffer[BODY..]
-    }
-
-    /// Bytes of the body, the lent ones included.
-    pub(crate) fn body_bytes(&self) -> usize {
-        self.body().len() + self.loan.as_ref().map_or(0, |loan| loan.len())
     }
 
     /// The body, to be filled in place.

@@ -32,19 +32,14 @@ pub(crate) struct Outgoing {
 pub(crate) fn frame(outgoing: Vec<Outgoing>, seal: Option<&Session>) -> Result<Frame, Disconnect> {
     assert!(!outgoing.is_empty(), "a message has at least one element");
     let last = outgoing.len() - 1;
-    let (mut parts, mut loan) = (Vec::with_capacity(outgoing.len()), None);
+    let mut parts = Vec::with_capacity(outgoing.len());
     for (index, element) in outgoing.into_iter().enumerate() {
         let Outgoing {
             mut header,
-            mut response,
+            response,
             key,
             is_proof,
         } = element;
-        loan = response.loan.take();
-        assert!(
-            loan.is_none() || (last == 0 && key.is_none() && seal.is_none()),
-            "lent bytes are neither padded, signed nor encrypted"
-        );
         let hash_into = response.hash_into.clone();
         let mut buffer = response.into_buffer();
         if last != 0 {
@@ -86,7 +81,7 @@ pub(crate) fn frame(outgoing: Vec<Outgoing>, seal: Option<&Session>) -> Result<F
         parts.push((buffer, HEADROOM));
     }
     match seal {
-        None => Ok(Frame::new(parts, loan)),
+        None => Ok(Frame::new(parts)),
         Some(session) => encrypt(parts, session),
     }
 }
@@ -116,5 +111,5 @@ fn encrypt(parts: Vec<(Vec<u8>, usize)>, session: &Session) -> Result<Frame, Dis
         .encryption
         .encrypt(&mut whole[PREFIX..], session.session_id.0, nonce)
         .map_err(|_| Disconnect::because("a response cannot be encrypted"))?;
-    Ok(Frame::new(vec![(whole, PREFIX)], None))
+    Ok(Frame::new(vec![(whole, PREFIX)]))
 }

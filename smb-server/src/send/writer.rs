@@ -42,7 +42,7 @@ pub(crate) async fn run<W: AsyncWrite + Unpin>(
         }
         let written = tokio::select! {
             biased;
-            written = write_all(&mut socket, &outgoing, &mut batch) => written,
+            written = write_all(&mut socket, &outgoing, &batch) => written,
             () = ended.cancelled() => break,
         };
         if written.is_err() {
@@ -61,20 +61,6 @@ pub(crate) async fn run<W: AsyncWrite + Unpin>(
 }
 
 async fn write_all<W: AsyncWrite + Unpin>(
-    socket: &mut W,
-    outgoing: &Outgoing,
-    batch: &mut [Frame],
-) -> io::Result<()> {
-    for frames in batch.chunk_by_mut(|one, next| !one.has_loan() && !next.has_loan()) {
-        match frames[0].head_and_loan() {
-            Some((head, loan)) => loan.send(head, |bytes| _ = outgoing.wrote(bytes)).await?,
-            None => write_buffers(socket, outgoing, frames).await?,
-        }
-    }
-    Ok(())
-}
-
-async fn write_buffers<W: AsyncWrite + Unpin>(
     socket: &mut W,
     outgoing: &Outgoing,
     batch: &[Frame],

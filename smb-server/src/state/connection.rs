@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{request::Request, sequence_window::SequenceWindow, session::Session};
-use crate::{error::Disconnect, executor, send::frame::Frame, transport::Outgoing};
+use crate::{error::Disconnect, send::frame::Frame, transport::Outgoing};
 
 /// Names a connection within one incarnation of the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -189,13 +189,7 @@ impl Connection {
         if self.ended.is_cancelled() {
             return Err(Gone);
         }
-        // Lent pages leave at once: their client works on them while the next answer is made.
-        let sent = if frame.has_loan() {
-            executor::first(|| self.writer.try_send(frame))
-        } else {
-            self.writer.try_send(frame)
-        };
-        let frame = match sent {
+        let frame = match self.writer.try_send(frame) {
             Ok(()) => return Ok(()),
             Err(mpsc::error::TrySendError::Closed(_)) => return Err(Gone),
             Err(mpsc::error::TrySendError::Full(frame)) => frame,

@@ -137,6 +137,8 @@ pub struct Open {
     /// Under which ParentLeaseKey the file was marked for deletion, as far as that happened on this
     /// node.
     pub deleted_under: Mutex<Option<Option<LeaseKey>>>,
+    /// Held by a request that renames, links or deletes through this open.
+    pub(crate) name_change: tokio::sync::Mutex<()>,
     /// Times frozen by this open (−1 in FileBasicInformation), as bits 1 creation, 2 access, 4
     /// write, 8 change.
     pub frozen_times: AtomicU64,
@@ -242,6 +244,7 @@ impl Open {
             backup_mark: Mutex::default(),
             reserves_room: AtomicBool::new(false),
             deleted_under: Mutex::new(None),
+            name_change: tokio::sync::Mutex::new(()),
             frozen_times: AtomicU64::new(0),
         }
     }

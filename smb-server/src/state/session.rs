@@ -136,6 +136,8 @@ pub struct Session {
     pub dialect: Dialect,
     /// What its first connection negotiated.
     pub negotiated: Arc<Negotiated>,
+    /// Each CREATE that may have a reservation in the records holds a clone.
+    pub(crate) reserving: Arc<()>,
     /// Set once.
     security: OnceLock<Security>,
     /// Session.SecurityContext; set with the keys, and again by each renewal.
@@ -170,6 +172,7 @@ impl Session {
             client_guid,
             dialect: negotiated.dialect,
             negotiated,
+            reserving: Arc::new(()),
             security: OnceLock::new(),
             user: RwLock::new(None),
             token: Mutex::new(None),
@@ -183,6 +186,11 @@ impl Session {
             next_volatile_id: AtomicU64::new(1),
             used_s: AtomicU64::new(0),
         }
+    }
+
+    /// Whether a CREATE in progress may have a reservation in the records.
+    pub(crate) fn is_reserving(&self) -> bool {
+        Arc::strong_count(&self.reserving) > 1
     }
 
     /// It was used so many seconds after the server began.

@@ -124,8 +124,7 @@ fn start(
     let server = Arc::clone(server);
     if let Some(spawner) = spawner {
         let (reader, writer) = spawner.connection(stream.into_std()?)?;
-        let mut outgoing = Outgoing::new(writer.unacknowledged());
-        outgoing.borrower = Some(writer.borrower());
+        let outgoing = Outgoing::new(writer.unacknowledged());
         let serving = serve_from(server, reader, (writer, outgoing), way);
         spawner.spawn(tracker.track_future(serving.map(end)));
     } else {

@@ -19,7 +19,6 @@ use tokio::{
 };
 
 use super::unacknowledged::unacknowledged;
-use crate::executor::Borrower;
 
 /// Tells how many written bytes the peer has not acknowledged; None when the connection is gone.
 pub type Unacknowledged = Box<dyn Fn() -> Option<u64> + Send + Sync>;
@@ -28,8 +27,6 @@ pub type Unacknowledged = Box<dyn Fn() -> Option<u64> + Send + Sync>;
 pub struct Outgoing {
     written: AtomicU64,
     unacknowledged: Unacknowledged,
-    /// Where the connection takes a file's pages without a copy.
-    pub(crate) borrower: Option<Borrower>,
 }
 
 impl Outgoing {
@@ -39,7 +36,6 @@ impl Outgoing {
         Self {
             written: AtomicU64::new(0),
             unacknowledged,
-            borrower: None,
         }
     }
 

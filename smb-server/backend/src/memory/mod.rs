@@ -42,10 +42,10 @@ type Clock = Arc<dyn Fn() -> FileTime + Send + Sync>;
 #[derive(Clone)]
 pub struct MemoryBackend {
     volume: Arc<Volume>,
+    root: Arc<Inode>,
 }
 
 struct Volume {
-    root: Arc<Inode>,
     names: Mutex<()>,
     next_inode: AtomicU64,
     budget: Arc<Budget>,
@@ -94,7 +94,6 @@ impl MemoryBackend {
             0o755,
         );
         let volume = Volume {
-            root,
             names: Mutex::new(()),
             next_inode: AtomicU64::new(2),
             budget,
@@ -102,6 +101,24 @@ impl MemoryBackend {
         };
         Self {
             volume: Arc::new(volume),
+            root,
+        }
+    }
+
+    /// The same volume with one of its directories as the root: for a share within a share.
+    ///
+    /// # Errors
+    /// There is no such directory.
+    pub fn subtree(&self, directory: &RelPath) -> Result<Self> {
+        let _names = self.volume.names.lock();
+        match self.found(directory)? {
+            (root, _) if root.kind == FileKind::Directory => Ok(Self {
+                root,
+                ..self.clone()
+            }),
+            _ => Err(BackendError::NotADirectory {
+                path: directory.as_str().to_owned(),
+            }),
         }
     }
 
@@ -175,7 +192,7 @@ impl Backend for MemoryBackend {
             available_bytes: free,
             serial: 0x4d45_4d00,
             id: VOLUME_ID,
-            creation: self.volume.root.contents.lock().creation,
+            creation: self.root.contents.lock().creation,
             cluster_bytes: 4096,
             sector_bytes: 512,
             name_units_max: 255,

@@ -10,7 +10,7 @@ impl MemoryBackend {
     /// Finds a name. The caller holds the lock of names.
     pub(super) fn slot(&self, path: &RelPath) -> Result<Slot> {
         let mut slot = Slot {
-            directory: self.volume.root.clone(),
+            directory: self.root.clone(),
             parent: RelPath::root(),
             child: None,
         };
@@ -40,7 +40,7 @@ impl MemoryBackend {
     /// Finds what exists. The caller holds the lock of names.
     pub(super) fn found(&self, path: &RelPath) -> Result<(Arc<Inode>, RelPath)> {
         if path.is_root() {
-            return Ok((self.volume.root.clone(), RelPath::root()));
+            return Ok((self.root.clone(), RelPath::root()));
         }
         let slot = self.slot(path)?;
         let (spelling, inode) = slot.child.ok_or_else(|| BackendError::NotFound {

@@ -16,7 +16,6 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use rustix::buffer::spare_capacity;
 use rustix::fs::{self, OFlags, SeekFrom, Statx, Timespec, Timestamps};
 use rustix::io::{self, Errno, ReadWriteFlags};
-use rustix::pipe::{SpliceFlags, splice};
 use smb_types::{FileAttributes, FileTime};
 
 use super::node::{Node, kind_of};
@@ -272,19 +271,6 @@ impl BackendFile for PosixFile {
             tells.store(false, Relaxed);
         }
         read
-    }
-
-    fn lend(&self, mut offset: u64, length: usize, pipe: BorrowedFd<'_>) -> usize {
-        // splice cannot be told not to wait. Files are read ahead in order, so the last byte stands
-        // for all.
-        let last = offset.saturating_add(length as u64).saturating_sub(1);
-        if self.read_at_hand(last, 1, &mut Vec::new()) != AtHand::Whole(1) {
-            return 0;
-        }
-        let flags = SpliceFlags::NONBLOCK;
-        let lend = |fd| splice(fd, Some(&mut offset), pipe, None, length, flags).ok();
-        // The read that follows meets the same error, and reports it.
-        self.for_reading().ok().and_then(lend).unwrap_or(0)
     }
 
     fn write_at(&self, offset: u64, data: &[u8], stability: Stability) -> Result<()> {

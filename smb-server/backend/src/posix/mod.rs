@@ -326,6 +326,11 @@ impl Backend for Attempt<'_> {
         })
     }
 
+    fn key_at(&self, path: &RelPath) -> Result<FileKey> {
+        let (node, _) = self.node(path)?;
+        Ok(node.key_of(&node.statx()?))
+    }
+
     fn look_again(&self, path: &RelPath, file: &dyn BackendFile) -> Result<Option<Metadata>> {
         let known = file.as_any().downcast_ref::<PosixFile>();
         match known.and_then(|known| self.seen_again(path, known)) {

@@ -25,9 +25,9 @@ impl PosixBackend {
         replace: bool,
         stability: Stability,
     ) -> Result<()> {
-        let from = &self.spelled(from)?;
+        let (node, from) = &self.node(from)?;
         let (old_parent, old_name) = self.parent_of(from)?;
-        let stat = self.node(from)?.0.statx()?;
+        let stat = node.statx()?;
         let (new_parent, new_name, taken) = self.target(to)?;
         let replaced = self.annex_of(&new_parent, taken.as_ref());
         let mut unspelled = None;
@@ -89,6 +89,16 @@ impl PosixBackend {
                 )?;
                 self.retire(replaced);
                 unspelled = Some(spelled).filter(|s| *s != new_name);
+            }
+            None if replace
+                && !self.shared.capabilities.rename_without_replacing
+                && kind_of(&stat) == FileKind::File =>
+            {
+                let old_name = on_disk(&old_parent, &old_name);
+                pair(
+                    fs::renameat(&old_parent, &*old_name, &new_parent, new_name.as_str()),
+                    to,
+                )?;
             }
             None => self.rename_to_free((&old_parent, &old_name), (&new_parent, &new_name), to)?,
         }

@@ -117,6 +117,10 @@ impl Backend for PosixBackend {
         self.again(&[path], |now| now.lookup(path))
     }
 
+    fn key_at(&self, path: &RelPath) -> Result<FileKey> {
+        self.again(&[path], |now| now.key_at(path))
+    }
+
     fn look_again(&self, path: &RelPath, file: &dyn BackendFile) -> Result<Option<Metadata>> {
         self.again(&[path], |now| now.look_again(path, file))
     }

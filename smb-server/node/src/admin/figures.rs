@@ -112,6 +112,20 @@ fn look_at_records(admin: &Admin) {
     set("holdfast_nodes_fence_failed", unfenced as u64);
     set("holdfast_breaks_under_way", breaks as u64);
     set("holdfast_opens", opens as u64);
+    let (files, deletions, delegations) = admin.store.with_state(|state| {
+        (
+            state.file_count(),
+            state.pending_deletes().count(),
+            state.delegation_count(),
+        )
+    });
+    set("holdfast_files", files as u64);
+    set("holdfast_pending_deletes", deletions as u64);
+    set("holdfast_delegations", delegations as u64);
+    set(
+        "holdfast_unresponsive_holders",
+        admin.store.unresponsive_holders().len() as u64,
+    );
     set("holdfast_handles_away", away as u64);
     set("holdfast_sessions", sessions as u64);
 }

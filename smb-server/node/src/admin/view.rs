@@ -137,6 +137,13 @@ fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
     attention.extend(waiting_nodes(admin, &own, quorum));
     attention.extend(admin.store.with_state(super::fence::attention));
     attention.extend(other_name(admin));
+    attention.extend(
+        admin
+            .store
+            .unresponsive_holders()
+            .into_iter()
+            .map(unresponsive_holder),
+    );
     attention.extend(super::public_addresses::without_node(admin));
     attention.extend(super::snapshots::failing(admin));
     let problem = problem(&own, quorum);
@@ -212,6 +219,12 @@ fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
 
 /// Days of a certificate below which an operator should look.
 const CERTIFICATE_DAYS_LOW: i64 = 30;
+fn unresponsive_holder(node: persistence_model::NodeId) -> String {
+    format!(
+        "node {node} does not release a delegation, so clients of this node cannot open some files: check its log messages and the network between the nodes, or restart it"
+    )
+}
+
 /// Room below which an operator should look.
 const DISK_BYTES_LOW: u64 = 512 << 20;
 

@@ -198,6 +198,14 @@ pub(crate) fn is_still_there(server: &Server, open: &Open) -> bool {
     record.is_some_and(|record| matches!(find_recorded(&open.tree.share, &record), Ok(Some(_))))
 }
 
+/// Tells whether the rename that a record announces has happened.
+///
+/// # Errors
+/// FILE_NOT_AVAILABLE when the file system does not say.
+pub(crate) fn is_renamed(share: &Share, record: &persistence_model::Open) -> Result<bool, Refusal> {
+    Ok(find_recorded(share, record)?.is_some_and(|(_, renamed)| renamed))
+}
+
 const NOT_VISIBLE: Refusal = Refusal::new(
     NtStatus::FILE_NOT_AVAILABLE,
     "the file of the open is not visible at this node now",

@@ -86,7 +86,8 @@ pub(super) async fn open_when_free(
     }
 }
 
-/// Who may delete a file may delete its streams: every open of one must share that.
+/// Who may delete a file may delete its streams: every open of one must share that. From format
+/// level 6 on the records check this.
 // MS-FSA 2.1.5.1.2.2
 pub(super) fn check_streams_share_delete(
     ctx: &RequestContext,

@@ -5,11 +5,15 @@
 //! than it looked at begins anew. What changes the file system is reserved before and confirmed
 //! after; a node that dies in between leaves a reservation which the replay takes up.
 
+mod abandoned;
 mod completion;
+mod new_stream;
+
+use std::sync::Arc;
 
 use persistence_model::{
-    Command, FileKey, LeaseId, OpenId, OpenRequest, OpenState, Outcome, RequestedDurability,
-    RequestedOplock,
+    Command, FileKey, LeaseId, NameClaim, OpenId, OpenRequest, OpenState, Outcome,
+    RequestedDurability, RequestedOplock, State,
 };
 use smb_backend::{BackendError, FileKind};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
@@ -51,6 +55,8 @@ struct Wanted {
     file: Option<FileKey>,
     /// Its path as it is spelled on disk; the client's if it does not exist.
     path: Option<String>,
+    /// Its name in its directory.
+    claim: Option<NameClaim>,
     is_directory: bool,
     granted: AccessMask,
     /// The most that the client could have had.
@@ -112,6 +118,8 @@ pub(super) async fn open(
         ctx,
         params,
         is_known,
+        has_checked_creator: false,
+        reserving: None,
     };
     for _ in 0..ATTEMPTS_MAX {
         match attempt.run().await? {
@@ -170,6 +178,10 @@ struct OpenAttempt<'a> {
     params: &'a CreateParams,
     /// The records have this CREATE already: what it finds may be its own work.
     is_known: bool,
+    /// It has waited for the creator of an unfinished file.
+    has_checked_creator: bool,
+    /// Held from its first reservation on.
+    reserving: Option<Arc<()>>,
 }
 
 impl OpenAttempt<'_> {
@@ -182,6 +194,11 @@ impl OpenAttempt<'_> {
         };
         if let Some(target) = target.as_ref().filter(|_| !self.is_known) {
             target.check_reparse_points(found.as_ref())?;
+            if let Some(found) = &found
+                && self.wait_for_creator(target, found).await?
+            {
+                return Ok(AttemptEnd::Again);
+            }
         }
         let plan = match plan::decide(params, found.as_ref(), self.is_known) {
             Ok(plan) => plan,
@@ -290,7 +307,7 @@ impl OpenAttempt<'_> {
             path: wanted.path.unwrap_or_else(|| {
                 record_path(&params.target.path, params.target.stream.as_deref())
             }),
-            claim: None,
+            claim: wanted.claim,
             is_directory: wanted.is_directory,
             desired_access: params.desired_access,
             granted_access: wanted.granted,
@@ -311,6 +328,7 @@ impl OpenAttempt<'_> {
     }
 
     async fn reserve(&mut self, request: &OpenRequest) -> Result<Outcome, Refusal> {
+        self.reserving = Some(Arc::clone(&self.ctx.session()?.reserving));
         let command = || Command::ReserveOpen(Box::new(request.clone()));
         propose_and_wait(self.ctx, command, None).await
     }
@@ -345,12 +363,14 @@ impl OpenAttempt<'_> {
         };
         let share = &target.tree.share;
         let key = share.file_key(found.metadata.key);
-        if handle.stream.is_none() && handle.granted.contains(AccessMask::DELETE) {
+        let holds_names = self.ctx.server.store.with_state(State::holds_names);
+        if !holds_names && handle.stream.is_none() && handle.granted.contains(AccessMask::DELETE) {
             check_streams_share_delete(self.ctx, key)?;
         }
         let request = self.request(Wanted {
             file: Some(key),
             path: Some(record_path(&found.path, handle.stream.as_deref())),
+            claim: target.claim_of(found).filter(|_| holds_names),
             is_directory: found.metadata.is_directory(),
             granted: handle.granted,
             maximal: handle.maximal,
@@ -366,7 +386,13 @@ impl OpenAttempt<'_> {
         };
         match outcome {
             Outcome::Opened(grant) => {
-                let Some(metadata) = target.look_again(found, &handle)? else {
+                let metadata = match target.look_again(found, &handle)? {
+                    None if self.was_renamed(grant.open, &request) => {
+                        Some(target.metadata(&handle)?)
+                    }
+                    seen => seen,
+                };
+                let Some(metadata) = metadata else {
                     backend_handle::close(&self.ctx.server, grant.open).await;
                     return Ok(AttemptEnd::Again);
                 };
@@ -391,7 +417,7 @@ impl OpenAttempt<'_> {
                 Ok(AttemptEnd::NoReplay)
             }
             Outcome::Reserved { open, .. } if overwrites => {
-                let change = self.overwrite(target, found, handle);
+                let change = self.overwrite(target, open, found, handle);
                 self.complete(target, open, change).await
             }
             other => {
@@ -421,16 +447,17 @@ impl OpenAttempt<'_> {
         let is_directory = kind == FileKind::Directory;
         let request = self.request(Wanted {
             is_directory,
+            claim: target.claim(),
             granted: may.granted(),
             maximal: may.maximal(),
             ..Wanted::default()
         })?;
-        let request = OpenRequest {
-            claim: target.claim(),
-            ..request
-        };
         match self.reserve(&request).await? {
             Outcome::Reserved { open, resumed } => {
+                if let Err(refusal) = self.check_new_stream(target, &request).await {
+                    return self.complete(target, open, Err(refusal.into())).await;
+                }
+                self.check_reserved(open)?;
                 let change = match target.make(&may) {
                     Ok(handle) => Ok(self.created(target, handle, is_directory)),
                     // The first try of this CREATE has come as far as the file system.
@@ -469,9 +496,13 @@ impl OpenAttempt<'_> {
     fn overwrite(
         &self,
         target: &TargetFile<'_>,
+        reservation: OpenId,
         found: &Found,
         handle: BackendHandle,
     ) -> Result<FileChange, Failure> {
+        let file = target.tree.share.file_key(found.metadata.key);
+        let _guard = self.ctx.server.store.begin_io(file, reservation);
+        self.check_reserved(reservation).map_err(Failure::kept)?;
         if target.look_again(found, &handle)?.is_none() {
             return Ok(FileChange::NameChanged);
         }
@@ -498,6 +529,7 @@ impl OpenAttempt<'_> {
         let Some(record) = store.with_state(|state| state.open(reservation).cloned()) else {
             return Ok(FileChange::NameChanged);
         };
+        self.check_reserved(reservation).map_err(Failure::kept)?;
         // A file system that fails now may work at the next replay.
         let Some(found) = target.find().map_err(Failure::kept)? else {
             let handle = target.make(&target.may_create(self.params.kind())?)?;
@@ -511,7 +543,7 @@ impl OpenAttempt<'_> {
         };
         match record.file {
             Some(key) if key == target.tree.share.file_key(found.metadata.key) => {
-                self.overwrite(target, &found, handle)
+                self.overwrite(target, reservation, &found, handle)
             }
             Some(_) => Ok(FileChange::NameChanged),
             None => Ok(FileChange::Made {

@@ -137,6 +137,32 @@ impl<'a> TargetFile<'a> {
         self.tree.share.claim(&self.at)
     }
 
+    /// The name of a file that was found, also by its short name.
+    pub(super) fn claim_of(&self, found: &Found) -> Option<NameClaim> {
+        let directory = self.tree.share.file_key(self.at.directory()?);
+        Some(NameClaim::new(directory, found.path.file_name()?))
+    }
+
+    /// The key that the named stream will have; None: no stream is named, or its file is missing.
+    pub(super) fn key_of_new_stream(&self) -> Option<persistence_model::FileKey> {
+        let stream = self.stream()?;
+        let file = blocking(|| self.asker.names().key_at(self.at.path())).ok()?;
+        Some(self.tree.share.file_key(file.with_stream(stream)))
+    }
+
+    /// Removes an empty file or directory that its creator has not finished.
+    pub(super) fn remove_abandoned(
+        &self,
+        may: &MayCreate,
+        key: smb_backend::FileKey,
+    ) -> Result<(), BackendError> {
+        blocking(|| {
+            self.asker
+                .names()
+                .remove_abandoned(may, key, self.stability())
+        })
+    }
+
     /// Tells whether a file that was opened to look at it can be the client's: nothing is read or
     /// written through such an open.
     pub(super) fn needs_no_data(&self, found: &Found, overwrites: bool) -> bool {
@@ -300,7 +326,10 @@ impl<'a> TargetFile<'a> {
         if entry.metadata.key != found.base {
             return Ok(None);
         }
-        let metadata = blocking(|| handle.file.metadata())?;
+        let metadata = match blocking(|| handle.file.metadata()) {
+            Err(BackendError::NotFound { .. }) => return Ok(None),
+            metadata => metadata?,
+        };
         Ok(Some(Metadata {
             attributes: found.metadata.attributes,
             ..metadata

@@ -65,7 +65,7 @@ pub(super) async fn set(
     check_privilege(ctx, new.tag)?;
     if open.is_directory {
         let asker = ctx.asker()?;
-        let at = asker.reach(&io::current_path(&ctx.server, open))?;
+        let at = asker.reach(&io::own_path(&ctx.server, open)?)?;
         if at.path().is_root() || !blocking(|| asker.names().is_dir_empty(&at))? {
             return Err(Refusal::new(
                 NtStatus::DIRECTORY_NOT_EMPTY,

@@ -36,7 +36,7 @@ pub(super) fn query(
     let mut owner = metadata.clone();
     if open.stream.is_some() {
         let asker = ctx.asker()?;
-        let at = asker.reach(&io::current_path(&ctx.server, open))?;
+        let at = asker.reach(&io::own_path(&ctx.server, open)?)?;
         owner = blocking(|| asker.names().lookup(&at))?.metadata;
     }
     if !owner.is_directory() {

@@ -104,6 +104,7 @@ fn check_deletable(
     open: &Open,
     ignore_readonly: bool,
 ) -> Result<(), Refusal> {
+    io::check_own_path(&ctx.server, open)?;
     let path = io::current_path(&ctx.server, open);
     let file = open.file_with(AccessMask::DELETE)?;
     let metadata = blocking(|| file.metadata())?;

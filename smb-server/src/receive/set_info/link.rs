@@ -12,14 +12,13 @@ use smb_types::{FileAttributes, NtStatus};
 
 use super::new_name::{self, NewName};
 use crate::{
-    access::{Asker, Reached},
+    access::Asker,
     blocking::blocking,
     deletion::backend_key,
     error::Refusal,
     notify,
-    receive::{RequestContext, io, parent_lease, wait::propose_and_wait},
+    receive::{RequestContext, io, parent_lease},
     state::Open,
-    store::StoreExt as _,
 };
 
 /// Links the open's file.
@@ -46,18 +45,9 @@ pub(super) async fn set(
         ));
     }
     let asker = ctx.asker()?;
-    let from = io::current_path(&ctx.server, open);
     // A name that another request is about to give is looked at when that is over.
-    claim(ctx, open, &asker.reach(&target.path)?).await?;
-    let linked = link(
-        ctx,
-        open,
-        &asker,
-        &from,
-        &target.path,
-        info.replace_if_exists,
-    )
-    .await;
+    new_name::claim(ctx, open, &asker.reach(&target.path)?).await?;
+    let linked = link(ctx, open, &asker, &target.path, info.replace_if_exists).await;
     let by = ctx.server.store.incarnation();
     let given_back = ctx
         .server
@@ -89,39 +79,24 @@ pub(super) async fn set(
     Ok(())
 }
 
-/// No other request gives this name until it is given back.
-async fn claim(ctx: &mut RequestContext, open: &Arc<Open>, at: &Reached) -> Result<(), Refusal> {
-    let (id, by, claim) = (
-        open.open_id,
-        ctx.server.store.incarnation(),
-        open.tree.share.claim(at),
-    );
-    let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
-    let outcome = propose_and_wait(
-        ctx,
-        || Command::ClaimName {
-            open: id,
-            claim,
-            by,
-        },
-        ended,
-    )
-    .await?;
-    io::done(&outcome)
-}
-
 /// Makes the link. None: the file has that name already.
 async fn link(
     ctx: &mut RequestContext,
     open: &Arc<Open>,
     asker: &Asker,
-    from: &RelPath,
     to: &RelPath,
     replace: bool,
 ) -> Result<Option<NewName>, Refusal> {
     let new_name = new_name::find_new_name(asker, to)?;
     let occupant = new_name.replaced(backend_key(open.file), replace);
-    let may = asker.may_link(from, &new_name.at, occupant)?;
+    let from = io::current_path(&ctx.server, open);
+    if from.is_set_aside() {
+        return Err(Refusal::new(
+            NtStatus::ACCESS_DENIED,
+            "the file has been deleted",
+        ));
+    }
+    let may = asker.may_link(&from, &new_name.at, occupant)?;
     if let Some(occupant) = &new_name.occupant {
         if occupant.key == backend_key(open.file) && replace {
             return Ok(None);
@@ -133,13 +108,9 @@ async fn link(
             ));
         }
         let key = open.tree.share.file_key(occupant.key);
-        let is_open = ctx
-            .server
-            .store
-            .with_state(|state| state.file(&key).is_some());
         if occupant.is_directory()
-            || is_open
             || occupant.attributes.contains(FileAttributes::READONLY)
+            || new_name::is_open(ctx, open, key).await?
         {
             return Err(Refusal::new(
                 NtStatus::ACCESS_DENIED,
@@ -149,6 +120,7 @@ async fn link(
     }
     let guard = io::check_conflicts(ctx, open, IoKind::Link, None).await?;
     io::check_still_owned(ctx, open)?;
+    io::check_path(open, &from, open.file)?;
     blocking(|| asker.names().link(&may, open.stability()))?;
     drop(guard);
     Ok(Some(new_name))

@@ -4,6 +4,7 @@ mod basic;
 pub(crate) mod disposition;
 mod ea;
 mod link;
+mod name_change;
 mod new_name;
 mod rename;
 mod security;
@@ -71,11 +72,11 @@ async fn set_file(
 ) -> Result<(), Refusal> {
     match class {
         FileClass::Basic => basic::set(ctx, open, buffer).await,
-        FileClass::Rename | FileClass::RenameEx => rename::set(ctx, open, class, buffer).await,
-        FileClass::Link => link::set(ctx, open, buffer).await,
-        FileClass::Disposition | FileClass::DispositionEx => {
-            disposition::set(ctx, open, class, buffer).await
-        }
+        FileClass::Rename
+        | FileClass::RenameEx
+        | FileClass::Link
+        | FileClass::Disposition
+        | FileClass::DispositionEx => change_name(ctx, open, class, buffer).await,
         FileClass::EndOfFile => size::set_end_of_file(ctx, open, buffer).await,
         FileClass::Allocation => size::set_allocation(ctx, open, buffer).await,
         FileClass::ValidDataLength => size::set_valid_data_length(open, buffer),
@@ -115,6 +116,24 @@ async fn set_file(
             "not a class to set on a file",
         )),
     }
+}
+
+async fn change_name(
+    ctx: &mut RequestContext,
+    open: &Arc<Open>,
+    class: FileClass,
+    buffer: &[u8],
+) -> Result<(), Refusal> {
+    let _turn = name_change::begin(ctx, open).await?;
+    let changed = match class {
+        FileClass::Rename | FileClass::RenameEx => rename::set(ctx, open, class, buffer).await,
+        FileClass::Link => link::set(ctx, open, buffer).await,
+        _ => disposition::set(ctx, open, class, buffer).await,
+    };
+    if let Err(refusal) = &changed {
+        name_change::failed(&ctx.server, open, refusal).await;
+    }
+    changed
 }
 
 // MS-FSA 2.1.5.15.9

@@ -1,6 +1,6 @@
 //! The new name in a rename or link: what it means, and what is there already.
 
-use persistence_model::{Command, FileKey, IoKind};
+use persistence_model::{Command, FileKey, IoKind, State};
 use smb_backend::{BackendError, Metadata, RelPath};
 use smb_types::NtStatus;
 
@@ -32,6 +32,7 @@ impl NewName {
         match &self.occupant {
             Some(occupant) if occupant.key == itself && replace => Occupant::Itself,
             Some(occupant) if occupant.key != itself && replace => Occupant::Other,
+            None if replace => Occupant::Missing,
             Some(_) | None => Occupant::None,
         }
     }
@@ -76,7 +77,8 @@ pub(super) fn find_new_name(asker: &Asker, path: &RelPath) -> Result<NewName, Re
 /// As [`look`].
 pub(super) fn is_as_seen(asker: &Asker, seen: &NewName) -> Result<bool, Refusal> {
     let key = |occupant: &Option<Metadata>| occupant.as_ref().map(|occupant| occupant.key);
-    Ok(key(&find_new_name(asker, seen.at.path())?.occupant) == key(&seen.occupant))
+    let now = find_new_name(asker, seen.at.path())?;
+    Ok(now.at.directory() == seen.at.directory() && key(&now.occupant) == key(&seen.occupant))
 }
 
 /// Refuses when another open of the directory does not share what giving or taking a name there
@@ -113,7 +115,8 @@ pub(super) async fn check_directory_sharing(
                 (lease.state.contains(LeaseState::HANDLE) && !other.is_detached()).then_some(file)
             };
             state
-                .opens_of_path(share, &parent)
+                .opens_at(share, &parent)
+                .into_iter()
                 .filter(counts)
                 .map(kept_in_case)
                 .collect()
@@ -140,4 +143,52 @@ pub(super) async fn check_directory_sharing(
         NtStatus::SHARING_VIOLATION,
         "an open of the directory does not share this",
     ))
+}
+
+/// Holds a name until the open gives it back: no other request gives it, or opens a file by it.
+///
+/// # Errors
+/// As [`propose_and_wait`].
+pub(super) async fn claim(
+    ctx: &mut RequestContext,
+    open: &Open,
+    at: &Reached,
+) -> Result<(), Refusal> {
+    let (by, claim) = (ctx.server.store.incarnation(), open.tree.share.claim(at));
+    let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
+    let command = || Command::ClaimName {
+        open: open.open_id,
+        claim,
+        by,
+    };
+    io::done(&propose_and_wait(ctx, command, ended).await?)
+}
+
+/// Tells whether a file or one of its streams is open at any node. With the name held, no open by
+/// that name comes later.
+///
+/// # Errors
+/// As [`propose_and_wait`].
+pub(super) async fn is_open(
+    ctx: &mut RequestContext,
+    open: &Open,
+    file: FileKey,
+) -> Result<bool, Refusal> {
+    let node = ctx.server.store.node();
+    let is_unknown =
+        |state: &State| !state.has_record_of(file) && state.may_be_open_elsewhere(file, node);
+    if ctx.server.store.with_state(is_unknown) {
+        // The node that holds the file's delegation records its opens first.
+        let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
+        let ask = || Command::BreakForIo {
+            file,
+            by_open: None,
+            kind: IoKind::Delete,
+        };
+        io::done(&propose_and_wait(ctx, ask, ended).await?)?;
+    }
+    Ok(ctx
+        .server
+        .store
+        .with_state(|state| state.has_record_of(file)))
 }

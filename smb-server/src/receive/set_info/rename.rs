@@ -78,42 +78,7 @@ pub(super) async fn set(
         return Err(Refusal::invalid("a directory cannot move into itself"));
     }
     for _ in 0..ATTEMPTS_MAX {
-        let new_name = new_name::find_new_name(&asker, &target.path)?;
-        let occupant = new_name.replaced(backend_key(open.file), info.replaces());
-        let may = asker.may_rename(
-            open.granted_access,
-            &from,
-            &new_name.at,
-            open.is_directory,
-            occupant,
-        )?;
-        let mut replaced = check_occupant(open, &new_name, info.flags)?;
-        new_name::check_directory_sharing(ctx, open, &target.path).await?;
-        // MS-FSCC 2.4.43
-        if let Some(occupant) = replaced
-            && info.flags.contains(RenameFlags::POSIX_SEMANTICS)
-            && set_aside::make_way(ctx, open, &new_name, occupant).await?
-        {
-            replaced = None;
-        }
-        announce(ctx, open, &new_name, info.replaces(), replaced).await?;
-        let as_seen =
-            io::check_still_owned(ctx, open).and_then(|()| new_name::is_as_seen(&asker, &new_name));
-        let result = match as_seen {
-            Ok(true) => blocking(|| asker.names().rename(&may, open.stability()))
-                .map(|()| true)
-                .map_err(Refusal::from),
-            other => other,
-        };
-        conclude(ctx, open, matches!(result, Ok(true))).await?;
-        // False: another request was faster than the announcement, and what has the name now was
-        // not asked for.
-        if result? {
-            if !open.is_directory {
-                let file = open.file_with(AccessMask::DELETE)?;
-                blocking(|| mark_for_backup(&ctx.server, open, file));
-            }
-            renamed(ctx, open, &from, &target.path);
+        if try_rename(ctx, open, &asker, &target.path, &info).await? {
             return Ok(());
         }
     }
@@ -121,6 +86,55 @@ pub(super) async fn set(
         NtStatus::FILE_NOT_AVAILABLE,
         "what has the new name keeps changing",
     ))
+}
+
+/// False: another request changed one of the two names before the announcement.
+async fn try_rename(
+    ctx: &mut RequestContext,
+    open: &Arc<Open>,
+    asker: &Asker,
+    to: &RelPath,
+    info: &FileRenameInformation,
+) -> Result<bool, Refusal> {
+    let from = io::current_path(&ctx.server, open);
+    let new_name = new_name::find_new_name(asker, to)?;
+    let occupant = new_name.replaced(backend_key(open.file), info.replaces());
+    let may = asker.may_rename(
+        open.granted_access,
+        &from,
+        &new_name.at,
+        open.is_directory,
+        occupant,
+    )?;
+    let mut replaced = check_occupant(open, &new_name, info.flags)?;
+    new_name::check_directory_sharing(ctx, open, to).await?;
+    // MS-FSCC 2.4.43
+    if let Some(occupant) = replaced
+        && info.flags.contains(RenameFlags::POSIX_SEMANTICS)
+        && set_aside::make_way(ctx, open, &new_name, occupant).await?
+    {
+        replaced = None;
+    }
+    announce(ctx, open, &new_name, info.replaces(), replaced).await?;
+    let rename = || {
+        io::check_still_owned(ctx, open)?;
+        if !new_name::is_as_seen(asker, &new_name)? || io::own_path(&ctx.server, open)? != from {
+            return Ok(false);
+        }
+        blocking(|| asker.names().rename(&may, open.stability()))?;
+        Ok::<_, Refusal>(true)
+    };
+    let result = rename();
+    conclude(ctx, open, matches!(result, Ok(true))).await?;
+    if !result? {
+        return Ok(false);
+    }
+    if !open.is_directory {
+        let file = open.file_with(AccessMask::DELETE)?;
+        blocking(|| mark_for_backup(&ctx.server, open, file));
+    }
+    renamed(ctx, open, &from, to);
+    Ok(true)
 }
 
 /// What is at the new name must be replaceable; tells its key.

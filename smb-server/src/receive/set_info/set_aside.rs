@@ -13,12 +13,21 @@ use smb_backend::RelPath;
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::{AccessMask, CreateOptions, FileAttributes, NtStatus, ShareAccess};
 
-use super::{disposition::mark, new_name::NewName, rename::opens_moved};
+use super::{
+    disposition::mark,
+    new_name::{self, NewName},
+    rename::opens_moved,
+};
 use crate::{
     blocking::blocking,
     error::Refusal,
     notify,
-    receive::{RequestContext, create, io, parent_lease, wait::propose_and_wait},
+    receive::{
+        RequestContext,
+        create::{self, target::Target},
+        io, parent_lease,
+        wait::propose_and_wait,
+    },
     state::Open,
     store::StoreExt as _,
 };
@@ -87,10 +96,16 @@ pub(super) async fn make_way(
     new_name: &NewName,
     occupant: FileKey,
 ) -> Result<bool, Refusal> {
-    let is_open = |state: &State| state.level() >= LEVEL && state.file(&occupant).is_some();
-    if !ctx.server.store.with_state(is_open) {
+    let (node, store) = (ctx.server.store.node(), &ctx.server.store);
+    let may_be_open = |state: &State| {
+        state.level() >= LEVEL
+            && (state.has_record_of(occupant) || state.may_be_open_elsewhere(occupant, node))
+    };
+    if !store.with_state(may_be_open) {
         return Ok(false);
     }
+    // An open that came between this one and the rename would have a file without a name.
+    new_name::claim(ctx, open, &new_name.at).await?;
     let path = new_name.at.path().clone();
     let request = opening(ctx, open, &path, occupant)?;
     let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
@@ -192,7 +207,6 @@ async fn set_aside(
 ) -> Result<bool, Refusal> {
     let aside = RelPath::set_aside(leaving.open.0);
     let asker = ctx.asker()?;
-    let may = asker.may_set_aside(leaving.granted, &leaving.path, &aside, leaving.keeps_name)?;
     let by = ctx.server.store.incarnation();
     let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
     let announcement = || Command::RenameIntent {
@@ -204,10 +218,21 @@ async fn set_aside(
         by,
     };
     match propose_and_wait(ctx, announcement, ended).await? {
-        Outcome::Refused(NtStatus::DELETE_PENDING) => return Ok(false),
+        // ACCESS_DENIED: it is open through a share that does not contain the new place.
+        Outcome::Refused(NtStatus::DELETE_PENDING | NtStatus::ACCESS_DENIED) => return Ok(false),
         outcome => io::done(&outcome)?,
     }
+    // The file may have been renamed while the announcement waited, by a client or outside SMB.
+    let recorded = ctx
+        .server
+        .store
+        .with_state(|state| Target::of_record(&state.open(leaving.open)?.path));
+    let from = recorded
+        .filter(|_| !leaving.keeps_name)
+        .map_or_else(|| leaving.path.clone(), |target| target.path);
     let moved = io::check_still_owned(ctx, open).and_then(|()| {
+        let may = asker.may_set_aside(leaving.granted, &from, &aside, leaving.keeps_name)?;
+        io::check_path(open, &from, leaving.file)?;
         Ok(blocking(|| {
             asker.names().set_aside(&may, open.stability())
         })?)

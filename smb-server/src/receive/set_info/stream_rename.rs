@@ -42,7 +42,7 @@ pub(super) async fn rename(
         ));
     };
     let asker = ctx.asker()?;
-    let path = io::current_path(&ctx.server, open);
+    let path = io::own_path(&ctx.server, open)?;
     let at = asker.reach(&path)?;
     let may = asker.may_rename_stream(open.granted_access, &at, &from, &to, info.replaces())?;
     let occupied = blocking(|| asker.names().streams(&at))?
@@ -77,6 +77,7 @@ pub(super) async fn rename(
     };
     io::done(&propose_and_wait(ctx, intent, ended).await?)?;
     let result = blocking(|| -> Result<(), Refusal> {
+        io::check_path(open, &path, open.file)?;
         asker.names().rename_stream(&may)?;
         io::flush_if_write_through(open, open.file_with(AccessMask::DELETE)?)
     });

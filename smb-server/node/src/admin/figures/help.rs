@@ -63,6 +63,22 @@ pub(super) const HELP: &[(&str, &str)] = &[
         "1 while the node may answer clients",
     ),
     ("holdfast_opens", "Open records of the cluster"),
+    (
+        "holdfast_files",
+        "Files and streams that are open in the cluster",
+    ),
+    (
+        "holdfast_pending_deletes",
+        "Names that are still to be removed from storage",
+    ),
+    (
+        "holdfast_delegations",
+        "Delegation records, with and without a holder",
+    ),
+    (
+        "holdfast_unresponsive_holders",
+        "Nodes that do not release a delegation for which clients of this node wait",
+    ),
     ("holdfast_sessions", "Session records of the cluster"),
     (
         "holdfast_applied_index",

@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
-use persistence_model::{Command, Grant, LeaseId, OpenId, Outcome};
+use persistence_model::{Command, Grant, LeaseId, Open, OpenId, OpenRequest, Outcome};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::{CreateDisposition, NtStatus};
 
@@ -97,6 +97,37 @@ impl OpenAttempt<'_> {
             return Ok(AttemptEnd::Again);
         }
         self.done(&grant, handle, &metadata).await
+    }
+
+    /// Makes sure that a reservation still protects a change of the file system.
+    pub(super) fn check_reserved(&self, reservation: OpenId) -> Result<(), Refusal> {
+        let store = &self.ctx.server.store;
+        let is_ours = |open: &Open| open.is_owned_by(store.incarnation());
+        if store.with_state(|state| state.open(reservation).is_some_and(is_ours))
+            && store.lease_valid()
+        {
+            return Ok(());
+        }
+        Err(Refusal::new(
+            NtStatus::FILE_NOT_AVAILABLE,
+            "the session or the node's lease has ended",
+        ))
+    }
+
+    /// Tells whether a client's rename has taken a granted open along, or is about to. Such an open
+    /// came first; giving it back would delete the renamed file if it deletes on close.
+    pub(super) fn was_renamed(&self, id: OpenId, request: &OpenRequest) -> bool {
+        self.ctx.server.store.with_state(|state| {
+            let is_renaming =
+                |other: &&Open| other.file == request.file && other.pending_path.is_some();
+            state
+                .open(id)
+                .is_some_and(|open| *open.path != request.path)
+                || state
+                    .opens_at(request.share, &request.path)
+                    .iter()
+                    .any(is_renaming)
+        })
     }
 
     /// Gives the client its open.
@@ -264,8 +295,8 @@ impl OpenAttempt<'_> {
         let Some(parent) = parent else { return false };
         let parent = parent.to_smb();
         self.ctx.server.store.with_state(|state| {
-            let mut opens = state.opens_of_path(target.tree.share.share_id, &parent);
-            opens.any(|open| state.is_marked(open))
+            let opens = state.opens_at(target.tree.share.share_id, &parent);
+            opens.into_iter().any(|open| state.is_marked(open))
         })
     }
 }

@@ -18,7 +18,7 @@ use crate::receive::{
     RequestContext,
     io::{self, Touch},
 };
-use crate::{error::Refusal, state::Open, store::StoreExt as _};
+use crate::{error::Refusal, state::Open};
 use token::{Token, version_of};
 pub(super) use write::write;
 
@@ -48,19 +48,13 @@ pub(super) async fn read(
         ));
     }
     open.require_any(AccessMask::READ_DATA)?;
-    // Any command about the file brings the open into the log, where other nodes find it.
-    if ctx
-        .server
-        .store
-        .with_state(|state| state.is_local(open.open_id))
-    {
-        let command = Command::BreakForIo {
-            file: open.file,
-            by_open: Some(open.open_id),
-            kind: IoKind::Read,
-        };
-        io::done(&ctx.server.propose(command).await?)?;
-    }
+    // Other nodes look for the open in the records. It is there after any command about its file.
+    let command = Command::BreakForIo {
+        file: open.file,
+        by_open: Some(open.open_id),
+        kind: IoKind::Read,
+    };
+    io::done(&ctx.server.propose(command).await?)?;
     let file = io::metadata(open)?;
     let (offset, length) = (
         input.file_offset,

@@ -1,5 +1,4 @@
-//! Long READs that are neither signed nor encrypted go out without a copy, where no other client
-//! can change the file meanwhile.
+//! Long READs that are neither signed nor encrypted: their data is that of the time of the READ.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
@@ -9,8 +8,8 @@ use chaos::cluster::{Cluster, ClusterOptions, PLAIN_SHARE};
 use smb_types::ShareAccess;
 
 const MIB: u32 = 1 << 20;
-/// Offsets and lengths: the shortest that is lent, more than a pipe holds, across pages, a short
-/// one between long ones, and beyond the end of the file.
+/// Offsets and lengths: across pages, a short one between long ones, and beyond the end of the
+/// file.
 const READS: [(u32, u32); 6] = [
     (0, 64 << 10),
     (MIB, 3 * MIB),
@@ -20,7 +19,7 @@ const READS: [(u32, u32); 6] = [
     (4 * MIB - 5, MIB),
 ];
 
-/// Lent pages wait in pipes, which a node makes when it first needs them.
+/// Pages that go out without a copy, and show later writes, would wait in pipes.
 fn pipes_of(pid: i32) -> usize {
     let open = std::fs::read_dir(format!("/proc/{pid}/fd")).unwrap();
     let kinds = open.filter_map(|entry| std::fs::metadata(entry.ok()?.path()).ok());
@@ -56,7 +55,7 @@ async fn read_all(cluster: &Cluster, content: &[u8], sign: bool, share_access: S
 }
 
 #[tokio::test]
-async fn pages_are_lent_only_unsigned_and_where_no_other_client_writes() {
+async fn long_reads_are_copied() {
     let options = ClusterOptions {
         nodes: 1,
         ..ClusterOptions::default()
@@ -73,13 +72,7 @@ async fn pages_are_lent_only_unsigned_and_where_no_other_client_writes() {
 
     read_all(&cluster, &content, true, ShareAccess::READ).await;
     read_all(&cluster, &content, false, others_write).await;
-    assert_eq!(pipes_of(pid), before);
-
     read_all(&cluster, &content, false, ShareAccess::READ).await;
-    // Not every file system tells what it has in memory; those that do not are copied from.
-    let (file, mut byte) = (std::fs::File::open(&path).unwrap(), [0]);
-    let parts = &mut [std::io::IoSliceMut::new(&mut byte)];
-    let tells = rustix::io::preadv2(file, parts, 0, rustix::io::ReadWriteFlags::NOWAIT).is_ok();
-    assert_eq!(pipes_of(pid) > before, tells);
+    assert_eq!(pipes_of(pid), before);
     cluster.stop().await.unwrap();
 }
