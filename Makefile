@@ -58,10 +58,12 @@ garbage: ## attack a node as strangers do, beside an honest client; prints memor
 soak: ## what a node at rest costs; then the same again and again for a quarter of an hour: whether a node grows with it
 	@$(OPTIMISED) && exec $$CARGO_TARGET_DIR/optimised/chaos soak --plot $$CARGO_TARGET_DIR/soak.svg $(ARGS)
 
-chaos: ## 4,000 simulated clusters, silent clients, a narrow link, file systems in trouble, then longer runs of faults on a real cluster
+chaos: ## 6,000 simulated clusters, the workload on real nodes, silent clients, a narrow link, file systems in trouble, then longer runs of faults on a real cluster
 	@chaos/scripts/setup.sh tests && $(OPTIMISED) && \
 	  $$CARGO_TARGET_DIR/optimised/chaos simulate --program store --seeds 2000 && \
 	  $$CARGO_TARGET_DIR/optimised/chaos simulate --program service --seeds 2000 && \
+	  $$CARGO_TARGET_DIR/optimised/chaos simulate --program workload --seeds 2000 && \
+	  $$CARGO_TARGET_DIR/optimised/chaos workload --kill --seeds 100 && \
 	  $$CARGO_TARGET_DIR/optimised/chaos clusterfs --on disk --on bindfs && \
 	  cargo build -p holdfast -p chaos && cargo test -p chaos --test all -- silence narrow_link --nocapture && \
 	  exec $$CARGO_TARGET_DIR/optimised/chaos storm $(ARGS)

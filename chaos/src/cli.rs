@@ -44,6 +44,8 @@ pub enum Command {
     Upgrade(UpgradeArgs),
     /// Makes random faults under several writers
     Storm(StormArgs),
+    /// Runs clients that create, rename, link, lock and delete, and compares with a single server
+    Workload(WorkloadCommand),
     /// Does the same again and again, and looks whether a node grows with it
     Soak(SoakArgs),
     /// Runs a cluster on file systems that each node has mounted for itself (GlusterFS), and the
@@ -55,6 +57,23 @@ pub enum Command {
     Simulate(SimulateArgs),
     /// Holds a short conversation with any server that grants persistent handles
     Probe(ProbeArgs),
+}
+
+/// `chaos workload`.
+#[derive(Clone, Debug, Args)]
+pub struct WorkloadCommand {
+    /// The cluster.
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+    /// The runs.
+    #[command(flatten)]
+    pub runs: crate::workload::real::WorkloadArgs,
+    /// Kill a node in every second run
+    #[arg(long)]
+    pub kill: bool,
+    /// Print JSON lines
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// The cluster to start.

@@ -16,6 +16,7 @@ pub mod switch;
 
 pub mod checker;
 pub mod simulation;
+pub mod workload;
 
 pub mod bench;
 pub mod clusterfs;

@@ -74,11 +74,27 @@ async fn run(command: Command) -> anyhow::Result<bool> {
         Command::Clusterfs(args) => run_clusterfs(args).await,
         Command::Machines(args) => run_machines(args).await,
         Command::Storm(args) => run_storm(args).await,
+        Command::Workload(args) => run_workload(args).await,
         Command::Upgrade(args) => run_upgrade(args).await,
         Command::Soak(args) => run_soak(args).await,
         Command::Probe(args) => run_probe(args).await,
         Command::Simulate(args) => tokio::task::spawn_blocking(move || run_simulate(&args)).await?,
     }
+}
+
+async fn run_workload(args: chaos::cli::WorkloadCommand) -> anyhow::Result<bool> {
+    let mut is_good = true;
+    let print = |report: &chaos::workload::real::Report| {
+        is_good &= report.broken.is_empty();
+        if args.json {
+            println!("{}", serde_json::json!(report));
+        } else {
+            println!("{report}");
+        }
+    };
+    chaos::workload::real::on_cluster(&args.cluster.options(3), &args.runs, args.kill, print)
+        .await?;
+    Ok(is_good)
 }
 
 async fn run_failover(args: FailoverArgs) -> anyhow::Result<bool> {

@@ -15,15 +15,17 @@ mod from_samba;
 mod garbage;
 mod hung_share;
 mod in_use;
-mod lent_reads;
+mod lease_at_two_nodes;
 mod linux;
 mod logons;
+mod long_reads;
 mod machines;
 mod manners;
 mod members;
 mod monitoring;
 mod names;
 mod narrow_link;
+mod nested_shares;
 mod notify;
 mod permissions;
 mod quotas;
@@ -34,6 +36,7 @@ mod silence;
 mod simulation;
 mod skip;
 mod witness;
+mod workload;
 
 /// A test that was run once more in other surroundings: a name that no test has would pass, too.
 fn assert_passed(surroundings: &str, output: &std::process::Output) {

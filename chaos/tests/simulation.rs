@@ -67,6 +67,68 @@ fn a_hundred_seeds_of_the_file_service_keep_every_promise() {
 }
 
 #[test]
+fn a_hundred_seeds_of_the_workload_answer_as_one_server() {
+    assert_good(&series(Program::Workload, None));
+}
+
+/// The commands that the SMB server does not propose for a request on a file.
+const NOT_OF_CLIENTS: &str = "ClusterInit NodeJoin NodeEnd NodeDrain NodeRemove NodeListen Expire \
+    DateNote Delegate BringOpens Flush Consented Address Snapshot Shadow Fence ShareAdd ShareChange \
+    ShareRemove ShareMove ShareReport ShareOptionSet UserAdd UserMap UserSetPassword UserEnable \
+    UserRemove UserUnlock GroupAdd GroupChange GroupRemove GroupMember TokenAdd TokenUse \
+    AdminTokenAdd AdminTokenRemove SessionClose OpenClose ClientBlock ClientUnblock ClusterSet \
+    DomainSet LogonFailed LogonSucceeded SetOpenClass";
+/// Commands that need a file system that hangs, or a client that loses its last channel at the
+/// moment of a break: the tests of `smb-server` cause them.
+const NOT_SIMULATED: &str = "ReclaimWaits BreakUndeliverable";
+
+#[test]
+fn simulated_clients_cause_every_command() {
+    let source = include_str!("../../persistence/model/src/command/mod.rs");
+    let variants = source
+        .lines()
+        .skip_while(|line| *line != "pub enum Command {");
+    let mut missing: Vec<&str> = variants
+        .take_while(|line| *line != "}")
+        .filter_map(|line| line.strip_prefix("    ")?.split([' ', '(']).next())
+        .filter(|name| name.starts_with(char::is_uppercase))
+        .filter(|name| {
+            ![NOT_OF_CLIENTS, NOT_SIMULATED]
+                .join(" ")
+                .split(' ')
+                .any(|other| other == *name)
+        })
+        .collect();
+    assert!(
+        missing.contains(&"RenameIntent"),
+        "the variants were not found"
+    );
+    for seed in 1..=40 {
+        let program = if seed % 4 == 0 {
+            Program::Service
+        } else {
+            Program::Workload
+        };
+        let report = make(Run {
+            program,
+            keep_trace: true,
+            ..run(3, seed)
+        });
+        let is_caused = |name: &str| {
+            report
+                .lines
+                .iter()
+                .any(|line| line.ends_with(&format!("first command {name}")))
+        };
+        missing.retain(|name| !is_caused(name));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no simulated client causes {missing:?}: add a request to chaos/src/workload");
+}
+
+#[test]
 fn planted_bugs_are_found() {
     for bug in Bug::ALL {
         let totals = series(Program::Service, Some(bug));
@@ -109,6 +171,7 @@ fn the_same_seed_gives_the_same_run() {
         (3, 11, Program::Service),
         (5, 12, Program::Store),
         (5, 13, Program::Service),
+        (3, 14, Program::Workload),
     ] {
         let run = Run {
             program,

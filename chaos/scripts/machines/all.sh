@@ -5,8 +5,9 @@ cd "$(dirname "$0")/../../.."
 # Optimised: emulated guests cannot carry the build of the tests.
 CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo build -p holdfast -p chaos
 chaos=$CARGO_TARGET_DIR/debug/chaos
-# The guests' kernel is fetched here: the lab has no network but its own.
+# The guests' kernel and Debian are fetched here: the lab has no network but its own.
 case "$*" in '' | *ceph-kernel* | *nfs*) . chaos/scripts/linux/guest.sh && guest_image >/dev/null ;; esac
+case "$*" in '' | *--package*) chaos/scripts/machines/debian.sh >/dev/null ;; esac
 (($# == 0)) || exec "$chaos" machines "$@"
 failed=0
 run() { echo "== $*" && "$chaos" machines "$@" || failed=1; }
@@ -14,9 +15,11 @@ run --on ceph-fuse
 run --on ceph-fuse --fault power-loss --runs 10
 run --on ceph-fuse --fault power-loss --runs 10 --lease-ms 1000
 run --on ceph-fuse --fault switch --runs 50
+run --on ceph-fuse --workload 12
 run --on ceph-fuse --fence none
 run --on glusterfs
 run --on ceph-kernel --fence ceph
 run --on ceph-kernel --fence none
 run --on nfs
+run --package "$(chaos/scripts/package.sh | sed -n 1p)"
 exit "$failed"

@@ -7,6 +7,7 @@
 mod bystander;
 mod lab;
 mod run;
+mod workload;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -67,12 +68,19 @@ pub struct MachinesArgs {
     /// The nodes' lease; default: 2000, and 10000 in emulated guests
     #[arg(long)]
     pub lease_ms: Option<u64>,
+    /// Machines with systemd install this Debian package, as docs/operations/cephfs.md describes;
+    /// they have one network
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["holdfast", "on", "lease_ms"])]
+    pub package: Option<PathBuf>,
     /// Only this fault (may be given several times)
     #[arg(long, value_enum)]
     pub fault: Vec<Fault>,
     /// How often each fault is made; it hits the machines in turn
     #[arg(long, default_value_t = 1)]
     pub runs: usize,
+    /// Run this many seeds of `chaos workload` instead; in every second one a machine loses power
+    #[arg(long, value_name = "SEEDS", conflicts_with_all = ["fault", "exec"])]
+    pub workload: Option<u64>,
     /// Run this shell command in the lab instead, with the lab's script in $LAB_SH
     #[arg(long, value_name = "COMMAND")]
     pub exec: Option<String>,
@@ -146,10 +154,17 @@ pub async fn machines(
     if let Some(command) = &args.exec {
         return lab.exec(command).await;
     }
+    if let Some(seeds) = args.workload {
+        return workload::run(&lab, seeds, args.json).await;
+    }
     let mut faults = args.fault.clone();
     if faults.is_empty() {
         faults = Fault::value_variants().to_vec();
-        faults.retain(|fault| *fault != Fault::CrashWithMount || !args.on.is_emulated());
+        faults.retain(|fault| match fault {
+            Fault::CrashWithMount => !args.on.is_emulated(),
+            Fault::StorageNetwork | Fault::RaftNetwork => args.package.is_none(),
+            _ => true,
+        });
     }
     let mut is_good = true;
     for fault in faults {

@@ -46,6 +46,8 @@ pub enum Program {
     Store,
     /// The file service: records of opens, SMB, clients
     Service,
+    /// The file service, with clients that rename, link, lock and delete
+    Workload,
 }
 
 impl Program {
@@ -55,7 +57,7 @@ impl Program {
     fn jump(self, drawn: Duration) -> Duration {
         match self {
             Self::Store => drawn,
-            Self::Service => drawn.min(Duration::from_millis(100)),
+            Self::Service | Self::Workload => drawn.min(Duration::from_millis(100)),
         }
     }
 
@@ -64,7 +66,7 @@ impl Program {
     fn small_message(self) -> usize {
         match self {
             Self::Store => 70,
-            Self::Service => 250,
+            Self::Service | Self::Workload => 250,
         }
     }
 }

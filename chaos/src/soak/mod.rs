@@ -15,6 +15,7 @@ mod load;
 pub mod pages;
 pub mod plot;
 pub mod rest;
+mod tables;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -170,6 +171,9 @@ pub async fn soak(
         watched(cluster, part, half).await?;
         let first = at_rest(cluster, None).await?;
         let (points, seconds) = watched(cluster, part, half).await?;
+        tables::wait_until_empty(cluster)
+            .await
+            .with_context(|| format!("after {name}"))?;
         let now = at_rest(cluster, Some(first)).await?;
         let curve = Curve {
             name,

@@ -8,6 +8,7 @@
 //! clock.
 
 pub mod file;
+pub mod namespace;
 pub mod record;
 mod search;
 #[cfg(test)]

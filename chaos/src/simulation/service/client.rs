@@ -46,7 +46,10 @@ const LOCK: HeldLock = HeldLock {
 pub(super) async fn run(service: Service, number: u64) -> turmoil::Result {
     service.founded().await;
     let client = Client::new(service.clone(), number);
-    if number <= OWNERS {
+    if let Some(workload) = &service.workload {
+        let nodes = client.nodes.iter().map(|node| node.smb).collect();
+        super::workload::run(&service, workload, number, client.identity, nodes).await;
+    } else if number <= OWNERS {
         client.own().await;
     } else if number > OWNERS + INTRUDERS {
         client.watch().await;

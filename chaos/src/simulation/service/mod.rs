@@ -12,22 +12,26 @@ mod node;
 mod store;
 mod verdict;
 mod wire;
+mod workload;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+use std::mem::Discriminant;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use persistence::{ClusterCa, JoinToken, NodeIdentity};
+use persistence_model::Command;
 use smb_backend::MemoryBackend;
 use smb_types::FileTime;
 use tokio::sync::watch;
 use turmoil::Sim;
 
-use super::Bug;
 use super::world::Shared;
+use super::{Bug, Program, Run};
 use crate::checker::linear::file::{Input, Output};
 use crate::checker::linear::{History, Open};
 use crate::checker::rights::{Access, Holding};
+use crate::workload::Workload;
 
 pub(super) use verdict::judge;
 
@@ -46,6 +50,8 @@ pub(super) struct Service {
     bug: Option<Bug>,
     /// The file system under the share, the same for all nodes.
     files: MemoryBackend,
+    /// If set, the clients are those of this workload.
+    workload: Option<Arc<Workload>>,
     authority: ClusterCa,
     wires: wire::Wires,
     /// For nodes that have not joined yet.
@@ -70,19 +76,23 @@ struct State {
     ended: u64,
     /// Public addresses on interfaces.
     addresses: Vec<addresses::Presence>,
-    /// Opens that each node still has at the end.
-    left: BTreeMap<u64, usize>,
+    /// The tables of each node that are not empty at the end.
+    left: BTreeMap<u64, Vec<String>>,
+    /// The kinds of commands that SMB servers have proposed.
+    commands: HashSet<Discriminant<Command>>,
 }
 
 impl Service {
     /// Sets up the clients' machines; the nodes' are those of every simulation.
-    pub(super) fn new(shared: &Shared, bug: Option<Bug>, sim: &mut Sim<'static>) -> Self {
+    pub(super) fn new(shared: &Shared, run: &Run, sim: &mut Sim<'static>) -> Self {
         // A constant date: the time of the machine must not decide anything.
         let files = MemoryBackend::with(1 << 30, || FileTime::from_unix(1_800_000_000, 0));
         let authority = ClusterCa::create().expect("the system has random numbers");
         let service = Self {
             shared: shared.clone(),
-            bug,
+            bug: run.bug,
+            workload: (run.program == Program::Workload)
+                .then(|| workload::prepare(&files, run.seed)),
             files,
             wires: wire::Wires::default(),
             tokens: watch::Sender::default(),
@@ -163,6 +173,16 @@ impl Service {
             open: state.history.call_since(client, file, input, since),
             at: since,
         })
+    }
+
+    /// Writes the first command of each kind into the trace.
+    fn proposed(&self, command: &Command) {
+        if self.with(|state| state.commands.insert(std::mem::discriminant(command))) {
+            let text = format!("{command:?}");
+            let kind = text.split([' ', '(']).next().unwrap_or_default();
+            self.shared
+                .with(|world| world.say(format!("first command {kind}")));
+        }
     }
 
     /// Place in the history.

@@ -37,6 +37,8 @@ pub(super) const LEASE: Duration = Duration::from_millis(600);
 pub(super) const MARGIN: Duration = Duration::from_millis(600);
 /// A file is wanted by one node after the other all the time, and delegated again soon.
 const SHARED: Duration = Duration::from_millis(50);
+/// Single files are given back after this time.
+const DELEGATED: Duration = Duration::from_millis(800);
 /// Validity of a join token.
 const TOKEN_TIME: Duration = Duration::from_secs(3600);
 
@@ -109,6 +111,7 @@ fn configure(service: &Service, process: &Process, identity: NodeIdentity) -> St
     config.lease = LEASE;
     config.margin = MARGIN;
     config.shared_for = SHARED;
+    config.delegated_for = DELEGATED;
     config.boot_id = Some(format!("boot-{}", process.boot));
     config.limits = small_limits();
     config.faults = process.shared.faults.clone();
@@ -146,15 +149,16 @@ fn server(service: &Service, store: &Store, incarnation: Incarnation) -> Arc<Ser
     let guid = store.with_state(|state| state.cluster().map(|cluster| cluster.server_guid));
     let records = IncarnationStore::new(store.clone(), incarnation);
     let files = service.files.clone();
-    let backend = move |_: &Share| -> Result<Arc<dyn Backend>, BackendError> {
+    let backend = move |share: &Share| -> Result<Arc<dyn Backend>, BackendError> {
+        let files = files.subtree(&super::workload::directory_of(share))?;
         let root = files.open(&RelPath::root(), &OpenHow::existing(Want::PATH_ONLY))?;
         root.file.set_owner(None, None, Some(0o777))?;
-        Ok(Arc::new(files.clone()))
+        Ok(Arc::new(files))
     };
     Server::new(
         ServerConfig::default(),
         guid.unwrap_or(Guid::ZERO),
-        super::store::Records::new(records, service.bug),
+        super::store::Records::new(records, service),
         Arc::new(SimulatedClock),
         Arc::new(backend),
     )
@@ -217,7 +221,7 @@ impl Subject for Node {
             Order::Snapshot => self.store.snapshot().await.map_err(text),
             Order::ReadAll => {
                 self.store.read_barrier().await.map_err(text)?;
-                let left = self.store.with_state(|state| state.open_ids().len());
+                let left = self.store.with_state(|state| self.tables_left(state));
                 self.service
                     .with(|state| state.left.insert(process.node, left));
                 Ok(())
@@ -235,6 +239,23 @@ impl Subject for Node {
 }
 
 impl Node {
+    /// The tables that are not empty. Only the workload's clients wait for delegations to end.
+    fn tables_left(&self, state: &persistence_model::State) -> Vec<String> {
+        let mut sizes = vec![("opens", state.open_count())];
+        if self.service.workload.is_some() {
+            sizes.extend([
+                ("files", state.file_count()),
+                ("deletions", state.pending_deletes().count()),
+                ("local locks", usize::from(state.has_local_records())),
+                // That of all files stays.
+                ("delegations", state.delegation_count().saturating_sub(1)),
+            ]);
+        }
+        let left = sizes.into_iter().filter(|(_, size)| *size > 0);
+        left.map(|(table, size)| format!("{size} {table}"))
+            .collect()
+    }
+
     /// Makes the cluster, its share and its user. Said again, it makes what is missing.
     async fn found_cluster(&self) -> Result<(), persistence::StoreError> {
         self.store.init_cluster("HOLDFAST", Guid([7; 16])).await?;
@@ -254,7 +275,12 @@ impl Node {
             sid: None,
             unix: None,
         };
-        for command in [user, share] {
+        let more = self
+            .service
+            .workload
+            .iter()
+            .flat_map(|_| super::workload::shares());
+        for command in [user, share].into_iter().chain(more) {
             let outcome = self.store.propose(command).await?;
             let is_there = matches!(
                 outcome,

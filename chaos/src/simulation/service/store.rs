@@ -10,22 +10,29 @@ use smb_server::StoreError;
 use smb_server::store::{BoxFuture, EventError, EventStream, IoGuard, Store};
 
 use super::super::Bug;
+use super::Service;
 
 /// A node's records.
 pub(super) struct Records {
     store: Arc<IncarnationStore>,
     bug: Option<Bug>,
+    service: Service,
 }
 
 impl Records {
-    pub(super) fn new(store: Arc<IncarnationStore>, bug: Option<Bug>) -> Arc<Self> {
-        Arc::new(Self { store, bug })
+    pub(super) fn new(store: Arc<IncarnationStore>, service: &Service) -> Arc<Self> {
+        Arc::new(Self {
+            store,
+            bug: service.bug,
+            service: service.clone(),
+        })
     }
 }
 
 impl Store for Records {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, StoreError>> {
         Box::pin(async move {
+            self.service.proposed(&command);
             let outcome = self.store.propose(command).await?;
             if let (Outcome::Reclaimed(grant), Some(Bug::Reclaim)) = (&outcome, self.bug) {
                 let (open, by) = (grant.open, self.incarnation());

@@ -37,11 +37,17 @@ pub(in super::super) fn judge(service: &Service, world: &World) -> Verdict {
             }
         }
         for (node, left) in &state.left {
-            if *left > 0 && world.happened.losses().is_empty() {
-                broke(format!("node {node} still has {left} opens"));
+            if !left.is_empty() && world.happened.losses().is_empty() {
+                broke(format!("node {node} still has {}", left.join(", ")));
             }
         }
     });
+    verdict.broken.extend(
+        service
+            .workload
+            .iter()
+            .flat_map(|workload| workload.judge()),
+    );
     verdict
 }
 

@@ -1,0 +1,184 @@
+//! The reference model of the workload: one server like NTFS, with names, file identity, data,
+//! byte-range locks and share modes (MS-FSA 2.1.5).
+//!
+//! Every success is judged, and so are the refusals that state a fact: a name is missing, a range
+//! is not locked, the creator of a file is not its first opener. Any other refusal only has to be
+//! without effect. A request with an unknown outcome may have had its effect or not, so a state of
+//! the search is a set of volumes.
+
+#[cfg(test)]
+mod tests;
+mod volume;
+
+use std::collections::BTreeSet;
+
+pub use self::volume::Volume;
+use super::Model;
+
+/// A name in a directory, by number.
+pub type Name = u8;
+/// The names of files.
+pub const FILES: [Name; 3] = [0, 1, 2];
+/// The names of directories.
+pub const DIRECTORIES: [Name; 3] = [3, 4, 5];
+/// The name of a file's stream.
+pub const STREAM: Name = 6;
+/// A file has this many values, each with a byte range of its own.
+pub const SLOTS: usize = 2;
+
+/// Read access, or sharing it.
+pub const READ: u8 = 1;
+/// Write access, or sharing it.
+pub const WRITE: u8 = 2;
+/// Delete access, or sharing it.
+pub const DELETE: u8 = 4;
+
+/// Names from the root on.
+pub type Path = Vec<Name>;
+/// Names an open; also the file that it creates.
+pub type Handle = u32;
+
+/// What a CREATE does with a missing file and with an existing one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disposition {
+    /// FILE_OPEN.
+    Open,
+    /// FILE_CREATE.
+    Create,
+    /// FILE_OPEN_IF.
+    OpenIf,
+    /// FILE_OVERWRITE_IF.
+    OverwriteIf,
+}
+
+/// A CREATE.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Opening {
+    /// The handle that it gets.
+    pub handle: Handle,
+    /// The file, directory or stream.
+    pub path: Path,
+    /// The disposition.
+    pub disposition: Disposition,
+    /// [`READ`], [`WRITE`] and [`DELETE`].
+    pub access: u8,
+    /// The access that it shares.
+    pub share: u8,
+    /// FILE_DELETE_ON_CLOSE.
+    pub deletes: bool,
+}
+
+/// How a rename or a link treats an existing name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replace {
+    /// It fails.
+    Never,
+    /// It replaces a file that is not open.
+    IfClosed,
+    /// It replaces a file whose opens share deletion.
+    Posix,
+}
+
+/// A request through a handle.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request {
+    /// CLOSE.
+    Close,
+    /// The server may have closed the handle. A `Close` follows when its session has ended.
+    Lose,
+    /// READ of a slot.
+    Read(usize),
+    /// WRITE of a slot.
+    Write(usize, u64),
+    /// Sets the end of the file to 0.
+    Truncate,
+    /// LOCK of a slot.
+    Lock {
+        /// The slot.
+        slot: usize,
+        /// Exclusive or shared.
+        exclusive: bool,
+        /// It waits instead of failing.
+        waits: bool,
+    },
+    /// Unlock of a slot.
+    Unlock(usize),
+    /// Rename.
+    Rename(Path, Replace),
+    /// Hard link.
+    Link(Path, Replace),
+    /// Marks the name for deletion.
+    Delete {
+        /// With POSIX semantics.
+        posix: bool,
+    },
+    /// Takes the mark back.
+    Undelete,
+    /// One of the requests that change nothing that the model knows, by number.
+    Other(usize),
+}
+
+/// An operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Input {
+    /// CREATE.
+    Open(Opening),
+    /// A request through a handle.
+    Through(Handle, Request),
+    /// A program on the server renames a file to a free name.
+    MoveOutside(Path, Path),
+    /// A program on the server creates a file.
+    CreateOutside(Handle, Path),
+}
+
+/// Its answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Success.
+    Done,
+    /// Success of a CREATE.
+    Opened {
+        /// The file is new.
+        created: bool,
+        /// Its file id.
+        id: u64,
+    },
+    /// The value that was read; 0 beyond the end.
+    Value(u64),
+    /// OBJECT_NAME_NOT_FOUND or OBJECT_PATH_NOT_FOUND.
+    NotFound,
+    /// RANGE_NOT_LOCKED.
+    NotLocked,
+    /// SHARING_VIOLATION.
+    SharingViolation,
+    /// Another refusal.
+    Refused,
+    /// The session was lost before the answer.
+    Unknown,
+}
+
+/// The model.
+#[derive(Clone, Copy, Debug)]
+pub struct Namespace {
+    /// Nodes and links fail: the deletion that a CLOSE or a mark asks for may come late, or never.
+    pub has_faults: bool,
+}
+
+impl Model for Namespace {
+    type State = BTreeSet<Volume>;
+    type Input = Input;
+    type Output = Output;
+
+    fn step(
+        &self,
+        state: &Self::State,
+        input: &Input,
+        output: Option<&Output>,
+    ) -> Option<Self::State> {
+        let output = output.copied().unwrap_or(Output::Unknown);
+        let after = state
+            .iter()
+            .flat_map(|volume| volume.after(*self, input, output));
+        Some(after.collect()).filter(|after: &Self::State| !after.is_empty())
+    }
+}

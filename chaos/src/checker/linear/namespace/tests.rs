@@ -1,0 +1,153 @@
+//! The model refuses each kind of wrong answer, and accepts the right one in its place.
+
+use super::*;
+
+fn open(handle: Handle, path: &[Name], disposition: Disposition, access: u8, share: u8) -> Input {
+    let path = path.to_vec();
+    Input::Open(Opening {
+        handle,
+        path,
+        disposition,
+        access,
+        share,
+        deletes: false,
+    })
+}
+
+fn shared(handle: Handle, path: &[Name]) -> Input {
+    open(handle, path, Disposition::OpenIf, 7, 7)
+}
+
+const fn opened(created: bool, id: u64) -> Output {
+    Output::Opened { created, id }
+}
+
+const fn done(handle: Handle, request: Request) -> (Input, Output) {
+    (Input::Through(handle, request), Output::Done)
+}
+
+const fn lock(exclusive: bool) -> Request {
+    Request::Lock {
+        slot: 0,
+        exclusive,
+        waits: false,
+    }
+}
+
+fn judge(before: &[(Input, Output)], last: &Input, (right, wrong): (Output, Output)) {
+    let model = Namespace { has_faults: false };
+    let mut state = BTreeSet::from([Volume::default()]);
+    for (input, output) in before {
+        state = model.step(&state, input, Some(output)).unwrap();
+    }
+    assert!(model.step(&state, last, Some(&right)).is_some());
+    assert!(model.step(&state, last, Some(&wrong)).is_none());
+}
+
+#[test]
+fn stacked_locks_exclude_a_writer_until_the_last_is_freed() {
+    let history = [
+        (shared(1, &[0]), opened(true, 9)),
+        (shared(2, &[0]), opened(false, 9)),
+        done(1, lock(true)),
+        done(1, lock(false)),
+        done(1, Request::Unlock(0)),
+    ];
+    judge(
+        &history,
+        &Input::Through(2, Request::Write(0, 1)),
+        (Output::Refused, Output::Done),
+    );
+    judge(
+        &history,
+        &Input::Through(2, Request::Read(0)),
+        (Output::Value(0), Output::Value(1)),
+    );
+    judge(
+        &history,
+        &Input::Through(1, Request::Unlock(0)),
+        (Output::Done, Output::NotLocked),
+    );
+}
+
+#[test]
+fn a_handle_does_not_delete_the_file_that_has_taken_its_name() {
+    let history = [
+        (shared(1, &[0]), opened(true, 9)),
+        (Input::MoveOutside(vec![0], vec![1]), Output::Done),
+        (Input::CreateOutside(2, vec![0]), Output::Done),
+        done(1, Request::Delete { posix: true }),
+    ];
+    judge(
+        &history,
+        &shared(3, &[0]),
+        (opened(false, 10), opened(true, 10)),
+    );
+    judge(
+        &history,
+        &shared(3, &[1]),
+        (opened(false, 9), opened(false, 10)),
+    );
+}
+
+#[test]
+fn an_open_file_is_not_replaced_and_its_directory_does_not_move() {
+    let history = [
+        (shared(1, &[3]), opened(true, 1)),
+        (shared(2, &[3, 0]), opened(true, 2)),
+        (shared(3, &[1]), opened(true, 3)),
+    ];
+    let replace = |how| Input::Through(3, Request::Rename(vec![3, 0], how));
+    judge(
+        &history,
+        &replace(Replace::IfClosed),
+        (Output::Refused, Output::Done),
+    );
+    let moves = Input::Through(1, Request::Rename(vec![4], Replace::Never));
+    judge(&history, &moves, (Output::Refused, Output::Done));
+}
+
+#[test]
+fn the_creator_is_the_first_opener() {
+    let create = open(1, &[0], Disposition::Create, WRITE, 0);
+    judge(&[], &create, (opened(true, 1), Output::SharingViolation));
+}
+
+#[test]
+fn a_stream_that_does_not_share_deletion_excludes_it_in_both_orders() {
+    let stream = |handle| open(handle, &[0, STREAM], Disposition::OpenIf, READ, READ);
+    let refused = |created| (Output::SharingViolation, opened(created, 1));
+    judge(
+        &[(shared(1, &[0]), opened(true, 1))],
+        &stream(2),
+        refused(true),
+    );
+    judge(
+        &[(stream(1), opened(true, 1))],
+        &shared(2, &[0]),
+        refused(false),
+    );
+}
+
+#[test]
+fn a_deleted_file_is_gone_and_an_unanswered_write_may_have_happened() {
+    let made = (shared(1, &[0]), opened(true, 1));
+    let history = [
+        made.clone(),
+        done(1, Request::Delete { posix: false }),
+        done(1, Request::Close),
+    ];
+    let again = open(2, &[0], Disposition::Open, READ, 7);
+    judge(&history, &again, (Output::NotFound, opened(false, 1)));
+    let history = [
+        made,
+        (Input::Through(1, Request::Write(0, 5)), Output::Unknown),
+    ];
+    for value in [0, 5] {
+        judge(
+            &history,
+            &Input::Through(1, Request::Read(0)),
+            (Output::Value(value), Output::Value(6)),
+        );
+    }
+}

@@ -1,0 +1,516 @@
+//! One possible state of the reference server, and the rules by which it changes.
+
+use std::collections::BTreeMap;
+
+use super::{
+    DELETE, Disposition, Handle, Input, Name, Namespace, Opening, Output, READ, Replace, Request,
+    SLOTS, STREAM, WRITE,
+};
+
+/// A file, directory or stream.
+type Id = u32;
+/// A name in a directory; a stream is a name in its file.
+type Link = (Id, Name);
+
+const ROOT: Id = 0;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Entry {
+    object: Id,
+    is_marked: bool,
+    /// It may disappear at any time.
+    is_doubtful: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Object {
+    /// The file id that clients have seen.
+    id: Option<u64>,
+    values: [u64; SLOTS],
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Open {
+    /// The file or directory, and the name by which it was opened.
+    file: Id,
+    link: Link,
+    /// The file again, or its stream.
+    object: Id,
+    access: u8,
+    share: u8,
+    deletes: bool,
+    /// Slot, and whether the lock is exclusive.
+    locks: Vec<(usize, bool)>,
+    is_lost: bool,
+}
+
+impl Open {
+    const fn is_stream(&self) -> bool {
+        self.object != self.file
+    }
+
+    /// The name that a deletion through it removes.
+    const fn own_link(&self) -> Link {
+        if self.is_stream() {
+            (self.file, STREAM)
+        } else {
+            self.link
+        }
+    }
+
+    const fn denies(&self, access: u8) -> bool {
+        self.access != 0 && access & !self.share != 0
+    }
+
+    // MS-FSA 2.1.5.1.2.1, 2.1.5.1.2.2
+    const fn excludes(&self, other: &Self) -> bool {
+        if self.object == other.object {
+            self.denies(other.access)
+        } else {
+            self.object != self.file
+                && other.object == self.file
+                && self.denies(other.access & DELETE)
+        }
+    }
+}
+
+/// Names, data and handles.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Volume {
+    entries: BTreeMap<Link, Entry>,
+    objects: BTreeMap<Id, Object>,
+    opens: BTreeMap<Handle, Open>,
+}
+
+fn ensure(holds: bool) -> Option<()> {
+    holds.then_some(())
+}
+
+impl Volume {
+    /// A volume with one directory in its root.
+    #[must_use]
+    pub fn with_directory(name: Name) -> Self {
+        let mut volume = Self::default();
+        volume.create((ROOT, name), 1);
+        volume
+    }
+
+    /// The volumes that can follow an operation with this answer.
+    pub(super) fn after(&self, model: Namespace, input: &Input, output: Output) -> Vec<Self> {
+        let is_refusal = matches!(
+            output,
+            Output::NotFound | Output::NotLocked | Output::SharingViolation | Output::Refused
+        );
+        if is_refusal {
+            return self
+                .may_refuse(input, output)
+                .then(|| self.clone())
+                .into_iter()
+                .collect();
+        }
+        let mut after = Vec::new();
+        for mut volume in self.with_and_without_doubtful(input) {
+            if volume.apply(model, input, output).is_some() {
+                volume.drop_unreachable();
+                after.push(volume);
+            }
+        }
+        if output == Output::Unknown {
+            after.push(self.clone());
+        }
+        after
+    }
+
+    fn may_refuse(&self, input: &Input, output: Output) -> bool {
+        match (input, output) {
+            (Input::Open(opening), Output::NotFound) => {
+                let mut path = &opening.path[..];
+                if opening.disposition != Disposition::Open {
+                    path = &path[..path.len() - 1 - usize::from(path.ends_with(&[STREAM]))];
+                }
+                let links = self.links_on(path);
+                let is_sure = |link| {
+                    self.entries
+                        .get(link)
+                        .is_some_and(|entry| !entry.is_doubtful)
+                };
+                links.len() < path.len() || !links.iter().all(is_sure)
+            }
+            (Input::Open(opening), Output::SharingViolation) => {
+                opening.disposition != Disposition::Create || opening.path.ends_with(&[STREAM])
+            }
+            (Input::Through(handle, Request::Unlock(slot)), Output::NotLocked) => {
+                let locks = self
+                    .opens
+                    .get(handle)
+                    .into_iter()
+                    .flat_map(|open| &open.locks);
+                !locks.into_iter().any(|(locked, _)| locked == slot)
+            }
+            _ => true,
+        }
+    }
+
+    /// The names of a path, as far as their directories exist.
+    fn links_on(&self, path: &[Name]) -> Vec<Link> {
+        let (mut links, mut directory) = (Vec::new(), Some(ROOT));
+        for name in path {
+            let Some(at) = directory else { break };
+            links.push((at, *name));
+            directory = self.entries.get(&(at, *name)).map(|entry| entry.object);
+        }
+        links
+    }
+
+    /// The last name of a path, if its directory exists.
+    fn link_of(&self, path: &[Name]) -> Option<Link> {
+        self.links_on(path).get(path.len().checked_sub(1)?).copied()
+    }
+
+    /// This volume, and those in which a doubtful name that the operation gives has disappeared.
+    fn with_and_without_doubtful(&self, input: &Input) -> Vec<Self> {
+        let path = match input {
+            Input::Open(Opening { path, .. })
+            | Input::Through(_, Request::Rename(path, _) | Request::Link(path, _))
+            | Input::MoveOutside(_, path)
+            | Input::CreateOutside(_, path) => &path[..],
+            Input::Through(..) => &[],
+        };
+        let mut volumes = vec![self.clone()];
+        for link in self.links_on(path) {
+            if self
+                .entries
+                .get(&link)
+                .is_some_and(|entry| entry.is_doubtful)
+            {
+                let mut without = self.clone();
+                without.entries.remove(&link);
+                volumes.push(without);
+            }
+        }
+        volumes
+    }
+
+    fn drop_unreachable(&mut self) {
+        let (entries, opens) = (&self.entries, &self.opens);
+        self.objects.retain(|id, _| {
+            entries.values().any(|entry| entry.object == *id)
+                || opens
+                    .values()
+                    .any(|open| open.object == *id || open.file == *id)
+        });
+        self.entries
+            .retain(|(directory, _), _| *directory == ROOT || self.objects.contains_key(directory));
+    }
+
+    fn create(&mut self, link: Link, object: Id) {
+        self.entries.insert(
+            link,
+            Entry {
+                object,
+                is_marked: false,
+                is_doubtful: false,
+            },
+        );
+        self.objects.entry(object).or_default();
+    }
+
+    fn doubt(&mut self, link: Link, object: Id) {
+        if let Some(entry) = self.entry_of(link, object) {
+            entry.is_doubtful = true;
+        }
+    }
+
+    /// The entry of a name, if it still belongs to this object.
+    fn entry_of(&mut self, link: Link, object: Id) -> Option<&mut Entry> {
+        self.entries
+            .get_mut(&link)
+            .filter(|entry| entry.object == object)
+    }
+
+    fn live_opens(&self) -> impl Iterator<Item = &Open> {
+        self.opens.values().filter(|open| !open.is_lost)
+    }
+
+    fn apply(&mut self, model: Namespace, input: &Input, output: Output) -> Option<()> {
+        match input {
+            Input::Open(opening) => self.open(opening, output),
+            Input::Through(handle, request) => self.request(model, *handle, request, output),
+            Input::MoveOutside(from, to) => {
+                let (from, to) = (self.link_of(from)?, self.link_of(to)?);
+                let mut entry = self.entries.remove(&from)?;
+                // It may come back to the name that is marked.
+                entry.is_doubtful |= entry.is_marked;
+                ensure(self.entries.insert(to, entry).is_none())
+            }
+            Input::CreateOutside(handle, path) => {
+                let link = self
+                    .link_of(path)
+                    .filter(|link| !self.entries.contains_key(link))?;
+                self.create(link, 2 * handle);
+                Some(())
+            }
+        }
+    }
+
+    /// The object of a name; it is created if it is missing. Tells whether it was.
+    fn find_or_create(
+        &mut self,
+        link: Link,
+        new: Id,
+        opening: &Opening,
+        output: Output,
+    ) -> Option<(Id, bool)> {
+        if let Some(entry) = self.entries.get(&link) {
+            return Some((entry.object, false));
+        }
+        ensure(opening.disposition != Disposition::Open)?;
+        self.create(link, new);
+        // A file that its creator has not finished is removed.
+        if output == Output::Unknown {
+            self.doubt(link, new);
+        }
+        Some((new, true))
+    }
+
+    fn open(&mut self, opening: &Opening, output: Output) -> Option<()> {
+        let is_stream = opening.path.ends_with(&[STREAM]);
+        let link = self.link_of(&opening.path[..opening.path.len() - usize::from(is_stream)])?;
+        let (file, mut is_new) = self.find_or_create(link, 2 * opening.handle, opening, output)?;
+        let mut object = file;
+        if is_stream {
+            (object, is_new) =
+                self.find_or_create((file, STREAM), 2 * opening.handle + 1, opening, output)?;
+        }
+        ensure(is_new || opening.disposition != Disposition::Create)?;
+        let overwrites = opening.disposition == Disposition::OverwriteIf;
+        if overwrites {
+            self.objects.get_mut(&object)?.values = [0; SLOTS];
+        }
+        let Opening {
+            access,
+            share,
+            deletes,
+            ..
+        } = *opening;
+        let open = Open {
+            file,
+            link,
+            object,
+            access,
+            share,
+            deletes,
+            locks: Vec::new(),
+            is_lost: false,
+        };
+        let Output::Opened { created, id } = output else {
+            if deletes {
+                self.doubt(open.own_link(), object);
+            }
+            return Some(());
+        };
+        ensure(created == is_new)?;
+        ensure(is_stream || *self.objects.get_mut(&file)?.id.get_or_insert(id) == id)?;
+        ensure(
+            !self
+                .live_opens()
+                .any(|other| other.excludes(&open) || open.excludes(other)),
+        )?;
+        self.opens.insert(opening.handle, open);
+        Some(())
+    }
+
+    fn request(
+        &mut self,
+        model: Namespace,
+        handle: Handle,
+        request: &Request,
+        output: Output,
+    ) -> Option<()> {
+        let open = self.opens.get(&handle)?.clone();
+        let is_known = output != Output::Unknown;
+        ensure(!open.is_lost || !is_known || *request == Request::Close)?;
+        match *request {
+            Request::Close if is_known => self.close(model, handle),
+            Request::Lose => {
+                self.opens.get_mut(&handle)?.is_lost = true;
+                self.let_go(model, &open);
+            }
+            Request::Read(slot) if is_known => {
+                ensure(!self.is_locked(handle, slot, READ))?;
+                ensure(output == Output::Value(self.objects.get(&open.object)?.values[slot]))?;
+            }
+            Request::Write(slot, value) => {
+                ensure(!is_known || !self.is_locked(handle, slot, WRITE))?;
+                self.objects.get_mut(&open.object)?.values[slot] = value;
+            }
+            Request::Truncate => self.objects.get_mut(&open.object)?.values = [0; SLOTS],
+            Request::Lock {
+                slot, exclusive, ..
+            } if is_known => self.lock(handle, slot, exclusive)?,
+            // MS-FSA 2.1.5.9
+            // An exclusive lock goes before a shared one.
+            Request::Unlock(slot) => {
+                let locks = &mut self.opens.get_mut(&handle)?.locks;
+                locks.remove(locks.iter().rposition(|(locked, _)| *locked == slot)?);
+            }
+            Request::Rename(ref to, replace) => self.rename(&open, to, replace, is_known)?,
+            Request::Link(ref to, replace) => {
+                let to = self.make_room(&open, to, replace, is_known)?;
+                if self.entry_of(to, open.file).is_none() {
+                    self.create(to, open.file);
+                }
+            }
+            Request::Delete { posix } => {
+                if let Some(entry) = self.entry_of(open.own_link(), open.object) {
+                    entry.is_marked = true;
+                    entry.is_doubtful |= posix || !is_known;
+                }
+            }
+            Request::Undelete if !model.has_faults => {
+                if let Some(entry) = self.entry_of(open.own_link(), open.object) {
+                    entry.is_marked = false;
+                }
+            }
+            Request::Close
+            | Request::Read(_)
+            | Request::Lock { .. }
+            | Request::Undelete
+            | Request::Other(_) => {}
+        }
+        Some(())
+    }
+
+    // MS-FSA 2.1.5.8
+    fn lock(&mut self, handle: Handle, slot: usize, exclusive: bool) -> Option<()> {
+        let is_locked = self.is_locked(handle, slot, if exclusive { WRITE } else { READ });
+        let locks = &mut self.opens.get_mut(&handle)?.locks;
+        let is_own = locks.iter().any(|(locked, _)| *locked == slot);
+        ensure(!(is_locked || exclusive && is_own))?;
+        locks.push((slot, exclusive));
+        locks.sort_unstable();
+        Some(())
+    }
+
+    // MS-FSA 2.1.4.10
+    fn is_locked(&self, handle: Handle, slot: usize, access: u8) -> bool {
+        let object = self.opens.get(&handle).map(|open| open.object);
+        let opens = self
+            .opens
+            .iter()
+            .filter(|(_, open)| !open.is_lost && Some(open.object) == object);
+        let mut locks =
+            opens.flat_map(|(holder, open)| open.locks.iter().map(move |lock| (*holder, *lock)));
+        locks.any(|(holder, (locked, exclusive))| {
+            locked == slot
+                && if exclusive {
+                    holder != handle
+                } else {
+                    access == WRITE
+                }
+        })
+    }
+
+    fn close(&mut self, model: Namespace, handle: Handle) {
+        if let Some(open) = self.opens.remove(&handle) {
+            self.let_go(model, &open);
+        }
+    }
+
+    // MS-FSA 2.1.5.5
+    // A marked name goes with its last open.
+    fn let_go(&mut self, model: Namespace, open: &Open) {
+        if let Some(entry) = self.entry_of(open.own_link(), open.object) {
+            entry.is_marked |= open.deletes;
+        }
+        for (link, object) in [(open.own_link(), open.object), (open.link, open.file)] {
+            let is_held = self.live_opens().any(|other| {
+                other.file == open.file && (other.link == link || other.own_link() == link)
+            });
+            if is_held
+                || !self
+                    .entry_of(link, object)
+                    .is_some_and(|entry| entry.is_marked)
+            {
+                continue;
+            }
+            let has_entries = self
+                .entries
+                .keys()
+                .any(|(directory, name)| *directory == object && *name != STREAM);
+            if model.has_faults || has_entries || self.opens.values().any(|other| other.is_lost) {
+                self.doubt(link, object);
+            } else {
+                self.entries.remove(&link);
+            }
+        }
+    }
+
+    /// Checks that the file of an open may get a name, and returns the name.
+    // MS-FSA 2.1.5.15.12
+    fn make_room(
+        &mut self,
+        open: &Open,
+        to: &[Name],
+        replace: Replace,
+        is_known: bool,
+    ) -> Option<Link> {
+        self.entry_of(open.link, open.file)?;
+        let to = self.link_of(to)?;
+        let Some(target) = self.entries.get(&to).map(|entry| entry.object) else {
+            return Some(to);
+        };
+        let mut opens = self
+            .live_opens()
+            .filter(|other| other.link == to && other.file == target);
+        let is_free = match replace {
+            _ if to == open.link => true,
+            Replace::Never => false,
+            _ if target == open.file || !is_known => true,
+            Replace::IfClosed => opens.next().is_none(),
+            Replace::Posix => !opens.any(|other| other.denies(DELETE)),
+        };
+        is_free.then_some(to)
+    }
+
+    fn rename(&mut self, open: &Open, to: &[Name], replace: Replace, is_known: bool) -> Option<()> {
+        let to = self.make_room(open, to, replace, is_known)?;
+        if to == open.link {
+            return Some(());
+        }
+        ensure(!self.is_within(to.0, open.file))?;
+        ensure(
+            !is_known
+                || !self
+                    .live_opens()
+                    .any(|other| self.is_open_within(other, open.file)),
+        )?;
+        let entry = self.entries.remove(&open.link)?;
+        self.entries.insert(to, entry);
+        for other in self
+            .opens
+            .values_mut()
+            .filter(|other| (other.link, other.file) == (open.link, open.file))
+        {
+            other.link = to;
+        }
+        Some(())
+    }
+
+    fn is_open_within(&self, open: &Open, directory: Id) -> bool {
+        let has_name = self
+            .entries
+            .get(&open.link)
+            .is_some_and(|entry| entry.object == open.file && !entry.is_doubtful);
+        has_name && self.is_within(open.link.0, directory)
+    }
+
+    /// Whether a directory is another one, or lies within it.
+    fn is_within(&self, directory: Id, other: Id) -> bool {
+        let mut parents = self
+            .entries
+            .iter()
+            .filter(|(_, entry)| entry.object == directory);
+        directory == other || parents.any(|((parent, _), _)| self.is_within(*parent, other))
+    }
+}

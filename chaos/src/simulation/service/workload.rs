@@ -1,0 +1,126 @@
+//! The clients of `crate::workload` on simulated machines.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use persistence_model::{Command, Share, SharePlacement, ShareSettings};
+use smb_backend::{
+    Backend as _, CreateArgs, FileKind, MemoryBackend, OpenHow, RelPath, Stability, Want,
+};
+use smb_types::CreateDisposition;
+
+use super::Service;
+use crate::client::ClientIdentity;
+use crate::workload::{Features, INNER_SHARE, SHARE, Site, Workload, long_directory};
+
+/// The path of the simulated file system.
+const ROOT: &str = "/files";
+/// A request that takes longer costs its client the session.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// After the last request, delegations and resilient handles end within this time.
+const SETTLING: Duration = Duration::from_secs(4);
+
+fn path(text: &str) -> RelPath {
+    RelPath::parse_recorded(text).expect("the workload's names are valid")
+}
+
+fn create(files: &MemoryBackend, at: &str, kind: FileKind) -> bool {
+    let how = OpenHow {
+        disposition: CreateDisposition::Create,
+        create: CreateArgs {
+            kind,
+            mode: Some(0o777),
+            ..CreateArgs::default()
+        },
+        ..OpenHow::existing(Want::PATH_ONLY)
+    };
+    files.open(&path(at), &how).is_ok()
+}
+
+/// Makes the workload of a seed, and its directories.
+pub(super) fn prepare(files: &MemoryBackend, seed: u64) -> Arc<Workload> {
+    let mut directories = vec![SHARE.to_owned(), format!("{SHARE}\\{INNER_SHARE}")];
+    let long = long_directory();
+    directories
+        .extend((1..=long.len()).map(|depth| format!("{SHARE}\\{}", long[..depth].join("\\"))));
+    for directory in directories {
+        assert!(create(files, &directory, FileKind::Directory));
+    }
+    Workload::new(seed, Features::of_seed(seed), true, PATIENCE)
+}
+
+/// The commands that add the workload's shares. The inner one is continuously available.
+pub(super) fn shares() -> [Command; 2] {
+    let paths = [
+        (SHARE, format!("{ROOT}/{SHARE}")),
+        (INNER_SHARE, format!("{ROOT}/{SHARE}/{INNER_SHARE}")),
+    ];
+    paths.map(|(name, path)| Command::ShareAdd {
+        name: name.to_owned(),
+        settings: ShareSettings {
+            path,
+            ca: name == INNER_SHARE,
+            ..ShareSettings::default()
+        },
+        placement: SharePlacement::AllNodes,
+    })
+}
+
+/// The directory of a share in the simulated file system.
+pub(super) fn directory_of(share: &Share) -> RelPath {
+    match share
+        .settings
+        .path
+        .trim_start_matches(ROOT)
+        .trim_start_matches('/')
+    {
+        "" => RelPath::root(),
+        below => path(&below.replace('/', "\\")),
+    }
+}
+
+/// Runs one client.
+pub(super) async fn run(
+    service: &Service,
+    workload: &Workload,
+    number: u64,
+    identity: ClientIdentity,
+    nodes: Vec<SocketAddr>,
+) {
+    workload
+        .run_client(number, identity, &Simulated { service, nodes })
+        .await;
+    tokio::time::sleep(SETTLING).await;
+}
+
+struct Simulated<'a> {
+    service: &'a Service,
+    nodes: Vec<SocketAddr>,
+}
+
+impl Site for Simulated<'_> {
+    fn nodes(&self) -> Vec<SocketAddr> {
+        self.nodes.clone()
+    }
+
+    fn goes_on(&self) -> bool {
+        self.service.shared.with(|world| world.clients_go_on)
+    }
+
+    fn note(&self, line: String, is_answer: bool) {
+        self.service.shared.with(|world| {
+            world.say(line);
+            world.acknowledged += u64::from(is_answer);
+        });
+    }
+
+    fn change_outside(&self, from: Option<&str>, to: &str) -> bool {
+        let (files, to) = (&self.service.files, format!("{SHARE}\\{to}"));
+        let Some(from) = from else {
+            return create(files, &to, FileKind::File);
+        };
+        let (from, to) = (path(&format!("{SHARE}\\{from}")), path(&to));
+        files.lookup(&to).is_err() && files.rename(&from, &to, false, Stability::Cached).is_ok()
+    }
+}
