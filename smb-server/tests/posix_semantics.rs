@@ -180,6 +180,22 @@ async fn a_file_that_others_read_is_replaced() {
     assert_eq!(left(directory.path()), 0, "the old file is gone");
 }
 
+#[tokio::test]
+async fn a_refused_replacement_leaves_its_target_alone() {
+    let directory = tempfile::tempdir().unwrap();
+    let rig = on_disk(directory.path());
+    let mut machine = Machine::new(&rig, 1, "plain").await;
+    machine.open(&plain("target")).await;
+    machine.open(&plain("marked")).await;
+    let marked = machine.open(&deleting("marked")).await;
+    delete(&mut machine, marked, DELETE).await;
+    assert_eq!(
+        replace(&mut machine, marked, "target", RenameFlags::POSIX_SEMANTICS).await,
+        NtStatus::DELETE_PENDING
+    );
+    assert_eq!(left(directory.path()), 0);
+}
+
 // MS-SMB2 3.3.5.9.12
 #[tokio::test]
 async fn who_comes_back_finds_the_file_that_has_lost_its_name() {
@@ -301,9 +317,10 @@ async fn a_handle_does_not_touch_the_file_that_has_taken_its_name() {
         delete(&mut machine, old, DELETE | POSIX).await,
         delete(&mut machine, old, DELETE).await,
         replace(&mut machine, old, "moved", RenameFlags::NONE).await,
+        replace(&mut machine, old, "log", RenameFlags::NONE).await,
         set(&mut machine, old, 11, link).await,
     ];
-    assert_eq!(statuses, [NtStatus::OBJECT_NAME_NOT_FOUND; 4]);
+    assert_eq!(statuses, [NtStatus::OBJECT_NAME_NOT_FOUND; 5]);
     machine.close(old).await;
     assert_eq!(std::fs::read(at("log")).unwrap(), b"new");
     assert!(at("log.1").exists() && !at("moved").exists() && !at("linked").exists());

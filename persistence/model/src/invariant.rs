@@ -138,10 +138,14 @@ fn check_listing(state: &State, f: &FileState) -> Result<(), String> {
         f.key != f.key.unnamed() || !links().any(|link| goes(&link)),
         "open by a name that is being removed",
     )?;
+    // A rename from one of the file's names to another holds both.
+    let announced = || {
+        let opens = f.opens.iter().filter_map(|id| state.open(*id));
+        opens.filter_map(|open| Some(Link::new(f.key, open.share, open.pending_path.as_ref()?)))
+    };
+    let is_held = |mark: &Link| (links().chain(announced())).any(|link| mark.is_same(f.key, &link));
     ensure(
-        f.marked
-            .iter()
-            .all(|mark| links().any(|link| mark.is_same(f.key, &link))),
+        f.marked.iter().all(is_held),
         "a name is marked and not open",
     )?;
     for lease in f.leases.values() {

@@ -69,6 +69,7 @@ pub(super) async fn set(
         return Err(Refusal::invalid("the root of a share keeps its name"));
     }
     if from == target.path {
+        io::check_own_path(&ctx.server, open)?;
         // windows: who keeps the file open in case is asked all the same.
         return io::check_conflicts(ctx, open, IoKind::Rename, None)
             .await

@@ -104,6 +104,7 @@ pub(super) async fn make_way(
     if !store.with_state(may_be_open) {
         return Ok(false);
     }
+    check_renamable(ctx, open)?;
     // An open that came between this one and the rename would have a file without a name.
     new_name::claim(ctx, open, &new_name.at).await?;
     let path = new_name.at.path().clone();
@@ -131,6 +132,21 @@ pub(super) async fn make_way(
     let result = set_aside(ctx, open, &leaving).await;
     create::close(&ctx.server, opened).await;
     result
+}
+
+/// Refuses early what the rename itself would refuse: making way cannot be undone.
+fn check_renamable(ctx: &RequestContext, open: &Open) -> Result<(), Refusal> {
+    let is_marked = ctx.server.store.with_state(|state| {
+        let own = state.open(open.open_id);
+        own.is_some_and(|own| state.is_delete_pending(&open.file, own.share, &own.path))
+    });
+    if is_marked {
+        return Err(Refusal::new(
+            NtStatus::DELETE_PENDING,
+            "the file is marked for deletion",
+        ));
+    }
+    io::check_own_path(&ctx.server, open)
 }
 
 /// The open through which a file is asked to make way: others that do not share deleting are in
