@@ -1,9 +1,11 @@
 //! Connections that carry nothing any more, between nodes that are well.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::simulated::Machines;
+use raftstore::faults::{Point, Reaction, Watcher};
 use tokio::time::Instant;
 
 /// What a renewal waits at the default node lease.
@@ -25,6 +27,34 @@ async fn a_node_reaches_the_leader_again_within_a_node_lease() {
         assert!(frozen.elapsed() > Duration::ZERO, "nothing was frozen");
         for (store, _) in machines.nodes.values() {
             store.shutdown().await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_attempt_that_an_outage_lost_does_not_delay_the_next() {
+    let machines = Machines::new(3, 0).await;
+    machines
+        .faults
+        .set_watcher(Arc::new(Outage(Instant::now() + TRY_MAX)));
+    // The follower's first request opens its connection for requests.
+    let began = Instant::now();
+    machines.store(3).read_barrier(2 * TRY_MAX).await.unwrap();
+    assert!(began.elapsed() >= TRY_MAX, "no attempt was lost");
+    for (store, _) in machines.nodes.values() {
+        store.shutdown().await;
+    }
+}
+
+/// Connection attempts that begin before this time are never answered.
+struct Outage(Instant);
+
+impl Watcher for Outage {
+    fn at(&self, _node: u64, point: Point) -> Reaction {
+        if point == Point::Connect && Instant::now() < self.0 {
+            Reaction::Lose
+        } else {
+            Reaction::Go
         }
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -41,6 +42,9 @@ const REPLACE_MAX: Duration = Duration::from_millis(500);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
 /// Longest wait for a connection, whatever the request allows.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
+/// While a connection is not established, another attempt begins beside it after so long. TCP
+/// repeats a SYN that an outage lost only after a second, and then after two more.
+const CONNECT_AGAIN: Duration = Duration::from_millis(250);
 /// Longest wait of a probe.
 const PROBE_MAX: Duration = Duration::from_millis(200);
 /// Frames that wait for the writer of a connection at most.
@@ -91,7 +95,7 @@ struct Shared {
     next_id: AtomicU64,
     waiting: Mutex<BTreeMap<u64, oneshot::Sender<Response>>>,
     received: Mutex<Instant>,
-    /// When the first request was sent that timed out with nothing received since.
+    /// When the first request was sent that was given up with nothing received since.
     unanswered_since: Mutex<Option<Instant>>,
     closed: CancellationToken,
 }
@@ -186,7 +190,7 @@ impl Peers {
         let connection = match link.ready(&address) {
             Some(connection) => {
                 if connection.is_stuck() {
-                    self.replace(link, node, lane, address);
+                    self.replace(link, &connection, (node, lane), address);
                 }
                 connection
             }
@@ -231,11 +235,35 @@ impl Peers {
         }
     }
 
+    /// Begins one attempt after the other, and gives the result of the first that ends.
+    async fn open_first(
+        &self,
+        node: u64,
+        lane: Lane,
+        address: String,
+    ) -> Result<Connection, CallError> {
+        let mut attempts = FuturesUnordered::new();
+        loop {
+            attempts.push(Connection::open(self, node, lane, address.clone()));
+            if let Ok(Some(result)) = tokio::time::timeout(CONNECT_AGAIN, attempts.next()).await {
+                return result;
+            }
+        }
+    }
+
     /// Opens a second connection in the background. It replaces the first if that is still stuck.
-    fn replace(self: &Arc<Self>, link: Arc<Link>, node: u64, lane: Lane, address: String) {
+    fn replace(
+        self: &Arc<Self>,
+        link: Arc<Link>,
+        first: &Connection,
+        (node, lane): (u64, Lane),
+        address: String,
+    ) {
         let Ok(replacing) = link.replacing.clone().try_lock_owned() else {
             return;
         };
+        // Its requests may only have been slow: the answer to a probe then keeps it.
+        first.probe();
         let peers = Arc::clone(self);
         tokio::spawn(async move {
             let _replacing = replacing;
@@ -341,7 +369,7 @@ impl Link {
             return Err(err.clone());
         }
         let connected =
-            tokio::time::timeout(CONNECT_MAX, Connection::open(peers, node, lane, address)).await;
+            tokio::time::timeout(CONNECT_MAX, peers.open_first(node, lane, address)).await;
         let connected = connected.unwrap_or_else(|_| {
             Err(CallError::Unreachable {
                 node,
@@ -381,14 +409,19 @@ impl Answer {
         match timeout_at(self.deadline, &mut self.answer).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(_)) => Err(CallError::Lost { node: self.node }),
-            Err(_) => Err(self.connection.timed_out(self.node, self.sent)),
+            Err(_) => Err(self.connection.timed_out(self.node)),
         }
     }
 }
 
 impl Drop for Answer {
     fn drop(&mut self) {
-        self.connection.shared.waiting.lock().remove(&self.id);
+        // Callers with a timeout of their own drop a request before its deadline.
+        let shared = &self.connection.shared;
+        if shared.waiting.lock().remove(&self.id).is_some() && *shared.received.lock() <= self.sent
+        {
+            shared.unanswered_since.lock().get_or_insert(self.sent);
+        }
     }
 }
 

@@ -196,16 +196,16 @@ impl Connection {
         match timeout_at(deadline, answer.connection.frames.send(frame)).await {
             Ok(Ok(())) => Ok(answer),
             Ok(Err(_)) => Err(CallError::Lost { node }),
-            Err(_) => Err(answer.connection.timed_out(node, answer.sent)),
+            Err(_) => Err(answer.connection.timed_out(node)),
         }
     }
 
-    pub(super) fn timed_out(&self, node: u64, sent: Instant) -> CallError {
-        let received = *self.shared.received.lock();
-        if received <= sent {
-            self.shared.unanswered_since.lock().get_or_insert(sent);
-        }
-        if received.elapsed() > SILENCE_MAX {
+    pub(super) fn probe(&self) {
+        probe(&self.shared, &self.frames);
+    }
+
+    pub(super) fn timed_out(&self, node: u64) -> CallError {
+        if self.shared.received.lock().elapsed() > SILENCE_MAX {
             self.shared.closed.cancel();
         }
         CallError::Timeout { node }
@@ -232,16 +232,18 @@ pub(super) async fn keep_awake(shared: &Shared, frames: mpsc::Sender<Waiting>) {
         if silent > SILENCE_MAX {
             return;
         }
-        if silent >= ASK_PAUSE / 2
-            && let Ok(frame) = framing::frame(
-                shared.next_id.fetch_add(1, Ordering::Relaxed),
-                &Request::Standing,
-                OPENING_BYTES_MAX,
-            )
-        {
-            // A full queue is being written, or its peer is silent: that shows.
-            drop(frames.try_send(frame.into()));
+        if silent >= ASK_PAUSE / 2 {
+            probe(shared, &frames);
         }
+    }
+}
+
+/// Sends a request that the peer answers at once.
+fn probe(shared: &Shared, frames: &mpsc::Sender<Waiting>) {
+    let id = shared.next_id.fetch_add(1, Ordering::Relaxed);
+    if let Ok(frame) = framing::frame(id, &Request::Standing, OPENING_BYTES_MAX) {
+        // A full queue is being written, or its peer is silent: that shows.
+        drop(frames.try_send(frame.into()));
     }
 }
 
