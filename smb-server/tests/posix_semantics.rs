@@ -8,7 +8,7 @@ use std::{fs::Permissions, os::unix::fs::PermissionsExt as _, path::Path, time::
 use crate::limits::Log;
 use crate::rig::{
     Rig,
-    machine::{Machine, body, close, existing, folder, plain},
+    machine::{Machine, body, close, existing, folder, kept, plain},
     requests::on_disk,
 };
 use bytes::Bytes;
@@ -51,13 +51,17 @@ async fn delete(machine: &mut Machine, file_id: FileId, flags: u32) -> NtStatus 
 }
 
 async fn replace(machine: &mut Machine, file_id: FileId, to: &str, flags: RenameFlags) -> NtStatus {
+    set(machine, file_id, 65, replacement(to, flags)).await
+}
+
+fn replacement(to: &str, flags: RenameFlags) -> Vec<u8> {
     let mut info = Vec::new();
     FileRenameInformation {
         flags: flags | RenameFlags::REPLACE_IF_EXISTS,
         file_name: to.to_owned(),
     }
     .encode_ex(&mut info);
-    set(machine, file_id, 65, info).await
+    info
 }
 
 async fn write(machine: &mut Machine, file_id: FileId, data: &'static [u8]) {
@@ -194,6 +198,37 @@ async fn a_refused_replacement_leaves_its_target_alone() {
         NtStatus::DELETE_PENDING
     );
     assert_eq!(left(directory.path()), 0);
+}
+
+#[tokio::test]
+async fn a_replacement_that_is_refused_after_a_wait_leaves_its_target_alone() {
+    for names in [["source", "target"], ["target", "source"]] {
+        let directory = tempfile::tempdir().unwrap();
+        let rig = on_disk(directory.path());
+        let mut editor = Machine::new(&rig, 1, "plain").await;
+        let mut other = Machine::new(&rig, 2, "plain").await;
+        // The order of creation decides which file is announced first.
+        for name in names {
+            let made = other.open(&plain(name)).await;
+            other.close(made).await;
+        }
+        other.open(&plain("target")).await;
+        let source = editor.open(&deleting("source")).await;
+        let doomed = CreateRequest {
+            desired_access: AccessMask::FILE_ALL,
+            create_options: CreateOptions::DELETE_ON_CLOSE,
+            ..kept("source", 1)
+        };
+        let doomed = other.open(&doomed).await;
+        let info = replacement("target", RenameFlags::POSIX_SEMANTICS);
+        let request = SetInfoRequest::file(65, source, info);
+        let request = (Command::SetInfo, body(|out| request.encode(out)));
+        let ids = editor.send(vec![request]).await;
+        other.next_break().await;
+        other.close(doomed).await;
+        assert_eq!(editor.statuses(&ids).await, [NtStatus::DELETE_PENDING]);
+        assert_eq!(left(directory.path()), 0);
+    }
 }
 
 // MS-SMB2 3.3.5.9.12

@@ -16,7 +16,8 @@ use smb_types::{AccessMask, FileAttributes, NtStatus};
 
 use super::{
     new_name::{self, NewName},
-    set_aside, stream_rename,
+    set_aside::{self, Way},
+    stream_rename,
 };
 use crate::{
     access::Asker,
@@ -107,19 +108,26 @@ async fn try_rename(
         open.is_directory,
         occupant,
     )?;
-    let mut replaced = check_occupant(open, &new_name, info.flags)?;
+    let replaced = check_occupant(open, &new_name, info.flags)?;
     new_name::check_directory_sharing(ctx, open, to).await?;
-    // MS-FSCC 2.4.43
-    if let Some(occupant) = replaced
-        && info.flags.contains(RenameFlags::POSIX_SEMANTICS)
-        && set_aside::make_way(ctx, open, &new_name, occupant).await?
-    {
-        replaced = None;
-    }
-    announce(ctx, open, &new_name, info.replaces(), replaced).await?;
-    let rename = || {
+    let is_unchanged = |ctx: &RequestContext| {
         io::check_still_owned(ctx, open)?;
-        if !new_name::is_as_seen(asker, &new_name)? || io::own_path(&ctx.server, open)? != from {
+        Ok(new_name::is_as_seen(asker, &new_name)? && io::own_path(&ctx.server, open)? == from)
+    };
+    // MS-FSCC 2.4.43
+    let way = match replaced.filter(|_| info.flags.contains(RenameFlags::POSIX_SEMANTICS)) {
+        Some(occupant) => {
+            set_aside::make_way(ctx, open, &new_name, occupant, &is_unchanged).await?
+        }
+        None => Way::NotMade,
+    };
+    match way {
+        Way::Made => {}
+        Way::NotMade => announce(ctx, open, &new_name, info.replaces(), replaced).await?,
+        Way::NamesChanged => return Ok(false),
+    }
+    let rename = || {
+        if !is_unchanged(ctx)? {
             return Ok(false);
         }
         blocking(|| asker.names().rename(&may, open.stability()))?;
@@ -177,9 +185,9 @@ fn check_occupant(
 }
 
 /// Asks everybody who is in the way; the record carries both names afterwards.
-async fn announce(
+pub(super) async fn announce(
     ctx: &mut RequestContext,
-    open: &Arc<Open>,
+    open: &Open,
     to: &NewName,
     replace: bool,
     target: Option<persistence_model::FileKey>,
@@ -203,7 +211,8 @@ async fn announce(
     io::done(&outcome)
 }
 
-async fn conclude(ctx: &RequestContext, open: &Open, done: bool) -> Result<(), Refusal> {
+/// Ends the announcement.
+pub(super) async fn conclude(ctx: &RequestContext, open: &Open, done: bool) -> Result<(), Refusal> {
     let by = ctx.server.store.incarnation();
     let outcome = ctx
         .server

@@ -16,7 +16,7 @@ use smb_types::{AccessMask, CreateOptions, FileAttributes, NtStatus, ShareAccess
 use super::{
     disposition::mark,
     new_name::{self, NewName},
-    rename::opens_moved,
+    rename::{self, opens_moved},
 };
 use crate::{
     blocking::blocking,
@@ -85,26 +85,36 @@ pub(super) async fn delete(ctx: &mut RequestContext, open: &Open) -> Result<(), 
     Ok(())
 }
 
-/// Makes room for a file that is to replace another one, which others may have open. False: none
-/// has, or it cannot be done here.
+/// What came of making way for a replacement.
+pub(super) enum Way {
+    /// The rename is announced, and the file that has the new name is set aside.
+    Made,
+    /// Nothing was done: no client has that file open, or it cannot be set aside.
+    NotMade,
+    /// Nothing was done: another request changed one of the two names.
+    NamesChanged,
+}
+
+/// Makes room for a file that is to replace another one, which others may have open.
+/// `is_unchanged` checks both names once nothing else can change them.
 ///
 /// # Errors
-/// ACCESS_DENIED when one of them does not share deleting.
+/// ACCESS_DENIED when one of them does not share deleting; what refuses the rename.
 pub(super) async fn make_way(
     ctx: &mut RequestContext,
     open: &Open,
     new_name: &NewName,
     occupant: FileKey,
-) -> Result<bool, Refusal> {
+    is_unchanged: impl Fn(&RequestContext) -> Result<bool, Refusal>,
+) -> Result<Way, Refusal> {
     let (node, store) = (ctx.server.store.node(), &ctx.server.store);
     let may_be_open = |state: &State| {
         state.level() >= LEVEL
             && (state.has_record_of(occupant) || state.may_be_open_elsewhere(occupant, node))
     };
     if !store.with_state(may_be_open) {
-        return Ok(false);
+        return Ok(Way::NotMade);
     }
-    check_renamable(ctx, open)?;
     // An open that came between this one and the rename would have a file without a name.
     new_name::claim(ctx, open, &new_name.at).await?;
     let path = new_name.at.path().clone();
@@ -120,7 +130,7 @@ pub(super) async fn make_way(
                 "who has the new name open does not let it be deleted",
             ));
         }
-        other => return io::done(&other).map(|()| false),
+        other => return io::done(&other).map(|()| Way::NotMade),
     };
     let leaving = Leaving {
         open: opened,
@@ -129,24 +139,37 @@ pub(super) async fn make_way(
         path,
         keeps_name: true,
     };
-    let result = set_aside(ctx, open, &leaving).await;
+    let result = announce_and_move(ctx, open, new_name, &leaving, is_unchanged).await;
     create::close(&ctx.server, opened).await;
     result
 }
 
-/// Refuses early what the rename itself would refuse: making way cannot be undone.
-fn check_renamable(ctx: &RequestContext, open: &Open) -> Result<(), Refusal> {
-    let is_marked = ctx.server.store.with_state(|state| {
-        let own = state.open(open.open_id);
-        own.is_some_and(|own| state.is_delete_pending(&open.file, own.share, &own.path))
-    });
-    if is_marked {
-        return Err(Refusal::new(
-            NtStatus::DELETE_PENDING,
-            "the file is marked for deletion",
-        ));
+/// Setting aside cannot be undone, so both renames are announced before it. They are announced in
+/// the order of their files: two requests that replace each other's file would else wait for ever.
+async fn announce_and_move(
+    ctx: &mut RequestContext,
+    open: &Open,
+    new_name: &NewName,
+    leaving: &Leaving,
+    is_unchanged: impl Fn(&RequestContext) -> Result<bool, Refusal>,
+) -> Result<Way, Refusal> {
+    let is_own_first = open.file < leaving.file;
+    if is_own_first {
+        rename::announce(ctx, open, new_name, true, None).await?;
     }
-    io::check_own_path(&ctx.server, open)
+    let may_leave = announce(ctx, open, leaving).await?;
+    if !is_own_first {
+        rename::announce(ctx, open, new_name, true, None).await?;
+    }
+    let way = if !is_unchanged(ctx)? {
+        Way::NamesChanged
+    } else if may_leave && move_aside(ctx, open, leaving).await? {
+        return Ok(Way::Made);
+    } else {
+        Way::NotMade
+    };
+    rename::conclude(ctx, open, false).await?;
+    Ok(way)
 }
 
 /// The open through which a file is asked to make way: others that do not share deleting are in
@@ -221,13 +244,20 @@ async fn set_aside(
     open: &Open,
     leaving: &Leaving,
 ) -> Result<bool, Refusal> {
-    let aside = RelPath::set_aside(leaving.open.0);
-    let asker = ctx.asker()?;
+    Ok(announce(ctx, open, leaving).await? && move_aside(ctx, open, leaving).await?)
+}
+
+/// Announces the move. False: the records refuse it.
+async fn announce(
+    ctx: &mut RequestContext,
+    open: &Open,
+    leaving: &Leaving,
+) -> Result<bool, Refusal> {
     let by = ctx.server.store.incarnation();
     let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
     let announcement = || Command::RenameIntent {
         open: leaving.open,
-        new_path: aside.to_smb(),
+        new_path: RelPath::set_aside(leaving.open.0).to_smb(),
         replace: false,
         target: None,
         claim: None,
@@ -235,9 +265,20 @@ async fn set_aside(
     };
     match propose_and_wait(ctx, announcement, ended).await? {
         // ACCESS_DENIED: it is open through a share that does not contain the new place.
-        Outcome::Refused(NtStatus::DELETE_PENDING | NtStatus::ACCESS_DENIED) => return Ok(false),
-        outcome => io::done(&outcome)?,
+        Outcome::Refused(NtStatus::DELETE_PENDING | NtStatus::ACCESS_DENIED) => Ok(false),
+        outcome => io::done(&outcome).map(|()| true),
     }
+}
+
+/// Carries out an announced move. False: the file system refuses it.
+async fn move_aside(
+    ctx: &mut RequestContext,
+    open: &Open,
+    leaving: &Leaving,
+) -> Result<bool, Refusal> {
+    let aside = RelPath::set_aside(leaving.open.0);
+    let asker = ctx.asker()?;
+    let by = ctx.server.store.incarnation();
     // The file may have been renamed while the announcement waited, by a client or outside SMB.
     let recorded = ctx
         .server
