@@ -10,6 +10,7 @@ use clap::Args;
 use futures::future::{join, join_all};
 use rustix::process::Signal;
 use serde::Serialize;
+use tokio::sync::Notify;
 
 use super::{Feature, Features, INNER_SHARE, SHARE, Site, Workload, long_directory};
 use crate::client::ClientIdentity;
@@ -70,6 +71,9 @@ impl std::fmt::Display for Report {
 struct Nodes {
     addresses: Vec<SocketAddr>,
     until: Instant,
+    /// Notified by each answer in the last two thirds of the run.
+    is_under_way: Notify,
+    first_third_ends: Instant,
 }
 
 impl Site for Nodes {
@@ -81,7 +85,11 @@ impl Site for Nodes {
         Instant::now() < self.until
     }
 
-    fn note(&self, _line: String, _is_answer: bool) {}
+    fn note(&self, _line: String, is_answer: bool) {
+        if is_answer && Instant::now() >= self.first_third_ends {
+            self.is_under_way.notify_one();
+        }
+    }
 
     // No server can exclude a local program between its check of a name and the system call.
     fn change_outside(&self, _from: Option<&str>, _to: &str) -> bool {
@@ -129,12 +137,15 @@ pub async fn run(
     let site = Nodes {
         addresses,
         until: Instant::now() + duration,
+        is_under_way: Notify::new(),
+        first_third_ends: Instant::now() + duration / 3,
     };
     let clients =
         join_all((1..=CLIENTS).map(|number| workload.run_client(number, identity(), &site)));
     let fault = async {
         let Some(fault) = fault else { return Ok(()) };
-        tokio::time::sleep(duration / 3).await;
+        let answered = tokio::time::timeout(duration + PATIENCE, site.is_under_way.notified());
+        answered.await.context("no request was answered")?;
         fault.await
     };
     let (ended, repaired) = join(
@@ -184,7 +195,7 @@ pub async fn on_cluster(
         let identity = || ClientIdentity::new(&known.user, &known.password);
         let kill = async {
             cluster.signal(victim, Signal::KILL)?;
-            tokio::time::sleep(Duration::from_millis(300)).await;
+            cluster.wait_gone(victim).await?;
             cluster.restart(victim).await?;
             cluster.wait_ready().await
         };

@@ -9,8 +9,6 @@ use tokio::time::Instant;
 use super::breaks::{LeaseBreak, lease_break};
 use crate::{state::Server, store::StoreExt as _};
 
-/// How often the sessions are checked.
-const POLL: Duration = Duration::from_millis(50);
 /// A break that needs no acknowledgement counts as delivered after this time: by then a silent
 /// client or node has lost its sessions.
 const UNACKNOWLEDGED_WAIT: Duration = Duration::from_secs(30);
@@ -39,6 +37,8 @@ pub(crate) async fn stand_by(server: Arc<Server>, mut notice: LeaseBreak, before
         };
         waits && lease.epoch == notice.epoch
     };
+    // The end of a session closes or disconnects its opens, which changes the file's record.
+    let mut watch = server.file_watches.watch(notice.file);
     loop {
         let (is_pending, is_ours) = server.store.with_state(|state| {
             let is_ours = sessions
@@ -57,7 +57,10 @@ pub(crate) async fn stand_by(server: Arc<Server>, mut notice: LeaseBreak, before
         if is_ours {
             break;
         }
-        tokio::time::sleep(POLL).await;
+        tokio::select! {
+            () = watch.changed() => {}
+            () = tokio::time::sleep_until(until), if !notice.ack_required => {}
+        }
     }
     let node = server.store.node();
     let only_here = server
