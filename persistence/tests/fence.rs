@@ -11,6 +11,7 @@ use crate::common::*;
 use futures::future::BoxFuture;
 use persistence::{Fence, FenceAgent, Scope, Store, StoreError};
 use persistence_model::{Node, NodeId};
+use raftstore::{Point, Reaction, Watcher};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -184,6 +185,31 @@ async fn a_node_that_answers_again_stops_its_fence_and_keeps_its_incarnation() {
     until(|| cluster.store(silent).lease_valid()).await;
     assert_eq!(cluster.store(silent).incarnation(), incarnation);
     until(|| fence_failure(cluster.store(other), silent).is_none()).await;
+}
+
+/// Delays the answers to the proposals of one node beyond a lease and its margin.
+struct LateAnswers(u64);
+
+impl Watcher for LateAnswers {
+    fn at(&self, node: u64, point: Point) -> Reaction {
+        if (node, point) == (self.0, Point::ProposeBeforeReturn) {
+            Reaction::Wait(2 * LEASE)
+        } else {
+            Reaction::Go
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_waits_for_the_answer_to_its_join_is_not_fenced() {
+    let (mut cluster, mut runs, [leader, joining, _]) = with_manual_fence().await;
+    cluster.kill(joining).await;
+    let is_live = |state: &persistence_model::State| state.node(NodeId(joining)).unwrap().is_live();
+    until(|| !cluster.store(leader).with_state(is_live)).await;
+    cluster.faults.set_watcher(Arc::new(LateAnswers(joining)));
+    cluster.start(joining).await;
+    until(|| cluster.store(joining).lease_valid()).await;
+    assert!(runs.try_recv().is_err());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

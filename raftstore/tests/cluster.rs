@@ -212,10 +212,8 @@ async fn a_request_that_nobody_goes_on_with_holds_up_no_other() {
     let store = cluster.store(asks).clone();
     let ask = || store.call(asked, b"hello".to_vec(), SOON);
     let mut left = Box::pin(ask());
-    assert!(
-        futures::poll!(&mut left).is_pending(),
-        "it has begun, and is left there"
-    );
+    // It begins and is left there, unless the other worker thread completes it at once.
+    drop(futures::poll!(&mut left));
     // The first of them may still find the old connection's end.
     let answers = [ask().await, ask().await];
     assert!(answers[1].is_ok(), "{answers:?}");

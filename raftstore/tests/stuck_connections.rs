@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::simulated::Machines;
-use raftstore::faults::{Point, Reaction, Watcher};
+use raftstore::{CallError, Point, Reaction, Watcher};
 use tokio::time::Instant;
 
 /// What a renewal waits at the default node lease.
@@ -37,9 +37,14 @@ async fn a_connection_attempt_that_an_outage_lost_does_not_delay_the_next() {
     machines
         .faults
         .set_watcher(Arc::new(Outage(Instant::now() + TRY_MAX)));
-    // The follower's first request opens its connection for requests.
+    // One follower has no connection to the other yet.
     let began = Instant::now();
-    machines.store(3).read_barrier(2 * TRY_MAX).await.unwrap();
+    let answer = machines.store(3).call(2, Vec::new(), 2 * TRY_MAX).await;
+    // These nodes take no calls: the refusal has come over the new connection.
+    assert!(
+        matches!(answer, Err(CallError::Remote { .. })),
+        "{answer:?}"
+    );
     assert!(began.elapsed() >= TRY_MAX, "no attempt was lost");
     for (store, _) in machines.nodes.values() {
         store.shutdown().await;

@@ -259,7 +259,13 @@ impl LeaseRenewal {
             addresses: addresses.clone(),
             boot_id: self.boot_id.clone(),
         };
-        match self.proposer.propose(Entry::Plain(join), JOIN_MAX).await {
+        let before = node.live_incarnation(node.id);
+        let answer = tokio::select! {
+            biased;
+            answer = self.proposer.propose(Entry::Plain(join), JOIN_MAX) => answer,
+            never = self.renew_successor_of(before) => never,
+        };
+        match answer {
             Ok(Outcome::Joined { incarnation }) => {
                 *self.hindrance.lock() = None;
                 self.tell_other_name();
@@ -278,6 +284,21 @@ impl LeaseRenewal {
             Err(error) => {
                 tracing::debug!(%error, "the node cannot join yet");
                 None
+            }
+        }
+    }
+
+    /// Renews a new incarnation as soon as it is in the log. The answer to its join can wait for a
+    /// third node for longer than a lease, and this machine would be fenced for its silence.
+    async fn renew_successor_of<T>(&self, before: Option<Incarnation>) -> T {
+        let node = &self.proposer.node;
+        loop {
+            tokio::time::sleep(node.config.lease / 4).await;
+            if let Some(new) = node
+                .live_incarnation(node.id)
+                .filter(|live| Some(*live) != before)
+            {
+                self.ask_renewal(new).await;
             }
         }
     }
