@@ -36,15 +36,6 @@ pub fn backend_key(file: FileKey) -> smb_backend::FileKey {
     }
 }
 
-/// Where it was decided that a file goes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Decided {
-    /// In the records.
-    ByAll,
-    /// At this node alone: that holds as long as its lease.
-    Here,
-}
-
 /// What became of a removal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Removal {
@@ -52,6 +43,8 @@ enum Removal {
     Over,
     /// The share is not served here, or does not answer: the file's state is unknown.
     NotServed,
+    /// This node has no lease. It may get one again, or be declared dead.
+    NoLease,
     /// The file system fails. That may pass.
     Failed,
 }
@@ -83,17 +76,19 @@ pub async fn perform_before_close(
     delete: &PendingDelete,
     by: Option<LeaseId>,
 ) -> bool {
-    remove_and_tell(server, delete, by, Decided::Here).await == Removal::Over
+    remove_and_tell(server, delete, by).await == Removal::Over
 }
 
 /// Tries once, and goes on behind the caller's back while the file system fails.
 async fn is_over(server: &Arc<Server>, delete: &PendingDelete, by: Option<LeaseId>) -> bool {
-    let removal = remove_and_tell(server, delete, by, Decided::ByAll).await;
+    let removal = remove_and_tell(server, delete, by).await;
     if removal == Removal::Failed {
         tracing::warn!(
             share = delete.share.0,
             "a file marked for deletion could not be removed: it is tried again, here or at another node, when its file system works"
         );
+    }
+    if matches!(removal, Removal::Failed | Removal::NoLease) {
         let (server, delete) = (Arc::clone(server), delete.clone());
         tokio::spawn(async move { try_again(&server, &delete).await });
     }
@@ -113,11 +108,11 @@ async fn try_again(server: &Arc<Server>, delete: &PendingDelete) {
         if !is_ours {
             return;
         }
-        match remove_and_tell(server, delete, None, Decided::ByAll).await {
+        match remove_and_tell(server, delete, None).await {
             Removal::Over => return done(server, delete.id()).await,
             // Who serves the share next does what is due.
             Removal::NotServed => return,
-            Removal::Failed => {}
+            Removal::Failed | Removal::NoLease => {}
         }
     }
 }
@@ -126,7 +121,6 @@ async fn remove_and_tell(
     server: &Arc<Server>,
     delete: &PendingDelete,
     by: Option<LeaseId>,
-    decided: Decided,
 ) -> Removal {
     // Without a record the share was removed, and nothing is deleted.
     let Some(record) = server
@@ -147,9 +141,10 @@ async fn remove_and_tell(
         server.share_health.request_handover(delete.share);
         return Removal::NotServed;
     };
-    // Another node may have taken the file over while this one waited.
-    if decided == Decided::Here && !server.store.lease_valid() {
-        return Removal::NotServed;
+    // Another node may have taken the deletion over while this one waited. A stream or hard link
+    // that was made again since has the same key.
+    if !server.store.lease_valid() {
+        return Removal::NoLease;
     }
     let Some(names) = share.names() else {
         return Removal::Over;

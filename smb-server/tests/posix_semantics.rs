@@ -406,3 +406,46 @@ async fn a_stream_that_is_refused_is_not_left_behind() {
         NtStatus::OBJECT_NAME_NOT_FOUND
     );
 }
+
+#[tokio::test]
+async fn a_node_without_a_lease_carries_out_no_deletion() {
+    let directory = tempfile::tempdir().unwrap();
+    let rig = on_disk(directory.path());
+    let mut machine = Machine::new(&rig, 1, "data").await;
+    machine.open(&plain("f")).await;
+    let open = rig.server.opens().remove(0);
+    let late = persistence_model::PendingDelete {
+        file: open.file,
+        share: open.tree.share.share_id,
+        path: "f".to_owned(),
+        is_directory: false,
+        node: persistence_model::NodeId(1),
+    };
+    for is_fenced in [true, false] {
+        rig.store.set_lease_valid(!is_fenced);
+        smb_server::deletion::perform(&rig.server, &late).await;
+        assert_eq!(directory.path().join("f").exists(), is_fenced);
+    }
+}
+
+#[tokio::test]
+async fn a_link_does_not_take_a_name_of_its_file_that_is_marked_for_deletion() {
+    let directory = tempfile::tempdir().unwrap();
+    let rig = on_disk(directory.path());
+    let mut machine = Machine::new(&rig, 1, "plain").await;
+    machine.open(&plain("f")).await;
+    let marked = machine.open(&deleting("f")).await;
+    delete(&mut machine, marked, DELETE).await;
+    std::fs::rename(directory.path().join("f"), directory.path().join("g")).unwrap();
+    let moved = machine.open(&existing("g")).await;
+    let mut link = Vec::new();
+    FileLinkInformation {
+        replace_if_exists: false,
+        file_name: "f".to_owned(),
+    }
+    .encode(&mut link);
+    assert_eq!(
+        set(&mut machine, moved, 11, link).await,
+        NtStatus::DELETE_PENDING
+    );
+}

@@ -19,6 +19,7 @@ use crate::{
     notify,
     receive::{RequestContext, io, parent_lease},
     state::Open,
+    store::StoreExt as _,
 };
 
 /// Links the open's file.
@@ -99,7 +100,7 @@ async fn link(
     let may = asker.may_link(&from, &new_name.at, occupant)?;
     if let Some(occupant) = &new_name.occupant {
         if occupant.key == backend_key(open.file) && replace {
-            return Ok(None);
+            return io::check_own_path(&ctx.server, open).map(|()| None);
         }
         if !replace {
             return Err(Refusal::new(
@@ -117,6 +118,14 @@ async fn link(
                 "what has the new name cannot be replaced",
             ));
         }
+    }
+    // The file was moved outside SMB: its mark would delete the new link.
+    let (store, share) = (&ctx.server.store, open.tree.share.share_id);
+    if store.with_state(|state| state.is_delete_pending(&open.file, share, &to.to_smb())) {
+        return Err(Refusal::new(
+            NtStatus::DELETE_PENDING,
+            "this name of the file is marked for deletion",
+        ));
     }
     let guard = io::check_conflicts(ctx, open, IoKind::Link, None).await?;
     io::check_still_owned(ctx, open)?;

@@ -65,11 +65,23 @@ pub(super) async fn set(
     if finish_earlier(ctx, open, &asker, &target.path).await? {
         return Ok(());
     }
+    // The recorded name may be stale while another open renames the file.
+    let is_steady = !ctx.server.store.with_state(|state| {
+        let mut opens = state
+            .file(&open.file)
+            .into_iter()
+            .flat_map(|file| &file.opens);
+        opens.any(|id| {
+            state
+                .open(*id)
+                .is_some_and(|other| other.pending_path.is_some())
+        })
+    });
     let from = io::current_path(&ctx.server, open);
     if from.is_root() {
         return Err(Refusal::invalid("the root of a share keeps its name"));
     }
-    if from == target.path {
+    if from == target.path && is_steady {
         io::check_own_path(&ctx.server, open)?;
         // windows: who keeps the file open in case is asked all the same.
         return io::check_conflicts(ctx, open, IoKind::Rename, None)
