@@ -14,6 +14,7 @@ use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PLAIN_SHARE};
 use smb_types::NtStatus;
 
 mod passwords;
+mod replay;
 
 const REALM: &str = "HOLD.TEST";
 /// Where the controller listens: its own ports are the well-known ones.
@@ -368,6 +369,7 @@ async fn a_cluster_is_at_home_in_a_domain() {
         "{joined}"
     );
 
+    replay::is_refused_at_every_node(&domain, &cluster).await;
     tickets_and_groups(&domain, &cluster).await;
     passwords::are_judged_by_the_domain(&mut domain, &cluster).await;
     keys_change_under_load(&domain, &cluster).await;

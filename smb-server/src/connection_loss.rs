@@ -225,7 +225,7 @@ pub fn drop_share(server: &Arc<Server>, share: ShareId) -> BTreeSet<IpAddr> {
 
 /// Proposes the command; while the store cannot take it, goes on trying behind the caller's back,
 /// as the opens are lost either way.
-async fn propose_until_taken(server: &Arc<Server>, command: Command) {
+pub(crate) async fn propose_until_taken(server: &Arc<Server>, command: Command) {
     match server.propose(command.clone()).await {
         Ok(outcome) => perform_deletes(server, outcome).await,
         Err(_) => {

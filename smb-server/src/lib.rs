@@ -29,6 +29,7 @@ pub mod pipe;
 pub mod principal;
 pub mod rate_limit;
 pub mod receive;
+pub mod replay_cache;
 pub mod send;
 pub mod snapshots;
 pub mod state;

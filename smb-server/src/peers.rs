@@ -42,6 +42,8 @@ pub(crate) enum Request {
     Fetch { subscription: (u64, u64) },
     /// Has clients write what they cache of a share.
     WriteBack { share: ShareId, wait: Duration },
+    /// Kerberos authenticators that the sender has accepted.
+    Authenticators(Vec<[u8; 16]>),
 }
 
 /// As [`Request`].
@@ -71,6 +73,10 @@ pub async fn answer(server: &Server, from: NodeId, message: &[u8]) -> Vec<u8> {
         Some(Request::WriteBack { share, wait }) => Some(Reply::Unwritten(
             crate::snapshots::caches::write_back(server, share, wait).await,
         )),
+        Some(Request::Authenticators(ids)) => {
+            server.replay_cache.learn(ids);
+            Some(Reply::Done)
+        }
         None => None,
     };
     encode(&reply.unwrap_or(Reply::Unknown))
@@ -114,6 +120,12 @@ mod tests {
             encode(&Reply::Unwritten(vec!["a".to_owned()])),
             [1, 3, 1, 1, b'a']
         );
+    }
+
+    #[test]
+    fn bytes_of_authenticators_stay() {
+        let request = Request::Authenticators(vec![[7; 16]]);
+        assert_eq!(encode(&request), [&[1, 3, 1][..], &[7; 16]].concat());
     }
 
     #[test]

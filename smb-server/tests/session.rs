@@ -430,6 +430,8 @@ async fn refused_bindings_are_signed_and_say_why() {
             "{dialect:?}"
         );
     }
+    // A client has sessions of one dialect only.
+    let rig = Rig::new();
     let mut old = rig.connect();
     old.negotiate(&[Dialect::Smb302]).await;
     old.log_on("alice", "secret", 0).await;

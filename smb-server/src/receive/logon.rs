@@ -10,8 +10,12 @@ use persistence_model::{Command, User as UserRecord};
 use smb_auth::{
     Acceptor, AcceptorStep, Account, AuthError, LogonKind, NtHash, SessionKey,
     domain::{DomainAccount, DomainControllers, NtlmClaim},
-    kerberos::{KerberosAcceptor, KerberosLogon, KerberosStep},
-    spnego::{Accepted, prefers_kerberos},
+    kerberos::{KerberosAcceptor, KerberosError, KerberosLogon, KerberosStep},
+    spnego::{
+        Accepted,
+        authenticator::{AuthenticatorId, authenticator_of},
+        prefers_kerberos,
+    },
 };
 use smb_types::{NtStatus, Sid};
 use tokio::time::Instant;
@@ -47,6 +51,42 @@ pub(super) struct Proof {
     pub(super) valid_for: Option<Duration>,
 }
 
+impl Proof {
+    /// A ticket answers no challenge of this server: it may be a recording.
+    pub(super) fn is_by_ticket(&self) -> bool {
+        self.valid_for.is_some()
+    }
+}
+
+/// Accepts each authenticator once.
+struct WithoutReplays {
+    acceptor: Box<dyn KerberosAcceptor>,
+    server: std::sync::Weak<Server>,
+    authenticator: Option<AuthenticatorId>,
+}
+
+impl KerberosAcceptor for WithoutReplays {
+    fn step(&mut self, token: &[u8]) -> Result<KerberosStep, KerberosError> {
+        let refused = |because: &str| KerberosError(because.to_owned());
+        let found = authenticator_of(token).map_err(|error| refused(&error.to_string()))?;
+        if found.is_some_and(|id| self.authenticator.replace(id).is_some()) {
+            return Err(refused("the logon has two authenticators"));
+        }
+        let step = self.acceptor.step(token)?;
+        // Only valid tickets are recorded: strangers cannot fill the cache.
+        if matches!(step, KerberosStep::Done(_)) {
+            let (server, id) = (self.server.upgrade().zip(self.authenticator))
+                .ok_or_else(|| refused("the logon has no authenticator"))?;
+            if !server.replay_cache.admit(id) {
+                return Err(refused(
+                    "its authenticator has been used before: a replay attack",
+                ));
+            }
+        }
+        Ok(step)
+    }
+}
+
 /// One leg of a conversation.
 // MS-SMB2 3.3.5.5.3
 pub(super) async fn step(
@@ -59,7 +99,11 @@ pub(super) async fn step(
         && prefers_kerberos(token)
         && let Some(acceptor) = kerberos.acceptor()
     {
-        *conversation = Conversation::Kerberos(acceptor);
+        *conversation = Conversation::Kerberos(Box::new(WithoutReplays {
+            acceptor,
+            server: Arc::downgrade(&ctx.server),
+            authenticator: None,
+        }));
     }
     match conversation {
         Conversation::Ntlm(acceptor) => ntlm(ctx, acceptor, token).await,

@@ -190,7 +190,14 @@ async fn one(ctx: &mut RequestContext, signature: Signature) -> Result<(), Disco
     let started = ctx.server.clock.instant();
     let command = ctx.header.command;
     hold(ctx).await?;
-    let admitted = admit(ctx, signature)?;
+    let mut admitted = admit(ctx, signature)?;
+    // Such a session demands signing, so an admitted request proves its key.
+    if let Some(session) = &ctx.session
+        && session.awaits_proof()
+        && admitted.is_ok()
+    {
+        admitted = Box::pin(super::session_setup::confirm(ctx, session)).await;
+    }
     // The key is kept from before the handler: LOGOFF takes the session away and is signed all the
     // same.
     let key = response_key(ctx);

@@ -206,7 +206,8 @@ fn base_response(server: &Server) -> NegotiateResponse {
 }
 
 fn security_mode(server: &Server) -> SecurityMode {
-    if server.settings().signing_required {
+    // Kerberos sessions must sign, and clients decide that from this answer.
+    if server.settings().signing_required || server.knows_tickets() {
         SecurityMode::SIGNING_ENABLED | SecurityMode::SIGNING_REQUIRED
     } else {
         SecurityMode::SIGNING_ENABLED

@@ -2,11 +2,13 @@
 //! 3.3.5.5).
 
 mod binding;
+mod record;
 
 use self::binding::bind;
-use std::sync::Arc;
+pub(crate) use self::record::confirm;
+use std::sync::{Arc, atomic::Ordering};
 
-use persistence_model::{Command, DisconnectReason, Outcome, Rejection, SessionId};
+use persistence_model::{DisconnectReason, SessionId};
 use smb_auth::{NonceSequence, PreauthHash, Role, SessionKeys};
 use smb_proto::message::{
     negotiate::SecurityMode,
@@ -26,10 +28,9 @@ use crate::{
     metrics as names,
     send::{Response, response::SignWith},
     state::{
-        Channel, Security, Session, SessionState, User,
+        Channel, Security, Session, SessionState,
         session::{Authentication, Conversation, Sealing},
     },
-    store::StoreExt as _,
 };
 
 /// Answers the request.
@@ -152,7 +153,8 @@ async fn establish(
     proof: Proof,
     authentication: Authentication,
 ) -> Result<Response, Refusal> {
-    let user = proof.user;
+    check_one_dialect(ctx)?;
+    let (by_ticket, user) = (proof.is_by_ticket(), proof.user);
     let negotiated = Arc::clone(&session.negotiated);
     // The keys of anonymous sessions are known to everyone: nothing is demanded of them, but a
     // client may use them.
@@ -171,7 +173,13 @@ async fn establish(
         decryption: cipher.decryption(Role::Server),
         nonces: NonceSequence::new(random()),
     });
-    open_record(ctx, session, &user, authentication.previous_session_id).await?;
+    let previous = authentication.previous_session_id;
+    if by_ticket {
+        *session.unconfirmed.lock().await = Some(previous);
+        session.is_unconfirmed.store(true, Ordering::Release);
+    } else {
+        record::open(ctx, session, &user, previous).await?;
+    }
     let settings = ctx.server.settings();
     let encrypt_data = !anonymous && settings.encryption_required && sealing.is_some();
     tracing::debug!(user = user.name, session = session.session_id.0, peer = %ctx.connection.peer, "logged on");
@@ -180,7 +188,8 @@ async fn establish(
         proof.valid_for,
         Security {
             keys,
-            signing_required: !anonymous && (wants_signing || settings.signing_required),
+            signing_required: !anonymous
+                && (by_ticket || wants_signing || settings.signing_required),
             encrypt_data,
             signing_key: Arc::clone(&signing_key),
             sealing,
@@ -190,25 +199,12 @@ async fn establish(
         connection_id: ctx.connection.connection_id,
         signing_key: Arc::clone(&signing_key),
     });
-    if !anonymous {
+    if !anonymous && !by_ticket {
         ctx.connection.set_proved();
     }
     ctx.server.add_session(Arc::clone(session));
     metrics::gauge!(names::SESSIONS).increment(1.0);
-    // What ended the user, or this very session, before it was in the tables found none to end.
-    let is_known = ctx
-        .server
-        .store
-        .with_state(|state| state.session(session.session_id).is_some());
-    if !is_known || !session.user().is_some_and(|user| ctx.server.stands(&user)) {
-        if ctx.server.remove_session(session.session_id).is_some() {
-            connection_loss::end_session(&ctx.server, session, DisconnectReason::Logoff).await;
-        }
-        return Err(Refusal::new(
-            NtStatus::LOGON_FAILURE,
-            "the user was shut out, or has another password, meanwhile",
-        ));
-    }
+    record::check_stands(ctx, session).await?;
     ctx.session = Some(Arc::clone(session));
     metrics::counter!(names::LOGONS, "result" => "accepted").increment(1);
     let mut response = done(session, &proof.token);
@@ -222,52 +218,27 @@ async fn establish(
     Ok(response)
 }
 
-/// Tells the records of the session; the previous one of the same user ends by that.
+/// A client speaks one dialect. Only authenticated connections count: a stranger could else lock a
+/// client out by naming its ClientGuid.
 // MS-SMB2 3.3.5.5.3
-// Another user's previous session, or an unknown one, is ignored silently.
-async fn open_record(
-    ctx: &RequestContext,
-    session: &Session,
-    user: &User,
-    previous: u64,
-) -> Result<(), Refusal> {
-    let command = Command::SessionOpen {
-        session: session.session_id,
-        node: ctx.server.store.node(),
-        incarnation: ctx.server.store.incarnation(),
-        client_guid: session.client_guid,
-        user: user.sid.clone(),
-        user_name: user.name.clone(),
-        client_address: ctx.connection.peer.to_string(),
-        previous_session: (previous != 0 && previous != session.session_id.0)
-            .then_some(SessionId(previous)),
+fn check_one_dialect(ctx: &RequestContext) -> Result<(), Refusal> {
+    let (dialect, client) = (ctx.negotiated().dialect, ctx.negotiated().client_guid);
+    let differs = |other: &Arc<crate::state::Connection>| {
+        other.is_proved()
+            && other
+                .dialect()
+                .is_some_and(|of| of != dialect && of != Dialect::Smb202)
     };
-    let earlier = ctx
-        .server
-        .session(SessionId(previous))
-        .filter(|earlier| earlier.user().is_some_and(|owner| owner.sid == user.sid));
-    if let Some(earlier) = &earlier {
-        connection_loss::quiesce(&ctx.server, earlier).await;
+    if dialect != Dialect::Smb202
+        && !client.is_zero()
+        && ctx.server.clients.connections(&client).iter().any(differs)
+    {
+        return Err(Refusal::new(
+            NtStatus::USER_SESSION_DELETED,
+            "the client is connected with another dialect",
+        ));
     }
-    let outcome = ctx.server.propose(command).await;
-    if let Some(earlier) = earlier {
-        connection_loss::end_session(&ctx.server, &earlier, DisconnectReason::Logoff).await;
-    }
-    match outcome {
-        Ok(Outcome::SessionOpened { .. }) => Ok(()),
-        Ok(Outcome::Rejected(Rejection::ClientBlocked)) => Err(Refusal::new(
-            NtStatus::ACCESS_DENIED,
-            "the client's address is blocked",
-        )),
-        Ok(_) => Err(Refusal::new(
-            NtStatus::SERVER_UNAVAILABLE,
-            "the records do not take the session",
-        )),
-        Err(_) => Err(Refusal::new(
-            NtStatus::SERVER_UNAVAILABLE,
-            "the records cannot be reached",
-        )),
-    }
+    Ok(())
 }
 
 /// One leg of a renewal: keys stay, the proof is new and may be another user's. Failure removes the
@@ -348,6 +319,13 @@ fn renewed(ctx: &RequestContext, leg: Leg, session: &Session) -> Result<Response
             "the renewal is not finished",
         ));
     };
+    // The keys stay, so the client never proves that the ticket is its own.
+    if proof.is_by_ticket() && !session.has_keys_of(&proof.user) {
+        return Err(Refusal::new(
+            NtStatus::LOGON_FAILURE,
+            "a ticket cannot give a session to another user",
+        ));
+    }
     session.set_user(proof.user.clone());
     // Looked at after it is the session's user: from then on an event of the user finds it.
     if !ctx.server.stands(&proof.user) {

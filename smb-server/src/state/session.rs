@@ -142,6 +142,12 @@ pub struct Session {
     security: OnceLock<Security>,
     /// Session.SecurityContext; set with the keys, and again by each renewal.
     user: RwLock<Option<Arc<User>>>,
+    /// The user of the first authentication, whose secret the keys come from.
+    first_user: OnceLock<Sid>,
+    /// After a Kerberos logon, until the client has used the session key: PreviousSessionId.
+    pub(crate) unconfirmed: tokio::sync::Mutex<Option<u64>>,
+    /// `unconfirmed` is set. Every request reads this.
+    pub(crate) is_unconfirmed: AtomicBool,
     /// The user's token, and how many changes of accounts it knows.
     token: Mutex<Option<(u64, Arc<Token>)>>,
     /// Whether the first authentication has succeeded, and when the last one ends.
@@ -175,6 +181,9 @@ impl Session {
             reserving: Arc::new(()),
             security: OnceLock::new(),
             user: RwLock::new(None),
+            first_user: OnceLock::new(),
+            unconfirmed: tokio::sync::Mutex::default(),
+            is_unconfirmed: AtomicBool::new(false),
             token: Mutex::new(None),
             validity: Mutex::new(Validity::InProgress),
             ended: AtomicBool::new(false),
@@ -230,6 +239,7 @@ impl Session {
 
     /// The first authentication has succeeded.
     pub fn establish(&self, user: User, valid_for: Option<Duration>, security: Security) {
+        self.first_user.get_or_init(|| user.sid.clone());
         self.set_user(user);
         assert!(
             self.security.set(security).is_ok(),
@@ -254,6 +264,16 @@ impl Session {
     #[must_use]
     pub fn user(&self) -> Option<Arc<User>> {
         self.user.read().clone()
+    }
+
+    /// Whether the session's keys come from a logon of this user.
+    pub(crate) fn has_keys_of(&self, user: &User) -> bool {
+        self.first_user.get() == Some(&user.sid)
+    }
+
+    /// Whether the client has yet to prove that it knows the session key.
+    pub(crate) fn awaits_proof(&self) -> bool {
+        self.is_unconfirmed.load(Ordering::Acquire)
     }
 
     /// A renewal has proved this user.

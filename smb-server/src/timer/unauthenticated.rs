@@ -17,7 +17,7 @@ pub(crate) async fn watch(server: Arc<Server>, connection: Arc<Connection>) {
         let authenticated = connection
             .sessions()
             .iter()
-            .any(|session| session.state() != SessionState::InProgress);
+            .any(|session| session.state() != SessionState::InProgress && !session.awaits_proof());
         if !authenticated {
             connection.disconnect(Disconnect::because("nobody has logged on"));
             return;

@@ -267,7 +267,7 @@ fn decrypt(
     let session = connection
         .session(SessionId(header.session_id))
         .ok_or(Disconnect::because("encrypted for an unknown session"))?;
-    if !connection.is_proved() {
+    if !connection.is_proved() && !session.awaits_proof() {
         return Err(Disconnect::because(
             "encrypted before anybody has proved himself",
         ));

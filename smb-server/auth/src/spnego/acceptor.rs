@@ -176,6 +176,12 @@ impl Acceptor {
             return Err(self.fail(BAD));
         }
         self.partial.extend_from_slice(piece);
+        if !matches!(
+            self.partial.first(),
+            Some(&(super::token::TAG_INITIAL | super::token::TAG_RESPONSE))
+        ) {
+            return Err(self.fail(BAD));
+        }
         match whole_length(&self.partial) {
             Err(e) => Err(self.fail(e)),
             Ok(Some(length)) if length <= self.partial.len() => {

@@ -28,6 +28,11 @@ impl<'a> Reader<'a> {
         self.0.is_empty()
     }
 
+    /// The bytes that have not been read.
+    pub(crate) const fn rest(self) -> &'a [u8] {
+        self.0
+    }
+
     /// Takes the next element.
     pub(crate) fn next(&mut self) -> Result<Element<'a>, AuthError> {
         let tag = *self.0.first().ok_or(BAD)?;

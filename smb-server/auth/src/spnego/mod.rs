@@ -4,6 +4,7 @@
 //! prefers them can be led to NTLM, or to a library that speaks Kerberos.
 
 pub mod acceptor;
+pub mod authenticator;
 pub(crate) mod der;
 pub mod initiator;
 pub mod token;
