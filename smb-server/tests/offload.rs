@@ -157,3 +157,28 @@ async fn a_token_is_for_its_bearer_and_for_unchanged_data() {
     assert_eq!(redeem(m, to, second, all).await, invalid);
     assert_eq!(m.read(to).await, [vec![1; 700], vec![0; 300]].concat());
 }
+
+#[tokio::test]
+async fn an_edited_token_is_refused_and_holes_stay_holes() {
+    use std::os::unix::fs::MetadataExt as _;
+    let dir = tempfile::tempdir().unwrap();
+    let m = &mut Machine::new(&on_disk(dir.path()), 1, "data").await;
+    let (from, to) = (m.open(&plain("from")).await, m.open(&plain("to")).await);
+    for (file, offset) in [(from, MIB), (to, 2 * MIB)] {
+        resize(m, file, 16 * MIB).await;
+        m.write(file, offset, b"data").await.unwrap();
+    }
+    let token = token(m, from, 0, 16 * MIB).await.unwrap().token;
+    let mut edited = token;
+    // The time of expiry.
+    edited.id[28] += 1;
+    let all = [0, 16 * MIB, 0];
+    assert_eq!(
+        redeem(m, to, edited, all).await,
+        Err(NtStatus::INVALID_TOKEN)
+    );
+    assert_eq!(redeem(m, to, token, all).await, Ok(16 * MIB));
+    let [from, to] = ["from", "to"].map(|name| dir.path().join(name));
+    assert!(std::fs::read(from).unwrap() == std::fs::read(&to).unwrap());
+    assert!(to.metadata().unwrap().blocks() * 512 < MIB);
+}

@@ -276,6 +276,7 @@ impl State {
             Command::ShareOptionSet(share, option, on) => {
                 command::share_option::set(self, &mut fx, *share, *option, *on)
             }
+            Command::ClusterKeyCreate(key) => Ok(command::cluster_key::create(self, *key)),
             // One consent goes with one command.
             Command::Consented { .. } => reject(Rejection::Changed),
             Command::LogonFailed { name } => command::user::logon_failed(self, &mut fx, name),

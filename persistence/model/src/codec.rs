@@ -72,6 +72,8 @@ pub enum Kind {
     ShareOptions = 27,
     /// `FlushMark`. Written from format level 6 on.
     FlushMark = 28,
+    /// `ClusterKey`. Written from format level 6 on.
+    ClusterKey = 29,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -80,7 +82,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 23] = [
+    pub const RECORDS: [Self; 24] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -104,6 +106,7 @@ impl Kind {
         Self::NodeFence,
         Self::ShareOptions,
         Self::FlushMark,
+        Self::ClusterKey,
     ];
 }
 

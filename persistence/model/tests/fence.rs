@@ -160,6 +160,8 @@ fn the_bytes_of_level_six_stay() {
         failure(Some("no route")),
         Command::ReclaimWaits(at.session, CA, Some(OpenId(7))),
         Command::ShareOptionSet(CA, ShareOption::TrimAll, true),
+        Command::ClusterKeyCreate(persistence_model::ClusterKey([1; 32])),
+        Command::ClusterKeyCreate(persistence_model::ClusterKey([2; 32])),
     ] {
         assert_eq!(command.format(), 6);
         lines += &format!("{}\n", hex::encode(codec::encode_command(&command)));

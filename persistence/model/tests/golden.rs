@@ -348,6 +348,7 @@ fn commands_and_records_are_read_and_written() {
             codec::Kind::NodeFence,
             codec::Kind::FlushMark,
             codec::Kind::ShareOptions,
+            codec::Kind::ClusterKey,
         ]
         .map(|kind| kind as u8),
     );

@@ -59,7 +59,7 @@ impl Command {
             }
             Self::Address(change) => change.class(),
             Self::Fence(change) => change.class(),
-            Self::ShareOptionSet(..) => Class::Persistent,
+            Self::ShareOptionSet(..) | Self::ClusterKeyCreate(_) => Class::Persistent,
             // Forgotten, the old timeouts would end the handles too early.
             Self::ReclaimWaits(..) => Class::Persistent,
             Self::Snapshot(..) | Self::Shadow(..) => Class::Persistent,

@@ -192,6 +192,7 @@ impl Command {
             Self::ShareAdd { .. }
             | Self::ShareChange { .. }
             | Self::ShareOptionSet(..)
+            | Self::ClusterKeyCreate(_)
             | Self::ShareMove { .. }
             | Self::UserAdd { .. }
             | Self::UserMap { .. }

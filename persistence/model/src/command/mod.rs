@@ -11,6 +11,7 @@ pub(crate) mod claim;
 mod class;
 pub(crate) mod close;
 pub(crate) mod cluster;
+pub(crate) mod cluster_key;
 pub(crate) mod confirm;
 pub(crate) mod dates;
 pub(crate) mod delete;
@@ -569,6 +570,8 @@ pub enum Command {
     ShareOptionSet(ShareId, ShareOption, bool),
     /// A node records the opens and locks that it has granted locally. → Done | Rejected
     Flush(Box<Flush>),
+    /// Sets the cluster key, unless there is one. → Done
+    ClusterKeyCreate(crate::record::ClusterKey),
 }
 
 impl Command {
@@ -581,9 +584,11 @@ impl Command {
             Self::Delegate { .. } | Self::BringOpens { .. } | Self::Consented { .. } => 3,
             Self::Address(_) => 4,
             Self::Snapshot(..) | Self::Shadow(..) => 5,
-            Self::Fence(_) | Self::ReclaimWaits(..) | Self::ShareOptionSet(..) | Self::Flush(_) => {
-                6
-            }
+            Self::Fence(_)
+            | Self::ReclaimWaits(..)
+            | Self::ShareOptionSet(..)
+            | Self::Flush(_)
+            | Self::ClusterKeyCreate(_) => 6,
             _ => FORMAT_VERSION,
         }
     }

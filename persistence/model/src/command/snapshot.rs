@@ -133,11 +133,13 @@ fn finish(
         Ok(content) => (SnapshotState::Ready(bounded(content)?), None),
         Err(because) => (SnapshotState::Removing, Some((time_s, cut(because)))),
     };
+    // Nodes of earlier versions count snapshots that are dated in the future.
+    let now_s = if state.level() >= 6 { time_s } else { u64::MAX };
     edit(state, share, |all| {
         set_state(all, time_s, next);
         for old in failure
             .is_none()
-            .then(|| all.surplus())
+            .then(|| all.surplus(now_s))
             .into_iter()
             .flatten()
         {

@@ -191,6 +191,7 @@ impl Command {
             | Self::Fence(..)
             | Self::ReclaimWaits(..)
             | Self::ShareOptionSet(..)
+            | Self::ClusterKeyCreate(_)
             | Self::Flush(..) => LOG,
         }
     }

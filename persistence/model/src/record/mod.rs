@@ -4,6 +4,7 @@
 pub mod admin_token;
 pub mod block;
 pub mod cluster;
+pub mod cluster_key;
 pub mod dates;
 pub mod delegation;
 pub mod delete;
@@ -30,6 +31,7 @@ pub mod user;
 pub use admin_token::{AdminRole, AdminToken};
 pub use block::ClientBlock;
 pub use cluster::{Cluster, ClusterSettings};
+pub use cluster_key::ClusterKey;
 pub use dates::{DateMark, Dates};
 pub use delegation::{Delegation, FlushMark, Grip, Holder};
 pub use delete::{DeleteId, PendingDelete};

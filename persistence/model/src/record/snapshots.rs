@@ -180,10 +180,12 @@ impl ShareSnapshots {
     }
 
     /// Scheduled snapshots that no period keeps. Only periods with a snapshot count: neither an
-    /// outage nor a wrong clock removes them all.
-    pub(crate) fn surplus(&self) -> Vec<u64> {
+    /// outage nor a wrong clock removes them all. Snapshots after `now_s` stay and do not count:
+    /// they would take the place of every new one.
+    pub(crate) fn surplus(&self, now_s: u64) -> Vec<u64> {
         let ready = self
             .scheduled()
+            .filter(|(time_s, _)| *time_s <= now_s)
             .filter_map(|(time_s, snapshot)| snapshot.content().map(|_| time_s));
         let mut kept = BTreeSet::new();
         for (length_s, count) in self.keep.periods() {
@@ -200,6 +202,27 @@ impl ShareSnapshots {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn snapshots_dated_in_the_future_do_not_displace_new_ones() {
+        let snapshot = Snapshot {
+            volume: 0,
+            origin: SnapshotOrigin::Schedule,
+            method: None,
+            state: SnapshotState::Ready(SnapshotContent::default()),
+        };
+        let all = ShareSnapshots {
+            keep: Retention {
+                hourly: 2,
+                ..Retention::default()
+            },
+            snapshots: [1, 2, 3, 700, 701]
+                .map(|hour| (hour * HOUR_S, snapshot.clone()))
+                .into(),
+            ..ShareSnapshots::default()
+        };
+        assert_eq!(all.surplus(3 * HOUR_S), [HOUR_S]);
+    }
 
     #[test]
     fn the_oldest_scheduled_snapshots_make_way_on_cephfs() {

@@ -11,9 +11,9 @@ use super::index::Builder;
 use super::{RecordKey, State};
 use crate::codec::{self, DecodeError, Kind};
 use crate::record::{
-    AdminToken, ClientBlock, Cluster, Dates, Delegation, Domain, FenceSettings, FileState,
-    FlushMark, Group, JoinToken, LockPage, Node, NodeFence, Open, PendingDelete, PublicAddress,
-    Session, ShadowSet, Share, ShareOptions, ShareSnapshots, User,
+    AdminToken, ClientBlock, Cluster, ClusterKey, Dates, Delegation, Domain, FenceSettings,
+    FileState, FlushMark, Group, JoinToken, LockPage, Node, NodeFence, Open, PendingDelete,
+    PublicAddress, Session, ShadowSet, Share, ShareOptions, ShareSnapshots, User,
 };
 
 /// A stored record that is decoded, and not yet part of a state.
@@ -46,6 +46,7 @@ enum Record {
     NodeFence(NodeFence),
     ShareOptions(ShareOptions),
     FlushMark(FlushMark),
+    ClusterKey(ClusterKey),
 }
 
 /// A state in the making.
@@ -119,6 +120,8 @@ impl Record {
             Self::ShareOptions(codec::decode(Kind::ShareOptions, value)?)
         } else if kind == Kind::FlushMark as u8 {
             Self::FlushMark(codec::decode(Kind::FlushMark, value)?)
+        } else if kind == Kind::ClusterKey as u8 {
+            Self::ClusterKey(codec::decode(Kind::ClusterKey, value)?)
         } else {
             return Err(DecodeError::Key);
         };
@@ -150,6 +153,7 @@ impl Record {
             Self::PublicAddress(r) => RecordKey::PublicAddress(r.address),
             Self::Snapshots(r) => RecordKey::Snapshots(r.share),
             Self::ShadowSet(r) => RecordKey::ShadowSet(r.id),
+            Self::ClusterKey(_) => RecordKey::ClusterKey,
             Self::FenceSettings(_) => RecordKey::FenceSettings,
             Self::NodeFence(r) => RecordKey::NodeFence(r.node),
             Self::ShareOptions(r) => RecordKey::ShareOptions(r.share),
@@ -206,6 +210,7 @@ impl Loader {
             Record::PublicAddress(r) => state.public_addresses.insert(r.address, r).is_none(),
             Record::Snapshots(r) => state.snapshots.insert(r.share, r).is_none(),
             Record::ShadowSet(r) => state.shadow_sets.insert(r.id, r).is_none(),
+            Record::ClusterKey(r) => state.cluster_key.replace(r).is_none(),
             Record::FenceSettings(r) => state.fence_settings.replace(r).is_none(),
             Record::NodeFence(r) => state.node_fences.insert(r.node, r).is_none(),
             Record::ShareOptions(r) => state.share_options.insert(r.share, r).is_none(),

@@ -23,9 +23,9 @@ use smb_types::Guid;
 use crate::codec::{self, DecodeError, Kind};
 use crate::id::{FileKey, NodeId, OpenId, SessionId, ShareId};
 use crate::record::{
-    AdminToken, ClientBlock, Cluster, Dates, Delegation, DeleteId, Domain, FenceSettings,
-    FileState, FlushMark, Group, JoinToken, Network, Node, NodeFence, Open, PendingDelete,
-    PublicAddress, Session, ShadowSet, Share, ShareOptions, ShareSnapshots, User,
+    AdminToken, ClientBlock, Cluster, ClusterKey, Dates, Delegation, DeleteId, Domain,
+    FenceSettings, FileState, FlushMark, Group, JoinToken, Network, Node, NodeFence, Open,
+    PendingDelete, PublicAddress, Session, ShadowSet, Share, ShareOptions, ShareSnapshots, User,
     lock_page::LockPages,
 };
 pub use accounts::Account;
@@ -65,6 +65,7 @@ pub(crate) enum RecordKey {
     NodeFence(NodeId),
     ShareOptions(ShareId),
     FlushMark(NodeId),
+    ClusterKey,
 }
 
 /// The replicated state. Changed by `apply` only.
@@ -92,6 +93,7 @@ pub struct State {
     pub(crate) public_addresses: BTreeMap<IpAddr, PublicAddress>,
     pub(crate) snapshots: BTreeMap<ShareId, ShareSnapshots>,
     pub(crate) shadow_sets: BTreeMap<Guid, ShadowSet>,
+    pub(crate) cluster_key: Option<ClusterKey>,
     pub(crate) fence_settings: Option<FenceSettings>,
     pub(crate) node_fences: BTreeMap<NodeId, NodeFence>,
     pub(crate) share_options: BTreeMap<ShareId, ShareOptions>,
@@ -148,6 +150,7 @@ impl PartialEq for State {
             && self.public_addresses == o.public_addresses
             && self.snapshots == o.snapshots
             && self.shadow_sets == o.shadow_sets
+            && self.cluster_key == o.cluster_key
             && self.fence_settings == o.fence_settings
             && self.node_fences == o.node_fences
             && self.share_options == o.share_options
@@ -238,7 +241,8 @@ impl State {
                     .keys()
                     .map(|k| RecordKey::ShareOptions(*k)),
             )
-            .chain(self.flush_marks.keys().map(|k| RecordKey::FlushMark(*k)));
+            .chain(self.flush_marks.keys().map(|k| RecordKey::FlushMark(*k)))
+            .chain([RecordKey::ClusterKey]);
         keys.filter_map(|k| self.encode_record(&k).map(|v| (k.to_bytes(), v)))
             .collect()
     }
@@ -290,10 +294,7 @@ impl State {
                 .map(|r| codec::encode(Kind::Session, r)),
             RecordKey::Open(k) => self.opens.get(k).map(|r| codec::encode(Kind::Open, r)),
             RecordKey::File(k) => self.files.get(k).map(|r| codec::encode(Kind::File, r)),
-            RecordKey::Share(k) => self
-                .shares
-                .get(k)
-                .map(|share| codec::encode(Kind::Share, share)),
+            RecordKey::Share(k) => self.shares.get(k).map(|r| codec::encode(Kind::Share, r)),
             RecordKey::User(k) => self.users.get(k).map(|r| codec::encode(Kind::User, r)),
             RecordKey::Token(k) => self.tokens.get(k).map(|r| codec::encode(Kind::Token, r)),
             RecordKey::Group(k) => self.groups.get(k).map(|r| codec::encode(Kind::Group, r)),
@@ -329,6 +330,9 @@ impl State {
                 .shadow_sets
                 .get(k)
                 .map(|r| codec::encode(Kind::ShadowSet, r)),
+            RecordKey::ClusterKey => self
+                .cluster_key
+                .map(|r| codec::encode(Kind::ClusterKey, &r)),
             RecordKey::FenceSettings => self
                 .fence_settings
                 .as_ref()
@@ -386,6 +390,7 @@ impl RecordKey {
             ),
             Self::Snapshots(k) => with(Kind::Snapshots, &k.0.to_be_bytes()),
             Self::ShadowSet(k) => with(Kind::ShadowSet, &k.0),
+            Self::ClusterKey => vec![Kind::ClusterKey as u8],
             Self::FenceSettings => vec![Kind::FenceSettings as u8],
             Self::NodeFence(k) => with(Kind::NodeFence, &k.0.to_be_bytes()),
             Self::ShareOptions(k) => with(Kind::ShareOptions, &k.0.to_be_bytes()),

@@ -71,6 +71,13 @@ impl State {
         })
     }
 
+    /// The share of which this one exposes a shadow copy.
+    #[must_use]
+    pub fn origin_of(&self, share: ShareId) -> Option<&crate::record::Share> {
+        let mut copies = self.shadow_sets().flat_map(|set| &set.copies);
+        self.share(copies.find(|copy| copy.exposed == Some(share))?.share)
+    }
+
     /// A share that lost its snapshot would show the present.
     pub(crate) fn check_shadow_sets(&self) -> Result<(), String> {
         for (set, copy) in self

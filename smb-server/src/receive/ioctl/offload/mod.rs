@@ -8,7 +8,7 @@ mod write;
 
 use std::time::Duration;
 
-use persistence_model::{Command, IoKind};
+use persistence_model::{ClusterKey, Command, IoKind, State};
 use smb_proto::fsctl::offload::{OffloadReadRequest, OffloadReadResponse};
 use smb_proto::{message::ioctl::IoctlRequest, wire::len_u32};
 use smb_types::{AccessMask, NtStatus};
@@ -18,7 +18,7 @@ use crate::receive::{
     RequestContext,
     io::{self, Touch},
 };
-use crate::{error::Refusal, state::Open};
+use crate::{clock::random, error::Refusal, state::Open, store::StoreExt as _};
 use token::{Token, version_of};
 pub(super) use write::write;
 
@@ -48,6 +48,7 @@ pub(super) async fn read(
         ));
     }
     open.require_any(AccessMask::READ_DATA)?;
+    let key = cluster_key(ctx).await?;
     // Other nodes look for the open in the records. It is there after any command about its file.
     let command = Command::BreakForIo {
         file: open.file,
@@ -82,7 +83,7 @@ pub(super) async fn read(
         expires,
         version: version_of(&file),
     }
-    .encode();
+    .encode(&key);
     let output = OffloadReadResponse {
         size: len_u32(OffloadReadResponse::SIZE),
         flags: 0,
@@ -90,6 +91,19 @@ pub(super) async fn read(
         token,
     };
     whole(output.to_bytes(), request)
+}
+
+/// The key that authenticates tokens; the first token of a cluster makes it.
+async fn cluster_key(ctx: &RequestContext) -> Result<ClusterKey, Refusal> {
+    let store = &ctx.server.store;
+    let create = Command::ClusterKeyCreate(ClusterKey(random()));
+    if store.with_state(|state| state.cluster_key().is_none() && state.level() >= create.format()) {
+        io::done(&ctx.server.propose(create).await?)?;
+    }
+    store.with_state(State::cluster_key).ok_or(Refusal::new(
+        NtStatus::OFFLOAD_READ_FILE_NOT_SUPPORTED,
+        "offload tokens need this version at every node",
+    ))
 }
 
 /// The bytes of a range that are copied at once: whole sectors, or up to the end of the file.

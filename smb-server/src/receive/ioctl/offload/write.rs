@@ -54,7 +54,15 @@ pub(in super::super) async fn write(
     if input.token.is_zeros() {
         zero_range(ctx, open, offset, offset + length).await?;
     } else {
-        let token = Token::decode(&input.token).ok_or(INVALID)?;
+        // Another node may have made the key and the open a moment ago.
+        ctx.server.store.catch_up().await?;
+        let key = ctx
+            .server
+            .store
+            .with_state(persistence_model::State::cluster_key);
+        let token = key
+            .and_then(|key| Token::decode(&input.token, &key))
+            .ok_or(INVALID)?;
         let left = token
             .length
             .checked_sub(input.transfer_offset)
@@ -96,7 +104,6 @@ impl Source {
                 && record.client_guid == target.client_guid
                 && record.granted_access.contains(AccessMask::READ_DATA)
         };
-        server.store.catch_up().await?;
         let found = server.store.with_state(|state| {
             let record = state.open(token.open).filter(is_bearers)?;
             Some((
@@ -199,11 +206,29 @@ impl Source {
         }) {
             return Err(INVALID);
         }
-        let copied = file.copy_from(to.offset, &*self.file, from, to.length)?;
-        // The last sector of a token has zeros behind the end of its file.
-        Ok(file.clear_range(Range {
-            offset: to.offset + copied,
-            length: to.length - copied,
-        })?)
+        let source = Range {
+            offset: from,
+            length: to.length,
+        };
+        let mut done = 0;
+        for data in self.file.allocated_ranges(source, usize::MAX)? {
+            let start = data.offset - from;
+            clear(file, to.offset + done, start - done)?;
+            done =
+                start + file.copy_from(to.offset + start, &*self.file, data.offset, data.length)?;
+        }
+        // Also the last sector of a token, which has zeros behind the end of its file.
+        clear(file, to.offset + done, to.length - done)
     }
+}
+
+/// Makes a range read as zeros; its holes stay holes.
+fn clear(file: &dyn BackendFile, offset: u64, length: u64) -> Result<(), Refusal> {
+    if length == 0 {
+        return Ok(());
+    }
+    let data = file.allocated_ranges(Range { offset, length }, usize::MAX)?;
+    Ok(data
+        .into_iter()
+        .try_for_each(|range| file.clear_range(range))?)
 }
