@@ -39,9 +39,10 @@ impl OpenPages {
         let token = words.find(|word| word.starts_with("hfadmin1-"));
         let token = token.context("no token was printed")?;
         let tls = tls(cluster).await?;
+        let cookie = log_on(&tls, node.admin, token).await?;
         let mut readers = JoinSet::new();
         for path in PATHS.iter().cycle().take(count) {
-            readers.spawn(follow(&tls, node.admin, token, path).await?);
+            readers.spawn(follow(&tls, node.admin, &cookie, path).await?);
         }
         Ok(Self(readers))
     }
@@ -75,18 +76,46 @@ async fn tls(cluster: &Cluster) -> anyhow::Result<(TlsConnector, ServerName<'sta
     Ok((Arc::new(config).into(), name.to_owned().try_into()?))
 }
 
+/// Logs on with a token; returns the session's cookie.
+async fn log_on(
+    (connector, name): &(TlsConnector, ServerName<'static>),
+    admin: SocketAddr,
+    token: &str,
+) -> anyhow::Result<String> {
+    let stream = TcpStream::connect(admin).await?;
+    let mut stream = connector.connect(name.clone(), stream).await?;
+    let form = format!("token={token}");
+    let request = format!(
+        "POST /login HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\nSec-Fetch-Site: same-origin\r\n\
+         Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{form}",
+        form.len()
+    );
+    stream.write_all(request.as_bytes()).await?;
+    stream.flush().await?;
+    let mut lines = BufReader::new(stream).lines();
+    loop {
+        let line = lines.next_line().await?.context("the logon is refused")?;
+        if let Some((cookie, _)) = line
+            .strip_prefix("set-cookie: ")
+            .and_then(|rest| rest.split_once(';'))
+        {
+            return Ok(cookie.to_owned());
+        }
+    }
+}
+
 /// Opens one page. The future that is returned reads it to its end.
 async fn follow(
     (connector, name): &(TlsConnector, ServerName<'static>),
     admin: SocketAddr,
-    token: &str,
+    cookie: &str,
     path: &str,
 ) -> anyhow::Result<impl Future<Output = ()> + use<>> {
     let stream = TcpStream::connect(admin).await?;
     let mut stream = connector.connect(name.clone(), stream).await?;
     let request = format!(
         "GET /live?of={path} HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\n\
-         Cookie: __Host-holdfast={token}\r\n\r\n"
+         Cookie: {cookie}\r\n\r\n"
     );
     stream.write_all(request.as_bytes()).await?;
     stream.flush().await?;

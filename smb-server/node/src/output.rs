@@ -5,6 +5,8 @@ use std::{
     sync::OnceLock,
 };
 
+use admin_api::printable::printable;
+
 use crate::exit::{Failure, IO};
 
 /// Why standard output took a line no more.
@@ -13,8 +15,13 @@ static OUTPUT_ENDED: OnceLock<io::Error> = OnceLock::new();
 /// Prints a line to standard output. What a command changes does not depend on it: a failure shows
 /// in [`is_output_open`] and [`output_written`].
 pub fn say(line: &str) {
+    say_after("", line);
+}
+
+/// [`say`], after an escape sequence of the program's own.
+pub(crate) fn say_after(escape: &'static str, line: &str) {
     if is_output_open()
-        && let Err(error) = writeln!(io::stdout(), "{line}")
+        && let Err(error) = writeln!(io::stdout(), "{escape}{}", printable(line))
     {
         // The first one stays.
         let _ = OUTPUT_ENDED.set(error);
@@ -43,7 +50,7 @@ pub fn output_written() -> Result<(), Failure> {
 
 /// Prints a line to standard error.
 pub fn warn(line: &str) {
-    let _ = writeln!(std::io::stderr(), "holdfast: {line}");
+    let _ = writeln!(std::io::stderr(), "holdfast: {}", printable(line));
 }
 
 /// Prints anything as one line of JSON.

@@ -22,6 +22,7 @@ pub mod large_values;
 pub mod load;
 pub mod nodes;
 pub mod openapi;
+pub mod printable;
 pub mod routes;
 mod secret;
 pub mod settings;

@@ -12,6 +12,7 @@ mod chart;
 mod frame;
 mod live;
 mod logon;
+mod sessions;
 mod verdict;
 mod view;
 
@@ -49,6 +50,7 @@ pub(crate) type Fields = BTreeMap<String, String>;
 pub(crate) struct Dashboard {
     api: Api,
     live: Live,
+    sessions: sessions::Sessions,
 }
 
 /// The pages. `api`: the admin API; `own`: extensions of a request by which it knows the node
@@ -69,7 +71,11 @@ pub fn router(api: Router, own: Extensions, stop: CancellationToken) -> Router {
         .route("/logout", post(logon::log_off))
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
         .layer(from_fn(guarded))
-        .with_state(Arc::new(Dashboard { api, live }));
+        .with_state(Arc::new(Dashboard {
+            api,
+            live,
+            sessions: Default::default(),
+        }));
     pages
         .route("/style.css", get(|| asset("text/css", STYLE)))
         .route("/script.js", get(|| asset("text/javascript", SCRIPT)))
@@ -92,7 +98,7 @@ async fn guarded(request: Request, next: Next) -> Response {
         let text = "this request came from another site's page and was refused";
         (StatusCode::FORBIDDEN, text).into_response()
     } else {
-        next.run(request).await
+        with_printable_text(next.run(request).await).await
     };
     let headers = response.headers_mut();
     for (name, value) in [
@@ -106,12 +112,32 @@ async fn guarded(request: Request, next: Next) -> Response {
     response
 }
 
+/// Makes control characters in the text of a page visible.
+async fn with_printable_text(response: Response) -> Response {
+    let kind = response.headers().get(header::CONTENT_TYPE);
+    if !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html")) {
+        return response;
+    }
+    let (mut parts, body) = response.into_parts();
+    let Ok(page) = axum::body::to_bytes(body, usize::MAX).await else {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    };
+    parts.headers.remove(header::CONTENT_LENGTH);
+    let page = admin_api::printable::printable_html(&String::from_utf8_lossy(&page));
+    Response::from_parts(parts, page.into())
+}
+
 impl Dashboard {
     /// The API as the caller of a request may use it; the answer instead, if the caller has not
     /// logged on.
     async fn api_of(&self, request: &Extensions, headers: &HeaderMap) -> Result<Api, Response> {
-        let Some(token) = logon::token_of(headers) else {
+        let Some(id) = logon::session_of(headers) else {
             return Err(logon::needed(headers));
+        };
+        let Some(token) = self.sessions.token(id) else {
+            return Err(logon::over(
+                "the session has expired, or is one of another node: log on again",
+            ));
         };
         let mut api = self.api.of_caller(request.clone(), token);
         match api.know_caller().await {

@@ -131,7 +131,8 @@ async fn render(
 /// The sections, with the numbers of the renderings in which they changed.
 fn changed(before: &[Sent], sections: Vec<Section>, number: u64) -> Vec<Sent> {
     let sent = |section: Section| {
-        let event = serde_json::json!({"id": section.id, "html": section.markup.into_string()});
+        let html = admin_api::printable::printable_html(&section.markup.into_string());
+        let event = serde_json::json!({"id": section.id, "html": html});
         let text: Arc<str> = format!("data: {event}\n\n").into();
         let known = before.iter().find(|known| known.id == section.id);
         match known.filter(|known| known.text == text) {
@@ -172,6 +173,10 @@ pub(crate) async fn stream(
         api,
         checked: Instant::now(),
         stop: dashboard.live.stop.child_token(),
+        session: crate::logon::session_of(request.headers())
+            .unwrap_or_default()
+            .to_owned(),
+        dashboard,
     };
     let pieces = stream::unfold(following, |mut following| async move {
         let piece = following.next().await?;
@@ -194,6 +199,8 @@ struct Following {
     api: Api,
     /// When its token was last found to be good.
     checked: Instant,
+    session: String,
+    dashboard: Arc<Dashboard>,
     stop: CancellationToken,
 }
 
@@ -210,7 +217,9 @@ impl Following {
         }
         if self.checked.elapsed() >= IDLE {
             // A token that was removed or is over sees nothing more.
-            if self.api.know_caller().await.is_err() {
+            if self.dashboard.sessions.token(&self.session).is_none()
+                || self.api.know_caller().await.is_err()
+            {
                 self.stop.cancel();
                 return Some("event: over\ndata:\n\n".to_owned());
             }

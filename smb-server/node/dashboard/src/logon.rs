@@ -1,8 +1,8 @@
 //! Logging on with an admin token.
 //!
-//! The browser keeps the token in a cookie that no script reads and that comes with no other site's
-//! request; nothing is kept here. Each request is judged by the API as if it had brought the token
-//! itself: one that is removed or over ends the visit at once.
+//! The browser keeps the id of a session in a cookie that no script reads and that comes with no
+//! other site's request. Each request is judged by the API as if it had brought the session's
+//! token: a token that is removed or has expired ends the session at once.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,15 +22,15 @@ const FORM_MAX: Duration = Duration::from_secs(10);
 /// Longest token, bytes.
 const TOKEN_BYTES_MAX: usize = 200;
 
-/// The header in which the API expects the token of the cookie.
-pub(crate) fn token_of(headers: &HeaderMap) -> Option<HeaderValue> {
-    let cookies = headers.get_all(header::COOKIE);
-    let mut cookies = cookies.iter().filter_map(|cookies| cookies.to_str().ok());
-    let token = cookies.find_map(|cookies| {
+/// The session id in the cookie.
+pub(crate) fn session_of(headers: &HeaderMap) -> Option<&str> {
+    let cookies = headers.get_all(header::COOKIE).into_iter();
+    let mut cookies = cookies.filter_map(|cookies| cookies.to_str().ok());
+    let id = cookies.find_map(|cookies| {
         let mut pairs = cookies.split(';').filter_map(|pair| pair.split_once('='));
         pairs.find_map(|(name, value)| (name.trim() == COOKIE).then_some(value.trim()))
     })?;
-    bearer(token)
+    Some(id).filter(|id| !id.is_empty())
 }
 
 fn bearer(token: &str) -> Option<HeaderValue> {
@@ -84,14 +84,14 @@ pub(crate) fn over(because: &str) -> Response {
         .into_response()
 }
 
-fn cookie(token: &str, seconds: u32) -> String {
-    let ends = if token.is_empty() {
+fn cookie(id: &str, seconds: u32) -> String {
+    let ends = if id.is_empty() {
         format!("; Max-Age={seconds}")
     } else {
         // With the browser.
         String::new()
     };
-    format!("{COOKIE}={token}; Path=/; Secure; HttpOnly; SameSite=Strict{ends}")
+    format!("{COOKIE}={id}; Path=/; Secure; HttpOnly; SameSite=Strict{ends}")
 }
 
 /// GET /login.
@@ -111,9 +111,12 @@ pub(crate) async fn log_on(State(dashboard): State<Arc<Dashboard>>, request: Req
         let because = "a token begins with hfadmin1-; `holdfast admin token add` makes one";
         return (StatusCode::BAD_REQUEST, form(Some(because))).into_response();
     };
-    let mut api = dashboard.api.of_caller(extensions, bearer);
+    let mut api = dashboard.api.of_caller(extensions, bearer.clone());
     match api.know_caller().await {
-        Ok(()) => ([(header::SET_COOKIE, cookie(token, 0))], Redirect::to("/")).into_response(),
+        Ok(()) => match dashboard.sessions.begin(bearer) {
+            Some(id) => ([(header::SET_COOKIE, cookie(&id, 0))], Redirect::to("/")).into_response(),
+            None => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+        },
         Err(failed) => (failed.status, form(Some(&failed.text))).into_response(),
     }
 }
@@ -130,7 +133,13 @@ pub(crate) async fn fields_of(request: Request) -> Result<Fields, Response> {
 }
 
 /// POST /logout.
-pub(crate) async fn log_off() -> Response {
+pub(crate) async fn log_off(
+    State(dashboard): State<Arc<Dashboard>>,
+    headers: HeaderMap,
+) -> Response {
+    if let Some(id) = session_of(&headers) {
+        dashboard.sessions.end(id);
+    }
     (
         [(header::SET_COOKIE, cookie("", 0))],
         Redirect::to("/login"),
@@ -176,19 +185,10 @@ mod tests {
     }
 
     #[test]
-    fn the_token_is_found_among_other_cookies() {
-        let found = |cookies| token_of(&headers(&[("cookie", cookies)]));
-        assert_eq!(
-            found("a=b; __Host-holdfast=hfadmin1-00ff; c=d").unwrap(),
-            "Bearer hfadmin1-00ff"
-        );
-        for none in [
-            "",
-            "a=b",
-            "__Host-holdfast=",
-            "x__Host-holdfast=a",
-            "__Host-holdfast=a b",
-        ] {
+    fn the_session_is_found_among_other_cookies() {
+        let found = |cookies| session_of(&headers(&[("cookie", cookies)])).map(str::to_owned);
+        assert_eq!(found("a=b; __Host-holdfast=00ff; c=d").unwrap(), "00ff");
+        for none in ["", "a=b", "__Host-holdfast=", "x__Host-holdfast=a"] {
             assert_eq!(found(none), None, "{none}");
         }
     }

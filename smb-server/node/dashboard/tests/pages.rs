@@ -33,7 +33,7 @@ async fn caller(request: Request) -> (StatusCode, Json<Value>) {
         Some("Bearer viewer") => "viewer",
         Some("Bearer operator") => "operator",
         _ => {
-            let problem = json!({"error": "this token is <b>over</b>"});
+            let problem = json!({"error": "this token is <b>over\u{202E}</b>"});
             return (StatusCode::UNAUTHORIZED, Json(problem));
         }
     };
@@ -77,13 +77,23 @@ async fn ask(
         .header(header::HOST, "node")
         .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
     if !role.is_empty() {
-        request = request.header(header::COOKIE, format!("__Host-holdfast={role}"));
+        request = request.header(header::COOKIE, Box::pin(log_on(pages, role)).await);
     }
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
     let request = request.body(Body::from(form.to_owned())).unwrap();
     pages.clone().oneshot(request).await.unwrap()
+}
+
+/// The cookie of a new session.
+async fn log_on(pages: &Router, role: &str) -> String {
+    let logged_on = ask(pages, "POST /login", "", OWN, &format!("token={role}")).await;
+    let cookie = logged_on.headers()[header::SET_COOKIE].to_str().unwrap();
+    let (pair, attributes) = cookie.split_once("; ").unwrap();
+    assert_eq!(attributes, "Path=/; Secure; HttpOnly; SameSite=Strict");
+    assert!(pair.starts_with("__Host-holdfast=") && !pair.contains(role));
+    pair.to_owned()
 }
 
 async fn text(response: Response<Body>) -> String {
@@ -106,11 +116,6 @@ async fn a_token_becomes_a_cookie_that_scripts_and_other_sites_cannot_use() {
     let form = "token=operator";
     let refused = ask(&pages, "POST /login", "", FOREIGN, form).await;
     assert_eq!(refused.status(), StatusCode::FORBIDDEN);
-    let logged_on = ask(&pages, "POST /login", "", OWN, form).await;
-    assert_eq!(
-        logged_on.headers()[header::SET_COOKIE],
-        "__Host-holdfast=operator; Path=/; Secure; HttpOnly; SameSite=Strict"
-    );
     let page = ask(&pages, "GET /load", "operator", &[], "").await;
     let policy = page.headers()[header::CONTENT_SECURITY_POLICY]
         .to_str()
@@ -118,11 +123,23 @@ async fn a_token_becomes_a_cookie_that_scripts_and_other_sites_cannot_use() {
     assert!(policy.contains("script-src 'self'") && !policy.contains("unsafe"));
     assert!(text(page).await.contains("ann"));
 
-    let over = ask(&pages, "GET /load", "removed", &[], "").await;
-    assert_eq!(over.status(), StatusCode::UNAUTHORIZED);
-    let cookie = over.headers()[header::SET_COOKIE].to_str().unwrap();
-    assert!(cookie.contains("Max-Age=0"), "{cookie}");
-    assert!(text(over).await.contains("&lt;b&gt;over"));
+    let ended = log_on(&pages, "operator").await;
+    ask(
+        &pages,
+        "POST /logout",
+        "",
+        &[OWN[0], ("cookie", &ended)],
+        "",
+    )
+    .await;
+    for cookie in [&ended, "__Host-holdfast=operator"] {
+        let over = ask(&pages, "GET /load", "", &[("cookie", cookie)], "").await;
+        assert_eq!(over.status(), StatusCode::UNAUTHORIZED);
+        let cookie = over.headers()[header::SET_COOKIE].to_str().unwrap();
+        assert!(cookie.contains("Max-Age=0"), "{cookie}");
+    }
+    let refused = text(ask(&pages, "POST /login", "", OWN, "token=removed").await).await;
+    assert!(refused.contains(r"&lt;b&gt;over\u202e"), "{refused}");
 }
 
 #[tokio::test]
@@ -172,7 +189,14 @@ async fn fifty_open_pages_are_rendered_once() {
     }
     assert_eq!(asked.load.load(Ordering::Relaxed), 1);
     // A token that is not good any more, and a page that there is not.
-    let over = ask(&pages, "GET /live?of=/load", "removed", &[], "").await;
+    let over = ask(
+        &pages,
+        "GET /live?of=/load",
+        "",
+        &[("cookie", "__Host-holdfast=old")],
+        "",
+    )
+    .await;
     assert_eq!(text(over).await, "event: over\ndata:\n\n");
     let none = ask(&pages, "GET /live?of=/x", "viewer", &[], "").await;
     assert_eq!(none.status(), StatusCode::NOT_FOUND);

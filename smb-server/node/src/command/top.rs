@@ -69,11 +69,11 @@ fn show(lines: &[String]) {
         (usize::from(size.ws_row) - 1, usize::from(size.ws_col))
     });
     let text = fitted(lines, rows, columns);
-    say(&if out.is_terminal() {
-        format!("{CLEAR}{text}")
+    if out.is_terminal() {
+        crate::output::say_after(CLEAR, &text);
     } else {
-        text + "\n"
-    });
+        say(&(text + "\n"));
+    }
 }
 
 /// Cuts lines to the window. Clients choose names, and must not steer the terminal with them.
