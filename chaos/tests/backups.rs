@@ -179,6 +179,67 @@ async fn smbtorture_makes_shadow_copies_with_signed_binds_in_both_syntaxes() {
     cluster.stop().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn no_share_gives_more_access_to_snapshots_than_their_origin() {
+    let options = ClusterOptions {
+        nodes: 1,
+        users: vec![format!("ann:{PASSWORD}")],
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let root = cluster.directory().join("shares").join(CA_SHARE);
+    std::fs::write(root.join("report"), "secret").unwrap();
+    operator(&cluster, 0, "snapshot schedule share --method copies").await;
+    let said = rpcclient(&cluster, 0, "fss_create_expose backup ro share").await;
+    let shadow = format!(
+        "//HOST/share@{{{}}}",
+        &said.split_once("@{").unwrap().1[..36]
+    );
+    let read = async || {
+        samba(
+            &cluster,
+            0,
+            "ann",
+            &["smbclient", &shadow, "-c", "get report -"],
+        )
+        .await
+    };
+    has(&read().await, "secret");
+    operator(&cluster, 0, &format!("share set share valid-users={USER}")).await;
+    has(&read().await, "ACCESS_DENIED");
+
+    std::fs::create_dir(root.join("folder")).unwrap();
+    std::os::unix::fs::symlink(".holdfast-volume.snapshots", root.join("in")).unwrap();
+    std::os::unix::fs::symlink(cluster.directory(), root.join("out")).unwrap();
+    for name in [".holdfast-volume.snapshots", "in", "out", "FOLDER"] {
+        rpcclient(
+            &cluster,
+            0,
+            &format!(r"netshareadd C:\\share\\{name} added"),
+        )
+        .await;
+        let shares = operator(&cluster, 0, "share list").await;
+        assert_eq!(
+            shares.contains("added"),
+            name == "FOLDER",
+            "{name}: {shares}"
+        );
+    }
+    let share = format!("snaps={}/in", root.display());
+    has(
+        &cluster
+            .command(0, &["share", "add", &share])
+            .await
+            .unwrap()
+            .1,
+        "is reserved",
+    );
+
+    std::fs::remove_dir_all(root.join(".holdfast-volume.snapshots")).unwrap();
+    has(&operator(&cluster, 0, "snapshot list").await, "missing");
+    cluster.stop().await.unwrap();
+}
+
 /// As a shadow copy's share is removed when it becomes read-only.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_share_takes_the_handles_that_only_their_node_knows() {

@@ -149,14 +149,29 @@ async fn a_version_is_found_by_time_or_name_and_never_changed() {
                 ..request
             })
             .await;
-        assert_eq!(m.write(old, 0, b"bad").await, Err(NtStatus::ACCESS_DENIED));
+        assert_eq!(
+            m.write(old, 0, b"bad").await,
+            Err(NtStatus::MEDIA_WRITE_PROTECTED)
+        );
         assert_eq!(m.read(old).await, b"old");
     }
+    // As Windows opens it for Restore.
+    let restore = CreateRequest {
+        desired_access: AccessMask(0x12_019F),
+        ..as_of(then, r"d\f")
+    };
+    let old = m.open(&restore).await;
+    assert_eq!(m.read(old).await, b"old");
+    assert_eq!(
+        m.write(old, 0, b"bad").await,
+        Err(NtStatus::MEDIA_WRITE_PROTECTED)
+    );
     let folder = m.open(&as_of(then, "d")).await;
     assert_eq!(m.list(folder).await.len(), 1);
     for change in [
         CreateRequest {
             desired_access: AccessMask::DELETE,
+            create_options: smb_types::CreateOptions::DELETE_ON_CLOSE,
             ..as_of(then, r"d\f")
         },
         CreateRequest {
@@ -246,7 +261,7 @@ async fn caches_are_written_first_or_named() {
 }
 
 #[tokio::test]
-async fn a_backup_gets_no_snapshot_that_lacks_a_cache() {
+async fn only_a_ca_share_fails_a_backup_that_lacks_a_cache() {
     let dir = tempfile::tempdir().unwrap();
     let ((rig, mut m), set) = (start(dir.path()).await, Guid([3; 16]));
     let context = ShadowCommand::SetContext {
@@ -277,12 +292,18 @@ async fn a_backup_gets_no_snapshot_that_lacks_a_cache() {
             )
         })
     };
+    rig.set_share("data", |settings| settings.ca = true);
     m.open(&kept("silent", 1)).await;
     let (is_made, because) = commit().await;
     assert!(!is_made && because.unwrap().ends_with("its cache: silent"));
-    let notice = m.next_break().await;
-    m.acknowledge(&notice).await;
+    for name in ["data", "plain"] {
+        rig.set_share(name, |settings| settings.ca = false);
+    }
     assert_eq!(commit().await, (true, None));
+    let made = rig
+        .store
+        .with_state(|state| state.snapshot_for(set, DATA).unwrap().1.clone());
+    assert!(made.content().unwrap().flaws[0].ends_with("its cache: silent"));
 }
 
 // MS-FSRVP 3.1.4

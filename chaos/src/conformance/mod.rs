@@ -3,6 +3,8 @@
 //!
 //! The wire is judged here, because our own client shares the server's codec.
 
+mod versions;
+
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
@@ -65,6 +67,7 @@ const SUITES: &[&str] = &[
     "smb2.sdread",
     "smb2.secleak",
     "smb2.stream-inherit-perms",
+    versions::SUITE,
 ];
 /// The suite that needs a node with `change_notify = false`.
 const WITHOUT_NOTIFY: &str = "smb2.change_notify_disabled";
@@ -303,6 +306,7 @@ async fn start(options: &ConformanceOptions) -> anyhow::Result<(Cluster, tempfil
     cluster.well_known_ports = std::env::var_os(OWN_NETWORK).is_some();
     cluster.users.push(format!("{SECOND_USER}:{PASSWORD}"));
     cluster.shares.push(format!("{SHARE}={}", own.display()));
+    cluster.shares.push(versions::SHARE.to_owned());
     // The persistent suites connect to three names of one directory.
     cluster.shares.push(format!("fo={}", common.display()));
     cluster.shares.extend(
@@ -408,11 +412,21 @@ async fn run_at(
     test: &str,
 ) -> anyhow::Result<(Outcome, String)> {
     let at = cluster.nodes[node].smb;
+    if test.starts_with(versions::SUITE) {
+        return run_test(
+            options,
+            scratch,
+            at,
+            test,
+            &versions::prepare(cluster).await?,
+        )
+        .await;
+    }
     if !test.starts_with(WITHOUT_NOTIFY) {
-        return run_test(options, scratch, at, test).await;
+        return run_test(options, scratch, at, test, &[]).await;
     }
     (cluster.reconfigure(node, |config| config.smb.change_notify = false)).await?;
-    let result = run_test(options, scratch, at, test).await;
+    let result = run_test(options, scratch, at, test, &[]).await;
     (cluster.reconfigure(node, |config| config.smb.change_notify = true)).await?;
     result
 }
@@ -422,10 +436,13 @@ async fn run_test(
     scratch: &Path,
     at: SocketAddr,
     test: &str,
+    arguments: &[String],
 ) -> anyhow::Result<(Outcome, String)> {
     let smbtorture = &options.smbtorture;
     let share = if test.starts_with("smb2.persistent") || test.contains("persistent-open") {
         CA_SHARES[0]
+    } else if test.starts_with(versions::SUITE) {
+        versions::SHARE
     } else {
         SHARE
     };
@@ -451,6 +468,7 @@ async fn run_test(
         .args(blocking.then(|| format!("--option=torture:iptables_command={IPTABLES}")))
         // It keeps files of its own there, and one that runs out of time leaves them.
         .arg(format!("--basedir={}", scratch.display()))
+        .args(arguments)
         .arg(test)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

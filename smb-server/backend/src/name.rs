@@ -17,7 +17,7 @@ pub const SET_ASIDE: &str = ".holdfast-volume.deleted";
 /// Fewest digits in the name of a deleted file that is still open.
 const DELETED_DIGITS: usize = 16;
 
-fn is_marker(name: &str) -> bool {
+pub(crate) fn is_marker(name: &str) -> bool {
     name.as_bytes()
         .get(..MARKER.len())
         .is_some_and(|start| start.eq_ignore_ascii_case(MARKER.as_bytes()))

@@ -382,3 +382,36 @@ fn a_btrfs_snapshot_holds_what_its_share_deleted() {
         },
     );
 }
+
+#[test]
+fn a_snapshot_names_the_subvolumes_and_mounts_that_it_leaves_out() {
+    let test = "a_snapshot_names_the_subvolumes_and_mounts_that_it_leaves_out";
+    apart(test, "mkfs.btrfs", |work| {
+        sh(
+            "mkdir m; truncate -s 256M img; mkfs.btrfs -q img; mount -o loop img m",
+            work,
+        );
+        let share = PosixBackend::open_root(&work.join("m")).unwrap();
+        let job = |name: &str| SnapshotJob {
+            tool: SnapshotTool::Btrfs,
+            directory: work.join("m").display().to_string(),
+            name: name.to_owned(),
+            previous: None,
+            quiet_after: Duration::ZERO,
+            writable: false,
+        };
+        let flaws = |name| {
+            share
+                .make_snapshot(&job(name), &SnapshotProgress::default())
+                .unwrap()
+                .flaws
+        };
+        assert_eq!(flaws("first"), [""; 0]);
+        sh(
+            "mkdir m/vms m/other; btrfs subvolume create m/vms/db; mount -t tmpfs none m/other",
+            work,
+        );
+        assert_eq!(share.left_out(&job("")).unwrap(), ["other", "vms/db"]);
+        assert!(flaws("second")[1].ends_with("is left out: vms/db"));
+    });
+}

@@ -92,6 +92,16 @@ pub(crate) async fn ask_peers(store: &Store, path: &str) -> Vec<(NodeId, Directo
     join_all(asked).await
 }
 
+/// Refuses a directory through which clients could change snapshots or the server's own data.
+pub(crate) fn check_not_reserved(directory: &Path) -> Result<(), String> {
+    smb_backend::reserved_name_above(directory).map_or(Ok(()), |name| {
+        Err(format!(
+            "{} cannot be shared: {name} is reserved for snapshots or the server's own data; share a copy of it, or use Previous Versions",
+            directory.display()
+        ))
+    })
+}
+
 /// Creates the marker of a new share's directory, if there is none, and determines its volume id.
 ///
 /// `wanted` is the UUID for a new marker, `shares` the other shares served at this node, `known`
@@ -115,6 +125,7 @@ pub(crate) fn identify_volume(
             directory.display()
         ),
     };
+    check_not_reserved(directory)?;
     let mut marker = smb_backend::ensure_marker(directory, wanted).map_err(failed)?;
     if marker.is_zero() {
         let name = directory.join(smb_backend::name::MARKER);

@@ -251,6 +251,13 @@ impl Names {
         self.backend.descriptor_store()
     }
 
+    /// A directory as it is spelled on disk, for an administrator who makes a share of it.
+    pub(crate) fn directory_to_share(&self, path: &RelPath) -> Option<RelPath> {
+        self.backend.walk(path).ok()?;
+        let entry = self.backend.lookup(path).ok()?;
+        entry.metadata.is_directory().then_some(entry.path)
+    }
+
     /// The quotas of users, if any are kept.
     pub(crate) fn quotas(&self) -> Option<Arc<dyn smb_backend::Quotas>> {
         self.backend.quotas()

@@ -14,6 +14,8 @@ use super::{Token, descriptor, mask};
 pub(crate) struct ShareRules {
     descriptor: ShareDescriptor,
     read_only: bool,
+    /// Of the share of a shadow copy: the present rules of its origin, which apply too.
+    origin: Option<Box<Self>>,
     valid_users: Vec<Sid>,
     hosts_allow: Vec<Network>,
     /// Listings leave out what the client may not read.
@@ -50,12 +52,19 @@ impl ShareRules {
         Self {
             descriptor,
             read_only: settings.read_only,
+            origin: None,
             valid_users: settings.valid_users.clone(),
             hosts_allow: settings.hosts_allow.clone(),
             access_based_enumeration: settings.access_based_enumeration,
             map: settings.map,
             force_user: settings.force_user,
         }
+    }
+
+    /// Restricts the share of a shadow copy to what its origin allows.
+    pub(crate) fn within(self, origin: Option<&ShareSettings>) -> Self {
+        let origin = origin.map(|settings| Box::new(Self::of(settings)));
+        Self { origin, ..self }
     }
 
     /// The most that a token may do through the share from this address; nothing at all when it may
@@ -77,6 +86,9 @@ impl ShareRules {
             ShareDescriptor::Damaged if token.is_administrator() => AccessMask::FILE_ALL,
             ShareDescriptor::Damaged => AccessMask::NONE,
         };
+        if let Some(origin) = &self.origin {
+            rights = rights & origin.maximal(token, from);
+        }
         if self.read_only {
             rights = rights & (mask::FILE_GENERIC_READ | mask::FILE_GENERIC_EXECUTE);
         }

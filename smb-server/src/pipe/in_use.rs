@@ -147,7 +147,6 @@ impl UseProvider for InUse {
     ) -> BoxFuture<'static, Result<(), NotChanged>> {
         let store = Arc::clone(&self.store);
         let server = self.server.upgrade();
-        let maker = server.and_then(|server| server.share_maker.get().cloned());
         let method = match change {
             ShareChange::Add { .. } => "NetrShareAdd",
             ShareChange::Set { .. } => CHANGE_SHARE,
@@ -156,7 +155,7 @@ impl UseProvider for InUse {
         self.change(
             method,
             vec![("share", name.clone())],
-            share_changes::change(store, maker, name, change),
+            share_changes::change(store, server, name, change),
         )
     }
 

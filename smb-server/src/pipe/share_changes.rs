@@ -8,9 +8,12 @@ use dcerpc_rs::interface::srvsvc::{
 };
 use futures::future::BoxFuture;
 use persistence_model::{ClusterSettings, Command, Outcome, Rejection, ShareSettings};
+use smb_backend::RelPath;
 
 use crate::{
     access::share_acl::ShareAcl,
+    blocking::blocking,
+    state::Server,
     store::{Store, StoreExt as _},
 };
 
@@ -34,7 +37,7 @@ pub trait ShareMaker: Send + Sync {
 /// Carries a change out.
 pub(super) async fn change(
     store: Arc<dyn Store>,
-    maker: Option<Arc<dyn ShareMaker>>,
+    server: Option<Arc<Server>>,
     name: String,
     change: ShareChange,
 ) -> Result<(), NotChanged> {
@@ -54,7 +57,8 @@ pub(super) async fn change(
             },
             None,
         ) => {
-            let Some(directory) = on_disk(&*store, &path) else {
+            let server = server.ok_or(NotChanged::Unavailable)?;
+            let Some(directory) = on_disk(&server, &path).await else {
                 let because = r"clients share directories below a share that is there, named as they see it: C:\SHARE\folder; any other one is shared with `holdfast share add` at a node";
                 tracing::warn!(
                     share = name,
@@ -64,7 +68,7 @@ pub(super) async fn change(
                 );
                 return Err(NotChanged::NoDirectory);
             };
-            let maker = maker.ok_or(NotChanged::Unavailable)?;
+            let maker = server.share_maker.get().ok_or(NotChanged::Unavailable)?;
             if let Err(because) = maker.add(name.clone(), directory, remark).await {
                 tracing::warn!(
                     share = name,
@@ -120,17 +124,21 @@ fn is_share_name(name: &str) -> bool {
 }
 
 /// The directory that clients see as `C:\SHARE\...`: one below a share that is there.
-fn on_disk(store: &dyn Store, path: &str) -> Option<String> {
+/// It is resolved as every path of a client is, so it cannot be reserved or outside that share.
+async fn on_disk(server: &Server, path: &str) -> Option<String> {
     let below = path.strip_prefix(DRIVE)?.trim_end_matches('\\');
     let (share, rest) = below.split_once('\\').unwrap_or((below, ""));
-    let is_name =
-        |name: &str| !name.is_empty() && name != "." && name != ".." && !name.contains('/');
-    if !rest.is_empty() && !rest.split('\\').all(is_name) {
-        return None;
-    }
-    let base = store.with_state(|state| Some(state.share_by_name(share)?.settings.path.clone()))?;
-    let rest = rest.replace('\\', "/");
-    Some(format!("{base}/{rest}").trim_end_matches('/').to_owned())
+    let (share, rest) = (
+        server.share(share).await.ok()?,
+        RelPath::parse_smb(rest).ok()?,
+    );
+    // The share of a shadow copy has the directory of its origin.
+    let is_copy = (server.store).with_state(|state| state.exposed_by(share.share_id).is_some());
+    let names = share.names().filter(|_| !is_copy)?;
+    let _slot = share.io.as_ref()?.slot().await;
+    let found = blocking(|| names.directory_to_share(&rest))?;
+    let directory = format!("{}/{}", share.directory, found.as_str());
+    Some(directory.trim_end_matches('/').to_owned())
 }
 
 async fn set(

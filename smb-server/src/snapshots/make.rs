@@ -59,6 +59,26 @@ pub async fn method_of(server: &Server, share: ShareId) -> Result<SnapshotMethod
     }
 }
 
+/// Checks that a share's next snapshot can serve a backup program, which may want to write to it.
+///
+/// # Errors
+/// Why it cannot, for the operator.
+pub(crate) async fn check_backup(
+    server: &Server,
+    share: ShareId,
+    is_written: bool,
+) -> Result<(), SnapshotError> {
+    let method = method_of(server, share).await?;
+    if is_written && matches!(method, SnapshotMethod::Cephfs | SnapshotMethod::Zfs) {
+        return Err(SnapshotError::Unavailable(
+            "the backup asks for auto-recovery, which writes to the shadow copy, and snapshots of CephFS and ZFS are read-only: choose the method `copies` or `program`".to_owned(),
+        ));
+    }
+    let maker = server.snapshots.means()?.maker;
+    let order = SnapshotOrder::new(served_share(server, share)?, 0, 0, method);
+    ask_disk(move || maker.check_complete(&order)).await
+}
+
 /// Shows a snapshot that another program has made.
 ///
 /// # Errors
@@ -239,7 +259,22 @@ impl Work {
             Some(flaw) if matches!(origin, SnapshotOrigin::Backup(_)) => Err(flaw.clone()),
             _ => Ok(()),
         };
-        check(&unwritten)?;
+        // On other shares a client that is asleep must not fail the backup of all files.
+        if self
+            .server
+            .store
+            .with_state(|state| holds_ca_data(state, &order.share))
+        {
+            check(&unwritten)?;
+        } else if matches!(origin, SnapshotOrigin::Backup(_)) {
+            for flaw in &unwritten {
+                tracing::warn!(
+                    share = order.share.name,
+                    flaw,
+                    "a backup lacks data that a client caches"
+                );
+            }
+        }
         let (maker, job) = (Arc::clone(&means.maker), order.clone());
         let progress = Arc::clone(&self.progress);
         let content = on_thread(move || maker.make(&job, &progress)).await?;
@@ -249,6 +284,15 @@ impl Work {
             ..content
         })
     }
+}
+
+/// Whether some files of a share are also files of a continuously available one.
+fn holds_ca_data(state: &State, share: &Share) -> bool {
+    let own = std::path::Path::new(&share.settings.path);
+    state.shares().any(|other| {
+        let path = std::path::Path::new(&other.settings.path);
+        other.settings.ca && (path.starts_with(own) || own.starts_with(path))
+    })
 }
 
 /// As many as the records keep: some of both kinds, and a last line if there are more.

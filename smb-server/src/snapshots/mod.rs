@@ -19,6 +19,7 @@ use smb_backend::SnapshotProgress;
 use tokio::sync::Notify;
 
 use crate::{Peers, Server};
+pub(crate) use make::check_backup;
 pub use make::{CACHE_WAIT, adopt, begin, method_of};
 pub(crate) use token::time_of_token;
 pub use token::{token, typed_time};
@@ -72,6 +73,11 @@ pub trait SnapshotMaker: Send + Sync + 'static {
         order: &SnapshotOrder,
         progress: &SnapshotProgress,
     ) -> Result<SnapshotContent, String>;
+
+    /// Checks that a snapshot would hold all data of the share.
+    fn check_complete(&self, _order: &SnapshotOrder) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Removes as much of one as there is.
     fn remove(&self, order: &SnapshotOrder) -> Result<(), String>;

@@ -128,6 +128,10 @@ async fn attempt(server: &Arc<Server>, chore: Chore, [making, removing]: &[Semap
         Chore::Expire(set) => propose(server, Command::Shadow(set, ShadowCommand::Expire)).await,
     };
     match done {
+        // A snapshot that is due again at once was removed by the retention rule: no busy loop.
+        Ok(()) if matches!(chore, Chore::Make(_)) && chores(server).contains(&chore) => {
+            tokio::time::sleep(RETRY).await;
+        }
         Ok(()) => {}
         Err(
             error @ (SnapshotError::Unavailable(_)

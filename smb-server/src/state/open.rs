@@ -305,6 +305,12 @@ impl Open {
         if self.granted_access.intersects(any_of) {
             return Ok(());
         }
+        if !any_of.intersects(crate::access::OF_SNAPSHOT) && self.path.read().snapshot().is_some() {
+            return Err(Refusal::new(
+                NtStatus::MEDIA_WRITE_PROTECTED,
+                "a previous version is not changed",
+            ));
+        }
         Err(Refusal::new(
             NtStatus::ACCESS_DENIED,
             "the open lacks the right",

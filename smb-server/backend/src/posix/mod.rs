@@ -84,6 +84,7 @@ pub use mounts::MountPoints;
 pub use name_changes::{NameChange, NamePeers, recent_name_changes};
 pub use node_file::{probe_storage_at, wait_for_mount_of};
 pub use observer::{Observed, Observer, OutsideChange, OutsideKind};
+pub use reserved_names::reserved_name_above;
 pub use snapshot::{SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
 pub use volumes::{forget_unmounted, set_share_roots};
 /// The posix backend.

@@ -1,7 +1,10 @@
 //! Names to which a file system gives a meaning. The server's user can list, rename and delete
 //! snapshots through them, so no client may use them.
 
+use std::path::Path;
+
 use super::ceph::is_cephfs;
+use super::mounts;
 use super::shared::Shared;
 use crate::{BackendError, RelPath, Result};
 
@@ -17,6 +20,23 @@ fn of(kind: &str) -> &'static [&'static str] {
         "nfs" | "nfs4" => &[".snap", ".snapshot", ".zfs"],
         _ => &[],
     }
+}
+
+/// The reserved name on the way to a directory, with links followed. Such a directory holds
+/// snapshots or the server's own data, and must not become a share.
+#[must_use]
+pub fn reserved_name_above(directory: &Path) -> Option<String> {
+    let real = std::fs::canonicalize(directory).ok()?;
+    let mounts = mounts::read();
+    real.ancestors().find_map(|path| {
+        let (parent, name) = (path.parent()?, path.file_name()?.to_str()?);
+        let around = mounts
+            .iter()
+            .filter(|mount| parent.starts_with(&mount.point));
+        let mount = around.max_by_key(|mount| &mount.point);
+        let of_file_system = mount.is_some_and(|mount| of(&mount.kind).contains(&name));
+        (of_file_system || crate::name::is_marker(name)).then(|| name.to_owned())
+    })
 }
 
 impl Shared {
@@ -44,6 +64,17 @@ mod tests {
     use std::sync::Arc;
 
     use crate::{Backend, BackendError, OpenHow, PosixBackend, RelPath, Stability, Want, name};
+
+    #[test]
+    fn the_directory_of_the_snapshots_is_found_behind_a_link() {
+        let dir = tempfile::tempdir().unwrap();
+        let snapshot = dir.path().join(".holdfast-volume.snapshots/monday");
+        std::fs::create_dir_all(&snapshot).unwrap();
+        std::os::unix::fs::symlink(&snapshot, dir.path().join("link")).unwrap();
+        let found = super::reserved_name_above(&dir.path().join("link"));
+        assert_eq!(found.as_deref(), Some(".holdfast-volume.snapshots"));
+        assert_eq!(super::reserved_name_above(dir.path()), None);
+    }
 
     #[test]
     fn no_way_leads_into_the_snapshots_of_cephfs() {

@@ -32,16 +32,11 @@ impl PosixBackend {
         let mut directories = above(path);
         // A link leads there by another way: the directories on that one count, too.
         // What is not there yet is going to be where its directory is.
-        let new = || {
-            self.real_path(&path.parent()?)?
-                .join_again(path.file_name()?)
-                .ok()
-        };
-        if let Some(real) = self
-            .real_path(path)
-            .or_else(new)
-            .filter(|real| real != path)
-        {
+        let mut real = self.real_path(path)?;
+        if let (None, Some(parent), Some(name)) = (&real, path.parent(), path.file_name()) {
+            real = (self.real_path(&parent)?).and_then(|parent| parent.join_again(name).ok());
+        }
+        if let Some(real) = real.filter(|real| real != path) {
             self.shared.check_not_reserved(&real)?;
             directories.extend(
                 above(&real)
@@ -194,14 +189,27 @@ impl PosixBackend {
         Some(file.node.metadata_of(&stat, attributes))
     }
 
-    /// Where a path leads when every link on it is followed; None when it is not there, or has a
-    /// name that clients cannot speak.
-    fn real_path(&self, path: &RelPath) -> Option<RelPath> {
+    /// Where a path leads when every link on it is followed; None when it is not there.
+    ///
+    /// # Errors
+    /// It leads to a name that clients cannot use, such as the directory of the snapshots.
+    fn real_path(&self, path: &RelPath) -> Result<Option<RelPath>> {
         // Mostly there is no link, which the kernel says at once.
         if path.is_root() || open_straight(self.shared.root.as_fd(), path.as_str()).is_ok() {
-            return Some(path.clone());
+            return Ok(Some(path.clone()));
         }
-        let (node, _) = self.node(path).ok()?;
+        let Ok((node, _)) = self.node(path) else {
+            return Ok(None);
+        };
+        let real = self
+            .path_of(&node)
+            .ok_or_else(|| BackendError::NameInvalid {
+                path: path.as_str().to_owned(),
+            });
+        real.map(Some)
+    }
+
+    fn path_of(&self, node: &Node) -> Option<RelPath> {
         let shown = |fd: &OwnedFd| {
             fs::readlinkat(
                 fs::CWD,
@@ -212,6 +220,9 @@ impl PosixBackend {
         };
         let (root, real) = (shown(&self.shared.root)?, shown(&node.fd)?);
         let (root, real) = (shown_path(root.to_bytes()), shown_path(real.to_bytes()));
+        if real == root {
+            return Some(RelPath::root());
+        }
         let below = real
             .strip_prefix(root.trim_end_matches('/'))?
             .strip_prefix('/')?;
@@ -268,6 +279,25 @@ mod tests {
             let directory = b.walk(&p(missing)).unwrap().directory.unwrap();
             assert_eq!(directory.key(), b.lookup(&p("d")).unwrap().metadata.key);
         }
+    }
+
+    #[test]
+    fn a_link_does_not_lead_into_the_snapshots() {
+        let dir = tempfile::tempdir().unwrap();
+        let snapshot = dir.path().join(".holdfast-volume.snapshots/monday");
+        std::fs::create_dir_all(&snapshot).unwrap();
+        std::fs::write(snapshot.join("f"), "abc").unwrap();
+        symlink(".holdfast-volume.snapshots/monday", dir.path().join("link")).unwrap();
+        symlink(".", dir.path().join("here")).unwrap();
+        let b = PosixBackend::open_root(dir.path()).unwrap();
+        for path in ["link", "LINK\\f", "link\\new", "here\\link\\f"] {
+            let refused = b.walk(&p(path)).map(drop);
+            assert!(
+                matches!(refused, Err(BackendError::NameInvalid { .. })),
+                "{path}"
+            );
+        }
+        assert!(b.walk(&p("here")).is_ok() && b.walk(&p("here\\new")).is_ok());
     }
 
     #[test]

@@ -227,8 +227,51 @@ pub(super) async fn list(
         free_bytes: free.next().flatten(),
         ..share_view(&admin, share)
     };
-    let all = shares.iter().map(view).collect();
+    let mut all: Vec<_> = shares.iter().map(view).collect();
+    for (view, _) in all
+        .iter_mut()
+        .zip(&shares)
+        .filter(|(_, share)| is_served(share))
+    {
+        mark_missing(&mut view.snapshots).await;
+    }
     Ok(Json(if of.room { measured(all).await? } else { all }))
+}
+
+/// Marks the snapshots that are gone from the disk. Those of a file system that does not answer
+/// stay as they are recorded.
+async fn mark_missing(all: &mut [SnapshotView]) {
+    let paths: Vec<_> = all.iter().map(|one| one.path.clone()).collect();
+    let is_missing = |path: Option<String>| {
+        let Some(path) = path.as_deref().map(Path::new) else {
+            return false;
+        };
+        // ZFS would mount each snapshot that is entered.
+        let is_of_zfs = |path: &&Path| {
+            path.parent()
+                .is_some_and(|all| all.ends_with(".zfs/snapshot"))
+        };
+        let path = path.ancestors().find(is_of_zfs).unwrap_or(path);
+        path.symlink_metadata()
+            .is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+    };
+    let checked =
+        snapshots::on_thread(move || Ok(paths.into_iter().map(is_missing).collect::<Vec<_>>()));
+    let missing = timeout(PATIENCE, checked)
+        .await
+        .into_iter()
+        .flatten()
+        .flatten();
+    for (one, _) in all
+        .iter_mut()
+        .zip(missing)
+        .filter(|(_, is_missing)| *is_missing)
+    {
+        "missing".clone_into(&mut one.state);
+        one.flaws.push(
+            "it is gone from the disk: `holdfast snapshot remove` removes its record".to_owned(),
+        );
+    }
 }
 
 /// One caller at a time, for btrfs walks over all files.

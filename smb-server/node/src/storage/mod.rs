@@ -123,6 +123,17 @@ impl SnapshotMaker for Storage {
         })
     }
 
+    fn check_complete(&self, order: &SnapshotOrder) -> Result<(), String> {
+        let left_out = open(&order.share)
+            .map_err(text)?
+            .left_out(&self.job(order)?);
+        left_out.map_err(text)?.first().map_or(Ok(()), |path| {
+            Err(format!(
+                "{path:?} is a nested subvolume, dataset or mount, which a snapshot leaves out: move it out of the share and give it a share of its own"
+            ))
+        })
+    }
+
     fn remove(&self, order: &SnapshotOrder) -> Result<(), String> {
         open(&order.share)
             .map_err(text)?

@@ -210,7 +210,8 @@ impl FsrvpServer for Agent {
         call: CallContext,
     ) -> Result<SupportedAnswer, Fault> {
         let done =
-            async { steps::supported_share(&*self.server(&call)?, &request.share).await }.await;
+            async { steps::supported_share(&*self.server(&call)?, &request.share, false).await }
+                .await;
         // Any node will do, so the client stays with the name that it knows.
         let (owner, status) =
             parts(done.map(|_| steps::split_unc(&request.share).map(|(host, _)| host.to_owned())));

@@ -76,7 +76,11 @@ fn share_of(server: &Server, unc: &str) -> Result<ShareId, u32> {
 }
 
 /// Copies may take hours and as much room as the share: an operator must have chosen them.
-pub(super) async fn supported_share(server: &Server, unc: &str) -> Result<ShareId, u32> {
+pub(super) async fn supported_share(
+    server: &Server,
+    unc: &str,
+    is_written: bool,
+) -> Result<ShareId, u32> {
     let share = share_of(server, unc)?;
     let (is_possible, is_chosen) = server.store.with_state(|state| {
         let is_possible = state.level() >= snapshots::LEVEL && state.exposed_by(share).is_none();
@@ -88,13 +92,33 @@ pub(super) async fn supported_share(server: &Server, unc: &str) -> Result<ShareI
         )
     });
     match snapshots::method_of(server, share).await {
-        Ok(method) if is_possible && (is_chosen || method != SnapshotMethod::Copies) => Ok(share),
+        Ok(method) if is_possible && (is_chosen || method != SnapshotMethod::Copies) => {
+            check_backup(server, unc, share, is_written)
+                .await
+                .map(|()| share)
+        }
         _ => Err(status::NOT_SUPPORTED),
     }
 }
 
+// MS-FSRVP 3.1.4.4
+async fn check_backup(
+    server: &Server,
+    unc: &str,
+    share: ShareId,
+    is_written: bool,
+) -> Result<(), u32> {
+    snapshots::check_backup(server, share, is_written)
+        .await
+        .map_err(|because| {
+            tracing::warn!(share = unc, %because, "shadow copy refused");
+            status::NOT_SUPPORTED
+        })
+}
+
 pub(super) async fn set_context(server: &Server, client: String, context: u32) -> Result<(), u32> {
-    if !CONTEXTS.contains(&(context & !(AUTO_RECOVERY | NO_AUTO_RECOVERY))) {
+    let recovery = AUTO_RECOVERY | NO_AUTO_RECOVERY;
+    if !CONTEXTS.contains(&(context & !recovery)) || context & recovery == recovery {
         return Err(status::UNSUPPORTED_CONTEXT);
     }
     let step = ShadowCommand::SetContext {
@@ -116,9 +140,14 @@ pub(super) async fn start(server: &Server, client: &str) -> Result<Uuid, u32> {
 }
 
 pub(super) async fn add(server: &Server, request: &AddRequest) -> Result<Uuid, u32> {
+    let is_written = (server.store).with_state(|state| {
+        state
+            .shadow_set(guid(request.set))
+            .is_some_and(|set| set.is_writable)
+    });
     let (id, share) = (
         Uuid::new_v4(),
-        supported_share(server, &request.share).await?,
+        supported_share(server, &request.share, is_written).await?,
     );
     take(server, request.set, ShadowCommand::Add(guid(id), share))
         .await

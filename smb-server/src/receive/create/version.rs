@@ -57,12 +57,14 @@ pub(super) fn choose(ctx: &RequestContext, params: &mut CreateParams) -> Result<
         .ok_or(unknown)?
         .in_snapshot(time_s);
     let harmless = OF_SNAPSHOT | AccessMask::MAXIMUM_ALLOWED | AccessMask::ACCESS_SYSTEM_SECURITY;
-    let changes = !harmless.contains(params.access)
-        || params.overwrites()
-        || params.options.contains(CreateOptions::DELETE_ON_CLOSE);
+    let changes = params.overwrites() || params.options.contains(CreateOptions::DELETE_ON_CLOSE);
     if changes && params.reconnect.is_none() {
-        Err(WRITE_PROTECTED)
-    } else {
-        Ok(())
+        return Err(WRITE_PROTECTED);
     }
+    // windows: Restore opens a previous version for writing, and only reads it. The open gets no
+    // such right, so each change is refused.
+    if !harmless.contains(params.access) {
+        params.access = (params.access & harmless) | AccessMask::READ_ATTRIBUTES;
+    }
+    Ok(())
 }

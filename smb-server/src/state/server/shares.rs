@@ -83,12 +83,16 @@ impl Server {
     /// It may ask the file system: call it with a slot of the share.
     fn open_share(&self, record: &ShareRecord, changes: u64) -> Result<Arc<Share>, Refusal> {
         let volume = self.volume(record)?;
+        let rules = self.store.with_state(|state| {
+            let origin = state.origin_of(record.id).map(|origin| &origin.settings);
+            ShareRules::of(&record.settings).within(origin)
+        });
         let share = Arc::new(Share {
             share_id: record.id,
             volume: volume.id,
             name: record.name.clone(),
             directory: record.settings.path.clone(),
-            kind: ShareKind::Disk(volume.names, Arc::new(ShareRules::of(&record.settings))),
+            kind: ShareKind::Disk(volume.names, Arc::new(rules)),
             io: Some(self.share_io(record)),
             is_ca: record.settings.ca,
             is_scaleout: record.settings.scaleout,
@@ -111,6 +115,9 @@ impl Server {
             state
                 .share(share_id)
                 .is_none_or(|share| share.settings.encrypt)
+                || state
+                    .origin_of(share_id)
+                    .is_some_and(|origin| origin.settings.encrypt)
         });
         demand.store(encrypt, Ordering::Release);
         Arc::clone(demand)
@@ -241,6 +248,13 @@ impl Server {
                 .iter()
                 .for_each(|open| open.revoke());
         }
+        // The shares of its shadow copies follow its rules.
+        let copies: Vec<ShareId> = self.store.with_state(|state| {
+            let copies = state.shadow_sets().flat_map(|set| &set.copies);
+            let own = copies.filter(|copy| copy.share == share_id);
+            own.filter_map(|copy| copy.exposed).collect()
+        });
+        copies.into_iter().for_each(|copy| self.share_changed(copy));
     }
 
     /// The opens of a share that is gone. The log has not closed those that only this node knows.

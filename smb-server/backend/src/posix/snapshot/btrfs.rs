@@ -2,7 +2,7 @@
 
 #![allow(
     unsafe_code,
-    reason = "two ioctls; the program `btrfs` would follow paths that users can change"
+    reason = "ioctls; the program `btrfs` would follow paths that users can change"
 )]
 
 use std::io;
@@ -10,13 +10,15 @@ use std::os::fd::{AsRawFd, OwnedFd};
 
 use rustix::fs::{self, AtFlags};
 use rustix::io::Errno;
-use rustix::ioctl::{Opcode, Setter, ioctl, opcode};
+use rustix::ioctl::{Opcode, Setter, Updater, ioctl, opcode};
 
-/// Both argument structures have this size.
+/// All argument structures have this size.
 type Arguments = [u8; 4096];
 
 const SNAP_CREATE_V2: Opcode = opcode::write::<Arguments>(0x94, 23);
 const SNAP_DESTROY: Opcode = opcode::write::<Arguments>(0x94, 15);
+const GET_SUBVOL_ROOTREF: Opcode = opcode::read_write::<Arguments>(0x94, 61);
+const INO_LOOKUP_USER: Opcode = opcode::read_write::<Arguments>(0x94, 62);
 const SUBVOL_RDONLY: u64 = 2;
 /// Of the root of every subvolume.
 const ROOT_INODE: u64 = 256;
@@ -45,6 +47,43 @@ pub(super) fn make(
 pub(super) fn remove(below: &OwnedFd, name: &str) -> Result<(), Errno> {
     fs::statat(below, name, AtFlags::SYMLINK_NOFOLLOW)?;
     call::<SNAP_DESTROY>(below, &[0], name)
+}
+
+/// The paths of the subvolumes that are nested in one. Its snapshots have empty directories there.
+pub(super) fn nested(root: &OwnedFd) -> Result<Vec<String>, Errno> {
+    // btrfs_ioctl_get_subvol_rootref_args: first id, 255 pairs of id and directory, their count.
+    let (mut list, mut paths): (Arguments, _) = ([0; 4096], Vec::new());
+    loop {
+        let listed = ask::<GET_SUBVOL_ROOTREF>(root, &mut list);
+        if listed != Err(Errno::OVERFLOW) {
+            listed?;
+        }
+        for pair in list[8..].chunks_exact(16).take(list[4088].into()) {
+            // btrfs_ioctl_ino_lookup_user_args: directory, id, name of 256 bytes, path.
+            let mut place: Arguments = [0; 4096];
+            place[..8].copy_from_slice(&pair[8..]);
+            place[8..16].copy_from_slice(&pair[..8]);
+            match ask::<INO_LOOKUP_USER>(root, &mut place) {
+                Ok(()) => paths.push(text(&place[272..]) + &text(&place[16..272])),
+                // It was deleted meanwhile.
+                Err(Errno::NOENT) => {}
+                Err(errno) => return Err(errno),
+            }
+        }
+        if listed.is_ok() {
+            return Ok(paths);
+        }
+    }
+}
+
+fn text(bytes: &[u8]) -> String {
+    let end = bytes.iter().position(|byte| *byte == 0);
+    String::from_utf8_lossy(&bytes[..end.unwrap_or(bytes.len())]).into_owned()
+}
+
+fn ask<const CODE: Opcode>(root: &OwnedFd, arguments: &mut Arguments) -> Result<(), Errno> {
+    // SAFETY: both calls read and write a structure of this size, which holds no pointer.
+    unsafe { ioctl(root, Updater::<CODE, Arguments>::new(arguments)) }
 }
 
 fn call<const CODE: Opcode>(below: &OwnedFd, numbers: &[u64], name: &str) -> Result<(), Errno> {

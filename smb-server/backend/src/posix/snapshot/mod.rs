@@ -166,8 +166,41 @@ impl PosixBackend {
                 last.ok_or_else(unsaid)?.clone_into(&mut made.location);
             }
         }
+        for path in self.left_out(job)? {
+            copies::note(
+                &mut made.flaws,
+                "a nested subvolume, dataset or mount is left out",
+                &path,
+            );
+        }
         self.supplement(job, began, progress, &mut made)?;
         Ok(made)
+    }
+
+    /// The directories below the share that a snapshot would show as empty: a file system takes
+    /// snapshots of one subvolume or dataset, and of no mount in it.
+    ///
+    /// # Errors
+    /// The file system cannot be asked.
+    pub fn left_out(&self, job: &SnapshotJob) -> io::Result<Vec<String>> {
+        let mut paths = match job.tool {
+            SnapshotTool::Copies | SnapshotTool::Program(_) => return Ok(Vec::new()),
+            SnapshotTool::Btrfs if self.snapshot_tool() == job.tool => {
+                btrfs::nested(&self.shared.root)?
+            }
+            SnapshotTool::Btrfs | SnapshotTool::Zfs | SnapshotTool::Ceph => Vec::new(),
+        };
+        let real = std::fs::canonicalize(&job.directory)?;
+        paths.extend(super::mounts::read().into_iter().filter_map(|mount| {
+            let below = mount.point.strip_prefix(&real).ok()?;
+            Some(below.to_string_lossy().into_owned()).filter(|below| !below.is_empty())
+        }));
+        // Other snapshots are no data of the share: ours, those of snapper, and those of ZFS.
+        let is_snapshots = |name: &str| [SNAPSHOTS, ".snapshots", ".zfs"].contains(&name);
+        paths.retain(|path| !path.split('/').any(is_snapshots));
+        paths.sort();
+        paths.dedup();
+        Ok(paths)
     }
 
     /// Removes as much of a snapshot as there is.

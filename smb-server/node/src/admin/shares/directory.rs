@@ -21,7 +21,10 @@ const LOOK_MAX: Duration = Duration::from_secs(5);
 /// Refuses what is no directory of this node.
 pub(super) async fn check(path: &str) -> Result<(), Problem> {
     if Path::new(path).is_absolute() && is_directory(Path::new(path)).await? {
-        return Ok(());
+        let path = std::path::PathBuf::from(path);
+        let checked =
+            smb_server::snapshots::on_thread(move || directories::check_not_reserved(&path));
+        return checked.await.map_err(bad);
     }
     Err(bad(format!(
         "{path} is not a directory of this node; make it on every node first, and name it by its absolute path"
