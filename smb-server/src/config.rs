@@ -44,6 +44,8 @@ pub struct ServerConfig {
     pub share_ios: Arc<ShareIos>,
     /// A lease or oplock break that a channel has not acknowledged for so long goes out on others.
     pub break_silence: Duration,
+    /// File descriptors that connections and opens may have together.
+    pub descriptors: usize,
     /// The keys for tickets of a domain; None: its accounts cannot log on.
     pub kerberos: Option<Arc<dyn KerberosProvider>>,
     /// Asked about the domain's users; None: there is no domain to ask.
@@ -71,6 +73,7 @@ impl Default for ServerConfig {
             lease_hold: Duration::from_secs(3),
             propose_timeout: Duration::from_secs(20),
             break_silence: Duration::from_secs(3),
+            descriptors: usize::MAX,
             kerberos: None,
             domain_controllers: None,
             failed_logons: Arc::default(),

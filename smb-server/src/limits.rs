@@ -154,7 +154,7 @@ impl Limits {
         self.connections = self.connections.min(descriptors / 4 * 3).max(1);
         self.opens = self
             .opens
-            .min(descriptors.saturating_sub(self.connections))
+            .min(descriptors - self.connections.min(descriptors / 8))
             .max(1);
         self.share_calls = self
             .share_calls
@@ -271,11 +271,11 @@ mod tests {
     #[test]
     fn descriptors_are_shared_between_connections_and_opens() {
         let few = Limits::default().within(1000);
-        assert_eq!((few.connections, few.opens), (750, 250));
+        assert_eq!((few.connections, few.opens), (750, 875));
         let many = Limits::default().within(1 << 22);
         assert_eq!(many, Limits::default());
         let some = Limits::default().within(50_000);
-        assert_eq!((some.connections, some.opens), (16_384, 33_616));
+        assert_eq!((some.connections, some.opens), (16_384, 43_750));
     }
 
     #[test]

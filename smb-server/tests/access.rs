@@ -951,10 +951,7 @@ const ON_FILES: [(On, AccessMask); 37] = [
     ),
     (On::CloneFrom, AccessMask::READ_DATA),
     (On::CloneTo, AccessMask::WRITE_DATA),
-    (
-        On::SetCompression,
-        AccessMask(AccessMask::READ_DATA.0 | AccessMask::WRITE_DATA.0),
-    ),
+    (On::SetCompression, AccessMask::WRITE_DATA),
     (On::Trim, AccessMask::WRITE_DATA),
 ];
 
@@ -1252,7 +1249,6 @@ async fn using(table: &mut Table) {
         (On::CopyFrom, AccessMask::EXECUTE, OK),
         (On::CopyToReadable, AccessMask::WRITE_DATA, DENIED),
         (On::CopyToReadable, AccessMask::READ_DATA, DENIED),
-        (On::SetCompression, AccessMask::WRITE_DATA, DENIED),
         (On::SetCompression, AccessMask::READ_DATA, DENIED),
     ];
     for (on, granted, expected) in singles {

@@ -205,7 +205,7 @@ async fn a_close_is_final_and_deletes_what_it_promised() {
     };
     assert_eq!(
         answered(&mut client, &no_right, false).await,
-        Err(NtStatus::INVALID_PARAMETER)
+        Err(NtStatus::ACCESS_DENIED)
     );
 }
 

@@ -117,7 +117,7 @@ async fn who_can_be_sent_to_the_owner_is() {
     let (header, message) = client.tree_with("owned", flags).await;
     assert_eq!(header.status(), NtStatus::BAD_NETWORK_NAME);
     let to = ShareRedirect {
-        resource_name: "owned".to_owned(),
+        resource_name: r"\\any-name\owned".to_owned(),
         addresses: PLACES
             .map(|place| place.parse::<IpAddr>().unwrap())
             .to_vec(),
@@ -138,6 +138,7 @@ async fn who_can_be_sent_to_the_owner_is() {
     );
     // In older dialects the field is reserved.
     let mut older = rig.connect();
+    older.client_guid = smb_types::Guid([2; 16]);
     older.negotiate(&[Dialect::Smb302]).await;
     assert_eq!(older.log_on("alice", "secret", 0).await, NtStatus::SUCCESS);
     assert_eq!(

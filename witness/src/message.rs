@@ -99,9 +99,9 @@ impl Notification {
     pub fn to_buffer(&self) -> Vec<u8> {
         match self {
             Self::ResourceChange(changes) => changes.iter().flat_map(resource_change).collect(),
-            Self::ClientMove(list) | Self::ShareMove(list) | Self::IpChange(list) => {
-                address_list(list)
-            }
+            Self::ClientMove(list) | Self::IpChange(list) => address_list(list, true),
+            // MS-SWN 3.1.4.4
+            Self::ShareMove(list) => address_list(list, false),
         }
     }
 
@@ -138,7 +138,7 @@ fn resource_change(change: &ResourceChange) -> Vec<u8> {
     out
 }
 
-fn address_list(list: &[Address]) -> Vec<u8> {
+fn address_list(list: &[Address], with_state: bool) -> Vec<u8> {
     let mut out = Vec::with_capacity(ADDRESS_LIST_HEADER_BYTES + list.len() * ADDRESS_BYTES);
     out.extend_from_slice(&length_bytes(
         ADDRESS_LIST_HEADER_BYTES + list.len() * ADDRESS_BYTES,
@@ -146,9 +146,11 @@ fn address_list(list: &[Address]) -> Vec<u8> {
     out.extend_from_slice(&[0; 4]);
     out.extend_from_slice(&length_bytes(list.len()));
     for address in list {
-        // deviation: SHARE_MOVE and IP_CHANGE carry ONLINE or OFFLINE too; Samba sends it and test
-        // suites want it.
-        let state = if address.is_online {
+        // deviation: IP_CHANGE carries ONLINE or OFFLINE too; Samba sends it and test suites
+        // want it.
+        let state = if !with_state {
+            0
+        } else if address.is_online {
             ADDRESS_ONLINE
         } else {
             ADDRESS_OFFLINE
@@ -225,6 +227,19 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    // MS-SWN 3.1.4.4
+    #[test]
+    fn a_share_move_names_only_the_address_family() {
+        let address = Address {
+            ip: Ipv4Addr::LOCALHOST.into(),
+            is_online: true,
+        };
+        assert_eq!(
+            Notification::ShareMove(vec![address]).to_buffer()[12..16],
+            [1, 0, 0, 0]
+        );
+    }
 
     #[test]
     fn address_lists_are_in_network_order() {

@@ -31,6 +31,13 @@ impl FileKey {
         }
     }
 
+    /// The file id that clients see. A new file that reuses an inode has another one.
+    #[must_use]
+    pub const fn file_id(&self) -> u64 {
+        const UPPER_HALF: u64 = u64::MAX << 32;
+        self.inode ^ (self.generation.wrapping_mul(0x9E37_79B9_7F4A_7C15) & UPPER_HALF)
+    }
+
     /// The key of the named stream of the same file; case of the name does not matter.
     #[must_use]
     pub fn with_stream(self, stream_name: &str) -> Self {

@@ -173,6 +173,9 @@ async fn serve_incarnation(parts: &Parts, incarnation: Incarnation, ended: Cance
     tracing::info!(incarnation = incarnation.0, "serving SMB");
     let tasks = TaskTracker::new();
     tasks.spawn(smb_server::events::run(Arc::clone(&server), ended.clone()));
+    let replays =
+        smb_server::replay_cache::run(Arc::clone(&server), records.clone(), ended.clone());
+    tasks.spawn(replays);
     tasks.spawn(smb_server::notify::run(
         Arc::clone(&server),
         records,
@@ -205,6 +208,7 @@ fn options(config: &Config, rpc: &Rpc, net_name: String) -> ServerConfig {
         share_ios: Arc::clone(&rpc.share_ios),
         break_silence: config.silence.of_break(),
         limits: config.smb.limits.clone().within(descriptors::of_smb()),
+        descriptors: descriptors::of_smb(),
         links: Some(Arc::new(SystemLinks::new(config.smb.interfaces.clone()))),
         change_notify: config.smb.change_notify,
         ..ServerConfig::default()

@@ -86,13 +86,14 @@ fn step(p: char, name: &[char], last_dot: Option<usize>, reach: &[bool]) -> Vec<
                     set(i);
                 }
             }
-            // DOS_STAR: any characters, but it may not step over the last dot of the name.
+            // DOS_STAR: any characters, up to and including the last dot of the name.
             '<' => {
                 running |= here;
                 if running {
                     set(i);
                 }
-                if last_dot == Some(i) {
+                if running && last_dot == Some(i) {
+                    set(i + 1);
                     running = false;
                 }
             }
@@ -154,6 +155,8 @@ mod tests {
             ("<.txt", "a.b.txt", true),
             ("<", "a.b.txt", false),
             ("<.b", "a.b.txt", false),
+            ("<txt", "a.txt", true),
+            ("<xt", "a.txt", false),
             ("<\"*", "a.b", true),
             ("<\"*", "nodot", true),
             (">>>.txt", "a.txt", true),
@@ -168,6 +171,44 @@ mod tests {
             ("*a*b*c*", "xxaxxbxxcxx", true),
         ] {
             assert_eq!(matches(pattern, name), want, "{pattern} against {name}");
+        }
+    }
+
+    /// MS-FSA 2.1.4.4, one rule a line.
+    fn reference(pattern: &[u8], name: &[u8]) -> bool {
+        let Some((wildcard, rest)) = pattern.split_first() else {
+            return name.is_empty();
+        };
+        let after = |taken: usize| name.get(taken..).is_some_and(|name| reference(rest, name));
+        let through_last_dot = name.iter().rposition(|c| *c == b'.').map(|at| at + 1);
+        match (wildcard, name.first()) {
+            (b'*', _) => (0..=name.len()).any(after),
+            (b'<', _) => (0..=through_last_dot.unwrap_or(name.len())).any(after),
+            (b'>', None | Some(b'.')) | (b'"', None) => after(0),
+            (b'?' | b'>', _) | (b'"', Some(b'.')) => after(1),
+            (_, first) => first == Some(wildcard) && after(1),
+        }
+    }
+
+    /// All texts of one to four of these characters.
+    fn texts(characters: &str) -> Vec<String> {
+        let longer = |texts: &Vec<String>| {
+            let each = |text| characters.chars().map(move |c| format!("{text}{c}"));
+            Some(texts.iter().flat_map(each).collect())
+        };
+        let by_length = std::iter::successors(Some(vec![String::new()]), longer);
+        by_length.skip(1).take(4).flatten().collect()
+    }
+
+    #[test]
+    fn all_short_patterns_match_as_the_specification_says() {
+        let names = texts("ab.");
+        for text in texts("a.*?<>\"").into_iter().filter(|text| text != "*.*") {
+            let pattern = Pattern::new(&text);
+            for name in &names {
+                let expected = reference(text.as_bytes(), name.as_bytes());
+                assert_eq!(pattern.matches(name), expected, "{text} against {name}");
+            }
         }
     }
 

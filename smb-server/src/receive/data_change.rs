@@ -35,7 +35,17 @@ pub(crate) fn change_data<R>(
     file: &Arc<dyn BackendFile>,
     change: impl FnOnce() -> Result<R, Refusal>,
 ) -> Result<R, Refusal> {
-    let result = keeping_times(open, file, change);
+    let result = keeping_times(open, file, || {
+        let result = change()?;
+        // The file system does not see a change of a named stream as one of the file's data.
+        if open.stream.is_some() {
+            file.set_basic(&SetBasic {
+                last_write: Some(server.clock.now()),
+                ..SetBasic::default()
+            })?;
+        }
+        Ok(result)
+    });
     // A change that fails in the middle is one, too.
     mark_for_backup(server, open, file);
     result

@@ -262,7 +262,7 @@ impl Listing<'_> {
             ea_size: ea_size(&ea_lengths),
             reparse_tag: super::ioctl::reparse_tag(reparse_point),
             short_name,
-            file_id: metadata.key.inode,
+            file_id: metadata.key.file_id(),
             file_id_128: file_id_128(metadata),
             file_name: entry.name,
         }

@@ -69,7 +69,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         && request.flags.contains(TreeConnectFlags::REDIRECT_TO_OWNER);
     let share = match open_share(ctx, request.share_name()).await {
         Err(refusal) if may_redirect => {
-            return Err(elsewhere(&ctx.server, request.share_name()).unwrap_or(refusal));
+            return Err(elsewhere(&ctx.server, &request).unwrap_or(refusal));
         }
         share => share?,
     };
@@ -81,7 +81,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
             "the share demands encryption and the client has none",
         ));
     }
-    if may_redirect && let Some(refusal) = redirect(&ctx.server, &share) {
+    if may_redirect && let Some(refusal) = redirect(&ctx.server, &share, &request) {
         return Err(refusal);
     }
     let maximal_access = match share.rules() {
@@ -176,7 +176,7 @@ fn flags(share: &Share) -> ShareFlags {
 /// Sends a client to the node that owns the share, if that is another one and it serves: a client
 /// that is sent away must find a server there.
 // MS-SMB2 3.3.5.7, 2.2.2.2.2
-fn redirect(server: &Server, share: &Share) -> Option<Refusal> {
+fn redirect(server: &Server, share: &Share, request: &TreeConnectRequest) -> Option<Refusal> {
     if !share.is_asymmetric {
         return None;
     }
@@ -189,19 +189,19 @@ fn redirect(server: &Server, share: &Share) -> Option<Refusal> {
             node.id != own && node.state == NodeState::Up && node.serves(share.share_id)
         }))
     });
-    redirect_to(&share.name, addresses, "another node owns the share")
+    redirect_to(request, addresses, "another node owns the share")
 }
 
 /// Redirects a client to the nodes that serve a share which this node does not serve.
-fn elsewhere(server: &Server, name: &str) -> Option<Refusal> {
+fn elsewhere(server: &Server, request: &TreeConnectRequest) -> Option<Refusal> {
     let own = server.store.node();
     let addresses = server.store.with_state(|state| {
-        let share = state.share_by_name(name)?.id;
+        let share = state.share_by_name(request.share_name())?.id;
         Some(addresses(state.nodes().filter(|node| {
             node.id != own && node.state == NodeState::Up && node.serves(share)
         })))
     });
-    redirect_to(name, addresses?, "other nodes serve the share")
+    redirect_to(request, addresses?, "other nodes serve the share")
 }
 
 fn addresses<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> BTreeSet<IpAddr> {
@@ -212,12 +212,16 @@ fn addresses<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> BTreeSet<IpAddr> 
         .collect()
 }
 
-fn redirect_to(share: &str, addresses: BTreeSet<IpAddr>, because: &'static str) -> Option<Refusal> {
+fn redirect_to(
+    request: &TreeConnectRequest,
+    addresses: BTreeSet<IpAddr>,
+    because: &'static str,
+) -> Option<Refusal> {
     if addresses.is_empty() {
         return None;
     }
     let to = ShareRedirect {
-        resource_name: share.to_owned(),
+        resource_name: format!(r"\\{}\{}", request.server_name(), request.share_name()),
         addresses: addresses.into_iter().take(REDIRECT_ADDRESSES_MAX).collect(),
     };
     let refusal = Refusal::with_data(NtStatus::BAD_NETWORK_NAME, because, to.to_bytes());

@@ -96,6 +96,10 @@ impl ConnectionTable {
         self.tables.read().connections.get(&connection_id).cloned()
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.tables.read().connections.len()
+    }
+
     pub(crate) fn all(&self) -> Vec<Arc<Connection>> {
         self.tables.read().connections.values().cloned().collect()
     }

@@ -90,6 +90,8 @@ pub struct Server {
     pub(crate) backup_marks: BackupMarks,
     /// Breaks on their way to clients of this node.
     pub pending_breaks: Arc<PendingBreaks>,
+    /// Kerberos authenticators that have been used.
+    pub(crate) replay_cache: crate::replay_cache::ReplayCache,
     /// Who has failed to log on lately.
     pub failed_logons: Arc<FailedLogons>,
     backends: Arc<dyn BackendFactory>,
@@ -171,6 +173,7 @@ impl Server {
             clients: ClientTable::default(),
             notify: NotifyRegistry::default(),
             snapshots: Default::default(),
+            replay_cache: Default::default(),
             file_watches: Arc::default(),
             waits: Arc::default(),
             requests: crate::metrics::Requests::default(),
@@ -284,7 +287,13 @@ impl Server {
     /// ConnectionList: enters a connection; false when there are too many. One without a proved
     /// user may be closed for it.
     pub(crate) fn add_connection(&self, connection: &Arc<Connection>) -> bool {
-        match self.connections.enter(connection, &self.config.limits) {
+        let mut limits = self.config.limits.clone();
+        let free = self
+            .config
+            .descriptors
+            .saturating_sub(self.open_places.count());
+        limits.connections = limits.connections.min(free);
+        match self.connections.enter(connection, &limits) {
             Entered::In => true,
             Entered::For(closed) => {
                 for (limit, oldest) in closed {
@@ -381,9 +390,13 @@ impl Server {
         if session.open_count() >= limits.opens_per_session {
             return refuse(Limit::OpensPerSession, NtStatus::INSUFFICIENT_RESOURCES);
         }
+        let free = self
+            .config
+            .descriptors
+            .saturating_sub(self.connections.count());
         match self
             .open_places
-            .take(user.sid.clone(), of_user, limits.opens)
+            .take(user.sid.clone(), of_user, limits.opens.min(free))
         {
             Ok(place) => Ok(place),
             Err(NoPermit::OfKey) => refuse(Limit::OpensPerUser, NtStatus::INSUFFICIENT_RESOURCES),

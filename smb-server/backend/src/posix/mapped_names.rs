@@ -1,7 +1,7 @@
 //! Names on disk that SMB cannot say are shown with characters of the private use area, as macOS
 //! and Linux clients send them (docs/design/files.md, Names that SMB cannot say).
 //!
-//! New names are stored as they come, and such a literal name goes before a mapped one.
+//! New names are mapped back. A name that has the stand-ins on disk goes before a mapped one.
 
 use std::borrow::Cow;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -84,7 +84,13 @@ pub(crate) fn unmapped(name: &str) -> Option<Vec<u8>> {
 pub(super) fn on_disk(directory: impl AsFd, name: &str) -> Cow<'_, [u8]> {
     let exists = |name: &[u8]| fs::statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW).is_ok();
     match unmapped(name) {
-        Some(raw) if !exists(name.as_bytes()) && exists(&raw) => raw.into(),
+        // No client puts a control character on disk.
+        Some(raw)
+            if !exists(name.as_bytes())
+                && (raw.iter().all(|byte| *byte >= b' ') || exists(&raw)) =>
+        {
+            raw.into()
+        }
         _ => name.as_bytes().into(),
     }
 }

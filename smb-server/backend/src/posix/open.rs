@@ -11,7 +11,7 @@ use smb_types::{CreateAction, CreateDisposition};
 use super::PosixBackend;
 use super::errno::{error, walk_error};
 use super::file::PosixFile;
-use super::mapped_names::has_stand_ins;
+use super::mapped_names::{has_stand_ins, on_disk};
 use super::node::{Node, creation_of, kind_of};
 use super::resolve::{Resolved, open_beneath, respell, spell};
 use crate::disposition::{Decision, when_found, when_missing};
@@ -172,7 +172,7 @@ impl PosixBackend {
                 self.shared.node(fd, path.as_str(), true, true)
             }
             FileKind::Directory => {
-                fs::mkdirat(&parent, name.as_str(), UNFINISHED)
+                fs::mkdirat(&parent, &*on_disk(&parent, &name), UNFINISHED)
                     .map_err(|e| error("mkdir", path.as_str(), e))?;
                 let fd = self
                     .open_path(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW)
@@ -274,7 +274,7 @@ fn remove_unfurnished(parent: &OwnedFd, name: &str, kind: FileKind) {
     } else {
         AtFlags::empty()
     };
-    if let Err(error) = fs::unlinkat(parent, name, flags) {
+    if let Err(error) = fs::unlinkat(parent, &*on_disk(parent, name), flags) {
         tracing::warn!(%error, "a new file did not get its attributes and could not be removed: remove it on disk");
     }
 }

@@ -96,7 +96,12 @@ impl PosixBackend {
             {
                 let old_name = on_disk(&old_parent, &old_name);
                 pair(
-                    fs::renameat(&old_parent, &*old_name, &new_parent, new_name.as_str()),
+                    fs::renameat(
+                        &old_parent,
+                        &*old_name,
+                        &new_parent,
+                        &*on_disk(&new_parent, &new_name),
+                    ),
                     to,
                 )?;
             }
@@ -158,7 +163,7 @@ impl PosixBackend {
                 &old_parent,
                 &*on_disk(&old_parent, &old_name),
                 &new_parent,
-                new_name.as_str(),
+                &*on_disk(&new_parent, &new_name),
                 AtFlags::empty(),
             ),
             to,
@@ -251,12 +256,12 @@ impl PosixBackend {
         to: (&OwnedFd, &str),
         path: &RelPath,
     ) -> Result<()> {
-        let old_name = on_disk(from.0, from.1);
+        let (old_name, new_name) = (on_disk(from.0, from.1), on_disk(to.0, to.1));
         let place = |parent, name| give_name::NameInDirectory { parent, name };
         pair(
             rename_to_free(
                 place(from.0, &old_name),
-                place(to.0, to.1.as_bytes()),
+                place(to.0, &new_name),
                 self.shared.capabilities.rename_without_replacing,
             ),
             path,

@@ -50,10 +50,25 @@ fn they_are_listed_read_renamed_and_deleted() {
 #[test]
 fn a_name_that_a_client_has_stored_goes_first() {
     let ((dir, fs), name) = (share(), "a\u{F022}");
-    make(&fs, name, b"client");
-    sh(&dir, &format!("test -e {name}; printf local >a:"));
+    sh(&dir, &format!("printf client >{name}; printf local >a:"));
     assert_eq!(open(&fs, "").names().unwrap(), [name]);
     assert_eq!(read(&fs, name), b"client");
     fs.unlink(&p(name), None, Cached).unwrap();
     assert_eq!(read(&fs, name), b"local");
+}
+
+#[test]
+fn a_file_that_is_saved_or_moved_keeps_its_name_on_disk() {
+    let ((dir, fs), name) = (share(), "a\u{F022}b\u{F025}");
+    sh(&dir, "mkdir d; printf old >'a:b?'");
+    fs.rename(&p(name), &p(&format!("d\\{name}")), false, Cached)
+        .unwrap();
+    make(&fs, name, b"new");
+    make(&fs, "line\u{F00A}", b"");
+    for (path, data) in [("d/a:b?", "old"), ("a:b?", "new"), ("line\u{F00A}", "")] {
+        assert_eq!(
+            std::fs::read_to_string(dir.path().join(path)).unwrap(),
+            data
+        );
+    }
 }

@@ -31,11 +31,8 @@ impl BufferResponse {
     /// Appends the body.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.put_u16(9);
-        out.put_u16(if self.output.is_empty() {
-            0
-        } else {
-            len_u16(HEADER_SIZE + 8)
-        });
+        // windows: also of an empty buffer; strict clients check it.
+        out.put_u16(len_u16(HEADER_SIZE + 8));
         out.put_u32(len_u32(self.output.len()));
         out.put_bytes(&self.output);
         if self.output.is_empty() {

@@ -304,7 +304,10 @@ fn check_options(
     if options.contains(CreateOptions::DELETE_ON_CLOSE)
         && !access.intersects(AccessMask::DELETE | AccessMask::MAXIMUM_ALLOWED)
     {
-        return Err(Refusal::invalid("DELETE_ON_CLOSE without DELETE"));
+        return Err(Refusal::new(
+            NtStatus::ACCESS_DENIED,
+            "DELETE_ON_CLOSE without DELETE",
+        ));
     }
     Ok(())
 }

@@ -64,7 +64,7 @@ fn when_found(params: &CreateParams, found: &Found, is_replay: bool) -> Result<P
     }
     let read_only = attributes.contains(FileAttributes::READONLY) && !is_directory;
     if params.options.contains(CreateOptions::DELETE_ON_CLOSE)
-        && (read_only || found.path.is_root())
+        && (attributes.contains(FileAttributes::READONLY) || found.path.is_root())
     {
         return Err(Refusal::new(
             NtStatus::CANNOT_DELETE,
@@ -119,7 +119,6 @@ fn when_missing(params: &CreateParams) -> Result<Plan, Refusal> {
         || (params.target.directory_type && params.target.stream.is_none());
     if params.options.contains(CreateOptions::DELETE_ON_CLOSE)
         && params.attributes.contains(FileAttributes::READONLY)
-        && !is_directory
     {
         return Err(Refusal::new(
             NtStatus::CANNOT_DELETE,

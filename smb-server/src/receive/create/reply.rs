@@ -71,7 +71,7 @@ fn contexts(params: &CreateParams, reply: &Reply<'_>) -> Vec<CreateContextRespon
     contexts.extend(lease(params, reply.grant));
     if params.on_disk_id {
         let id = OnDiskIdResponse {
-            disk_file_id: reply.metadata.key.inode,
+            disk_file_id: reply.metadata.key.file_id(),
             volume_id: reply.metadata.key.volume,
         };
         contexts.push(CreateContextResponse::OnDiskId(id));

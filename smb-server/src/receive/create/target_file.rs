@@ -113,7 +113,6 @@ impl<'a> TargetFile<'a> {
     /// [`reparse::IN_THE_WAY`].
     pub(super) fn check_reparse_points(&self, found: Option<&Found>) -> Result<(), Refusal> {
         let stops = match found {
-            Some(_) if self.params.disposition == CreateDisposition::Create => false,
             Some(found) => self.stops_at(Some(&found.metadata)),
             None => self.is_behind_reparse_point,
         };

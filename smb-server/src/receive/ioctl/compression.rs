@@ -31,15 +31,7 @@ pub(super) fn get(request: &IoctlRequest) -> Result<Output, Refusal> {
 pub(super) fn set(open: &Open, request: &IoctlRequest) -> Result<(), Refusal> {
     let input =
         CompressionState::decode(&request.input).map_err(|_| Refusal::invalid("a short format"))?;
-    if !open
-        .granted_access
-        .contains(AccessMask::READ_DATA | AccessMask::WRITE_DATA)
-    {
-        return Err(Refusal::new(
-            NtStatus::ACCESS_DENIED,
-            "needs reading and writing",
-        ));
-    }
+    open.require_any(AccessMask::WRITE_DATA)?;
     match input.format {
         FORMAT_NONE => Ok(()),
         _ => Err(Refusal::new(

@@ -16,7 +16,7 @@ pub(super) fn get(open: &Open, request: &IoctlRequest) -> Result<Output, Refusal
         birth_object_id: id,
         domain_id: Guid::ZERO,
     };
-    whole(output.to_bytes(), request)
+    whole(output.to_bytes(), request).map_err(|_| Refusal::invalid("no room for the output"))
 }
 
 fn pair(low: u64, high: u64) -> Guid {

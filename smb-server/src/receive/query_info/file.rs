@@ -48,7 +48,7 @@ pub(super) fn query(
         FileClass::Standard => whole(standard(ctx, open, &metadata()?).to_bytes(), request),
         FileClass::Internal => whole(
             FileInternalInformation {
-                index_number: metadata()?.key.inode,
+                index_number: metadata()?.key.file_id(),
             }
             .to_bytes(),
             request,
@@ -180,7 +180,7 @@ fn id(metadata: &Metadata) -> FileIdInformation {
 /// The 128-bit id of a file: the 64-bit one, zero-extended, so that both name the same.
 pub(in crate::receive) fn file_id_128(metadata: &Metadata) -> [u8; 16] {
     let mut id = [0; 16];
-    id[..8].copy_from_slice(&metadata.key.inode.to_le_bytes());
+    id[..8].copy_from_slice(&metadata.key.file_id().to_le_bytes());
     id
 }
 
@@ -195,7 +195,7 @@ fn all(
         basic: basic(metadata),
         standard: standard(ctx, open, metadata),
         internal: FileInternalInformation {
-            index_number: metadata.key.inode,
+            index_number: metadata.key.file_id(),
         },
         ea: FileEaInformation {
             ea_size: ea_size(file)?,

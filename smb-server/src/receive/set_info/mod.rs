@@ -143,7 +143,7 @@ fn set_mode(open: &Open, buffer: &[u8]) -> Result<(), Refusal> {
     let mode = FileModeInformation::decode(buffer)?.mode;
     let waits = CreateOptions::SYNCHRONOUS_IO_ALERT | CreateOptions::SYNCHRONOUS_IO_NONALERT;
     let settable = MODE_OPTIONS.without(CreateOptions::DELETE_ON_CLOSE);
-    if !mode.without(settable).is_empty() || mode.contains(waits) {
+    if !mode.without(settable).is_empty() || mode.intersects(waits) {
         return Err(Refusal::invalid("not a mode"));
     }
     open.mode.store(mode.0, Ordering::Relaxed);

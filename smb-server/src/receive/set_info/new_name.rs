@@ -44,10 +44,23 @@ impl NewName {
 /// OBJECT_NAME_INVALID and the like.
 pub(super) fn parse(ctx: &RequestContext, open: &Open, name: &str) -> Result<Target, Refusal> {
     let target = Target::parse(name.strip_prefix('\\').unwrap_or(name))?;
+    let from = io::current_path(&ctx.server, open);
+    let path = through_junctions(ctx, &from, target.path)?;
     Ok(Target {
-        path: through_junctions(ctx, &io::current_path(&ctx.server, open), target.path)?,
+        path: spelled_as_on_disk(ctx, &from, &path).unwrap_or(path),
         ..target
     })
+}
+
+/// The path with its directories as the disk spells them: watchers and later queries get that.
+fn spelled_as_on_disk(ctx: &RequestContext, from: &RelPath, to: &RelPath) -> Option<RelPath> {
+    // Most renames stay in their directory, whose spelling is known.
+    let is_other =
+        |directory: &RelPath| !directory.is_root() && from.parent().as_ref() != Some(directory);
+    let asker = ctx.asker().ok()?;
+    let at = asker.reach(&to.parent().filter(is_other)?).ok()?;
+    let directory = blocking(|| asker.names().lookup(&at)).ok()?.path;
+    directory.join(to.file_name()?).ok()
 }
 
 /// Looks at the place of a name.

@@ -32,6 +32,9 @@ pub(super) async fn set(
         ));
     }
     let which = SecurityInformation(request.additional_information);
+    if needed_to_change(which).is_empty() {
+        return Ok(());
+    }
     let file = open.file_with(needed_to_change(which))?;
     check_rights(open, which)?;
     let change = SecurityDescriptor::decode(&request.buffer)?;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use persistence_model::IoKind;
-use smb_backend::BackendFile;
+use smb_backend::{BackendError, BackendFile};
 use smb_proto::{
     info::{FileAllocationInformation, FileEndOfFileInformation, FileValidDataLengthInformation},
     message::change_notify::CompletionFilter,
@@ -30,7 +30,7 @@ pub(super) async fn set_end_of_file(
     let guard = changeable(ctx, open, end).await?;
     blocking(|| {
         change_data(&ctx.server, open, file, || {
-            file.set_len(end)?;
+            file.set_len(end).map_err(beyond_limit)?;
             open.unsynced.lock().cut(end);
             io::flush_if_write_through(open, file)
         })
@@ -69,6 +69,16 @@ pub(super) fn set_valid_data_length(open: &Arc<Open>, buffer: &[u8]) -> Result<(
         return Err(Refusal::invalid("beyond the end of the file"));
     }
     Ok(())
+}
+
+// MS-FSA 2.1.5.15.4
+fn beyond_limit(error: BackendError) -> Refusal {
+    match error {
+        BackendError::TooLarge { what: "file", .. } => {
+            Refusal::invalid("beyond the largest file size")
+        }
+        error => error.into(),
+    }
 }
 
 fn check(open: &Open) -> Result<&Arc<dyn BackendFile>, Refusal> {
