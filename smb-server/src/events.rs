@@ -321,6 +321,7 @@ fn resynchronise(server: &Arc<Server>) {
     }
     for session in server.sessions() {
         let known = session.security().is_none()
+            || session.awaits_proof()
             || server
                 .store
                 .with_state(|state| state.session(session.session_id).is_some());

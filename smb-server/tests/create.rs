@@ -351,6 +351,29 @@ async fn a_replayed_create_gets_its_first_answer() {
 
 // MS-SMB2 3.3.5.9.10
 #[tokio::test]
+async fn a_replay_continues_a_create_that_failed_at_the_same_node() {
+    for is_reconnected in [false, true] {
+        let rig = Rig::new();
+        let mut client = rig.ready("data").await;
+        let (share, user) = rig.store.with_state(|state| {
+            let user = state.user_by_name("alice").unwrap().sid.clone();
+            (state.share_by_name("data").unwrap().id, user)
+        });
+        let (store, session) = (&rig.server.store, SessionId(client.session_id));
+        let left = reservation(store.node(), store.incarnation(), session, share, user);
+        rig.store.apply(&Record::ReserveOpen(Box::new(left)));
+        if is_reconnected {
+            hang_up(client).await;
+            client = rig.ready("data").await;
+        }
+        let request = persistent(create("vm", CreateDisposition::Create));
+        let replayed = answered(&mut client, &request, true).await.unwrap();
+        assert_eq!(replayed.create_action, smb_types::CreateAction::Created);
+    }
+}
+
+// MS-SMB2 3.3.5.9.10
+#[tokio::test]
 async fn a_supposed_replay_that_is_none_leaves_the_file_as_it_was() {
     let rig = Rig::new();
     let mut first = rig.ready("data").await;

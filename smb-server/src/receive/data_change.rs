@@ -39,10 +39,14 @@ pub(crate) fn change_data<R>(
         let result = change()?;
         // The file system does not see a change of a named stream as one of the file's data.
         if open.stream.is_some() {
-            file.set_basic(&SetBasic {
+            let now = SetBasic {
                 last_write: Some(server.clock.now()),
                 ..SetBasic::default()
-            })?;
+            };
+            // Only the owner may set times. The data are written all the same.
+            if let Err(error) = file.set_basic(&now) {
+                tracing::debug!(%error, "the write time of a stream's file is not updated");
+            }
         }
         Ok(result)
     });

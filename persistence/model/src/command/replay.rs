@@ -60,7 +60,9 @@ fn of_reservation(
     let living = state
         .node(request.node)
         .is_some_and(|n| Node::is_live(n) && n.incarnation == request.incarnation);
-    if living {
+    // A node lets no replay overtake its first try: that has ended with its session.
+    let has_ended_here = state.level() >= 6 && o.is_detached() && request.node == r.node;
+    if living && !has_ended_here {
         let owner = Owner {
             node: request.node,
             incarnation: request.incarnation,

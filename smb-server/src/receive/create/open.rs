@@ -329,6 +329,12 @@ impl OpenAttempt<'_> {
 
     async fn reserve(&mut self, request: &OpenRequest) -> Result<Outcome, Refusal> {
         self.reserving = Some(Arc::clone(&self.ctx.session()?.reserving));
+        if let Some(open) = self.own_reservation(request).await? {
+            return Ok(Outcome::Reserved {
+                open,
+                resumed: true,
+            });
+        }
         let command = || Command::ReserveOpen(Box::new(request.clone()));
         propose_and_wait(self.ctx, command, None).await
     }

@@ -99,6 +99,35 @@ impl OpenAttempt<'_> {
         self.done(&grant, handle, &metadata).await
     }
 
+    /// The reservation that the first try of a replayed CREATE has left at this node. The records
+    /// take it for a CREATE in progress, but that try has ended: a replay does not overtake it.
+    pub(super) async fn own_reservation(
+        &self,
+        request: &persistence_model::OpenRequest,
+    ) -> Result<Option<OpenId>, Refusal> {
+        let Some(guid) = request.create_guid.filter(|_| self.is_known) else {
+            return Ok(None);
+        };
+        let store = &self.ctx.server.store;
+        store.catch_up().await?;
+        let left = store.with_state(|state| {
+            state.opens_by_create_guid(guid).find_map(|open| {
+                let first = open.request.as_ref()?;
+                let is_own = open.state == persistence_model::OpenState::Reserved
+                    && open.is_owned_by(request.incarnation)
+                    && (first.client_guid, &first.user) == (request.client_guid, &request.user);
+                is_own.then_some((open.id, first.session))
+            })
+        });
+        match left {
+            Some((open, session)) if session != request.session => {
+                self.abort(open).await;
+                Ok(None)
+            }
+            left => Ok(left.map(|(open, _)| open)),
+        }
+    }
+
     /// Makes sure that a reservation still protects a change of the file system.
     pub(super) fn check_reserved(&self, reservation: OpenId) -> Result<(), Refusal> {
         let store = &self.ctx.server.store;
