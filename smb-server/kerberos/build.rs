@@ -1,7 +1,12 @@
 //! Declares the calls of MIT's `krb5.h` and `profile.h` that `src/krb5.rs` uses.
 #![allow(clippy::expect_used, reason = "a build stops at the first surprise")]
 
-const FUNCTIONS: [&str; 23] = [
+const FUNCTIONS: [&str; 28] = [
+    "krb5_init_context",
+    "krb5_auth_con_(init|free|setflags|getauthenticator)",
+    "krb5_c_encrypt(_length)?",
+    "krb5_free_(authenticator|ticket)",
+    "krb5_rd_req",
     "krb5_c_string_to_key",
     "krb5_change_password",
     "krb5_chpw_message",

@@ -2,11 +2,15 @@
 //! GSSAPI has none for them.
 #![allow(unsafe_code, reason = "libkrb5 is a C library")]
 
+mod authorization;
+
 use std::ffi::{CStr, CString, c_char};
 use std::fs::File;
 use std::io::{Read as _, Seek as _, Write as _};
 use std::os::fd::AsRawFd as _;
 use std::ptr;
+
+pub(crate) use authorization::check_authorization_data;
 
 #[allow(
     non_camel_case_types,
@@ -104,7 +108,7 @@ const NO_DATA: sys::krb5_data = sys::krb5_data {
 pub(crate) struct Library {
     context: sys::krb5_context,
     /// The library looks at it again and again.
-    _settings: MemoryFile,
+    _settings: Option<MemoryFile>,
 }
 
 /// A name of the library.
@@ -151,12 +155,27 @@ impl Library {
         if code == 0 {
             Ok(Self {
                 context,
-                _settings: settings,
+                _settings: Some(settings),
             })
         } else {
             Err(Krb5Error(format!(
                 "the library does not start (error {code})"
             )))
+        }
+    }
+
+    /// Sets the library up as GSSAPI does, with the machine's settings.
+    fn for_tickets() -> Result<Self, Krb5Error> {
+        let mut context = ptr::null_mut();
+        // SAFETY: the pointer is to a value of this frame.
+        match unsafe { sys::krb5_init_context(&raw mut context) } {
+            0 => Ok(Self {
+                context,
+                _settings: None,
+            }),
+            code => Err(Krb5Error(format!(
+                "the library does not start (error {code})"
+            ))),
         }
     }
 

@@ -25,27 +25,45 @@ pub type AuthenticatorId = [u8; 16];
 /// # Errors
 /// The token is malformed, or its Kerberos message is no AP-REQ.
 pub fn authenticator_of(token: &[u8]) -> Result<Option<AuthenticatorId>, AuthError> {
-    let inner = if token.first() == Some(&TAG_INITIAL) {
-        let init = Init::parse(token)?;
+    let inner = kerberos_token(token)?;
+    inner.map(|inner| of_ap_req(unframed(&inner)?)).transpose()
+}
+
+/// The AP-REQ in a client's first token: bare as DCE/RPC sends it, framed, or in SPNEGO.
+#[must_use]
+pub fn ap_req_of(token: &[u8]) -> Option<Vec<u8>> {
+    let bare = |token: &[u8]| {
+        let request = unframed(token).unwrap_or(token);
+        only(request, TAG_AP_REQ).is_ok().then(|| request.to_vec())
+    };
+    bare(token).or_else(|| bare(&kerberos_token(token).ok()??))
+}
+
+fn kerberos_token(spnego: &[u8]) -> Result<Option<Vec<u8>>, AuthError> {
+    let inner = if spnego.first() == Some(&TAG_INITIAL) {
+        let init = Init::parse(spnego)?;
         // The optimistic token belongs to the first mechanism.
         let is_kerberos = init.mechanisms.first().is_some_and(is_kerberos);
         init.mech_token.filter(|_| is_kerberos)
     } else {
-        Response::parse(token)?.response_token
+        Response::parse(spnego)?.response_token
     };
-    let inner = inner.filter(|inner| !inner.is_empty());
-    inner.map(|inner| of_ap_req(&inner)).transpose()
+    Ok(inner.filter(|inner| !inner.is_empty()))
 }
 
 fn is_kerberos(mechanism: &Mechanism) -> bool {
     matches!(mechanism, Mechanism::Kerberos | Mechanism::MsKerberos)
 }
 
-// RFC 4120 5.5.1, 5.2.9
-fn of_ap_req(token: &[u8]) -> Result<AuthenticatorId, AuthError> {
+// RFC 4121 4.1
+fn unframed(token: &[u8]) -> Result<&[u8], AuthError> {
     let mut framed = Reader::new(only(token, TAG_INITIAL)?);
     framed.expect(TAG_OID)?;
-    let request = framed.rest().strip_prefix(&AP_REQ_ID).ok_or(BAD)?;
+    framed.rest().strip_prefix(&AP_REQ_ID).ok_or(BAD)
+}
+
+// RFC 4120 5.5.1, 5.2.9
+fn of_ap_req(request: &[u8]) -> Result<AuthenticatorId, AuthError> {
     let authenticator = last_field(only(request, TAG_AP_REQ)?, 4)?;
     let ciphertext = only(last_field(authenticator, 2)?, TAG_OCTET_STRING)?;
     let hash = digest(&SHA256, ciphertext);

@@ -94,7 +94,16 @@ impl Context {
                 ptr::null_mut(),
             )
         };
-        leg("gss_accept_sec_context", major, minor, &answer)
+        let leg = leg("gss_accept_sec_context", major, minor, &answer)?;
+        if let Some(request) = smb_auth::spnego::authenticator::ap_req_of(token) {
+            crate::krb5::check_authorization_data(&credential.1, &request).map_err(|error| {
+                GssError {
+                    call: "krb5_rd_req",
+                    text: error.to_string(),
+                }
+            })?;
+        }
+        Ok(leg)
     }
 
     /// Takes the server's token, empty at first.

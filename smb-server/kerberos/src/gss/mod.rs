@@ -203,8 +203,8 @@ impl Drop for Name {
     }
 }
 
-/// Keys of a service, or tickets of a user.
-pub struct Credential(sys::gss_cred_id_t);
+/// Keys of a service or tickets of a user, and the name of their keytab or cache.
+pub struct Credential(sys::gss_cred_id_t, String);
 
 // SAFETY: the library guards its credentials by locks of its own (MIT krb5 since 1.10).
 unsafe impl Send for Credential {}
@@ -272,7 +272,7 @@ impl Credential {
             )
         };
         check("gss_acquire_cred_from", major, minor)?;
-        Ok(Self(credential))
+        Ok(Self(credential, from[0].1.to_owned()))
     }
 }
 
