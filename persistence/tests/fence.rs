@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::common::*;
@@ -209,6 +210,36 @@ async fn a_node_that_waits_for_the_answer_to_its_join_is_not_fenced() {
     cluster.faults.set_watcher(Arc::new(LateAnswers(joining)));
     cluster.start(joining).await;
     until(|| cluster.store(joining).lease_valid()).await;
+    assert!(runs.try_recv().is_err());
+}
+
+/// Keeps a node from applying the log, from its first proposal on.
+struct StallsAtJoin(u64, AtomicBool);
+
+impl Watcher for StallsAtJoin {
+    fn at(&self, node: u64, point: Point) -> Reaction {
+        if (node, point) == (self.0, Point::ProposeBeforeSend) {
+            self.1.store(true, Ordering::Relaxed);
+        }
+        if (node, point) == (self.0, Point::ApplyWait) && self.1.load(Ordering::Relaxed) {
+            Reaction::Wait(4 * LEASE)
+        } else {
+            Reaction::Go
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_does_not_get_its_own_join_is_not_fenced() {
+    let (mut cluster, mut runs, [leader, joining, _]) = with_manual_fence().await;
+    cluster.kill(joining).await;
+    let is_live = |state: &persistence_model::State| state.node(NodeId(joining)).unwrap().is_live();
+    until(|| !cluster.store(leader).with_state(is_live)).await;
+    let watcher = StallsAtJoin(joining, AtomicBool::new(false));
+    cluster.faults.set_watcher(Arc::new(watcher));
+    cluster.start(joining).await;
+    until(|| cluster.store(leader).with_state(is_live)).await;
+    until(|| !runs.is_empty() || !cluster.store(leader).with_state(is_live)).await;
     assert!(runs.try_recv().is_err());
 }
 

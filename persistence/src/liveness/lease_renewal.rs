@@ -53,6 +53,8 @@ pub(crate) struct LeaseRenewal {
     is_idle: AtomicBool,
     /// This process has had an incarnation.
     has_served: AtomicBool,
+    /// An incarnation that a join has registered, and that this process has not begun.
+    unused: Mutex<Option<Incarnation>>,
     /// Why this node does not serve yet, for people.
     hindrance: Mutex<Option<String>>,
 }
@@ -78,6 +80,7 @@ impl LeaseRenewal {
             stalled: Mutex::default(),
             is_idle: AtomicBool::new(false),
             has_served: AtomicBool::new(false),
+            unused: Mutex::default(),
             hindrance: Mutex::default(),
         }
     }
@@ -245,7 +248,8 @@ impl LeaseRenewal {
         let node = &self.proposer.node;
         let is_idle =
             self.is_idle.load(Ordering::Relaxed) || !self.has_served.load(Ordering::Relaxed);
-        node.live_incarnation(node.id).filter(|_| is_idle)
+        let known = node.live_incarnation(node.id).filter(|_| is_idle);
+        known.max(*self.unused.lock())
     }
 
     async fn register(&self, addresses: NodeAddresses) -> Option<Incarnation> {
@@ -263,11 +267,12 @@ impl LeaseRenewal {
         let answer = tokio::select! {
             biased;
             answer = self.proposer.propose(Entry::Plain(join), JOIN_MAX) => answer,
-            never = self.renew_successor_of(before) => never,
+            () = self.renew_successor_of(before) => return None,
         };
         match answer {
             Ok(Outcome::Joined { incarnation }) => {
                 *self.hindrance.lock() = None;
+                *self.unused.lock() = None;
                 self.tell_other_name();
                 Some(incarnation)
             }
@@ -290,15 +295,33 @@ impl LeaseRenewal {
 
     /// Renews a new incarnation as soon as it is in the log. The answer to its join can wait for a
     /// third node for longer than a lease, and this machine would be fenced for its silence.
-    async fn renew_successor_of<T>(&self, before: Option<Incarnation>) -> T {
+    /// Returns when the log does not reach this node: that incarnation is given up.
+    async fn renew_successor_of(&self, before: Option<Incarnation>) {
         let node = &self.proposer.node;
+        let before = before.max(*self.unused.lock());
         loop {
             tokio::time::sleep(node.config.lease / 4).await;
-            if let Some(new) = node
-                .live_incarnation(node.id)
-                .filter(|live| Some(*live) != before)
+            let mut live = node.live_incarnation(node.id);
+            if live <= before
+                && let Some(leader) = node
+                    .raft
+                    .leader()
+                    .filter(|leader| leader.node_id != node.id.0)
+                && let Ok(Answer::Live(known)) = node
+                    .call(
+                        NodeId(leader.node_id),
+                        &Call::LiveIncarnation,
+                        node.config.lease / 4,
+                    )
+                    .await
             {
-                self.ask_renewal(new).await;
+                live = known;
+            }
+            if let Some(new) = live.filter(|_| live > before) {
+                *self.unused.lock() = live;
+                if let Some(Answer::Stalled(_)) = self.ask_renewal(new).await {
+                    return;
+                }
             }
         }
     }

@@ -59,6 +59,8 @@ pub(crate) enum Call {
     },
     /// This incarnation of the sender has stopped serving and has no I/O left: it needs no fence.
     Stopped { incarnation: Incarnation },
+    /// Which incarnation of the sender is live? The sender has asked to join, and may lack the log.
+    LiveIncarnation,
 }
 
 /// The answer.
@@ -97,6 +99,8 @@ pub(crate) enum Answer {
     Stalled(String),
     /// The nodes of which that is so.
     StalledNodes(Vec<(NodeId, String)>),
+    /// The sender's live incarnation.
+    Live(Option<Incarnation>),
 }
 
 /// What a node shows, and whom it trusts.
@@ -181,6 +185,8 @@ mod tests {
         assert_eq!(encode(&confirm), [15, 3, 4]);
         let incarnation = Incarnation(4);
         assert_eq!(encode(&Call::Stopped { incarnation }), [16, 4]);
+        assert_eq!(encode(&Call::LiveIncarnation), [17]);
+        assert_eq!(encode(&Answer::Live(Some(incarnation))), [12, 1, 4]);
         for answer in [Answer::Over, Answer::Renewed { lease_ms: 70_000 }] {
             assert_eq!(decode::<Answer>(&encode(&answer)), Some(answer));
         }

@@ -99,6 +99,7 @@ impl Parts {
                 Answer::Done
             }
             Call::Stopped { incarnation } => self.fencing.answer_stopped(from, incarnation),
+            Call::LiveIncarnation => Answer::Live(self.node.live_incarnation(from)),
             Call::ConfirmDead { node, incarnation } => {
                 self.fencing.answer_confirmation(node, incarnation).await
             }

@@ -148,13 +148,35 @@ impl Peers {
     }
 
     /// Waits for an answer.
-    pub(crate) async fn answer(&self, answer: Answer) -> Result<Response, CallError> {
+    pub(crate) async fn answer(self: &Arc<Self>, answer: Answer) -> Result<Response, CallError> {
         let (node, deadline) = (answer.node, answer.deadline);
-        let response = answer.wait().await?;
+        let response = if answer.connection.shared.unanswered_since.lock().is_some() {
+            let watch = Box::pin(self.replace_when_stuck(Arc::clone(&answer.connection), node));
+            tokio::select! {
+                biased;
+                response = answer.wait() => response,
+                never = watch => never,
+            }
+        } else {
+            answer.wait().await
+        }?;
         if self.faults.is_cut(node, self.own_id) {
             return Err(silence(node, deadline).await);
         }
         Ok(response)
+    }
+
+    /// Watches a connection on which a request has timed out. No further request may come to do
+    /// that: all callers may be waiting for their answers.
+    async fn replace_when_stuck<T>(self: &Arc<Self>, connection: Arc<Connection>, node: u64) -> T {
+        loop {
+            tokio::time::sleep(STUCK_AFTER).await;
+            let link = self.links.lock().get(&(node, connection.lane)).cloned();
+            let address = self.addresses.read().get(&node).cloned();
+            if let (true, Some(link), Some(address)) = (connection.is_stuck(), link, address) {
+                self.replace(link, &connection, (node, connection.lane), address);
+            }
+        }
     }
 
     /// Sends a request and gives the answer to wait for. Requests that are sent one after the other

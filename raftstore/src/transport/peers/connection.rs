@@ -17,6 +17,7 @@ use crate::wire::{Opening, OpeningReply, Request, Response};
 
 pub(super) struct Connection {
     address: String,
+    pub(super) lane: Lane,
     frames: mpsc::Sender<Waiting>,
     pub(super) shared: Arc<Shared>,
 }
@@ -139,6 +140,7 @@ impl Connection {
         });
         Ok(Self {
             address,
+            lane,
             frames,
             shared,
         })
