@@ -172,6 +172,9 @@ impl State {
             Command::RenameDone { open, done, by } => {
                 command::rename::done(self, &mut fx, *open, *done, *by)
             }
+            Command::StreamRenamed { open, file, by } => {
+                command::stream_rename::renamed(self, &mut fx, *open, *file, *by)
+            }
             Command::ReclaimOpen(r) => command::reclaim::reclaim(self, &mut fx, r),
             Command::DisconnectOpens { session, why } => {
                 command::disconnect::disconnect(self, &mut fx, *session, why)

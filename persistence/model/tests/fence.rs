@@ -167,6 +167,17 @@ fn the_bytes_of_level_six_stay() {
         lines += &format!("{}\n", hex::encode(codec::encode_command(&command)));
         assert_eq!(w.run(command), Outcome::Done);
     }
+    let renamed = Command::StreamRenamed {
+        open: OpenId(7),
+        file: persistence_model::FileKey {
+            volume: 1,
+            inode: 2,
+            generation: 3,
+            stream: 4,
+        },
+        by: persistence_model::Incarnation(5),
+    };
+    lines += &format!("{}\n", hex::encode(codec::encode_command(&renamed)));
     let records = w.state.all_records().into_iter();
     for (key, value) in records.filter(|(key, _)| key[0] >= codec::Kind::FenceSettings as u8) {
         lines += &format!("{} {}\n", hex::encode(key), hex::encode(value));

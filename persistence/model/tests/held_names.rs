@@ -144,6 +144,54 @@ fn a_stream_that_does_not_share_deletion_excludes_it_in_both_orders() {
     }
 }
 
+#[test]
+fn a_new_stream_comes_before_a_later_mark_of_its_file() {
+    let mut w = World::new();
+    let at = w.session(1, 1);
+    let open = w
+        .opened(request(at).access(AccessMask::DELETE, ShareAccess::ALL))
+        .open;
+    let create = stream(request(at).access(READ, ShareAccess::ALL));
+    let reserve = Command::ReserveOpen(Box::new(OpenRequest {
+        file: None,
+        ..create.clone()
+    }));
+    let Outcome::Reserved { open: reserved, .. } = w.run(reserve) else {
+        panic!("{:?}", w.last);
+    };
+    let by = at.incarnation;
+    assert_eq!(
+        w.run(Command::SetDeletePending { open, on: true, by }),
+        Outcome::Done
+    );
+    let confirm = Command::ConfirmOpen {
+        open: reserved,
+        file: create.file.unwrap(),
+        create_action: CreateAction::Created,
+        is_directory: false,
+        by,
+    };
+    assert!(matches!(w.run(confirm), Outcome::Opened(_)));
+    assert_eq!(w.refused(create), NtStatus::DELETE_PENDING);
+}
+
+#[test]
+fn a_renamed_stream_is_held_until_its_open_has_the_new_key() {
+    let mut w = World::new();
+    let at = w.session(1, 1);
+    let unnamed = request(at).access(RW_ACCESS, ShareAccess::DELETE);
+    let (open, named) = (w.opened(unnamed.clone()).open, stream(unnamed.clone()));
+    assert_eq!(announce(&mut w, at, open, &named.path, None), Outcome::Done);
+    w.waits(named.clone());
+    let (file, by) = (named.file.unwrap(), at.incarnation);
+    assert_eq!(
+        w.run(Command::StreamRenamed { open, file, by }),
+        Outcome::Done
+    );
+    assert_eq!(w.refused(named), NtStatus::SHARING_VIOLATION);
+    w.opened(unnamed);
+}
+
 /// Share 4 is the directory `Dept` of share 2.
 fn nested() -> (World, At) {
     let mut w = World::new();

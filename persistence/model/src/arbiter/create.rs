@@ -5,7 +5,7 @@ use smb_types::{AccessMask, LeaseState, NtStatus, OplockLevel, ShareAccess};
 
 use crate::arbiter::breaks::{Broken, break_lease, break_oplock, lease_ids, open_ids};
 use crate::arbiter::{close, share_mode};
-use crate::command::{OpenRequest, RequestedOplock};
+use crate::command::{OpenRequest, RequestedOplock, stream_rename};
 use crate::effects::Effects;
 use crate::id::{FileKey, LeaseId, OpenId};
 use crate::record::open::{LEASE_STAT_ACCESS, OPLOCK_STAT_ACCESS};
@@ -67,8 +67,11 @@ pub(crate) fn arbitrate(
     if let Some(verdict) = meet_disconnected(state, r, key, own) {
         return verdict;
     }
-    if state.is_delete_pending(&key, r.share, &r.path) {
-        return Verdict::Refuse(NtStatus::DELETE_PENDING);
+    match stream_rename::under_way(state, key, own) {
+        Some(open) if open.is_detached() => return Verdict::Refuse(NtStatus::FILE_NOT_AVAILABLE),
+        Some(open) => return Verdict::Wait(open.file.unwrap_or(key)),
+        None if is_going(state, r, key, own) => return Verdict::Refuse(NtStatus::DELETE_PENDING),
+        None => {}
     }
     // MS-SMB2 3.3.5.9, MS-FSA 2.1.5.1.2
     // BATCH gives way before share modes are looked at: its client may close the file.
@@ -86,10 +89,21 @@ pub(crate) fn arbitrate(
         return Verdict::Wait(key);
     }
     // Closing a durable open on the way may have been what the file's deletion waited for.
-    if state.is_delete_pending(&key, r.share, &r.path) {
+    if is_going(state, r, key, own) {
         Verdict::Refuse(NtStatus::DELETE_PENDING)
     } else {
         Verdict::Clear
+    }
+}
+
+/// Whether a deletion refuses the CREATE. A new stream was made before its file was marked: the
+/// mark may be taken back, and a refused CREATE must leave no stream.
+fn is_going(state: &State, r: &OpenRequest, key: FileKey, own: Option<OpenId>) -> bool {
+    if own.is_some() && key != key.unnamed() && state.holds_names() {
+        state.is_delete_pending_alone(key, r.share, &r.path)
+            || state.is_being_removed(key.unnamed(), r.share, &r.path)
+    } else {
+        state.is_delete_pending(&key, r.share, &r.path)
     }
 }
 

@@ -100,7 +100,8 @@ impl Command {
             } => moved_by_rename(state, *open),
             Self::RenameDone {
                 open, done: false, ..
-            } => of_open(open),
+            }
+            | Self::StreamRenamed { open, .. } => of_open(open),
             // The stronger of the two: promised before, and promised from now on.
             Self::SetOpenClass { open, class, .. } => of_open(open).max(*class),
             // A delete on a continuously available share is a change of the name space that its

@@ -15,7 +15,8 @@ pub enum Subject<'a> {
     Create(&'a OpenRequest),
     /// The open that a client asks back.
     Reclaim(&'a ReclaimRequest),
-    /// A reservation, and the file that the backend has made for it.
+    /// A reservation and the file that the backend has made for it, or an open and the new key of
+    /// its stream.
     Reservation(OpenId, FileKey),
     /// The file of an open, with its other opens.
     Open(OpenId),
@@ -101,7 +102,9 @@ impl Command {
             Self::OpenFile(request) | Self::ReserveOpen(request) => {
                 grants(Subject::Create(request))
             }
-            Self::ConfirmOpen { open, file, .. } => grants(Subject::Reservation(*open, *file)),
+            Self::ConfirmOpen { open, file, .. } | Self::StreamRenamed { open, file, .. } => {
+                grants(Subject::Reservation(*open, *file))
+            }
             Self::ReclaimOpen(request) => grants(Subject::Reclaim(request)),
             Self::Lock { open, .. } | Self::SetDeletePending { open, .. } => {
                 grants(Subject::Open(*open))

@@ -21,6 +21,7 @@ pub(crate) mod durability;
 pub(crate) mod expire;
 pub mod fence;
 pub mod footprint;
+mod format;
 pub(crate) mod group;
 pub(crate) mod lock;
 pub(crate) mod node;
@@ -36,6 +37,7 @@ pub(crate) mod shadow;
 pub(crate) mod share;
 pub(crate) mod share_option;
 pub(crate) mod snapshot;
+pub(crate) mod stream_rename;
 pub(crate) mod token;
 pub(crate) mod user;
 
@@ -45,7 +47,6 @@ use serde::{Deserialize, Serialize};
 use smb_types::{ClientGuid, CreateAction, Guid, LeaseKey, LeaseState, OplockLevel, Sid};
 
 use crate::class::Class;
-use crate::codec::FORMAT_VERSION;
 use crate::id::{FileKey, Incarnation, LeaseId, NameClaim, NodeId, OpenId, SessionId, ShareId};
 use crate::record::{
     AdminToken, ByteRangeLock, ClusterSettings, DateMark, DeleteId, Domain, FileState, Grip,
@@ -572,24 +573,14 @@ pub enum Command {
     Flush(Box<Flush>),
     /// Sets the cluster key, unless there is one. → Done
     ClusterKeyCreate(crate::record::ClusterKey),
-}
-
-impl Command {
-    /// The format in which it is written. Programs that know only lower ones do not understand it:
-    /// it must not be written before all do.
-    #[must_use]
-    pub const fn format(&self) -> u16 {
-        match self {
-            Self::DateNote(_) => 2,
-            Self::Delegate { .. } | Self::BringOpens { .. } | Self::Consented { .. } => 3,
-            Self::Address(_) => 4,
-            Self::Snapshot(..) | Self::Shadow(..) => 5,
-            Self::Fence(_)
-            | Self::ReclaimWaits(..)
-            | Self::ShareOptionSet(..)
-            | Self::Flush(_)
-            | Self::ClusterKeyCreate(_) => 6,
-            _ => FORMAT_VERSION,
-        }
-    }
+    /// In the place of `RenameDone`, for the only open of a stream: it has this key from now on. →
+    /// Done | Refused
+    StreamRenamed {
+        /// Through which open.
+        open: OpenId,
+        /// The key of the stream's new name.
+        file: FileKey,
+        /// Proposer.
+        by: Incarnation,
+    },
 }

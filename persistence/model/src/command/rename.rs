@@ -43,6 +43,7 @@ pub(crate) fn intent(
         return refuse(NtStatus::DELETE_PENDING);
     }
     half_done(state, id, key)?;
+    wait_for_rename(super::stream_rename::under_way(state, key, Some(id)))?;
     if let Some(name) = to.claim {
         claim::check_free(state, Some(id), name)?;
     }
@@ -336,7 +337,7 @@ fn move_prefixed(
     }
 }
 
-fn move_open(state: &mut State, fx: &mut Effects, id: OpenId, path: &Arc<str>) {
+pub(super) fn move_open(state: &mut State, fx: &mut Effects, id: OpenId, path: &Arc<str>) {
     let Some((file, lease, owner, share, old)) = state
         .open(id)
         .map(|o| (o.file, o.lease, o.owner, o.share, Arc::clone(&o.path)))

@@ -133,6 +133,7 @@ impl Command {
                 ..naming(claim, by, local(LocalRule::Name))
             },
             Self::RenameDone { .. } | Self::SetDeletePending { .. } => local(LocalRule::Name),
+            Self::StreamRenamed { file, by, .. } => on_file(FileConsent::Enters(*file, *by)),
             Self::ClaimName { claim, by, .. } => naming(claim, by, LOG),
             Self::ReclaimOpen(r) => on_file(FileConsent::Reclaims(r)),
             Self::BreakForIo { file, .. } => without_locks(on_file(FileConsent::Breaks(*file))),

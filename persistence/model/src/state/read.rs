@@ -501,13 +501,21 @@ impl State {
     // MS-FSA 2.1.5.1.2
     #[must_use]
     pub fn is_delete_pending(&self, file: &FileKey, share: ShareId, path: &str) -> bool {
-        let goes = |key: FileKey| {
-            let link = Link::new(key, share, path);
-            self.deletes_of(key)
-                .any(|delete| delete.link().is_same(key, &link))
-                || self.file(&key).is_some_and(|f| f.is_marked(share, path))
-        };
+        let goes = |key| self.is_delete_pending_alone(key, share, path);
         goes(*file) || (*file != file.unnamed() && goes(file.unnamed()))
+    }
+
+    /// The same of a stream, whatever happens to its file.
+    pub(crate) fn is_delete_pending_alone(&self, key: FileKey, share: ShareId, path: &str) -> bool {
+        self.is_being_removed(key, share, path)
+            || self.file(&key).is_some_and(|f| f.is_marked(share, path))
+    }
+
+    /// Tells whether a marked name has lost its last open: nothing takes the mark back.
+    pub(crate) fn is_being_removed(&self, key: FileKey, share: ShareId, path: &str) -> bool {
+        let link = Link::new(key, share, path);
+        self.deletes_of(key)
+            .any(|delete| delete.link().is_same(key, &link))
     }
 
     /// Tells whether what an open has is marked for deletion: the name by which it has the file, or

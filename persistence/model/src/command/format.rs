@@ -1,0 +1,25 @@
+//! The format level that each command needs.
+
+use super::Command;
+use crate::codec::FORMAT_VERSION;
+
+impl Command {
+    /// The format in which it is written. Programs that know only lower ones do not understand it:
+    /// it must not be written before all do.
+    #[must_use]
+    pub const fn format(&self) -> u16 {
+        match self {
+            Self::DateNote(_) => 2,
+            Self::Delegate { .. } | Self::BringOpens { .. } | Self::Consented { .. } => 3,
+            Self::Address(_) => 4,
+            Self::Snapshot(..) | Self::Shadow(..) => 5,
+            Self::Fence(_)
+            | Self::ReclaimWaits(..)
+            | Self::ShareOptionSet(..)
+            | Self::Flush(_)
+            | Self::ClusterKeyCreate(_)
+            | Self::StreamRenamed { .. } => 6,
+            _ => FORMAT_VERSION,
+        }
+    }
+}
