@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
+use smb_types::FileTime;
 use smb_types::access::{CreateAction, CreateDisposition, FileAttributes};
 
 use crate::piecewise::write_zeros;
@@ -469,6 +470,17 @@ pub trait BackendFile: Send + Sync + Debug + Any {
 
     /// Changes times and attributes.
     fn set_basic(&self, set: &SetBasic) -> Result<()>;
+
+    /// Sets the ChangeTime that [`Metadata`] shows until the file changes again. A backend that
+    /// cannot keep it goes on showing its own.
+    fn set_change_time(&self, _time: FileTime) -> Result<()> {
+        Ok(())
+    }
+
+    /// When the file changed last, whatever ChangeTime was set.
+    fn last_change(&self) -> Result<FileTime> {
+        Ok(self.metadata()?.change)
+    }
 
     /// Sets ARCHIVE, if it is not set: the file was changed, and belongs into the next backup.
     fn mark_for_backup(&self) -> Result<()> {

@@ -4,6 +4,7 @@
 //! Version 4 is written: an empty string padded to 2 bytes, version u16, version u16 and 2 bytes of
 //! padding (the union's switch), valid flags u32, attributes u32, itime u64, creation time u64.
 //! Versions 3, 4, 5 and the bare `0x…` string of old days are read.
+//! A ChangeTime that a client has set follows these, where Samba does not look.
 
 use smb_types::{FileAttributes, FileTime};
 
@@ -13,12 +14,38 @@ pub(crate) const XATTR_NAME: &str = "user.DOSATTRIB";
 const VALID_ATTRIBUTES: u32 = 0x1;
 const VALID_CREATION: u32 = 0x10;
 const VERSION: u16 = 4;
+/// Begins a [`SetChangeTime`], behind the 32 bytes of version 4.
+const CHANGE_TAG: &[u8; 4] = b"HFCT";
+const CHANGE_AT: usize = 32;
+
+/// A ChangeTime that a client has set, and how to tell that the file has not changed since.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct SetChangeTime {
+    pub(crate) time: FileTime,
+    /// The latest ctime that storing it may have caused.
+    pub(crate) until: FileTime,
+    /// The file's mtime then.
+    pub(crate) last_write: FileTime,
+}
+
+impl SetChangeTime {
+    fn decode(value: &[u8]) -> Option<Self> {
+        let times = value.get(CHANGE_AT..)?.strip_prefix(CHANGE_TAG)?;
+        let time = |at| bytes(times, at).map(|time| FileTime(u64::from_le_bytes(time)));
+        Some(Self {
+            time: time(0)?,
+            until: time(8)?,
+            last_write: time(16)?,
+        })
+    }
+}
 
 /// What the attribute says; None is for what it does not say.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct DosAttrib {
     pub(crate) attributes: Option<FileAttributes>,
     pub(crate) creation: Option<FileTime>,
+    pub(crate) change: Option<SetChangeTime>,
 }
 
 impl DosAttrib {
@@ -39,6 +66,14 @@ impl DosAttrib {
         out.extend_from_slice(&self.attributes.unwrap_or_default().0.to_le_bytes());
         out.extend_from_slice(&creation.to_le_bytes());
         out.extend_from_slice(&creation.to_le_bytes());
+        if let Some(set) = self.change {
+            out.extend_from_slice(CHANGE_TAG);
+            out.extend(
+                [set.time, set.until, set.last_write]
+                    .iter()
+                    .flat_map(|time| time.0.to_le_bytes()),
+            );
+        }
         out
     }
 
@@ -67,6 +102,7 @@ impl DosAttrib {
         Some(Self {
             attributes: (flags & VALID_ATTRIBUTES != 0).then_some(FileAttributes(attributes)),
             creation: (flags & VALID_CREATION != 0 && creation != 0).then_some(FileTime(creation)),
+            change: SetChangeTime::decode(value),
         })
     }
 
@@ -77,6 +113,7 @@ impl DosAttrib {
         Some(Self {
             attributes: Some(FileAttributes(attributes)),
             creation: None,
+            change: None,
         })
     }
 }
@@ -94,6 +131,7 @@ mod tests {
         let a = DosAttrib {
             attributes: Some(FileAttributes(0x22)),
             creation: Some(FileTime(0x01d0_0203_0405_0607)),
+            change: None,
         };
         let golden = [
             0, 0, 4, 0, 4, 0, 0, 0, 0x11, 0, 0, 0, 0x22, 0, 0, 0, 7, 6, 5, 4, 3, 2, 0xd0, 1, 7, 6,
@@ -101,6 +139,15 @@ mod tests {
         ];
         assert_eq!(a.encode(), golden);
         assert_eq!(DosAttrib::decode(&golden), a);
+        let [time, until, last_write] = [1, 2, 3].map(FileTime);
+        let change = Some(SetChangeTime {
+            time,
+            until,
+            last_write,
+        });
+        let tail = b"HFCT\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0";
+        let (a, golden) = (DosAttrib { change, ..a }, [&golden[..], tail].concat());
+        assert_eq!((a.encode(), DosAttrib::decode(&golden)), (golden, a));
     }
 
     #[test]
@@ -115,7 +162,8 @@ mod tests {
             DosAttrib::decode(&v3),
             DosAttrib {
                 attributes: Some(FileAttributes(0x20)),
-                creation: Some(FileTime(77))
+                creation: Some(FileTime(77)),
+                change: None
             }
         );
         let mut v5 = vec![0, 0, 5, 0, 5, 0, 0, 0, 0x11, 0, 0, 0, 0x06, 0, 0, 0];
@@ -124,7 +172,8 @@ mod tests {
             DosAttrib::decode(&v5),
             DosAttrib {
                 attributes: Some(FileAttributes(6)),
-                creation: Some(FileTime(78))
+                creation: Some(FileTime(78)),
+                change: None
             }
         );
         assert_eq!(

@@ -498,6 +498,14 @@ impl BackendFile for FaultyFile {
         self.run(Op::SetBasic, || self.inner.set_basic(set))
     }
 
+    fn set_change_time(&self, time: smb_types::FileTime) -> Result<()> {
+        self.run(Op::SetBasic, || self.inner.set_change_time(time))
+    }
+
+    fn last_change(&self) -> Result<smb_types::FileTime> {
+        self.run(Op::Metadata, || self.inner.last_change())
+    }
+
     fn mark_for_backup(&self) -> Result<()> {
         self.run(Op::SetBasic, || self.inner.mark_for_backup())
     }

@@ -1,6 +1,8 @@
 //! The names of extended attributes: which hold EAs of clients, which hold streams, which are the
 //! server's own.
 
+use aws_lc_rs::digest::{SHA256, digest};
+
 use crate::{BackendError, Result, name};
 
 /// What the kernel takes in one extended attribute.
@@ -15,6 +17,10 @@ pub(crate) const REPARSE_POINT: &str = "user.SmbReparse";
 const USER: &str = "user.";
 const STREAM_PREFIX: &str = "user.DosStream.";
 const STREAM_SUFFIX: &str = ":$DATA";
+/// Ends the attribute of a stream whose name does not fit; a hash stands for the name.
+const LONG_SUFFIX: &str = ":$LONG";
+/// With that hash: the attribute that holds the name.
+pub(crate) const LONG_NAME_PREFIX: &str = "user.holdfast.stream.";
 
 /// Names below `user.` that clients neither see nor set, upper-cased.
 const RESERVED: [&str; 6] = [
@@ -55,10 +61,29 @@ pub(crate) fn of_stream(stream: &str, path: &str) -> Result<String> {
             path: path.to_owned(),
         });
     }
-    checked(format!("{STREAM_PREFIX}{stream}{STREAM_SUFFIX}"), path)
+    let plain = format!("{STREAM_PREFIX}{stream}{STREAM_SUFFIX}");
+    if plain.len() <= XATTR_NAME_BYTES_MAX {
+        return Ok(plain);
+    }
+    let hash = digest(&SHA256, name::fold(stream).as_bytes());
+    let hash = hex::encode(&hash.as_ref()[..16]);
+    Ok(format!("{STREAM_PREFIX}{hash}{LONG_SUFFIX}"))
 }
 
-/// The stream stored there, if it is one.
+/// Of a stream with a long name: where that name is stored.
+pub(crate) fn of_long_name(xattr: &str) -> Option<String> {
+    let hash = xattr
+        .strip_prefix(STREAM_PREFIX)?
+        .strip_suffix(LONG_SUFFIX)?;
+    Some(format!("{LONG_NAME_PREFIX}{hash}"))
+}
+
+/// Tells whether a stream is stored there.
+pub(crate) fn is_stream(xattr: &str) -> bool {
+    stream_of(xattr).is_some() || of_long_name(xattr).is_some()
+}
+
+/// The stream stored there, if it is one with a name that fits.
 pub(crate) fn stream_of(xattr: &str) -> Option<&str> {
     let stream = xattr.strip_prefix(STREAM_PREFIX)?;
     let stream = stream.strip_suffix(STREAM_SUFFIX).unwrap_or(stream);
@@ -103,9 +128,14 @@ mod tests {
         assert_eq!(stored, "user.DosStream.Zone.Identifier:$DATA");
         assert_eq!(stream_of(&stored), Some("Zone.Identifier"));
         assert!(of_stream("a:b", "").is_err());
-        assert!(matches!(
-            of_stream(&"n".repeat(250), ""),
-            Err(BackendError::NameTooLong { .. })
-        ));
+        let long = of_stream(&"n".repeat(250), "").unwrap();
+        assert_eq!(
+            long,
+            "user.DosStream.d2652848c364405fd39f4a81a8cdf0d3:$LONG"
+        );
+        assert_eq!(
+            of_long_name(&long).unwrap(),
+            "user.holdfast.stream.d2652848c364405fd39f4a81a8cdf0d3"
+        );
     }
 }

@@ -2,6 +2,7 @@
 
 mod at_hand;
 mod extras;
+mod layered;
 mod listing;
 mod ranges;
 mod room;
@@ -10,8 +11,8 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::io::IoSlice;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use rustix::buffer::spare_capacity;
 use rustix::fs::{self, OFlags, SeekFrom, Statx, Timespec, Timestamps};
@@ -20,6 +21,7 @@ use smb_types::{FileAttributes, FileTime};
 
 use super::node::{Node, kind_of};
 use super::shared::{Shared, change_dosattrib};
+use super::snapshot::LayeredFile;
 use crate::meta::STORED_ATTRIBUTES;
 use crate::{
     AtHand, BackendError, BackendFile, DirEntry, Ea, FileKey, FileKind, Metadata, Overwrite, Range,
@@ -39,6 +41,8 @@ pub(super) struct PosixFile {
     kind: FileKind,
     /// The allocation size that was set through this open, where space cannot be reserved.
     unreserved: AtomicU64,
+    /// In a writable layer: where its data are.
+    layered: OnceLock<Option<LayeredFile>>,
 }
 
 /// A descriptor that can do more than the file's own.
@@ -88,6 +92,7 @@ impl PosixFile {
             node,
             kind: kind_of(stat),
             unreserved: AtomicU64::new(0),
+            layered: OnceLock::new(),
         }
     }
 
@@ -168,7 +173,10 @@ impl PosixFile {
     }
 
     fn size(&self) -> Result<u64> {
-        Ok(self.node.statx()?.stx_size)
+        match self.layered()? {
+            Some(file) => file.size().map_err(|e| self.node.error("pread", e)),
+            None => Ok(self.node.statx()?.stx_size),
+        }
     }
 
     fn truncate(&self, fd: BorrowedFd<'_>, size: u64) -> Result<()> {
@@ -176,6 +184,9 @@ impl PosixFile {
             return Err(self.too_large());
         }
         self.unreserved.store(0, Relaxed);
+        if let Some(file) = self.layered()? {
+            return self.change_layered(Stability::Cached, |slots| file.set_len(slots, size));
+        }
         fs::ftruncate(fd, size).map_err(|e| self.node.error("ftruncate", e))
     }
 
@@ -243,6 +254,9 @@ impl BackendFile for PosixFile {
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize> {
         let fd = self.for_reading()?;
+        if let Some(file) = self.layered()? {
+            return (file.read(fd, offset, buffer)).map_err(|e| self.node.error("pread", e));
+        }
         self.read_all(offset, buffer.len(), |at, done| {
             io::pread(fd, &mut buffer[done..], at)
         })
@@ -251,6 +265,12 @@ impl BackendFile for PosixFile {
     fn read_onto(&self, offset: u64, length: usize, out: &mut Vec<u8>) -> Result<usize> {
         let fd = self.for_reading()?;
         let from = out.len();
+        if self.layered()?.is_some() {
+            let mut data = vec![0; length];
+            let read = self.read_at(offset, &mut data)?;
+            out.extend_from_slice(&data[..read]);
+            return Ok(read);
+        }
         out.reserve_exact(length);
         let read = self.read_all(offset, length, |at, _| {
             io::pread(fd, spare_capacity(out), at)
@@ -279,6 +299,9 @@ impl BackendFile for PosixFile {
             offset,
             length: data.len() as u64,
         })?;
+        if let Some(file) = self.layered()? {
+            return self.change_layered(stability, |slots| file.write(slots, offset, data));
+        }
         match stability {
             Stability::Cached => self.write_all(fd, offset, data, ReadWriteFlags::empty()),
             Stability::Stable => match self.write_all(fd, offset, data, ReadWriteFlags::DSYNC) {
@@ -294,11 +317,17 @@ impl BackendFile for PosixFile {
 
     fn append(&self, data: &[u8], stability: Stability) -> Result<u64> {
         self.for_writing()?;
-        let _held = self.shared.hold(&self.node)?;
         self.checked_range(Range {
             offset: self.size()?,
             length: data.len() as u64,
         })?;
+        if let Some(file) = self.layered()? {
+            return self.change_layered(stability, |slots| {
+                let end = file.size()?;
+                file.write(slots, end, data).map(|()| end)
+            });
+        }
+        let _held = self.shared.hold(&self.node)?;
         // The file system finds the end, not this node, which may have an old idea of it.
         let end_of = |fd: &OwnedFd| {
             fs::seek(fd, SeekFrom::Current(0)).map_err(|e| self.node.error("lseek", e))
@@ -318,10 +347,14 @@ impl BackendFile for PosixFile {
     }
 
     fn flush(&self) -> Result<()> {
+        let failed = |e| self.node.error("fsync", e);
         if self.kind == FileKind::File && (self.node.readable || self.node.writable) {
-            return fs::fsync(&self.node.fd).map_err(|e| self.node.error("fsync", e));
+            fs::fsync(&self.node.fd).map_err(failed)?;
+        } else {
+            self.shared.sync_node(&self.node, Stability::Stable)?;
         }
-        self.shared.sync_node(&self.node, Stability::Stable)
+        self.layered()?
+            .map_or(Ok(()), |file| file.sync().map_err(failed))
     }
 
     fn set_len(&self, size: u64) -> Result<()> {
@@ -403,6 +436,19 @@ impl BackendFile for PosixFile {
             self.set_times(&times)?;
         }
         Ok(())
+    }
+
+    fn set_change_time(&self, time: FileTime) -> Result<()> {
+        let _held = self.shared.hold(&self.node)?;
+        match super::change_time::store(&self.node, time) {
+            Err(BackendError::NotSupported { .. }) => Ok(()),
+            stored => stored,
+        }
+    }
+
+    fn last_change(&self) -> Result<FileTime> {
+        let time = self.node.statx()?.stx_ctime;
+        Ok(FileTime::from_unix(time.tv_sec, time.tv_nsec))
     }
 
     fn mark_for_backup(&self) -> Result<()> {

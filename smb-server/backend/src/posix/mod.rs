@@ -10,6 +10,7 @@
 mod attribute_cache;
 mod capabilities;
 mod ceph;
+mod change_time;
 mod coherence;
 mod errno;
 mod file;
@@ -64,7 +65,6 @@ use self::volumes::Claim;
 use crate::api::still_there;
 use crate::meta::cluster_of;
 use crate::security::is_unfinished;
-use crate::xname;
 
 pub use coherence::{CoherenceCheck, Sight, change_for_check, look_for_check};
 
@@ -85,7 +85,7 @@ pub use name_changes::{NameChange, NamePeers, recent_name_changes};
 pub use node_file::{probe_storage_at, wait_for_mount_of};
 pub use observer::{Observed, Observer, OutsideChange, OutsideKind};
 pub use reserved_names::reserved_name_above;
-pub use snapshot::{SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
+pub use snapshot::{LAYER_ENTRIES_MAX, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
 pub use volumes::{forget_unmounted, set_share_roots};
 /// The posix backend.
 #[derive(Clone, Debug)]
@@ -157,6 +157,7 @@ impl PosixBackend {
                 large,
                 attributes,
                 snapshot: None,
+                layer: None,
             }),
             snapshots: Default::default(),
             origin: None,
@@ -418,15 +419,15 @@ impl Backend for Attempt<'_> {
             path: format!("{path}:{from}"),
         };
         let (old, _) = node.find_stream(from)?.ok_or_else(missing)?;
-        let new = xname::of_stream(to, path.as_str())?;
-        if new == old {
-            return Ok(());
-        }
         let taken = node.find_stream(to)?.map(|(x, _)| x).filter(|x| *x != old);
         if taken.is_some() && !replace {
             return Err(BackendError::Exists {
                 path: format!("{path}:{to}"),
             });
+        }
+        let new = node.name_stream(to)?;
+        if new == old {
+            return Ok(());
         }
         node.rename_value(&old, &new)?;
         if let Some(other) = taken.filter(|x| *x != new) {

@@ -19,6 +19,7 @@ use super::attribute_cache::AttributeCache;
 use super::errno::error;
 use super::large::LargeStore;
 use super::lease;
+use super::snapshot::{Layer, LayeredFile};
 use super::volumes::{self, SUBVOLUME};
 use crate::dosattrib::{self, DosAttrib};
 use crate::meta::{cluster_of, shown_allocation, visible_attributes};
@@ -63,6 +64,8 @@ pub(super) struct Home {
     pub(super) attributes: AttributeCache,
     /// The volume id of a snapshot: its files may have device and inode of their origins.
     pub(super) snapshot: Option<u64>,
+    /// Of a snapshot that is a writable layer over another one.
+    pub(super) layer: Option<Layer>,
 }
 
 impl Node {
@@ -109,24 +112,39 @@ impl Node {
 
     pub(super) fn metadata(&self) -> Result<Metadata> {
         let stat = self.statx()?;
-        Ok(self.metadata_of(&stat, self.dosattrib_at(&stat).unwrap_or_default()))
+        self.metadata_of(&stat, self.dosattrib_at(&stat).unwrap_or_default())
+    }
+
+    /// Of a large file in a writable layer: where its data are.
+    pub(super) fn layered(&self, stat: &Statx) -> Result<Option<LayeredFile>> {
+        let layer = self.home.layer.as_ref();
+        let found = layer.map_or(Ok(None), |layer| layer.file(stat));
+        found.map_err(|e| self.error("opening a block map", e))
+    }
+
+    /// The size of its data.
+    pub(super) fn size_of(&self, stat: &Statx) -> Result<u64> {
+        let size = self.layered(stat)?.map(|file| file.size());
+        size.unwrap_or(Ok(stat.stx_size))
+            .map_err(|e| self.error("pread", e))
     }
 
     /// What statx and `user.DOSATTRIB` saw, as a client wants it.
-    pub(super) fn metadata_of(&self, stat: &Statx, dos: DosAttrib) -> Metadata {
+    pub(super) fn metadata_of(&self, stat: &Statx, dos: DosAttrib) -> Result<Metadata> {
         let kind = kind_of(stat);
         let time = |t: fs::StatxTimestamp| FileTime::from_unix(t.tv_sec, t.tv_nsec);
         let is_file = kind == FileKind::File;
         // windows: a dot file is nothing special; files that were never touched through SMB have no
         // attribute at all.
         let stored = dos.attributes.unwrap_or(FileAttributes::NONE);
-        Metadata {
+        let size = if is_file { self.size_of(stat)? } else { 0 };
+        Ok(Metadata {
             key: self.key_of(stat),
             kind,
-            size: if is_file { stat.stx_size } else { 0 },
+            size,
             allocation: if is_file {
                 let taken = allocation_of(stat, self.home.attribute_bytes);
-                shown_allocation(taken, stored, stat.stx_size, stat.stx_blksize.into())
+                shown_allocation(taken, stored, size, stat.stx_blksize.into())
             } else {
                 0
             },
@@ -134,12 +152,12 @@ impl Node {
             creation: dos.creation.unwrap_or_else(|| creation_of(stat)),
             last_access: time(stat.stx_atime),
             last_write: time(stat.stx_mtime),
-            change: time(stat.stx_ctime),
+            change: super::change_time::shown(stat, dos),
             links: if is_file { stat.stx_nlink } else { 1 },
             uid: stat.stx_uid,
             gid: stat.stx_gid,
             mode: u32::from(stat.stx_mode) & 0o7777,
-        }
+        })
     }
 
     pub(super) fn dosattrib(&self) -> DosAttrib {
@@ -419,12 +437,12 @@ impl Node {
     pub(super) fn streams(&self) -> Result<Vec<StreamInfo>> {
         let mut streams = Vec::new();
         for xattr in self.value_names()? {
-            let Some(stream) = xname::stream_of(&xattr) else {
+            let Some(name) = self.stream_name(&xattr)? else {
                 continue;
             };
             if let Some(size) = self.stream_size(&xattr)? {
                 streams.push(StreamInfo {
-                    name: stream.to_owned(),
+                    name,
                     size,
                     allocation: stream_allocation(size),
                 });
@@ -440,19 +458,20 @@ impl Node {
         if xattrs.contains(&exact) {
             return Ok(Some((exact, stream.to_owned())));
         }
-        Ok(xattrs.into_iter().find_map(|x| {
-            let found = xname::stream_of(&x)
-                .filter(|n| name::eq_ignore_case(n, stream))?
-                .to_owned();
-            Some((x, found))
-        }))
+        for xattr in xattrs {
+            let found = self.stream_name(&xattr)?;
+            if let Some(found) = found.filter(|found| name::eq_ignore_case(found, stream)) {
+                return Ok(Some((xattr, found)));
+            }
+        }
+        Ok(None)
     }
 
     /// Removes all named streams and EAs, and the reparse point.
     pub(super) fn strip(&self) -> Result<()> {
         for xattr in self.value_names()? {
             if xattr == xname::REPARSE_POINT
-                || xname::stream_of(&xattr).is_some()
+                || xname::is_stream(&xattr)
                 || xname::ea_of(&xattr).is_some()
             {
                 self.remove_value(&xattr)?;

@@ -91,7 +91,7 @@ impl PosixBackend {
             .into());
         }
         let action = match decision {
-            Decision::Open => return Ok(self.opened(node, &stat, path)),
+            Decision::Open => return Ok(self.opened(node, &stat, path)?),
             Decision::Overwrite(action) => action,
         };
         let file = PosixFile::new(self.shared.clone(), node, &stat);
@@ -111,14 +111,14 @@ impl PosixBackend {
     }
 
     /// What is open and was not changed.
-    pub(super) fn opened(&self, node: Node, stat: &Statx, path: &RelPath) -> Opened {
-        let metadata = node.metadata_of(stat, node.dosattrib_at(stat).unwrap_or_default());
-        Opened {
+    pub(super) fn opened(&self, node: Node, stat: &Statx, path: &RelPath) -> Result<Opened> {
+        let metadata = node.metadata_of(stat, node.dosattrib_at(stat).unwrap_or_default())?;
+        Ok(Opened {
             file: Arc::new(PosixFile::new(self.shared.clone(), node, stat)),
             action: CreateAction::Opened,
             metadata,
             path: path.clone(),
-        }
+        })
     }
 
     /// The descriptor for a file that exists; a directory that is wanted for writing is opened for
@@ -222,6 +222,7 @@ impl PosixBackend {
         let dos = DosAttrib {
             attributes: Some(with.attributes & STORED_ATTRIBUTES),
             creation: Some(creation),
+            change: None,
         };
         match file.node.set_dosattrib(dos) {
             // A file system without user attributes can still serve files with default attributes.

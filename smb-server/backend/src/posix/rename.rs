@@ -87,7 +87,7 @@ impl PosixBackend {
                     ),
                     to,
                 )?;
-                self.retire(replaced);
+                self.free_values(&new_parent, replaced);
                 unspelled = Some(spelled).filter(|s| *s != new_name);
             }
             None if replace
@@ -154,7 +154,7 @@ impl PosixBackend {
                     AtFlags::empty(),
                 )
                 .map_err(|e| error("unlink", to.as_str(), e))?;
-                self.retire(replaced);
+                self.free_values(&new_parent, replaced);
             }
             None => {}
         }
@@ -227,17 +227,24 @@ impl PosixBackend {
         if let Some(change) = change {
             change.made(&parent, None);
         }
-        self.retire(annex);
+        self.free_values(&parent, annex);
         if stability == Stability::Stable {
             self.shared.sync_directory(&parent, path.as_str())?;
         }
         Ok(())
     }
 
-    fn retire(&self, annex: Option<String>) {
-        annex
-            .iter()
-            .for_each(|annex| self.shared.home.large.retire(annex));
+    /// Frees the large values of a file that has lost its last name in `parent`.
+    fn free_values(&self, parent: &OwnedFd, annex: Option<String>) {
+        let Some(annex) = annex else { return };
+        // After a loss of power the file must not come back without them.
+        let freed = self.shared.sync_directory(parent, "").and_then(|()| {
+            let freed = self.shared.home.large.free(&annex);
+            freed.map_err(|e| error("unlink", &annex, e))
+        });
+        if let Err(error) = freed {
+            tracing::warn!(%error, "large values of a deleted file stay: `holdfast share check --repair` frees them");
+        }
     }
 
     /// The large values that go when a name is replaced. A link takes none of its target's.

@@ -206,5 +206,6 @@ pub(super) fn change_dosattrib(
     node.set_dosattrib(DosAttrib {
         attributes: Some(attributes),
         creation: Some(creation),
+        change: None,
     })
 }

@@ -20,7 +20,7 @@ use super::shared::Shared;
 use crate::disposition::{Decision, when_found, when_missing};
 use crate::meta::visible_attributes;
 use crate::piecewise::copy_through;
-use crate::xname::{self, STREAM_BYTES_MAX};
+use crate::xname::STREAM_BYTES_MAX;
 use crate::{
     BackendError, BackendFile, DirEntry, Ea, FileKey, FileKind, Metadata, OpenHow, Overwrite,
     Range, Result, Security, SetBasic, Stability, StreamInfo, Want,
@@ -117,7 +117,7 @@ impl StreamFile {
                 },
                 None => {
                     when_missing(how, &path)?;
-                    let xattr = xname::of_stream(stream, &path)?;
+                    let xattr = node.name_stream(stream)?;
                     node.set_value(&xattr, &[0])?;
                     (xattr, CreateAction::Created)
                 }
@@ -360,6 +360,14 @@ impl BackendFile for StreamFile {
 
     fn set_basic(&self, set: &SetBasic) -> Result<()> {
         self.base.set_basic(set)
+    }
+
+    fn set_change_time(&self, time: smb_types::FileTime) -> Result<()> {
+        self.base.set_change_time(time)
+    }
+
+    fn last_change(&self) -> Result<smb_types::FileTime> {
+        self.base.last_change()
     }
 
     fn mark_for_backup(&self) -> Result<()> {

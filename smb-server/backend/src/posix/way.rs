@@ -60,7 +60,7 @@ impl PosixBackend {
             directory: None,
         };
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-            walk.end = Some(self.opened(directory, &stat, path));
+            walk.end = Some(self.opened(directory, &stat, path)?);
             return Ok(walk);
         };
         match open_straight(directory.fd.as_fd(), name) {
@@ -69,7 +69,7 @@ impl PosixBackend {
                 let Ok(stat) = node.statx() else {
                     return self.walk_with_links(path);
                 };
-                walk.end = Some(self.opened(node, &stat, path));
+                walk.end = Some(self.opened(node, &stat, path)?);
             }
             Err(Errno::NOENT) => match self.respell_in(&directory, &parent, name) {
                 Some(Resolved::Missing(_)) => {
@@ -186,7 +186,7 @@ impl PosixBackend {
         // A file system that goes by paths, as many of FUSE do, knows a descriptor no longer when
         // the name is gone that it was opened by.
         let attributes = file.node.dosattrib_at(&stat).ok()?;
-        Some(file.node.metadata_of(&stat, attributes))
+        file.node.metadata_of(&stat, attributes).ok()
     }
 
     /// Where a path leads when every link on it is followed; None when it is not there.

@@ -56,15 +56,41 @@ fn a_stream_follows_its_file_and_goes_with_the_last_name() {
     assert!(!has_retired_values(dir.path(), Duration::ZERO));
 
     fs.unlink(&p("c"), None, Cached).unwrap();
-    assert!(has_retired_values(dir.path(), Duration::ZERO));
-    assert_eq!(
-        [false, true, false].map(|repair| check(&fs, repair).deleted),
-        [1, 1, 0]
+    assert_eq!(check(&fs, false), LargeValues::default());
+    sh(
+        &dir,
+        "rmdir .holdfast-volume.large/files .holdfast-volume.large/retired",
     );
 }
 
 #[test]
-fn a_copy_changes_alone_and_outlives_its_original() {
+fn a_stream_has_a_name_of_255_characters() {
+    let (_dir, fs) = share();
+    let file = make(&fs, "a", b"");
+    let names = || {
+        Vec::from_iter(
+            file.streams()
+                .unwrap()
+                .into_iter()
+                .map(|stream| stream.name),
+        )
+    };
+    for (long, size) in [("ä".repeat(255), LARGE), ("n".repeat(255), 3)] {
+        let upper = long.to_uppercase();
+        make(&fs, &format!("a:{long}"), &vec![1; size]);
+        assert_eq!(read(&fs, &format!("a:{upper}")), vec![1; size]);
+        for (from, to) in [(&*long, &*upper), (&long, "short"), ("short", &long)] {
+            fs.rename_stream(&p("a"), from, to, false).unwrap();
+            assert_eq!(names(), [to]);
+        }
+        assert_eq!(read(&fs, &format!("a:{long}")), vec![1; size]);
+        fs.remove_stream(&p("a"), &long, None, Cached).unwrap();
+        assert_eq!((names().len(), file.eas().unwrap().len()), (0, 0));
+    }
+}
+
+#[test]
+fn a_copy_changes_alone_and_outlives_its_original_after_a_repair() {
     let (dir, fs) = with_stream();
     sh(&dir, "for n in b c d; do cp --preserve=xattr a $n; done");
     open(&fs, "b:s").set_len(3).unwrap();
@@ -79,11 +105,8 @@ fn a_copy_changes_alone_and_outlives_its_original() {
         ),
         (LARGE, 3, 0)
     );
+    assert_eq!(check(&fs, true).copies, 1);
     fs.unlink(&p("a"), None, Cached).unwrap();
-    let runs = [(); 3]
-        .map(|()| check(&fs, true))
-        .map(|found| (found.copies, found.orphans, found.deleted));
-    assert_eq!(runs, [(1, 0, 0), (0, 1, 0), (0, 0, 1)]);
     assert_eq!(read(&fs, "c:s"), vec![1; LARGE]);
 }
 
@@ -175,9 +198,9 @@ fn a_replaced_link_leaves_the_values_of_its_target() {
     sh(&dir, "touch new other; ln -s a one; ln -s a two");
     fs.rename(&p("new"), &p("one"), true, Cached).unwrap();
     fs.link(&p("other"), &p("two"), true, Cached).unwrap();
-    assert!(!has_retired_values(dir.path(), Duration::ZERO));
+    assert_eq!(read(&fs, "a:s").len(), LARGE);
     fs.rename(&p("one"), &p("A"), true, Cached).unwrap();
-    assert!(has_retired_values(dir.path(), Duration::ZERO));
+    assert_eq!(check(&fs, false), LargeValues::default());
 }
 
 #[test]

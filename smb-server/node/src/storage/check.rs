@@ -106,7 +106,7 @@ async fn due_volumes(shares: Vec<Share>, age: Duration) -> BTreeSet<u64> {
 #[cfg(test)]
 mod tests {
     use persistence_model::{Command, Outcome, SharePlacement, ShareSettings, Volume};
-    use smb_backend::{Backend as _, FileKind, OpenHow, RelPath, Stability};
+    use smb_backend::{Backend as _, FileKind, OpenHow, RelPath};
     use smb_server::{LocalStore, Store as _, StoreExt as _};
     use smb_types::Guid;
 
@@ -139,7 +139,8 @@ mod tests {
         let due = |age| due_volumes(shares(store.node()), age);
         assert!(due(Duration::ZERO).await.is_empty());
 
-        backend.unlink(&path, None, Stability::Cached).unwrap();
+        std::fs::remove_file(dir.path().join("f")).unwrap();
+        check_large_values(&[backend], true, &AtomicU64::new(0)).unwrap();
         assert!(due(RETIRED_MAX).await.is_empty());
         assert!(shares(NodeId(store.node().0 + 1)).is_empty());
         assert_eq!(due(Duration::ZERO).await, [id].into());

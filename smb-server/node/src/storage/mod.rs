@@ -124,10 +124,14 @@ impl SnapshotMaker for Storage {
     }
 
     fn check_complete(&self, order: &SnapshotOrder) -> Result<(), String> {
-        let left_out = open(&order.share)
-            .map_err(text)?
-            .left_out(&self.job(order)?);
-        left_out.map_err(text)?.first().map_or(Ok(()), |path| {
+        let (backend, job) = (open(&order.share).map_err(text)?, self.job(order)?);
+        if !backend.is_small_enough(&job).map_err(text)? {
+            return Err(format!(
+                "the backup asks for auto-recovery, which on CephFS is limited to {} files and directories: divide the share",
+                smb_backend::LAYER_ENTRIES_MAX
+            ));
+        }
+        backend.left_out(&job).map_err(text)?.first().map_or(Ok(()), |path| {
             Err(format!(
                 "{path:?} is a nested subvolume, dataset or mount, which a snapshot leaves out: move it out of the share and give it a share of its own"
             ))

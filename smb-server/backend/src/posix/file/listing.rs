@@ -98,7 +98,7 @@ impl PosixFile {
         };
         Ok(Some(DirEntry {
             name: name.to_owned(),
-            metadata: entry.metadata_of(&stat, dosattrib),
+            metadata: entry.metadata_of(&stat, dosattrib)?,
             ea_lengths: None,
         }))
     }

@@ -1,6 +1,6 @@
 //! Parts of a file: holes, copies, and where there are data.
 
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 
 use rustix::fs::{self, FallocateFlags, OFlags, SeekFrom};
 use rustix::io::{Errno, ReadWriteFlags};
@@ -8,7 +8,7 @@ use rustix::io::{Errno, ReadWriteFlags};
 use super::super::errno::error;
 use super::{Descriptor, OFFSET_MAX, PosixFile};
 use crate::piecewise::{copy_through, write_zeros};
-use crate::{BackendFile, Range, Result};
+use crate::{BackendFile, Range, Result, Stability};
 
 impl PosixFile {
     /// Makes a range read as zeros, and gives its room back where the file system can.
@@ -30,6 +30,10 @@ impl PosixFile {
         let end = self.checked_range(range)?.min(self.size()?);
         if end <= range.offset {
             return Ok(());
+        }
+        if let Some(file) = self.layered()? {
+            let zero = |slots: BorrowedFd<'_>| file.zero(slots, range.offset, end);
+            return self.change_layered(Stability::Cached, zero);
         }
         let length = end - range.offset;
         match fs::fallocate(fd, how | FallocateFlags::KEEP_SIZE, range.offset, length) {
@@ -57,6 +61,14 @@ impl PosixFile {
             .min(OFFSET_MAX);
         let mut ranges = Vec::new();
         let mut at = range.offset;
+        if self.layered()?.is_some() {
+            let length = end
+                .checked_sub(at)
+                .filter(|length| *length > 0 && limit > 0);
+            return Ok(Vec::from_iter(
+                length.map(|length| Range { length, ..range }),
+            ));
+        }
         while at < end && ranges.len() < limit {
             let data = match fs::seek(&fd, SeekFrom::Data(at)) {
                 Ok(data) => data,
@@ -96,6 +108,9 @@ impl PosixFile {
         let Some(other) = source.as_any().downcast_ref::<Self>() else {
             return copy_through(self, offset, source, source_offset, length);
         };
+        if self.layered()?.or(other.layered()?).is_some() {
+            return copy_through(self, offset, source, source_offset, length);
+        }
         let (to, from) = (self.for_writing()?, other.for_reading()?);
         self.checked_range(Range { offset, length })?;
         other.checked_range(Range {

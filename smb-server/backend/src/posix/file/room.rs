@@ -19,8 +19,10 @@ impl PosixFile {
     pub(super) fn reserve_or_cut(&self, bytes: u64) -> Result<()> {
         let fd = self.for_resizing()?;
         let before = self.node.statx()?;
-        if bytes < before.stx_size {
+        if bytes < self.node.size_of(&before)? {
             return self.truncate(fd.as_fd(), bytes);
+        } else if self.layered()?.is_some() {
+            return Ok(());
         }
         self.check_room(bytes, &before)?;
         self.reserve(fd.as_fd(), bytes)?;
@@ -51,7 +53,7 @@ impl PosixFile {
     /// Reserves space without changing the size; file systems that cannot are left to find out at
     /// the write.
     pub(super) fn reserve(&self, fd: BorrowedFd<'_>, bytes: u64) -> Result<()> {
-        if bytes == 0 {
+        if bytes == 0 || self.layered()?.is_some() {
             return Ok(());
         }
         if bytes > OFFSET_MAX {
@@ -76,7 +78,7 @@ impl PosixFile {
             .stx_size
             .next_multiple_of(u64::from(now.stx_blksize.max(1)))
             .saturating_add(self.node.home.attribute_bytes);
-        if now.stx_blocks.saturating_mul(BLOCK_BYTES) <= used {
+        if now.stx_blocks.saturating_mul(BLOCK_BYTES) <= used || self.layered()?.is_some() {
             return Ok(());
         }
         // Cutting a file where it ends takes what is behind.

@@ -28,7 +28,7 @@ pub(super) use values::is_out_of_room;
 pub(super) const STORE: &str = ".holdfast-volume.large";
 /// The attribute with the name of a file's annex.
 pub(super) const POINTER: &str = "user.holdfast.large";
-/// Retired ones are of deleted files: a copy that was made beside SMB may point there yet.
+/// Retired ones were of no file at the last check, or are being removed.
 const ANNEXES: Section = Section {
     live: "files",
     retired: "retired",
@@ -129,11 +129,10 @@ impl LargeStore {
         tree::found(fs::renameat(self.part(from)?, name, self.part(to)?, name)).map(drop)
     }
 
-    /// The file of an annex is deleted.
-    pub(super) fn retire(&self, name: &str) {
-        if let Err(error) = self.shift(name, ANNEXES.live, ANNEXES.retired) {
-            tracing::warn!(%error, "large values of a deleted file stay: `holdfast share check --repair` frees them");
-        }
+    /// Frees the annex of a deleted file. It is retired first: a check removes what a crash leaves.
+    pub(super) fn free(&self, name: &str) -> Result<()> {
+        self.shift(name, ANNEXES.live, ANNEXES.retired)?;
+        tree::remove(&self.part(ANNEXES.retired)?, name)
     }
 
     /// Keeps the value of a descriptor's attribute; gives the short one that stands for it. A new

@@ -29,7 +29,9 @@ pub(in crate::posix) fn is_out_of_room(error: &BackendError) -> bool {
 }
 
 fn may_move(xattr: &str) -> bool {
-    let is_value = xname::stream_of(xattr).or(xname::ea_of(xattr)).is_some();
+    let is_value = xname::is_stream(xattr)
+        || xname::ea_of(xattr).is_some()
+        || xattr.starts_with(xname::LONG_NAME_PREFIX);
     (is_value || xattr == xname::REPARSE_POINT) && !xattr.contains('/')
 }
 
@@ -145,9 +147,7 @@ impl Node {
 
     fn put_in(&self, annex: &OwnedFd, xattr: &str, value: &[u8]) -> Result<()> {
         // A stream's attribute has a closing zero, its file has none.
-        let end = value
-            .len()
-            .saturating_sub(xname::stream_of(xattr).is_some().into());
+        let end = value.len().saturating_sub(xname::is_stream(xattr).into());
         self.in_store(replace(annex, xattr, &value[..end], Some(&self.statx()?)))?;
         self.remove_xattr(xattr).map(drop)
     }
@@ -259,7 +259,32 @@ impl Node {
 
     /// Tells whether there was one.
     pub(in crate::posix) fn remove_value(&self, xattr: &str) -> Result<bool> {
-        Ok(self.remove_large(xattr)? | self.remove_xattr(xattr)?)
+        let was_there = self.remove_large(xattr)? | self.remove_xattr(xattr)?;
+        self.forget_long_name(xattr).map(|()| was_there)
+    }
+
+    fn forget_long_name(&self, xattr: &str) -> Result<()> {
+        xname::of_long_name(xattr).map_or(Ok(()), |name| self.remove_value(&name).map(drop))
+    }
+
+    /// The attribute for a new stream. A name that does not fit there is stored beside it.
+    pub(in crate::posix) fn name_stream(&self, stream: &str) -> Result<String> {
+        let xattr = xname::of_stream(stream, &format!("{}:{stream}", self.path))?;
+        if let Some(name) = xname::of_long_name(&xattr) {
+            self.set_value(&name, stream.as_bytes())?;
+        }
+        Ok(xattr)
+    }
+
+    /// The name of the stream in an attribute, if it holds one.
+    pub(in crate::posix) fn stream_name(&self, xattr: &str) -> Result<Option<String>> {
+        let Some(name) = xname::of_long_name(xattr) else {
+            return Ok(xname::stream_of(xattr).map(str::to_owned));
+        };
+        let name = self
+            .value(&name)?
+            .and_then(|name| String::from_utf8(name).ok());
+        Ok(name.filter(|name| xname::of_stream(name, "").is_ok_and(|own| own == xattr)))
     }
 
     fn remove_large(&self, xattr: &str) -> Result<bool> {
@@ -281,7 +306,8 @@ impl Node {
         }
         let annex = self.own_annex()?;
         self.remove_xattr(new)?;
-        self.in_store(fs::renameat(&annex, old, &annex, new).and_then(|()| tree::sync(&annex)))
+        self.in_store(fs::renameat(&annex, old, &annex, new).and_then(|()| tree::sync(&annex)))?;
+        self.forget_long_name(old)
     }
 }
 

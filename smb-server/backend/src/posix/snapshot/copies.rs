@@ -1,7 +1,7 @@
 //! A snapshot as a copy of each file: a hard link to the copy before if the file is unchanged, else
 //! shared blocks, else its data. Never a link to the file itself, which is changed in place.
 
-use std::ffi::CStr;
+use std::ffi::{CStr, CString};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -20,7 +20,7 @@ use super::super::{
     node::{STATX, read_growing},
     sparse_copy, tree,
 };
-use super::{SnapshotJob, SnapshotMade, SnapshotProgress};
+use super::{Layer, SnapshotJob, SnapshotMade, SnapshotProgress};
 use crate::name::MARKER;
 
 /// At a copy: the file and its last change.
@@ -36,15 +36,19 @@ struct Copier<'a> {
     progress: &'a SnapshotProgress,
     flaws: &'a mut Vec<String>,
     /// Of the entry at hand.
-    path: Vec<String>,
+    path: Vec<CString>,
+    /// The copy is a writable layer: large files only get a block map.
+    layer: Option<&'a Layer>,
+    /// `syncfs` does not reach a file system in user space.
+    syncs_each: bool,
 }
 
 /// One directory in the share, in the new copy, and in the one before.
 #[derive(Clone, Copy)]
-struct Level<'a> {
-    from: &'a OwnedFd,
-    to: &'a OwnedFd,
-    before: Option<&'a OwnedFd>,
+pub(super) struct Level<'a> {
+    pub(super) from: &'a OwnedFd,
+    pub(super) to: &'a OwnedFd,
+    pub(super) before: Option<&'a OwnedFd>,
 }
 
 pub(super) fn make(
@@ -60,30 +64,61 @@ pub(super) fn make(
         .as_ref()
         .filter(|_| !job.writable)
         .and_then(|at| tree::directory(root, at).ok());
+    let level = Level {
+        from: root,
+        to: &to,
+        before: before.as_ref(),
+    };
+    copy_tree(level, None, job, progress, made)
+}
+
+/// Copies a tree, and puts the copy on disk.
+pub(super) fn copy_tree(
+    level: Level<'_>,
+    layer: Option<&Layer>,
+    job: &SnapshotJob,
+    progress: &SnapshotProgress,
+    made: &mut SnapshotMade,
+) -> io::Result<()> {
     let mut copier = Copier {
         job,
         progress,
         flaws: &mut made.flaws,
         path: Vec::new(),
+        layer,
+        syncs_each: nix::sys::statfs::fstatfs(level.to)?.filesystem_type()
+            == nix::sys::statfs::FUSE_SUPER_MAGIC,
     };
-    let done = copier.directory(Level {
-        from: root,
-        to: &to,
-        before: before.as_ref(),
-    });
-    done.map_err(|error| io::Error::other(format!("copying /{}: {error}", copier.path.join("/"))))?;
+    let done = copier.directory(level);
+    done.map_err(|error| io::Error::other(format!("copying /{}: {error}", copier.shown_path())))?;
     made.bytes = Some(progress.bytes.load(Relaxed));
-    Ok(fs::syncfs(&to)?)
+    Ok(fs::syncfs(level.to)?)
 }
 
 impl Copier<'_> {
+    fn shown_path(&self) -> String {
+        let names = self.path.iter().map(|name| name.to_string_lossy());
+        names.collect::<Vec<_>>().join("/")
+    }
+
     fn note(&mut self, flaw: &str) {
-        note(self.flaws, flaw, &self.path.join("/"));
+        let path = self.shown_path();
+        note(self.flaws, flaw, &path);
     }
 
     /// The entry at hand lies in a store of large values.
     fn is_in_store(&self) -> bool {
-        self.path.iter().any(|name| name == STORE)
+        self.path
+            .iter()
+            .any(|name| name.as_bytes() == STORE.as_bytes())
+    }
+
+    fn sync(&self, copy: impl AsFd) -> Result<()> {
+        if self.syncs_each {
+            tree::sync(copy)
+        } else {
+            Ok(())
+        }
     }
 
     fn directory(&mut self, level: Level<'_>) -> Result<()> {
@@ -98,7 +133,7 @@ impl Copier<'_> {
                 return Err(Errno::CANCELED);
             }
             let depth = self.path.len();
-            self.path.push(name.to_string_lossy().into_owned());
+            self.path.push(name.clone());
             match self.entry(level, &name) {
                 // Deleted or replaced meanwhile.
                 Ok(()) | Err(Errno::NOENT | Errno::STALE | Errno::LOOP | Errno::NOTDIR) => {}
@@ -109,7 +144,8 @@ impl Copier<'_> {
             self.progress.files.fetch_add(1, Relaxed);
         }
         // Last: the entries would inherit a default access list, and change the times.
-        copy_metadata(level.from, level.to, &stat_of(level.from)?, false)
+        copy_metadata(level.from, level.to, &stat_of(level.from)?, false)?;
+        self.sync(level.to)
     }
 
     fn entry(&mut self, level: Level<'_>, name: &CStr) -> Result<()> {
@@ -172,7 +208,11 @@ impl Copier<'_> {
             name,
             OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL,
         )?);
-        for left in (0..TRIES).rev() {
+        let is_layered = match self.layer.filter(|_| !self.is_in_store()) {
+            Some(layer) => layer.stand_in(&stat_of(&to)?, &self.path, stat.stx_size)?,
+            None => false,
+        };
+        for left in (0..TRIES).rev().filter(|_| !is_layered) {
             let is_of_a_moment = sparse_copy::copy(&from, &to, &mut |bytes| {
                 take_room(self.progress, &to, bytes)
             })?;
@@ -191,7 +231,7 @@ impl Copier<'_> {
             // Without it the file is copied again next time.
             _ = fs::fsetxattr(&to, ORIGIN, &first, XattrFlags::empty());
         }
-        Ok(())
+        self.sync(to)
     }
 }
 

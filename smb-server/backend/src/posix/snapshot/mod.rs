@@ -4,6 +4,7 @@
 mod btrfs;
 mod cephfs;
 mod copies;
+mod layer;
 mod supplement;
 mod zfs;
 
@@ -14,11 +15,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
+use rustix::fs::{self, AtFlags};
+
 use super::{
     KnownNames, PosixBackend, UpdateLocks, errno::error, large::LargeStore, marker, node::Home,
     program, shared::Shared, tree,
 };
 use crate::Result;
+pub use layer::LAYER_ENTRIES_MAX;
+pub(super) use layer::{Layer, LayeredFile};
 pub(super) use supplement::Supplement;
 
 /// In the root of a share: its copies, or btrfs snapshots.
@@ -53,7 +58,7 @@ impl SnapshotTool {
                 &["filesystem", "du", "-s", "--raw", path],
                 limit,
             )?,
-            Self::Zfs => zfs::sizes(path, limit)?,
+            Self::Zfs if path.starts_with('/') => zfs::sizes(path, limit)?,
             _ => return Ok(None),
         };
         // Both end with a line of all its bytes and its own.
@@ -105,6 +110,25 @@ pub struct SnapshotMade {
     pub flaws: Vec<String>,
 }
 
+/// Has the operator's program make a snapshot; returns its location.
+fn by_program(path: &Path, job: &SnapshotJob) -> io::Result<String> {
+    let access = if job.writable { "rw" } else { "ro" };
+    let said = program::run(
+        path,
+        &["create", &job.directory, &job.name, access],
+        PROGRAM_MAX,
+    )?;
+    let last = said.trim().lines().last();
+    let unsaid = || {
+        io::Error::other(format!(
+            "{} must print the snapshot's absolute path as its last line",
+            path.display()
+        ))
+    };
+    let last = last.filter(|line| line.starts_with('/'));
+    last.map(str::to_owned).ok_or_else(unsaid)
+}
+
 impl PosixBackend {
     /// The best way that needs no program of the operator's.
     #[must_use]
@@ -146,25 +170,20 @@ impl PosixBackend {
                 progress,
                 &mut made,
             )?,
-            SnapshotTool::Zfs => made.location = zfs::make(&job.directory, name)?,
-            SnapshotTool::Ceph => made.location = cephfs::make(root, name)?,
-            SnapshotTool::Program(path) => {
-                let access = if job.writable { "rw" } else { "ro" };
-                let said =
-                    program::run(path, &["create", &job.directory, name, access], PROGRAM_MAX)?;
-                let last = said
-                    .trim()
-                    .lines()
-                    .last()
-                    .filter(|line| line.starts_with('/'));
-                let unsaid = || {
-                    io::Error::other(format!(
-                        "{} must print the snapshot's absolute path as its last line",
-                        path.display()
-                    ))
-                };
-                last.ok_or_else(unsaid)?.clone_into(&mut made.location);
+            SnapshotTool::Zfs => {
+                made.location = zfs::make(&job.directory, name)?;
+                if job.writable {
+                    tree::own_directory(root, SNAPSHOTS)?;
+                    made.location = zfs::clone(&job.directory, name, &made.location)?;
+                }
             }
+            SnapshotTool::Ceph => {
+                made.location = cephfs::make(root, name)?;
+                if job.writable {
+                    layer::make(root, job, progress, &mut made)?;
+                }
+            }
+            SnapshotTool::Program(path) => made.location = by_program(path, job)?,
         }
         for path in self.left_out(job)? {
             copies::note(
@@ -203,6 +222,19 @@ impl PosixBackend {
         Ok(paths)
     }
 
+    /// Tells whether a snapshot can be made in the time of a backup: one that needs a writable
+    /// layer may have [`LAYER_ENTRIES_MAX`] files and directories.
+    ///
+    /// # Errors
+    /// The share cannot be read.
+    pub fn is_small_enough(&self, job: &SnapshotJob) -> io::Result<bool> {
+        let (needs_layer, mut left) = (
+            job.writable && job.tool == SnapshotTool::Ceph,
+            LAYER_ENTRIES_MAX,
+        );
+        Ok(!needs_layer || layer::fits(&self.shared.root, 0, &mut left)?)
+    }
+
     /// Removes as much of a snapshot as there is.
     ///
     /// # Errors
@@ -210,13 +242,18 @@ impl PosixBackend {
     pub fn remove_snapshot(&self, job: &SnapshotJob) -> io::Result<()> {
         let name = job.name.as_str();
         supplement::remove(&self.shared.root, name)?;
+        layer::remove(&self.shared.root, name)?;
         let below = |directory| tree::directory(&self.shared.root, directory);
         let done = match &job.tool {
             SnapshotTool::Btrfs => below(SNAPSHOTS).and_then(|all| btrfs::remove(&all, name)),
             SnapshotTool::Copies => below(SNAPSHOTS).and_then(|all| tree::remove(&all, name)),
             SnapshotTool::Ceph => cephfs::remove(&self.shared.root, name),
             SnapshotTool::Zfs if self.shared.capabilities.kind != "zfs" => Ok(()),
-            SnapshotTool::Zfs => return zfs::remove(&job.directory, name),
+            SnapshotTool::Zfs => {
+                zfs::remove(&job.directory, name)?;
+                let point = format!("{name}{}", zfs::CLONE);
+                below(SNAPSHOTS).and_then(|all| fs::unlinkat(all, point, AtFlags::REMOVEDIR))
+            }
             SnapshotTool::Program(path) => {
                 return program::run(path, &["remove", &job.directory, name], PROGRAM_MAX)
                     .map(drop);
@@ -229,7 +266,14 @@ impl PosixBackend {
         if location.starts_with('/') {
             return marker::open(Path::new(location));
         }
-        tree::directory(&self.shared.root, location).map_err(|errno| error("open", location, errno))
+        let root = tree::directory(&self.shared.root, location);
+        let root = root.map_err(|errno| error("open", location, errno))?;
+        // The mount point of a clone that is not mounted must not pass for an empty share.
+        if location.ends_with(zfs::CLONE) && marker::read(&root)?.is_none() {
+            let path = location.to_owned();
+            return Err(crate::BackendError::MarkerMissing { path });
+        }
+        Ok(root)
     }
 
     pub(super) fn open_snapshot(&self, location: &str, volume: u64) -> Result<Self> {
@@ -254,6 +298,7 @@ impl PosixBackend {
             supplement: Some(Supplement::new(&share.root, location)),
             condition: Default::default(),
         };
+        let layer = Layer::open(&share.root, location).map_err(|e| error("open", location, e))?;
         Ok(Shared {
             root,
             _claim: None,
@@ -262,13 +307,14 @@ impl PosixBackend {
             streams: Default::default(),
             descriptors: share.descriptors,
             capabilities: share.capabilities.clone(),
-            tells_at_hand: AtomicBool::new(true),
+            tells_at_hand: AtomicBool::new(layer.is_none()),
             node_file: Default::default(),
             home: Arc::new(Home {
                 attribute_bytes: share.home.attribute_bytes,
                 attributes: Default::default(),
                 large,
                 snapshot: Some(volume),
+                layer,
             }),
             snapshots: Default::default(),
             origin: Some(Arc::clone(&share.root)),

@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::super::{mounts, program::run};
-use super::PROGRAM_MAX;
+use super::{PROGRAM_MAX, SNAPSHOTS};
+
+/// Ends the name of a clone, and of its mount point.
+pub(super) const CLONE: &str = ".clone";
 
 fn zfs(arguments: &[&str]) -> io::Result<String> {
     run(Path::new("zfs"), arguments, PROGRAM_MAX)
@@ -28,6 +31,27 @@ pub(super) fn make(directory: &str, name: &str) -> io::Result<String> {
         .ok_or_else(|| io::Error::other(format!("{directory} is not on ZFS")))?;
     zfs(&["snapshot", &format!("{}@{name}", dataset_of(directory)?)])?;
     Ok(location)
+}
+
+/// Makes a writable clone of a snapshot, and mounts it in the share's directory of snapshots.
+/// Returns the place of the share in the clone; `in_snapshot` is that in the snapshot.
+pub(super) fn clone(directory: &str, name: &str, in_snapshot: &str) -> io::Result<String> {
+    let (dataset, point) = (dataset_of(directory)?, format!("{SNAPSHOTS}/{name}{CLONE}"));
+    let real = std::fs::canonicalize(directory)?;
+    zfs(&[
+        "clone",
+        "-o",
+        &format!("mountpoint={}", real.join(&point).display()),
+        &format!("{dataset}@{name}"),
+        &format!("{dataset}/{name}{CLONE}"),
+    ])?;
+    Ok(in_clone(&point, name, in_snapshot))
+}
+
+fn in_clone(point: &str, name: &str, in_snapshot: &str) -> String {
+    let below = in_snapshot.split_once(&format!(".zfs/snapshot/{name}"));
+    let below = below.map_or("", |(_, below)| below.trim_end_matches('/'));
+    format!("{point}{below}")
 }
 
 fn location(points: impl Iterator<Item = PathBuf>, directory: &Path, name: &str) -> Option<String> {
@@ -55,12 +79,15 @@ pub(super) fn sizes(location: &str, limit: Duration) -> io::Result<String> {
 
 pub(super) fn remove(directory: &str, name: &str) -> io::Result<()> {
     let dataset = dataset_of(directory)?;
-    let snapshot = format!("{dataset}@{name}");
-    let all = zfs(&[
-        "list", "-H", "-o", "name", "-t", "snapshot", "-d", "1", &dataset,
-    ])?;
-    if all.lines().any(|line| line == snapshot) {
-        zfs(&["destroy", &snapshot])?;
+    let all = zfs(&["list", "-H", "-o", "name", "-t", "all", "-d", "1", &dataset])?;
+    // By name: `destroy -R` would take an administrator's own clones, too.
+    for own in [
+        format!("{dataset}/{name}{CLONE}"),
+        format!("{dataset}@{name}"),
+    ] {
+        if all.lines().any(|line| line == own) {
+            zfs(&["destroy", &own])?;
+        }
     }
     Ok(())
 }
@@ -86,5 +113,10 @@ mod tests {
         );
         assert_eq!(of("/tank/abc").unwrap(), "/tank/.zfs/snapshot/s/abc");
         assert_eq!(of("/srv"), None);
+        let cloned = |share| in_clone("s.clone", "s", &of(share).unwrap());
+        assert_eq!(
+            ["/tank/a", "/tank/a/x/y"].map(cloned),
+            ["s.clone", "s.clone/x/y"]
+        );
     }
 }

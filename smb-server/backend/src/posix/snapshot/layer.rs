@@ -1,0 +1,151 @@
+//! A writable layer over a read-only snapshot (docs/formats/records.md, Writable layers).
+//!
+//! The layer is a copy of the snapshot's tree, so names, streams and permissions are those of
+//! ordinary files. Only the data of large files stay in the snapshot: such a file is a
+//! [`LayeredFile`], which holds the changed blocks alone.
+
+mod file;
+
+use std::ffi::CString;
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::OwnedFd;
+
+use rustix::fs::{self, AtFlags, FileType, OFlags, Statx};
+use rustix::io::Errno;
+
+use super::super::{node::key_of, tree};
+use super::{SNAPSHOTS, SnapshotJob, SnapshotMade, SnapshotProgress, copies};
+use crate::name::MARKER;
+pub(in crate::posix) use file::LayeredFile;
+
+/// Most files and directories of a snapshot with a layer: each is created while the backup program
+/// keeps its writers frozen.
+pub const LAYER_ENTRIES_MAX: usize = 5000;
+/// Ends the name of a layer's directory.
+const SUFFIX: &str = ".layer";
+/// In that directory: the tree, the block maps, and a file with the location of the snapshot.
+const FILES: &str = "files";
+const MAPS: &str = "maps";
+const BASE: &str = "base";
+
+/// The block maps of a layer, and the snapshot below it.
+#[derive(Debug)]
+pub(in crate::posix) struct Layer {
+    maps: OwnedFd,
+    base: OwnedFd,
+}
+
+impl Layer {
+    /// The layer that a snapshot's location names; None for any other location.
+    pub(super) fn open(root: &OwnedFd, location: &str) -> Result<Option<Self>, Errno> {
+        let is_layer = |path: &&str| path.starts_with(SNAPSHOTS) && path.ends_with(SUFFIX);
+        let path = location.rsplit_once('/').filter(|(_, last)| *last == FILES);
+        let Some(path) = path.map(|(path, _)| path).filter(is_layer) else {
+            return Ok(None);
+        };
+        let (directory, mut base) = (tree::directory(root, path)?, String::new());
+        std::fs::File::from(tree::open(&directory, BASE, OFlags::RDONLY)?)
+            .read_to_string(&mut base)
+            .map_err(errno)?;
+        Ok(Some(Self {
+            maps: tree::directory(&directory, MAPS)?,
+            base: tree::directory(root, base)?,
+        }))
+    }
+
+    /// The data of a file in the layer; None if the file holds them itself.
+    pub(in crate::posix) fn file(&self, stat: &Statx) -> Result<Option<LayeredFile>, Errno> {
+        let map = tree::found(tree::open(&self.maps, map_name(stat), OFlags::RDWR))?;
+        map.map(|map| LayeredFile::open(map, &self.base))
+            .transpose()
+    }
+
+    /// Makes an empty file stand for the snapshot's file at `path`. False: that file is better
+    /// copied.
+    pub(super) fn stand_in(
+        &self,
+        empty: &Statx,
+        path: &[CString],
+        size: u64,
+    ) -> Result<bool, Errno> {
+        let path = path
+            .iter()
+            .map(CString::as_bytes)
+            .collect::<Vec<_>>()
+            .join(&b'/');
+        if !LayeredFile::suits(&path, size) {
+            return Ok(false);
+        }
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
+        LayeredFile::create(tree::open(&self.maps, map_name(empty), flags)?, &path, size)?;
+        Ok(true)
+    }
+}
+
+fn map_name(stat: &Statx) -> String {
+    let key = key_of(stat);
+    format!("{:x}-{:x}", key.inode, key.generation)
+}
+
+fn errno(error: io::Error) -> Errno {
+    Errno::from_io_error(&error).unwrap_or(Errno::IO)
+}
+
+/// Puts a layer over the snapshot that `made` names, and names the layer instead.
+pub(super) fn make(
+    root: &OwnedFd,
+    job: &SnapshotJob,
+    progress: &SnapshotProgress,
+    made: &mut SnapshotMade,
+) -> io::Result<()> {
+    let name = format!("{}{SUFFIX}", job.name);
+    let directory = tree::own_directory(tree::own_directory(root, SNAPSHOTS)?, &name)?;
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
+    let mut base = std::fs::File::from(tree::open(&directory, BASE, flags)?);
+    base.write_all(made.location.as_bytes())?;
+    base.sync_all()?;
+    let layer = Layer {
+        maps: tree::own_directory(&directory, MAPS)?,
+        base: tree::directory(root, made.location.as_str())?,
+    };
+    let level = copies::Level {
+        from: &layer.base,
+        to: &tree::own_directory(&directory, FILES)?,
+        before: None,
+    };
+    copies::copy_tree(level, Some(&layer), job, progress, made)?;
+    made.location = format!("{SNAPSHOTS}/{name}/{FILES}");
+    made.bytes = None;
+    Ok(tree::sync(&layer.maps)?)
+}
+
+/// Removes the layer of a snapshot, if it has one.
+pub(super) fn remove(root: &OwnedFd, snapshot: &str) -> Result<(), Errno> {
+    let all = tree::found(tree::directory(root, SNAPSHOTS))?;
+    all.map_or(Ok(()), |all| {
+        tree::remove(&all, format!("{snapshot}{SUFFIX}").as_str())
+    })
+}
+
+/// Counts the entries of a tree against `left`; false as soon as there are more.
+pub(super) fn fits(directory: &OwnedFd, depth: usize, left: &mut usize) -> Result<bool, Errno> {
+    let mut names = tree::names(directory)?;
+    names.retain(|name| !name.as_bytes().starts_with(MARKER.as_bytes()));
+    let Some(rest) = left.checked_sub(names.len()) else {
+        return Ok(false);
+    };
+    *left = rest;
+    for name in names.iter().filter(|_| depth < tree::DEPTH_MAX) {
+        let stat = tree::found(fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW))?;
+        if stat.is_some_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::Directory)
+            && let Some(inner) = tree::found(tree::directory(directory, name))?
+            && !fits(&inner, depth + 1, left)?
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests;
