@@ -292,10 +292,12 @@ async fn share_check_frees_values_of_deleted_files_and_names_lost_ones() {
     };
     let cluster = Cluster::start(&options).await.unwrap();
     std::fs::write(cluster.directory().join("large"), vec![1; 200_000]).unwrap();
-    let commands = "put large kept:s; put large gone:s; del gone";
+    let commands = "put large kept:s; put large gone:s; put large freed:s; del freed";
     smbclient(&cluster, 0, CA_SHARE, commands).await;
+    std::fs::remove_file(cluster.directory().join("shares/share/gone")).unwrap();
     let check = async |more| operator(&cluster, 0, &format!("share check share{more}")).await;
-    until(async || check("").await.contains("deleted files: 1 (see --repair)")).await;
+    check(" --repair").await;
+    has(&check("").await, "deleted files: 1 (see --repair)");
     has(&check(" --repair").await, "deleted files: 1 (freed)");
     let found: serde_json::Value = serde_json::from_str(&check(" --json").await).unwrap();
     assert_eq!(

@@ -1036,12 +1036,15 @@ async fn watchers_hear_of_changes_and_of_the_end() {
     let header = client.header(Command::Close);
     let message = client.encode(header, |out| request.encode(out));
     client.send_raw(&message).await;
-    let mut statuses = vec![
-        receive_final(&mut client).await.0.status(),
-        receive_final(&mut client).await.0.status(),
+    let mut answers = [
+        receive_final(&mut client).await,
+        receive_final(&mut client).await,
     ];
-    statuses.sort();
+    answers.sort_by_key(|(header, _)| header.status());
+    let statuses = answers.each_ref().map(|(header, _)| header.status());
     assert_eq!(statuses, [NtStatus::SUCCESS, NtStatus::NOTIFY_CLEANUP]);
+    // StructureSize, and OutputBufferOffset.
+    assert_eq!(answers[1].1[64..68], [9, 0, 72, 0]);
 }
 
 /// What takes rights to a file waits for what was judged without it: that has to be announced for

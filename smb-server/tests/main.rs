@@ -22,6 +22,7 @@ mod share_health;
 mod shared_storage;
 mod silent;
 mod statuses;
+mod streams;
 mod tree_connect;
 mod vanished;
 mod versions;

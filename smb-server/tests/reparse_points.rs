@@ -142,6 +142,14 @@ async fn a_symbolic_link_stops_an_open_with_the_rest_of_its_path() {
                 (r"..\to", true, 2 * rest.chars().count())
             );
         }
+        let exclusive = CreateRequest {
+            create_disposition: smb_types::CreateDisposition::Create,
+            ..plain(r"d\link")
+        };
+        assert_eq!(
+            m.create(&exclusive).await,
+            Err(NtStatus::STOPPED_ON_SYMLINK)
+        );
         assert_eq!(
             m.create(&plain(r"d\none\a")).await,
             Err(NtStatus::OBJECT_PATH_NOT_FOUND)

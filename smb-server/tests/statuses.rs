@@ -5,7 +5,7 @@ use smb_proto::fsctl::code;
 use smb_proto::message::{
     create::CreateRequest, query_info::QueryInfoRequest, set_info::SetInfoRequest,
 };
-use smb_types::{AccessMask, CreateOptions, Dialect, FileAttributes, NtStatus};
+use smb_types::{AccessMask, CreateOptions, Dialect, FileAttributes, NtStatus, ShareAccess};
 
 use crate::rig::{
     Rig,
@@ -166,4 +166,63 @@ async fn opens_and_connections_share_the_file_descriptors() {
         rig.connect().receive_raw().await.is_none(),
         "the budget is spent"
     );
+}
+
+// MS-FSA 2.1.5.15.2
+#[tokio::test]
+async fn a_change_time_is_stored_and_frozen() {
+    use smb_proto::message::query_info::InfoType;
+    const SET: u64 = 0x01d0_0000_0000_0000;
+    let dir = tempfile::tempdir().unwrap();
+    let m = &mut Machine::new(&on_disk(dir.path()), 1, "data").await;
+    let shown = async |m: &mut Machine, file| {
+        let basic = m
+            .query(&QueryInfoRequest::new(InfoType::File, 4, 40, file))
+            .await;
+        u64::from_le_bytes(basic.unwrap()[24..32].try_into().unwrap())
+    };
+    let open = |share_access| CreateRequest {
+        desired_access: AccessMask::FILE_ALL,
+        share_access,
+        ..plain("f")
+    };
+    for (change, share_access) in [
+        (SET, ShareAccess::ALL),
+        (u64::MAX, ShareAccess::ALL),
+        (u64::MAX, ShareAccess::READ),
+    ] {
+        let file = m.open(&open(share_access)).await;
+        let basic = [0, 0, SET, change, 0].map(u64::to_le_bytes).concat();
+        m.set(&SetInfoRequest::file(4, file, basic)).await.unwrap();
+        m.write(file, 0, b"data").await.unwrap();
+        assert_eq!(shown(m, file).await, SET);
+        m.close(file).await;
+    }
+    let file = m.open(&open(ShareAccess::ALL)).await;
+    assert_eq!(shown(m, file).await, SET);
+    m.write(file, 0, b"data").await.unwrap();
+    assert!(shown(m, file).await > SET);
+}
+
+#[tokio::test]
+async fn an_object_id_needs_room() {
+    use smb_proto::message::ioctl::{IOCTL_FLAG_IS_FSCTL, IoctlRequest};
+    let m = &mut Machine::new(&Rig::new(), 1, "data").await;
+    let file_id = m.open(&plain("f")).await;
+    for (max_output_response, status) in
+        [(63, NtStatus::INVALID_PARAMETER), (64, NtStatus::SUCCESS)]
+    {
+        let request = IoctlRequest {
+            ctl_code: code::GET_OBJECT_ID,
+            file_id,
+            max_output_response,
+            flags: IOCTL_FLAG_IS_FSCTL,
+            ..IoctlRequest::default()
+        };
+        let request = crate::rig::machine::body(|out| request.encode(out));
+        assert_eq!(
+            m.ask(smb_proto::Command::Ioctl, request).await.0.status(),
+            status
+        );
+    }
 }

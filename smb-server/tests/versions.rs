@@ -7,7 +7,7 @@ use persistence_model::{
     Command, NodeId, ShadowCommand, Share, ShareId, SnapshotCommand, SnapshotContent,
     SnapshotMethod, SnapshotOrigin,
 };
-use smb_backend::{PosixBackend, SnapshotJob, SnapshotProgress, SnapshotTool};
+use smb_backend::{Backend as _, PosixBackend, SnapshotJob, SnapshotProgress, SnapshotTool};
 use smb_proto::context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, TimeWarp};
 use smb_proto::{
     fsctl::{Snapshots, code},
@@ -57,6 +57,13 @@ impl SnapshotMaker for Alone {
                 .location,
             ..SnapshotContent::default()
         })
+    }
+
+    fn check_complete(&self, _: &SnapshotOrder) -> Result<(), String> {
+        let nested = self
+            .0
+            .lookup(&smb_backend::RelPath::parse_smb("subvolume").unwrap());
+        nested.map_or(Ok(()), |_| Err("nested".to_owned()))
     }
 
     fn remove(&self, order: &SnapshotOrder) -> Result<(), String> {
@@ -306,16 +313,78 @@ async fn only_a_ca_share_fails_a_backup_that_lacks_a_cache() {
     assert!(made.content().unwrap().flaws[0].ends_with("its cache: silent"));
 }
 
+/// A bind to the shadow copy agent without authentication.
+const BIND: &str = "05000b03100000004800000001000000b810b810000000000100000000000100\
+    3c65e0a844278943a61d7373df8b229201000000045d888aeb1cc9119fe808002b10486002000000";
+
+/// Calls the shadow copy agent; returns the output, which ends with the status.
+async fn call_agent(
+    m: &mut Machine,
+    pipe: smb_types::FileId,
+    operation: u8,
+    input: &[u8],
+) -> Vec<u8> {
+    let length = u8::try_from(24 + input.len()).unwrap();
+    let head = [
+        5, 0, 0, 3, 16, 0, 0, 0, length, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, operation, 0,
+    ];
+    let answer = m
+        .fsctl(pipe, code::PIPE_TRANSCEIVE, &[&head, input].concat())
+        .await;
+    answer.unwrap().split_off(24)
+}
+
+// MS-FSRVP 3.1.4.2, 3.1.4.4
+#[tokio::test]
+async fn contradictory_flags_and_incomplete_shares_are_refused() {
+    const AUTO_RECOVERY: u32 = 0x40_0000;
+    let dir = tempfile::tempdir().unwrap();
+    let (rig, _) = start(dir.path()).await;
+    rig.add_alice_to("Backup Operators");
+    let method = persistence_model::SnapshotCommand::Configure(
+        Some(SnapshotMethod::Copies),
+        Default::default(),
+    );
+    rig.store.apply(&Command::Snapshot(DATA, method));
+    let m = &mut Machine::new(&rig, 2, "IPC$").await;
+    let pipe = m.open(&existing("FssagentRpc")).await;
+    m.fsctl(pipe, code::PIPE_TRANSCEIVE, &hex::decode(BIND).unwrap())
+        .await
+        .unwrap();
+    for (context, status) in [(AUTO_RECOVERY | 2, 0x8004_231B_u32), (AUTO_RECOVERY, 0)] {
+        assert_eq!(
+            call_agent(m, pipe, 1, &context.to_le_bytes()).await,
+            status.to_le_bytes()
+        );
+    }
+    let set = call_agent(m, pipe, 2, &[0; 16]).await;
+    let name: Vec<u8> = "\\\\h\\data\0"
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
+    let add = [
+        &[0; 16],
+        &set[..16],
+        &[9_u32, 0, 9].map(u32::to_le_bytes).concat(),
+        &name,
+    ]
+    .concat();
+    let nested = dir.path().join("subvolume");
+    std::fs::create_dir(&nested).unwrap();
+    assert_eq!(
+        call_agent(m, pipe, 3, &add).await[16..],
+        0x8004_230C_u32.to_le_bytes()
+    );
+    std::fs::remove_dir(&nested).unwrap();
+    assert_eq!(call_agent(m, pipe, 3, &add).await[16..], [0; 4]);
+}
+
 // MS-FSRVP 3.1.4
 #[tokio::test]
 async fn the_shadow_copy_agent_takes_no_unsigned_call() {
-    // A bind without authentication, and GetSupportedVersion.
-    let [bind, call] = [
-        "05000b03100000004800000001000000b810b810000000000100000000000100\
-         3c65e0a844278943a61d7373df8b229201000000045d888aeb1cc9119fe808002b10486002000000",
-        "050000031000000018000000020000000000000000000000",
-    ]
-    .map(|pdu| hex::decode(pdu).unwrap());
+    // The call is GetSupportedVersion.
+    let [bind, call] = [BIND, "050000031000000018000000020000000000000000000000"]
+        .map(|pdu| hex::decode(pdu).unwrap());
     let rig = Rig::new();
     rig.set(|settings| settings.signing_required = false);
     rig.add_alice_to("Backup Operators");

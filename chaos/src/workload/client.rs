@@ -14,7 +14,7 @@ use super::wire::{self, Cache};
 use super::{INNER, INNER_SHARE, SHARE, Site, Workload};
 use crate::checker::linear::Open;
 use crate::checker::linear::namespace::{
-    Disposition, FILES, Input, Opening, Output, Path, READ, Request,
+    Disposition, FILES, Input, Opening, Output, Path, READ, Request, STREAM,
 };
 use crate::client::{ClientError, ClientIdentity, Session, Tree};
 use crate::simulation::digest;
@@ -136,11 +136,13 @@ impl<'a> Client<'a> {
             let mut inputs = Vec::from_iter(self.next_input());
             if self.draw.sometimes(Feature::Pairs, 3) {
                 inputs.extend(self.next_input());
-                // A CLOSE would end the other request.
-                if inputs
-                    .iter()
-                    .any(|input| matches!(input, Input::Through(_, Request::Close)))
-                {
+                // A CLOSE would end the other request, and so would the rename of a stream.
+                if inputs.iter().any(|input| {
+                    matches!(
+                        input,
+                        Input::Through(_, Request::Close | Request::RenameStream { .. })
+                    )
+                }) {
                     inputs.truncate(1);
                 }
             }
@@ -254,6 +256,16 @@ impl<'a> Client<'a> {
         };
         let spell = |path: &Path| self.workload.spell(&path[usize::from(is_inner)..].to_vec());
         let mut path = path.map(spell).unwrap_or_default();
+        match input {
+            Input::Through(
+                _,
+                Request::RenameStream {
+                    to_unnamed: true, ..
+                },
+            ) => path += "::$DATA",
+            Input::Through(_, Request::RenameStream { .. }) => path += ":zone",
+            _ => {}
+        }
         if self.draw.sometimes(Feature::Spellings, 2) {
             path.make_ascii_uppercase();
         }
@@ -295,7 +307,16 @@ impl<'a> Client<'a> {
                         .handles
                         .iter_mut()
                         .filter(|held| held.opening.handle == handle);
-                    held.for_each(|held| held.alive_at = began);
+                    for held in held {
+                        held.alive_at = began;
+                        match request {
+                            Request::RenameStream {
+                                to_unnamed: true, ..
+                            } => drop(held.opening.path.pop()),
+                            Request::RenameStream { .. } => held.opening.path.push(STREAM),
+                            _ => {}
+                        }
+                    }
                 }
                 _ => {}
             }

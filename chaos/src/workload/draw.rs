@@ -182,6 +182,18 @@ impl Draw<'_> {
         loop {
             let slot = self.below(SLOTS);
             return match self.below(16) {
+                // A deletion would not know which stream it has meant, if the outcome is unknown.
+                2 if deletes
+                    && !is_directory
+                    && !open.deletes
+                    && has(Feature::Streams)
+                    && has(Feature::Renames) =>
+                {
+                    Request::RenameStream {
+                        to_unnamed: !is_file,
+                        number: u32::try_from(value).unwrap_or(0),
+                    }
+                }
                 0..3 => Request::Close,
                 3..5 if !is_directory => Request::Read(slot),
                 5..7 if writes => Request::Write(slot, value),

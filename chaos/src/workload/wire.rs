@@ -184,6 +184,9 @@ pub(super) async fn send(
             set(tree, file, FileClass::RenameEx, name(to, how)).await?;
         }
         Request::Rename(_, how) => set(tree, file, FileClass::Rename, name(to, how)).await?,
+        Request::RenameStream { to_unnamed, .. } => {
+            set(tree, file, FileClass::Rename, Some((to, to_unnamed))).await?;
+        }
         Request::Link(_, how) => set(tree, file, FileClass::Link, name(to, how)).await?,
         Request::Delete { posix: true } => set(tree, file, FileClass::DispositionEx, None).await?,
         Request::Delete { posix: false } => set(tree, file, FileClass::Disposition, None).await?,

@@ -74,6 +74,15 @@ pub(crate) struct Asker {
     pub(super) accounts: Accounts,
 }
 
+/// A previous version is only read.
+fn within_version(at: &Reached, rights: AccessMask) -> AccessMask {
+    if at.path.snapshot().is_some() {
+        rights & super::OF_SNAPSHOT
+    } else {
+        rights
+    }
+}
+
 impl Asker {
     /// A client, with the most that the share allows it.
     pub(crate) fn new(
@@ -115,8 +124,9 @@ impl Asker {
         intent: Intent,
     ) -> Result<Allowed, Refusal> {
         let security = blocking(|| file.file.security())?;
-        let maximal = self.maximal(at, &security, intent.for_backup);
-        let mut usable = maximal;
+        // windows: the maximal access of a previous version is that of its ACL.
+        let maximal = self.rights(at, &security, intent.for_backup);
+        let mut usable = within_version(at, maximal);
         if metadata.attributes.contains(FileAttributes::READONLY) && !metadata.is_directory() {
             usable = usable.without(
                 AccessMask::WRITE_DATA | AccessMask::APPEND_DATA | AccessMask::DELETE_CHILD,
@@ -168,23 +178,23 @@ impl Asker {
     }
 
     /// The most that the client may do with an object.
+    fn maximal(&self, at: &Reached, security: &Security, for_backup: bool) -> AccessMask {
+        within_version(at, self.rights(at, security, for_backup))
+    }
+
+    /// The rights that the ACLs of an object, its directory and the share give.
     // MS-FSA 2.1.5.1.2.1
     // Who may delete children of the directory may delete this one, and who may list it sees the
     // attributes of what is in it.
-    fn maximal(&self, at: &Reached, security: &Security, for_backup: bool) -> AccessMask {
+    fn rights(&self, at: &Reached, security: &Security, for_backup: bool) -> AccessMask {
         let descriptor = self.descriptor(security);
         let own = || self.token.is(&self.accounts.of_uid(security.uid));
         let mut by_directory = at.rights_by_directory(own);
         if security.stored == StoredDescriptor::Damaged {
             by_directory = by_directory.without(AccessMask::READ_ATTRIBUTES);
         }
-        let rights = (descriptor::maximal(&descriptor, &self.token, for_backup) | by_directory)
-            & self.through_share;
-        if at.path.snapshot().is_some() {
-            rights & super::OF_SNAPSHOT
-        } else {
-            rights
-        }
+        (descriptor::maximal(&descriptor, &self.token, for_backup) | by_directory)
+            & self.through_share
     }
 
     /// Asks to make a file or directory, or a stream.

@@ -20,6 +20,7 @@ mod set_aside;
 mod share;
 pub mod share_acl;
 pub mod token;
+mod unnamed_stream;
 mod versions;
 
 pub(crate) use ask::{Asker, Intent, New, Occupant};

@@ -537,8 +537,11 @@ impl Names {
             .link(&may.from, &may.to, may.replace, stability)
     }
 
-    /// Renames a stream.
+    /// Renames a stream. An empty name is that of the unnamed stream.
     pub(crate) fn rename_stream(&self, may: &MayRenameStream) -> Result<(), BackendError> {
+        if may.from.is_empty() || may.to.is_empty() {
+            return super::unnamed_stream::move_data(&*self.backend, may);
+        }
         self.backend
             .rename_stream(&may.path, &may.from, &may.to, may.replace)
     }

@@ -50,6 +50,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     if open.pipe().is_none() {
         free_spare_room(ctx, &open).await;
         finished = finish(&ctx.server, &open).await;
+        super::change_time::at_close(&open, ctx.server.config.share_wait).await;
         if open.deletes_on_close() && open.deleted_under.lock().is_none() {
             mark_deleted(&ctx.server, &open, Some(open.parent_lease_key));
         }
@@ -229,7 +230,7 @@ async fn attributes(ctx: &RequestContext, open: &Open) -> CloseResponse {
         creation_time: metadata.creation,
         last_access_time: metadata.last_access,
         last_write_time: metadata.last_write,
-        change_time: metadata.change,
+        change_time: open.deferred_change_time.lock().unwrap_or(metadata.change),
         allocation_size: metadata.allocation,
         end_of_file: metadata.size,
         file_attributes: metadata.attributes,

@@ -35,6 +35,7 @@ pub(crate) fn change_data<R>(
     file: &Arc<dyn BackendFile>,
     change: impl FnOnce() -> Result<R, Refusal>,
 ) -> Result<R, Refusal> {
+    let change_time = super::change_time::to_keep(open)?;
     let result = keeping_times(open, file, || {
         let result = change()?;
         // The file system does not see a change of a named stream as one of the file's data.
@@ -52,6 +53,7 @@ pub(crate) fn change_data<R>(
     });
     // A change that fails in the middle is one, too.
     mark_for_backup(server, open, file);
+    super::change_time::keep_after_write(open, change_time);
     result
 }
 

@@ -272,6 +272,7 @@ pub(crate) fn flush_if_write_through(
 pub(crate) fn metadata(open: &Open) -> Result<Metadata, Refusal> {
     let file = open.view()?;
     let mut metadata = blocking(|| file.metadata())?;
+    metadata.change = open.deferred_change_time.lock().unwrap_or(metadata.change);
     if !open.is_directory {
         metadata.attributes = metadata
             .attributes

@@ -4,6 +4,7 @@
 pub mod cancel;
 mod carry_out;
 pub mod change_notify;
+mod change_time;
 pub mod close;
 pub mod context;
 pub mod create;

@@ -17,6 +17,8 @@ use crate::{Server, StoreExt as _, clock::random};
 pub const CACHE_WAIT: Duration = Duration::from_secs(10);
 /// For a question to the file system.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
+/// The format level from which all nodes read writable layers and clones.
+const WRITABLE_LEVEL: u16 = 6;
 /// The records keep no more of a snapshot.
 const FLAWS_MAX: usize = 10;
 
@@ -69,13 +71,19 @@ pub(crate) async fn check_backup(
     is_written: bool,
 ) -> Result<(), SnapshotError> {
     let method = method_of(server, share).await?;
-    if is_written && matches!(method, SnapshotMethod::Cephfs | SnapshotMethod::Zfs) {
+    let is_new_format =
+        is_written && matches!(method, SnapshotMethod::Cephfs | SnapshotMethod::Zfs);
+    if is_new_format && server.store.with_state(State::level) < WRITABLE_LEVEL {
         return Err(SnapshotError::Unavailable(
-            "the backup asks for auto-recovery, which writes to the shadow copy, and snapshots of CephFS and ZFS are read-only: choose the method `copies` or `program`".to_owned(),
+            "auto-recovery on CephFS and ZFS needs this version at every node: finish the upgrade"
+                .to_owned(),
         ));
     }
     let maker = server.snapshots.means()?.maker;
-    let order = SnapshotOrder::new(served_share(server, share)?, 0, 0, method);
+    let order = SnapshotOrder {
+        writable: is_written,
+        ..SnapshotOrder::new(served_share(server, share)?, 0, 0, method)
+    };
     ask_disk(move || maker.check_complete(&order)).await
 }
 

@@ -25,6 +25,11 @@ pub struct Counted {
 pub struct Stale;
 
 impl ChannelSequence {
+    /// The same sequence for an open that has no request under way.
+    pub(super) const fn without_requests(self) -> Self {
+        Self::new(self.current)
+    }
+
     /// The counters of a new open: it starts with the sequence of its CREATE.
     #[must_use]
     pub const fn new(current: u16) -> Self {

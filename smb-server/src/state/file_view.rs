@@ -22,6 +22,14 @@ impl<'a> FileView<'a> {
         self.0.metadata()
     }
 
+    /// When it changed last, whatever ChangeTime a client has set.
+    ///
+    /// # Errors
+    /// What the file system says.
+    pub fn last_change(self) -> Result<smb_types::FileTime> {
+        self.0.last_change()
+    }
+
     /// What is on disk about the rights to it: for decisions, and for clients that may read it.
     ///
     /// # Errors

@@ -142,6 +142,8 @@ pub struct Open {
     /// Times frozen by this open (−1 in FileBasicInformation), as bits 1 creation, 2 access, 4
     /// write, 8 change.
     pub frozen_times: AtomicU64,
+    /// The frozen ChangeTime, if writes have moved the one on disk since.
+    pub(crate) deferred_change_time: Mutex<Option<smb_types::FileTime>>,
 }
 
 /// What an [`Open`] is made from; the caller fills it in from the granted record.
@@ -246,6 +248,51 @@ impl Open {
             deleted_under: Mutex::new(None),
             name_change: tokio::sync::Mutex::new(()),
             frozen_times: AtomicU64::new(0),
+            deferred_change_time: Mutex::new(None),
+        }
+    }
+
+    /// The same handle after its stream has got another name, and so another key. It takes over
+    /// this one's place; what waits on this one does not move.
+    pub(crate) fn renamed(
+        &self,
+        below: Arc<dyn BackendFile>,
+        file: FileKey,
+        stream: Option<String>,
+    ) -> Self {
+        let flag = |flag: &AtomicBool| AtomicBool::new(flag.load(Ordering::Acquire));
+        let number = |number: &AtomicU64| AtomicU64::new(number.load(Ordering::Acquire));
+        Self {
+            kind: OpenKind::File(below),
+            file,
+            stream,
+            tree: Arc::clone(&self.tree),
+            connection: Weak::clone(&self.connection),
+            path: RwLock::new(self.path.read().clone()),
+            is_resilient: flag(&self.is_resilient),
+            replay_eligible: flag(&self.replay_eligible),
+            channel_sequence: Mutex::new(self.channel_sequence.lock().without_requests()),
+            idle: tokio::sync::Notify::new(),
+            ended: CancellationToken::new(),
+            revoked: flag(&self.revoked),
+            closing: flag(&self.closing),
+            enumeration: Mutex::new(None),
+            notify: Mutex::default(),
+            notify_wake: tokio::sync::Notify::new(),
+            position: number(&self.position),
+            next_quota: number(&self.next_quota),
+            mode: AtomicU32::new(self.mode.load(Ordering::Acquire)),
+            place: Mutex::new(self.place.lock().take()),
+            modified: flag(&self.modified),
+            first_write: self.first_write.clone(),
+            unsynced: Mutex::new(std::mem::take(&mut self.unsynced.lock())),
+            backup_mark: Mutex::default(),
+            reserves_room: AtomicBool::new(false),
+            deleted_under: Mutex::new(*self.deleted_under.lock()),
+            name_change: tokio::sync::Mutex::new(()),
+            frozen_times: number(&self.frozen_times),
+            deferred_change_time: Mutex::new(*self.deferred_change_time.lock()),
+            ..*self
         }
     }
 

@@ -499,6 +499,18 @@ impl Server {
         session.add_open(Arc::clone(open));
     }
 
+    /// Puts an open in the place of another one with the same handle, unless that one has ended.
+    pub(crate) fn replace_open(&self, session: &Session, old: &Arc<Open>, new: Open) {
+        let mut opens = self.opens.write();
+        let is_old = |entered: &&mut Arc<Open>| Arc::ptr_eq(entered, old);
+        if let Some(entered) = opens.get_mut(&old.open_id).filter(is_old) {
+            *entered = Arc::new(new);
+            session.add_open(Arc::clone(entered));
+        }
+        drop(opens);
+        old.revoke();
+    }
+
     /// Enters an open of the records, in the place of the one that an earlier session had. False:
     /// its CREATE is late, and a later session has the handle by now.
     #[must_use]

@@ -105,6 +105,13 @@ pub enum Request {
     Unlock(usize),
     /// Rename.
     Rename(Path, Replace),
+    /// Renames the unnamed stream to [`STREAM`], or that one to the unnamed stream.
+    RenameStream {
+        /// The unnamed stream is the target.
+        to_unnamed: bool,
+        /// Names the stream that it creates.
+        number: Handle,
+    },
     /// Hard link.
     Link(Path, Replace),
     /// Marks the name for deletion.

@@ -198,6 +198,21 @@ pub(crate) fn is_still_there(server: &Server, open: &Open) -> bool {
     record.is_some_and(|record| matches!(find_recorded(&open.tree.share, &record), Ok(Some(_))))
 }
 
+/// Opens the stream that the record of an open names now.
+///
+/// # Errors
+/// As [`open_recorded`].
+pub(crate) fn reopen_as(server: &Server, open: &Open) -> Result<Arc<dyn BackendFile>, Refusal> {
+    let record = server
+        .store
+        .with_state(|state| state.open(open.open_id).cloned());
+    Ok(
+        open_recorded(&open.tree.share, &record.ok_or(NOT_VISIBLE)?)?
+            .0
+            .file,
+    )
+}
+
 /// Tells whether the rename that a record announces has happened.
 ///
 /// # Errors

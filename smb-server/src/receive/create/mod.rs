@@ -17,7 +17,7 @@ pub(crate) mod target;
 mod target_file;
 mod version;
 
-pub(crate) use backend_handle::{is_renamed, is_still_there};
+pub(crate) use backend_handle::{is_renamed, is_still_there, reopen_as};
 
 use std::sync::Arc;
 

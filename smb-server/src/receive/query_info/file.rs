@@ -137,9 +137,12 @@ fn standard(ctx: &RequestContext, open: &Open, metadata: &Metadata) -> FileStand
 }
 
 fn access(open: &Open) -> FileAccessInformation {
-    FileAccessInformation {
-        access_flags: open.granted_access,
+    let mut access_flags = open.granted_access;
+    // windows: an open of a previous version shows the rights that it has asked for.
+    if open.path.read().snapshot().is_some() {
+        access_flags |= crate::access::map_generic(open.desired_access) & AccessMask::FILE_ALL;
     }
+    FileAccessInformation { access_flags }
 }
 
 fn position(open: &Open) -> FilePositionInformation {

@@ -13,7 +13,7 @@ use crate::{
     blocking::blocking,
     error::Refusal,
     notify,
-    receive::{RequestContext, data_change::frozen, io},
+    receive::{RequestContext, change_time, data_change::frozen, io},
     state::Open,
 };
 
@@ -53,8 +53,14 @@ pub(super) async fn set(
     let creation = time(info.creation_time, frozen::CREATION)?;
     let last_access = time(info.last_access_time, frozen::ACCESS)?;
     let last_write = time(info.last_write_time, frozen::WRITE)?;
-    // The change time is the file system's own; it is accepted and not set.
-    time(info.change_time, frozen::CHANGE)?;
+    let change_time = match (
+        time(info.change_time, frozen::CHANGE)?,
+        TimeChange::of(info.change_time),
+    ) {
+        (None, TimeChange::Freeze) => Some(io::metadata(open)?.change),
+        (None, _) => change_time::to_keep(open)?,
+        (time, _) => time,
+    };
     io::check_still_owned(ctx, open)?;
     let set = SetBasic {
         creation,
@@ -66,10 +72,15 @@ pub(super) async fn set(
         // A WRITE meanwhile looks whether the mark for the next backup is still there.
         let takes_mark = attributes.is_some_and(|new| !new.contains(FileAttributes::ARCHIVE));
         let _unmarking = takes_mark.then(|| ctx.server.backup_marks.unmark());
-        blocking(|| -> Result<(), Refusal> {
-            file.set_basic(&set)?;
-            io::flush_if_write_through(open, file)
-        })?;
+        blocking(|| file.set_basic(&set))?;
+    }
+    let is_changed = set != SetBasic::default()
+        || matches!(TimeChange::of(info.change_time), TimeChange::Set(_));
+    if let Some(time) = change_time.filter(|_| is_changed || thaw & frozen::CHANGE != 0) {
+        change_time::set(open, time)?;
+    }
+    if is_changed {
+        blocking(|| io::flush_if_write_through(open, file))?;
     }
     open.frozen_times.fetch_and(!thaw, Ordering::AcqRel);
     open.frozen_times.fetch_or(freeze, Ordering::AcqRel);

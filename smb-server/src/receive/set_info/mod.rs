@@ -23,7 +23,7 @@ use smb_proto::{
 };
 use smb_types::{CreateOptions, NtStatus};
 
-use super::RequestContext;
+use super::{RequestContext, change_time};
 use crate::{
     error::Refusal,
     send::Response,
@@ -52,7 +52,11 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
                 set_file(ctx, &open, class, &request.buffer).await?;
             }
         }
-        InfoType::Security => security::set(ctx, &open, &request).await?,
+        InfoType::Security => {
+            let time = change_time::to_keep(&open)?;
+            security::set(ctx, &open, &request).await?;
+            change_time::keep(&open, time);
+        }
         InfoType::FileSystem => {
             return Err(Refusal::new(
                 NtStatus::NOT_SUPPORTED,
@@ -80,7 +84,10 @@ async fn set_file(
         FileClass::EndOfFile => size::set_end_of_file(ctx, open, buffer).await,
         FileClass::Allocation => size::set_allocation(ctx, open, buffer).await,
         FileClass::ValidDataLength => size::set_valid_data_length(open, buffer),
-        FileClass::FullEa => ea::set(ctx, open, buffer),
+        FileClass::FullEa => {
+            let time = change_time::to_keep(open)?;
+            ea::set(ctx, open, buffer).inspect(|()| change_time::keep(open, time))
+        }
         FileClass::Position => {
             let info = FilePositionInformation::decode(buffer)?;
             if i64::try_from(info.current_byte_offset).is_err() {
@@ -125,13 +132,15 @@ async fn change_name(
     buffer: &[u8],
 ) -> Result<(), Refusal> {
     let _turn = name_change::begin(ctx, open).await?;
+    let time = change_time::to_keep(open)?;
     let changed = match class {
         FileClass::Rename | FileClass::RenameEx => rename::set(ctx, open, class, buffer).await,
         FileClass::Link => link::set(ctx, open, buffer).await,
         _ => disposition::set(ctx, open, class, buffer).await,
     };
-    if let Err(refusal) = &changed {
-        name_change::failed(&ctx.server, open, refusal).await;
+    match &changed {
+        Ok(()) => change_time::keep(open, time),
+        Err(refusal) => name_change::failed(&ctx.server, open, refusal).await,
     }
     changed
 }

@@ -43,6 +43,12 @@ pub(super) async fn set(
     class: FileClass,
     buffer: &[u8],
 ) -> Result<(), Refusal> {
+    if open.path.read().snapshot().is_some() {
+        return Err(Refusal::new(
+            NtStatus::NOT_SAME_DEVICE,
+            "a previous version is copied, not moved",
+        ));
+    }
     open.require_any(AccessMask::DELETE)?;
     let info = match class {
         FileClass::RenameEx => FileRenameInformation::decode_ex(buffer)?,

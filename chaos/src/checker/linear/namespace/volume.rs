@@ -117,6 +117,7 @@ impl Volume {
         }
         if output == Output::Unknown {
             after.push(self.clone());
+            after.extend(self.half_renamed(input));
         }
         after
     }
@@ -355,6 +356,9 @@ impl Volume {
                 locks.remove(locks.iter().rposition(|(locked, _)| *locked == slot)?);
             }
             Request::Rename(ref to, replace) => self.rename(&open, to, replace, is_known)?,
+            Request::RenameStream { number, .. } => {
+                self.rename_stream(handle, 2 * number + 1, is_known)?
+            }
             Request::Link(ref to, replace) => {
                 let to = self.make_room(&open, to, replace, is_known)?;
                 if self.entry_of(to, open.file).is_none() {
@@ -495,6 +499,52 @@ impl Volume {
             other.link = to;
         }
         Some(())
+    }
+
+    // MS-FSA 2.1.5.15.12.1
+    fn rename_stream(&mut self, handle: Handle, new: Id, is_known: bool) -> Option<()> {
+        let open = self.opens.get(&handle)?.clone();
+        let link = (open.file, STREAM);
+        let target = if open.is_stream() {
+            self.entry_of(link, open.object)?;
+            self.entries.remove(&link);
+            open.file
+        } else {
+            ensure(
+                self.entries
+                    .get(&link)
+                    .is_none_or(|entry| entry.is_doubtful),
+            )?;
+            self.create(link, new);
+            new
+        };
+        let others = self
+            .live_opens()
+            .filter(|other| [target, open.object].contains(&other.object));
+        let opens = others.count();
+        ensure(!is_known || opens == 1)?;
+        let values = std::mem::take(&mut self.objects.get_mut(&open.object)?.values);
+        let replaced = std::mem::replace(&mut self.objects.get_mut(&target)?.values, values);
+        self.opens.get_mut(&handle)?.object = target;
+        ensure(replaced == [0; SLOTS])
+    }
+
+    /// The volume in which a node has died after it copied the data of a renamed stream.
+    fn half_renamed(&self, input: &Input) -> Option<Self> {
+        let Input::Through(handle, Request::RenameStream { number, .. }) = *input else {
+            return None;
+        };
+        let (open, mut volume) = (self.opens.get(&handle)?, self.clone());
+        volume.rename_stream(handle, 2 * number + 1, false)?;
+        volume
+            .objects
+            .insert(open.object, self.objects.get(&open.object)?.clone());
+        if open.is_stream() {
+            volume
+                .entries
+                .insert(open.own_link(), self.entries.get(&open.own_link())?.clone());
+        }
+        Some(volume)
     }
 
     fn is_open_within(&self, open: &Open, directory: Id) -> bool {

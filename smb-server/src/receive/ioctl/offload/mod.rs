@@ -56,7 +56,8 @@ pub(super) async fn read(
         kind: IoKind::Read,
     };
     io::done(&ctx.server.propose(command).await?)?;
-    let file = io::metadata(open)?;
+    let (mut file, view) = (io::metadata(open)?, open.view()?);
+    file.change = crate::blocking(|| view.last_change())?;
     let (offset, length) = (
         input.file_offset,
         within(file.size, input.file_offset, input.copy_length)?,

@@ -141,7 +141,9 @@ impl Source {
     }
 
     fn check_unchanged(&self) -> Result<(), Refusal> {
-        if version_of(&blocking(|| self.file.metadata())?) == self.token.version {
+        let mut file = blocking(|| self.file.metadata())?;
+        file.change = blocking(|| self.file.last_change())?;
+        if version_of(&file) == self.token.version {
             Ok(())
         } else {
             Err(INVALID)
