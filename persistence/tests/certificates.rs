@@ -57,7 +57,7 @@ async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
     assert!(waited.await.is_ok(), "in vain: {what}");
 }
 
-/// Three nodes with keepers, the authority on node 1, agreed on the newest level.
+/// Three nodes with keepers, all with the CA key, agreed on the newest level.
 async fn kept_cluster() -> (Cluster, Vec<Arc<Kept>>) {
     let mut cluster = Cluster::new(1, ClusterOptions::default()).await;
     let mut kept = Vec::new();
@@ -72,7 +72,7 @@ async fn kept_cluster() -> (Cluster, Vec<Arc<Kept>>) {
             cluster.store(1).wait_serving(SOON).await.unwrap();
         } else {
             cluster.keepers.insert(id, keeper.clone());
-            // The third comes in through the second, which does not hold the authority.
+            // The third comes in through the second.
             assert_eq!(cluster.join_through(id - 1).await, id);
         }
         kept.push(keeper);
@@ -85,6 +85,10 @@ async fn kept_cluster() -> (Cluster, Vec<Arc<Kept>>) {
             .all(|store| store.status().level == Versions::default().newest)
     })
     .await;
+    until("every member has the key", async || {
+        kept.iter().all(|kept| kept.authority.lock().is_some())
+    })
+    .await;
     (cluster, kept)
 }
 
@@ -95,13 +99,12 @@ async fn report(store: &Store) -> CertificateReport {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_join_through_any_member() {
     let (cluster, kept) = kept_cluster().await;
-    assert!(
-        kept[1].authority.lock().is_none() && kept[2].authority.lock().is_none(),
-        "the key stayed where it was"
-    );
     // While no member holds the key, a member says so; the token is not spent by that.
     let token = cluster.store(3).create_token(SOON).await.unwrap();
-    let held = kept[0].authority.lock().take();
+    let mut held: Vec<_> = kept
+        .iter()
+        .map(|kept| kept.authority.lock().take())
+        .collect();
     let refused = persistence::join(&token, &Newcomer::at("127.0.0.1:9"))
         .await
         .unwrap_err();
@@ -109,7 +112,7 @@ async fn nodes_join_through_any_member() {
         refused.to_string().contains("authority import"),
         "{refused}"
     );
-    *kept[2].authority.lock() = held;
+    *kept[2].authority.lock() = held.remove(0);
     let grant = persistence::join(&token, &Newcomer::at("127.0.0.1:9"))
         .await
         .unwrap();
@@ -178,11 +181,6 @@ async fn an_old_certificate_is_renewed_by_itself() {
 async fn a_new_authority_takes_the_old_ones_place_while_clients_are_served() {
     let (mut cluster, kept) = kept_cluster().await;
     let old = cluster.ca.fingerprint().unwrap();
-    let elsewhere = cluster.store(2).renew_authority().await;
-    assert!(
-        matches!(&elsewhere, Err(StoreError::Refused(because)) if because.contains("ask node 1")),
-        "{elsewhere:?}"
-    );
 
     // While a member is down nothing changes: it could not come back.
     cluster.kill(3).await;
@@ -244,6 +242,11 @@ async fn a_new_authority_takes_the_old_ones_place_while_clients_are_served() {
         renewal.active
     );
     assert!(kept[0].next.lock().is_none());
+    let has_new_key = |id| cluster.store(id).certificate().unwrap().holds == Some(renewal.active);
+    until("every member has the new key", async || {
+        (1..=3).all(has_new_key)
+    })
+    .await;
 
     // A certificate of the old authority is still good ...
     cluster.kill(3).await;

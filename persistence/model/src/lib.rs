@@ -53,4 +53,5 @@ pub use record::{
 };
 pub use restore::{LeftBehind, RestoreOptions};
 pub use shard::{RaftGroup, Route, SLOTS, shard, slot};
+pub use state::Party;
 pub use state::{Account, Loader, LocalRecords, State, StoredRecord};

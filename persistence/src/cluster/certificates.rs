@@ -1,8 +1,7 @@
 //! Certificates while the cluster runs.
 //!
-//! The authority's key is on one node, or on a few. A member without it asks one that has it: the
-//! key never moves, and no member can have a certificate made without a token but for itself. Every
-//! node renews its certificate when a third of its validity is left. Why it is like this:
+//! Every member gets the authority's key (`key_copies.rs`); until then it asks one that has it.
+//! Every node renews its certificate when a third of its validity is left. Why it is like this:
 //! docs/design/membership.md, Certificates.
 
 use std::sync::Arc;
@@ -60,6 +59,11 @@ impl Certificates {
         let Some(held) = self.kept_authority()? else {
             return Ok(None);
         };
+        Ok(self.is_issuing(&held)?.then_some(held))
+    }
+
+    /// Tells whether an authority is the one that issues certificates now.
+    pub(super) fn is_issuing(&self, held: &ClusterCa) -> Result<bool, String> {
         let own = held.fingerprint().map_err(|error| error.to_string())?;
         if held.cluster != self.node.config.identity.cluster {
             return Err("the authority that this node holds is another cluster's".to_owned());
@@ -76,7 +80,7 @@ impl Certificates {
                 trusted.iter().any(|facts| facts.fingerprint == own)
             }
         };
-        Ok(is_active.then_some(held))
+        Ok(is_active)
     }
 
     /// The trusted authorities as a joining node gets them: the issuing one first.
@@ -240,8 +244,12 @@ impl Certificates {
         self.node.raft.use_identity(identity).map_err(unusable)
     }
 
-    /// Keeps this node's certificate young, and its trust what the cluster configuration says.
     pub(crate) async fn run(self: Arc<Self>) {
+        tokio::join!(self.keep_certificate(), self.keep_key());
+    }
+
+    /// Keeps this node's certificate young, and its trust what the cluster configuration says.
+    async fn keep_certificate(&self) {
         let mut cluster_config = self.node.replica.watch_cluster_config();
         loop {
             cluster_config.mark_unchanged();

@@ -7,6 +7,7 @@ pub(crate) mod config_record;
 pub(crate) mod dates;
 pub(crate) mod drain;
 pub(crate) mod format_level;
+mod key_copies;
 pub(crate) mod member_rules;
 pub(crate) mod membership;
 pub(crate) mod newcomer;

@@ -197,6 +197,9 @@ impl LeaseRenewal {
             );
             self.keep_lease(incarnation).await;
             self.lease.revoke(incarnation);
+            if node.stop.is_cancelled() || self.addresses.borrow().is_none() {
+                continue;
+            }
             tracing::warn!(
                 node = node.id.0,
                 incarnation = incarnation.0,

@@ -61,6 +61,8 @@ pub(crate) enum Call {
     Stopped { incarnation: Incarnation },
     /// Which incarnation of the sender is live? The sender has asked to join, and may lack the log.
     LiveIncarnation,
+    /// The sender is a member, and lacks the key of the authority that issues certificates.
+    AuthorityKey,
 }
 
 /// The answer.
@@ -101,6 +103,21 @@ pub(crate) enum Answer {
     StalledNodes(Vec<(NodeId, String)>),
     /// The sender's live incarnation.
     Live(Option<Incarnation>),
+    /// The authority that issues certificates.
+    AuthorityKey {
+        certificate_pem: String,
+        key_pem: SecretText,
+    },
+}
+
+/// A text that is never logged.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SecretText(pub(crate) String);
+
+impl std::fmt::Debug for SecretText {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("(secret)")
+    }
 }
 
 /// What a node shows, and whom it trusts.

@@ -157,6 +157,7 @@ pub(crate) fn let_go(
 /// Closes an open for another client's sake: its node is told, and so is the node that has to
 /// remove the file.
 pub(crate) fn take(state: &mut State, fx: &mut Effects, id: OpenId) {
+    state.remember_open(id);
     if let Some(owner) = state.open(id).and_then(|o| o.owner) {
         fx.event(Event::OpenTaken {
             open: id,

@@ -101,6 +101,7 @@ pub(crate) fn end_session(
     let Some(node) = state.session(session).map(|record| record.node) else {
         return ended;
     };
+    state.remember_session(session);
     fx.event(Event::SessionEnded { session, node });
     fx.interest(node);
     let opens: Vec<OpenId> = state.opens_of_session(session).map(|o| o.id).collect();

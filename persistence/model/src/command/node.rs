@@ -308,6 +308,7 @@ pub(crate) fn end_session(state: &mut State, fx: &mut Effects, session: SessionI
         state.opens_of_session(session).next().is_none(),
         "no open is left with a dead session"
     );
+    state.remember_session(session);
     state.remove_session(session);
     fx.event(Event::SessionEnded { session, node });
 }

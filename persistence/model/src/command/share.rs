@@ -49,14 +49,20 @@ pub(crate) fn add(
     Ok(Outcome::ShareAdded { share: id })
 }
 
+impl Share {
+    /// Tells whether a share can have this name.
+    #[must_use]
+    pub fn is_valid_name(name: &str) -> bool {
+        let is_bad = |c: char| c.is_control() || "\"/\\[]:|<>+=;,*?".contains(c);
+        (1..=NAME_CHARS_MAX).contains(&name.chars().count())
+            && !name.contains(is_bad)
+            && !name.eq_ignore_ascii_case("IPC$")
+    }
+}
+
 /// Checks that a share can have this name, and that there is room for so many more.
 pub(super) fn check_new(state: &State, name: &str, count: usize) -> CommandResult<()> {
-    let bad = |c: char| c.is_control() || "\"/\\[]:|<>+=;,*?".contains(c);
-    if name.is_empty()
-        || name.chars().count() > NAME_CHARS_MAX
-        || name.contains(bad)
-        || name.eq_ignore_ascii_case("IPC$")
-    {
+    if !Share::is_valid_name(name) {
         return reject(Rejection::InvalidName);
     }
     if state.share_by_name(name).is_some() {
@@ -245,9 +251,10 @@ pub(crate) fn remove(state: &mut State, fx: &mut Effects, id: ShareId) -> Comman
 
 /// Removes a share, if it is there, and closes its opens.
 pub(super) fn discard(state: &mut State, fx: &mut Effects, id: ShareId) {
-    if state.shares.remove(&id).is_none() {
+    let Some(share) = state.shares.remove(&id) else {
         return;
-    }
+    };
+    state.remember_share(share);
     state.touch(RecordKey::Share(id));
     for open in state.opens_of_share(id) {
         close::take(state, fx, open);

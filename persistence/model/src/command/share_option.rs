@@ -25,6 +25,9 @@ pub(crate) fn set(
         on: [].into(),
     });
     if on {
+        // An option has one value.
+        let kind = std::mem::discriminant(&option);
+        options.on.retain(|old| std::mem::discriminant(old) != kind);
         options.on.insert(option);
     } else {
         options.on.remove(&option);
@@ -45,6 +48,12 @@ pub(crate) fn forget_share(state: &mut State, share: ShareId) {
 }
 
 impl State {
+    /// The options of a share that are on.
+    pub fn options_of(&self, share: ShareId) -> impl Iterator<Item = ShareOption> {
+        let options = self.share_options.get(&share);
+        options.into_iter().flat_map(|options| &options.on).copied()
+    }
+
     /// Tells whether an option of a share is on.
     #[must_use]
     pub fn share_has(&self, share: ShareId, option: ShareOption) -> bool {

@@ -61,6 +61,12 @@ impl Node {
         self.state != NodeState::Down
     }
 
+    /// Tells whether it only votes: it has no address for clients, and serves no share.
+    #[must_use]
+    pub fn is_voter_only(&self) -> bool {
+        self.addresses.smb.is_empty()
+    }
+
     /// Tells whether clients of a share can use it there: the node lives, and sees the share's
     /// files.
     #[must_use]

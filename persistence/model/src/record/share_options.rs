@@ -11,6 +11,12 @@ use crate::id::ShareId;
 pub enum ShareOption {
     /// TRIM frees disk space in files that are not sparse, too.
     TrimAll,
+    /// The permission bits of new files in directories without a stored descriptor.
+    FileMode(u16),
+    /// The same for new directories.
+    DirectoryMode(u16),
+    /// Access to files is checked as the share's `force_user`.
+    ForceIdentity,
 }
 
 /// The options of one share; there is no record for a share without any.

@@ -11,6 +11,7 @@ mod locks;
 mod nesting;
 mod pending_breaks;
 mod read;
+mod recent;
 mod snapshots;
 mod table;
 
@@ -35,6 +36,7 @@ pub use load::{Loader, StoredRecord};
 use local::LocalLayer;
 pub use local::LocalRecords;
 use nesting::Nesting;
+pub use recent::Party;
 
 /// The format level of [`State::holds_names`].
 const HELD_NAMES_LEVEL: u16 = 6;
@@ -107,6 +109,7 @@ pub struct State {
     local: LocalLayer,
     /// Which shares contain each other; computed when first needed.
     nesting: OnceLock<Nesting>,
+    recent: recent::Recent,
     /// Format level of the cluster: see [`Self::level`].
     level: Level,
     dirty: BTreeSet<RecordKey>,
