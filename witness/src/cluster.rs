@@ -62,6 +62,13 @@ pub trait ClusterView: Send + Sync {
     /// is raised.
     fn interfaces(&self) -> Vec<Interface>;
 
+    /// The addresses that move between nodes, and whether a node has each now. Clients register for
+    /// them too; the interface list leaves them out, because a witness there could move to the very
+    /// node that it watches. Changes are raised as [`ClusterEvent::ResourceChange`].
+    fn floating_addresses(&self) -> Vec<Address> {
+        Vec::new()
+    }
+
     /// All shares.
     fn shares(&self) -> Vec<Share>;
 

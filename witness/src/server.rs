@@ -9,9 +9,8 @@ use dcerpc_rs::interface::mgmt::managed;
 use dcerpc_rs::ndr::NoParameters;
 use dcerpc_rs::{
     Admission, AuthLevel, CallContext, ContextHandle, EndpointMap, Fault, InterfaceSet, Limits,
-    SecurityProvider, Uuid,
+    Listener, SecurityProvider, Uuid,
 };
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::declaration::{
@@ -26,7 +25,7 @@ pub use crate::declaration::WITNESS;
 /// Serves the witness interface on a listener, and runs the service's timers, until cancelled.
 pub async fn serve(
     service: Arc<WitnessService>,
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     security: Arc<dyn SecurityProvider>,
     limits: Limits,
     admission: Admission,
@@ -49,7 +48,7 @@ pub async fn serve(
 /// Serves the endpoint mapper and its management interface on a listener until cancelled. Every
 /// client may ask it, with or without authentication.
 pub async fn serve_mapper(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     map: Arc<EndpointMap>,
     security: Arc<dyn SecurityProvider>,
     limits: Limits,

@@ -298,7 +298,9 @@ impl WitnessService {
                 .any(|other| Some(other.to_canonical()) == address)
         };
         // A dead node's address may be another node's by now.
-        if is_there(InterfaceState::Unavailable) && !is_there(InterfaceState::Available) {
+        let is_dead = is_there(InterfaceState::Unavailable) && !is_there(InterfaceState::Available);
+        let is_away = |floating: &Address| Some(floating.ip) == address && !floating.is_online;
+        if is_dead || self.view.floating_addresses().iter().any(is_away) {
             told.add(state.table.resource_change_of(now, id, false));
         }
         let leave_for = address
@@ -412,11 +414,10 @@ impl WitnessService {
         let Ok(address) = address.parse::<IpAddr>() else {
             return false;
         };
-        self.view.interfaces().iter().any(|interface| {
-            interface
-                .addresses()
-                .any(|other| other == address.to_canonical())
-        })
+        let (interfaces, floating) = (self.view.interfaces(), self.view.floating_addresses());
+        let fixed = interfaces.iter().flat_map(Interface::addresses);
+        let mut all = fixed.chain(floating.iter().map(|floating| floating.ip));
+        all.any(|other| other == address.to_canonical())
     }
 
     pub(crate) fn unregister(&self, id: Uuid) -> Result<(), Status> {

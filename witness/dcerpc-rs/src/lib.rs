@@ -105,6 +105,6 @@ pub use pipe::{PipeAssociation, PipeRead};
 pub use security::{
     AuthLevel, Identity, Inquiry, SecurityContext, SecurityError, SecurityProvider, SecurityStep,
 };
-pub use server::{Admission, serve, serve_admitted};
+pub use server::{Admission, Forwarder, Listener, serve, serve_admitted};
 pub use syntax::{SyntaxId, TransferSyntax};
 pub use uuid::Uuid;

@@ -3,6 +3,7 @@
 
 mod admission;
 mod drive;
+mod listener;
 
 use std::io;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use crate::security::SecurityProvider;
 
 pub use admission::Admission;
 use admission::{HalfOpen, HalfOpenPlace, Peers};
+pub use listener::{Forwarder, Listener};
 
 /// Pause after an accept that failed for want of a resource.
 const ACCEPT_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);
@@ -50,13 +52,14 @@ pub async fn serve(
 
 /// As [`serve`], but not for every address.
 pub async fn serve_admitted(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     interfaces: InterfaceSet,
     security: Option<Arc<dyn SecurityProvider>>,
     limits: Limits,
     mut admission: Admission,
     cancel: CancellationToken,
 ) -> io::Result<()> {
+    let mut listener = listener.into();
     let port = listener.local_addr()?.port();
     let groups = AssociationGroups::new();
     let (half_open, limits_of_each) = (Arc::new(HalfOpen::default()), Arc::new(limits));
