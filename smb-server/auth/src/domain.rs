@@ -5,10 +5,11 @@ use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 
-use smb_types::{NtStatus, Sid};
+use smb_types::{FileTime, NtStatus, Sid};
 
 use crate::crypto::equal;
-use crate::ntlm::v2::{PROOF_LENGTH, nt_owf_v2, prove};
+use crate::ntlm::av_pairs::{self, AvPairs};
+use crate::ntlm::v2::{self, PROOF_LENGTH, nt_owf_v2, prove};
 use crate::ntlm::{NtHash, ServerNames, SignedConversation};
 use crate::secret::Secret;
 
@@ -45,6 +46,34 @@ pub struct NtlmClaim {
 }
 
 impl NtlmClaim {
+    /// The claim that a client would make to this server with a password. The two challenges, of
+    /// server and client, are random.
+    // MS-NLMP 3.3.2
+    #[must_use]
+    pub fn of_password(
+        (domain, user): (&str, &str),
+        hash: &NtHash,
+        server: &ServerNames,
+        [challenge, client_challenge]: [[u8; 8]; 2],
+        now: FileTime,
+    ) -> Self {
+        let mut info = AvPairs::default();
+        info.put_name(av_pairs::NB_DOMAIN_NAME, &server.nb_domain);
+        info.put_name(av_pairs::NB_COMPUTER_NAME, &server.nb_computer);
+        info.put(av_pairs::TIMESTAMP, now.0.to_le_bytes().to_vec());
+        let temp = v2::temp(now, &client_challenge, &info.to_bytes());
+        let proved = prove(&nt_owf_v2(hash, user, domain), &challenge, &temp);
+        Self {
+            user: user.to_owned(),
+            domain: domain.to_owned(),
+            workstation: server.nb_computer.clone(),
+            challenge,
+            nt_response: [&proved.nt_proof[..], &temp].concat(),
+            lm_response: Vec::new(),
+            signed: None,
+        }
+    }
+
     /// Tells whether a key that a controller gave is the client's, as far as the client has signed
     /// anything with it. If it is not, the controller took another key for the secure channel than
     /// the server, or a message was changed on its way.

@@ -55,7 +55,13 @@ pub enum BackendError {
         /// Of what.
         path: String,
     },
-    /// No space, no quota or no room for an extended attribute.
+    /// The file's owner or directory has used up its quota.
+    #[error("{path}: quota exceeded")]
+    OverQuota {
+        /// Of what.
+        path: String,
+    },
+    /// No space, or no room for an extended attribute.
     #[error("{path}: no space left")]
     NoSpace {
         /// Of what.
@@ -156,7 +162,7 @@ impl BackendError {
             Self::IsADirectory { .. } => NtStatus::FILE_IS_A_DIRECTORY,
             Self::NotEmpty { .. } => NtStatus::DIRECTORY_NOT_EMPTY,
             Self::AccessDenied { .. } | Self::Escapes { .. } => NtStatus::ACCESS_DENIED,
-            Self::NoSpace { .. } => NtStatus::DISK_FULL,
+            Self::NoSpace { .. } | Self::OverQuota { .. } => NtStatus::DISK_FULL,
             Self::NameTooLong { .. } | Self::NameInvalid { .. } => NtStatus::OBJECT_NAME_INVALID,
             Self::ReadOnly { .. } => NtStatus::MEDIA_WRITE_PROTECTED,
             Self::TooManyOpen { .. } => NtStatus::TOO_MANY_OPENED_FILES,
@@ -204,6 +210,7 @@ impl BackendError {
             | Self::NotEmpty { path }
             | Self::AccessDenied { path }
             | Self::NoSpace { path }
+            | Self::OverQuota { path }
             | Self::NameTooLong { path }
             | Self::NameInvalid { path }
             | Self::ReadOnly { path }

@@ -224,10 +224,12 @@ impl Asker {
             },
             None => None,
         };
+        let by_mode = self.by_mode(at, new).filter(|_| base.is_none());
         let (descriptor, maximal) = match &base {
             Some(file) => (None, self.maximal_of_new_stream(at, file, intent)?),
             None => {
                 let made = self.descriptor_of_new(at, new, intent, may_audit)?;
+                let made = by_mode.as_ref().map_or(made, |new| new.descriptor.clone());
                 let own = || {
                     made.owner
                         .as_ref()
@@ -245,16 +247,18 @@ impl Asker {
         } else {
             grant(intent.asked, self.through_share)?
         };
-        let owner = descriptor
-            .as_ref()
-            .map(|made| self.on_disk(made, new.kind == FileKind::Directory));
-        let (owner, mode) = owner.unwrap_or_default();
+        let (owner, mode) = match (&by_mode, &descriptor) {
+            (Some(new), _) => (new.owner, Some(new.mode)),
+            (None, Some(made)) => self.on_disk(made, new.kind == FileKind::Directory),
+            (None, None) => (None, None),
+        };
+        let is_stored = by_mode.is_none_or(|new| new.is_stored);
         Ok(MayCreate {
             path: at.path.clone(),
             stream: new.stream.map(str::to_owned),
             kind: new.kind,
             descriptor: descriptor
-                .filter(|_| self.keeps_descriptors())
+                .filter(|_| is_stored && self.keeps_descriptors())
                 .map(|made| made.to_bytes()),
             owner,
             mode,

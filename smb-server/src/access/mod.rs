@@ -12,6 +12,7 @@ mod domain_ids;
 mod identity;
 mod inherit;
 mod mask;
+mod modes;
 mod names;
 mod notify_rights;
 mod posix;

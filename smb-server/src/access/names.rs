@@ -51,6 +51,8 @@ pub(super) struct Parent {
     pub(super) is_sticky: bool,
     /// What it hands down.
     pub(super) descriptor: SecurityDescriptor,
+    /// None: it has a stored descriptor.
+    pub(super) posix: Option<super::modes::PosixParent>,
 }
 
 impl Reached {

@@ -82,6 +82,7 @@ impl Asker {
                     rights,
                     is_sticky,
                     descriptor,
+                    posix: super::modes::PosixParent::of(directory),
                 });
             }
         }

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use persistence_model::{Network, ShareSettings, UnixUser};
+use persistence_model::{Network, ShareOption, ShareSettings, UnixUser};
 use smb_proto::security::SecurityDescriptor;
 use smb_types::{AccessMask, Sid};
 
@@ -24,6 +24,12 @@ pub(crate) struct ShareRules {
     pub(crate) map: bool,
     /// To whom the other files belong on disk.
     pub(crate) force_user: Option<UnixUser>,
+    /// Access to files is checked as that user.
+    pub(crate) forces_identity: bool,
+    /// Permission bits of new files, instead of inherited permissions.
+    pub(super) file_mode: Option<u32>,
+    /// The same for new directories.
+    pub(super) directory_mode: Option<u32>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -58,7 +64,21 @@ impl ShareRules {
             access_based_enumeration: settings.access_based_enumeration,
             map: settings.map,
             force_user: settings.force_user,
+            ..Self::default()
         }
+    }
+
+    /// Adds the options that have a record of their own.
+    pub(crate) fn with(mut self, options: impl Iterator<Item = ShareOption>) -> Self {
+        for option in options {
+            match option {
+                ShareOption::FileMode(mode) => self.file_mode = Some(mode.into()),
+                ShareOption::DirectoryMode(mode) => self.directory_mode = Some(mode.into()),
+                ShareOption::ForceIdentity => self.forces_identity = true,
+                ShareOption::TrimAll => {}
+            }
+        }
+        self
     }
 
     /// Restricts the share of a shadow copy to what its origin allows.

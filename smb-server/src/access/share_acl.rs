@@ -20,15 +20,18 @@ pub enum ShareRights {
     Change,
     /// Reading.
     Read,
+    /// Every change, and no reading: for entries that deny.
+    Write,
     /// What no word says.
     Other(AccessMask),
 }
 
 /// The words, and the masks that Windows sets for them.
-const WORDS: [(&str, ShareRights, AccessMask); 3] = [
+const WORDS: [(&str, ShareRights, AccessMask); 4] = [
     ("full", ShareRights::Full, AccessMask(0x001F_01FF)),
     ("change", ShareRights::Change, AccessMask(0x0013_01BF)),
     ("read", ShareRights::Read, AccessMask(0x0012_00A9)),
+    ("write", ShareRights::Write, AccessMask(0x000D_0156)),
 ];
 
 impl ShareRights {
@@ -68,7 +71,9 @@ impl FromStr for ShareRights {
             .iter()
             .find(|(word, _, _)| text.eq_ignore_ascii_case(word))
             .map(|(_, rights, _)| *rights);
-        known.ok_or_else(|| format!("{text:?} is none of full, change, read"))
+        let mask = || u32::from_str_radix(text.strip_prefix("0x")?, 16).ok();
+        let rights = known.or_else(|| Some(Self::of(AccessMask(mask()?))));
+        rights.ok_or_else(|| format!("{text:?} is none of full, change, read, write"))
     }
 }
 
@@ -112,7 +117,44 @@ fn of_entries(entries: Vec<Ace>) -> SecurityDescriptor {
     }
 }
 
+/// The descriptor of a directory that is created for a new share: every user may change its files,
+/// so the share's own list decides.
+#[must_use]
+pub fn of_new_directory() -> Vec<u8> {
+    let inherited = AceFlags(AceFlags::OBJECT_INHERIT.0 | AceFlags::CONTAINER_INHERIT.0);
+    let of_creator = AceFlags(inherited.0 | AceFlags::INHERIT_ONLY.0);
+    let (full, change) = (ShareRights::Full.mask(), ShareRights::Change.mask());
+    let entries = vec![
+        Ace::allow(Sid::administrators(), full, inherited),
+        Ace::allow(Sid::system(), full, inherited),
+        Ace::allow(Sid::creator_owner(), full, of_creator),
+        Ace::allow(Sid::authenticated_users(), change, inherited),
+    ];
+    of_entries(entries).to_bytes()
+}
+
 impl ShareAcl {
+    /// A list of these entries alone; those that deny come first.
+    #[must_use]
+    pub fn of(entries: &[ShareEntry]) -> Self {
+        let mut acl = Self {
+            descriptor: of_entries(Vec::new()),
+        };
+        for entry in entries {
+            let is_same = |old: &&ShareEntry| old.sid == entry.sid && old.denies == entry.denies;
+            let all = entries
+                .iter()
+                .filter(is_same)
+                .map(|same| same.rights.mask());
+            let rights = ShareRights::of(all.fold(AccessMask::NONE, |all, mask| all | mask));
+            acl.put(&ShareEntry {
+                rights,
+                ..entry.clone()
+            });
+        }
+        acl
+    }
+
     /// Reads what is stored with a share.
     ///
     /// # Errors

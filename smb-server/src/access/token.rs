@@ -94,6 +94,30 @@ impl Token {
         })
     }
 
+    /// The token of a user on disk: that of the account with this uid, if there is one.
+    #[must_use]
+    pub fn of_unix(state: &State, unix: UnixUser) -> Self {
+        let account = state.user_by_uid(unix.uid);
+        let of_account = account.and_then(|account| Self::of_user(state, &account.sid));
+        let mut token = of_account.unwrap_or_else(|| Self {
+            user: Sid::unix_user(unix.uid),
+            groups: [Sid::everyone(), Sid::network(), Sid::authenticated_users()].into(),
+            privileges: Privileges::NONE,
+            primary_group: Sid::unix_user(unix.uid),
+            unix: None,
+        });
+        if let Some(gid) = unix.gid {
+            let named = state.group_by_gid(gid).map(|group| group.sid.clone());
+            token.primary_group = named.unwrap_or_else(|| Sid::unix_group(gid));
+            token
+                .groups
+                .extend([Sid::unix_group(gid), token.primary_group.clone()]);
+        }
+        let gid = unix.gid.or(token.unix.and_then(|own| own.gid));
+        token.unix = Some(UnixUser { gid, ..unix });
+        token
+    }
+
     /// Tells whether a domain may say of its accounts that they are this. What is built in, and the
     /// cluster's own accounts, are the cluster's to give.
     #[must_use]

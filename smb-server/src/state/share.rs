@@ -84,6 +84,12 @@ impl Share {
         self.names().map(|names| names.capabilities().clone())
     }
 
+    /// The quotas of its file system, if it keeps any. May block.
+    #[must_use]
+    pub fn quotas(&self) -> Option<Arc<dyn smb_backend::Quotas>> {
+        self.names()?.quotas()
+    }
+
     /// Tells whether its file system is one that other machines use, too.
     pub(crate) fn is_on_shared_storage(&self) -> bool {
         self.names()

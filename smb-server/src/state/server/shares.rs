@@ -84,8 +84,10 @@ impl Server {
     fn open_share(&self, record: &ShareRecord, changes: u64) -> Result<Arc<Share>, Refusal> {
         let volume = self.volume(record)?;
         let rules = self.store.with_state(|state| {
-            let origin = state.origin_of(record.id).map(|origin| &origin.settings);
-            ShareRules::of(&record.settings).within(origin)
+            let origin = state.origin_of(record.id);
+            let options = state.options_of(origin.map_or(record.id, |origin| origin.id));
+            let rules = ShareRules::of(&record.settings).with(options);
+            rules.within(origin.map(|origin| &origin.settings))
         });
         let share = Arc::new(Share {
             share_id: record.id,

@@ -119,6 +119,10 @@ impl Server {
         let rules = Arc::clone(now.rules().ok_or(gone)?);
         let token = self.token(session)?;
         let through_share = rules.maximal(&token, from);
+        let token = match rules.force_user.filter(|_| rules.forces_identity) {
+            Some(user) => Arc::new(self.store.with_state(|state| Token::of_unix(state, user))),
+            None => token,
+        };
         Ok(Asker::new(
             names,
             token,

@@ -24,7 +24,9 @@ const DESCRIPTOR_XATTRS: [&str; 2] = [ntacl::XATTR_NAME, ntacl::XATTR_NAME_UNPRI
 pub(in crate::posix) fn is_out_of_room(error: &BackendError) -> bool {
     matches!(
         error,
-        BackendError::NoSpace { .. } | BackendError::TooLarge { .. }
+        BackendError::NoSpace { .. }
+            | BackendError::OverQuota { .. }
+            | BackendError::TooLarge { .. }
     )
 }
 

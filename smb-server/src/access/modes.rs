@@ -1,0 +1,129 @@
+//! New files in a share with `file-mode` or `directory-mode`: Unix permission bits instead of
+//! inherited permissions, as Samba's `create mask` and `directory mask` give them.
+
+use smb_backend::{FileKind, PosixWho, Security, StoredDescriptor, UnixOwner};
+use smb_proto::security::{AceFlags, SecurityDescriptor};
+use smb_types::Sid;
+
+use super::{Asker, New, Reached, identity::Identities, posix};
+
+const SET_GROUP_ID: u32 = 0o2000;
+
+/// What a directory without a stored descriptor means for the bits of new files.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PosixParent {
+    /// Its group, if new files get that one.
+    gid: Option<u32>,
+    /// The bits that its default ACL leaves.
+    allowed: u32,
+}
+
+impl PosixParent {
+    pub(super) fn of(directory: &Security) -> Option<Self> {
+        let bits = |who| {
+            let entry = directory.default_acl.iter().find(|entry| entry.who == who);
+            entry.map(|entry| entry.permissions)
+        };
+        let group = bits(PosixWho::Mask).or(bits(PosixWho::Group));
+        let classes = [bits(PosixWho::Owner), group, bits(PosixWho::Other)];
+        (directory.stored == StoredDescriptor::None).then(|| Self {
+            gid: (directory.mode & SET_GROUP_ID != 0).then_some(directory.gid),
+            allowed: classes
+                .iter()
+                .fold(0o7, |all, bits| all << 3 | bits.unwrap_or(7)),
+        })
+    }
+}
+
+/// A new file with the share's bits.
+pub(super) struct ByMode {
+    /// The descriptor that the bits amount to.
+    pub(super) descriptor: SecurityDescriptor,
+    /// The creator is not the owner on disk, so the descriptor has to be stored.
+    pub(super) is_stored: bool,
+    pub(super) owner: Option<UnixOwner>,
+    pub(super) mode: u32,
+}
+
+/// The owner and the group of a new file, whatever their numbers are.
+struct Creator(Sid, Sid);
+
+impl Identities for Creator {
+    fn of_uid(&self, _uid: u32) -> Sid {
+        self.0.clone()
+    }
+    fn of_gid(&self, _gid: u32) -> Sid {
+        self.1.clone()
+    }
+    fn uid(&self, _sid: &Sid) -> Option<u32> {
+        None
+    }
+    fn gid(&self, _sid: &Sid) -> Option<u32> {
+        None
+    }
+}
+
+impl Asker {
+    /// None: the new file inherits, or gets the descriptor that its client sends.
+    pub(super) fn by_mode(&self, at: &Reached, new: &New<'_>) -> Option<ByMode> {
+        let (rules, is_directory) = (&self.rules, new.kind == FileKind::Directory);
+        let chosen = if is_directory {
+            rules.directory_mode
+        } else {
+            rules.file_mode
+        };
+        let chosen = chosen.filter(|_| new.descriptor.is_none())?;
+        let parent = at.parent.as_ref()?;
+        let (posix, key) = (parent.posix?, parent.key);
+        let group = match posix.gid {
+            Some(gid) => self.accounts.of_gid(gid),
+            None => self.token.primary_group().clone(),
+        };
+        let creator = Creator(self.token.user().clone(), group);
+        let derive = |mode| {
+            let security = Security {
+                key,
+                kind: new.kind,
+                stored: StoredDescriptor::None,
+                uid: 0,
+                gid: 0,
+                mode,
+                acl: Vec::new(),
+                default_acl: Vec::new(),
+            };
+            posix::derive(&security, &creator)
+        };
+        let mode = chosen & posix.allowed;
+        let mut descriptor = derive(mode);
+        if let Some(of_files) = rules.file_mode.filter(|_| is_directory) {
+            hand_down(&mut descriptor, derive(of_files));
+        }
+        let own = self.token.unix();
+        let owner = own.filter(|_| rules.map).or(rules.force_user);
+        Some(ByMode {
+            descriptor,
+            is_stored: owner.is_none() || owner.map(|user| user.uid) != own.map(|user| user.uid),
+            owner: owner.map(|user| UnixOwner {
+                uid: user.uid,
+                gid: posix.gid.or(user.gid),
+            }),
+            mode,
+        })
+    }
+}
+
+/// Makes a directory hand its own entries down to directories only, and those of `files` to files.
+fn hand_down(directory: &mut SecurityDescriptor, files: SecurityDescriptor) {
+    let (Some(list), Some(files)) = (&mut directory.dacl, files.dacl) else {
+        return;
+    };
+    for entry in &mut list.entries {
+        entry.flags.0 &= !AceFlags::OBJECT_INHERIT.0;
+    }
+    for mut entry in files.entries {
+        if entry.flags.contains(AceFlags::INHERIT_ONLY) {
+            entry.flags.0 &= !AceFlags::CONTAINER_INHERIT.0;
+            list.entries.push(entry);
+        }
+    }
+}
