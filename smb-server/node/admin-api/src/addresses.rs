@@ -37,7 +37,7 @@ pub struct AddressHindrance {
 }
 
 /// A new public address.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AddressAdd {
     /// The address.
     pub address: IpAddr,

@@ -26,6 +26,9 @@ pub struct Finding {
     /// What to do; empty where all is well.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cure: String,
+    /// Its health code; the results of `doctor`'s own tests have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
 }
 
 impl Finding {
@@ -36,6 +39,7 @@ impl Finding {
             verdict: Verdict::Good,
             text: text.into(),
             cure: String::new(),
+            code: None,
         }
     }
 

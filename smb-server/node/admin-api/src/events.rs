@@ -62,6 +62,18 @@ pub struct EventLine {
     /// The share's id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub share: Option<u64>,
+    /// The share's name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub share_name: Option<String>,
+    /// The file's path in the share.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+    /// The user's name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// The client's address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client: Option<String>,
     /// In an idle line: the answering node is part of the cluster at present. If not, another node
     /// knows more.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -15,11 +15,14 @@ pub struct FailoverView {
     pub incarnation: u64,
     /// When its end was declared: UTC, RFC 3339.
     pub ended: String,
-    /// `process_gone`, `silent`, or `stopped` when it had said so itself.
+    /// `process_gone`, `silent`, `stopped` when it had said so itself, or `cluster_down`.
     pub cause: String,
     /// The last sign of the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_seen_ms: Option<i64>,
+    /// No node has served since then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outage_ms: Option<i64>,
     /// Another node was sure that it was dead.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detected_ms: Option<i64>,

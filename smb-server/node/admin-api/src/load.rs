@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// The curves of one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadView {
-    /// The node.
+    /// The node; 0: the sum of all nodes that answer.
     pub node: u64,
     /// Length of an interval, s.
     pub interval_s: u64,
@@ -35,4 +35,12 @@ pub struct LoadSample {
     pub commit_p50_us: u64,
     /// Of a hundred 99 took no longer, µs.
     pub commit_p99_us: u64,
+}
+
+/// Chooses the curves.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct OfLoad {
+    /// Those of the whole cluster: sums, and the longest of the nodes' times.
+    #[serde(default)]
+    pub cluster: bool,
 }

@@ -152,6 +152,9 @@ pub struct NodeCondition {
     pub shares: Vec<ShareRate>,
     /// Requests of its clients that wait for other clients, the oldest first; no more than 100.
     pub waits: Vec<WaitView>,
+    /// Facts about its machine; left out by versions before 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub machine: Option<crate::health::MachineFacts>,
 }
 
 /// What moves through one share, or through all of a node, each second.

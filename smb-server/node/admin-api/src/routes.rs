@@ -17,10 +17,11 @@ use crate::{
     in_use::SessionView,
     in_use::{Activity, BlockRequest, BlockView, Ended, Ending, Filter, HandleView, LockView},
     large_values::{CheckRequest, CheckView},
-    load::LoadView,
+    load::{LoadView, OfLoad},
     nodes::{Addresses, AddressesChange, CreateTokenRequest, Drain, Drained, Moved},
     nodes::{NodeCondition, NodeWord, Remove, Replace, Token},
     openapi::schema::Schemas,
+    quotas::{QuotaSet, QuotasView},
     settings::{SettingsChange, SettingsView},
     shares::{AclChange, Added, CoherenceView, EntryView, ShareSet, ShareView},
     snapshots::{
@@ -28,7 +29,9 @@ use crate::{
         SnapshotSchedule, SnapshotView,
     },
     status::Status,
-    tokens::{AdminTokenView, CallerView, CreateAdminToken, CreatedAdminToken, Role},
+    tokens::{
+        AdminTokenView, CallerView, CreateAdminToken, CreatedAdminToken, PasswordLogon, Role,
+    },
     users::{UserChange, UserEnable, UserMapping, UserView},
     witness::{ClientMove, Found, Notify, NotifyResult, ShareMove, Unregister},
 };
@@ -144,10 +147,11 @@ pub const ROUTES: &[Route] = routes! {
     anyone get "/metrics" "Metrics for Prometheus; those of shares with a token" => (text);
     anyone get "/api/v1/openapi.json" "This description" => (json serde_json::Value);
     anyone get "/api/v1/status" "The cluster as the node sees it; a summary without a token" => (json Status);
+    anyone post "/api/v1/logon" "Exchanges a password for a token that this node accepts for 8 hours" [body PasswordLogon] => (json CreatedAdminToken);
     viewer get "/api/v1/caller" "Who the caller is" => (json CallerView);
     viewer get "/api/v1/nodes" "What each live node tells of itself" => (json Vec<NodeCondition>);
     viewer get "/api/v1/activity" "Who uses the cluster, in numbers" => (json Activity);
-    viewer get "/api/v1/load" "The node's curves of the last day" => (json LoadView);
+    viewer get "/api/v1/load" "The curves of the last day" [query OfLoad] => (json LoadView);
     viewer get "/api/v1/failovers" "Ends of nodes, and how clients came back" => (json Vec<FailoverView>);
     viewer get "/api/v1/events" "What happens, line by line" [query OfEvents] => (lines EventLine);
     viewer get "/api/v1/events/recent" "The last events with their times" => (json Vec<RecentEvent>);
@@ -182,6 +186,9 @@ pub const ROUTES: &[Route] = routes! {
     operator post "/api/v1/groups/remove" "Removes a group" [body Named] => (json Done);
     operator post "/api/v1/groups/member" "Changes a membership" [body MemberRequest] => (json Done);
     operator post "/api/v1/shares" "Adds a share" [body ShareView] => (json Added);
+    operator post "/api/v1/shares/validate" "Checks whether a share could be added" [body ShareView] => (json Done);
+    viewer get "/api/v1/shares/quotas" "The quotas of a share's users" [query Named] => (json QuotasView);
+    operator post "/api/v1/shares/quotas" "Sets a user's quota" [body QuotaSet] => (json Done);
     operator post "/api/v1/shares/set" "Changes a share" [body ShareSet] => (json Added);
     operator post "/api/v1/shares/verify" "Checks whether nodes see each other's changes" [body Named] => (json CoherenceView);
     operator post "/api/v1/shares/acl" "Changes the access list of a share" [body AclChange] => (json Done);

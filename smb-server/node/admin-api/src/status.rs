@@ -4,7 +4,11 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::shares::TroubleView;
+use crate::{
+    addresses::PublicAddressView,
+    health::{Finding, ShareSpace},
+    shares::TroubleView,
+};
 
 /// GET /api/v1/status without a token: no shares, users, clients or addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,9 +87,21 @@ pub struct Status {
     /// Shares in trouble, by node.
     #[serde(default)]
     pub troubles: Vec<TroubleView>,
-    /// What an operator should look at.
+    /// The findings as lines of text.
     #[serde(default)]
     pub attention: Vec<String>,
+    /// The cluster's health, the worst first; left out by versions before 0.3.0.
+    #[serde(default)]
+    pub findings: Option<Vec<Finding>>,
+    /// The number of shares.
+    #[serde(default)]
+    pub shares: usize,
+    /// The 20 fullest ones, the fullest first.
+    #[serde(default)]
+    pub fullest_shares: Vec<ShareSpace>,
+    /// The floating IPs.
+    #[serde(default)]
+    pub addresses: Vec<PublicAddressView>,
 }
 
 /// One node.
@@ -101,7 +117,7 @@ pub struct NodeView {
     pub reach: String,
     /// Its incarnation.
     pub incarnation: u64,
-    /// SMB addresses.
+    /// SMB addresses; a node that only votes has none.
     pub smb: Vec<SocketAddr>,
     /// The admin API.
     pub admin: SocketAddr,

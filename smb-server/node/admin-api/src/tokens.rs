@@ -65,3 +65,13 @@ pub struct CallerView {
     /// What the caller may do.
     pub role: Role,
 }
+
+/// A logon with the password of a user of the cluster or of its domain. Without `Debug`.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PasswordLogon {
+    /// `NAME`, `DOMAIN\NAME` or `NAME@DOMAIN`.
+    pub user: String,
+    /// The password.
+    pub password: String,
+}

@@ -35,6 +35,9 @@ pub struct UserChange {
     pub name: String,
     /// NT hash as hex: the password itself does not travel.
     pub nt_hash: String,
+    /// A new user: the SID that it had on another server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sid: Option<String>,
     /// A new user: the user on disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uid: Option<u32>,

@@ -86,6 +86,11 @@ impl Api {
         }
     }
 
+    /// In the name of a caller that has not logged on.
+    pub(crate) fn of_stranger(&self, extensions: Extensions) -> Self {
+        Self::new(self.router.clone(), extensions)
+    }
+
     /// The same, with what callers of a role are shown.
     pub(crate) fn as_role(&self, is_operator: bool) -> Self {
         let role = if is_operator {
@@ -116,6 +121,17 @@ impl Api {
         self.caller
             .as_ref()
             .is_some_and(|caller| caller.role == Role::Operator)
+    }
+
+    /// Refuses a viewer.
+    pub(crate) fn require_operator(&self) -> Result<(), Failed> {
+        self.is_operator().then_some(()).ok_or_else(|| Failed {
+            status: StatusCode::FORBIDDEN,
+            text: format!(
+                "{} has the role viewer: this needs the role operator",
+                self.name()
+            ),
+        })
     }
 
     /// Who uses the cluster. That takes a look at every handle, which callers share.

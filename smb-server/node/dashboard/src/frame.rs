@@ -8,13 +8,18 @@ use crate::{
 };
 
 /// The pages in the order of the menu.
-const MENU: [(&str, &str); 6] = [
+pub(crate) const MENU: [(&str, &str); 11] = [
     ("/", "Overview"),
+    ("/shares", "Shares"),
+    ("/users", "Users"),
+    ("/addresses", "Floating IPs"),
     ("/clients", "Clients"),
     ("/handles", "Handles"),
     ("/events", "Events"),
     ("/failovers", "Failovers"),
     ("/load", "Load"),
+    ("/audit", "Audit log"),
+    ("/settings", "Settings"),
 ];
 
 fn document(title: &str, head: &Markup, body: &Markup) -> Markup {
@@ -68,7 +73,9 @@ pub(crate) fn with_menu(api: &Api, title: &str, path: &str, content: &Markup) ->
         header {
             nav aria-label="Pages" {
                 @for (to, name) in MENU {
-                    a href=(to) aria-current=[(to == path).then_some("page")] { (name) }
+                    @if to != "/audit" || api.is_operator() {
+                        a href=(to) aria-current=[(to == path).then_some("page")] { (name) }
+                    }
                 }
             }
             form method="post" action="/logout" {
@@ -88,12 +95,12 @@ pub(crate) async fn of_view(api: &Api, view: &View) -> Result<Markup, Failed> {
     let sections = view.sections(api).await?;
     let content = html! {
         h1 { (view.title()) }
-        div data-live=(view.address()) {
+        div data-live=[view.is_live().then(|| view.address())] {
             @for Section { id, markup } in &sections {
                 section id=(id) { (markup) }
             }
         }
         noscript { p .quiet { "Without scripts the page shows the moment at which it was loaded." } }
     };
-    Ok(with_menu(api, view.title(), view.path(), &content))
+    Ok(with_menu(api, &view.title(), view.path(), &content))
 }

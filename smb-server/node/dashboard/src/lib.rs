@@ -9,6 +9,7 @@
 mod action;
 mod api;
 mod chart;
+mod forms;
 mod frame;
 mod live;
 mod logon;
@@ -58,15 +59,12 @@ pub(crate) struct Dashboard {
 pub fn router(api: Router, own: Extensions, stop: CancellationToken) -> Router {
     let api = Api::new(api, own);
     let live = Live::new(api.clone(), stop);
-    let pages = Router::new()
-        .route("/", get(page))
-        .route("/clients", get(page))
-        .route("/handles", get(page))
-        .route("/events", get(page))
-        .route("/failovers", get(page))
-        .route("/load", get(page))
+    let paths = frame::MENU.iter().map(|(path, _)| *path).chain(["/share"]);
+    let pages = paths
+        .fold(Router::new(), |pages, path| pages.route(path, get(page)))
         .route("/live", get(live::stream))
         .route("/do/{action}", get(action::ask).post(action::carry_out))
+        .route("/edit/{form}", get(forms::show).post(forms::submit))
         .route("/login", get(logon::show).post(logon::log_on))
         .route("/logout", post(logon::log_off))
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
@@ -128,6 +126,17 @@ async fn with_printable_text(response: Response) -> Response {
 }
 
 impl Dashboard {
+    /// The same for a change.
+    async fn api_of_operator(
+        &self,
+        request: &Extensions,
+        headers: &HeaderMap,
+    ) -> Result<Api, Response> {
+        let api = self.api_of(request, headers).await?;
+        api.require_operator().map_err(Failed::into_response)?;
+        Ok(api)
+    }
+
     /// The API as the caller of a request may use it; the answer instead, if the caller has not
     /// logged on.
     async fn api_of(&self, request: &Extensions, headers: &HeaderMap) -> Result<Api, Response> {

@@ -1,4 +1,4 @@
-//! Logging on with an admin token.
+//! Logging on with an admin token, or with a password, which the API exchanges for one.
 //!
 //! The browser keeps the id of a session in a cookie that no script reads and that comes with no
 //! other site's request. Each request is judged by the API as if it had brought the session's
@@ -6,6 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use admin_api::tokens::{CreatedAdminToken, PasswordLogon};
 use axum::{
     extract::{Request, State},
     http::{HeaderMap, HeaderValue, StatusCode, header},
@@ -106,8 +107,23 @@ pub(crate) async fn log_on(State(dashboard): State<Arc<Dashboard>>, request: Req
         Ok(fields) => fields,
         Err(refused) => return refused,
     };
-    let token = fields.get("token").map_or("", |token| token.trim());
-    let Some(bearer) = bearer(token) else {
+    let field = |name: &str| fields.get(name).cloned().unwrap_or_default();
+    let mut token = field("token");
+    if fields.contains_key("user") {
+        let (user, password) = (field("user"), field("password"));
+        let (stranger, logon) = (
+            dashboard.api.of_stranger(extensions.clone()),
+            PasswordLogon { user, password },
+        );
+        match stranger
+            .post::<CreatedAdminToken>("/api/v1/logon", &logon)
+            .await
+        {
+            Ok(created) => token = created.token,
+            Err(failed) => return (failed.status, form(Some(&failed.text))).into_response(),
+        }
+    }
+    let Some(bearer) = bearer(token.trim()) else {
         let because = "a token begins with hfadmin1-; `holdfast admin token add` makes one";
         return (StatusCode::BAD_REQUEST, form(Some(because))).into_response();
     };
@@ -156,10 +172,16 @@ fn form(because: Option<&str>) -> Markup {
                 p .bad role="alert" { (because) }
             }
             form method="post" action="/login" {
-                label for="token" { "Admin token" }
-                input #token name="token" type="password" autocomplete="current-password" required
-                    autofocus;
+                label for="user" { "User" }
+                input #user name="user" autocomplete="username" autocapitalize="none" required autofocus;
+                label for="password" { "Password" }
+                input #password name="password" type="password" autocomplete="current-password" required;
                 button { "Log on" }
+            }
+            form method="post" action="/login" {
+                label for="token" { "Or an admin token" }
+                input #token name="token" type="password" autocomplete="off" required;
+                button .plain { "Log on with the token" }
             }
             p .quiet {
                 "An operator makes tokens with "

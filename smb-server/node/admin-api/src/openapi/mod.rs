@@ -129,6 +129,6 @@ mod tests {
         assert!(references > 100, "{references}");
         // An enum with contents: each of its variants.
         let steps = &document["components"]["schemas"]["AclStep"]["oneOf"];
-        assert_eq!(steps.as_array().map(Vec::len), Some(3), "{steps}");
+        assert_eq!(steps.as_array().map(Vec::len), Some(4), "{steps}");
     }
 }

@@ -4,7 +4,7 @@ mod options;
 
 pub use options::{
     AclChange, AclStep, BreakTimeoutChoice, CA_TIMEOUT_S_MAX, EntryView, OPTION_NAMES,
-    ShareOptions, ShareSet,
+    ShareOptions, ShareSet, mode_of,
 };
 
 use serde::{Deserialize, Serialize};
@@ -64,6 +64,24 @@ pub struct ShareView {
     /// TRIM frees disk space in files that are not sparse, too.
     #[serde(default)]
     pub trim_all: bool,
+    /// Access to files is checked as `force_user`.
+    #[serde(default)]
+    pub force_identity: bool,
+    /// Permission bits of new files, in octal; left out: they inherit permissions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file_mode: Option<String>,
+    /// The same for new directories.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory_mode: Option<String>,
+    /// The access list with which it is added; left out: everyone has full access. Never shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub initial_acl: Option<Vec<EntryView>>,
+    /// Create the directory if it is missing, so that all users can write to it. Never shown.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub create_directory: bool,
+    /// The size of its file system at the answering node. Not read when a share is added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub space: Option<crate::health::ShareSpace>,
     /// Who may do how much through it. Not read when a share is added.
     #[serde(default)]
     pub acl: Vec<EntryView>,

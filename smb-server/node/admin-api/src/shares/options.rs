@@ -31,11 +31,23 @@ impl BreakTimeoutChoice {
 pub struct EntryView {
     /// For whom, by name where there is one.
     pub who: String,
-    /// full, change, read, or a mask.
+    /// full, change, read, write (to deny all changes), or a mask.
     pub rights: String,
     /// It denies them; else it allows them.
     #[serde(default)]
     pub denies: bool,
+}
+
+impl EntryView {
+    /// The list of a new share.
+    #[must_use]
+    pub fn everyone() -> Self {
+        Self {
+            who: "Everyone".to_owned(),
+            rights: "full".to_owned(),
+            denies: false,
+        }
+    }
 }
 
 /// Other options of a share; what is left out stays as it is.
@@ -86,13 +98,37 @@ pub struct ShareOptions {
     /// TRIM frees disk space in files that are not sparse, too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trim_all: Option<bool>,
+    /// Access to files is checked as `force_user` instead of the client's user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub force_identity: Option<bool>,
+    /// Permission bits of new files, in octal; empty: they inherit permissions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file_mode: Option<String>,
+    /// The same for new directories.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub directory_mode: Option<String>,
+}
+
+/// Reads permission bits; an empty text is none.
+///
+/// # Errors
+/// It is no octal number up to 0777.
+pub fn mode_of(text: &str) -> Result<Option<u16>, String> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let mode = u16::from_str_radix(text, 8)
+        .ok()
+        .filter(|mode| *mode <= 0o777);
+    let bad = || format!("{text:?} is no mode: write octal digits up to 0777, like 0660");
+    mode.map(Some).ok_or_else(bad)
 }
 
 /// Longest time that a handle waits for its client, s.
 pub const CA_TIMEOUT_S_MAX: u32 = 300;
 
 /// Names of the options, as `share set` knows them.
-pub const OPTION_NAMES: [&str; 14] = [
+pub const OPTION_NAMES: [&str; 17] = [
     "path",
     "comment",
     "ca",
@@ -107,7 +143,25 @@ pub const OPTION_NAMES: [&str; 14] = [
     "on-break-timeout",
     "ca-timeout",
     "trim-all",
+    "force-identity",
+    "file-mode",
+    "directory-mode",
 ];
+
+fn mode_text(text: &str) -> Result<String, String> {
+    Ok(mode_of(text.trim())?.map_or_else(String::new, |mode| format!("{mode:04o}")))
+}
+
+fn break_timeout(name: &str, value: &str) -> Result<BreakTimeoutChoice, String> {
+    match value.trim() {
+        "downgrade" => Ok(BreakTimeoutChoice::Downgrade),
+        "revoke" => Ok(BreakTimeoutChoice::Revoke),
+        "default" => Ok(BreakTimeoutChoice::Default),
+        _ => Err(format!(
+            "{name}={value}: write {name}=downgrade, {name}=revoke or {name}=default"
+        )),
+    }
+}
 
 impl ShareOptions {
     /// Sets one option by its name. Lists are separated by commas.
@@ -153,18 +207,10 @@ impl ShareOptions {
             "map" => self.map = switch()?,
             "trim-all" => self.trim_all = switch()?,
             "force-user" => self.force_user = Some(value.trim().to_owned()),
-            "on-break-timeout" => {
-                self.on_break_timeout = match value.trim() {
-                    "downgrade" => Some(BreakTimeoutChoice::Downgrade),
-                    "revoke" => Some(BreakTimeoutChoice::Revoke),
-                    "default" => Some(BreakTimeoutChoice::Default),
-                    _ => {
-                        return Err(format!(
-                            "{name}={value}: write {name}=downgrade, {name}=revoke or {name}=default"
-                        ));
-                    }
-                }
-            }
+            "force-identity" => self.force_identity = switch()?,
+            "file-mode" => self.file_mode = Some(mode_text(value)?),
+            "directory-mode" => self.directory_mode = Some(mode_text(value)?),
+            "on-break-timeout" => self.on_break_timeout = Some(break_timeout(name, value)?),
             _ => {
                 return Err(format!(
                     "there is no option {name:?}; there are {}",
@@ -209,6 +255,8 @@ pub enum AclStep {
     },
     /// Everybody may do what the files allow.
     Reset,
+    /// These entries in the place of all others.
+    Replace(Vec<EntryView>),
 }
 
 #[cfg(test)]
@@ -225,6 +273,7 @@ mod tests {
                 "valid-users" | "force-user" | "comment" => "ann",
                 "on-break-timeout" => "revoke",
                 "ca-timeout" => "120 s",
+                "file-mode" | "directory-mode" => "660",
                 _ => "on",
             };
             options.set(name, value).unwrap();

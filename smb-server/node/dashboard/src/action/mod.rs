@@ -98,15 +98,8 @@ async fn asked(
     parts: &Request<()>,
 ) -> Result<(Api, Action), Response> {
     let api = dashboard
-        .api_of(parts.extensions(), parts.headers())
+        .api_of_operator(parts.extensions(), parts.headers())
         .await?;
-    if !api.is_operator() {
-        let text = format!(
-            "{} may look and not change anything: this needs a token with the role operator",
-            api.name()
-        );
-        return Err((StatusCode::FORBIDDEN, frame::of_failure(&text)).into_response());
-    }
     let action = Action::of(name, fields).ok_or_else(|| {
         let text = "there is no such action, or it does not say what it is about";
         (StatusCode::NOT_FOUND, frame::of_failure(text)).into_response()

@@ -1,4 +1,4 @@
-// Live updates. Every page works without them.
+// Live updates and local time. Every page works without them.
 "use strict";
 
 const live = document.querySelector("[data-live]");
@@ -7,6 +7,15 @@ const lost = document.getElementById("lost");
 const others = () =>
   [...document.querySelectorAll('#nodes a[href^="https:"]')].filter((a) => a.host !== location.host);
 let source = null;
+
+function showLocalTime(root) {
+  for (const time of root.querySelectorAll("time[datetime]")) {
+    const at = new Date(time.dateTime);
+    if (isNaN(at)) continue;
+    const isToday = at.toDateString() === new Date().toDateString();
+    time.textContent = isToday && !time.matches(".date") ? at.toLocaleTimeString() : at.toLocaleString();
+  }
+}
 
 function replace({ id, html }) {
   const section = document.getElementById(id);
@@ -18,6 +27,7 @@ function replace({ id, html }) {
   }
   const next = document.createElement("template");
   next.innerHTML = html;
+  showLocalTime(next.content);
   if (next.innerHTML === section.innerHTML) return;
   const stops = () => [...section.querySelectorAll("a, button, input, select")];
   const at = stops().indexOf(document.activeElement);
@@ -65,6 +75,7 @@ function look() {
   else if (!source) follow();
 }
 
+showLocalTime(document);
 if (live) {
   document.addEventListener("visibilitychange", look);
   look();

@@ -10,7 +10,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     let events: Vec<RecentEvent> = api.get("/api/v1/events/recent").await?;
     let markup = html! {
         p .quiet {
-            "The last events that this node has seen since it was started; times are UTC. "
+            "The last events that this node has seen since it was started. "
             code { "holdfast events --follow" } " tells all of them."
         }
         (table(&events))
@@ -24,7 +24,7 @@ pub(super) fn table(events: &[RecentEvent]) -> Markup {
             p .quiet { "Nothing has happened since this node was started." }
         } @else {
             table {
-                thead { tr { th { "Time (UTC)" } th { "Event" } th { "What" } } }
+                thead { tr { th { "Time" } th { "Event" } th { "What" } } }
                 tbody {
                     @for recent in events {
                         tr {

@@ -27,6 +27,7 @@ fn of_failover(failover: &FailoverView) -> Markup {
     let cause = match failover.cause.as_str() {
         "process_gone" => "its process was gone",
         "silent" => "it was silent",
+        "cluster_down" => "the whole cluster was down",
         _ => "it was stopped",
     };
     let begin = failover.last_seen_ms.unwrap_or_default().min(0);

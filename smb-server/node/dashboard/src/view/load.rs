@@ -16,8 +16,10 @@ const SPAN_MIN_S: u64 = 3600;
 /// Longest time that they show, s.
 const SPAN_MAX_S: u64 = 24 * 3600;
 
-pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
-    let load: LoadView = api.get("/api/v1/load").await?;
+pub(super) async fn sections(api: &Api, is_cluster: bool) -> Result<Vec<Section>, Failed> {
+    let load: LoadView = api
+        .get(&format!("/api/v1/load?cluster={is_cluster}"))
+        .await?;
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
@@ -41,8 +43,10 @@ fn markup(load: &LoadView, now: u64) -> Markup {
     let by_second = |value: u64| format!("{}/s", bytes(value));
     html! {
         p .quiet {
-            "Node " (load.node) ", the last " (hours(span)) "; kept since the node was started, for a \
-             day at most."
+            @if load.node == 0 { "All nodes together" } @else { "Node " (load.node) }
+            ", the last " (hours(span)) ". A node keeps a day, from its start on. "
+            @if load.node == 0 { a href="/load?here=true" { "This node alone" } }
+            @else { a href="/load" { "The whole cluster" } }
         }
         @if load.samples.is_empty() {
             p { "The curves begin a minute after the start of the node." }

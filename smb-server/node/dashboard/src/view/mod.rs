@@ -1,12 +1,18 @@
 //! The pages that follow what happens, in sections.
 
+mod addresses;
+mod audit;
 mod clients;
 mod events;
 mod failovers;
 mod handles;
 mod load;
 mod overview;
+mod settings;
+pub(crate) mod shares;
+mod users;
 
+pub(crate) use admin_api::size::bytes;
 use admin_api::{escaped, in_use::Filter};
 use axum::{extract::Query, http::Uri};
 use maud::{Markup, html};
@@ -36,7 +42,13 @@ pub(crate) enum View {
     Handles(Filter),
     Events,
     Failovers,
-    Load,
+    Load { is_cluster: bool },
+    Shares,
+    Share(String),
+    Users,
+    Addresses,
+    Settings,
+    Audit,
 }
 
 impl View {
@@ -48,7 +60,15 @@ impl View {
             "/handles" => Self::Handles(filter_of(fields)),
             "/events" => Self::Events,
             "/failovers" => Self::Failovers,
-            "/load" => Self::Load,
+            "/load" => Self::Load {
+                is_cluster: !fields.contains_key("here"),
+            },
+            "/shares" => Self::Shares,
+            "/share" => Self::Share(fields.get("name")?.clone()),
+            "/users" => Self::Users,
+            "/addresses" => Self::Addresses,
+            "/settings" => Self::Settings,
+            "/audit" => Self::Audit,
             _ => return None,
         })
     }
@@ -57,7 +77,16 @@ impl View {
     pub(crate) fn of_address(address: &str) -> Option<Self> {
         let uri: Uri = address.parse().ok()?;
         let fields = Query::<Fields>::try_from_uri(&uri).ok()?;
-        Self::of(uri.path(), &fields.0)
+        Self::of(uri.path(), &fields.0).filter(Self::is_live)
+    }
+
+    /// It follows what happens. The others change only when an operator changes them, or cost the
+    /// storage something.
+    pub(crate) fn is_live(&self) -> bool {
+        !matches!(
+            self,
+            Self::Share(_) | Self::Users | Self::Settings | Self::Audit
+        )
     }
 
     pub(crate) fn path(&self) -> &'static str {
@@ -67,7 +96,12 @@ impl View {
             Self::Handles(_) => "/handles",
             Self::Events => "/events",
             Self::Failovers => "/failovers",
-            Self::Load => "/load",
+            Self::Load { .. } => "/load",
+            Self::Shares | Self::Share(_) => "/shares",
+            Self::Users => "/users",
+            Self::Addresses => "/addresses",
+            Self::Settings => "/settings",
+            Self::Audit => "/audit",
         }
     }
 
@@ -75,19 +109,19 @@ impl View {
     pub(crate) fn address(&self) -> String {
         match self {
             Self::Handles(filter) => filter.applied_to(self.path()),
+            Self::Load { is_cluster: false } => "/load?here=true".to_owned(),
             _ => self.path().to_owned(),
         }
     }
 
-    pub(crate) fn title(&self) -> &'static str {
-        match self {
-            Self::Overview => "Overview",
-            Self::Clients => "Clients",
-            Self::Handles(_) => "Handles",
-            Self::Events => "Events",
-            Self::Failovers => "Failovers",
-            Self::Load => "Load",
+    pub(crate) fn title(&self) -> String {
+        if let Self::Share(name) = self {
+            return format!("Share {name}");
         }
+        let item = crate::frame::MENU
+            .iter()
+            .find(|(path, _)| *path == self.path());
+        item.map_or("", |(_, title)| title).to_owned()
     }
 
     /// Its sections as they are now.
@@ -98,7 +132,13 @@ impl View {
             Self::Handles(filter) => handles::sections(api, filter).await,
             Self::Events => events::sections(api).await,
             Self::Failovers => failovers::sections(api).await,
-            Self::Load => load::sections(api).await,
+            Self::Load { is_cluster } => load::sections(api, *is_cluster).await,
+            Self::Shares => shares::list(api).await,
+            Self::Share(name) => shares::one(api, name).await,
+            Self::Users => users::sections(api).await,
+            Self::Addresses => addresses::sections(api).await,
+            Self::Settings => settings::sections(api).await,
+            Self::Audit => audit::sections(api).await,
         }
     }
 }
@@ -122,31 +162,69 @@ pub(crate) fn filter_of(fields: &Fields) -> Filter {
 
 /// A link to the page that says what an action does, before it is done.
 pub(crate) fn action(name: &str, fields: &[(&str, &str)], text: &str) -> Markup {
+    link(&format!("/do/{name}"), fields, text)
+}
+
+/// A link to a form.
+pub(crate) fn edit(name: &str, fields: &[(&str, &str)], text: &str) -> Markup {
+    link(&format!("/edit/{name}"), fields, text)
+}
+
+/// The same, for operators only.
+fn offer(api: &Api, name: &str, fields: &[(&str, &str)], text: &str) -> Markup {
+    html! { @if api.is_operator() { (edit(name, fields, text)) " " } }
+}
+
+fn link(path: &str, fields: &[(&str, &str)], text: &str) -> Markup {
     let fields = fields.iter();
     let fields: Vec<String> = fields
         .map(|(name, value)| format!("{name}={}", escaped(value)))
         .collect();
-    html! { a .action href={ "/do/" (name) "?" (fields.join("&")) } { (text) } }
+    html! { a .action href={ (path) "?" (fields.join("&")) } { (text) } }
 }
 
-/// The time of a day, of a date and time in RFC 3339.
+/// A table whose first column names its rows; `if_empty` instead if it has none.
+fn table<const N: usize>(
+    columns: [&str; N],
+    rows: impl IntoIterator<Item = [Markup; N]>,
+    if_empty: &str,
+) -> Markup {
+    let rows: Vec<[Markup; N]> = rows.into_iter().collect();
+    let is_shown = |at: usize| rows.iter().any(|row| !row[at].0.is_empty());
+    let shown: Vec<usize> = (0..N).filter(|at| is_shown(*at)).collect();
+    html! {
+        @if rows.is_empty() { p .quiet { (if_empty) } } @else {
+            table {
+                thead { tr { @for at in &shown { th { (columns[*at]) } } } }
+                tbody {
+                    @for row in &rows {
+                        tr {
+                            @for at in shown.iter().copied() {
+                                @if at == 0 { th scope="row" { (row[at]) } }
+                                @else { td data-label=(columns[at]) { (row[at]) } }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn text(value: impl std::fmt::Display) -> Markup {
+    html! { (value) }
+}
+
+/// The time of a day, of a date and time in RFC 3339. The script shows it in local time.
 pub(crate) fn clock(time: &str) -> Markup {
     let short = time.get(11..19).unwrap_or(time);
-    html! { time datetime=(time) title=(time) { (short) } }
+    html! { time datetime=(time) title=(time) { (short) " UTC" } }
 }
 
-/// A number of bytes in words.
-pub(crate) fn bytes(count: u64) -> String {
-    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let (mut whole, mut rest, mut unit) = (count, 0, 0);
-    while whole >= 1024 && unit + 1 < UNITS.len() {
-        (whole, rest, unit) = (whole >> 10, whole & 1023, unit + 1);
-    }
-    if unit == 0 || whole >= 10 {
-        format!("{whole} {}", UNITS[unit])
-    } else {
-        format!("{whole}.{} {}", rest * 10 / 1024, UNITS[unit])
-    }
+/// The same with its date.
+fn date(time: &str) -> Markup {
+    let short = time.get(..19).unwrap_or(time).replace('T', " ");
+    html! { time .date datetime=(time) title=(time) { (short) " UTC" } }
 }
 
 #[cfg(test)]
@@ -164,7 +242,7 @@ pub(crate) mod tests {
             state: "up".to_owned(),
             reach: "answers".to_owned(),
             incarnation: 1,
-            smb: Vec::new(),
+            smb: vec![([192, 0, 2, 1], 445).into()],
             admin: ([192, 0, 2, 1], 8450).into(),
             opens: 0,
             voter: true,

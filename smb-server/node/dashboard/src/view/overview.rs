@@ -8,10 +8,10 @@ use admin_api::{
 };
 use maud::{Markup, html};
 
-use super::{Section, action, bytes, events, handles};
+use super::{Section, action, bytes, edit, events, handles, shares};
 use crate::{
     api::{Api, Failed},
-    verdict::{self, Facts},
+    verdict,
 };
 
 /// Events that are shown here.
@@ -26,14 +26,10 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     );
     let (status, nodes, activity, mut recent) = (status?, nodes?, activity?, recent?);
     recent.truncate(EVENTS);
-    let matters = verdict::matters(&Facts {
-        status: &status,
-        nodes: &nodes,
-        activity: &activity,
-    });
+    let findings = status.findings.as_deref().unwrap_or_default();
     let is_operator = api.is_operator();
     Ok(vec![
-        Section::new("verdict", verdict::markup(&matters)),
+        Section::new("verdict", verdict::markup(findings, &activity)),
         Section::new("numbers", numbers(&status, &activity)),
         Section::new("nodes", of_nodes(&status, &nodes, is_operator)),
         Section::new("shares", of_shares(&status, &nodes, &activity, is_operator)),
@@ -108,6 +104,7 @@ fn of_node(
                 span .state .good[is_good] .bad[node.state == "down"] .doubtful[!is_good] {
                     (node.state)
                 }
+                @if node.smb.is_empty() { " " span .tag { "voter only" } }
                 @if leader == Some(node.id) { " " span .tag { "leads" } }
                 @if !is_good && node.reach != "answers" { " " span .quiet { (node.reach) } }
             }
@@ -123,6 +120,7 @@ fn of_node(
                         _ if node.fence_failure.is_some() => {
                             (action("confirm-dead", &[("node", &id)], "Confirm dead …"))
                         },
+                        _ if node.smb.is_empty() => "–",
                         "up" => (action("drain", &[("node", &id)], "Drain …")),
                         "draining" => (action("undrain", &[("node", &id)], "Serve again …")),
                         _ => "–",
@@ -160,12 +158,12 @@ fn of_shares(
     html! {
         h2 { "Shares" }
         @if activity.shares.is_empty() {
-            p .quiet { "There is none. An operator adds one with " code { "holdfast share add" } "." }
+            p .quiet { "There is none. " @if is_operator { (edit("share-add", &[], "Add a share …")) } }
         } @else {
             table {
                 thead {
                     tr {
-                        th { "Share" } th { "State" } th { "Clients" } th { "Handles" }
+                        th { "Share" } th { "State" } th { "Used" } th { "Clients" } th { "Handles" }
                         th { "Traffic" }
                         @if has_owners { th { "At" } }
                         @if has_owners && is_operator { th { "Actions" } }
@@ -198,7 +196,7 @@ fn of_share(
     html! {
         tr {
             th scope="row" data-label="Share" {
-                (share.share)
+                a href=(shares::address(&share.share)) { (share.share) }
                 @if share.ca { " " span .tag title="Handles survive the death of a node" { "CA" } }
                 @if !share.comment.is_empty() { " " span .quiet { (share.comment) } }
             }
@@ -210,6 +208,7 @@ fn of_share(
                     }
                 }
             }
+            td data-label="Used" { (shares::used(status.fullest_shares.iter().find(|space| space.share == share.share))) }
             td data-label="Clients" { (share.clients) }
             td data-label="Handles" { a href=(handles.applied_to("/handles")) { (share.handles) } }
             td data-label="Traffic" { (rate(rates)) }

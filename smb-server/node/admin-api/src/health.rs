@@ -1,0 +1,202 @@
+//! Health findings: what `status`, `doctor`, the dashboard and the metrics show.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use serde::{Deserialize, Serialize};
+
+/// How much a finding matters; the worst sorts first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// Clients are not served as they should be, or would not be after the next fault.
+    Critical,
+    /// Needs attention.
+    Warning,
+}
+
+impl Severity {
+    /// As it is written.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+        }
+    }
+}
+
+macro_rules! codes {
+    ($($name:ident $word:literal $severity:ident $about:literal;)*) => {
+        /// The kind of a finding. Its word never changes.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Code {
+            $(#[doc = $about] $name,)*
+        }
+
+        impl Code {
+            /// All codes, the most urgent first.
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+
+            /// As it is written.
+            #[must_use]
+            pub const fn word(self) -> &'static str {
+                match self { $(Self::$name => $word,)* }
+            }
+
+            /// The severity of its findings.
+            #[must_use]
+            pub const fn severity(self) -> Severity {
+                match self { $(Self::$name => Severity::$severity,)* }
+            }
+
+            /// What it means, for the manual.
+            #[must_use]
+            pub const fn about(self) -> &'static str {
+                match self { $(Self::$name => $about,)* }
+            }
+        }
+    };
+}
+
+codes! {
+    NoQuorum "no_quorum" Critical "The node reaches no majority of the voters.";
+    NoLeader "no_leader" Critical "No leader is elected, or the node has not been admitted yet.";
+    NodeDown "node_down" Critical "A node is down.";
+    FenceFailed "fence_failed" Critical "A silent node cannot be fenced, so its handles stay blocked.";
+    NodeUnreachable "node_unreachable" Critical "A node is listed as up, but does not answer this node.";
+    NodeNotServing "node_not_serving" Critical "A node runs, but serves no client.";
+    ShareUnavailable "share_unavailable" Critical "A node cannot serve a share.";
+    ShareIncoherent "share_incoherent" Critical "The nodes do not see each other's changes in a continuously available share.";
+    FloatingIpUnassigned "floating_ip_unassigned" Critical "No node has a floating IP.";
+    FenceProgramMissing "fence_program_missing" Critical "A node lacks a configured fence program.";
+    NodeDrained "node_drained" Warning "A node is drained.";
+    NodeNotStarted "node_not_started" Warning "A node has joined, but has never run.";
+    NodeSlow "node_slow" Warning "A node is more than 10,000 log entries behind, or does not release a delegation.";
+    NodeNameTaken "node_name_taken" Warning "A node's configured name belongs to another node.";
+    ShareDegraded "share_degraded" Warning "A share's file system is full or read-only.";
+    ShareNearlyFull "share_nearly_full" Warning "Less than 5 % of a share's file system is free.";
+    SnapshotsFailing "snapshots_failing" Warning "A snapshot schedule fails.";
+    ClientWaiting "client_waiting" Warning "A client has waited 10 s or longer for another client.";
+    DiskLow "disk_low" Warning "Less than 2 GiB is free for a node's data directory.";
+    DescriptorsLow "descriptors_low" Warning "A node uses more than 80 % of its file descriptors.";
+    CertificateExpiring "certificate_expiring" Warning "A node's certificate expires within 30 days.";
+    CaKeyNotReplicated "ca_key_not_replicated" Warning "Fewer than two of the nodes hold the CA key.";
+    UpgradeIncomplete "upgrade_incomplete" Warning "The nodes run different versions, or an old node holds the format level back.";
+    SettingsDiffer "settings_differ" Warning "A setting that must be the same on all nodes differs.";
+    DhcpAddress "dhcp_address" Warning "A node listens on an address that it has leased by DHCP.";
+    ServiceDisabled "service_disabled" Warning "A node's systemd unit does not start at boot.";
+    DataDirWritable "data_dir_writable" Warning "Every local user can write to a node's data directory.";
+}
+
+/// Something that is not as it should be.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    /// The word of a [`Code`]; later versions add others.
+    pub code: String,
+    /// How much it matters.
+    pub severity: Severity,
+    /// The node that it is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<u64>,
+    /// The share that it is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub share: Option<String>,
+    /// What is wrong.
+    pub message: String,
+    /// What to do.
+    pub hint: String,
+}
+
+impl Finding {
+    /// A finding about the whole cluster.
+    pub fn new(code: Code, message: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self {
+            code: code.word().to_owned(),
+            severity: code.severity(),
+            node: None,
+            share: None,
+            message: message.into(),
+            hint: hint.into(),
+        }
+    }
+
+    /// The same about a node.
+    #[must_use]
+    pub fn at(self, node: u64) -> Self {
+        Self {
+            node: Some(node),
+            ..self
+        }
+    }
+
+    /// The same about a share.
+    #[must_use]
+    pub fn of(self, share: &str) -> Self {
+        Self {
+            share: Some(share.to_owned()),
+            ..self
+        }
+    }
+
+    /// Tells whether it has this code.
+    #[must_use]
+    pub fn is(&self, code: Code) -> bool {
+        self.code == code.word()
+    }
+
+    /// Message and hint in one line.
+    #[must_use]
+    pub fn line(&self) -> String {
+        format!("{}: {}", self.message, self.hint)
+    }
+}
+
+/// The size of a share's file system.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShareSpace {
+    /// The share.
+    pub share: String,
+    /// Used and free bytes together; reserved blocks do not count.
+    pub size_bytes: u64,
+    /// Available to clients.
+    pub free_bytes: u64,
+}
+
+impl ShareSpace {
+    /// The part that is not available, rounded down.
+    #[must_use]
+    pub fn used_percent(&self) -> u64 {
+        let used = u128::from(self.size_bytes.saturating_sub(self.free_bytes));
+        u64::try_from(used * 100 / u128::from(self.size_bytes.max(1))).unwrap_or(100)
+    }
+}
+
+/// The facts that only a node itself knows.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MachineFacts {
+    /// The name in its configuration.
+    pub configured_name: String,
+    /// Why it serves no client, if it knows.
+    pub hindrances: Vec<String>,
+    /// Nodes that do not release a delegation for which its clients wait.
+    pub unresponsive_holders: Vec<u64>,
+    /// It has the key of the CA that issued its certificate.
+    pub holds_ca_key: bool,
+    /// Its addresses that expire.
+    pub dhcp_addresses: Vec<IpAddr>,
+    /// It runs as a systemd unit that is not enabled.
+    pub is_service_disabled: bool,
+    /// Every local user can write to its data directory.
+    pub is_data_dir_writable: bool,
+    /// Why a fence program cannot be run there.
+    pub missing_fence: Option<String>,
+    /// Its open file descriptors.
+    pub descriptors: u64,
+    /// Their limit.
+    pub descriptors_max: u64,
+    /// The settings that must be the same on all nodes.
+    pub settings: BTreeMap<String, String>,
+    /// Its 20 fullest shares, the fullest first.
+    pub fullest_shares: Vec<ShareSpace>,
+}

@@ -1,0 +1,272 @@
+//! Forms for shares, their permissions, snapshots and quotas.
+
+use admin_api::{
+    answer::Named,
+    quotas::{QuotaSet, QuotasView},
+    shares::{AclChange, AclStep, EntryView, OPTION_NAMES, ShareOptions, ShareSet, ShareView},
+    size,
+    snapshots::{METHODS, SnapshotCreate, SnapshotRemove, SnapshotSchedule},
+};
+
+use super::{Form, Input, Kind, Values, accounts};
+use crate::{
+    api::{Api, Failed},
+    view::shares::{address, named, snapshots_of},
+};
+
+/// The options that a new share is asked for.
+const FIRST_OPTIONS: [&str; 5] = ["path", "comment", "ca", "encrypt", "read-only"];
+
+pub(super) async fn form(
+    api: &Api,
+    name: &str,
+    values: &Values<'_>,
+) -> Result<Option<Form>, Failed> {
+    let share = values.raw("share");
+    let form = match name {
+        "share-add" => add(),
+        "share-set" => set(&named(api, &share).await?),
+        "share-remove" => remove(api, &share).await?,
+        "permission-add" => permission(api, &share).await?,
+        "permission-remove" => {
+            let (title, request) = (
+                format!(
+                    "Remove {} from the permissions of {share}",
+                    values.raw("who")
+                ),
+                ("Remove", "/api/v1/shares/acl"),
+            );
+            let change = |values: &Values<'_>| AclStep::Remove {
+                who: values.raw("who"),
+            };
+            Form::new(title, request, move |values| {
+                Ok(AclChange {
+                    name: values.raw("share"),
+                    change: change(values),
+                })
+            })
+            .warns("Its entries that allow and those that deny are removed.")
+        }
+        "schedule" => schedule(api, &share).await?,
+        "snapshot-create" => {
+            let create = |values: &Values<'_>| {
+                Ok(SnapshotCreate {
+                    share: values.raw("share"),
+                    wait_s: None,
+                })
+            };
+            Form::new(format!("Take a snapshot of {share}"), ("Take it", "/api/v1/shares/snapshots"), create)
+                .says("Clients are asked to write what they have cached. The snapshot stays until it is deleted.")
+        }
+        "snapshot-remove" => {
+            let remove = |values: &Values<'_>| {
+                Ok(SnapshotRemove {
+                    share: values.raw("share"),
+                    snapshot: values.raw("snapshot"),
+                })
+            };
+            Form::new(
+                format!("Delete {} of {share}", values.raw("snapshot")),
+                ("Delete", "/api/v1/shares/snapshots/remove"),
+                remove,
+            )
+            .warns("The previous versions in it are lost for good.")
+        }
+        "quota" => quota(api, &share, &values.raw("user")).await?,
+        _ => return Ok(None),
+    };
+    let back = match name {
+        "share-add" | "share-remove" => "/shares".to_owned(),
+        _ => address(&share),
+    };
+    Ok(Some(Form { back, ..form }))
+}
+
+fn add() -> Form {
+    let body = |values: &Values<'_>| {
+        let mut options = ShareOptions::default();
+        values.changed(&FIRST_OPTIONS, |name, value| options.set(name, value))?;
+        Ok(ShareView {
+            create_directory: values.optional("create").is_some(),
+            ..ShareView::new(&values.text("name"), options)
+        })
+    };
+    let mut inputs: Vec<Input> = ShareView::default()
+        .options()
+        .into_iter()
+        .filter(|(name, _)| FIRST_OPTIONS.contains(name))
+        .map(Input::of_option)
+        .collect();
+    let create = Input::new(
+        "create",
+        "Create the directory if it is missing",
+        Kind::Switch,
+    );
+    inputs.insert(
+        1,
+        create.help("All users may then write to it, as far as the share permissions allow."),
+    );
+    Form::new("Add a share", ("Add", "/api/v1/shares"), body)
+        .says("Every user may connect until you change its share permissions.")
+        .asks([Input::new("name", "Name", Kind::Required)])
+        .asks(inputs)
+}
+
+fn set(share: &ShareView) -> Form {
+    let body = |values: &Values<'_>| {
+        let mut options = ShareOptions::default();
+        values.changed(&OPTION_NAMES, |name, value| options.set(name, value))?;
+        Ok(ShareSet {
+            name: values.raw("share"),
+            options,
+        })
+    };
+    Form::new(
+        format!("Options of {}", share.name),
+        ("Save", "/api/v1/shares/set"),
+        body,
+    )
+    .asks(share.options().into_iter().map(Input::of_option))
+}
+
+async fn remove(api: &Api, name: &str) -> Result<Form, Failed> {
+    let (share, activity) = (named(api, name).await?, api.activity().await?);
+    let in_use = activity.shares.iter().find(|used| used.share == share.name);
+    let (clients, handles) = in_use.map_or((0, 0), |used| (used.clients, used.handles));
+    let body = |values: &Values<'_>| {
+        Ok(Named {
+            name: values.raw("share"),
+        })
+    };
+    Ok(Form::new(
+        format!("Remove the share {name}"),
+        ("Remove", "/api/v1/shares/remove"),
+        body,
+    )
+    .warns(format!(
+        "Clients that use it now: {clients}, with {handles} open handles."
+    ))
+    .says(format!("Its files stay in {}.", share.path)))
+}
+
+async fn permission(api: &Api, name: &str) -> Result<Form, Failed> {
+    let body = |values: &Values<'_>| {
+        let rights = values.text("rights");
+        let entry = EntryView {
+            who: values.text("who"),
+            denies: rights.starts_with("deny-"),
+            rights: rights.trim_start_matches("deny-").to_owned(),
+        };
+        Ok(AclChange {
+            name: values.raw("share"),
+            change: AclStep::Put(entry),
+        })
+    };
+    let rights = [
+        ("change", "Allow change"),
+        ("read", "Allow read"),
+        ("full", "Allow full control"),
+        ("deny-write", "Deny changes"),
+        ("deny-full", "Deny all access"),
+    ];
+    let rights = Kind::Choice(
+        rights
+            .map(|(value, label)| (value.to_owned(), label.to_owned()))
+            .into(),
+    );
+    let form = Form::new(
+        format!("Add a permission to {name}"),
+        ("Add", "/api/v1/shares/acl"),
+        body,
+    )
+    .says("A user gets what both the share permissions and the file's own permissions allow.")
+    .asks([
+        accounts::input(api, "who").await?,
+        Input::new("rights", "Rights", rights),
+    ]);
+    Ok(
+        if named(api, name).await?.acl.contains(&EntryView::everyone()) {
+            form.says("Everyone has full control now: remove that entry to keep other users out.")
+        } else {
+            form
+        },
+    )
+}
+
+async fn schedule(api: &Api, share: &str) -> Result<Form, Failed> {
+    let now = snapshots_of(api, share).await?;
+    let body = |values: &Values<'_>| {
+        Ok(SnapshotSchedule {
+            share: values.raw("share"),
+            method: values.optional("method"),
+            hourly: values.parsed("hourly")?,
+            daily: values.parsed("daily")?,
+            weekly: values.parsed("weekly")?,
+        })
+    };
+    Ok(Form::new(
+        format!("Snapshot schedule of {share}"),
+        ("Save", "/api/v1/shares/snapshots/schedule"),
+        body,
+    )
+    .says("Users see snapshots as Previous Versions. A lower number deletes the oldest ones.")
+    .asks([
+        Input::new("hourly", "Hourly snapshots to keep", Kind::Number).value(&now.hourly),
+        Input::new("daily", "Daily snapshots to keep", Kind::Number).value(&now.daily),
+        Input::new("weekly", "Weekly snapshots to keep", Kind::Number).value(&now.weekly),
+        Input::new("method", "Method", Kind::choice(&METHODS))
+            .value(&now.method)
+            .help("auto: the best one that the file system has."),
+    ]))
+}
+
+async fn quota(api: &Api, share: &str, user: &str) -> Result<Form, Failed> {
+    let quotas: QuotasView = api
+        .get(&format!(
+            "/api/v1/shares/quotas?name={}",
+            admin_api::escaped(share)
+        ))
+        .await?;
+    let now = quotas
+        .users
+        .iter()
+        .find(|quota| quota.user.as_deref() == Some(user) || quota.uid.to_string() == user);
+    let body = |values: &Values<'_>| {
+        let limit = |name| {
+            let parse = |text: String| {
+                size::parse(&text)
+                    .ok_or_else(|| format!("{text:?} is no size: write it like 500M or 20G"))
+            };
+            values.optional(name).map(parse).transpose()
+        };
+        Ok(QuotaSet {
+            share: values.raw("share"),
+            user: values.text("user"),
+            soft_bytes: limit("soft")?,
+            hard_bytes: limit("hard")?,
+        })
+    };
+    let limit = |name, label, bytes: Option<u64>| {
+        let shown = bytes.map_or_else(String::new, |bytes| {
+            if bytes % (1 << 20) == 0 {
+                format!("{}M", bytes >> 20)
+            } else {
+                bytes.to_string()
+            }
+        });
+        Input::new(name, label, Kind::Text)
+            .value(&shown)
+            .help("Like 500M or 20G. Empty: no limit.")
+    };
+    Ok(Form::new(
+        format!("Quota on {share}"),
+        ("Save", "/api/v1/shares/quotas"),
+        body,
+    )
+    .says("It counts for the share's whole file system.")
+    .asks([
+        Input::new("user", "User or uid", Kind::Required).value(&user),
+        limit("soft", "Soft limit", now.and_then(|now| now.soft_bytes)),
+        limit("hard", "Hard limit", now.and_then(|now| now.hard_bytes)),
+    ]))
+}

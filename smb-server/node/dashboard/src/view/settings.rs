@@ -1,0 +1,37 @@
+//! The cluster's settings, and its domain.
+
+use admin_api::{domain::DomainView, settings::SettingsView};
+use maud::html;
+
+use super::{Section, offer, table, text};
+use crate::{
+    api::{Api, Failed},
+    forms::labels,
+};
+
+pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
+    let settings: SettingsView = api.get("/api/v1/settings").await?;
+    let domain: Option<DomainView> = api.get("/api/v1/domain").await?;
+    let rows = settings
+        .options()
+        .into_iter()
+        .map(|(name, value)| [text(labels::of(name).0), text(value)]);
+    let settings = html! {
+        (table(["Setting", "Value"], rows, ""))
+        p { (offer(api, "settings", &[], "Change settings …")) }
+    };
+    let domain = html! {
+        h2 { "Active Directory" }
+        @if let Some(domain) = domain {
+            p { "The cluster is a member of " strong { (domain.realm) } " as " (domain.account) "." }
+            p { (offer(api, "domain-leave", &[], "Leave the domain …")) }
+        } @else {
+            p { "The cluster is in no domain." }
+            p { (offer(api, "domain-join", &[], "Join a domain …")) }
+        }
+    };
+    Ok(vec![
+        Section::new("settings", settings),
+        Section::new("domain", domain),
+    ])
+}

@@ -1,0 +1,198 @@
+//! The shares, and one share with its options, permissions, snapshots and quotas.
+
+use admin_api::{
+    escaped,
+    health::ShareSpace,
+    quotas::{QuotaView, QuotasView},
+    shares::{EntryView, ShareView},
+    snapshots::{ShareSnapshotsView, SnapshotView},
+};
+use axum::http::StatusCode;
+use maud::{Markup, html};
+
+use super::{Section, bytes, date, offer, table, text};
+use crate::{
+    api::{Api, Failed},
+    forms::labels,
+};
+
+/// The page of a share.
+pub(crate) fn address(share: &str) -> String {
+    format!("/share?name={}", escaped(share))
+}
+
+pub(crate) async fn named(api: &Api, name: &str) -> Result<ShareView, Failed> {
+    let shares: Vec<ShareView> = api.get("/api/v1/shares").await?;
+    let found = shares
+        .into_iter()
+        .find(|share| share.name.to_lowercase() == name.to_lowercase());
+    found.ok_or_else(|| Failed {
+        status: StatusCode::NOT_FOUND,
+        text: format!("there is no share {name}"),
+    })
+}
+
+pub(crate) async fn snapshots_of(api: &Api, share: &str) -> Result<ShareSnapshotsView, Failed> {
+    let all: Vec<ShareSnapshotsView> = api
+        .get(&format!(
+            "/api/v1/shares/snapshots?share={}",
+            escaped(share)
+        ))
+        .await?;
+    Ok(all.into_iter().next().unwrap_or_default())
+}
+
+/// How full a share's file system is.
+pub(super) fn used(space: Option<&ShareSpace>) -> Markup {
+    html! {
+        @if let Some(space) = space {
+            meter min="0" max="100" value=(space.used_percent()) aria-hidden="true" {}
+            " " (space.used_percent()) " % of " (bytes(space.size_bytes))
+        } @else { "–" }
+    }
+}
+
+pub(super) async fn list(api: &Api) -> Result<Vec<Section>, Failed> {
+    let shares: Vec<ShareView> = api.get("/api/v1/shares").await?;
+    let row = |share: &ShareView| {
+        let tags = [
+            (share.ca, "CA"),
+            (share.read_only, "read-only"),
+            (share.encrypt, "encrypted"),
+        ];
+        [
+            html! {
+                a href=(address(&share.name)) { (share.name) }
+                @for (_, tag) in tags.iter().filter(|(is, _)| *is) { " " span .tag { (tag) } }
+            },
+            text(&share.path),
+            used(share.space.as_ref()),
+            text(
+                share
+                    .space
+                    .as_ref()
+                    .map_or_else(String::new, |space| bytes(space.free_bytes)),
+            ),
+            text(&share.comment),
+        ]
+    };
+    let markup = html! {
+        p { (offer(api, "share-add", &[], "Add a share …")) }
+        (table(["Share", "Directory", "Used", "Free", "Comment"], shares.iter().map(row), "There is no share."))
+    };
+    Ok(vec![Section::new("shares", markup)])
+}
+
+pub(super) async fn one(api: &Api, name: &str) -> Result<Vec<Section>, Failed> {
+    let share = named(api, name).await?;
+    let route = format!("/api/v1/shares/quotas?name={}", escaped(name));
+    let (snapshots, quotas) = tokio::join!(snapshots_of(api, name), api.get(&route));
+    Ok(vec![
+        Section::new("options", options(api, &share)),
+        Section::new("permissions", permissions(api, &share)),
+        Section::new("snapshots", of_snapshots(api, &share.name, &snapshots?)),
+        Section::new("quotas", of_quotas(api, &share.name, quotas)),
+    ])
+}
+
+fn options(api: &Api, share: &ShareView) -> Markup {
+    let of = [("share", share.name.as_str())];
+    let all = share
+        .options()
+        .into_iter()
+        .zip(ShareView::default().options());
+    let chosen = all.filter(|(option, default)| option != default);
+    let rows = chosen.map(|((name, value), _)| [text(labels::of(name).0), text(value)]);
+    html! {
+        p { (used(share.space.as_ref())) }
+        @for trouble in &share.troubles { p .bad { "Node " (trouble.node) ": " (trouble.text) } }
+        h2 { "Options" }
+        (table(["Option", "Value"], rows, ""))
+        p { (offer(api, "share-set", &of, "Change options …")) (offer(api, "share-remove", &of, "Remove the share …")) }
+    }
+}
+
+fn permissions(api: &Api, share: &ShareView) -> Markup {
+    let row = |entry: &EntryView| {
+        let of = [("share", share.name.as_str()), ("who", &entry.who)];
+        [
+            text(&entry.who),
+            text(if entry.denies { "Deny" } else { "Allow" }),
+            text(&entry.rights),
+            offer(api, "permission-remove", &of, "Remove …"),
+        ]
+    };
+    html! {
+        h2 { "Share permissions" }
+        (table(["User or group", "Type", "Rights", "Actions"], share.acl.iter().map(row), "The list is empty, so no user can connect."))
+        p { (offer(api, "permission-add", &[("share", &share.name)], "Add a permission …")) }
+    }
+}
+
+/// `@GMT-2026.12.24-18.00.00` in RFC 3339.
+fn time_of(snapshot: &str) -> Option<String> {
+    let (day, time) = snapshot.strip_prefix("@GMT-")?.split_once('-')?;
+    Some(format!(
+        "{}T{}Z",
+        day.replace('.', "-"),
+        time.replace('.', ":")
+    ))
+}
+
+fn of_snapshots(api: &Api, share: &str, all: &ShareSnapshotsView) -> Markup {
+    let row = |one: &SnapshotView| {
+        [
+            time_of(&one.name).map_or_else(|| text(&one.name), |time| date(&time)),
+            text(&one.state),
+            text(&one.origin),
+            text(one.flaws.join("; ")),
+            offer(
+                api,
+                "snapshot-remove",
+                &[("share", share), ("snapshot", &one.name)],
+                "Delete …",
+            ),
+        ]
+    };
+    let of = [("share", share)];
+    html! {
+        h2 { "Snapshots" }
+        @if (all.hourly, all.daily, all.weekly) == (0, 0, 0) { p { "There is no schedule." } } @else {
+            p { "The schedule keeps " (all.hourly) " hourly, " (all.daily) " daily and " (all.weekly) " weekly snapshots." }
+        }
+        @if let Some(failure) = &all.failure { p .bad { "The last one has failed: " (failure) } }
+        (table(["Taken", "State", "By", "Flaws", "Actions"], all.snapshots.iter().rev().map(row), "There is no snapshot."))
+        p { (offer(api, "schedule", &of, "Change the schedule …")) (offer(api, "snapshot-create", &of, "Take a snapshot …")) }
+    }
+}
+
+fn of_quotas(api: &Api, share: &str, quotas: Result<QuotasView, Failed>) -> Markup {
+    let limit = |limit: Option<u64>| text(limit.map_or_else(|| "none".to_owned(), bytes));
+    let row = |quota: &QuotaView| {
+        let user = quota.user.clone().unwrap_or_else(|| quota.uid.to_string());
+        let change = offer(
+            api,
+            "quota",
+            &[("share", share), ("user", &user)],
+            "Change …",
+        );
+        [
+            text(user),
+            text(bytes(quota.used_bytes)),
+            limit(quota.soft_bytes),
+            limit(quota.hard_bytes),
+            change,
+        ]
+    };
+    html! {
+        h2 { "Quotas" }
+        @match quotas {
+            Err(failed) => p .bad { (failed.text) },
+            Ok(quotas) if !quotas.supported => p .quiet { "The share's file system keeps no quotas of users." },
+            Ok(quotas) => {
+                (table(["User", "Used", "Soft limit", "Hard limit", "Actions"], quotas.users.iter().map(row), "No user has a quota."))
+                p { (offer(api, "quota", &[("share", share)], "Set a quota …")) }
+            },
+        }
+    }
+}
