@@ -69,6 +69,12 @@ pub struct StatusArgs {
     /// Node and format.
     #[command(flatten)]
     pub look: LookArgs,
+    /// Also show the Raft leader, term and index, the version and the certificate
+    #[arg(long, short)]
+    pub verbose: bool,
+    /// Wait up to this long until the node serves, as after `systemctl restart holdfast`
+    #[arg(long, value_name = "SECONDS", default_value_t = 0, conflicts_with_all = ["hooks", "check", "all"])]
+    pub wait: u64,
     /// Show the last runs of the event hooks instead
     #[arg(long)]
     pub hooks: bool,
@@ -210,6 +216,10 @@ pub struct ServeArgs {
     /// the other nodes; it does not vote before
     #[arg(long)]
     pub refill: bool,
+    /// Wait for addresses, ports and files that are not there yet, instead of failing. Always on
+    /// under systemd
+    #[arg(long)]
+    pub wait: bool,
 }
 
 /// `token`.

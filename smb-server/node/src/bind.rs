@@ -40,12 +40,7 @@ pub fn bind_ahead(
     silence: Duration,
 ) -> Result<TcpListener, Failure> {
     let bound = || {
-        let socket = if address.is_ipv4() {
-            TcpSocket::new_v4()?
-        } else {
-            TcpSocket::new_v6()?
-        };
-        socket.set_reuseaddr(true)?;
+        let socket = socket_for(address)?;
         if address.is_ipv4() {
             sockopt::set_ip_freebind(&socket, true)?;
         } else {
@@ -59,6 +54,25 @@ pub fn bind_ahead(
     bound().map_err(|error| not_bound(service, address, &error))
 }
 
+/// Tells whether an address could be bound, without accepting a connection there.
+///
+/// # Errors
+/// As [`bind`].
+pub fn try_address(service: &str, address: SocketAddr) -> Result<(), Failure> {
+    let bound = socket_for(address).and_then(|socket| socket.bind(address));
+    bound.map_err(|error| not_bound(service, address, &error))
+}
+
+fn socket_for(address: SocketAddr) -> std::io::Result<TcpSocket> {
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
+    };
+    socket.set_reuseaddr(true)?;
+    Ok(socket)
+}
+
 fn not_bound(service: &str, address: SocketAddr, error: &std::io::Error) -> Failure {
     let (code, hint) = match error.kind() {
         ErrorKind::AddrInUse => (
@@ -67,7 +81,7 @@ fn not_bound(service: &str, address: SocketAddr, error: &std::io::Error) -> Fail
         ),
         ErrorKind::AddrNotAvailable => (
             CONFIG,
-            "; it is not an address of this machine: configure one that is",
+            "; it is not an address of this machine: bring it up, or configure one that is",
         ),
         ErrorKind::PermissionDenied => (
             NO_PERMISSION,

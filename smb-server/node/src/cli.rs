@@ -1,19 +1,68 @@
 //! The command line.
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::args::{
     BackupArgs, DemoArgs, InitArgs, JoinArgs, LookArgs, RestoreArgs, ServeArgs, StatusArgs,
     TokenArgs,
 };
 
-/// A continuously available SMB3 file server.
+/// Holdfast is a clustered SMB3 file server whose clients keep their open files when a node fails.
 #[derive(Debug, Parser)]
-#[command(name = "holdfast", version, about, propagate_version = true)]
+#[command(name = "holdfast", version, propagate_version = true)]
 pub struct Cli {
     /// What to do.
     #[command(subcommand)]
     pub command: Command,
+}
+
+/// The headings of `--help` with their commands.
+const GROUPS: [(&str, &str); 7] = [
+    ("Getting started", "setup demo import"),
+    (
+        "Shares and access",
+        "share snapshot user group domain cluster apply export",
+    ),
+    ("Health and monitoring", "status doctor top events audit"),
+    (
+        "Clients",
+        "sessions handles locks session handle client witness",
+    ),
+    (
+        "Nodes and network",
+        "node token ip dns init join serve config",
+    ),
+    ("Backup and recovery", "backup restore store"),
+    (
+        "Certificates and tools",
+        "certificate authority admin completions",
+    ),
+];
+
+impl Cli {
+    /// Reads the arguments of this process.
+    ///
+    /// # Errors
+    /// They are wrong, or ask for help or the version.
+    pub fn from_command_line() -> Result<Self, clap::Error> {
+        let command = Self::command();
+        let mut list = String::new();
+        for (heading, names) in GROUPS {
+            list += &format!("{heading}:\n");
+            for one in names
+                .split(' ')
+                .filter_map(|name| command.find_subcommand(name))
+            {
+                let about = one.get_about().map(ToString::to_string).unwrap_or_default();
+                let sentence = about.split(". ").next().unwrap_or_default();
+                list += &format!("  {:<12} {sentence}\n", one.get_name());
+            }
+            list += "\n";
+        }
+        let template =
+            format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{list}Options:\n{{options}}\n");
+        Self::from_arg_matches(&command.help_template(template).try_get_matches()?)
+    }
 }
 
 /// The commands.
@@ -89,6 +138,10 @@ pub enum Command {
     /// Takes over what another file server has
     #[command(subcommand)]
     Import(crate::command::import::ImportCommand),
+    /// Makes settings, groups, shares, permissions and snapshot schedules match a TOML file
+    Apply(crate::command::apply::ApplyArgs),
+    /// Prints the cluster's configuration as a file for `holdfast apply`
+    Export(LookArgs),
     /// Makes a token that lets one node join, once
     Token(TokenArgs),
     /// Copies the records of a running cluster to a file; clients are served meanwhile
@@ -125,4 +178,20 @@ pub enum Command {
     /// Writes manual pages, completions and an example configuration: for packages
     #[command(hide = true)]
     Manual(crate::command::manual::ManualArgs),
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn every_command_is_in_a_group_of_the_help() {
+        let command = Cli::command();
+        let shown = command.get_subcommands().filter(|one| !one.is_hide_set());
+        let shown: BTreeSet<&str> = shown.map(clap::Command::get_name).collect();
+        let grouped = GROUPS.iter().flat_map(|(_, names)| names.split(' '));
+        assert_eq!(grouped.collect::<BTreeSet<_>>(), shown);
+    }
 }

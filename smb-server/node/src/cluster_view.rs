@@ -8,7 +8,9 @@ use std::{
 };
 
 use persistence::{EventPosition, Scope, WatchError};
-use persistence_model::{Event, Incarnation, Node, NodeId, NodeState, ShareId, State};
+use persistence_model::{
+    Event, Incarnation, Node, NodeId, NodeState, PublicAddress, ShareId, State,
+};
 use tokio_util::sync::CancellationToken;
 use witness::{
     WitnessService,
@@ -68,6 +70,16 @@ impl ClusterView for Records {
                 }
             }
             all
+        })
+    }
+
+    fn floating_addresses(&self) -> Vec<Address> {
+        self.store.with_state(|state| {
+            let view = |record: &PublicAddress| Address {
+                ip: record.address,
+                is_online: record.holder.is_some_and(|holder| holder.is_there),
+            };
+            state.public_addresses().map(view).collect()
         })
     }
 
@@ -147,6 +159,8 @@ pub struct Carrier {
     told: BTreeMap<NodeId, WitnessedNode>,
     /// Who owned each asymmetric share when it was last told.
     owners: BTreeMap<ShareId, NodeId>,
+    /// The floating IPs that answer, with their nodes.
+    floating: BTreeMap<IpAddr, NodeId>,
     from: EventPosition,
     journal: Arc<Journal>,
 }
@@ -155,8 +169,10 @@ impl Carrier {
     /// From now on: made before the witness is, so that no event falls between the two.
     #[must_use]
     pub fn new(store: persistence::Store, journal: Arc<Journal>) -> Self {
-        let ((told, owners), from) = store.with_state_at(|state, at| (witnessed(state), at));
+        let ((told, owners), floating, from) =
+            store.with_state_at(|state, at| (witnessed(state), floating(state), at));
         Self {
+            floating,
             store,
             told,
             owners,
@@ -177,8 +193,14 @@ impl Carrier {
             match next {
                 Ok(placed) => self.carry(&service, &placed.event),
                 Err(WatchError::Gap { .. }) => {
-                    let (present, from) =
-                        self.store.with_state_at(|state, at| (witnessed(state), at));
+                    let (present, held, from) = self
+                        .store
+                        .with_state_at(|state, at| (witnessed(state), floating(state), at));
+                    let addresses: BTreeSet<IpAddr> =
+                        held.keys().chain(self.floating.keys()).copied().collect();
+                    for address in addresses {
+                        self.floats_to(&service, address, held.get(&address).copied());
+                    }
                     tracing::warn!(%from, "events are missing; the states of nodes are compared instead");
                     self.compare(&service, &present.0);
                     self.compare_owners(&service, present.1);
@@ -228,6 +250,14 @@ impl Carrier {
             Event::NodeAddresses { node } => {
                 service.raise(&ClusterEvent::NodeAddresses { node_id: node.0 });
             }
+            Event::PublicAddress {
+                address,
+                holder,
+                is_there,
+                ..
+            } => {
+                self.floats_to(service, *address, holder.filter(|_| *is_there));
+            }
             Event::ShareMoved { share, owner } => {
                 self.owners.insert(*share, *owner);
                 // If it has moved on meanwhile, the event that says so is still to come.
@@ -244,6 +274,23 @@ impl Carrier {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// A floating IP answers at this node now, or nowhere. Its clients have lost their connections
+    /// if it answered elsewhere.
+    fn floats_to(&mut self, service: &WitnessService, address: IpAddr, node: Option<NodeId>) {
+        let before = match node {
+            Some(node) => self.floating.insert(address, node),
+            None => self.floating.remove(&address),
+        };
+        for (holder, is_available) in [(before, false), (node, true)] {
+            if holder.is_some() && before != node {
+                service.raise(&ClusterEvent::ResourceChange {
+                    address,
+                    is_available,
+                });
+            }
         }
     }
 
@@ -293,6 +340,14 @@ impl Carrier {
         }
         self.told.clone_from(present);
     }
+}
+
+fn floating(state: &State) -> BTreeMap<IpAddr, NodeId> {
+    let held = |record: &PublicAddress| {
+        let holder = record.holder.filter(|holder| holder.is_there)?;
+        Some((record.address, holder.node))
+    };
+    state.public_addresses().filter_map(held).collect()
 }
 
 fn witnessed(state: &State) -> (BTreeMap<NodeId, WitnessedNode>, BTreeMap<ShareId, NodeId>) {

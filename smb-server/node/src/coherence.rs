@@ -84,7 +84,7 @@ pub(crate) async fn verify(store: &Store, path: PathBuf) -> Result<Coherence, St
     let nodes: Vec<NodeId> = store.with_state(|state| {
         state
             .nodes()
-            .filter(|node| Node::is_live(node))
+            .filter(|node| Node::is_live(node) && !node.is_voter_only())
             .map(|node| node.id)
             .collect()
     });

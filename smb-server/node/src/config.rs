@@ -49,6 +49,9 @@ pub struct Config {
     /// What is logged, such as `info,smb_server=debug`. SIGHUP puts a change in force.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
+    /// The node only votes: it mounts no share, and has no clients and no floating IPs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub voter_only: bool,
     /// Where to listen.
     pub listen: Listen,
     /// The SMB service.
@@ -377,6 +380,16 @@ impl Config {
         std::fs::write(path, text).map_err(|e| Failure::file("write", path, &e))
     }
 
+    /// The addresses at which clients reach this node.
+    #[must_use]
+    pub fn smb_addresses(&self) -> &[SocketAddr] {
+        if self.voter_only {
+            &[]
+        } else {
+            &self.listen.smb
+        }
+    }
+
     /// Directory of the event hooks.
     #[must_use]
     pub fn hooks_dir(&self) -> PathBuf {
@@ -428,6 +441,7 @@ impl Config {
             name,
             data_dir,
             log: None,
+            voter_only: false,
             listen,
             smb: Smb::default(),
             takeover: Takeover::default(),

@@ -1,12 +1,6 @@
 //! `holdfast serve`: one node, until it is told to stop.
 
-use std::{
-    collections::BTreeMap,
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use dcerpc_rs::{Admission, EndpointMap, SecurityProvider};
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -18,7 +12,7 @@ use smb_auth::{
     kerberos::KerberosProvider,
 };
 use smb_server::{failed_logons::FailedLogons, state::ShareIos};
-use tokio::{io::AsyncReadExt as _, net::TcpListener, sync::watch};
+use tokio::{io::AsyncReadExt as _, sync::watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use witness::{NtlmSecurity, WitnessService};
 
@@ -29,13 +23,13 @@ use crate::{
         listen::{Listeners, socket::Socket, tls::ServerCertificates},
         shares::RemoteShares,
     },
+    args::ServeArgs,
     audit::AuditLog,
-    bind::bind,
     cluster_view::{Carrier, Records},
     config::Config,
     data_dir, descriptors, discovery, disk_space,
     domain::DomainLink,
-    exit::{DATA, Failure, NO_INPUT, UNAVAILABLE},
+    exit::{DATA, Failure, UNAVAILABLE},
     fence::{self, Fencer},
     hooks::{Hooks, NodeName},
     identity,
@@ -51,44 +45,60 @@ use crate::{
     signals::{Running, Signals},
     smb_listeners::SmbListeners,
     smb_runtime::SmbRuntime,
-    smb_service, thread_limit,
+    smb_service,
+    startup::{self, Ports, Prepared, RpcPorts},
+    thread_limit, voter,
 };
 
-/// Reads a configuration and runs its node until SIGTERM, SIGINT, or the end of standard input if
-/// `watch_stdin`. With `refill`, one that has lost records gets them from the others.
+/// Reads a configuration and runs its node until SIGTERM or SIGINT.
 ///
 /// # Errors
 /// It could not start, or the replication stopped by itself (disk full, damaged files).
-pub async fn serve(file: PathBuf, watch_stdin: bool, refill: bool) -> Result<(), Failure> {
-    let signals = Signals::take()?;
-    let config = Arc::new(Config::read(&file)?);
+pub async fn serve(args: &ServeArgs) -> Result<(), Failure> {
+    let (mut signals, file) = (Signals::take()?, args.at.config.clone());
+    let config = Config::read(&file)?;
     logging::start(config.log.as_deref())?;
-    check_is_set_up(&config.data_dir)?;
+    service_manager::started();
+    let starting = CancellationToken::new();
+    tokio::spawn(service_manager::pulse(Vec::new(), starting.clone()));
+    let waits = args.wait || service_manager::is_present();
+    let prepared = tokio::select! {
+        prepared = startup::prepare(&file, config, waits) => prepared?,
+        () = signals.ending() => return Ok(()),
+        () = end_of_stdin(), if args.exit_with_stdin && waits => return Ok(()),
+    };
+    let ending = CancellationToken::new();
+    let running = Running {
+        file,
+        config: Arc::clone(&prepared.config),
+        shown: Arc::clone(&prepared.shown),
+    };
+    tokio::spawn(signals.follow(running, ending.clone()));
+    service_manager::waiting();
+    run(args, prepared, &starting, &ending).await
+}
+
+/// Cancels `starting` when its own threads feed the service manager's watchdog.
+async fn run(
+    args: &ServeArgs,
+    prepared: Prepared,
+    starting: &CancellationToken,
+    ending: &CancellationToken,
+) -> Result<(), Failure> {
+    let (config, shown, identity) = (prepared.config, prepared.shown, prepared.identity);
     descriptors::raise(&config.smb.limits);
-    let keytab = kerberos::keytab(&config)?;
     let metrics = admin::figures::install()?;
-    let (ports, admin_port) = Ports::take(&config).await?;
-    let identity = identity::load(&config.data_dir)?;
-    let shown = ServerCertificates::new(&identity, config.admin.as_ref())?;
     let listeners = Listeners {
-        network: admin_port,
+        network: prepared.admin_port,
         acceptor: shown.acceptor()?,
         socket: Socket::open(&config.data_dir)?,
     };
     let audit = open_audit(&config, identity.node_id)?;
-    let ending = CancellationToken::new();
-    let running = Running {
-        file,
-        config: Arc::clone(&config),
-        shown: Arc::clone(&shown),
-    };
-    tokio::spawn(signals.follow(running, ending.clone()));
-
     let replication = Replication::start()?;
     let mut options = store_config_of(&config, identity, Some(Arc::clone(&shown)))?;
     let faults = admin::faults::offered();
     options.faults = faults.clone().unwrap_or_default();
-    options.refill = refill;
+    options.refill = args.refill;
     options.moved = moved::read(&config.data_dir)?;
     let Some(store) = ending.run_until_cancelled(replication.open(options)).await else {
         return Ok(());
@@ -100,7 +110,7 @@ pub async fn serve(file: PathBuf, watch_stdin: bool, refill: bool) -> Result<(),
         config: Arc::clone(&config),
         fencer: Fencer::install(&store, config.fence()),
         store: store.clone(),
-        keytab,
+        keytab: prepared.keytab,
         faults,
         metrics,
         shown,
@@ -108,15 +118,16 @@ pub async fn serve(file: PathBuf, watch_stdin: bool, refill: bool) -> Result<(),
         tasks: tasks.clone(),
         stop: stop.clone(),
     };
-    services.start(ports, listeners, &smb_runtime);
+    services.start(prepared.ports, listeners, &smb_runtime);
     let runtimes = vec![replication.handle().clone(), smb_runtime.handle().clone()];
     tasks.spawn(service_manager::pulse(runtimes, stop.clone()));
+    starting.cancel();
     addresses::remove_former(&config.data_dir)
         .await
         .map_err(|error| former_stay(&error))?;
     store.serve(addresses(&config));
     tracing::info!(node = store.node().0, data_dir = %config.data_dir.display(), "the node runs");
-    let why = wait_for_end(&store, &config, &ending, watch_stdin).await;
+    let why = wait_for_end(&store, &config, ending, args.exit_with_stdin).await;
     ending.cancel();
     service_manager::stopping();
     // Clients are let go first, so that they move while this node can still say where to.
@@ -140,17 +151,6 @@ fn former_stay(error: &std::io::Error) -> Failure {
         "public addresses of a former run are not removed: {error}; start the node with the rights that it had"
     );
     Failure::new(UNAVAILABLE, message)
-}
-
-fn check_is_set_up(data_dir: &Path) -> Result<(), Failure> {
-    if data_dir.is_dir() {
-        return Ok(());
-    }
-    let dir = data_dir.display();
-    let message = format!(
-        "the data directory {dir} does not exist; run `holdfast setup`, `holdfast init` or `holdfast join` first"
-    );
-    Err(Failure::new(NO_INPUT, message))
 }
 
 /// Root may have started the node once, by hand, where a service runs as another user.
@@ -179,21 +179,21 @@ impl Services {
     /// Starts them all; SMB on threads of its own.
     fn start(self, ports: Ports, listeners: Listeners, smb_runtime: &SmbRuntime) {
         let (config, store) = (&self.config, &self.store);
-        let (tasks, stop) = (&self.tasks, &self.stop);
+        let (tasks, stop, journal) = (&self.tasks, &self.stop, Arc::<Journal>::default());
         self.start_upkeep();
-        let journal: Arc<Journal> = Arc::default();
         let witness = self.witness(Arc::clone(&journal));
         let registrations = Registrations::new(store.clone(), Arc::clone(&witness));
-        let smb_listeners = SmbListeners::new(
-            store.clone(),
-            ports.smb,
-            config.silence.of_connection(),
-            smb_runtime.connections().clone(),
+        let (silence, spawner) = (config.silence.of_connection(), smb_runtime.connections());
+        let smb_listeners = SmbListeners::new(store.clone(), ports.smb, silence, spawner.clone());
+        let rpc_ports = ports.rpc.as_ref();
+        self.keep_addresses(
+            &smb_listeners,
+            addresses::beside_smb(config, rpc_ports, &listeners.network),
         );
-        self.keep_addresses(&smb_listeners);
         let hooks = self.hooks();
-        let rpc = self.rpc(&witness, (ports.witness, ports.mapper));
+        let rpc = self.rpc(&witness, ports.rpc);
         let (domain, remote_shares) = (Arc::clone(&rpc.domain), rpc.shares.clone());
+        let logons = admin::Logons::new(store, &rpc.failed_logons);
         let current = smb_service::Current::new(RwLock::new(None));
         let observer = Observer::new(Observed {
             store: store.clone(),
@@ -203,14 +203,15 @@ impl Services {
             share_ios: Arc::clone(&rpc.share_ios),
             journal,
         });
+        let (audit, fencer) = (&self.audit, &self.fencer);
         peer::answer(
             store,
             config,
             &registrations,
             &smb_listeners,
             &observer,
-            &self.audit,
-            &self.fencer,
+            audit,
+            fencer,
         );
         tasks.spawn(Arc::clone(&observer).run(stop.clone()));
         let parts = smb_service::Parts {
@@ -239,6 +240,8 @@ impl Services {
             audit: self.audit,
             tasks: tasks.clone(),
             invalid_tokens: admin::invalid_token_lines().into(),
+            health_judged: None.into(),
+            logons,
         });
         remote_shares.through(&admin);
         let app = admin::with_pages(&admin, stop.clone());
@@ -272,15 +275,19 @@ impl Services {
         tasks.spawn(stop.clone().run_until_cancelled_owned(evict));
         let found = moved::forget_when_serving(store.clone(), config.data_dir.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(found));
+        if config.voter_only {
+            let hand_over = voter::hand_lead_over(store.clone());
+            tasks.spawn(stop.clone().run_until_cancelled_owned(hand_over));
+        }
         #[cfg(feature = "krb5")]
         tasks.spawn(crate::domain::keep_renewed(store.clone(), stop.clone()));
     }
 
     /// Listens where the configuration says, and where public addresses come; announces them.
-    fn keep_addresses(&self, listeners: &Arc<SmbListeners>) {
+    fn keep_addresses(&self, listeners: &Arc<SmbListeners>, beside: Vec<addresses::Service>) {
         let stop = || self.stop.clone();
         self.tasks.spawn(Arc::clone(listeners).follow(stop()));
-        let interfaces = addresses::System::new(&self.config.data_dir, Arc::clone(listeners));
+        let interfaces = addresses::System::new(&self.config, Arc::clone(listeners), beside);
         let run = addresses::run(self.store.clone(), interfaces, stop());
         self.tasks.spawn(run);
         let announce = discovery::run(self.store.clone(), Arc::clone(&self.config), stop());
@@ -322,11 +329,7 @@ impl Services {
     }
 
     /// Starts the witness and the endpoint mapper; what they share with the pipes.
-    fn rpc(
-        &self,
-        service: &Arc<WitnessService>,
-        (witness, mapper): (TcpListener, TcpListener),
-    ) -> Rpc {
+    fn rpc(&self, service: &Arc<WitnessService>, ports: Option<RpcPorts>) -> Rpc {
         let rpc = Rpc {
             endpoints: EndpointMap::new(),
             failed_logons: Arc::default(),
@@ -339,6 +342,9 @@ impl Services {
         let (tasks, stop) = (&self.tasks, &self.stop);
         tasks.spawn(Arc::clone(&rpc.share_ios).watch(stop.clone()));
         tasks.spawn(Arc::clone(&rpc.domain).follow_trusts(stop.clone()));
+        let Some(RpcPorts { mapper, witness }) = ports else {
+            return rpc;
+        };
         witness::server::announce(&rpc.endpoints, self.config.listen.witness.port());
         let checks = rpc.security(&self.config, &self.store);
         let (limits, admission) = (descriptors::rpc_limits(), not_blocked(&self.store));
@@ -359,31 +365,6 @@ impl Services {
             stop.clone(),
         ));
         rpc
-    }
-}
-
-/// The node's listeners but those of the replication and the admin API.
-struct Ports {
-    smb: BTreeMap<SocketAddr, TcpListener>,
-    mapper: TcpListener,
-    witness: TcpListener,
-}
-
-impl Ports {
-    /// Takes them all, and the admin port, before anything is started: a collision must not cost
-    /// the cluster an election.
-    async fn take(config: &Config) -> Result<(Self, TcpListener), Failure> {
-        let (listen, silence) = (&config.listen, config.silence.of_connection());
-        let mut smb = BTreeMap::new();
-        for address in &listen.smb {
-            smb.insert(*address, bind("SMB", *address, silence).await?);
-        }
-        let ports = Self {
-            smb,
-            mapper: bind("the endpoint mapper", listen.mapper, silence).await?,
-            witness: bind("the witness", listen.witness, silence).await?,
-        };
-        Ok((ports, bind("the admin API", listen.admin, silence).await?))
     }
 }
 
@@ -425,7 +406,7 @@ pub fn records_dir(config: &Config) -> std::path::PathBuf {
 pub fn addresses(config: &Config) -> NodeAddresses {
     let listen = &config.listen;
     NodeAddresses {
-        smb: listen.smb.clone(),
+        smb: config.smb_addresses().to_vec(),
         witness: listen.witness,
         mapper: listen.mapper,
         admin: listen.admin,

@@ -72,7 +72,7 @@ pub(crate) async fn ask_peers(store: &Store, path: &str) -> Vec<(NodeId, Directo
     let nodes: Vec<NodeId> = store.with_state(|state| {
         state
             .nodes()
-            .filter(|node| node.is_live() && node.id != own)
+            .filter(|node| node.is_live() && !node.is_voter_only() && node.id != own)
             .map(|node: &Node| node.id)
             .collect()
     });

@@ -8,15 +8,13 @@ use crate::{config::Config, identity};
 
 /// Pause between two looks at the disk.
 const ROOM_PAUSE: Duration = Duration::from_secs(20);
-/// Below this, and below a twentieth of the disk, an operator should look.
-const ROOM_LOW_BYTES: u64 = 2 << 30;
 
 /// Warns while the disk of the data directory fills: a node that cannot write stops.
 pub(crate) async fn watch(config: Arc<Config>, stop: CancellationToken) {
     let mut warned = u64::MAX;
     loop {
         match identity::room(&config.data_dir) {
-            Ok((free, all)) if free < ROOM_LOW_BYTES && free < all / 20 => {
+            Ok((free, _)) if free < crate::health::DISK_LOW_BYTES => {
                 // Again when half of what was left is gone.
                 if free < warned / 2 {
                     warned = free;

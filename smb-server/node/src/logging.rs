@@ -200,6 +200,9 @@ pub fn start(configured: Option<&str>) -> Result<(), Failure> {
             filter: handle,
         });
     }
+    if let Err(failure) = check(configured) {
+        tracing::warn!("{failure}; the default is used");
+    }
     Ok(())
 }
 
@@ -208,6 +211,7 @@ pub fn start(configured: Option<&str>) -> Result<(), Failure> {
 /// # Errors
 /// The filter makes no sense; the old one stays.
 pub fn reload(configured: Option<&str>) -> Result<bool, Failure> {
+    check(configured)?;
     let Some(log) = LOG.get() else {
         return Ok(false);
     };
@@ -237,9 +241,56 @@ pub fn flush() {
     }
 }
 
+/// A word of a filter that is neither a level nor a part of the program. It would count as the only
+/// module that is logged.
+fn misspelled(text: &str) -> Option<&str> {
+    const PARTS: [&str; 10] = [
+        "holdfast",
+        "smb_",
+        "persistence",
+        "raftstore",
+        "openraft",
+        "witness",
+        "dcerpc_rs",
+        "netlogon",
+        "kerberos",
+        "dashboard",
+    ];
+    let is_known = |word: &str| {
+        word.contains(['=', '[', ':'])
+            || word.parse::<tracing::level_filters::LevelFilter>().is_ok()
+            || PARTS.iter().any(|part| word.starts_with(part))
+    };
+    text.split(',').map(str::trim).find(|word| !is_known(word))
+}
+
+/// Checks the filter of a configuration file.
+///
+/// # Errors
+/// It makes no sense.
+pub fn check(configured: Option<&str>) -> Result<(), Failure> {
+    let text = configured.unwrap_or(FILTER);
+    let because = match (misspelled(text), EnvFilter::try_new(text)) {
+        (Some(word), _) => format!("{word:?} is no level"),
+        (None, Err(error)) => error.to_string(),
+        (None, Ok(_)) => return Ok(()),
+    };
+    let levels = "write error, warn, info or debug, or a filter like \"info,smb_server=debug\"";
+    Err(Failure::new(
+        CONFIG,
+        format!("log = {text:?}: {because}; {levels}"),
+    ))
+}
+
 fn filter(configured: Option<&str>) -> Result<EnvFilter, Failure> {
     let own = std::env::var(VARIABLE).ok().filter(|text| !text.is_empty());
     let text = own.as_deref().or(configured).unwrap_or(FILTER);
+    // A node has always started with such a filter, so it still does.
+    let text = if misspelled(text).is_some() {
+        FILTER
+    } else {
+        text
+    };
     let wrong = |e| {
         Failure::new(
             CONFIG,

@@ -2,7 +2,6 @@
 
 use std::{backtrace::Backtrace, process::ExitCode};
 
-use clap::Parser as _;
 use holdfast::{
     Failure, addresses,
     args::{InitArgs, JoinArgs},
@@ -22,7 +21,7 @@ mod jemalloc;
 const WORKERS: usize = 2;
 
 fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let cli = match Cli::from_command_line() {
         Ok(cli) => cli,
         Err(error) => {
             // Help and version are not errors.
@@ -59,11 +58,7 @@ fn run(command: &Command) -> Result<(), Failure> {
             #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
             jemalloc::configure();
             holdfast::descriptors::exceed_limits(false);
-            block_on(daemon::serve(
-                args.at.config.clone(),
-                args.exit_with_stdin,
-                args.refill,
-            ))
+            block_on(daemon::serve(args))
         }
         Command::Setup(args) => {
             let plan = command::setup::Plan::make(args)?;
@@ -96,6 +91,8 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Certificate(command) => command::certificate::run(command),
         Command::Authority(command) => command::certificate::authority(command),
         Command::Import(command) => command::import::run(command),
+        Command::Apply(args) => command::apply::run(args),
+        Command::Export(args) => command::apply::export(args),
         Command::Token(args) => command::node::token(args),
         Command::Admin(command) => command::admin::run(command),
         Command::Audit(args) => command::audit::run(args),

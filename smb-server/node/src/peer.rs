@@ -52,6 +52,10 @@ pub(crate) enum Request {
     CheckEviction,
     /// The node's latest changes to a large directory.
     NameChanges { inode: u64, within: Duration },
+    /// A page of the node's load samples.
+    Load { after_unix_s: u64 },
+    /// Checks whether the node could have a floating IP.
+    FloatingIp(admin_api::addresses::AddressAdd),
 }
 
 /// Audit entries, newest first.
@@ -115,7 +119,14 @@ pub fn answer(
                 (Request::CheckEviction, ..) => encode(&fencer.check_eviction().await),
                 (Request::NameChanges { inode, within }, ..) => encode(&name_peers::answer(inode, within).await),
                 (Request::Coherence(step), ..) => encode(&coherence::answer(step).await),
-                (Request::Condition, ..) => observer.map_or_else(Vec::new, |own| encode(&own.condition())),
+                (Request::Condition, ..) => match observer {
+                    Some(own) => encode(&own.condition().await),
+                    None => Vec::new(),
+                },
+                (Request::Load { after_unix_s }, ..) => {
+                    observer.map_or_else(Vec::new, |own| encode(&crate::admin::cluster_load::page(&own.load(), after_unix_s)))
+                }
+                (Request::FloatingIp(wanted), ..) => encode(&crate::addresses::check(&config, &wanted)),
                 (Request::Failovers, ..) => observer.map_or_else(Vec::new, |own| encode(&newest(own.failovers()))),
                 // The node is stopping.
                 (Request::Addresses(_) | Request::Witness(_), ..) => Vec::new(),

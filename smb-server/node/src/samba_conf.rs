@@ -1,11 +1,12 @@
 //! Samba's configuration file (smb.conf(5)) as shares of ours: what each becomes, and what has no
 //! equivalent. Reads text only; asks neither the machine nor the cluster.
 //!
-//! A restriction that cannot be said here refuses its share: an import never lets more people in
-//! than Samba did.
+//! An import never lets more people in than Samba did: a setting that is not known to be harmless
+//! refuses its share, unless the operator has named it.
 
 mod equivalents;
 mod hosts;
+pub(crate) mod sharesec;
 mod syntax;
 
 use std::collections::BTreeSet;
@@ -14,20 +15,9 @@ use serde::Serialize;
 
 pub use self::syntax::is_sambas;
 use self::{
-    equivalents::no_equivalent,
-    syntax::{Section, Sections, Settings, is_demanded, is_yes, unquoted, words},
+    equivalents::{Effect, effect},
+    syntax::{Section, Sections, Settings, canonical, is_demanded, is_yes, unquoted, words},
 };
-
-/// Settings that keep people out, and have no option here.
-const RESTRICTIONS: [&str; 5] = [
-    "invalidusers",
-    "readlist",
-    "onlyuser",
-    "vetofiles",
-    "maxconnections",
-];
-/// Settings that take others from elsewhere, restrictions among them.
-const REFERENCES: [&str; 2] = ["copy", "include"];
 
 /// A share that can be made.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -48,8 +38,20 @@ pub struct SambaShare {
     pub force_user: Option<String>,
     /// Users and groups that may connect.
     pub valid_users: Vec<String>,
-    /// Those of them that are groups.
+    /// The names in the lists of users that are groups.
     pub groups: BTreeSet<String>,
+    /// Users and groups that may not connect.
+    pub invalid_users: Vec<String>,
+    /// Those that may only read.
+    pub read_list: Vec<String>,
+    /// Those that may write although the share is read-only.
+    pub write_list: Vec<String>,
+    /// The group of `force_user`.
+    pub force_group: Option<String>,
+    /// Permission bits of new files, in octal.
+    pub file_mode: Option<String>,
+    /// Those of new directories.
+    pub directory_mode: Option<String>,
     /// Networks from which clients may connect, as ADDRESS/BITS.
     pub hosts_allow: Vec<String>,
 }
@@ -83,13 +85,26 @@ impl SambaConf {
     /// # Errors
     /// A line is neither a section nor a setting: its number, and what it should be.
     pub fn parse(text: &str) -> Result<Self, String> {
+        Self::parse_ignoring(text, &[])
+    }
+
+    /// The same; these settings and VFS modules refuse no share.
+    ///
+    /// # Errors
+    /// As [`Self::parse`].
+    pub fn parse_ignoring(text: &str, ignored: &[String]) -> Result<Self, String> {
         let Sections { global, shares } = Sections::parse(text)?;
+        let ignored: &[String] = &ignored
+            .iter()
+            .map(|name| canonical(name))
+            .collect::<Vec<_>>();
         let mut conf = Self::default();
-        conf.list_without_equivalent("global", &global);
+        conf.list_without_equivalent("global", &global, ignored);
         for section in &shares {
             let of = Of {
                 section,
                 global: &global,
+                ignored,
             };
             let because = match section.name.to_ascii_lowercase().as_str() {
                 "homes" => {
@@ -115,6 +130,7 @@ impl SambaConf {
         let mut refused = of.restrictions();
         refused.extend(of.directory(&mut share));
         refused.extend(of.users(&mut share));
+        refused.extend(of.modes(&mut share).err());
         match hosts::allowed(of.global, &of.section.settings) {
             Ok(networks) => share.hosts_allow = networks,
             Err((setting, because)) => refused.push(of.left_out(setting, because)),
@@ -123,16 +139,14 @@ impl SambaConf {
             self.refused.append(&mut refused);
             return;
         }
-        self.list_without_equivalent(&share.name, &of.section.settings);
+        self.list_without_equivalent(&share.name, &of.section.settings, of.ignored);
         self.shares.push(share);
     }
 
-    fn list_without_equivalent(&mut self, section: &str, settings: &Settings) {
+    fn list_without_equivalent(&mut self, section: &str, settings: &Settings, ignored: &[String]) {
         for (setting, value) in settings {
-            // A restriction that counts has refused its shares.
-            if !RESTRICTIONS.contains(&setting.as_str())
-                && let Some(because) = no_equivalent(setting, value)
-            {
+            // One that is not safe has refused its shares.
+            if let Effect::Differs(because) = effect(setting, value, ignored) {
                 self.left_out.push(LeftOut {
                     share: section.to_owned(),
                     setting: setting.clone(),
@@ -147,6 +161,7 @@ impl SambaConf {
 struct Of<'a> {
     section: &'a Section,
     global: &'a Settings,
+    ignored: &'a [String],
 }
 
 impl Of<'_> {
@@ -183,36 +198,52 @@ impl Of<'_> {
             access_based_enumeration: self.is_on("hideunreadable", false),
             encrypt: encrypt.into_iter().flatten().any(is_demanded),
             force_user: text("forceuser"),
+            force_group: self.forced_group().map(str::to_owned),
             ..SambaShare::default()
         }
     }
 
+    /// `+GROUP` is forced only on its members.
+    fn forced_group(&self) -> Option<&str> {
+        let group = self.said("forceuser").and(self.said("forcegroup"));
+        group.map(unquoted).filter(|group| !group.starts_with('+'))
+    }
+
+    /// Global settings that follow the section count too: many are those of the whole server.
     fn restrictions(&self) -> Vec<LeftOut> {
-        let restricts = |setting: &&str| {
-            let value = self.said(setting)?;
-            let is_off = match *setting {
-                "maxconnections" => value.parse::<i64>().is_ok_and(|most| most <= 0),
-                "onlyuser" => !is_yes(value),
-                // All may only read in any case.
-                "readlist" => self.is_on("readonly", true),
-                _ => false,
+        let mut all = self.global.clone();
+        all.extend(self.section.settings.clone());
+        if self.forced_group().is_some() {
+            all.remove("forcegroup");
+        }
+        let refusal =
+            |(setting, value): (&String, &String)| match effect(setting, value, self.ignored) {
+                Effect::Unsafe(because) => Some(self.left_out(setting, because)),
+                Effect::Same | Effect::Differs(_) => None,
             };
-            let because = format!(
-                "{value:?} cannot be taken over, and the share would let more in without it: add it with `holdfast share add`, then `holdfast share acl`"
-            );
-            (!is_off).then(|| self.left_out(setting, because))
+        all.iter().filter_map(refusal).collect()
+    }
+
+    /// smb.conf(5): the mask is applied first, then the forced bits are added.
+    fn modes(&self, share: &mut SambaShare) -> Result<(), LeftOut> {
+        let has_acls = self
+            .said("vfsobjects")
+            .is_some_and(|all| words(all).contains(&"acl_xattr".to_owned()));
+        if self.is_on("inheritpermissions", false)
+            || (has_acls && self.is_on("acl_xattr:ignoresystemacls", false))
+        {
+            return Ok(());
+        }
+        let bits = |setting: &str, default: u32| match self.said(setting) {
+            None => Ok(default),
+            Some(text) => u32::from_str_radix(text, 8)
+                .map_err(|_| self.left_out(setting, format!("{text:?} is no octal number"))),
         };
-        let refers = |setting: &&str| {
-            let value = self.section.settings.get(*setting)?;
-            let because = format!(
-                "the settings of {value} are not read, and may keep clients out: give what `testparm -s` prints, without this line"
-            );
-            (!value.is_empty()).then(|| self.left_out(setting, because))
-        };
-        let restrictions = RESTRICTIONS.iter().filter_map(restricts);
-        restrictions
-            .chain(REFERENCES.iter().filter_map(refers))
-            .collect()
+        let file = 0o666 & bits("createmask", 0o744)? | bits("forcecreatemode", 0)?;
+        let directory = bits("directorymask", 0o755)? | bits("forcedirectorymode", 0)?;
+        share.file_mode = Some(format!("{:04o}", file & 0o777));
+        share.directory_mode = Some(format!("{:04o}", directory & 0o777));
+        Ok(())
     }
 
     fn directory(&self, share: &mut SambaShare) -> Option<LeftOut> {
@@ -228,18 +259,30 @@ impl Of<'_> {
         Some(self.left_out("path", because))
     }
 
-    /// The users and groups that may connect.
+    /// The lists of users and groups.
     fn users(&self, share: &mut SambaShare) -> Vec<LeftOut> {
         let mut refused = Vec::new();
-        for word in words(self.said("validusers").unwrap_or_default()) {
-            let plain = word.trim_start_matches(['@', '+', '&']);
-            if plain.contains('%') {
-                let because = format!("{word} is another user for each client");
-                refused.push(self.left_out("validusers", because));
-            } else if plain.len() < word.len() {
-                share.groups.insert(plain.to_owned());
+        let lists = [
+            ("validusers", &mut share.valid_users, true),
+            ("invalidusers", &mut share.invalid_users, true),
+            (
+                "readlist",
+                &mut share.read_list,
+                !share.read_only || self.said("writelist").is_some(),
+            ),
+            ("writelist", &mut share.write_list, true),
+        ];
+        for (setting, list, _) in lists.into_iter().filter(|(.., matters)| *matters) {
+            for word in words(self.said(setting).unwrap_or_default()) {
+                let plain = word.trim_start_matches(['@', '+', '&']);
+                if plain.contains('%') {
+                    let because = format!("{word} is another user for each client");
+                    refused.push(self.left_out(setting, because));
+                } else if plain.len() < word.len() {
+                    share.groups.insert(plain.to_owned());
+                }
+                list.push(plain.to_owned());
             }
-            share.valid_users.push(plain.to_owned());
         }
         refused
     }

@@ -10,9 +10,47 @@ use tokio_util::sync::CancellationToken;
 /// Pulses within one timeout of the manager's watchdog.
 const PULSES: u32 = 3;
 
+/// The packaged unit.
+const UNIT: &str = "holdfast.service";
+
+/// Tells whether a service manager has started this process.
+#[must_use]
+pub fn is_present() -> bool {
+    std::env::var_os("NOTIFY_SOCKET").is_some()
+}
+
+/// Tells whether this process is the packaged unit's, and no target wants that unit.
+#[must_use]
+pub fn is_disabled() -> bool {
+    let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    if !groups
+        .lines()
+        .any(|group| group.rsplit('/').next() == Some(UNIT))
+    {
+        return false;
+    }
+    let places = std::fs::read_dir("/etc/systemd/system")
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut wants = places.map(|place| place.path().join(UNIT));
+    !wants.any(|link| link.is_symlink())
+}
+
+/// The process runs. Neither the boot nor a package upgrade may wait for a quorum.
+pub fn started() {
+    notify(&[NotifyState::Ready, NotifyState::Status("starting")]);
+}
+
+/// The node cannot start yet.
+pub fn waiting_for(reason: &str) {
+    let status = format!("waiting: {}", reason.replace('\n', " "));
+    notify(&[NotifyState::Status(&status)]);
+}
+
 /// The node serves its clients.
 pub fn serving() {
-    notify(&[NotifyState::Ready, NotifyState::Status("serving")]);
+    notify(&[NotifyState::Status("serving")]);
 }
 
 /// The node runs and serves no client: it waits for the others, or for its next incarnation.

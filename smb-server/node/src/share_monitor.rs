@@ -80,6 +80,8 @@ enum Progress {
     Waits(Box<Share>, Running),
     /// A check has had its consequences.
     Done(ShareId),
+    /// This node only votes, and has reported that it does not serve the share.
+    Declined(ShareId),
     /// A share was found to hang without a check of its own.
     Reported,
 }
@@ -139,6 +141,7 @@ impl ShareMonitor {
                         steps.push(self.wait_for(&server, &threads, *share, running).boxed());
                     }
                     Progress::Done(share) => schedule.done(share, Instant::now()),
+                    Progress::Declined(share) => schedule.declined(share, Instant::now()),
                     Progress::Reported => {}
                 },
                 () = places.changed() => concerned = places.concerned(),
@@ -206,6 +209,19 @@ impl ShareMonitor {
         let Some(share) = self.store.with_state(|state| state.share(id).cloned()) else {
             return ready(Progress::Done(id)).boxed();
         };
+        let own = self.store.node();
+        if self
+            .store
+            .with_state(|state| state.node(own).is_some_and(Node::is_voter_only))
+        {
+            let decline = async move {
+                let trouble = Some(ShareTrouble::NoDirectory);
+                server.share_health.record_check(id, trouble);
+                self.report(server, &share, trouble).await;
+                Progress::Declined(id)
+            };
+            return decline.boxed();
+        }
         if due == Due::HangsWithOthers(id) {
             let tell = async move {
                 self.apply(server, &share, &Check::hung()).await;

@@ -61,6 +61,14 @@ impl Signals {
         })
     }
 
+    /// Returns at a signal that ends the node: for the time before [`Self::follow`].
+    pub async fn ending(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+
     /// Answers the signals of a node: the first that ends it cancels `ending`, the second ends the
     /// process at once. The sender of the first cannot know that the node is ending for another
     /// reason already.

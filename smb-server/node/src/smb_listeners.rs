@@ -271,6 +271,11 @@ impl SmbListeners {
                 "node {node} does not serve at the moment: try again when `holdfast status` shows it up"
             ));
         };
+        if self.wanted.borrow().is_empty() {
+            return Err(format!(
+                "node {node} only votes: remove voter_only from its configuration and restart it"
+            ));
+        }
         let mut opened = Vec::new();
         for address in &add {
             if self.wanted.borrow().contains(address) || opened.contains(address) {

@@ -485,7 +485,7 @@ fn names_are_those_of_the_field() {
 /// Files over 600 lines, and functions over 70, in sources without their tests. Lower the numbers
 /// when you have split some; they never rise.
 const LONG_FILES: usize = 0;
-const LONG_FUNCTIONS: usize = 62;
+const LONG_FUNCTIONS: usize = 57;
 
 #[test]
 fn files_and_functions_only_get_shorter() {

@@ -7,6 +7,7 @@
 //! to which it was last extended, whatever has become of this process. So an address is nowhere
 //! else when the end of an incarnation gives it to another node.
 
+mod beside;
 mod card;
 mod frames;
 pub mod keep;
@@ -29,6 +30,10 @@ use persistence_model::{
 use tokio::{sync::Notify, task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
 
+pub use beside::Service;
+pub(crate) use beside::beside_smb;
+pub(crate) use netlink::with_lifetime;
+pub(crate) use system::{Objection, check, is_reserved};
 pub use system::{System, remove_former};
 
 /// Longest pause between two extensions; never more than a part of what is left of the lease.

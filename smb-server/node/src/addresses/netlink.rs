@@ -14,6 +14,7 @@ use crate::netlink::{ERROR, Socket, attribute, attributes, number, result};
 /// program has.
 const PROTOCOL: u8 = 0x48;
 
+const SET_LINK: u16 = 19;
 const NEW_ADDRESS: u16 = 20;
 const DELETE_ADDRESS: u16 = 21;
 const GET_ADDRESS: u16 = 22;
@@ -30,6 +31,11 @@ const ATTRIBUTE_LOCAL: u16 = 2;
 const ATTRIBUTE_LIFETIMES: u16 = 6;
 const ATTRIBUTE_FLAGS: u16 = 8;
 const ATTRIBUTE_PROTOCOL: u16 = 11;
+
+/// `IFLA_AF_SPEC`, `IFLA_INET_CONF` and `IPV4_DEVCONF_PROMOTE_SECONDARIES`.
+const LINK_OF_FAMILY: u16 = 26;
+const LINK_INET_SETTINGS: u16 = 1;
+const PROMOTE_SECONDARIES: u16 = 20;
 
 /// No duplicate address detection: its second of silence would be one without the address. The
 /// caller has looked.
@@ -86,7 +92,28 @@ impl Netlink {
     /// # Errors
     /// It has it already (`AlreadyExists`), or the kernel refuses.
     pub(super) fn add(&mut self, at: At, lifetime: Duration) -> io::Result<()> {
+        if at.address.is_ipv4() {
+            self.promote_secondaries(at.interface)?;
+        }
         self.set(at, lifetime, CREATE | EXCLUSIVE)
+    }
+
+    /// The first IPv4 address of a subnet is its primary one, and Linux removes all the others with
+    /// it unless this is set. A floating IP is the first if the machine's own address comes late.
+    fn promote_secondaries(&mut self, interface: u32) -> io::Result<()> {
+        let nested = |kind, value: Vec<u8>| {
+            let mut outer = Vec::new();
+            attribute(&mut outer, kind, &value);
+            outer
+        };
+        let setting = nested(PROMOTE_SECONDARIES, 1_u32.to_ne_bytes().to_vec());
+        let settings = nested(LINK_INET_SETTINGS, setting);
+        let families = nested(
+            LINK_OF_FAMILY,
+            nested(AddressFamily::INET.as_raw(), settings),
+        );
+        let link = [0, interface, 0, 0].map(u32::to_ne_bytes).concat();
+        self.order(SET_LINK, 0, &[link, families].concat())
     }
 
     /// Lets an address that was added here live on; adds it if the kernel has removed it.
@@ -166,6 +193,15 @@ impl Netlink {
             }
         }
     }
+}
+
+/// The machine's addresses that expire, as those from DHCP do; floating IPs among them.
+pub(crate) fn with_lifetime() -> io::Result<Vec<IpAddr>> {
+    let all = Netlink::open()?.list()?.into_iter();
+    Ok(all
+        .filter(|present| present.has_lifetime)
+        .map(|present| present.at.address)
+        .collect())
 }
 
 /// `ifaddrmsg` with the address.

@@ -1,7 +1,7 @@
 //! The interfaces of this machine. A process beside this one changes them: see `keep.rs`.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
@@ -10,23 +10,26 @@ use std::{
     time::Duration,
 };
 
+use admin_api::addresses::AddressAdd;
 use nix::{
     ifaddrs::{InterfaceAddress, getifaddrs},
     net::if_::InterfaceFlags,
     sys::socket::SockaddrStorage,
 };
 use persistence_model::{Network, PublicAddress};
+use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
     process::{Child, ChildStdin, ChildStdout, Command},
+    task::JoinSet,
     time::{Instant, timeout},
 };
 
 use super::{
-    Interfaces, Refusal,
+    Interfaces, Refusal, Service, beside,
     keep::{Reply, Request, named},
 };
-use crate::smb_listeners::SmbListeners;
+use crate::{config::Config, smb_listeners::SmbListeners};
 
 /// The file in the data directory that names the addresses that this node may have.
 const FILE: &str = "public-addresses";
@@ -42,6 +45,10 @@ const CAPABILITIES: [(u32, &str); 2] = [(12, "CAP_NET_ADMIN"), (13, "CAP_NET_RAW
 /// The interfaces, and the SMB listeners at public addresses.
 pub struct System {
     listeners: Arc<SmbListeners>,
+    /// The other services, their listeners by address, and the silence that ends a connection.
+    beside: Vec<Service>,
+    opened: BTreeMap<IpAddr, JoinSet<()>>,
+    silence: Duration,
     file: PathBuf,
     /// Started with the first address.
     keeper: Option<Keeper>,
@@ -123,14 +130,17 @@ impl Keeper {
 }
 
 impl System {
-    /// For the node with this data directory.
+    /// For the node with this configuration.
     #[must_use]
-    pub fn new(data_dir: &Path, listeners: Arc<SmbListeners>) -> Self {
+    pub fn new(config: &Config, listeners: Arc<SmbListeners>, beside: Vec<Service>) -> Self {
         Self {
             listeners,
-            file: data_dir.join(FILE),
+            beside,
+            opened: BTreeMap::new(),
+            silence: config.silence.of_connection(),
+            file: config.data_dir.join(FILE),
             keeper: None,
-            lacks: lacking(),
+            lacks: unable(config),
             present: BTreeSet::new(),
             seen: None,
         }
@@ -144,14 +154,13 @@ impl System {
             self.seen = Some((Instant::now(), all.collect()));
         }
         let (_, all) = self.seen.as_ref().expect("set above");
-        let interface = interface_of(record, all)?;
-        let has_it =
-            |found: &&InterfaceAddress| ip_of(found.address.as_ref()) == Some(record.address);
-        match all.iter().find(has_it) {
-            Some(found) if !self.present.contains(&record.address) => Err(format!(
-                "{} has it, and the cluster has not added it there: remove it from that interface",
-                found.interface_name
-            )),
+        let subnet = Network {
+            address: record.address,
+            prefix: record.prefix,
+        };
+        let interface = interface_of(subnet, record.interface.as_deref(), all)?;
+        match in_use(record.address, all) {
+            Some(because) if !self.present.contains(&record.address) => Err(because),
             _ => Ok(interface),
         }
     }
@@ -222,6 +231,8 @@ impl Interfaces for System {
             .open_public(record.address)
             .await
             .map_err(|failure| Refusal::Impossible(failure.message))?;
+        let open = || beside::open(&self.beside, record.address, self.silence);
+        self.opened.entry(record.address).or_insert_with(open);
         let request = |keeper: &Keeper| Request::Add {
             address: record.address,
             prefix: record.prefix,
@@ -235,6 +246,10 @@ impl Interfaces for System {
             Err(error) => impossible(error),
         };
         self.listeners.close_public(record.address);
+        // The ports are free before the next attempt.
+        if let Some(mut opened) = self.opened.remove(&record.address) {
+            opened.shutdown().await;
+        }
         Err(refusal)
     }
 
@@ -247,6 +262,7 @@ impl Interfaces for System {
 
     fn disconnect(&mut self, address: IpAddr) {
         self.listeners.close_public(address);
+        self.opened.remove(&address);
     }
 
     async fn extend(&mut self, until: Instant) -> BTreeSet<IpAddr> {
@@ -268,6 +284,67 @@ impl Interfaces for System {
             tracing::debug!(%address, because, "clients find out by themselves that their node is another");
         }
     }
+}
+
+/// Why a node objects to a new floating IP.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Objection {
+    /// This node cannot have it; another one may.
+    Unable(String),
+    /// No node may have it.
+    InUse(String),
+}
+
+/// Checks an address before it is recorded.
+pub(crate) fn check(config: &Config, wanted: &AddressAdd) -> Option<Objection> {
+    let all: Vec<InterfaceAddress> = getifaddrs().ok()?.collect();
+    let subnet = Network {
+        address: wanted.address,
+        prefix: wanted.prefix,
+    };
+    let placed = || interface_of(subnet, wanted.interface.as_deref(), &all).err();
+    let in_use = in_use(wanted.address, &all).map(Objection::InUse);
+    in_use.or_else(|| unable(config).or_else(placed).map(Objection::Unable))
+}
+
+/// Why an address is not free: an interface has it, or it is the first or last of its subnet.
+fn in_use(address: IpAddr, all: &[InterfaceAddress]) -> Option<String> {
+    all.iter().find_map(|found| {
+        let (own, name) = (subnet_of(found)?, &found.interface_name);
+        if own.address == address {
+            return Some(format!(
+                "{name} has it, and the cluster has not added it there: remove it from that interface"
+            ));
+        }
+        (own.contains(address) && is_reserved(address, own.prefix))
+            .then(|| format!("it is the network or broadcast address of {name}"))
+    })
+}
+
+/// Tells whether an address is the network or broadcast address of an IPv4 subnet.
+pub(crate) fn is_reserved(address: IpAddr, prefix: u8) -> bool {
+    let (IpAddr::V4(address), 1..=30) = (address, prefix) else {
+        return false;
+    };
+    let hosts = u32::MAX >> prefix;
+    [0, hosts].contains(&(address.to_bits() & hosts))
+}
+
+fn subnet_of(found: &InterfaceAddress) -> Option<Network> {
+    let prefix = match ip_of(found.netmask.as_ref())? {
+        IpAddr::V4(mask) => mask.to_bits().leading_ones(),
+        IpAddr::V6(mask) => mask.to_bits().leading_ones(),
+    };
+    Some(Network {
+        address: ip_of(found.address.as_ref())?,
+        prefix: u8::try_from(prefix).ok()?,
+    })
+}
+
+/// Why this node can have no floating IP at all.
+fn unable(config: &Config) -> Option<String> {
+    let votes = config.voter_only.then(|| "it only votes".to_owned());
+    votes.or_else(lacking)
 }
 
 /// The capabilities that this process lacks, and what to do.
@@ -296,24 +373,26 @@ fn ip_of(address: Option<&SockaddrStorage>) -> Option<IpAddr> {
 }
 
 /// The interface that gets an address; an error says why there is none.
-fn interface_of(record: &PublicAddress, all: &[InterfaceAddress]) -> Result<String, String> {
-    let subnet = Network {
-        address: record.address,
-        prefix: record.prefix,
-    };
+fn interface_of(
+    subnet: Network,
+    chosen: Option<&str>,
+    all: &[InterfaceAddress],
+) -> Result<String, String> {
     let fits = |found: &&InterfaceAddress| {
-        ip_of(found.address.as_ref())
-            .is_some_and(|own| own != record.address && subnet.contains(own))
+        subnet_of(found).is_some_and(|own| {
+            own.address != subnet.address
+                && (subnet.contains(own.address) || own.contains(subnet.address))
+        })
     };
-    let found = match &record.interface {
+    let found = match chosen {
         Some(name) => all
             .iter()
-            .find(|found| found.interface_name == *name)
+            .find(|found| found.interface_name == name)
             .ok_or_else(|| format!("there is no interface {name}"))?,
         None => all.iter().find(fits).ok_or_else(|| {
             format!(
                 "no interface has an address in the subnet of {}/{}: name one with --interface",
-                record.address, record.prefix
+                subnet.address, subnet.prefix
             )
         })?,
     };

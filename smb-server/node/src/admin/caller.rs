@@ -23,7 +23,7 @@ use axum::{
 use persistence::Store;
 use persistence_model::{AdminRole, AdminToken};
 
-use super::{Admin, Problem, listen::canonical, problem::ErrorText, token};
+use super::{Admin, Problem, listen::canonical, logon::Logon, problem::ErrorText, token};
 use crate::audit::{AuditResult, Entry, Origin, redacted};
 
 /// Delay of the answer to an invalid token.
@@ -79,12 +79,17 @@ pub(super) struct Caller {
 pub(super) struct Requester {
     peer: Peer,
     pub(super) caller: Option<Caller>,
+    /// The logon by password that its token is of.
+    logon: Option<Arc<Logon>>,
 }
 
 impl Requester {
     /// Whether an answer that takes long may go on: the token was not removed meanwhile, and is not
     /// over.
     pub(super) fn is_admitted(&self, store: &Store) -> bool {
+        if let Some(logon) = &self.logon {
+            return store.with_state(|state| logon.role(state)).is_some();
+        }
         let Some(hash) = self.caller.as_ref().and_then(|caller| caller.token) else {
             return true;
         };
@@ -145,6 +150,20 @@ pub(crate) fn unix_s(time: SystemTime) -> u64 {
         .as_secs()
 }
 
+/// A token of the cluster, or the one that stands for a logon by password.
+fn find_token(admin: &Admin, hash: &[u8; 32], logon: Option<&Logon>) -> Option<AdminToken> {
+    admin.store.with_state(|state| match logon {
+        None => state.admin_token(hash).cloned(),
+        Some(logon) => Some(AdminToken {
+            hash: *hash,
+            name: logon.name.clone(),
+            role: logon.role(state)?,
+            made_unix_s: 0,
+            expires_unix_s: None,
+        }),
+    })
+}
+
 /// Layer around all routes: rejects invalid tokens.
 pub(super) async fn check_token(
     State(admin): State<Arc<Admin>>,
@@ -158,10 +177,10 @@ pub(super) async fn check_token(
         )
         .into_response();
     };
+    let mut logon = None;
     let find = |hash: &[u8; 32]| {
-        admin
-            .store
-            .with_state(|state| state.admin_token(hash).cloned())
+        logon = admin.logons.find(hash);
+        find_token(&admin, hash, logon.as_deref())
     };
     let own_uid = rustix::process::geteuid().as_raw();
     match identify(
@@ -172,7 +191,11 @@ pub(super) async fn check_token(
         find,
     ) {
         Ok(caller) => {
-            request.extensions_mut().insert(Requester { peer, caller });
+            request.extensions_mut().insert(Requester {
+                peer,
+                caller,
+                logon,
+            });
             next.run(request).await
         }
         Err(invalid) => {
@@ -188,7 +211,11 @@ pub(super) async fn check_token(
                 tracing::warn!(?peer, reason = ?invalid, left_out, "admin API: a request with an invalid token was refused");
             }
             metrics::counter!("holdfast_admin_refused_total", "because" => "token").increment(1);
-            let requester = Requester { peer, caller: None };
+            let requester = Requester {
+                peer,
+                caller: None,
+                logon: None,
+            };
             admin
                 .audit
                 .write(requester.entry(
@@ -325,7 +352,7 @@ async fn change(admin: Arc<Admin>, requester: Requester, request: Request, next:
 }
 
 /// Reads the body of a request within its limits.
-async fn read_body(body: Body) -> Result<Bytes, Problem> {
+pub(super) async fn read_body(body: Body) -> Result<Bytes, Problem> {
     match tokio::time::timeout(BODY_MAX, to_bytes(body, BODY_BYTES_MAX)).await {
         Ok(Ok(bytes)) => Ok(bytes),
         Ok(Err(_)) => Err(Problem::new(
@@ -360,7 +387,12 @@ impl Requester {
             .map_or("", |caller| caller.name.as_str())
     }
 
-    fn entry(
+    /// The caller's address, over the network.
+    pub(super) fn address(&self) -> Option<std::net::IpAddr> {
+        self.peer.origin().address.map(|address| address.ip())
+    }
+
+    pub(super) fn entry(
         &self,
         (method, route): &(Method, String),
         body: Option<serde_json::Value>,

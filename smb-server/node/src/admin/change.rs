@@ -14,6 +14,7 @@ use admin_api::{
 use axum::{Json, extract::State, http::StatusCode};
 use persistence_model::{Command, NodeId, OpenId, Outcome, Rejection};
 use smb_auth::NtHash;
+use smb_types::Sid;
 use tokio::time::Instant;
 
 use super::{Admin, Problem, groups::unix_user};
@@ -81,6 +82,27 @@ fn hash(text: &str) -> Result<[u8; 16], Problem> {
         .ok_or_else(bad)
 }
 
+/// The SID of another server's user: none that is built in, the cluster's own or its domain's.
+fn foreign_sid(admin: &Admin, text: &str) -> Result<Sid, Problem> {
+    let is_foreign = |sid: &Sid| {
+        admin.store.with_state(|state| {
+            let domain = state.domain().and_then(|domain| domain.name.as_ref());
+            let is_of_domain = domain
+                .is_some_and(|(_, own)| sid.sub_authorities.starts_with(&own.sub_authorities));
+            sid.is_of_domain()
+                && smb_server::access::Token::may_come_from_a_domain(state, sid)
+                && !is_of_domain
+        })
+    };
+    let because = || {
+        Problem::new(
+            StatusCode::BAD_REQUEST,
+            format!("{text} is not the SID of another server's user"),
+        )
+    };
+    text.parse().ok().filter(is_foreign).ok_or_else(because)
+}
+
 pub(super) async fn user_add(
     State(admin): State<Arc<Admin>>,
     Json(user): Json<UserChange>,
@@ -91,7 +113,11 @@ pub(super) async fn user_add(
         Command::UserAdd {
             nt_hash: hash(&user.nt_hash)?,
             name: user.name,
-            sid: None,
+            sid: user
+                .sid
+                .as_deref()
+                .map(|sid| foreign_sid(&admin, sid))
+                .transpose()?,
             unix,
         },
     )

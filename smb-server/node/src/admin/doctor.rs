@@ -5,11 +5,14 @@ use std::sync::Arc;
 use admin_api::doctor::Examined;
 use axum::{Json, extract::State};
 
-use super::{Admin, shares};
+use super::{Admin, health, shares};
 use crate::doctor;
 
-/// Every live node looks at itself.
+/// Every node that answers tests itself.
 pub(super) async fn examine(State(admin): State<Arc<Admin>>) -> Json<Vec<Examined>> {
     let views = shares::views(&admin).await;
-    Json(doctor::examine(&admin.store, &admin.config, &admin.fencer, &views).await)
+    let quorum = admin.store.quorum().await;
+    let findings = health::report(&admin, &quorum).await.findings;
+    let (store, config) = (&admin.store, &admin.config);
+    Json(doctor::examine(store, config, &admin.fencer, &views, (&quorum, &findings)).await)
 }

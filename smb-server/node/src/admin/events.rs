@@ -28,7 +28,7 @@ use smb_server::{
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::{Admin, Problem, caller::Requester};
+use super::{Admin, Problem, caller::Requester, event_names::named_line};
 use crate::rate_limit::PerMinute;
 
 /// Log lines about refused watchers per minute.
@@ -257,7 +257,9 @@ impl Lines {
     }
 
     fn add(&self, text: &mut String, placed: &PlacedEvent) {
-        let line = line_of(placed.position, &placed.event);
+        let Some(line) = self.store.with_state(|records| named_line(records, placed)) else {
+            return;
+        };
         if self.kinds.contains(line.kind.as_str())
             && self.node.is_none_or(|node| line.node == Some(node))
         {
@@ -504,7 +506,7 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
     }
 }
 
-fn became(failure: BreakFailure) -> &'static str {
+pub(super) fn became(failure: BreakFailure) -> &'static str {
     match failure {
         BreakFailure::Unreachable => {
             "acknowledged a break on none of its channels and was disconnected"

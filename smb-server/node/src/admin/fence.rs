@@ -1,13 +1,10 @@
-//! The cluster's fence: its setting, an operator's word in its place, and what has to be done after
-//! it has failed or evicted a mount.
+//! The cluster's fence: its setting, and an operator's word in its place.
 
 use std::sync::Arc;
 
 use admin_api::{answer::Done, nodes::NodeWord, settings::SettingsChange, shares::Added};
 use axum::{Json, extract::State, http::StatusCode};
-use persistence_model::{
-    Command, FenceCommand, FenceSettings, Node, NodeId, ShareTrouble, State as Records,
-};
+use persistence_model::{Command, FenceCommand, FenceSettings, NodeId};
 
 use super::{Admin, Problem, change::Answer};
 use crate::fence::check::find_programs;
@@ -51,34 +48,4 @@ pub(super) fn command_for(
     // The output of `cluster show` may be set again, also while the cluster is being upgraded.
     let is_early = admin.store.status().level < command.format();
     Ok((!(is_default && is_early)).then_some(command))
-}
-
-/// What an operator has to do about nodes that cannot be fenced, and about evicted mounts.
-pub(super) fn attention(state: &Records) -> Vec<String> {
-    let mut lines = Vec::new();
-    for node in state.nodes() {
-        let id = node.id;
-        lines.extend(state.fence_failure(id).map(|reason| {
-            format!(
-                "node {id} is silent and fencing it failed ({reason}): its handles and floating IPs stay blocked. Repair the fence, or make sure that the machine is off and run `holdfast node confirm-dead {id}`"
-            )
-        }));
-        lines.extend(lost_mounts(state, node).map(|mount_point| {
-            let quoted = mount_point.replace('\'', "'\\''");
-            format!(
-                "node {id} has lost its CephFS session, probably by eviction. On {}, run: umount -l '{quoted}' && mount '{quoted}'",
-                node.name
-            )
-        }));
-    }
-    lines
-}
-
-/// The CephFS mounts of a live node under which a share fails.
-fn lost_mounts<'a>(state: &'a Records, node: &'a Node) -> impl Iterator<Item = &'a str> {
-    let storage = state.last_node_storage(node.id).filter(|_| node.is_live());
-    let sessions = storage.into_iter().flat_map(|storage| &storage.ceph);
-    sessions
-        .filter(|session| node.troubles.get(&session.share) == Some(&ShareTrouble::Failing))
-        .map(|session| session.mount_point.as_str())
 }

@@ -60,6 +60,7 @@ pub(super) async fn metrics(
     State(admin): State<Arc<Admin>>,
     Extension(requester): Extension<Requester>,
 ) -> String {
+    super::health::export(&admin).await;
     look_at_records(&admin);
     look_at_node(&admin);
     count_troubles(&admin);
@@ -167,7 +168,10 @@ fn look_at_node(admin: &Admin) {
         set("holdfast_disk_free_bytes", free);
         set("holdfast_disk_bytes", size);
     }
-    set("holdfast_descriptors", descriptors());
+    set(
+        "holdfast_descriptors",
+        crate::health::machine::descriptors(),
+    );
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     set(
         "holdfast_descriptors_max",
@@ -182,16 +186,6 @@ fn look_at_node(admin: &Admin) {
     metrics::counter!("holdfast_local_opens_total").absolute(store.opened_locally());
 }
 
-/// Open descriptors of this process. Since Linux 6.2 the size of the folder says how many.
-fn descriptors() -> u64 {
-    const FOLDER: &str = "/proc/self/fd";
-    let told = std::fs::metadata(FOLDER).map_or(0, |folder| folder.len());
-    if told > 0 {
-        return told;
-    }
-    std::fs::read_dir(FOLDER).map_or(0, |open| open.count() as u64)
-}
-
 /// Number of shares in trouble at this node, by kind of trouble.
 fn count_troubles(admin: &Admin) {
     let own = admin.store.node();
@@ -200,6 +194,7 @@ fn count_troubles(admin: &Admin) {
         .with_state(|state| {
             state
                 .node(own)
+                .filter(|node| !node.is_voter_only())
                 .map(|node| node.troubles.values().copied().collect())
         })
         .unwrap_or_default();

@@ -10,21 +10,26 @@ pub mod backup;
 mod caller;
 pub mod certificate;
 pub mod change;
+pub(crate) mod cluster_load;
 mod doctor;
 pub mod domain;
+pub(crate) mod event_names;
 pub mod events;
 pub mod faults;
 mod fence;
 pub mod figures;
 pub mod groups;
+mod health;
 pub mod in_use;
 mod large_values;
 pub mod listen;
+mod logon;
 pub mod majority;
 mod names;
 mod observed;
 mod problem;
 pub mod public_addresses;
+mod quotas;
 mod request_id;
 pub mod settings;
 pub mod shares;
@@ -62,6 +67,7 @@ use listen::tls::ServerCertificates;
 pub use caller::Peer;
 pub(crate) use caller::unix_s;
 use caller::{Guard, Requester};
+pub(crate) use logon::Logons;
 pub use problem::Problem;
 
 /// What the admin API looks at.
@@ -86,6 +92,10 @@ pub struct Admin {
     pub(crate) tasks: TaskTracker,
     /// Limit of log lines about invalid tokens.
     pub(crate) invalid_tokens: Mutex<PerMinute>,
+    /// When the health metric was last set.
+    pub(crate) health_judged: Mutex<Option<std::time::Instant>>,
+    /// Logons by password.
+    pub(crate) logons: Logons,
 }
 
 /// The limit of log lines about invalid tokens.
@@ -112,6 +122,7 @@ pub fn router(admin: &Arc<Admin>, stop: CancellationToken) -> Router {
         .route("/metrics", get(figures::metrics))
         .route("/api/v1/status", get(view::status))
         .route("/api/v1/openapi.json", get(description))
+        .route("/api/v1/logon", post(logon::log_on))
         .merge(guarded(
             for_viewers,
             Guard {
@@ -169,6 +180,7 @@ fn for_viewers() -> Router<Arc<Admin>> {
         .route("/api/v1/addresses", get(public_addresses::list))
         .route("/api/v1/shares/acl", get(shares::acl))
         .route("/api/v1/shares/snapshots", get(snapshots::list))
+        .route("/api/v1/shares/quotas", get(quotas::list))
         .route("/api/v1/certificates", get(certificate::list))
         .route("/api/v1/witness", get(witness::list))
         .route("/api/v1/authorities", get(token::authorities))
@@ -180,6 +192,7 @@ fn for_operators() -> Router<Arc<Admin>> {
     Router::new()
         .route("/api/v1/audit", get(audit::list))
         .route("/api/v1/shares/check", get(large_values::last))
+        .route("/api/v1/shares/validate", post(shares::validate))
         .route("/api/v1/hooks", get(hooks))
         .route("/api/v1/doctor", get(doctor::examine))
 }
@@ -248,6 +261,7 @@ fn changes() -> Router<Arc<Admin>> {
     Router::new()
         .route("/api/v1/snapshot", post(change::snapshot))
         .route("/api/v1/certificates/rotate", post(certificate::rotate))
+        .route("/api/v1/shares/quotas", post(quotas::set))
         .route("/api/v1/backup", get(backup::stream))
         .route("/api/v1/faults/links", post(faults::links))
         .route("/api/v1/witness/move", post(witness::client_move))
@@ -271,17 +285,10 @@ async fn health(
     Query(of): Query<OfShare>,
 ) -> Response {
     if !admin.store.lease_valid() {
-        let because = admin
-            .store
-            .quorum()
-            .await
-            .summary()
-            .map_or_else(String::new, |summary| format!(": {summary}"));
-        return (
-            StatusCode::SERVICE_UNAVAILABLE,
-            format!("not serving{because}\n"),
-        )
-            .into_response();
+        let summary = admin.store.quorum().await.summary();
+        let because = summary.map_or_else(String::new, |summary| format!(": {summary}"));
+        let text = format!("not serving{because}\n");
+        return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
     }
     let own = admin.store.node();
     let shares: Vec<(String, Option<ShareTrouble>)> = admin.store.with_state(|state| {
@@ -307,6 +314,9 @@ async fn health(
             (StatusCode::SERVICE_UNAVAILABLE, "not serving\n")
         };
         return (status, word).into_response();
+    }
+    if admin.config.voter_only {
+        return (StatusCode::OK, "voting\n").into_response();
     }
     let troubled: Vec<_> = shares
         .iter()

@@ -4,17 +4,24 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use admin_api::{
-    events::RecentEvent, failovers::FailoverView, load::LoadView, nodes::NodeCondition,
+    events::RecentEvent,
+    failovers::FailoverView,
+    load::{LoadView, OfLoad},
+    nodes::NodeCondition,
     tokens::CallerView,
 };
-use axum::{Extension, Json, extract::State, http::StatusCode};
+use axum::{
+    Extension, Json,
+    extract::{Query, State},
+    http::StatusCode,
+};
 use futures::future::join_all;
 use persistence_model::{Node, NodeId};
 use serde::de::DeserializeOwned;
 
 use super::{Admin, Problem, caller::Requester, change::Answer, token::view_of};
 use crate::{
-    observer::merge,
+    observer::{count_from_outage, merge},
     peer::{self, Request},
 };
 
@@ -33,28 +40,32 @@ pub(super) async fn caller(Extension(requester): Extension<Requester>) -> Answer
     }))
 }
 
-/// Asks every live node but this one.
-async fn of_others<T: DeserializeOwned>(
-    admin: &Admin,
-    request: &Request,
-) -> Vec<(NodeId, Result<T, String>)> {
-    let others: Vec<NodeId> = admin.store.with_state(|records| {
+fn live_others(admin: &Admin) -> Vec<NodeId> {
+    admin.store.with_state(|records| {
         let live = records.nodes().filter(|node| Node::is_live(node));
         live.map(|node| node.id)
             .filter(|node| *node != admin.store.node())
             .collect()
-    });
-    let asked = others.into_iter().map(|node| async move {
+    })
+}
+
+async fn ask_each<T: DeserializeOwned>(
+    admin: &Admin,
+    nodes: Vec<NodeId>,
+    request: &Request,
+) -> Vec<(NodeId, Result<T, String>)> {
+    let asked = nodes.into_iter().map(|node| async move {
         let answer = peer::ask(&admin.store, node, request, ASK_MAX).await;
         (node, answer.map_err(|none| none.because))
     });
     join_all(asked).await
 }
 
-/// GET /api/v1/nodes.
-pub(super) async fn nodes(State(admin): State<Arc<Admin>>) -> Json<Vec<NodeCondition>> {
-    let others = of_others::<NodeCondition>(&admin, &Request::Condition).await;
-    let mut nodes = vec![admin.observer.condition()];
+/// The conditions of this node and of these others.
+pub(super) async fn conditions(admin: &Admin, others: Vec<NodeId>) -> Vec<NodeCondition> {
+    let others = ask_each::<NodeCondition>(admin, others, &Request::Condition);
+    let (own, others) = tokio::join!(admin.observer.condition(), others);
+    let mut nodes = vec![own];
     nodes.extend(others.into_iter().map(|(node, told)| {
         told.unwrap_or_else(|because| NodeCondition {
             node: node.0,
@@ -63,13 +74,19 @@ pub(super) async fn nodes(State(admin): State<Arc<Admin>>) -> Json<Vec<NodeCondi
         })
     }));
     nodes.sort_by_key(|node| node.node);
-    Json(nodes)
+    nodes
+}
+
+/// GET /api/v1/nodes.
+pub(super) async fn nodes(State(admin): State<Arc<Admin>>) -> Json<Vec<NodeCondition>> {
+    Json(conditions(&admin, live_others(&admin)).await)
 }
 
 /// GET /api/v1/failovers, the newest first.
 pub(super) async fn failovers(State(admin): State<Arc<Admin>>) -> Json<Vec<FailoverView>> {
     let mut all: BTreeMap<(u64, u64), FailoverView> = BTreeMap::new();
-    let others = of_others::<Vec<FailoverView>>(&admin, &Request::Failovers).await;
+    let others =
+        ask_each::<Vec<FailoverView>>(&admin, live_others(&admin), &Request::Failovers).await;
     let others = others.into_iter().filter_map(|(_, told)| told.ok());
     for failover in std::iter::once(admin.observer.failovers())
         .chain(others)
@@ -82,13 +99,23 @@ pub(super) async fn failovers(State(admin): State<Arc<Admin>>) -> Json<Vec<Failo
         }
     }
     let mut all: Vec<FailoverView> = all.into_values().collect();
+    all.iter_mut().for_each(count_from_outage);
     all.sort_by(|a, b| b.ended.cmp(&a.ended));
     Json(all)
 }
 
 /// GET /api/v1/load.
-pub(super) async fn load(State(admin): State<Arc<Admin>>) -> Json<LoadView> {
-    Json(admin.observer.load())
+pub(super) async fn load(
+    State(admin): State<Arc<Admin>>,
+    Query(of): Query<OfLoad>,
+) -> Json<LoadView> {
+    let own = admin.observer.load();
+    if !of.cluster {
+        return Json(own);
+    }
+    let others = live_others(&admin).into_iter();
+    let others = others.map(|node| super::cluster_load::of_node(&admin.store, node, ASK_MAX));
+    Json(super::cluster_load::sum(own, join_all(others).await))
 }
 
 /// GET /api/v1/events/recent, the newest first.

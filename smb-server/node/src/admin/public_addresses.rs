@@ -7,18 +7,25 @@ use admin_api::{
     answer::Done,
 };
 use axum::{Json, extract::State, http::StatusCode};
+use futures::future::join_all;
 use persistence::Scope;
 use persistence_model::{AddressCommand, Command, NodeId, Outcome, PublicAddress, Rejection};
 use tokio::time::{sleep, timeout};
 
 use super::{Admin, Problem, change::Answer};
+use crate::{
+    addresses::{self, Objection},
+    peer::{self, Request},
+};
 
 /// Longest wait for the nodes concerned.
 const DONE_MAX: Duration = Duration::from_secs(10);
+/// Longest wait for a node's opinion of a new address.
+const CHECK_MAX: Duration = Duration::from_secs(2);
 /// Pause before the records are looked at again without an event.
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
 
-fn view(record: &PublicAddress) -> PublicAddressView {
+pub(super) fn view(record: &PublicAddress) -> PublicAddressView {
     let hindrance = |(node, finding): (&NodeId, &persistence_model::AddressFinding)| {
         let because = finding.hindrance.clone()?;
         Some(AddressHindrance {
@@ -39,23 +46,6 @@ fn view(record: &PublicAddress) -> PublicAddressView {
     }
 }
 
-/// Addresses that no node has, for people.
-pub(super) fn without_node(admin: &Admin) -> Vec<String> {
-    let is_homeless = |record: &&PublicAddress| record.holder.is_none();
-    let all: Vec<PublicAddressView> = admin.store.with_state(|state| {
-        state
-            .public_addresses()
-            .filter(is_homeless)
-            .map(view)
-            .collect()
-    });
-    let line = |view: PublicAddressView| {
-        let address = view.address;
-        format!("no node has the public address {address}: `holdfast ip list` says why")
-    };
-    all.into_iter().map(line).collect()
-}
-
 pub(super) async fn list(State(admin): State<Arc<Admin>>) -> Json<Vec<PublicAddressView>> {
     let all = admin
         .store
@@ -68,6 +58,14 @@ pub(super) async fn add(
     Json(body): Json<AddressAdd>,
 ) -> Answer<PublicAddressView> {
     let address = body.address.to_canonical();
+    check(
+        &admin,
+        &AddressAdd {
+            address,
+            ..body.clone()
+        },
+    )
+    .await?;
     let command = AddressCommand::Add {
         address,
         prefix: body.prefix,
@@ -76,7 +74,53 @@ pub(super) async fn add(
     };
     change(&admin, command).await?;
     let is_there = |record: &PublicAddress| record.holder.is_some_and(|h| h.is_there);
-    wait_for(&admin, address, is_there).await
+    let added = wait_for(&admin, address, is_there).await;
+    let Err(problem) = &added else { return added };
+    // Only an attempt shows that another machine answers for it.
+    change(&admin, AddressCommand::Remove { address }).await?;
+    drop(wait_for(&admin, address, |_| false).await);
+    Err(Problem::new(
+        problem.status(),
+        format!("{address} was not added: {}", problem.text()),
+    ))
+}
+
+/// Refuses an address that is not free, or that no node could have.
+async fn check(admin: &Admin, wanted: &AddressAdd) -> Result<(), Problem> {
+    let address = wanted.address;
+    if addresses::is_reserved(address, wanted.prefix) {
+        let because = format!("{address} is the network or broadcast address of its subnet");
+        return Err(Problem::new(StatusCode::BAD_REQUEST, because));
+    }
+    let (is_known, nodes) = admin.store.with_state(|state| {
+        let mut fixed = state.nodes().flat_map(|node| &node.addresses.smb);
+        let is_known =
+            state.public_address(address).is_some() || fixed.any(|smb| smb.ip() == address);
+        let live = state.nodes().filter(|node| node.is_live());
+        (is_known, live.map(|node| node.id).collect::<Vec<_>>())
+    });
+    // The command refuses these, and says why.
+    if is_known || address.is_loopback() || address.is_multicast() || address.is_unspecified() {
+        return Ok(());
+    }
+    let request = &Request::FloatingIp(wanted.clone());
+    let ask = |node| async move {
+        // A node that does not answer may be able to have it.
+        let answer = peer::ask(&admin.store, node, request, CHECK_MAX).await;
+        (node, answer.unwrap_or(None))
+    };
+    let (mut reasons, mut is_in_use) = (Vec::new(), false);
+    for (node, objection) in join_all(nodes.iter().copied().map(ask)).await {
+        is_in_use |= matches!(objection, Some(Objection::InUse(_)));
+        if let Some(Objection::InUse(because) | Objection::Unable(because)) = objection {
+            reasons.push(format!("node {node}: {because}"));
+        }
+    }
+    if is_in_use || reasons.len() == nodes.len() {
+        let because = format!("{address} was not added: {}", reasons.join("; "));
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, because));
+    }
+    Ok(())
 }
 
 pub(super) async fn relocate(
@@ -162,10 +206,7 @@ async fn wait_for(
     let because = if all.is_empty() {
         "the node concerned has not done it yet: `holdfast ip list` shows when it has".to_owned()
     } else {
-        format!(
-            "the record is changed, and the address is not where it should be; {}",
-            all.join("; ")
-        )
+        format!("the address is not where it should be; {}", all.join("; "))
     };
     Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, because))
 }

@@ -178,26 +178,6 @@ fn outcome(admin: &Admin, share: &Share, time_s: u64) -> Answer<SnapshotView> {
         .map_err(|because| Problem::new(StatusCode::SERVICE_UNAVAILABLE, because))
 }
 
-/// Schedules that make no snapshots, for people.
-pub(super) fn failing(admin: &Admin) -> Vec<String> {
-    admin.store.with_state(|state| {
-        let line = |all: &ShareSnapshots| {
-            let full = (all.snapshots.len() >= SNAPSHOTS_MAX)
-                .then_some("it has as many as it may: remove some");
-            let because = full.or(all.failure.as_ref().map(|(_, because)| because.as_str()))?;
-            Some(format!(
-                "snapshots of {} fail: {because}",
-                state.share(all.share)?.name
-            ))
-        };
-        state
-            .all_snapshots()
-            .filter(|all| all.keep.total() > 0)
-            .filter_map(line)
-            .collect()
-    })
-}
-
 pub(super) async fn list(
     State(admin): State<Arc<Admin>>,
     Query(of): Query<OfSnapshots>,

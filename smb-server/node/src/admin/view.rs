@@ -1,8 +1,9 @@
 //! What operators can see.
 
-use std::{sync::Arc, time::SystemTime};
+use std::sync::Arc;
 
 use admin_api::{
+    health::{Code, Finding},
     status::{BriefStatus, NodeView, Status},
     users::UserView,
 };
@@ -12,7 +13,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use persistence::{Quorum, Reach, StoreStatus};
-use persistence_model::{NodeId, NodeState};
+use persistence_model::{Node, NodeId, NodeState, State as Records};
 
 use super::{Admin, caller::Requester};
 use smb_server::principal::name_of;
@@ -23,7 +24,7 @@ pub(super) async fn status(
 ) -> Response {
     let quorum = admin.store.quorum().await;
     if requester.caller.is_some() {
-        Json(full_status(&admin, &quorum)).into_response()
+        Json(full_status(&admin, &quorum).await).into_response()
     } else {
         Json(brief_status(&admin, &quorum)).into_response()
     }
@@ -45,53 +46,6 @@ fn brief_status(admin: &Admin, quorum: &Quorum) -> BriefStatus {
             quorum.reached()
         },
         problem: quorum.summary(),
-    })
-}
-
-/// Why nothing can be changed, or why this node was never taken in.
-fn problem(own: &StoreStatus, quorum: &Quorum) -> Option<String> {
-    let problem = quorum.problem()?;
-    match own.hindrance.as_ref().filter(|_| quorum.voters() == 0) {
-        Some(hindrance) => Some(format!("{problem}: {hindrance}")),
-        None => Some(problem),
-    }
-}
-
-/// Nodes that have joined and have never served.
-fn waiting_nodes(admin: &Admin, known: &StoreStatus, quorum: &Quorum) -> Vec<String> {
-    let (own, members) = (admin.store.node(), &known.raft.members);
-    let without_record: Vec<NodeId> = admin.store.with_state(|state| {
-        let ids = quorum.members.keys().copied();
-        ids.filter(|id| *id != own && state.node(*id).is_none())
-            .collect()
-    });
-    let line = |id: NodeId| {
-        let at = members
-            .get(&id.0)
-            .map_or("an unknown address", |member| member.address.as_str());
-        let what = match &quorum.members.get(&id)?.reach {
-            Reach::Answers { .. } => return None,
-            Reach::Refused => "start it".to_owned(),
-            Reach::Silent => "if it runs, a packet filter drops what is sent to it: open that port for the other nodes".to_owned(),
-            Reach::Unreachable(because) => because.clone(),
-        };
-        Some(format!(
-            "node {id} has joined and has not served yet; nobody answers at {at}: {what}"
-        ))
-    };
-    without_record.into_iter().filter_map(line).collect()
-}
-
-/// Another node has the name that the configuration of this one says.
-fn other_name(admin: &Admin) -> Option<String> {
-    let (own, wanted) = (admin.store.node(), &admin.config.name);
-    let name = admin
-        .store
-        .with_state(|state| state.node(own).map(|node| node.name.clone()))?;
-    (name != *wanted).then(|| {
-        format!(
-            "this node goes by the name {name}: another one has the name {wanted}, which the configuration here says; choose a free one"
-        )
     })
 }
 
@@ -119,35 +73,20 @@ fn reach(quorum: &Quorum, node: NodeId) -> String {
     }
 }
 
-fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
+async fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
+    let report = super::health::report(admin, quorum).await;
     let own = admin.store.status();
-    let certificate = admin.store.certificate().ok();
-    let certificate_days = certificate.map(|report| {
-        report
-            .certificate
-            .left_s(SystemTime::now())
-            .div_euclid(24 * 3600)
-    });
-    let disk_free_bytes = crate::identity::room(&admin.config.data_dir)
-        .ok()
-        .map(|(free, _)| free);
-    let mut attention = attention(&own, quorum, certificate_days, disk_free_bytes);
-    // Without voters it is part of the problem.
-    attention.extend(own.hindrance.clone().filter(|_| quorum.voters() > 0));
-    attention.extend(waiting_nodes(admin, &own, quorum));
-    attention.extend(admin.store.with_state(super::fence::attention));
-    attention.extend(other_name(admin));
-    attention.extend(
-        admin
-            .store
-            .unresponsive_holders()
-            .into_iter()
-            .map(unresponsive_holder),
-    );
-    attention.extend(super::public_addresses::without_node(admin));
-    attention.extend(super::snapshots::failing(admin));
-    let problem = problem(&own, quorum);
-    attention.splice(..0, problem.clone());
+    let problem = crate::health::problem(&own, quorum);
+    let line = |finding: &Finding| match &problem {
+        Some(problem) if finding.is(Code::NoQuorum) || finding.is(Code::NoLeader) => {
+            problem.clone()
+        }
+        _ => finding.line(),
+    };
+    let attention = report.findings.iter().map(line).collect();
+    let here = report.nodes.iter().find(|node| node.node == quorum.node.0);
+    let certificate_days = here.and_then(|here| here.certificate_days);
+    let disk_free_bytes = here.and_then(|here| here.disk_free_bytes);
     let connections = admin
         .current
         .read()
@@ -170,38 +109,7 @@ fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
         role: format!("{:?}", own.raft.role),
         applied: own.raft.applied,
         log_time_ms: own.raft.time_ms,
-        nodes: state
-            .nodes()
-            .map(|node| NodeView {
-                id: node.id.0,
-                name: node.name.clone(),
-                state: match node.state {
-                    _ if !quorum.is_confirmed => "unknown",
-                    NodeState::Up => "up",
-                    NodeState::Draining => "draining",
-                    NodeState::Down => "down",
-                }
-                .to_owned(),
-                reach: reach(quorum, node.id),
-                fence_failure: state.fence_failure(node.id).map(str::to_owned),
-                incarnation: node.incarnation.0,
-                smb: node.addresses.smb.clone(),
-                admin: node.addresses.admin,
-                opens: state.open_count_of_node(node.id),
-                voter: own.raft.members.get(&node.id.0).is_some_and(|m| m.voter),
-                raft: own
-                    .raft
-                    .members
-                    .get(&node.id.0)
-                    .map(|m| m.address.clone())
-                    .unwrap_or_default(),
-                newest_level: own
-                    .raft
-                    .members
-                    .get(&node.id.0)
-                    .and_then(|m| m.newest_version),
-            })
-            .collect(),
+        nodes: node_views(state, &own, quorum),
         sessions: state.session_count(),
         opens: state.open_count(),
         disconnected_opens: state.detached_count(),
@@ -214,70 +122,43 @@ fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
         disk_free_bytes,
         troubles: super::shares::troubles(state, None),
         attention,
+        findings: Some(report.findings),
+        shares: state.shares().count(),
+        fullest_shares: crate::health::fullest(&report.nodes),
+        addresses: state
+            .public_addresses()
+            .map(super::public_addresses::view)
+            .collect(),
     })
 }
 
-/// Days of a certificate below which an operator should look.
-const CERTIFICATE_DAYS_LOW: i64 = 30;
-fn unresponsive_holder(node: persistence_model::NodeId) -> String {
-    format!(
-        "node {node} does not release a delegation, so clients of this node cannot open some files: check its log messages and the network between the nodes, or restart it"
-    )
-}
-
-/// Room below which an operator should look.
-const DISK_BYTES_LOW: u64 = 512 << 20;
-
-fn attention(
-    own: &persistence::StoreStatus,
-    quorum: &Quorum,
-    days: Option<i64>,
-    free: Option<u64>,
-) -> Vec<String> {
-    let mut attention: Vec<String> = own
-        .refusals
-        .iter()
-        .map(|(node, because)| format!("node {node} refuses this node: {because}"))
-        .collect();
-    let mut stalled = quorum.stalled.clone();
-    if let Some(because) = &own.stalled {
-        stalled.insert(quorum.node, because.clone());
-    }
-    attention.extend(stalled.iter().map(|(node, because)| {
-        format!(
-            "node {node} serves no client, it applies nothing of what the others decide: {because}"
-        )
-    }));
-    if let Some(days) = days.filter(|days| *days < CERTIFICATE_DAYS_LOW) {
-        attention.push(format!("this node's certificate expires in {days} days and could not be renewed: see `holdfast certificate show`"));
-    }
-    if let Some(free) = free.filter(|free| *free < DISK_BYTES_LOW) {
-        attention.push(format!(
-            "only {} MiB are free on the disk of the data directory: make room",
-            free >> 20
-        ));
-    }
-    if own.level < own.newest_level
-        && own
-            .raft
-            .leader
-            .is_some_and(|leader| leader.node_id == own.raft.node_id)
-    {
-        let behind = own.raft.members.iter().filter(|(_, member)| {
-            member
-                .newest_version
-                .is_none_or(|newest| newest <= own.level)
-        });
-        let behind: Vec<String> = behind.map(|(id, _)| id.to_string()).collect();
-        if !behind.is_empty() {
-            attention.push(format!(
-                "format level {} until these nodes are upgraded or removed: {}",
-                own.level,
-                behind.join(", ")
-            ));
+fn node_views(state: &Records, own: &StoreStatus, quorum: &Quorum) -> Vec<NodeView> {
+    let view = |node: &Node| {
+        let member = own.raft.members.get(&node.id.0);
+        NodeView {
+            id: node.id.0,
+            name: node.name.clone(),
+            state: match node.state {
+                _ if !quorum.is_confirmed => "unknown",
+                NodeState::Up => "up",
+                NodeState::Draining => "draining",
+                NodeState::Down => "down",
+            }
+            .to_owned(),
+            reach: reach(quorum, node.id),
+            fence_failure: state.fence_failure(node.id).map(str::to_owned),
+            incarnation: node.incarnation.0,
+            smb: node.addresses.smb.clone(),
+            admin: node.addresses.admin,
+            opens: state.open_count_of_node(node.id),
+            voter: member.is_some_and(|member| member.voter),
+            raft: member
+                .map(|member| member.address.clone())
+                .unwrap_or_default(),
+            newest_level: member.and_then(|member| member.newest_version),
         }
-    }
-    attention
+    };
+    state.nodes().map(view).collect()
 }
 
 pub(super) async fn users(State(admin): State<Arc<Admin>>) -> Json<Vec<UserView>> {

@@ -39,6 +39,7 @@ pub(super) fn destinations(admin: &Admin, id: u64) -> Result<Vec<AddressWord>, P
             return Err(Problem::new(StatusCode::NOT_FOUND, format!("there is no node {id}; there are {}", known.join(", "))));
         };
         let because = match node.state {
+            _ if node.is_voter_only() => format!("node {id} only votes: name one that serves"),
             NodeState::Up => return Ok(words(node)),
             NodeState::Draining => format!("node {id} is being drained: name another one, or `holdfast node undrain {id}` first"),
             NodeState::Down => format!("node {id} is down: name one that serves"),

@@ -9,11 +9,9 @@ use crate::{
     args::LookArgs,
     client::AdminClient,
     exit::{Failure, UNAVAILABLE},
+    health::BEHIND_MAX,
     output::{say, say_json},
 };
-
-/// Nodes answer at different moments: a busy cluster commits fewer entries than this in between.
-const BEHIND_MAX: u64 = 10_000;
 
 /// The output with `--json`.
 #[derive(Debug, Serialize)]

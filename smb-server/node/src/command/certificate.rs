@@ -182,7 +182,7 @@ pub fn authority(command: &AuthorityCommand) -> Result<(), Failure> {
                 ));
             }
             say(
-                "the new authority's key is on this node alone: copy it with `holdfast authority export`",
+                "the other nodes copy the new key by themselves; replace your backup of it with `holdfast authority export`",
             );
             Ok(())
         }

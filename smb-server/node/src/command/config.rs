@@ -45,7 +45,7 @@ pub fn run(command: &ConfigCommand) -> Result<(), Failure> {
     match command {
         ConfigCommand::Check(args) => {
             let file = &args.at.config;
-            Config::read(file)?;
+            crate::logging::check(Config::read(file)?.log.as_deref())?;
             if args.json {
                 return say_json(&Checked { file, good: true });
             }

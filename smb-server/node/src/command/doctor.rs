@@ -94,10 +94,8 @@ fn print(node: &Examined) {
             Verdict::Doubtful => "doubtful",
             Verdict::Bad => "BAD",
         };
-        say(&format!(
-            "  {word:<9} {:<19} {}",
-            finding.subject, finding.text
-        ));
+        let subject = finding.code.as_ref().unwrap_or(&finding.subject);
+        say(&format!("  {word:<9} {subject:<19} {}", finding.text));
         if !finding.cure.is_empty() {
             say(&format!("  {:<29} -> {}", "", finding.cure));
         }

@@ -1,24 +1,22 @@
 //! `holdfast import samba`: users, groups and shares of a Samba server become those of the cluster.
 //! What is there already stays as it is, so that the same command can be given again.
 
+mod accounts;
+mod share;
+mod tools;
+
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
-use admin_api::{
-    answer::Done,
-    groups::{GroupRequest, GroupView, MemberRequest},
-    shares::{Added, ShareView},
-    users::{UserMapping, UserView},
-};
+use admin_api::shares::{Added, ShareView};
 use clap::{Args, Subcommand};
-use nix::unistd::{Group, User};
 use serde::Serialize;
 use smb_types::upcase::upcase;
 
 use super::{
-    say, say_json, setup,
+    new_share, say, say_json, setup,
     user_import::{self, Imported},
     warn,
 };
@@ -30,6 +28,7 @@ use crate::{
     text_file::Text,
     user_list::UserList,
 };
+use accounts::Accounts;
 
 /// Where Samba keeps its configuration.
 const SMB_CONF: &str = "/etc/samba/smb.conf";
@@ -55,6 +54,13 @@ pub struct SambaArgs {
     /// What `pdbedit -L -w` prints, or Samba's file smbpasswd: the users with their passwords
     #[arg(long, value_name = "FILE")]
     pub users: Option<PathBuf>,
+    /// What `sharesec --view-all` prints on the Samba server. Default: it is run here
+    #[arg(long, value_name = "FILE")]
+    pub share_permissions: Option<PathBuf>,
+    /// Import shares although this setting or VFS module is left out, and may have kept clients
+    /// out; `sharesec`: without their share permissions (may be given several times)
+    #[arg(long, value_name = "SETTING")]
+    pub ignore: Vec<String>,
     /// Say what would be done, and change nothing
     #[arg(long)]
     pub dry_run: bool,
@@ -88,40 +94,37 @@ struct Taken {
 pub fn run(command: &ImportCommand) -> Result<(), Failure> {
     let ImportCommand::Samba(args) = command;
     let (file, at) = source_and_node(args);
-    let conf = SambaConf::parse(&Text::of_file(&file)?.text)
+    let conf = SambaConf::parse_ignoring(&tools::settings(&file)?, &args.ignore)
         .map_err(|because| Failure::new(DATA, format!("{}: {because}", file.display())))?;
     let list = args.users.as_deref().map(read_users).transpose()?;
+    let (permissions, sids) = (tools::permissions(args, &file)?, tools::user_sids(&file));
     let client = AdminClient::patient(&at)?;
     let mut taken = Taken {
         dry_run: args.dry_run,
         left_out: conf.left_out,
         refused: conf.refused,
+        users: list
+            .map(|list| user_import::import(&client, list, &sids, args.dry_run))
+            .transpose()?,
         ..Taken::default()
     };
-    if let Some(list) = list {
-        let imported = user_import::import(&client, list, args.dry_run)?;
-        if !args.dry_run {
-            imported
-                .added
-                .iter()
-                .try_for_each(|name| map(&client, name))?;
-        }
-        taken.users = Some(imported);
-    }
+    let added = taken.users.as_ref().map_or(&[][..], |users| &users.added);
+    let mut accounts = Accounts::new(&client, added, sids, args.dry_run)?;
     let known: Vec<ShareView> = client.get("/api/v1/shares")?;
     let known: BTreeSet<String> = known.iter().map(|share| upcase(&share.name)).collect();
-    let (existing, new): (Vec<SambaShare>, Vec<SambaShare>) = conf
-        .shares
-        .into_iter()
-        .partition(|share| known.contains(&upcase(&share.name)));
-    taken.existing = existing.into_iter().map(|share| share.name).collect();
-    taken.groups = groups(&client, &new, args.dry_run)?;
-    for share in new {
-        match make(&client, &share, args.dry_run) {
-            Ok(warnings) => {
-                warnings.iter().for_each(|warning| warn(warning));
-                taken.shares.push(share);
-            }
+    for share in conf.shares {
+        if known.contains(&upcase(&share.name)) {
+            taken.existing.push(share.name);
+            continue;
+        }
+        let view = share::view(
+            &share,
+            permissions.as_ref(),
+            &mut accounts,
+            &mut taken.left_out,
+        );
+        match view.and_then(|view| add(&client, &view, &accounts, args.dry_run)) {
+            Ok(()) => taken.shares.push(share),
             Err(failure) if failure.code == DATA => taken.refused.push(LeftOut {
                 share: share.name,
                 setting: String::new(),
@@ -130,7 +133,23 @@ pub fn run(command: &ImportCommand) -> Result<(), Failure> {
             Err(failure) => return Err(failure),
         }
     }
+    taken.groups = accounts.new_groups;
     report(&taken, args.json)
+}
+
+fn add(
+    client: &AdminClient,
+    share: &ShareView,
+    accounts: &Accounts<'_>,
+    is_dry_run: bool,
+) -> Result<(), Failure> {
+    // Also in the real run: an older node, which would ignore the permissions, has no such route.
+    new_share::validate(client, share, &accounts.pending)?;
+    if !is_dry_run {
+        let added: Added = client.post("/api/v1/shares", share)?;
+        added.warnings.iter().for_each(|warning| warn(warning));
+    }
+    Ok(())
 }
 
 /// An empty list is the trace of an export that has failed.
@@ -163,124 +182,34 @@ fn source_and_node(args: &SambaArgs) -> (PathBuf, At) {
     (std::mem::replace(&mut at.config, own.into()), at)
 }
 
-/// Files of a user of this machine go on belonging to them on disk.
-fn map(client: &AdminClient, name: &str) -> Result<(), Failure> {
-    let Some(user) = User::from_name(name).ok().flatten() else {
-        return Ok(());
-    };
-    let mapping = UserMapping {
-        name: name.to_owned(),
-        uid: Some(user.uid.as_raw()),
-        gid: Some(user.gid.as_raw()),
-    };
-    let mapped = client.post::<Done>("/api/v1/users/map", &mapping);
-    if let Err(failure) = mapped {
-        warn(&format!("{name} has no user on disk: {failure}"));
+/// One line for each setting and reason, with all its sections.
+fn grouped(all: &[LeftOut]) -> Vec<String> {
+    let mut sections: BTreeMap<(&str, &str), Vec<String>> = BTreeMap::new();
+    for left in all {
+        sections
+            .entry((&left.setting, &left.because))
+            .or_default()
+            .push(format!("[{}]", left.share));
     }
-    Ok(())
-}
-
-/// Makes the groups that shares name and the cluster does not have, with those members that it
-/// knows.
-fn groups(
-    client: &AdminClient,
-    shares: &[SambaShare],
-    is_dry_run: bool,
-) -> Result<Vec<String>, Failure> {
-    let known: Vec<GroupView> = client.get("/api/v1/groups")?;
-    let known: BTreeSet<String> = known.iter().map(|group| upcase(&group.name)).collect();
-    let users: Vec<UserView> = client.get("/api/v1/users")?;
-    let named: BTreeSet<&String> = shares.iter().flat_map(|share| &share.groups).collect();
-    // Those of a domain are the domain's.
-    let new = named
-        .into_iter()
-        .filter(|name| !name.contains('\\') && !known.contains(&upcase(name)));
-    let mut made = Vec::new();
-    for name in new {
-        made.push(name.clone());
-        if is_dry_run {
-            continue;
-        }
-        let group = Group::from_name(name).ok().flatten();
-        let request = GroupRequest {
-            name: name.clone(),
-            comment: None,
-            gid: group.as_ref().map(|group| group.gid.as_raw()),
-            no_gid: false,
-        };
-        match client.post::<Done>("/api/v1/groups", &request) {
-            // A user may have that name.
-            Err(failure) if failure.code == DATA => {
-                warn(&format!("group {name}: {failure}"));
-                continue;
-            }
-            made => made.map(drop)?,
-        }
-        let Some(group) = group else {
-            warn(&format!("this machine has no group {name}: it is empty"));
-            continue;
-        };
-        let is_member = |user: &&UserView| {
-            let of_machine = User::from_name(&user.name).ok().flatten();
-            group.mem.contains(&user.name) || of_machine.is_some_and(|u| u.gid == group.gid)
-        };
-        for user in users.iter().filter(is_member) {
-            let member = MemberRequest {
-                group: name.clone(),
-                member: user.name.clone(),
-                on: true,
-            };
-            client.post::<Done>("/api/v1/groups/member", &member)?;
-        }
-    }
-    Ok(made)
-}
-
-fn make(
-    client: &AdminClient,
-    share: &SambaShare,
-    is_dry_run: bool,
-) -> Result<Vec<String>, Failure> {
-    let force_user = match &share.force_user {
-        None => None,
-        Some(name) => {
-            let user = User::from_name(name).ok().flatten();
-            let unknown = || Failure::new(DATA, format!("this machine has no user {name}"));
-            let user = user.ok_or_else(unknown)?;
-            Some(format!("{}:{}", user.uid, user.gid))
-        }
+    let line = |((setting, because), sections): ((&str, &str), Vec<String>)| {
+        format!(
+            "{}: {because}",
+            format!("{} {setting}", sections.join(" ")).trim_end()
+        )
     };
-    if is_dry_run {
-        return Ok(Vec::new());
-    }
-    let share = ShareView {
-        name: share.name.clone(),
-        path: share.path.clone(),
-        comment: share.comment.clone(),
-        read_only: share.read_only,
-        access_based_enumeration: share.access_based_enumeration,
-        encrypt: share.encrypt,
-        valid_users: share.valid_users.clone(),
-        hosts_allow: share.hosts_allow.clone(),
-        map: force_user.is_none(),
-        force_user,
-        ..ShareView::default()
-    };
-    let added: Added = client.post("/api/v1/shares", &share)?;
-    Ok(added.warnings)
+    sections.into_iter().map(line).collect()
 }
 
 fn report(taken: &Taken, is_json: bool) -> Result<(), Failure> {
+    let users = taken.users.iter().flat_map(|users| &users.refused);
     if is_json {
         say_json(taken)?;
     } else {
         let would = if taken.dry_run { "would be " } else { "" };
-        if let Some(users) = &taken.users {
-            say(&format!("{} users {would}added", users.added.len()));
-        }
-        for group in &taken.groups {
-            say(&format!("group {group} {would}added"));
-        }
+        grouped(&taken.refused)
+            .iter()
+            .for_each(|line| warn(&format!("refused: {line}")));
+        users.for_each(|user| warn(&format!("refused: user {}: {}", user.name, user.because)));
         for share in &taken.shares {
             say(&format!(
                 "share {} {would}added: {}",
@@ -292,22 +221,19 @@ fn report(taken: &Taken, is_json: bool) -> Result<(), Failure> {
                 "share {share} is there already and stays as it is"
             ));
         }
-        for LeftOut {
-            share,
-            setting,
-            because,
-        } in &taken.left_out
-        {
-            say(&format!("not taken over: [{share}] {setting}: {because}"));
+        if let Some(users) = &taken.users {
+            say(&format!("{} users {would}added", users.added.len()));
         }
-        for LeftOut {
-            share,
-            setting,
-            because,
-        } in &taken.refused
-        {
-            warn(&format!("[{share}] {setting}: {because}"));
+        if !taken.groups.is_empty() {
+            say(&format!(
+                "groups that {}added: {}",
+                if taken.dry_run { would } else { "were " },
+                taken.groups.join(", ")
+            ));
         }
+        grouped(&taken.left_out)
+            .iter()
+            .for_each(|line| say(&format!("not taken over: {line}")));
     }
     if taken.refused.is_empty() {
         return Ok(());

@@ -2,6 +2,7 @@
 
 pub mod admin;
 mod agreement;
+pub mod apply;
 pub mod audit;
 pub mod backup;
 pub mod certificate;
@@ -19,6 +20,7 @@ pub mod ip;
 pub mod join;
 mod local_audit;
 pub mod manual;
+mod new_share;
 pub mod node;
 pub mod setup;
 pub mod share;

@@ -66,6 +66,10 @@ pub struct SetupArgs {
     /// Join, and read the token from a file
     #[arg(long, value_name = "FILE", conflicts_with = "token_stdin")]
     pub token_file: Option<PathBuf>,
+    /// Join as a node that only votes, such as a small third machine beside two file servers. It
+    /// mounts no share, and has no clients and no floating IPs
+    #[arg(long, conflicts_with_all = ["net_name", "users", "shares"])]
+    pub voter_only: bool,
     /// The address of this machine for clients and other nodes. Default: its only one
     #[arg(long, value_name = "IP")]
     pub address: Option<IpAddr>,
@@ -94,7 +98,7 @@ pub struct SetupArgs {
 
 impl SetupArgs {
     const fn joins(&self) -> bool {
-        self.join || self.token_stdin || self.token_file.is_some()
+        self.join || self.voter_only || self.token_stdin || self.token_file.is_some()
     }
 }
 
@@ -139,6 +143,10 @@ impl Plan {
     /// a node already.
     pub fn make(args: &SetupArgs) -> Result<Self, Failure> {
         let file = &args.at.config;
+        // Before any question is asked.
+        for share in args.shares.iter().filter(|_| !args.joins()) {
+            init::settings(share)?;
+        }
         let is_kept = file.exists();
         let config = if is_kept {
             kept_config(args)?
@@ -175,11 +183,11 @@ fn kept_config(args: &SetupArgs) -> Result<Config, Failure> {
     let config = Config::read(file)?;
     let is_served = |address| config.listen.smb.iter().any(|at| at.ip() == address);
     let is_named = args.name.as_ref().is_none_or(|name| *name == config.name);
-    if is_named && args.address.is_none_or(is_served) {
+    if is_named && (config.voter_only || !args.voter_only) && args.address.is_none_or(is_served) {
         return Ok(config);
     }
     let message = format!(
-        "{} is there already and gives this node another name or address: change it there, or move it away",
+        "{} is there already and gives this node another name, address or role: change it there, or move it away",
         file.display()
     );
     Err(Failure::new(USAGE, message))
@@ -201,7 +209,10 @@ fn new_config(args: &SetupArgs) -> Result<Config, Failure> {
     };
     let data_dir = std::path::absolute(&args.data_dir)
         .map_err(|e| Failure::file("use", &args.data_dir, &e))?;
-    Ok(Config::on_address(name, data_dir, address, PORTS))
+    Ok(Config {
+        voter_only: args.voter_only,
+        ..Config::on_address(name, data_dir, address, PORTS)
+    })
 }
 
 fn machine_name() -> String {
@@ -267,12 +278,11 @@ fn goal(args: &SetupArgs) -> Result<Goal, Failure> {
             if text.is_empty() {
                 return Ok(None);
             }
-            text.parse::<ShareArg>().map(Some)
+            let share = text.parse::<ShareArg>()?;
+            init::settings(&share).map_err(|failure| failure.message)?;
+            Ok(Some(share))
         })?;
         shares.extend(share);
-    }
-    for share in &shares {
-        init::settings(share)?;
     }
     Ok(Goal::First {
         net_name,
@@ -476,7 +486,14 @@ fn print(plan: &Plan, member: &Membership, started: bool, token: Option<&str>) {
         say("start it with `holdfast serve`, or as a service");
         return;
     }
-    say("it serves, and starts with the machine; `holdfast doctor` looks for what could go wrong");
+    let work = if plan.config.voter_only {
+        "votes"
+    } else {
+        "serves"
+    };
+    say(&format!(
+        "it {work}, and starts with the machine; `holdfast doctor` looks for what could go wrong"
+    ));
     if let Some(token) = token {
         say("on the next machine, with this token, which is good once and for an hour:");
         say("  holdfast setup --join");
@@ -489,13 +506,18 @@ fn text(config: &Config) -> String {
     let quoted = |text: String| toml::Value::from(text).to_string();
     let listen = &config.listen;
     let smb: Vec<String> = listen.smb.iter().map(|at| quoted(at.to_string())).collect();
+    let role = if config.voter_only {
+        "# This node only votes, and does not use smb, mapper and witness below.\nvoter_only = true\n"
+    } else {
+        ""
+    };
     format!(
         "\
 # One node of a Holdfast cluster. Its shares and users are not settings: `holdfast share`,
 # `holdfast user`. `holdfast config show` prints every setting with its value.
 name = {}
 data_dir = {}
-
+{role}
 [listen]
 # Clients. Windows wants port 445.
 smb = [{}]

@@ -34,6 +34,9 @@ const OPTIONS_HELP: &str = "Options of a share:
   access-based-enumeration=on|off  listings leave out what the client may not read
   map=on|off                    files belong on disk to the user who makes them (`user map`)
   force-user=UID[:GID]|NAME     to whom the other files belong on disk; empty: to the user of the node's process
+  force-identity=on|off         access to files is checked as force-user, like `force user` in Samba
+  file-mode=OCTAL               Unix mode of new files in folders without a Windows ACL; empty: they inherit
+  directory-mode=OCTAL          the same for new folders
   ca-timeout=SECONDS            how long a handle waits for its client when its node is gone; 0: the usual 60
   trim-all=on|off               TRIM frees disk space in files that are not sparse, such as fixed virtual disks
   on-break-timeout=downgrade|revoke|default  what becomes of handles whose client does not answer a break:
@@ -161,8 +164,8 @@ pub struct EntryArgs {
     pub name: String,
     /// A user or group by its name, or a SID
     pub who: String,
-    /// full, change or read
-    #[arg(value_parser = ["full", "change", "read"])]
+    /// full, change or read; to deny write leaves reading
+    #[arg(value_parser = ["full", "change", "read", "write"])]
     pub rights: String,
 }
 
@@ -306,25 +309,18 @@ fn add(args: &ShareArgs) -> Result<(), Failure> {
         ));
     }
     let share = ShareView {
-        name,
         path: s.path,
-        comment: options.comment.unwrap_or_else(|| args.comment.clone()),
+        comment: options
+            .comment
+            .clone()
+            .unwrap_or_else(|| args.comment.clone()),
         ca: options.ca.unwrap_or(s.ca) || args.asymmetric,
         scaleout: options.scaleout.unwrap_or(s.scaleout) || args.asymmetric,
         encrypt: options.encrypt.unwrap_or(s.encrypt),
         asymmetric: args.asymmetric,
         force: args.force,
         owner: args.owner,
-        read_only: options.read_only.unwrap_or_default(),
-        valid_users: options.valid_users.unwrap_or_default(),
-        hosts_allow: options.hosts_allow.unwrap_or_default(),
-        access_based_enumeration: options.access_based_enumeration.unwrap_or_default(),
-        map: options.map.unwrap_or_default(),
-        force_user: options.force_user,
-        on_break_timeout: options.on_break_timeout,
-        ca_timeout: options.ca_timeout,
-        trim_all: options.trim_all.unwrap_or(false),
-        ..ShareView::default()
+        ..ShareView::new(&name, options)
     };
     let added: Added = client.post("/api/v1/shares", &share)?;
     if args.json {
@@ -409,31 +405,18 @@ fn lines(share: &ShareView) -> Vec<String> {
         "{:<20} {}{switches}{owner}   {}",
         share.name, share.path, share.comment
     )];
-    for (name, values) in [
-        ("valid-users", &share.valid_users),
-        ("hosts-allow", &share.hosts_allow),
-    ] {
-        if !values.is_empty() {
-            lines.push(format!("  {name}={}", values.join(",")));
+    let options = share
+        .options()
+        .into_iter()
+        .zip(ShareView::default().options());
+    for ((name, value), (_, default)) in options {
+        let is_shown =
+            ["path", "comment"].contains(&name) || switches.split(' ').any(|word| word == name);
+        if value != default && !is_shown {
+            lines.push(format!("  {name}={value}"));
         }
     }
-    if let Some(user) = &share.force_user {
-        lines.push(format!("  force-user={user}"));
-    }
-    if let Some(choice) = share.on_break_timeout {
-        lines.push(format!("  on-break-timeout={}", choice.word()));
-    }
-    if share.trim_all {
-        lines.push("  trim-all=on".to_owned());
-    }
-    if let Some(seconds) = share.ca_timeout {
-        lines.push(format!("  ca-timeout={seconds}"));
-    }
-    let everybody = [EntryView {
-        who: "Everyone".to_owned(),
-        rights: "full".to_owned(),
-        denies: false,
-    }];
+    let everybody = [EntryView::everyone()];
     if share.acl != everybody {
         lines.extend(share.acl.iter().map(|entry| format!("  {}", shown(entry))));
         if share.acl.is_empty() {

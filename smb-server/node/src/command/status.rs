@@ -1,8 +1,12 @@
 //! `status`: what a node sees.
 
+use std::time::{Duration, Instant};
+
 use admin_api::{
+    health::{Code, Finding, Severity},
     hooks::HooksView,
-    status::{BriefStatus, Status},
+    size::bytes,
+    status::{BriefStatus, NodeView, Status},
 };
 use serde::{Deserialize as _, Serialize};
 
@@ -12,6 +16,9 @@ use crate::{
     client::AdminClient,
     exit::{DATA, Failure, NO_MAJORITY, UNAVAILABLE},
 };
+
+/// Pause between two questions of `--wait`.
+const WAIT_PAUSE: Duration = Duration::from_millis(250);
 
 /// `holdfast status`. Exit code 69 when the node does not serve, 75 when it reaches no majority.
 ///
@@ -27,82 +34,164 @@ pub fn status(args: &StatusArgs) -> Result<(), Failure> {
     if args.check {
         return check(&args.look);
     }
-    let args = &args.look;
-    let status: serde_json::Value = AdminClient::of(&args.at)?.get("/api/v1/status")?;
-    if args.json {
-        say_json(&status)?;
+    let answer = ask(args)?;
+    if args.look.json {
+        say_json(&answer)?;
     }
-    if let Ok(brief) = BriefStatus::deserialize(&status) {
-        return brief_status(args, &brief);
+    if let Ok(brief) = BriefStatus::deserialize(&answer) {
+        return brief_status(&args.look, &brief);
     }
-    let status = Status::deserialize(&status)
+    let status = Status::deserialize(&answer)
         .map_err(|e| Failure::new(DATA, format!("the answer makes no sense: {e}")))?;
-    if !args.json {
-        let leader = status.leader.map_or("none".to_owned(), |id| id.to_string());
-        say(&format!(
-            "cluster {}   node {}   {}   id {}",
-            status.net_name,
-            status.node,
-            if status.serving {
-                "serving"
-            } else {
-                "NOT serving"
-            },
-            status.cluster
-        ));
-        say(&format!(
-            "leader {leader}   term {}   applied {}   format level {}",
-            status.term, status.applied, status.level
-        ));
-        let days = status
-            .certificate_days
-            .map_or("unknown".to_owned(), |days| format!("{days} days"));
-        let free = status
-            .disk_free_bytes
-            .map_or("unknown".to_owned(), |free| format!("{} MiB", free >> 20));
-        say(&format!(
-            "program {}   certificate good for {days}   disk free {free}",
-            status.program
-        ));
-        say(&format!(
-            "sessions {}   opens {} ({} without their client)",
-            status.sessions, status.opens, status.disconnected_opens
-        ));
-        for node in &status.nodes {
-            let smb = node
-                .smb
-                .iter()
-                .map(ToString::to_string)
-                .collect::<Vec<_>>()
-                .join(" ");
-            let votes = if node.voter { "" } else { "   does not vote" };
-            let reach = if node.reach == "answers" {
-                String::new()
-            } else {
-                format!("   {}", node.reach)
-            };
-            say(&format!(
-                "  node {} {:<12} {:<9} {smb}   opens {}{votes}{reach}",
-                node.id, node.name, node.state, node.opens
-            ));
-        }
-        for trouble in &status.troubles {
-            let served = if trouble.served { "" } else { " is not served" };
-            say(&format!(
-                "  share {}{served} at node {}: {}",
-                trouble.share, trouble.node, trouble.text
-            ));
-        }
-        // The problem itself comes last, as the reason of the exit code.
-        for line in status
-            .attention
-            .iter()
-            .filter(|line| Some(*line) != status.problem.as_ref())
-        {
-            say(&format!("attention: {line}"));
+    let findings = findings_of(&status);
+    if !args.look.json {
+        print_health(&status, &findings);
+        print_cluster(&status);
+        if args.verbose {
+            print_details(&status);
         }
     }
-    serving(status.serving, status.node, status.problem)
+    let lacks_quorum = findings.iter().any(|finding| finding.is(Code::NoQuorum));
+    serving(status.serving, status.node, status.problem, lacks_quorum)
+}
+
+/// The node's answer; with `--wait` the first one in which it serves, or the last one.
+fn ask(args: &StatusArgs) -> Result<serde_json::Value, Failure> {
+    let (client, began) = (AdminClient::of(&args.look.at)?, Instant::now());
+    loop {
+        let answer = client.get::<serde_json::Value>("/api/v1/status");
+        let is_final = match &answer {
+            Ok(status) => status["serving"] == true,
+            Err(failure) => failure.code != UNAVAILABLE,
+        };
+        if is_final || began.elapsed().as_secs() >= args.wait {
+            return answer;
+        }
+        std::thread::sleep(WAIT_PAUSE);
+    }
+}
+
+/// The findings of a status. A node before version 0.3.0 sends the facts alone.
+fn findings_of(status: &Status) -> Vec<Finding> {
+    if let Some(findings) = &status.findings {
+        return findings.clone();
+    }
+    let new = |code, message: String| Finding::new(code, message, "upgrade this node for details");
+    let mut found = Vec::new();
+    match &status.problem {
+        Some(problem) => found.push(new(Code::NoQuorum, problem.clone())),
+        None if status.serving => {}
+        None => found.push(new(
+            Code::NodeNotServing,
+            format!("node {} does not serve", status.node),
+        )),
+    }
+    let down = status.nodes.iter().filter(|node| node.state == "down");
+    found.extend(down.map(|node| new(Code::NodeDown, format!("node {} is down", node.name))));
+    found.extend(status.troubles.iter().map(|at| {
+        let code = if at.served {
+            Code::ShareDegraded
+        } else {
+            Code::ShareUnavailable
+        };
+        new(
+            code,
+            format!("share {} at node {}: {}", at.share, at.node, at.text),
+        )
+    }));
+    let lines = status.attention.iter().skip(status.problem.iter().count());
+    found.extend(lines.map(|line| new(Code::UpgradeIncomplete, line.clone())));
+    found.sort_by_key(|finding| finding.severity);
+    found
+}
+
+fn print_health(status: &Status, findings: &[Finding]) {
+    let verdict = Check::of(findings).verdict;
+    let serving = if status.serving {
+        "serving"
+    } else {
+        "NOT serving"
+    };
+    say(&format!(
+        "cluster {}   health {verdict}   node {}   {serving}",
+        status.net_name, status.node
+    ));
+    for finding in findings {
+        say(&format!(
+            "  {} {}: {}",
+            finding.severity.word(),
+            finding.code,
+            finding.message
+        ));
+        say(&format!("    -> {}", finding.hint));
+    }
+}
+
+fn print_cluster(status: &Status) {
+    say(&format!("shares: {}", status.shares));
+    for space in &status.fullest_shares {
+        let (free, size) = (bytes(space.free_bytes), bytes(space.size_bytes));
+        say(&format!(
+            "  {:<20} {:>3} % used   {free} of {size} free",
+            space.share,
+            space.used_percent()
+        ));
+    }
+    if !status.addresses.is_empty() {
+        say("floating IPs:");
+    }
+    for floating in &status.addresses {
+        let holder = status
+            .nodes
+            .iter()
+            .find(|node| Some(node.id) == floating.node);
+        let address = format!("{}/{}", floating.address, floating.prefix);
+        say(&format!(
+            "  {address:<20} {}",
+            holder.map_or("unassigned", |node| &node.name)
+        ));
+    }
+    say("nodes:");
+    status.nodes.iter().for_each(|node| say(&node_line(node)));
+    say(&format!(
+        "sessions {}   opens {} ({} without their client)",
+        status.sessions, status.opens, status.disconnected_opens
+    ));
+}
+
+fn node_line(node: &NodeView) -> String {
+    let smb: Vec<String> = node.smb.iter().map(ToString::to_string).collect();
+    let mut line = format!("  node {} {:<12} {:<9} ", node.id, node.name, node.state);
+    if smb.is_empty() {
+        line += "voter only";
+    } else {
+        line += &format!("{}   opens {}", smb.join(" "), node.opens);
+    }
+    if !node.voter {
+        line += "   does not vote";
+    }
+    if node.reach != "answers" {
+        line += &format!("   {}", node.reach);
+    }
+    line
+}
+
+fn print_details(status: &Status) {
+    let or = |text: Option<String>, instead: &str| text.unwrap_or_else(|| instead.to_owned());
+    let leader = or(status.leader.map(|id| id.to_string()), "none");
+    say(&format!(
+        "leader {leader}   term {}   applied {}   format level {}   id {}",
+        status.term, status.applied, status.level, status.cluster
+    ));
+    let days = or(
+        status.certificate_days.map(|days| format!("{days} days")),
+        "unknown",
+    );
+    let free = or(status.disk_free_bytes.map(bytes), "unknown");
+    say(&format!(
+        "program {}   certificate good for {days}   disk free {free}",
+        status.program
+    ));
 }
 
 /// What `status --check --json` prints.
@@ -112,63 +201,41 @@ struct Check {
     verdict: &'static str,
     /// What is wrong, the worst first.
     problems: Vec<String>,
+    /// The same with their codes.
+    findings: Vec<Finding>,
 }
 
 impl Check {
-    fn new(code: u8, problems: Vec<String>) -> Self {
-        let verdict = ["OK", "WARNING", "CRITICAL"].get(usize::from(code));
+    fn of(findings: &[Finding]) -> Self {
+        let (code, verdict) = match findings.iter().map(|finding| finding.severity).min() {
+            None => (0, "OK"),
+            Some(Severity::Warning) => (1, "WARNING"),
+            Some(Severity::Critical) => (2, "CRITICAL"),
+        };
         Self {
             code,
-            verdict: verdict.unwrap_or(&"UNKNOWN"),
-            problems,
+            verdict,
+            problems: findings.iter().map(Finding::line).collect(),
+            findings: findings.to_vec(),
         }
     }
 
-    fn of(status: &Status) -> Self {
-        let mut critical: Vec<String> = status.problem.clone().into_iter().collect();
-        if !status.serving && critical.is_empty() {
-            critical.push(format!("node {} does not serve", status.node));
+    fn unknown(because: String) -> Self {
+        Self {
+            code: 3,
+            verdict: "UNKNOWN",
+            problems: vec![because],
+            findings: Vec::new(),
         }
-        let down = status.nodes.iter().filter(|node| node.state == "down");
-        critical.extend(down.map(|node| format!("node {} is down", node.name)));
-        let unfenced = status
-            .nodes
-            .iter()
-            .filter(|node| node.fence_failure.is_some());
-        critical.extend(unfenced.map(|node| format!("node {} cannot be fenced", node.name)));
-        let mut warnings: Vec<String> = Vec::new();
-        for trouble in &status.troubles {
-            let text = format!(
-                "share {} at node {}: {}",
-                trouble.share, trouble.node, trouble.text
-            );
-            if trouble.served {
-                warnings.push(text);
-            } else {
-                critical.push(text);
-            }
-        }
-        let more = status.attention.iter();
-        warnings.extend(more.filter(|line| !critical.contains(line)).cloned());
-        let code = match (critical.is_empty(), warnings.is_empty()) {
-            (false, _) => 2,
-            (true, false) => 1,
-            (true, true) => 0,
-        };
-        critical.append(&mut warnings);
-        Self::new(code, critical)
     }
 }
 
 /// One line for a monitoring system.
 fn check(args: &LookArgs) -> Result<(), Failure> {
-    let asked = AdminClient::of(&args.at).and_then(|client| client.get("/api/v1/status"));
+    let asked = AdminClient::of(&args.at).and_then(|client| client.get::<Status>("/api/v1/status"));
     let (check, nodes) = match asked {
-        Ok(status) => {
-            let status: Status = status;
-            (Check::of(&status), status.nodes.len())
-        }
-        Err(error) => (Check::new(3, vec![error.message]), 0),
+        Ok(status) => (Check::of(&findings_of(&status)), status.nodes.len()),
+        Err(error) => (Check::unknown(error.message), 0),
     };
     if args.json {
         say_json(&check)?;
@@ -228,14 +295,24 @@ fn brief_status(args: &LookArgs, status: &BriefStatus) -> Result<(), Failure> {
         ));
         say("more is shown to those who have a token: --token-file");
     }
-    serving(status.serving, status.node, status.problem.clone())
+    // With a problem, `nodes_up` counts the voters that answer.
+    let lacks_quorum = status.nodes > 0 && status.nodes_up * 2 <= status.nodes;
+    serving(
+        status.serving,
+        status.node,
+        status.problem.clone(),
+        lacks_quorum,
+    )
 }
 
-fn serving(is_serving: bool, node: u64, problem: Option<String>) -> Result<(), Failure> {
+fn serving(
+    is_serving: bool,
+    node: u64,
+    problem: Option<String>,
+    lacks_quorum: bool,
+) -> Result<(), Failure> {
     match problem {
-        Some(problem) if problem.starts_with("no majority") => {
-            Err(Failure::new(NO_MAJORITY, problem))
-        }
+        Some(problem) if lacks_quorum => Err(Failure::new(NO_MAJORITY, problem)),
         _ if is_serving => Ok(()),
         problem => {
             let because = problem.map_or_else(String::new, |problem| format!(": {problem}"));
@@ -256,18 +333,19 @@ mod tests {
         let text = r#"{"node":1,"net_name":"F","serving":true,"incarnation":1,"leader":1,"majority":true,"problem":null,"term":1,"role":"Leader",
             "applied":1,"log_time_ms":1,"nodes":[],"sessions":0,"opens":0,"disconnected_opens":0,"connections":0,"registrations":0}"#;
         let well: Status = serde_json::from_str(text).expect("a status");
-        assert_eq!(Check::of(&well).verdict, "OK");
+        let of_older_node = |status: &Status| Check::of(&findings_of(status));
+        assert_eq!(of_older_node(&well).verdict, "OK");
         let noted = Status {
             attention: vec!["make room".to_owned()],
             ..well.clone()
         };
-        assert_eq!(Check::of(&noted).verdict, "WARNING");
+        assert_eq!(of_older_node(&noted).verdict, "WARNING");
         let stopped = Status {
             serving: false,
             ..noted
         };
-        let check = Check::of(&stopped);
-        assert_eq!(check.verdict, "CRITICAL");
-        assert_eq!(check.problems, ["node 1 does not serve", "make room"]);
+        let check = of_older_node(&stopped);
+        assert_eq!((check.verdict, check.problems.len()), ("CRITICAL", 2));
+        assert!(check.findings[0].is(Code::NodeNotServing));
     }
 }

@@ -174,6 +174,7 @@ fn change(
         client.post::<Done>(
             path,
             &UserChange {
+                sid: None,
                 name: account.name.clone(),
                 nt_hash,
                 uid,

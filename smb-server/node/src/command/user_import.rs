@@ -1,7 +1,10 @@
 //! `holdfast user import`: adds the users of a list to a running cluster. Who is there already
 //! stays as he is, so that the same list can be given again after a failure.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use admin_api::{
     answer::Done,
@@ -47,15 +50,15 @@ pub(super) struct Imported {
     /// Accounts of the list without a password, and machines.
     left_out: Vec<String>,
     /// Users that the cluster did not take.
-    refused: Vec<Refused>,
+    pub(super) refused: Vec<Refused>,
     /// Nothing was changed.
     dry_run: bool,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Refused {
-    name: String,
-    because: String,
+    pub(super) name: String,
+    pub(super) because: String,
 }
 
 /// Exit code 65 when the cluster refused some.
@@ -80,17 +83,23 @@ pub fn run(args: &ImportArgs) -> Result<(), Failure> {
         ));
     }
     let left_out = list.tell_left_out();
-    let imported = import(&AdminClient::patient(&args.at)?, list, args.dry_run)?;
+    let imported = import(
+        &AdminClient::patient(&args.at)?,
+        list,
+        &BTreeMap::new(),
+        args.dry_run,
+    )?;
     report(&imported, left_out, args.json)
 }
 
-/// Adds those whom the cluster does not know.
+/// Adds those whom the cluster does not know, with the SIDs that they had, by name.
 ///
 /// # Errors
 /// The node cannot be asked any more.
 pub(super) fn import(
     client: &AdminClient,
     list: UserList,
+    sids: &BTreeMap<String, String>,
     is_dry_run: bool,
 ) -> Result<Imported, Failure> {
     let known: Vec<UserView> = client.get("/api/v1/users")?;
@@ -110,7 +119,9 @@ pub(super) fn import(
     let added: Vec<Result<(), Failure>> = if is_dry_run {
         new.iter().map(|_| Ok(())).collect()
     } else {
-        client.for_each(new.iter().copied(), add)
+        client.for_each(new.iter().copied(), |node, account| {
+            add(node, account, sids.get(&account.name))
+        })
     };
     for (account, added) in new.iter().zip(added) {
         match added {
@@ -136,10 +147,11 @@ pub(super) fn import(
 
 /// Adds a user. One that may not log on has his password only when he is forbidden to: a command
 /// that is interrupted lets no user in.
-async fn add(node: &Connection, account: &Account) -> Result<(), Failure> {
+async fn add(node: &Connection, account: &Account, sid: Option<&String>) -> Result<(), Failure> {
     let with_hash = |nt_hash: &[u8; 16]| UserChange {
         name: account.name.clone(),
         nt_hash: hex::encode(nt_hash),
+        sid: sid.cloned(),
         uid: None,
         gid: None,
     };

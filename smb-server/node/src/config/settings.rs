@@ -49,6 +49,7 @@ impl Config {
         let log = self.log.clone();
         all.entry("log")
             .or_insert_with(|| log.unwrap_or_else(|| logging::FILTER.to_owned()).into());
+        all.insert("voter_only".to_owned(), self.voter_only.into());
         let mut hooks = Table::try_from(&self.hooks)?;
         hooks
             .entry("directory")

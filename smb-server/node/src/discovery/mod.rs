@@ -78,7 +78,11 @@ pub async fn run(store: Store, config: Arc<Config>, stop: CancellationToken) {
 
 /// None: another node speaks.
 fn announcement(state: &State, own: NodeId, workgroup: &str) -> Option<Announcement> {
-    let up = || state.nodes().filter(|node| node.state == NodeState::Up);
+    let up = || {
+        state
+            .nodes()
+            .filter(|node| node.state == NodeState::Up && !node.is_voter_only())
+    };
     let speaker = up()
         .min_by_key(|node| node.id)
         .filter(|node| node.id == own)?;

@@ -22,8 +22,6 @@ const WRITES: usize = 64;
 const WRITE_BYTES: usize = 4096;
 /// A change of a persistent handle waits for the disk: a slower one is felt.
 const SYNC_SLOW: Duration = Duration::from_millis(20);
-/// Room below which a node may soon stop.
-const ROOM_LOW_BYTES: u64 = 2 << 30;
 
 /// Looks at this machine. Ports are tried only while no node has them.
 #[must_use]
@@ -31,22 +29,34 @@ pub fn examine(config: &Config, is_running: bool) -> Vec<Finding> {
     let mut findings = addresses(config);
     if !is_running {
         findings.extend(ports(config));
+        findings.extend(
+            crate::health::machine::leased(config)
+                .iter()
+                .map(|address| {
+                    let cure = "configure a static address: with another one the node cannot start";
+                    Finding::doubtful("addresses", format!("{address} is leased by DHCP"), cure)
+                }),
+        );
     }
     findings.extend([descriptors(is_running), threads(is_running)]);
-    findings.extend(disk(&config.data_dir));
+    findings.extend(disk(&config.data_dir, is_running));
     findings
 }
 
 fn listening(config: &Config) -> Vec<(&'static str, SocketAddr)> {
     let listen = &config.listen;
-    let smb = listen.smb.iter().map(|address| ("SMB", *address));
+    let smb = config
+        .smb_addresses()
+        .iter()
+        .map(|address| ("SMB", *address));
     let others = [
         ("the endpoint mapper", listen.mapper),
         ("the witness", listen.witness),
         ("the admin API", listen.admin),
         ("the other nodes", listen.raft),
     ];
-    smb.chain(others).collect()
+    let skipped = if config.voter_only { 2 } else { 0 };
+    smb.chain(others.into_iter().skip(skipped)).collect()
 }
 
 fn addresses(config: &Config) -> Vec<Finding> {
@@ -140,7 +150,8 @@ fn threads(is_running: bool) -> Finding {
     )
 }
 
-fn disk(data_dir: &Path) -> Vec<Finding> {
+/// A running node reports its free space as a health finding.
+fn disk(data_dir: &Path, is_running: bool) -> Vec<Finding> {
     // A directory that is still to be made lies on the disk of the one above it.
     let there = data_dir.ancestors().find(|dir| dir.is_dir());
     let Some(dir) = there else { return Vec::new() };
@@ -166,7 +177,8 @@ fn disk(data_dir: &Path) -> Vec<Finding> {
         )),
     }
     if let Ok((free, _)) = identity::room(dir)
-        && free < ROOM_LOW_BYTES
+        && free < crate::health::DISK_LOW_BYTES
+        && !is_running
     {
         findings.push(Finding::doubtful(
             "room",
@@ -241,7 +253,7 @@ mod tests {
     #[test]
     fn a_directory_that_is_not_there_yet_is_judged_by_the_one_above() {
         let dir = tempfile::tempdir().unwrap();
-        let findings = disk(&dir.path().join("not/yet"));
+        let findings = disk(&dir.path().join("not/yet"), false);
         assert_eq!(found(&findings, "log disk").len(), 1);
         assert!(!dir.path().join("not").exists());
     }

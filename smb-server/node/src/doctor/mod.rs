@@ -1,4 +1,5 @@
-//! `holdfast doctor`: what keeps a node from serving well, and what to do about each.
+//! `holdfast doctor`: the findings of `crate::health`, and tests that are too slow or too intrusive
+//! to run for every `status`.
 //!
 //! [`machine`] looks at a machine, whether its node runs or not; `node` at the others as a running
 //! node reaches them; `shares` at what is known of the shares. Each node looks for itself: a packet
@@ -14,10 +15,13 @@ use std::{
 };
 
 pub use admin_api::doctor::{Examined, Finding, Verdict};
-use admin_api::shares::ShareView;
+use admin_api::{
+    health::{self, Code, Severity},
+    shares::ShareView,
+};
 use futures::future::join_all;
-use persistence::Store;
-use persistence_model::{Node, NodeId};
+use persistence::{Quorum, Store};
+use persistence_model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -56,27 +60,45 @@ pub(crate) async fn report(store: &Store, config: &Arc<Config>, fencer: &Fencer)
     }
 }
 
-/// Has every live node look at itself; the shares are looked at once.
+/// Has every node that answers test itself, and adds the cluster's health findings.
 pub(crate) async fn examine(
     store: &Store,
     config: &Arc<Config>,
     fencer: &Fencer,
     views: &[ShareView],
+    (quorum, health): (&Quorum, &[health::Finding]),
 ) -> Vec<Examined> {
     let own = store.node();
-    let nodes: Vec<(NodeId, String)> = store.with_state(|state| {
-        let live = state.nodes().filter(|node| Node::is_live(node));
-        live.map(|node| (node.id, node.name.clone())).collect()
+    let (nodes, servers) = store.with_state(|state| {
+        let name = |id: &NodeId| state.node(*id).map(|node| node.name.clone());
+        let members = quorum.members.keys().filter(|id| **id != own);
+        let mut nodes: Vec<_> = members
+            .map(|id| (*id, name(id).unwrap_or_default()))
+            .collect();
+        nodes.push((own, name(&own).unwrap_or_else(|| config.name.clone())));
+        nodes.sort();
+        let servers = state
+            .nodes()
+            .filter(|node| node.is_live() && !node.is_voter_only());
+        (nodes, servers.count())
     });
-    let count = nodes.len();
-    let looks = nodes.into_iter().map(|(id, name)| async move {
-        let findings = if id == own {
-            let mut findings = report(store, config, fencer).await.findings;
-            findings.extend(shares::examine(views, count));
-            findings
-        } else {
-            of_other(store, id).await
-        };
+    let is_listed = |id: &u64| nodes.iter().any(|(node, _)| node.0 == *id);
+    let looks = nodes.iter().cloned().map(|(id, name)| async move {
+        let about = health
+            .iter()
+            .filter(|found| found.node.filter(is_listed).unwrap_or(own.0) == id.0);
+        let mut findings: Vec<Finding> = about.map(of_health).collect();
+        if id == own {
+            findings.extend(report(store, config, fencer).await.findings);
+            let is_troubled = health.iter().any(|found| found.share.is_some());
+            findings.extend(shares::examine(views, servers, is_troubled));
+        } else if quorum
+            .members
+            .get(&id)
+            .is_some_and(|seen| seen.reach.answers())
+        {
+            findings.extend(of_other(store, id).await);
+        }
         Examined {
             node: id.0,
             name,
@@ -86,23 +108,37 @@ pub(crate) async fn examine(
     join_all(looks).await
 }
 
+fn of_health(finding: &health::Finding) -> Finding {
+    let subjects = [
+        (Code::DiskLow, "room"),
+        (Code::DescriptorsLow, "descriptors"),
+        (Code::CertificateExpiring, "certificate"),
+        (Code::UpgradeIncomplete, "version"),
+        (Code::FenceFailed, "fence"),
+        (Code::FenceProgramMissing, "fence"),
+        (Code::DhcpAddress, "addresses"),
+    ];
+    let subject = match subjects.iter().find(|(code, _)| finding.is(*code)) {
+        Some((_, subject)) => subject,
+        None if finding.share.is_some() => "shares",
+        None => "health",
+    };
+    Finding {
+        verdict: match finding.severity {
+            Severity::Critical => Verdict::Bad,
+            Severity::Warning => Verdict::Doubtful,
+        },
+        code: Some(finding.code.clone()),
+        ..Finding::doubtful(subject, &finding.message, &finding.hint)
+    }
+}
+
 async fn of_other(store: &Store, node: NodeId) -> Vec<Finding> {
     let asked = unix_ms();
     match peer::ask::<NodeReport>(store, node, &Request::Examine, ANSWER_MAX).await {
         Ok(report) => {
             let mut findings = report.findings;
             findings.push(clock(report.clock_ms, (asked, unix_ms())));
-            if report.program != env!("CARGO_PKG_VERSION") {
-                findings.push(Finding::doubtful(
-                    "version",
-                    format!(
-                        "it runs {}, the node that was asked {}",
-                        report.program,
-                        env!("CARGO_PKG_VERSION")
-                    ),
-                    "end the upgrade: bring all nodes to the same version",
-                ));
-            }
             findings
         }
         Err(none) => vec![Finding::doubtful(

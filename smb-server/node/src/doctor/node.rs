@@ -19,8 +19,6 @@ use crate::{config::Config, domain::service_names};
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// The same for a name server.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
-/// Days of a certificate below which its renewal has failed several times.
-const CERTIFICATE_DAYS_LOW: i64 = 30;
 
 pub(super) async fn examine(store: &Store, config: &Config) -> Vec<Finding> {
     let (mut findings, names) = tokio::join!(ports(store), names(store, config));
@@ -39,14 +37,23 @@ fn addresses(node: &Node) -> Vec<(&'static str, SocketAddr)> {
         ("the witness", at.witness),
         ("the other nodes", at.raft),
     ];
-    smb.chain(others).collect()
+    let skipped = if node.is_voter_only() { 2 } else { 0 };
+    smb.chain(others.into_iter().skip(skipped)).collect()
 }
 
-/// Connects to every port of every other live node.
+/// Connects to every port of every other node that serves. One that does not answer at all has a
+/// health finding, and one that does not serve closes its SMB port.
 async fn ports(store: &Store) -> Vec<Finding> {
-    let own = store.node();
+    let (own, quorum) = (store.node(), store.quorum().await);
+    let answers = |node: &Node| {
+        quorum
+            .members
+            .get(&node.id)
+            .is_some_and(|seen| seen.reach.answers())
+    };
+    let serves = |node: &Node| quorum.is_confirmed && node.is_live() && answers(node);
     let others: Vec<(NodeId, &str, SocketAddr)> = store.with_state(|state| {
-        let others = state.nodes().filter(|n| n.id != own && Node::is_live(n));
+        let others = state.nodes().filter(|n| n.id != own && serves(n));
         let each = |node: &Node| {
             let (id, all) = (node.id, addresses(node));
             all.into_iter().map(move |(service, at)| (id, service, at))
@@ -171,15 +178,8 @@ fn certificate(store: &Store) -> Option<Finding> {
         .certificate
         .left_s(SystemTime::now())
         .div_euclid(24 * 3600);
-    Some(if days >= CERTIFICATE_DAYS_LOW {
-        Finding::good("certificate", format!("good for {days} days"))
-    } else {
-        Finding::doubtful(
-            "certificate",
-            format!("good for {days} days, and was not renewed"),
-            "`holdfast certificate show` says why",
-        )
-    })
+    let is_good = days >= crate::health::CERTIFICATE_LOW_DAYS;
+    is_good.then(|| Finding::good("certificate", format!("good for {days} days")))
 }
 
 fn principals(store: &Store, config: &Config) -> Vec<Finding> {

@@ -2,15 +2,15 @@
 
 use admin_api::shares::ShareView;
 
-use super::{Finding, Verdict};
+use super::Finding;
 
-/// `nodes`: how many live nodes there are.
-pub(super) fn examine(shares: &[ShareView], nodes: usize) -> Vec<Finding> {
+/// `nodes`: how many nodes serve shares. `is_troubled`: a health finding is about one.
+pub(super) fn examine(shares: &[ShareView], nodes: usize, is_troubled: bool) -> Vec<Finding> {
     let found: Vec<Finding> = shares
         .iter()
         .flat_map(|share| of_one(share, nodes))
         .collect();
-    if found.is_empty() && !shares.is_empty() {
+    if found.is_empty() && !shares.is_empty() && !is_troubled {
         return vec![Finding::good("shares", "nothing is wrong with any")];
     }
     found
@@ -19,22 +19,6 @@ pub(super) fn examine(shares: &[ShareView], nodes: usize) -> Vec<Finding> {
 fn of_one(share: &ShareView, nodes: usize) -> Vec<Finding> {
     let name = &share.name;
     let mut found = Vec::new();
-    for trouble in &share.troubles {
-        let text = format!("{name} at node {}: {}", trouble.node, trouble.text);
-        let finding = Finding::bad(
-            "shares",
-            text,
-            "docs/operations/shares.md says what each trouble means",
-        );
-        found.push(Finding {
-            verdict: if trouble.served {
-                Verdict::Doubtful
-            } else {
-                Verdict::Bad
-            },
-            ..finding
-        });
-    }
     if let Some(file_system) = &share.file_system {
         let kind = &file_system.kind;
         if file_system.attribute_bytes_max == 0 {
@@ -52,21 +36,12 @@ fn of_one(share: &ShareView, nodes: usize) -> Vec<Finding> {
             ));
         }
     }
-    if share.ca && nodes > 1 {
-        let verify = format!("`holdfast share verify {name}`");
-        match &share.coherence {
-            None => found.push(Finding::doubtful(
-                "shares",
-                format!("{name} is continuously available, and it was never checked whether the nodes see each other's changes"),
-                verify,
-            )),
-            Some(seen) if !seen.good => found.push(Finding::bad(
-                "shares",
-                format!("{name}: the nodes do not see each other's changes in time"),
-                format!("mount options are in docs/operations/filesystems.md; then {verify}"),
-            )),
-            Some(_) => {}
-        }
+    if share.ca && nodes > 1 && share.coherence.is_none() {
+        found.push(Finding::doubtful(
+            "shares",
+            format!("{name} is continuously available, and it was never checked whether the nodes see each other's changes"),
+            format!("`holdfast share verify {name}`"),
+        ));
     }
     found
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use persistence::Store;
 use persistence_model::{
     CEPH_FENCE, Command, FenceCommand, FenceSettings, Node, NodeId, Outcome, Share,
 };
@@ -10,6 +11,7 @@ use smb_backend::CephMount;
 
 use super::{Fencer, Level, ceph, programs::Program};
 use crate::{
+    config::{Config, FenceConfig},
     directories::on_thread,
     doctor::Finding,
     peer::{self, Request},
@@ -25,6 +27,21 @@ pub(crate) fn find_programs(settings: &FenceSettings) -> Result<(), String> {
     named
         .map(|name| Program::named(name, CHECK_MAX).find())
         .try_for_each(|found| found.map(drop))
+}
+
+/// Why this node could not run one of its fence programs.
+pub(crate) fn missing_program(store: &Store, config: &Config) -> Option<String> {
+    let settings = store.with_state(|state| state.fence_settings().cloned());
+    let configured = match &config.takeover.fence {
+        FenceConfig::Command { program, .. } => Some(Program {
+            path: program.clone(),
+            args: Vec::new(),
+            timeout: CHECK_MAX,
+        }),
+        FenceConfig::None | FenceConfig::Watchdog { .. } => None,
+    };
+    let of_cluster = settings.and_then(|settings| find_programs(&settings).err());
+    of_cluster.or_else(|| configured?.find().err())
 }
 
 impl Fencer {
@@ -118,7 +135,9 @@ impl Fencer {
 
     async fn check_eviction_everywhere(&self) -> Vec<String> {
         let nodes: Vec<NodeId> = self.store.with_state(|state| {
-            let live = state.nodes().filter(|node| node.is_live());
+            let live = state
+                .nodes()
+                .filter(|node| node.is_live() && !node.is_voter_only());
             live.map(|node| node.id).collect()
         });
         let ask = |node| async move {
@@ -135,13 +154,23 @@ impl Fencer {
     pub(crate) async fn examine(&self) -> Vec<Finding> {
         let own = self.store.node();
         let others: Vec<Node> = self.store.with_state(|state| {
-            let others = state.nodes().filter(|node| node.id != own);
+            let others = state
+                .nodes()
+                .filter(|node| node.id != own && !node.is_voter_only());
             others.cloned().collect()
         });
         if others.is_empty() {
             return Vec::new();
         }
-        let (levels, shares) = (self.levels(), self.ca_shares().await);
+        let (mut levels, mut shares) = (self.levels(), self.ca_shares().await);
+        // As the leader it has a file server evict CephFS sessions.
+        if self
+            .store
+            .with_state(|state| state.node(own).is_some_and(Node::is_voter_only))
+        {
+            levels.retain(|level| !matches!(level, Level::Ceph));
+            shares.clear();
+        }
         let checks = levels
             .iter()
             .map(|level| self.examine_level(level, &others));

@@ -122,6 +122,10 @@ impl Fencer {
     }
 
     async fn fence(&self, node: &Node) -> Result<(), String> {
+        // It has written to no share.
+        if node.is_voter_only() {
+            return Ok(());
+        }
         let (levels, storage) = (self.levels(), self.storage_of(node.id));
         let mut failures = Vec::new();
         for (number, level) in levels.iter().enumerate() {

@@ -23,6 +23,8 @@ pub(super) struct Failover {
     time: SystemTime,
     /// It led, and its connection ended then.
     pub(super) leader_lost: Option<Instant>,
+    /// This node has not served since then.
+    pub(super) outage: Option<SystemTime>,
     /// The witness has told so many registrations.
     pub(super) notices: Option<(Instant, usize)>,
     clients: Vec<Client>,
@@ -53,6 +55,7 @@ impl Failover {
             ended,
             time: SystemTime::now(),
             leader_lost: None,
+            outage: None,
             notices: None,
             clients: Vec::new(),
         }
@@ -139,6 +142,10 @@ impl Failover {
                 .chain(self.leader_lost)
                 .min()
                 .map(|at| self.ms(at)),
+            outage_ms: self.outage.map(|began| {
+                let before = self.time.duration_since(began).unwrap_or_default();
+                -i64::try_from(before.as_millis()).unwrap_or(i64::MAX)
+            }),
             detected_ms: death.map(|death| self.ms(death.found.into_std())),
             noticed_ms: self.notices.map(|(at, _)| self.ms(at)),
             notices: self.notices.map_or(0, |(_, count)| count),
@@ -156,12 +163,28 @@ impl Failover {
     }
 }
 
+/// A node marks its service this often, so a shorter outage may be an ordinary failover.
+const OUTAGE_MIN_MS: i64 = 8000;
+
+/// Lets a failover in which no node served begin with that outage.
+pub(crate) fn count_from_outage(failover: &mut FailoverView) {
+    let last_seen = failover.last_seen_ms.unwrap_or(0);
+    if let Some(began) = failover
+        .outage_ms
+        .filter(|began| *began < last_seen - OUTAGE_MIN_MS)
+    {
+        failover.last_seen_ms = Some(began);
+        "cluster_down".clone_into(&mut failover.cause);
+    }
+}
+
 /// Adds what another node has seen of the same failover.
 pub(crate) fn merge(into: &mut FailoverView, other: FailoverView) {
     let earliest = |a: Option<i64>, b: Option<i64>| a.into_iter().chain(b).min();
     into.last_seen_ms = earliest(into.last_seen_ms, other.last_seen_ms);
     into.detected_ms = earliest(into.detected_ms, other.detected_ms);
     into.noticed_ms = earliest(into.noticed_ms, other.noticed_ms);
+    into.outage_ms = into.outage_ms.zip(other.outage_ms).map(|(a, b)| a.max(b));
     into.notices += other.notices;
     if other.cause != "stopped" {
         into.cause = other.cause;

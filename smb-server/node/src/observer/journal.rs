@@ -5,13 +5,16 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use admin_api::{events::RecentEvent, failovers::FailoverView};
+use admin_api::{
+    events::{EventLine, RecentEvent},
+    failovers::FailoverView,
+};
 use parking_lot::Mutex;
 use persistence::{Death, PlacedEvent, Scope, Store, WatchError};
 use persistence_model::{BreakFailure, Event, Incarnation, NodeId, OpenId};
 
-use super::{client_of, failover::Failover};
-use crate::{admin::events::line_of, audit::time_text, smb_service::Current};
+use super::{client_of, failover::Failover, outage::Outage};
+use crate::{admin::event_names::named_line, audit::time_text, smb_service::Current};
 
 /// Events that are kept.
 const EVENTS_MAX: usize = 200;
@@ -38,6 +41,8 @@ struct Kept {
     failovers: VecDeque<Failover>,
     /// The leader that was lost last.
     lost_leader: Option<(NodeId, Instant)>,
+    /// The last period in which this node did not serve.
+    outage: Option<Outage>,
 }
 
 /// Counts the events of this node's clients, so that the sum of all nodes is the cluster's.
@@ -64,6 +69,10 @@ impl Journal {
         let mut kept = self.kept.lock();
         let failover = kept.failover(node, incarnation, now);
         failover.notices = Some((now, count));
+    }
+
+    pub(super) fn with_outage(&self, change: impl FnOnce(&mut Option<Outage>)) {
+        change(&mut self.kept.lock().outage);
     }
 
     /// Follows events until it is dropped.
@@ -109,7 +118,10 @@ impl Journal {
                 let lost = kept.lost_leader.filter(|(lost, at)| {
                     lost == node && now.saturating_duration_since(*at) < LEADER_MAX
                 });
+                let outage = kept.outage.as_ref();
+                let outage = outage.and_then(|outage| outage.began_for((*node, *incarnation)));
                 let failover = kept.failover(*node, *incarnation, now);
+                failover.outage = outage;
                 failover.leader_lost = lost.map(|(_, at)| at);
             }
             Event::OpenReclaimed { open, node } => {
@@ -125,7 +137,9 @@ impl Journal {
             }
             _ => {}
         }
-        self.keep(SystemTime::now(), placed);
+        if let Some(line) = store.with_state(|records| named_line(records, placed)) {
+            self.keep(SystemTime::now(), line);
+        }
     }
 
     fn returned(&self, client: (String, String), to: NodeId, here: Option<OpenId>, now: Instant) {
@@ -139,8 +153,7 @@ impl Journal {
     }
 
     /// Adds an event; those of one kind within one second are counted.
-    fn keep(&self, time: SystemTime, placed: &PlacedEvent) {
-        let event = line_of(placed.position, &placed.event);
+    fn keep(&self, time: SystemTime, event: EventLine) {
         let events = &mut self.kept.lock().events;
         if let Some((begun, last)) = events.back_mut()
             && last.event.kind == event.kind

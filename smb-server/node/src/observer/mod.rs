@@ -5,6 +5,8 @@
 mod failover;
 mod journal;
 mod load;
+mod outage;
+mod space;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,6 +16,7 @@ use std::{
 
 use admin_api::{
     failovers::FailoverView,
+    health::ShareSpace,
     in_use::{HolderView, WaitView},
     load::LoadView,
     nodes::{NodeCondition, ShareRate},
@@ -24,7 +27,7 @@ use smb_server::state::{ShareIos, TrafficCounts, Wait};
 use tokio_util::sync::CancellationToken;
 use witness::WitnessService;
 
-pub(crate) use failover::merge;
+pub(crate) use failover::{count_from_outage, merge};
 pub use journal::Journal;
 
 use crate::{config::Config, smb_service::Current};
@@ -43,6 +46,7 @@ pub struct Observer {
     current: Current,
     share_ios: Arc<ShareIos>,
     load: Load,
+    space: space::Space,
     journal: Arc<Journal>,
 }
 
@@ -81,6 +85,7 @@ impl Observer {
             current,
             share_ios,
             load: Load::default(),
+            space: space::Space::default(),
             journal,
         })
     }
@@ -89,9 +94,10 @@ impl Observer {
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let events = self.journal.follow(&self.store, &self.current);
         let load = self.load.follow(&self.store, &self.share_ios);
+        let outages = outage::follow(&self.store, &self.config.data_dir, &self.journal);
         tokio::select! {
             () = stop.cancelled() => {}
-            () = async { tokio::join!(events, load); } => {}
+            () = async { tokio::join!(outages, events, load); } => {}
         }
     }
 
@@ -114,8 +120,40 @@ impl Observer {
         self.journal.failovers(&self.store.deaths())
     }
 
+    /// The sizes of the shares that this node serves.
+    pub(crate) async fn space(&self) -> BTreeMap<ShareId, ShareSpace> {
+        let shares = self.store.with_state(|records| {
+            let own = records
+                .node(self.store.node())
+                .filter(|own| !own.is_voter_only());
+            let served = records.shares().filter(|share| {
+                own.is_some_and(|own| own.serves(share.id)) && records.origin_of(share.id).is_none()
+            });
+            served
+                .map(|share| (share.id, share.settings.path.clone()))
+                .collect()
+        });
+        let sizes = self.space.of(shares).await;
+        self.store.with_state(|records| {
+            let view = |(id, (free_bytes, size_bytes))| {
+                let share = records.share(id)?.name.clone();
+                Some((
+                    id,
+                    ShareSpace {
+                        share,
+                        size_bytes,
+                        free_bytes,
+                    },
+                ))
+            };
+            sizes.into_iter().filter_map(view).collect()
+        })
+    }
+
     /// What the node tells of itself.
-    pub(crate) fn condition(&self) -> NodeCondition {
+    pub(crate) async fn condition(&self) -> NodeCondition {
+        let shares = self.space().await.into_values().collect();
+        let machine = crate::health::machine::facts(&self.store, &self.config, shares);
         let certificate = self.store.certificate().ok();
         let server = self.current.read().clone();
         let rates = self.load.rates();
@@ -157,6 +195,7 @@ impl Observer {
             registrations: self.witness.registration_count(),
             shares,
             waits,
+            machine: Some(machine),
         }
     }
 

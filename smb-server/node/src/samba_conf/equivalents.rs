@@ -1,24 +1,114 @@
-//! The settings of Samba's that an import does not take over, with the nearest thing here.
+//! What it means to leave a setting of Samba's out. Only those that are listed here are harmless.
 
 use super::syntax::{is_demanded, is_no, is_one_of, is_yes, words};
 
-/// Modules of Samba's that do what is done here without them.
-const BUILT_IN: [&str; 4] = ["acl_xattr", "streams_xattr", "dfs_samba4", "default"];
+/// Modules whose work is done here without them.
+const BUILT_IN: &str = "acl_xattr streams_xattr dfs_samba4 default";
+/// Modules that keep no client from any file.
+const HARMLESS_MODULES: &str = "aio_fork aio_pthread audit btrfs catia ceph_snapshots commit crossrename \
+    default_quota dirsort extd_audit fileid fruit full_audit glusterfs_fuse io_uring readahead recycle \
+    shadow_copy2 snapper streams_depot time_audit widelinks";
+/// Modules with which a path is not one of this machine.
+const REMOTE_MODULES: &str = "ceph ceph_new glusterfs";
+/// Logging, tuning, printing, NetBIOS and Samba's own files: clients notice none of them.
+const WITHOUT_MEANING: &str = "aioreadsize aiowritesize allocationroundupsize binddnsdir cachedirectory \
+    clientmaxprotocol clientminprotocol clientntlmv2auth clientsigning clientusespnego clustering cupsoptions \
+    deadtime debuglevel debugpid debugtimestamp debuguid disablenetbios disablespoolss dnsproxy domainmaster \
+    doscharset getwdcache keepalive largereadwrite loadprinters localmaster lockdir lockdirectory logfile \
+    logging loglevel maxlogsize maxopenfiles maxxmit minreceivefilesize multicastdnsregister nameresolveorder \
+    ncalrpcdir oslevel pampasswordchange panicaction passdbbackend passwdchat passwdprogram piddirectory \
+    preferredmaster printcap printcapname printing privatedir readraw showaddprinterwizard smb2leases \
+    socketoptions statedirectory syslog syslogonly unixpasswordsync usesendfile usershareallowguests \
+    winsserver winssupport writeraw";
+/// Clients may notice that these are left out, but reach no more files for it.
+const HARMLESS: &str = "accessbasedshareenum aclallowexecutealways aclgroupcontrol adminusers blocksize \
+    casesensitive changenotify cscpolicy dedicatedkeytabfile defaultcase deletereadonly deletevetofiles \
+    dfreecommand dosfilemode dosfiletimes durablehandles fakeoplocks fstype hidedotfiles hidefiles hostmsdfs \
+    inheritacls kerberosmethod kernelchangenotify kerneloplocks kernelsharemodes level2oplocks locking \
+    manglednames mapaclinherit maparchive maphidden mapreadonly mapsystem maxprotocol minprotocol msdfsroot \
+    oplocks passwordserver posixlocking preservecase restrictanonymous servermaxprotocol \
+    serverminprotocol servermultichannelsupport shortpreservecase spotlight storedosattributes easupport \
+    strictallocate strictlocking syncalways templatehomedir templateshell unixextensions volume widelinks \
+    allowinsecurewidelinks";
 
-/// Why a setting is not taken over; None where it is, or changes nothing.
-pub(super) fn no_equivalent(setting: &str, value: &str) -> Option<String> {
+/// What leaving a setting out does.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Effect {
+    /// It is taken over, or changes nothing.
+    Same,
+    /// The nearest thing here.
+    Differs(String),
+    /// It may keep clients out.
+    Unsafe(String),
+}
+
+fn is_in(list: &str, name: &str) -> bool {
+    list.split(' ').any(|known| known == name)
+}
+
+/// `ignored`: the settings and modules that the operator has named.
+pub(super) fn effect(setting: &str, value: &str, ignored: &[String]) -> Effect {
     if is_without_loss(setting, value) {
-        return None;
+        return Effect::Same;
     }
-    let advice = match setting {
-        "browseable" => "every share is listed",
-        "guestok" | "guestonly" | "maptoguest" | "guestaccount" => {
-            "nobody comes without a password"
+    if setting == "vfsobjects" {
+        return of_modules(value, ignored);
+    }
+    if let Some(advice) = advice(setting, value) {
+        return Effect::Differs(advice.to_owned());
+    }
+    // Options of modules count only with their module.
+    let is_harmless = is_in(HARMLESS, setting)
+        || (setting == "ntlmauth" && !is_one_of(value, &["disabled"]))
+        || setting.starts_with("winbind")
+        || (setting.contains(':') && setting != "acl_xattr:security_acl_name");
+    if is_harmless || ignored.iter().any(|name| name == setting) {
+        return Effect::Differs(format!("{value:?} has no equivalent"));
+    }
+    let because = match setting {
+        "include" | "copy" | "configfile" | "configbackend" => {
+            "these settings were not read; run the import where `testparm` finds them"
         }
-        "createmask" | "directorymask" | "forcecreatemode" | "forcedirectorymode"
-        | "forcegroup" => "rights come from descriptors, which new files inherit from their folder",
-        "writelist" => {
-            "these users may write only if all may: `holdfast share set` with read-only=off, then `holdfast share acl`"
+        "forcegroup" => {
+            "new files would get their creator's group; run `chmod g+s` on the share's directories instead"
+        }
+        _ => "it has no equivalent, and may keep clients out",
+    };
+    Effect::Unsafe(format!(
+        "{value:?}: {because}. `--ignore {setting}` imports the share without it"
+    ))
+}
+
+fn of_modules(value: &str, ignored: &[String]) -> Effect {
+    let mut modules = words(value);
+    modules.retain(|module| !is_in(BUILT_IN, module));
+    if let Some(remote) = modules.iter().find(|module| is_in(REMOTE_MODULES, module)) {
+        return Effect::Unsafe(format!(
+            "with {remote} the path lies in a remote file system: mount that on every node, then import a copy of the file with the path below the mount and without the module"
+        ));
+    }
+    let is_unsafe =
+        |module: &&String| !is_in(HARMLESS_MODULES, module) && !ignored.contains(module);
+    match modules.iter().find(is_unsafe) {
+        Some(module) => Effect::Unsafe(format!(
+            "there is no module {module}, and it may keep clients out. `--ignore {module}` imports the share without it"
+        )),
+        None if modules.is_empty() => Effect::Same,
+        None => Effect::Differs(format!("there is no module {}", modules.join(", "))),
+    }
+}
+
+fn advice(setting: &str, value: &str) -> Option<&'static str> {
+    Some(match setting {
+        "browseable" => "every share is listed",
+        "guestok" | "guestonly" | "maptoguest" | "guestaccount" => "there are no guest logons",
+        "obeypamrestrictions" => {
+            "PAM is not asked: disable expired accounts with `holdfast user disable`"
+        }
+        "usernamemap" => "users log on by their Unix names only",
+        "registryshares" => "they are imported if `testparm` lists them",
+        "usersharepath" | "usersharemaxshares" => {
+            "user shares are not imported: see `net usershare info -l`"
         }
         "strictsync" => "a flush always waits for the disk",
         "smbencrypt" => "clients choose, unless `holdfast share set` says encrypt=on",
@@ -31,25 +121,32 @@ pub(super) fn no_equivalent(setting: &str, value: &str) -> Option<String> {
             "listen.smb in the configuration of each node"
         }
         "realm" | "security" | "serverrole" => "`holdfast domain join` joins a domain",
-        "include" | "configfile" => {
-            return Some(format!(
-                "{value} was not read: `testparm -s >FILE` writes everything into one file, give that"
-            ));
-        }
-        "vfsobjects" => {
-            let mut foreign = words(value);
-            foreign.retain(|module| !BUILT_IN.contains(&module.as_str()));
-            let because = format!("there is no module {}", foreign.join(", "));
-            return (!foreign.is_empty()).then_some(because);
-        }
-        _ => return Some(format!("{value:?} has no equivalent")),
-    };
-    Some(advice.to_owned())
+        _ => return None,
+    })
 }
 
 fn is_without_loss(setting: &str, value: &str) -> bool {
     match setting {
-        _ if value.is_empty() => true,
+        _ if value.is_empty() || is_in(WITHOUT_MEANING, setting) => true,
+        "createmask"
+        | "directorymask"
+        | "forcecreatemode"
+        | "forcedirectorymode"
+        | "inheritpermissions"
+        | "invalidusers"
+        | "readlist"
+        | "writelist"
+        | "acl_xattr:ignoresystemacls" => true,
+        // They restrict nothing with this value.
+        "maxconnections" => value.parse::<i64>().is_ok_and(|most| most <= 0),
+        "onlyuser"
+        | "inheritowner"
+        | "hideunwriteablefiles"
+        | "hidespecialfiles"
+        | "obeypamrestrictions" => is_no(value),
+        "followsymlinks" => is_yes(value),
+        "unixcharset" => is_one_of(value, &["UTF-8", "UTF8"]),
+        "configbackend" => is_one_of(value, &["file"]),
         // Taken over.
         "path" | "comment" | "readonly" | "validusers" | "hostsallow" | "hostsdeny"
         | "hideunreadable" | "forceuser" | "available" | "printable" => true,
@@ -66,6 +163,7 @@ fn is_without_loss(setting: &str, value: &str) -> bool {
         "workgroup" => is_one_of(value, &["WORKGROUP"]),
         "security" => is_one_of(value, &["user", "auto"]),
         "serverrole" => is_one_of(value, &["standalone server", "standalone", "auto"]),
+        "idmapconfig*:backend" => is_one_of(value, &["tdb"]),
         _ => false,
     }
 }

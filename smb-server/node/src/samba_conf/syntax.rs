@@ -150,7 +150,7 @@ fn setting(line: &str) -> Result<(String, String), String> {
 }
 
 /// Blanks and case mean nothing in the name of a setting.
-fn canonical(key: &str) -> String {
+pub(super) fn canonical(key: &str) -> String {
     let key: String = key.split_whitespace().collect::<String>().to_lowercase();
     let known = SYNONYMS.iter().find(|(other, _)| *other == key);
     known.map_or(key, |(_, name)| (*name).to_owned())

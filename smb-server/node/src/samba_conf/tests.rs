@@ -37,6 +37,8 @@ fn a_share_is_what_it_was() {
             path: "/srv/data".into(),
             comment: "Everything = here".into(),
             access_based_enumeration: true,
+            file_mode: Some("0644".into()),
+            directory_mode: Some("0755".into()),
             valid_users: ["ann", "staff", "old ones", "Domain Users"]
                 .map(str::to_owned)
                 .into(),
@@ -62,9 +64,16 @@ fn a_share_is_what_it_was() {
 #[test]
 fn a_share_that_would_let_more_in_is_refused() {
     for restriction in [
-        "invalid users = bob",
+        "vfs objects = acl_xattr ceph_new",
+        "vfs objects = worm",
+        "force group = staff",
+        "preexec close = yes",
+        "a setting of next year = 1",
+        "create mask = rw",
+        "[global]\nroot directory = /jail",
+        "[global]\nntlm auth = disabled",
         "hosts deny = ALL",
-        "read list = @guests\nwriteable = yes",
+        "read list = %U\nwriteable = yes",
         "max connections = 5",
         "hosts allow = 192.0.2.\nhosts deny = 192.0.2.7",
         "hosts allow = ALL EXCEPT 192.0.2.7",
@@ -121,12 +130,10 @@ fn a_restriction_that_restricts_nothing_refuses_nothing() {
 fn a_setting_without_an_equivalent_is_listed_in_its_section() {
     for (line, words) in [
         ("vfs objects = recycle", "no module recycle"),
-        ("create mask = 0640", "descriptors"),
         ("server signing = mandatory", "signing=required"),
         ("strict sync = no", "waits for the disk"),
         ("smb encrypt = desired", "encrypt=on"),
-        ("write list = ann", "read-only=off"),
-        ("guest ok = yes", "password"),
+        ("guest ok = yes", "no guest logons"),
         ("wide links = yes", "no equivalent"),
     ] {
         for section in ["global", "a"] {
@@ -194,6 +201,23 @@ fn a_file_of_sambas_is_told_from_a_nodes() {
     assert!(is_sambas("[global]\n") && is_sambas("[a]\nPath = /a\nbroken"));
     let own = crate::command::setup::example();
     assert!(!is_sambas(&own) && !is_sambas(&format!("{own}path = \"/a\"")));
+}
+
+#[test]
+fn the_operator_may_ignore_a_setting_but_no_remote_file_system() {
+    let ignored = ["Veto Files", "worm", "glusterfs", "vfs objects"].map(str::to_owned);
+    for (line, shares) in [
+        ("veto files = /a/", 1),
+        ("vfs objects = worm", 1),
+        ("vfs objects = glusterfs", 0),
+    ] {
+        let conf = SambaConf::parse_ignoring(&format!("[a]\npath = /\n{line}"), &ignored).unwrap();
+        assert_eq!(
+            (conf.shares.len(), conf.left_out.len()),
+            (shares, shares),
+            "{line}"
+        );
+    }
 }
 
 fn only_share(text: &str) -> SambaShare {

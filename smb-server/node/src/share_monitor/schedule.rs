@@ -139,6 +139,12 @@ impl Schedule {
         }
     }
 
+    /// A share was not looked at, and needs no look until its next turn.
+    pub(super) fn declined(&mut self, share: ShareId, now: Instant) {
+        self.answered(share, now);
+        self.done(share, now);
+    }
+
     /// What was seen has had its consequences.
     pub(super) fn done(&mut self, share: ShareId, now: Instant) {
         let Some(look) = self.under_way.remove(&share) else {

@@ -32,7 +32,7 @@ impl NamePeers for OtherNodes {
         let others: Vec<NodeId> = store.with_state(|state| {
             let others = state
                 .nodes()
-                .filter(|node| node.id != own && node.is_live());
+                .filter(|node| node.id != own && node.is_live() && !node.is_voter_only());
             others.map(|node| node.id).collect()
         });
         if others.is_empty() {

@@ -469,7 +469,7 @@ fn what_a_samba_server_had_is_taken_over() {
     };
     let conf = format!(
         "[global]\nworkgroup = OFFICE\n[data]\npath = {}\nvalid users = ann, @nogroup\nwriteable = yes\n\
-         [closed]\npath = {}\ninvalid users = bob\n[homes]\n",
+         [closed]\npath = {}\nveto files = /secret/\n[homes]\n",
         folder("data"),
         folder("closed"),
     );
@@ -498,6 +498,7 @@ fn what_a_samba_server_had_is_taken_over() {
             "--users",
             users,
             "--json",
+            "--ignore=sharesec",
         ];
         let output = machine.run(&[&all[..], more].concat(), b"");
         assert_eq!(

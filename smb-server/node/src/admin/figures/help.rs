@@ -4,6 +4,10 @@ use smb_server::metrics as smb;
 
 /// What a scraper is told about each metric.
 pub(super) const HELP: &[(&str, &str)] = &[
+    (
+        "holdfast_health_findings",
+        "Health findings of the cluster as this node sees it, by code",
+    ),
     (smb::CONNECTIONS, "SMB connections accepted"),
     (smb::CONNECTIONS_OPEN, "SMB connections that are open"),
     (smb::REQUESTS, "SMB requests answered, by command"),

@@ -16,6 +16,7 @@ use std::{
 };
 
 use axum::{Extension, Router};
+use dcerpc_rs::Listener;
 use hyper::server::conn::http1;
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
@@ -24,7 +25,7 @@ use hyper_util::{
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     sync::{OwnedSemaphorePermit, Semaphore},
 };
 use tokio_rustls::TlsAcceptor;
@@ -66,7 +67,7 @@ const PLAIN_ANSWER: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain
 /// The bound listeners.
 pub struct Listeners {
     /// The admin port.
-    pub(crate) network: TcpListener,
+    pub(crate) network: Listener,
     /// TLS of the admin port.
     pub(crate) acceptor: TlsAcceptor,
     /// The Unix socket.
@@ -103,7 +104,7 @@ struct Server {
 }
 
 impl Server {
-    async fn accept_network(&self, listener: TcpListener, acceptor: TlsAcceptor) {
+    async fn accept_network(&self, mut listener: Listener, acceptor: TlsAcceptor) {
         let slots = Arc::new(ConnectionSlots::default());
         let mut lines = PerMinute::new(LINES_PER_MINUTE);
         loop {

@@ -1,11 +1,14 @@
 //! The directory of a share: whether it can be one, at this node and at the others.
 
-use std::{path::Path, time::Duration};
+use std::{os::unix::fs::DirBuilderExt as _, path::Path, time::Duration};
 
+use admin_api::shares::ShareView;
 use axum::http::StatusCode;
 use persistence_model::{
     Coherence, NodeId, Share, ShareId, ShareSettings, State as Records, Volume,
 };
+use smb_backend::{Backend as _, OpenHow, PosixBackend, RelPath, Want};
+use smb_server::access::share_acl;
 use smb_types::Guid;
 
 use super::{bad, no_such_share};
@@ -29,6 +32,52 @@ pub(super) async fn check(path: &str) -> Result<(), Problem> {
     Err(bad(format!(
         "{path} is not a directory of this node; make it on every node first, and name it by its absolute path"
     )))
+}
+
+/// Checks the directory of a new share. False: it is still to be created.
+pub(super) async fn check_new(share: &ShareView) -> Result<bool, Problem> {
+    let path = Path::new(&share.path);
+    match path
+        .parent()
+        .filter(|_| share.create_directory && path.is_absolute())
+    {
+        Some(parent) if !is_directory(path).await? => {
+            if path
+                .file_name()
+                .is_none_or(|name| name.as_encoded_bytes().starts_with(b"."))
+            {
+                return Err(bad(
+                    "a new directory needs a name that does not begin with a dot",
+                ));
+            }
+            check(&parent.to_string_lossy()).await.map(|()| false)
+        }
+        _ => check(&share.path).await.map(|()| true),
+    }
+}
+
+/// Creates a directory to which all users of the cluster can write, and no other local user.
+pub(super) async fn create(path: &str) -> Result<(), Problem> {
+    let directory = Path::new(path).to_owned();
+    let create = move || {
+        std::fs::DirBuilder::new()
+            .mode(0o750)
+            .create(&directory)
+            .map_err(|error| error.to_string())?;
+        let root = PosixBackend::open_root(&directory)
+            .and_then(|backend| backend.open(&RelPath::root(), &OpenHow::existing(Want::READ)));
+        let set = root.and_then(|root| {
+            root.file
+                .set_security_descriptor(&share_acl::of_new_directory())
+        });
+        set.map_err(|error| {
+            _ = std::fs::remove_dir(&directory);
+            error.to_string()
+        })
+    };
+    let created = directories::on_thread(create).await;
+    let created = created.unwrap_or_else(|| Err("the file system does not answer".to_owned()));
+    created.map_err(|because| bad(format!("{path} cannot be created: {because}")))
 }
 
 /// Another directory for a share.
@@ -183,10 +232,12 @@ pub(super) async fn coherent(
     path: &str,
     force: bool,
 ) -> Result<Option<Coherence>, Problem> {
-    if admin
-        .store
-        .with_state(|state| state.nodes().filter(|node| node.is_live()).count())
-        < 2
+    if admin.store.with_state(|state| {
+        state
+            .nodes()
+            .filter(|node| node.is_live() && !node.is_voter_only())
+            .count()
+    }) < 2
     {
         return Ok(None);
     }

@@ -5,6 +5,7 @@ mod options;
 mod remote;
 mod view;
 
+pub(in crate::admin) use options::on_disk as user_on_disk;
 pub use remote::RemoteShares;
 pub(in crate::admin) use view::troubles;
 use view::view;
@@ -24,8 +25,8 @@ use axum::{
 };
 use futures::future::join_all;
 use persistence_model::{
-    Command, NodeId, Outcome, Rejection, Share, ShareId, ShareOption, SharePlacement,
-    ShareSettings, State as Records,
+    Command, NodeId, Outcome, Rejection, Share, ShareId, SharePlacement, ShareSettings,
+    State as Records,
 };
 
 use super::{
@@ -84,62 +85,80 @@ pub(super) async fn list(State(admin): State<Arc<Admin>>) -> Json<Vec<ShareView>
 /// All shares, with what their file systems can do here.
 pub(super) async fn views(admin: &Admin) -> Vec<ShareView> {
     open_unused(admin).await;
-    let in_use = in_use(admin);
+    let (in_use, space) = (in_use(admin), admin.observer.space().await);
     admin.store.with_state(|state| {
-        let view = |share: &Share| view(state, share, in_use.get(&share.id).map(Arc::as_ref));
+        let view = |share: &Share| ShareView {
+            space: space.get(&share.id).cloned(),
+            ..view(state, share, in_use.get(&share.id).map(Arc::as_ref))
+        };
         state.shares().map(view).collect()
     })
+}
+
+pub(super) async fn validate(
+    State(admin): State<Arc<Admin>>,
+    Json(share): Json<ShareView>,
+) -> Answer<Done> {
+    settings_of_new(&admin, &share).await?;
+    directory::check_new(&share).await?;
+    Ok(Json(Done { done: true }))
+}
+
+/// The settings of a new share and its other options, if it can be added. Changes nothing.
+async fn settings_of_new(
+    admin: &Admin,
+    share: &ShareView,
+) -> Result<(ShareSettings, ShareOptions), Problem> {
+    if admin.config.voter_only {
+        return Err(bad(
+            "this node only votes, and mounts no share: ask a file server",
+        ));
+    }
+    if share.name.eq_ignore_ascii_case("IPC$") {
+        return Err(bad("IPC$ is the server's own share"));
+    }
+    let (mut valid_users, mut acl) = (share.valid_users.clone(), share.initial_acl.clone());
+    let entries = acl.iter_mut().flatten().map(|entry| &mut entry.who);
+    for account in valid_users.iter_mut().chain(entries) {
+        *account = admin.meant(account).await;
+    }
+    let options = options::of_new(share, valid_users);
+    let settings = admin.store.with_state(|state| {
+        let plain = ShareSettings {
+            path: share.path.clone(),
+            ..ShareSettings::default()
+        };
+        let settings = options::applied(&options, state, &plain)?;
+        options::added_later(&options, state, None, &settings)?;
+        match acl {
+            Some(entries) => options::acl_applied(&AclStep::Replace(entries), state, &settings),
+            None => Ok(settings),
+        }
+    });
+    let settings = settings.map_err(bad)?;
+    if share.asymmetric || share.owner.is_some() {
+        check_owned(&settings)?;
+        if let Some(owner) = share.owner {
+            super::witness::destinations(admin, owner)?;
+        }
+    }
+    let refusal = match named(admin, &share.name) {
+        Ok(_) => Rejection::Exists,
+        Err(_) if Share::is_valid_name(&share.name) => return Ok((settings, options)),
+        Err(_) => Rejection::InvalidName,
+    };
+    Err(Problem::new(StatusCode::CONFLICT, refusal.to_string()))
 }
 
 pub(super) async fn add(
     State(admin): State<Arc<Admin>>,
     Json(share): Json<ShareView>,
 ) -> Answer<Added> {
-    directory::check(&share.path).await?;
-    if share.name.eq_ignore_ascii_case("IPC$") {
-        return Err(bad("IPC$ is the server's own share"));
+    let (mut settings, options) = settings_of_new(&admin, &share).await?;
+    if !directory::check_new(&share).await? {
+        directory::create(&share.path).await?;
     }
-    let options = ShareOptions {
-        path: None,
-        comment: Some(share.comment),
-        ca: Some(share.ca),
-        scaleout: Some(share.scaleout),
-        encrypt: Some(share.encrypt),
-        read_only: Some(share.read_only),
-        valid_users: Some(share.valid_users),
-        hosts_allow: Some(share.hosts_allow),
-        access_based_enumeration: Some(share.access_based_enumeration),
-        map: Some(share.map),
-        force_user: share.force_user,
-        on_break_timeout: share.on_break_timeout,
-        ca_timeout: share.ca_timeout,
-        trim_all: None,
-    };
-    let plain = ShareSettings {
-        path: share.path,
-        ..ShareSettings::default()
-    };
-    let mut settings = admin
-        .store
-        .with_state(|state| options::applied(&options, state, &plain))
-        .map_err(bad)?;
     let is_owned = share.asymmetric || share.owner.is_some();
-    if is_owned {
-        check_owned(&settings)?;
-        if let Some(owner) = share.owner {
-            super::witness::destinations(&admin, owner)?;
-        }
-    }
-    // Checked before the marker is written.
-    if admin
-        .store
-        .with_state(|state| state.share_by_name(&share.name).is_some())
-    {
-        return Err(Problem::new(
-            StatusCode::CONFLICT,
-            Rejection::Exists.to_string(),
-        ));
-    }
     if settings.ca {
         settings.coherence = directory::coherent(&admin, &settings.path, share.force).await?;
     }
@@ -166,7 +185,7 @@ pub(super) async fn add(
         placement,
     };
     _ = carry_out(&admin, command).await?;
-    set_trim_all(&admin, &share.name, share.trim_all).await?;
+    set_added_later(&admin, &share.name, &options).await?;
     let mut warnings = directory::missing_at(&admin, &path, marker).await;
     if is_ca {
         warnings.extend(admin.fencer.adopt_cephfs().await);
@@ -177,15 +196,14 @@ pub(super) async fn add(
     }))
 }
 
-/// Sets the option `trim-all`, which has a record of its own, unless it is so already.
-async fn set_trim_all(admin: &Admin, name: &str, on: bool) -> Result<(), Problem> {
-    let option = ShareOption::TrimAll;
-    let differs = admin.store.with_state(|state| {
-        let share = state.share_by_name(name)?.id;
-        (state.share_has(share, option) != on).then_some(share)
-    });
-    if let Some(share) = differs {
-        _ = carry_out(admin, Command::ShareOptionSet(share, option, on)).await?;
+/// Sets the options that have a record of their own.
+async fn set_added_later(admin: &Admin, name: &str, options: &ShareOptions) -> Result<(), Problem> {
+    let share = named(admin, name)?;
+    let changes = admin
+        .store
+        .with_state(|state| options::added_later(options, state, Some(share.id), &share.settings));
+    for (option, on) in changes.map_err(bad)? {
+        _ = carry_out(admin, Command::ShareOptionSet(share.id, option, on)).await?;
     }
     Ok(())
 }
@@ -311,15 +329,15 @@ pub(super) async fn set(
     };
     _ = change(&admin, &request.name, |records, before| {
         let settings = options::applied(&request.options, records, before)?;
+        let id = records.share_by_name(&request.name).map(|share| share.id);
+        options::added_later(&request.options, records, id, &settings)?;
         match &moved {
             Some(new) => new.applied(records, &request.name, settings),
             None => Ok(settings),
         }
     })
     .await?;
-    if let Some(on) = request.options.trim_all {
-        set_trim_all(&admin, &request.name, on).await?;
-    }
+    set_added_later(&admin, &request.name, &request.options).await?;
     let mut warnings = match moved {
         Some(new) => new.missing(&admin).await,
         None => Vec::new(),
@@ -352,7 +370,12 @@ pub(super) async fn change_acl(
     State(admin): State<Arc<Admin>>,
     Json(mut request): Json<AclChange>,
 ) -> Answer<Done> {
-    if let AclStep::Put(EntryView { who, .. }) | AclStep::Remove { who } = &mut request.change {
+    let accounts = match &mut request.change {
+        AclStep::Put(EntryView { who, .. }) | AclStep::Remove { who } => vec![who],
+        AclStep::Replace(entries) => entries.iter_mut().map(|entry| &mut entry.who).collect(),
+        AclStep::Reset => Vec::new(),
+    };
+    for who in accounts {
         *who = admin.meant(who).await;
     }
     change(&admin, &request.name, |records, before| {

@@ -1,7 +1,14 @@
 //! What the options of a share, and changes of its access list, make of its settings.
 
-use admin_api::shares::{AclStep, BreakTimeoutChoice, CA_TIMEOUT_S_MAX, ShareOptions};
-use persistence_model::{Network, OnBreakTimeout, ShareSettings, State as Records, UnixUser};
+use std::mem::discriminant;
+
+use admin_api::shares::{
+    AclStep, BreakTimeoutChoice, CA_TIMEOUT_S_MAX, EntryView, ShareOptions, ShareView, mode_of,
+};
+use persistence_model::{
+    Command, Network, OnBreakTimeout, ShareId, ShareOption, ShareSettings, State as Records,
+    UnixUser,
+};
 use smb_server::{
     access::share_acl::{ShareAcl, ShareEntry, ShareRights},
     principal::sid_of,
@@ -21,6 +28,76 @@ pub(super) const fn view_of(record: OnBreakTimeout) -> Option<BreakTimeoutChoice
         OnBreakTimeout::Downgrade => Some(BreakTimeoutChoice::Downgrade),
         OnBreakTimeout::Revoke => Some(BreakTimeoutChoice::Revoke),
     }
+}
+
+/// The options of a share that is to be added.
+pub(super) fn of_new(share: &ShareView, valid_users: Vec<String>) -> ShareOptions {
+    ShareOptions {
+        path: None,
+        comment: Some(share.comment.clone()),
+        ca: Some(share.ca),
+        scaleout: Some(share.scaleout),
+        encrypt: Some(share.encrypt),
+        read_only: Some(share.read_only),
+        valid_users: Some(valid_users),
+        hosts_allow: Some(share.hosts_allow.clone()),
+        access_based_enumeration: Some(share.access_based_enumeration),
+        map: Some(share.map),
+        force_user: share.force_user.clone(),
+        on_break_timeout: share.on_break_timeout,
+        ca_timeout: share.ca_timeout,
+        trim_all: Some(share.trim_all),
+        force_identity: Some(share.force_identity),
+        file_mode: share.file_mode.clone(),
+        directory_mode: share.directory_mode.clone(),
+    }
+}
+
+/// The changes of those options that have a record of their own. `share`: None for a new one.
+pub(super) fn added_later(
+    options: &ShareOptions,
+    records: &Records,
+    share: Option<ShareId>,
+    settings: &ShareSettings,
+) -> Result<Vec<(ShareOption, bool)>, String> {
+    let present: Vec<ShareOption> = share
+        .iter()
+        .flat_map(|id| records.options_of(*id))
+        .collect();
+    let mut wanted = vec![];
+    wanted.extend(options.trim_all.map(|on| (ShareOption::TrimAll, on)));
+    wanted.extend(
+        options
+            .force_identity
+            .map(|on| (ShareOption::ForceIdentity, on)),
+    );
+    let file_mode: fn(u16) -> ShareOption = ShareOption::FileMode;
+    let modes = [
+        (&options.file_mode, file_mode),
+        (&options.directory_mode, ShareOption::DirectoryMode),
+    ];
+    for (text, option) in modes {
+        let is_old = |old: &&ShareOption| discriminant(*old) == discriminant(&option(0));
+        match text.as_deref().map(mode_of).transpose()? {
+            Some(Some(mode)) => wanted.push((option(mode), true)),
+            Some(None) => wanted.extend(present.iter().find(is_old).map(|old| (*old, false))),
+            None => {}
+        }
+    }
+    wanted.retain(|(option, on)| present.contains(option) != *on);
+    let forces = options
+        .force_identity
+        .unwrap_or(present.contains(&ShareOption::ForceIdentity));
+    if forces && settings.force_user.is_none() {
+        return Err("force-identity needs force-user".to_owned());
+    }
+    let is_early = |(option, on): &(ShareOption, bool)| {
+        records.level() < Command::ShareOptionSet(ShareId(0), *option, *on).format()
+    };
+    if wanted.iter().any(is_early) {
+        return Err("trim-all, force-identity, file-mode and directory-mode can be set when all nodes run this version".to_owned());
+    }
+    Ok(wanted)
 }
 
 /// The settings with these options; the directory is not among them ([`super::directory`]).
@@ -77,7 +154,7 @@ pub(super) fn applied(
 }
 
 /// A user on disk: UID, UID:GID, or a user of the cluster that has a UID.
-pub(super) fn on_disk(records: &Records, text: &str) -> Result<UnixUser, String> {
+pub(in crate::admin) fn on_disk(records: &Records, text: &str) -> Result<UnixUser, String> {
     if let Some(user) = records.user_by_name(text) {
         return user.unix.ok_or_else(|| {
             format!("{text} is nobody on disk: `holdfast user map {text} --uid UID` changes that")
@@ -102,7 +179,7 @@ pub(super) fn acl_applied(
 ) -> Result<ShareSettings, String> {
     let stored = ShareAcl::decode(before.security.as_deref());
     let mut acl = match (stored, step) {
-        (_, AclStep::Reset) => ShareAcl::default(),
+        (_, AclStep::Reset | AclStep::Replace(_)) => ShareAcl::default(),
         (Ok(acl), _) => acl,
         (Err(error), _) => {
             return Err(format!(
@@ -110,14 +187,22 @@ pub(super) fn acl_applied(
             ));
         }
     };
+    let entry_of = |entry: &EntryView| {
+        Ok::<_, String>(ShareEntry {
+            rights: entry.rights.parse::<ShareRights>()?,
+            sid: sid_of(records, &entry.who)?,
+            denies: entry.denies,
+        })
+    };
     match step {
-        AclStep::Put(entry) => {
-            let rights: ShareRights = entry.rights.parse()?;
-            acl.put(&ShareEntry {
-                sid: sid_of(records, &entry.who)?,
-                rights,
-                denies: entry.denies,
-            });
+        AclStep::Put(entry) => acl.put(&entry_of(entry)?),
+        AclStep::Replace(entries) => {
+            acl = ShareAcl::of(
+                &entries
+                    .iter()
+                    .map(entry_of)
+                    .collect::<Result<Vec<_>, _>>()?,
+            );
         }
         AclStep::Remove { who } => {
             if !acl.take(&sid_of(records, who)?) {

@@ -1,7 +1,9 @@
 //! Shares as operators see them.
 
 use admin_api::shares::{EntryView, ShareView, TroubleView};
-use persistence_model::{Network, Node, Share, ShareId, ShareTrouble, State as Records, UnixUser};
+use persistence_model::{
+    Network, Node, Share, ShareId, ShareOption, ShareTrouble, State as Records, UnixUser,
+};
 use smb_server::access::share_acl::{ShareAcl, ShareEntry};
 
 use super::options;
@@ -29,7 +31,7 @@ pub(in crate::admin) fn troubles(records: &Records, only: Option<ShareId>) -> Ve
     };
     records
         .nodes()
-        .filter(|node| node.is_live())
+        .filter(|node| node.is_live() && !node.is_voter_only())
         .flat_map(of_node)
         .collect()
 }
@@ -58,7 +60,7 @@ pub(super) fn view(
         unix.gid
             .map_or_else(|| unix.uid.to_string(), |gid| format!("{}:{gid}", unix.uid))
     };
-    ShareView {
+    let view = ShareView {
         name: name.clone(),
         path: settings.path.clone(),
         comment: settings.comment.clone(),
@@ -82,7 +84,6 @@ pub(super) fn view(
         map: settings.map,
         force_user: settings.force_user.map(of_unix),
         on_break_timeout: options::view_of(settings.on_break_timeout),
-        trim_all: records.share_has(*id, persistence_model::ShareOption::TrimAll),
         ca_timeout: Some(settings.ca_timeout_ms / 1000).filter(|seconds| *seconds > 0),
         acl: acl.into_iter().map(entry).collect(),
         descriptors: served
@@ -90,9 +91,20 @@ pub(super) fn view(
             .and_then(|share| share.descriptor_store())
             .map(|store| store.to_string()),
         coherence: settings.coherence.as_ref().map(coherence::view),
-        force: false,
         file_system: served.and_then(|share| share.capabilities()),
         marker: settings.volume.marker.to_string(),
         troubles: troubles(records, Some(*id)),
+        ..ShareView::default()
+    };
+    records.options_of(*id).fold(view, with_option)
+}
+
+fn with_option(mut view: ShareView, option: ShareOption) -> ShareView {
+    match option {
+        ShareOption::TrimAll => view.trim_all = true,
+        ShareOption::ForceIdentity => view.force_identity = true,
+        ShareOption::FileMode(mode) => view.file_mode = Some(format!("{mode:04o}")),
+        ShareOption::DirectoryMode(mode) => view.directory_mode = Some(format!("{mode:04o}")),
     }
+    view
 }

@@ -51,7 +51,6 @@ pub(super) async fn start_service(file: &Path) -> Result<bool, Failure> {
         );
         Failure::new(UNAVAILABLE, message)
     };
-    // It counts as started when it serves, which is waited for below.
     let output = systemctl(&["enable", "--now", "--no-block"]).output().await;
     let output = output.map_err(|e| failed(e.to_string()))?;
     if !output.status.success() {

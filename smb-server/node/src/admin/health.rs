@@ -1,0 +1,61 @@
+//! Gathers the facts for [`crate::health`], and exports its findings as a metric.
+
+use std::time::{Duration, Instant};
+
+use admin_api::{
+    health::{Code, Finding},
+    nodes::NodeCondition,
+};
+use persistence::Quorum;
+
+use super::{Admin, observed};
+use crate::health::{self, Facts};
+
+/// Findings of this age are exported again: scrapes need no token, and must not load the cluster.
+const EXPORTED_MAX: Duration = Duration::from_secs(10);
+
+pub(super) struct Report {
+    pub(super) findings: Vec<Finding>,
+    /// Of the nodes that answer.
+    pub(super) nodes: Vec<NodeCondition>,
+}
+
+/// Asks the nodes that answer, and judges.
+pub(super) async fn report(admin: &Admin, quorum: &Quorum) -> Report {
+    let members = quorum.members.iter();
+    let others = members.filter(|(id, seen)| **id != quorum.node && seen.reach.answers());
+    let mut nodes = observed::conditions(admin, others.map(|(id, _)| *id).collect()).await;
+    nodes.retain(|node| node.error.is_none());
+    let own = admin.store.status();
+    let findings = admin.store.with_state(|records| {
+        health::findings(&Facts {
+            own: &own,
+            quorum,
+            records,
+            nodes: &nodes,
+        })
+    });
+    for code in Code::ALL {
+        let count = findings.iter().filter(|finding| finding.is(*code)).count();
+        let labels = [("code", code.word()), ("severity", code.severity().word())];
+        metrics::gauge!("holdfast_health_findings", &labels)
+            .set(f64::from(u32::try_from(count).unwrap_or(u32::MAX)));
+    }
+    *admin.health_judged.lock() = Some(Instant::now());
+    Report { findings, nodes }
+}
+
+/// Brings the metric up to date.
+pub(super) async fn export(admin: &Admin) {
+    let is_due = {
+        let mut judged = admin.health_judged.lock();
+        let is_due = judged.is_none_or(|at| at.elapsed() > EXPORTED_MAX);
+        if is_due {
+            *judged = Some(Instant::now());
+        }
+        is_due
+    };
+    if is_due {
+        report(admin, &*admin.store.quorum().await).await;
+    }
+}

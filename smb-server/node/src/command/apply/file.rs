@@ -1,0 +1,155 @@
+//! The file of `holdfast apply`: docs/operations/apply.md.
+
+use std::collections::BTreeMap;
+
+use admin_api::{
+    groups::GroupView,
+    options::OptionValue,
+    shares::{EntryView, ShareView},
+};
+use serde::{Deserialize, Serialize};
+
+use super::Present;
+
+/// Rights by account.
+type Entries = BTreeMap<String, String>;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct ClusterFile {
+    /// One that is left out stays as it is.
+    pub(super) settings: BTreeMap<String, OptionValue>,
+    pub(super) groups: BTreeMap<String, Group>,
+    pub(super) shares: BTreeMap<String, Share>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct Group {
+    /// None: it stays as it is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) comment: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) gid: Option<u32>,
+    pub(super) members: Vec<String>,
+}
+
+/// What is left out has its default.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Share {
+    #[serde(flatten)]
+    pub(super) options: BTreeMap<String, OptionValue>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) asymmetric: bool,
+    /// None: everyone has full access.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    allow: Option<Entries>,
+    #[serde(skip_serializing_if = "Entries::is_empty")]
+    deny: Entries,
+    #[serde(skip_serializing_if = "Schedule::is_default")]
+    pub(super) snapshots: Schedule,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct Schedule {
+    pub(super) method: String,
+    pub(super) hourly: u16,
+    pub(super) daily: u16,
+    pub(super) weekly: u16,
+}
+
+impl Default for Schedule {
+    fn default() -> Self {
+        Self {
+            method: "auto".to_owned(),
+            hourly: 0,
+            daily: 0,
+            weekly: 0,
+        }
+    }
+}
+
+impl Schedule {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(super) fn of(present: &Present, share: &str) -> Self {
+        let view = present.snapshots.iter().find(|view| view.share == share);
+        view.map_or_else(Self::default, |view| Self {
+            method: view.method.clone(),
+            hourly: view.hourly,
+            daily: view.daily,
+            weekly: view.weekly,
+        })
+    }
+}
+
+impl Share {
+    fn of(present: &Present, view: &ShareView) -> Self {
+        let options = view
+            .options()
+            .into_iter()
+            .zip(ShareView::default().options());
+        let chosen = options.filter(|(option, default)| option != default);
+        let entries = |denies: bool| {
+            let entries = view.acl.iter().filter(|entry| entry.denies == denies);
+            entries
+                .map(|entry| (entry.who.clone(), entry.rights.clone()))
+                .collect()
+        };
+        Self {
+            options: chosen
+                .map(|((name, value), _)| (name.to_owned(), value))
+                .collect(),
+            asymmetric: view.asymmetric,
+            allow: (view.acl != [EntryView::everyone()]).then(|| entries(false)),
+            deny: entries(true),
+            snapshots: Schedule::of(present, &view.name),
+        }
+    }
+
+    /// The share's permissions.
+    pub(super) fn acl(&self) -> Vec<EntryView> {
+        let entries = |entries: &Entries, denies| {
+            let entry = |(who, rights): (&String, &String)| EntryView {
+                who: who.clone(),
+                rights: rights.to_lowercase(),
+                denies,
+            };
+            entries.iter().map(entry).collect::<Vec<_>>()
+        };
+        let allow = self.allow.as_ref().map(|allow| entries(allow, false));
+        [
+            entries(&self.deny, true),
+            allow.unwrap_or_else(|| vec![EntryView::everyone()]),
+        ]
+        .concat()
+    }
+}
+
+impl ClusterFile {
+    pub(super) fn of(present: &Present) -> Self {
+        let group = |view: &GroupView| Group {
+            comment: Some(view.comment.clone())
+                .filter(|comment| !comment.is_empty() && !view.built_in),
+            gid: view.gid,
+            members: view.members.clone(),
+        };
+        let settings = present.settings.options().into_iter();
+        let (groups, shares) = (present.groups.iter(), present.shares.iter());
+        Self {
+            settings: settings
+                .map(|(name, value)| (name.to_owned(), value))
+                .collect(),
+            groups: groups
+                .map(|view| (view.name.clone(), group(view)))
+                .collect(),
+            shares: shares
+                .map(|view| (view.name.clone(), Share::of(present, view)))
+                .collect(),
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! The requests that make a cluster match a file. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use admin_api::{
+    answer::Named,
+    groups::{GroupRequest, GroupView, MemberRequest},
+    options::OptionValue,
+    settings::SettingsChange,
+    shares::{AclChange, AclStep, EntryView, ShareOptions, ShareSet, ShareView},
+    snapshots::{METHODS, SnapshotSchedule},
+};
+use persistence_model::Network;
+use serde::Serialize;
+use smb_types::{Sid, upcase::upcase};
+
+use super::{
+    Present,
+    file::{ClusterFile, Group, Schedule, Share},
+};
+
+pub(super) struct Request {
+    /// The change in words.
+    pub(super) text: String,
+    pub(super) route: &'static str,
+    pub(super) body: serde_json::Value,
+}
+
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) requests: Vec<Request>,
+    /// New and changed shares by their names, each as a new share.
+    pub(super) to_validate: Vec<(String, ShareView)>,
+    /// In upper case.
+    pub(super) new_groups: BTreeSet<String>,
+    pub(super) not_in_file: Vec<String>,
+}
+
+/// Names in any case and order.
+fn folded<'a>(names: impl IntoIterator<Item = &'a String>) -> BTreeSet<String> {
+    names.into_iter().map(|name| upcase(name)).collect()
+}
+
+fn by_name<T>(all: &[T], name: fn(&T) -> &String) -> BTreeMap<String, &T> {
+    all.iter().map(|one| (upcase(name(one)), one)).collect()
+}
+
+impl Plan {
+    pub(super) fn new(file: &ClusterFile, present: &Present, prunes: bool) -> Result<Self, String> {
+        let (named_groups, named_shares) = (folded(file.groups.keys()), folded(file.shares.keys()));
+        if named_groups.len() < file.groups.len() || named_shares.len() < file.shares.len() {
+            return Err("two groups or two shares differ only in upper and lower case".to_owned());
+        }
+        let groups = by_name(&present.groups, |group| &group.name);
+        let shares = by_name(&present.shares, |share| &share.name);
+        let mut plan = Self::default();
+        plan.settings(file, present)?;
+        for (name, group) in &file.groups {
+            plan.group(name, group, groups.get(&upcase(name)).copied());
+        }
+        let mut accounts = folded(present.users.iter().map(|user| &user.name));
+        accounts.extend(groups.keys().chain(&named_groups).cloned());
+        for (name, group) in &file.groups {
+            let before = groups
+                .get(&upcase(name))
+                .map_or(&[][..], |group| &group.members);
+            plan.members(name, &group.members, before, &accounts)?;
+        }
+        for (name, share) in &file.shares {
+            let planned = plan.share(name, share, shares.get(&upcase(name)).copied(), present);
+            planned.map_err(|because| format!("share {name}: {because}"))?;
+        }
+        let shares = shares
+            .iter()
+            .filter(|(key, _)| !named_shares.contains(*key));
+        let shares = shares.map(|(_, share)| ("share", "/api/v1/shares/remove", &share.name));
+        let groups = groups
+            .iter()
+            .filter(|(key, group)| !named_groups.contains(*key) && !group.built_in);
+        let groups = groups.map(|(_, group)| ("group", "/api/v1/groups/remove", &group.name));
+        for (kind, route, name) in shares.chain(groups) {
+            if prunes {
+                plan.add(
+                    format!("remove {kind} {name}"),
+                    route,
+                    &Named { name: name.clone() },
+                );
+            } else {
+                plan.not_in_file.push(format!("{kind} {name}"));
+            }
+        }
+        Ok(plan)
+    }
+
+    fn add(&mut self, text: String, route: &'static str, body: &impl Serialize) {
+        let body = serde_json::json!(body);
+        self.requests.push(Request { text, route, body });
+    }
+
+    fn settings(&mut self, file: &ClusterFile, present: &Present) -> Result<(), String> {
+        let of = |name: &str, value: &OptionValue| {
+            let mut change = SettingsChange::default();
+            change.set(name, &value.to_string()).map(|()| change)
+        };
+        let (before, mut change, mut texts) = (
+            present.settings.options(),
+            SettingsChange::default(),
+            Vec::new(),
+        );
+        for (name, value) in &file.settings {
+            let wanted = of(name, value).map_err(|because| format!("settings: {because}"))?;
+            if let Some((_, old)) = before.iter().find(|(known, _)| known == name)
+                && of(name, old) != Ok(wanted)
+            {
+                change.set(name, &value.to_string())?;
+                texts.push(format!("{name}={value} (was {old})"));
+            }
+        }
+        if !texts.is_empty() {
+            self.add(
+                format!("set {}", texts.join(", ")),
+                "/api/v1/settings",
+                &change,
+            );
+        }
+        Ok(())
+    }
+
+    fn group(&mut self, name: &str, group: &Group, before: Option<&GroupView>) {
+        let request = GroupRequest {
+            name: name.to_owned(),
+            comment: group.comment.clone(),
+            gid: group.gid,
+            no_gid: before.is_some() && group.gid.is_none(),
+        };
+        let Some(before) = before else {
+            self.new_groups.insert(upcase(name));
+            return self.add(format!("add group {name}"), "/api/v1/groups", &request);
+        };
+        if before.gid != group.gid
+            || group
+                .comment
+                .as_ref()
+                .is_some_and(|new| *new != before.comment)
+        {
+            self.add(
+                format!("change group {name}"),
+                "/api/v1/groups/set",
+                &request,
+            );
+        }
+    }
+
+    fn members(
+        &mut self,
+        group: &str,
+        wanted: &[String],
+        before: &[String],
+        accounts: &BTreeSet<String>,
+    ) -> Result<(), String> {
+        // Removals come first: a member may be named in another way than before.
+        for (these, others, on) in [
+            (before, folded(wanted), false),
+            (wanted, folded(before), true),
+        ] {
+            for member in these
+                .iter()
+                .filter(|member| !others.contains(&upcase(member)))
+            {
+                let is_foreign = member.contains(['\\', '@']) || member.parse::<Sid>().is_ok();
+                if on && !is_foreign && !accounts.contains(&upcase(member)) {
+                    return Err(format!(
+                        "group {group}: there is no user or group {member}; add users with `holdfast user add`"
+                    ));
+                }
+                let text = if on {
+                    format!("add {member} to group {group}")
+                } else {
+                    format!("remove {member} from group {group}")
+                };
+                let (group, member) = (group.to_owned(), member.clone());
+                self.add(
+                    text,
+                    "/api/v1/groups/member",
+                    &MemberRequest { group, member, on },
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn share(
+        &mut self,
+        name: &str,
+        share: &Share,
+        before: Option<&ShareView>,
+        present: &Present,
+    ) -> Result<(), String> {
+        let (wanted, planned) = (view_of(name, share, present)?, self.requests.len());
+        match before {
+            None => self.add(
+                format!("add share {name}: {}", wanted.path),
+                "/api/v1/shares",
+                &wanted,
+            ),
+            Some(before) if before.asymmetric != wanted.asymmetric => {
+                return Err(
+                    "asymmetric cannot be changed: remove the share, and add it again".to_owned(),
+                );
+            }
+            Some(before) => {
+                self.permissions(before, share.acl());
+                self.options(before, &wanted)?;
+            }
+        }
+        if self.requests.len() > planned {
+            let free = before.map_or_else(|| name.to_owned(), |_| uuid::Uuid::new_v4().to_string());
+            self.to_validate.push((
+                name.to_owned(),
+                ShareView {
+                    name: free,
+                    ..wanted
+                },
+            ));
+        }
+        let Schedule {
+            method,
+            hourly,
+            daily,
+            weekly,
+        } = &share.snapshots;
+        if !METHODS.contains(&method.as_str()) {
+            return Err(format!(
+                "the snapshot method is one of {}",
+                METHODS.join(", ")
+            ));
+        }
+        if share.snapshots != Schedule::of(present, before.map_or(name, |before| &before.name)) {
+            let schedule = SnapshotSchedule {
+                share: name.to_owned(),
+                method: Some(method.clone()),
+                hourly: Some(*hourly),
+                daily: Some(*daily),
+                weekly: Some(*weekly),
+            };
+            let text = format!(
+                "keep {hourly} hourly, {daily} daily and {weekly} weekly snapshots of {name} ({method})"
+            );
+            self.add(text, "/api/v1/shares/snapshots/schedule", &schedule);
+        }
+        Ok(())
+    }
+
+    fn permissions(&mut self, before: &ShareView, wanted: Vec<EntryView>) {
+        let lines = |entries: &[EntryView]| {
+            let line = |entry: &EntryView| {
+                let kind = if entry.denies { "deny" } else { "allow" };
+                format!("{kind} {} {}", entry.who, entry.rights)
+            };
+            entries.iter().map(line).collect::<Vec<_>>()
+        };
+        let (old, new, name) = (lines(&before.acl), lines(&wanted), before.name.clone());
+        if folded(&old) != folded(&new) {
+            let text = format!(
+                "set the permissions of {name}: {} (were {})",
+                new.join(", "),
+                old.join(", ")
+            );
+            let change = AclStep::Replace(wanted);
+            self.add(text, "/api/v1/shares/acl", &AclChange { name, change });
+        }
+    }
+
+    fn options(&mut self, before: &ShareView, wanted: &ShareView) -> Result<(), String> {
+        let (mut options, mut texts) = (ShareOptions::default(), Vec::new());
+        for ((name, old), (_, new)) in before.options().into_iter().zip(wanted.options()) {
+            let is_same = match (&old, &new) {
+                (OptionValue::List(old), OptionValue::List(new)) => folded(old) == folded(new),
+                _ if name == "path" => {
+                    std::path::Path::new(&before.path) == std::path::Path::new(&wanted.path)
+                }
+                _ => old == new,
+            };
+            if !is_same {
+                options.set(name, &new.to_string())?;
+                texts.push(format!("{name}={new} (was {old})"));
+            }
+        }
+        if !texts.is_empty() {
+            let name = before.name.clone();
+            let text = format!("change share {name}: {}", texts.join(", "));
+            self.add(text, "/api/v1/shares/set", &ShareSet { name, options });
+        }
+        Ok(())
+    }
+}
+
+/// A share of the file, with its values written as the cluster shows them.
+fn view_of(name: &str, share: &Share, present: &Present) -> Result<ShareView, String> {
+    let mut options = ShareOptions::default();
+    for (option, value) in &share.options {
+        if option.ends_with("-mode") && matches!(value, OptionValue::Number(_)) {
+            return Err(format!(
+                "write the mode in quotes, like {option} = \"0660\""
+            ));
+        }
+        options.set(option, &value.to_string())?;
+    }
+    if options.path.is_none() {
+        return Err("it has no path".to_owned());
+    }
+    let mut view = ShareView::new(name, options);
+    for network in &mut view.hosts_allow {
+        *network = network.parse::<Network>()?.to_string();
+    }
+    let forced = view.force_user.as_deref().map(upcase);
+    if let Some(user) = present
+        .users
+        .iter()
+        .find(|user| forced == Some(upcase(&user.name)))
+        && let Some(uid) = user.uid
+    {
+        view.force_user = Some(
+            user.gid
+                .map_or_else(|| uid.to_string(), |gid| format!("{uid}:{gid}")),
+        );
+    }
+    Ok(ShareView {
+        ca: view.ca || share.asymmetric,
+        scaleout: view.scaleout || share.asymmetric,
+        asymmetric: share.asymmetric,
+        initial_acl: Some(share.acl()).filter(|acl| *acl != [EntryView::everyone()]),
+        ..view
+    })
+}

@@ -1,0 +1,183 @@
+//! A share of Samba's as the cluster takes it: its lists of users become share permissions.
+
+use admin_api::shares::{EntryView, ShareView};
+use nix::unistd::{Group, User};
+use smb_types::upcase::upcase;
+
+use super::accounts::Accounts;
+use crate::{
+    exit::{DATA, Failure},
+    samba_conf::{LeftOut, SambaShare, sharesec::Permissions},
+};
+
+struct Translation<'a, 'b> {
+    share: &'a SambaShare,
+    accounts: &'a mut Accounts<'b>,
+    left_out: &'a mut Vec<LeftOut>,
+}
+
+/// Fails with exit code 65 if the share has to be refused.
+pub(super) fn view(
+    share: &SambaShare,
+    permissions: Option<&Permissions>,
+    accounts: &mut Accounts<'_>,
+    left_out: &mut Vec<LeftOut>,
+) -> Result<ShareView, Failure> {
+    let force_user = force_user(share)?;
+    let mut of = Translation {
+        share,
+        accounts,
+        left_out,
+    };
+    let valid_users = of.names("validusers", &share.valid_users, false)?;
+    if valid_users.is_empty() && !share.valid_users.is_empty() {
+        return Err(Failure::new(
+            DATA,
+            "none of its valid users exists: import the users with --users",
+        ));
+    }
+    let mut acl = permissions
+        .map(|all| of.permissions(all))
+        .transpose()?
+        .flatten();
+    let writers = of.names("writelist", &share.write_list, false)?;
+    let mut read_only = share.read_only;
+    if read_only && !writers.is_empty() {
+        if acl.is_none() {
+            let all = entries(&["Everyone".to_owned()], "read", false);
+            (acl, read_only) = (
+                Some([all, entries(&writers, "full", false)].concat()),
+                false,
+            );
+        } else {
+            let because =
+                "with share permissions too, it stays read-only: see `holdfast share acl`";
+            of.note("writelist", because.to_owned());
+        }
+    }
+    let invalid = of.names("invalidusers", &share.invalid_users, true)?;
+    let mut denials = entries(&invalid, "full", true);
+    if !share.read_only {
+        let mut readers = of.names("readlist", &share.read_list, true)?;
+        readers.retain(|reader| !writers.contains(reader));
+        denials.extend(entries(&readers, "write", true));
+    }
+    if !denials.is_empty() {
+        acl.get_or_insert_with(|| vec![EntryView::everyone()])
+            .extend(denials);
+    }
+    Ok(ShareView {
+        name: share.name.clone(),
+        path: share.path.clone(),
+        comment: share.comment.clone(),
+        access_based_enumeration: share.access_based_enumeration,
+        encrypt: share.encrypt,
+        hosts_allow: share.hosts_allow.clone(),
+        file_mode: share.file_mode.clone(),
+        directory_mode: share.directory_mode.clone(),
+        map: force_user.is_none(),
+        force_identity: force_user.is_some(),
+        initial_acl: acl,
+        read_only,
+        valid_users,
+        force_user,
+        ..ShareView::default()
+    })
+}
+
+fn entries(accounts: &[String], rights: &str, denies: bool) -> Vec<EntryView> {
+    let entry = |who: &String| EntryView {
+        who: who.clone(),
+        rights: rights.to_owned(),
+        denies,
+    };
+    accounts.iter().map(entry).collect()
+}
+
+fn force_user(share: &SambaShare) -> Result<Option<String>, Failure> {
+    let Some(name) = &share.force_user else {
+        return Ok(None);
+    };
+    let unknown =
+        |what: &str, name: &str| Failure::new(DATA, format!("this machine has no {what} {name}"));
+    let user = User::from_name(name)
+        .ok()
+        .flatten()
+        .ok_or_else(|| unknown("user", name))?;
+    let gid = match &share.force_group {
+        Some(name) => {
+            Group::from_name(name)
+                .ok()
+                .flatten()
+                .ok_or_else(|| unknown("group", name))?
+                .gid
+        }
+        None => user.gid,
+    };
+    Ok(Some(format!("{}:{gid}", user.uid)))
+}
+
+impl Translation<'_, '_> {
+    fn note(&mut self, setting: &str, because: String) {
+        self.left_out.push(LeftOut {
+            share: self.share.name.clone(),
+            setting: setting.to_owned(),
+            because,
+        });
+    }
+
+    /// The accounts of a list. A user that does not exist cannot log on; the members of an unknown
+    /// group can.
+    fn names(
+        &mut self,
+        setting: &str,
+        names: &[String],
+        denies: bool,
+    ) -> Result<Vec<String>, Failure> {
+        let mut accounts = Vec::new();
+        for name in names {
+            let is_group = self.share.groups.contains(name);
+            match self.accounts.of_name(name, is_group)? {
+                Some(account) => accounts.push(account),
+                None if is_group && denies => {
+                    let because = format!(
+                        "{setting}: this machine has no group {name}, so its members are not known"
+                    );
+                    return Err(Failure::new(DATA, because));
+                }
+                None => self.note(setting, format!("there is no account {name}")),
+            }
+        }
+        Ok(accounts)
+    }
+
+    /// None: everyone has full access.
+    fn permissions(&mut self, all: &Permissions) -> Result<Option<Vec<EntryView>>, Failure> {
+        let unknown = "its share permissions are not known: give the output of `sharesec --view-all` with --share-permissions, or `--ignore sharesec` if it has none";
+        let found = all
+            .get(&upcase(&self.share.name))
+            .ok_or_else(|| Failure::new(DATA, unknown))?;
+        if matches!(found.as_slice(), [only] if only.who == "S-1-1-0" && only.rights == "full" && !only.denies)
+        {
+            return Ok(None);
+        }
+        let mut acl = Vec::new();
+        for entry in found {
+            match self.accounts.of_sid(&entry.who)? {
+                Some(who) => acl.push(EntryView {
+                    who,
+                    ..entry.clone()
+                }),
+                None if entry.denies => {
+                    let because = format!(
+                        "its share permissions deny {}, which is no account here: remove that entry with `sharesec`, or add the share by hand",
+                        entry.who
+                    );
+                    return Err(Failure::new(DATA, because));
+                }
+                None => self.note("sharesec", format!("there is no account {}", entry.who)),
+            }
+        }
+        Ok(Some(acl))
+    }
+}

@@ -1,0 +1,107 @@
+//! Collects the facts that only a node itself knows. Judges none of them.
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    os::unix::fs::PermissionsExt as _,
+};
+
+use admin_api::health::{MachineFacts, ShareSpace};
+use persistence::Store;
+use rustix::process::{Resource, getrlimit};
+
+use super::shares::FULLEST_MAX;
+use crate::{
+    addresses,
+    config::{Config, FenceConfig},
+    fence, service_manager,
+};
+
+pub(crate) fn facts(store: &Store, config: &Config, mut shares: Vec<ShareSpace>) -> MachineFacts {
+    let status = store.status();
+    let refusals = status.refusals.iter();
+    let refusals = refusals.map(|(node, because)| format!("node {node} refuses it: {because}"));
+    let stalled = status.stalled.iter();
+    let stalled = stalled.map(|because| format!("replication has stalled: {because}"));
+    shares.sort_by_key(|space| std::cmp::Reverse(space.used_percent()));
+    shares.truncate(FULLEST_MAX);
+    let directory = config.data_dir.metadata();
+    let certificate = store.certificate();
+    MachineFacts {
+        configured_name: config.name.clone(),
+        hindrances: refusals
+            .chain(stalled)
+            .chain(status.hindrance.clone())
+            .collect(),
+        unresponsive_holders: store
+            .unresponsive_holders()
+            .iter()
+            .map(|node| node.0)
+            .collect(),
+        holds_ca_key: certificate.is_ok_and(|report| report.holds == Some(report.issuer)),
+        dhcp_addresses: leased(config),
+        is_service_disabled: service_manager::is_disabled(),
+        is_data_dir_writable: directory.is_ok_and(|found| found.permissions().mode() & 0o002 != 0),
+        missing_fence: fence::check::missing_program(store, config),
+        descriptors: descriptors(),
+        descriptors_max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
+        settings: settings(config),
+        fullest_shares: shares,
+    }
+}
+
+/// The node's IPv4 addresses that expire. Those of IPv6 expire with SLAAC too, and stay the same.
+pub(crate) fn leased(config: &Config) -> Vec<IpAddr> {
+    let own = config.smb_addresses().iter().chain([&config.listen.raft]);
+    let own: Vec<IpAddr> = own.map(SocketAddr::ip).collect();
+    let mut leased = addresses::with_lifetime().unwrap_or_default();
+    leased.retain(|address| address.is_ipv4() && own.contains(address));
+    leased
+}
+
+/// Open descriptors of this process. Since Linux 6.2 the size of the folder says how many.
+pub(crate) fn descriptors() -> u64 {
+    const FOLDER: &str = "/proc/self/fd";
+    let told = std::fs::metadata(FOLDER).map_or(0, |folder| folder.len());
+    if told > 0 {
+        return told;
+    }
+    std::fs::read_dir(FOLDER).map_or(0, |open| open.count() as u64)
+}
+
+/// The settings by which a client would notice its node, or a failover depend on the leader.
+fn settings(config: &Config) -> BTreeMap<String, String> {
+    let is_set = |is_set: bool| if is_set { "set" } else { "not set" }.to_owned();
+    let fence = match config.takeover.fence {
+        FenceConfig::None => "none",
+        FenceConfig::Command { .. } => "command",
+        FenceConfig::Watchdog { .. } => "watchdog",
+    };
+    let mut all = vec![
+        ("takeover.lease_ms", config.takeover.lease_ms.to_string()),
+        ("takeover.fence", fence.to_owned()),
+    ];
+    let mut aliases: Vec<String> = config
+        .smb
+        .aliases
+        .iter()
+        .map(|name| name.to_lowercase())
+        .collect();
+    aliases.sort();
+    if !config.voter_only {
+        all.extend([
+            ("smb.workgroup", config.smb.workgroup.to_uppercase()),
+            ("smb.aliases", format!("[{}]", aliases.join(", "))),
+            ("smb.change_notify", config.smb.change_notify.to_string()),
+            (
+                "programs.snapshot",
+                is_set(config.programs.snapshot.is_some()),
+            ),
+            ("programs.quota", is_set(config.programs.quota.is_some())),
+            ("kerberos.keytab", is_set(config.kerberos.is_some())),
+        ]);
+    }
+    all.into_iter()
+        .map(|(key, value)| (key.to_owned(), value))
+        .collect()
+}

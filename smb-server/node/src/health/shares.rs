@@ -1,0 +1,131 @@
+//! Findings about shares and their clients.
+
+use std::collections::BTreeSet;
+
+use admin_api::{
+    health::{Code, Finding, ShareSpace},
+    nodes::NodeCondition,
+    size::bytes,
+};
+use persistence_model::{Node, SNAPSHOTS_MAX, ShareId, ShareSnapshots, ShareTrouble};
+
+use super::{Facts, SHARE_FULL_PERCENT, WAIT_LONG_S};
+
+/// Shares whose size a node reports.
+pub(super) const FULLEST_MAX: usize = 20;
+
+pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+    let mut found = Vec::new();
+    let servers = facts
+        .records
+        .nodes()
+        .filter(|node| node.is_live() && !node.is_voter_only());
+    for node in servers {
+        let troubles = node.troubles.iter();
+        found.extend(troubles.filter_map(|(share, what)| trouble(facts, node, *share, *what)));
+    }
+    found.extend(incoherent(facts));
+    found.extend(fullest(facts.nodes).iter().filter_map(nearly_full));
+    found.extend(
+        facts
+            .records
+            .all_snapshots()
+            .filter_map(|all| snapshots(facts, all)),
+    );
+    found.extend(facts.nodes.iter().flat_map(waits));
+    found
+}
+
+/// The fullest shares, each by the node at which it is fullest.
+pub(crate) fn fullest(nodes: &[NodeCondition]) -> Vec<ShareSpace> {
+    let machines = nodes.iter().filter_map(|node| node.machine.as_ref());
+    let mut all: Vec<&ShareSpace> = machines
+        .flat_map(|machine| &machine.fullest_shares)
+        .collect();
+    all.sort_by_key(|space| (std::cmp::Reverse(space.used_percent()), &space.share));
+    let mut seen = BTreeSet::new();
+    all.retain(|space| seen.insert(&space.share));
+    all.into_iter().take(FULLEST_MAX).cloned().collect()
+}
+
+fn trouble(facts: &Facts<'_>, node: &Node, id: ShareId, trouble: ShareTrouble) -> Option<Finding> {
+    let (share, at) = (&facts.records.share(id)?.name, facts.name(node.id.0));
+    let (code, state) = if trouble.is_served() {
+        (Code::ShareDegraded, "is degraded")
+    } else {
+        (Code::ShareUnavailable, "is not served")
+    };
+    let storage = facts.records.last_node_storage(node.id);
+    let mut sessions = storage.into_iter().flat_map(|storage| &storage.ceph);
+    let lost = sessions.find(|session| session.share == id && trouble == ShareTrouble::Failing);
+    let hint = match lost.map(|session| session.mount_point.replace('\'', "'\\''")) {
+        Some(quoted) => format!(
+            "node {} has lost its CephFS session, probably by eviction. On {}, run: umount -l '{quoted}' && mount '{quoted}'",
+            node.id, node.name
+        ),
+        None => "check its mount there; docs/operations/shares.md says what each trouble means"
+            .to_owned(),
+    };
+    let message = format!("share {share} {state} at {at}: {trouble}");
+    Some(Finding::new(code, message, hint).at(node.id.0).of(share))
+}
+
+fn incoherent(facts: &Facts<'_>) -> Vec<Finding> {
+    let shares = facts.records.shares().filter(|share| {
+        let checked = share.settings.coherence.as_ref();
+        share.settings.ca && checked.is_some_and(|found| !found.is_good())
+    });
+    let finding = |name: &String| {
+        let message = format!("the nodes do not see each other's changes in share {name} in time");
+        let hint = format!(
+            "mount it as docs/operations/filesystems.md says, then run `holdfast share verify {name}`"
+        );
+        Finding::new(Code::ShareIncoherent, message, hint).of(name)
+    };
+    shares.map(|share| finding(&share.name)).collect()
+}
+
+fn nearly_full(space: &ShareSpace) -> Option<Finding> {
+    let (share, used) = (&space.share, space.used_percent());
+    let message = format!(
+        "share {share} is {used} % full, {} is free",
+        bytes(space.free_bytes)
+    );
+    let hint = "delete files or snapshots, or enlarge its file system";
+    (used >= SHARE_FULL_PERCENT)
+        .then(|| Finding::new(Code::ShareNearlyFull, message, hint).of(share))
+}
+
+fn snapshots(facts: &Facts<'_>, all: &ShareSnapshots) -> Option<Finding> {
+    let full = (all.snapshots.len() >= SNAPSHOTS_MAX).then_some("it has as many as it may");
+    let failure = all.failure.as_ref().map(|(_, because)| because.as_str());
+    let because = full.or(failure).filter(|_| all.keep.total() > 0)?;
+    let share = &facts.records.share(all.share)?.name;
+    let message = format!("snapshots of {share} fail: {because}");
+    let hint = format!("remove the cause, then try `holdfast snapshot create {share}`");
+    Some(Finding::new(Code::SnapshotsFailing, message, hint).of(share))
+}
+
+fn waits(node: &NodeCondition) -> impl Iterator<Item = Finding> {
+    let long = node.waits.iter().filter(|wait| wait.waits_s >= WAIT_LONG_S);
+    long.map(|wait| {
+        let holders: Vec<&str> = wait
+            .holders
+            .iter()
+            .map(|holder| holder.client.as_str())
+            .collect();
+        let message = format!(
+            "{} at {} has waited {} s for {} on {}, which {} holds",
+            wait.user,
+            wait.client,
+            wait.waits_s,
+            wait.path,
+            wait.share,
+            holders.join(", ")
+        );
+        let hint = "if that client is gone, close its handle: `holdfast handles`";
+        Finding::new(Code::ClientWaiting, message, hint)
+            .at(wait.node)
+            .of(&wait.share)
+    })
+}
