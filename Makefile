@@ -13,7 +13,7 @@ PROGRAM := $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && exec $$C
 OPTIMISED := $(ENV) && CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo build -p holdfast -p chaos && \
   install -D -t $$CARGO_TARGET_DIR/optimised $$CARGO_TARGET_DIR/debug/{holdfast,chaos}
 
-.PHONY: help demo check test package upgrade clusterfs machines failover linux conformance garbage soak chaos bench logons lint deny
+.PHONY: help demo check test package upgrade clusterfs machines systemd failover linux conformance garbage soak chaos bench logons lint deny
 .DEFAULT_GOAL := demo
 
 help: ## this list
@@ -44,6 +44,9 @@ clusterfs: ## three nodes on a GlusterFS mount each, the backend's tests on loca
 
 machines: ## three machines on CephFS, GlusterFS and NFS lose power, networks and servers; ARGS go to `chaos machines`; as root
 	@chaos/scripts/setup.sh machines && $(ENV) && chaos/scripts/machines/all.sh $(ARGS)
+
+systemd: ## the package under systemd in containers: late addresses, a boot without quorum, a machine replaced; as root
+	@chaos/scripts/setup.sh machines && $(ENV) && chaos/scripts/machines/systemd.sh "$$(chaos/scripts/package.sh | sed -n 1p)"
 
 linux: ## the SMB client of Debian's kernel, under QEMU, against three nodes; as root
 	@chaos/scripts/setup.sh linux && $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && \

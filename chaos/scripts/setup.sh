@@ -25,6 +25,7 @@ if [ "${1:-}" = tests ]; then
   command -v kadmin.local >/dev/null || need+=(krb5-admin-server)
   command -v kinit >/dev/null || need+=(krb5-user)
   command -v setfattr >/dev/null || need+=(attr)
+  command -v curl >/dev/null || need+=(curl)
   command -v strace >/dev/null || need+=(strace)
   command -v bindfs >/dev/null || need+=(bindfs)
   command -v mkfs.xfs >/dev/null || need+=(xfsprogs)

@@ -6,6 +6,7 @@
 mod faults;
 mod keeper;
 mod names;
+mod services;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader};
@@ -358,7 +359,12 @@ fn foreign_address_stays(switch: &Switch) {
         refused.contains("eth0 has it, and the cluster"),
         "{refused}"
     );
-    operator(switch, 0, &format!("ip remove {FOREIGN}"));
+    assert!(
+        switch
+            .command(0, &["ip", "add", "10.99.0.255/24"], "")
+            .is_err()
+    );
+    assert_eq!(operator(switch, 0, "ip list"), serde_json::json!([]));
     assert_eq!(foreign(), before);
 }
 
@@ -435,4 +441,12 @@ async fn announcements_are_repeated_and_may_fail() {
         return keeper::announcements_are_repeated_and_may_fail().await;
     }
     in_a_namespace("announcements_are_repeated_and_may_fail").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_witness_and_the_dashboard_answer_at_a_floating_ip() {
+    if std::env::var_os(INSIDE).is_some() {
+        return services::answer_at_a_floating_ip().await;
+    }
+    in_a_namespace("the_witness_and_the_dashboard_answer_at_a_floating_ip").await;
 }

@@ -61,6 +61,7 @@ async fn a_scheduled_snapshot_restores_a_file_after_the_death_of_its_maker() {
         "yesterday",
     );
     operator(&cluster, 1, "snapshot schedule share --off").await;
+    operator(&cluster, 1, "node drain 2").await;
     has(
         &operator(&cluster, 1, "snapshot create share").await,
         "ready",

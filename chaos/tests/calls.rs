@@ -173,11 +173,15 @@ async fn requests_make_few_calls_and_allocations() {
     let mut cluster = Cluster::start(&options).await.unwrap();
     cluster.signal(0, Signal::TERM).unwrap();
     cluster.wait_gone(0).await.unwrap();
-    let node = tokio::spawn(holdfast::daemon::serve(
-        cluster.config_file(0).unwrap(),
-        false,
-        false,
-    ));
+    let args = holdfast::args::ServeArgs {
+        at: holdfast::args::Local {
+            config: cluster.config_file(0).unwrap(),
+        },
+        exit_with_stdin: false,
+        refill: false,
+        wait: false,
+    };
+    let node = tokio::spawn(async move { holdfast::daemon::serve(&args).await });
     cluster.wait_ready().await.unwrap();
     let (session, _breaks) = Session::connect(cluster.nodes[0].smb, &cluster.identity(), 0)
         .await

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
 mod browser;
+mod configuration;
 
 use std::sync::Arc;
 
@@ -58,9 +59,20 @@ async fn writer(cluster: &Cluster, first: usize, path: &str) -> PersistentFile {
 /// Logs on by keyboard alone.
 async fn log_on(browser: &Browser, address: &str, token: &str) {
     browser.open(address).await;
-    browser.sees("Admin token").await;
+    browser.sees("admin token").await;
     browser.type_into("token", &format!("{token}{ENTER}")).await;
     browser.sees("Last events").await;
+}
+
+/// The disk of this machine may need attention.
+async fn sees_no_fault(browser: &Browser) {
+    let findings = "[...document.querySelectorAll('.matters .tag')]";
+    let of_disk = "tag => /share_nearly_full|disk_low/.test(tag.textContent)";
+    browser
+        .until(&format!(
+            "!!document.querySelector('.verdict') && {findings}.every({of_disk})"
+        ))
+        .await;
 }
 
 async fn pictures(browser: &Browser, name: &str) {
@@ -108,7 +120,7 @@ async fn an_operator_looks_after_a_cluster_in_a_browser() {
     browser.sees("not one of the cluster").await;
     pictures(&browser, "login").await;
     log_on(&browser, &address, &viewer).await;
-    browser.sees("All is well").await;
+    sees_no_fault(&browser).await;
     browser.sees(SCRIPT).await;
     assert_eq!(
         browser.script("return document.title").await,
@@ -122,7 +134,7 @@ async fn an_operator_looks_after_a_cluster_in_a_browser() {
         0
     );
     browser.open(&format!("{address}do/drain?node=2")).await;
-    browser.sees("needs a token with the role operator").await;
+    browser.sees("needs the role operator").await;
     browser.open(&address).await;
     browser.click("", "Log off").await;
     log_on(&browser, &address, &operator).await;
@@ -165,7 +177,7 @@ async fn see_who_waits(browser: &Browser, cluster: &Cluster, address: &str, file
     tokio::join!(waits, looks);
     tree.close(opened.file_id, Try::default()).await.unwrap();
     browser.open(address).await;
-    browser.sees("All is well").await;
+    sees_no_fault(browser).await;
 }
 
 /// The page tells of a dead node by itself, and when it is back.
@@ -176,8 +188,7 @@ async fn watch_a_failover(
     file: &PersistentFile,
 ) {
     cluster.kill(1).unwrap();
-    browser.sees("Node 2 (").await;
-    browser.sees("is down").await;
+    browser.sees("node-2 is down").await;
     file.write(0, Bytes::from_static(b"after")).await.unwrap();
     pictures(browser, "node-down").await;
     browser.click("", "Failovers").await;
@@ -187,7 +198,7 @@ async fn watch_a_failover(
     pictures(browser, "failover").await;
     browser.open(address).await;
     cluster.restart(1).await.unwrap();
-    browser.sees("All is well").await;
+    sees_no_fault(browser).await;
 }
 
 async fn drain_and_close(

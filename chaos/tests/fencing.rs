@@ -28,7 +28,7 @@ async fn until_it_says(
 }
 
 /// A cluster whose nodes have a fence program that notes its calls and fails.
-async fn with_failing_fence() -> Cluster {
+pub(crate) async fn with_failing_fence() -> Cluster {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let program = cluster.directory().join("fence");
     let script = "#!/bin/sh\n# holdfast-fence: check\necho \"$* $HOLDFAST_NODE_ID\" >>\"$0.calls\"\necho the BMC has no power >&2\nexit 1\n";

@@ -2,6 +2,7 @@
 //! compiled again.
 
 mod addresses;
+mod apply;
 mod backups;
 mod clusterfs;
 mod costs;
@@ -13,7 +14,9 @@ mod failover;
 mod fencing;
 mod from_samba;
 mod garbage;
+mod health;
 mod hung_share;
+mod import_samba;
 mod in_use;
 mod lease_at_two_nodes;
 mod linux;

@@ -97,7 +97,11 @@ async fn the_membership_refuses_what_would_harm_it() {
     };
     let first = raft_of(&status(&cluster, 0).await, 1);
 
-    // The key of the authority is on node 1 alone.
+    // The other nodes lose their copies of the CA key.
+    for node in &cluster.nodes[1..] {
+        let copy = node.socket.with_file_name("authority.toml");
+        crate::samba_tools::until(async || std::fs::remove_file(&copy).is_ok()).await;
+    }
     let key = [
         "authority export --to FILE` on node 1",
         "authority import",

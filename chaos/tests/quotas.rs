@@ -53,5 +53,20 @@ async fn administrators_set_them_and_users_see_their_own() {
         .await,
         "2048 blocks of size 4096. 1792 blocks available",
     );
+    let limit = serde_json::json!({"share": "plain", "user": "ann", "hard_bytes": 1 << 24});
+    assert_eq!(
+        cluster
+            .order(0, "/api/v1/shares/quotas", &limit)
+            .await
+            .unwrap()
+            .0,
+        200
+    );
+    has(&quotas("ann", "-uann").await, "/16777216");
+    let listed = cluster
+        .admin_get(0, "/api/v1/shares/quotas?name=plain")
+        .await
+        .unwrap();
+    assert_eq!(listed["users"][1]["user"], "ann", "{listed}");
     cluster.stop().await.unwrap();
 }

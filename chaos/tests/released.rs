@@ -254,8 +254,19 @@ async fn start_and_compare(released: &Released, mut demo: Command) -> Running {
     running
 }
 
+async fn an_absent_node_holds_the_format_back(released: &Released) {
+    let program = program_beside_us().unwrap();
+    let _running = [1, 2].map(|node| {
+        let mut serve = Command::new(&program);
+        serve.args(["serve", "--config"]).arg(released.config(node));
+        Running::start(serve, false)
+    });
+    crate::health::seen_without_users(&program, &released.config(1), "upgrade_incomplete").await;
+}
+
 #[tokio::test]
 async fn a_cluster_of_format_1_opens_whole() {
+    an_absent_node_holds_the_format_back(&Released::unpack(FIRST)).await;
     let released = Released::unpack(FIRST);
     let demo = Command::new(program_beside_us().unwrap());
     drop(start_and_compare(&released, demo).await);

@@ -24,7 +24,7 @@ power_on() {
       mount -t tmpfs tmpfs /run && mount -t tmpfs tmpfs /sys/fs/cgroup && mount -t cgroup2 none /sys/fs/cgroup
       mount -t overlay -o "lowerdir=$DEBIAN,upperdir=$0/upper,workdir=$0/work" root "$0/root"
       exec systemd-nspawn --quiet --boot --directory "$0/root" --machine "$1" --register=no --keep-unit --private-network \
-        --link-journal=no --console=read-only --bind /dev/fuse' "$disk" "fs$n"
+        --link-journal=no --console=read-only --bind /dev/fuse ${SHARED:+--bind "$SHARED:/srv/shared"}' "$disk" "fs$n"
   ) </dev/null >>"$disk/console" 2>&1 &
   container=$!
   disown
@@ -47,7 +47,7 @@ install_machine() {
   printf '[Match]\nName=eth0\n[Network]\nAddress=%s.1%s/24\nGateway=%s.1\nLinkLocalAddressing=no\n' \
     "${NETWORK[clients]}" "$1" "${NETWORK[clients]}" >"$etc/systemd/network/eth0.network"
   ln -s /lib/systemd/system/systemd-networkd.service "$etc/systemd/system/multi-user.target.wants/"
-  cp "$PACKAGE" "$C"/admin/* "$LAB/m$1/upper/root/"
+  cp "$PACKAGE" ${C:+"$C"/admin/*} "$LAB/m$1/upper/root/"
 }
 
 boot() {

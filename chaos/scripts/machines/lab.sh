@@ -15,7 +15,6 @@
 # PACKAGE: if set, the machines install it and run systemd (installed.sh).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-package=$(cd "$here/../../../smb-server/node/package" && pwd)
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C.UTF-8
 # Machine N has the address PREFIX.1N in each network; clients and storage servers are at PREFIX.1.
 declare -A NETWORK=([clients]=192.0.2 [raft]=198.51.100 [storage]=203.0.113)
@@ -48,17 +47,13 @@ plug() {
   done
 }
 
-# The node runs as the packaged unit has it run, as far as that goes without systemd: its capabilities, no new
-# privileges, /usr and /etc read-only, and mounts of its own.
+# Starts the node without systemd.
 write_starter() {
-  local capabilities
-  capabilities=$(sed -n 's/^CapabilityBoundingSet=//p' "$package/deb/holdfast.service" | tr 'A-Z' 'a-z' | sed 's/cap_/+/g; s/ /,/g')
   cat >"$LAB/start-node" <<END
 #!/bin/sh
-[ -n "\${1:-}" ] || exec setsid -f unshare --mount --propagation slave "\$0" inside </dev/null >>/var/lib/node.log 2>&1
-for place in /usr /etc; do mount --rbind \$place \$place && mount -o remount,bind,ro \$place; done
+[ -n "\${1:-}" ] || exec setsid -f "\$0" inside </dev/null >>/var/lib/node.log 2>&1
 echo \$\$ >/run/holdfast.pid
-exec setpriv --no-new-privs --bounding-set -all,$capabilities holdfast serve
+exec holdfast serve
 END
   chmod +x "$LAB/start-node"
 }

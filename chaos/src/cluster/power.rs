@@ -42,7 +42,8 @@ impl Cluster {
         self.cut(&[]).await
     }
 
-    async fn cut(&self, links: &[(u64, u64)]) -> anyhow::Result<()> {
+    /// Cuts these links, each from one node to another, and mends all others.
+    pub async fn cut(&self, links: &[(u64, u64)]) -> anyhow::Result<()> {
         let body = serde_json::json!({ "cut": links }).to_string();
         for node in &self.nodes {
             let (status, answer) =

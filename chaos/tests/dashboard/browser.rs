@@ -188,7 +188,7 @@ impl Browser {
     /// Waits for a whole page on which an expression is true. The driver may answer a click or a
     /// key before the old page is left, and a script ends with its page: it is sent anew, at each
     /// frame.
-    async fn until(&self, condition: &str) {
+    pub(super) async fn until(&self, condition: &str) {
         let code = format!(
             "requestAnimationFrame(() => arguments[0](document.readyState == 'complete' && {condition}))"
         );

@@ -34,6 +34,7 @@ pub(super) async fn are_judged_by_the_domain(domain: &mut Domain, cluster: &Clus
         "{refused}"
     );
     rpc_takes_passwords(cluster).await;
+    the_dashboard_takes_passwords(cluster).await;
     the_account_has_one_channel(domain, cluster).await;
     whose_name_it_is(domain, cluster).await;
 
@@ -231,4 +232,27 @@ async fn answer(mut client: TcpStream, manner: Manner) {
             return;
         }
     }
+}
+
+/// A group of the domain has a role through a group of the cluster.
+async fn the_dashboard_takes_passwords(cluster: &Cluster) {
+    let role = async |password| {
+        let logon = serde_json::json!({"user": "HOLD\\ann", "password": password});
+        cluster.order(1, "/api/v1/logon", &logon).await.unwrap().1["role"].take()
+    };
+    assert!(role(PASSWORD).await.is_null());
+    holdfast(cluster, &["group", "add", "dashboard-viewers"]).await;
+    holdfast(
+        cluster,
+        &[
+            "group",
+            "member",
+            "add",
+            "dashboard-viewers",
+            "HOLD\\Domain Users",
+        ],
+    )
+    .await;
+    assert_eq!(role(PASSWORD).await, "viewer");
+    assert!(role("wrong").await.is_null());
 }

@@ -1,0 +1,97 @@
+#!/bin/bash
+# The package under a real systemd, on two file servers and a voter in containers: late addresses and ports, a boot
+# without quorum, and the first machine replaced. As root: systemd.sh PACKAGE
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+export PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C.UTF-8
+if [ -z "${LAB:-}" ]; then
+  "$here/debian.sh" >/dev/null
+  LAB=$(mktemp -d)
+  trap 'rm -rf "$LAB"' EXIT
+  LAB=$LAB unshare --net --mount --pid --fork --kill-child --mount-proc "$0" "$(realpath "$1")"
+  exit
+fi
+PACKAGE=$1 PASSWORD=Only-a-test-1
+declare -A NETWORK=([clients]=192.0.2 [storage]=)
+link_of() { echo "port$2"; }
+await() { # WHAT COMMAND...
+  local what=$1 end=$((SECONDS + 180))
+  shift
+  until "$@" >"$LAB/await.out" 2>&1; do
+    ((SECONDS < end)) || { echo "FAILED: no $what: $(tail -n 20 "$LAB/await.out")" >&2; return 1; }
+    sleep 0.2
+  done
+}
+. "$here/namespace.sh"
+. "$here/installed.sh"
+
+install() {
+  install_machine "$1"
+  boot "$1"
+  at "$1" 'apt-get install -y -qq --no-install-recommends ./holdfast_*.deb >/dev/null 2>&1'
+}
+# The voter mounts no share.
+start() { if (($2 == 3)); then SHARED='' "$@"; else SHARED=$LAB/shared "$@"; fi; }
+healthy() { await "healthy cluster" at "$1" 'holdfast status --check' && cat "$LAB/await.out"; }
+waits_for() { await "wait for $2" at "$1" "systemctl is-active holdfast && systemctl show -p StatusText holdfast | grep '$2'" && tail -n 1 "$LAB/await.out"; }
+reads_at() { smbclient "//192.0.2.1$1/data" -U "ann%$PASSWORD" -c 'get hostname -' 2>/dev/null | grep -c .; }
+trap 'for n in 1 2 3; do ! is_on $n || node_log $n | tail -n 15; done' ERR
+
+ip link set lo up
+ip link add clients up type bridge
+ip address add 192.0.2.1/24 dev clients
+mkdir -p "$LAB/shared/data"
+export SHARED
+
+echo "== two file servers and a voter"
+for n in 1 2 3; do start install "$n"; done
+at 1 "echo $PASSWORD | holdfast setup --net-name FILES --user ann --password-stdin --share data=/srv/shared/data,ca" >/dev/null
+at 2 "echo $(at 1 'holdfast token') | holdfast setup --token-stdin" >/dev/null
+at 3 "echo $(at 2 'holdfast token') | holdfast setup --token-stdin --voter-only" >/dev/null
+healthy 3
+at 1 'holdfast ip add 192.0.2.20/24 && holdfast status && holdfast doctor'
+smbclient //192.0.2.20/data -U "ann%$PASSWORD" -c 'put /etc/hostname hostname'
+at 3 '! ss -ltn | grep -E ":(445|135) "'
+
+echo "== reload, programs that mount and change the user, a disabled unit"
+at 1 'pid=$(systemctl show -P MainPID holdfast); systemctl reload holdfast; test $pid = $(systemctl show -P MainPID holdfast)
+  test $(readlink /proc/$pid/ns/mnt) = $(readlink /proc/1/ns/mnt); grep -q "NoNewPrivs:.0" /proc/$pid/status
+  systemctl -q disable holdfast'
+at 2 'holdfast status | grep service_disabled; holdfast doctor | grep -q service_disabled; ! holdfast status --check'
+at 1 'systemctl -q enable holdfast'
+
+echo "== a late address, then a port that is taken"
+power_off 2
+mv "$LAB/m2/upper/etc/systemd/network/eth0.network" "$LAB/m2/upper/root/"
+start power_on 2 && plug 2
+waits_for 2 'not an address of this machine'
+at 2 "systemd-run -q --unit taker perl -MIO::Socket::INET -e 'my \$s = IO::Socket::INET->new(LocalPort => 445, Listen => 1); sleep'"
+await "taken port" at 2 'ss -ltn | grep :445'
+at 2 'mv eth0.network /etc/systemd/network/ && networkctl reload'
+waits_for 2 'SMB'
+at 2 'systemctl stop taker'
+healthy 2
+reads_at 2
+at 2 'test $(systemctl show -P NRestarts holdfast) = 0'
+
+echo "== a boot and a package upgrade without quorum"
+for n in 1 2 3; do power_off "$n"; done
+start boot 2
+await "multi-user.target" at 2 'systemctl is-active multi-user.target holdfast'
+at 2 'timeout 120 apt-get install -y -qq --reinstall ./holdfast_*.deb >/dev/null 2>&1'
+await "exit code 75" at 2 'holdfast status || test $? = 75'
+cat "$LAB/await.out"
+start boot 3
+await "file server" at 2 'holdfast status'
+await "file" reads_at 2
+
+echo "== the first machine is replaced"
+rm -rf "$LAB/m1"
+start install 1
+await "node 1 to be down" at 2 'holdfast status | grep "fs1 is down"'
+at 1 "echo $(at 2 'holdfast node replace 1' | grep -o 'join2-[^ ]*' | head -n 1) | holdfast setup --token-stdin" >/dev/null
+at 2 'holdfast certificate rotate'
+healthy 1
+reads_at 1
+at 1 'holdfast status'
+echo "all held"
