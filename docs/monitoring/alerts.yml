@@ -2,6 +2,20 @@
 groups:
   - name: holdfast
     rules:
+      - alert: HoldfastHealthCritical
+        expr: 'max by (job, code) (holdfast_health_findings{severity="critical"}) > 0'
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: 'health finding {{ $labels.code }}'
+          description: '`holdfast status` says where, and what to do.'
+      - alert: HoldfastHealthWarning
+        expr: 'max by (job, code) (holdfast_health_findings{severity="warning"}) > 0'
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'health finding {{ $labels.code }}'
+          description: '`holdfast status` says where, and what to do.'
       - alert: HoldfastNodeUnreachable
         expr: 'up{job="holdfast"} == 0'
         for: 1m
@@ -9,19 +23,6 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} does not answer'
           description: 'Look at the machine; its clients are at the other nodes.'
-      - alert: HoldfastNodeDown
-        expr: 'max by (job) (holdfast_nodes{state="down"}) > 0'
-        for: 1m
-        labels: { severity: critical }
-        annotations:
-          summary: '{{ $value }} nodes are down'
-          description: '`holdfast status` names them. A second failure can stop the cluster.'
-      - alert: HoldfastFenceFailed
-        expr: 'max by (job) (holdfast_nodes_fence_failed) > 0'
-        labels: { severity: critical }
-        annotations:
-          summary: 'a silent node cannot be fenced: its handles and floating IPs are blocked'
-          description: 'Repair the fence, or switch the machine off and run `holdfast node confirm-dead`.'
       - alert: HoldfastNoLeader
         expr: 'sum by (job) (holdfast_leads) == 0'
         for: 30s
@@ -36,13 +37,6 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} serves no client'
           description: '`holdfast status` at that node says why.'
-      - alert: HoldfastShareTrouble
-        expr: 'sum by (instance, trouble) (holdfast_share_troubles) > 0'
-        for: 1m
-        labels: { severity: critical }
-        annotations:
-          summary: '{{ $value }} shares at {{ $labels.instance }}: {{ $labels.trouble }}'
-          description: '`holdfast share list` names them: docs/operations/shares.md.'
       - alert: HoldfastShareHangs
         expr: 'smb_share_oldest_call_seconds > 10'
         for: 30s
@@ -57,13 +51,6 @@ groups:
         annotations:
           summary: '{{ $value }} handles wait for clients that are away'
           description: '`holdfast handles` says whose; other clients may be refused meanwhile.'
-      - alert: HoldfastClientsWait
-        expr: 'min_over_time(holdfast_waiting_requests[2m]) > 0'
-        for: 1m
-        labels: { severity: warning }
-        annotations:
-          summary: 'clients at {{ $labels.instance }} wait for other clients'
-          description: 'The dashboard says who is in the way.'
       - alert: HoldfastBehind
         expr: '(max by (job) (holdfast_applied_index offset 1m)) - on (job) group_right holdfast_applied_index > 0'
         for: 1m
@@ -84,34 +71,6 @@ groups:
         annotations:
           summary: 'the leader has changed {{ $value | printf "%.0f" }} times in ten minutes'
           description: 'Look at the network between the nodes.'
-      - alert: HoldfastDiskFull
-        expr: 'holdfast_disk_free_bytes < 2e9'
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: '{{ $value | humanize1024 }}B are free on the disk of {{ $labels.instance }}'
-          description: 'Make room: a node with a full disk stops.'
-      - alert: HoldfastDescriptors
-        expr: 'holdfast_descriptors > 0.8 * holdfast_descriptors_max'
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: '{{ $labels.instance }} has {{ $value }} files open'
-          description: 'docs/operations/limits.md says how to raise the limit.'
-      - alert: HoldfastCertificate
-        expr: 'holdfast_certificate_seconds < 30 * 86400'
-        for: 1h
-        labels: { severity: warning }
-        annotations:
-          summary: 'the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}'
-          description: 'No node with the authority''s key has renewed it: docs/operations/certificates.md.'
-      - alert: HoldfastOldVersions
-        expr: 'holdfast_newest_format_level > holdfast_format_level'
-        for: 1d
-        labels: { severity: warning }
-        annotations:
-          summary: 'some nodes run an older version than {{ $labels.instance }}'
-          description: 'End the upgrade: docs/operations/upgrades.md.'
       - alert: HoldfastLogonsRefused
         expr: 'sum by (instance) (rate(smb_logon_failures_total[5m])) > 1'
         for: 10m

@@ -9,18 +9,12 @@ tests:
       - { series: 'holdfast_leads{instance="fs1:8450",job="holdfast"}', values: '1x2000' }
       - { series: 'holdfast_lease_valid{instance="fs1:8450",job="holdfast"}', values: '1x2000' }
       - { series: 'holdfast_handles_away{instance="fs1:8450",job="holdfast"}', values: '0x2000' }
-      - { series: 'holdfast_waiting_requests{instance="fs1:8450",job="holdfast"}', values: '0x2000' }
       - { series: 'holdfast_applied_index{instance="fs1:8450",job="holdfast"}', values: '0+90000x2000' }
       - { series: 'holdfast_applied_index{instance="fs2:8450",job="holdfast"}', values: '20000+90000x2000' }
-      - { series: 'holdfast_disk_free_bytes{instance="fs1:8450",job="holdfast"}', values: '9000000000x2000' }
-      - { series: 'holdfast_descriptors{instance="fs1:8450",job="holdfast"}', values: '300x2000' }
-      - { series: 'holdfast_descriptors_max{instance="fs1:8450",job="holdfast"}', values: '65536x2000' }
-      - { series: 'holdfast_certificate_seconds{instance="fs1:8450",job="holdfast"}', values: '30000000x2000' }
-      - { series: 'holdfast_format_level{instance="fs1:8450",job="holdfast"}', values: '4x2000' }
-      - { series: 'holdfast_newest_format_level{instance="fs1:8450",job="holdfast"}', values: '4x2000' }
       - { series: 'holdfast_leader_changes_total{instance="fs1:8450",job="holdfast"}', values: '7x2000' }
       - { series: 'holdfast_audit_lost_total{instance="fs1:8450",job="holdfast"}', values: '0x2000' }
       - { series: 'holdfast_log_lines_lost_total{instance="fs1:8450",job="holdfast"}', values: '0x2000' }
+      - { series: 'holdfast_health_findings{code="node_down",job="holdfast",severity="critical"}', values: '0x2000' }
     promql_expr_test:
       - expr: 'count(ALERTS) or vector(0)'
         eval_time: 1500m
@@ -30,13 +24,6 @@ tests:
       - { series: 'up{instance="fs1:8450",job="holdfast"}', values: '0x20' }
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="HoldfastNodeUnreachable",alertstate="firing"}) or vector(0)'
-        eval_time: 15m
-        exp_samples: [{ labels: '{}', value: 1 }]
-  - interval: 1m
-    input_series:
-      - { series: 'holdfast_nodes{instance="fs1:8450",job="holdfast",state="down"}', values: '1x20' }
-    promql_expr_test:
-      - expr: 'count(ALERTS{alertname="HoldfastNodeDown",alertstate="firing"}) or vector(0)'
         eval_time: 15m
         exp_samples: [{ labels: '{}', value: 1 }]
   - interval: 1m
@@ -55,13 +42,6 @@ tests:
         exp_samples: [{ labels: '{}', value: 1 }]
   - interval: 1m
     input_series:
-      - { series: 'holdfast_share_troubles{instance="fs1:8450",job="holdfast",trouble="missing"}', values: '1x20' }
-    promql_expr_test:
-      - expr: 'count(ALERTS{alertname="HoldfastShareTrouble",alertstate="firing"}) or vector(0)'
-        eval_time: 15m
-        exp_samples: [{ labels: '{}', value: 1 }]
-  - interval: 1m
-    input_series:
       - { series: 'smb_share_oldest_call_seconds{instance="fs1:8450",job="holdfast",share="vms"}', values: '60+60x20' }
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="HoldfastShareHangs",alertstate="firing"}) or vector(0)'
@@ -72,13 +52,6 @@ tests:
       - { series: 'holdfast_handles_away{instance="fs1:8450",job="holdfast"}', values: '3x20' }
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="HoldfastHandlesAway",alertstate="firing"}) or vector(0)'
-        eval_time: 15m
-        exp_samples: [{ labels: '{}', value: 1 }]
-  - interval: 1m
-    input_series:
-      - { series: 'holdfast_waiting_requests{instance="fs1:8450",job="holdfast"}', values: '2x20' }
-    promql_expr_test:
-      - expr: 'count(ALERTS{alertname="HoldfastClientsWait",alertstate="firing"}) or vector(0)'
         eval_time: 15m
         exp_samples: [{ labels: '{}', value: 1 }]
   - interval: 1m
@@ -107,36 +80,6 @@ tests:
         exp_samples: [{ labels: '{}', value: 1 }]
   - interval: 1m
     input_series:
-      - { series: 'holdfast_disk_free_bytes{instance="fs1:8450",job="holdfast"}', values: '1000000000x20' }
-    promql_expr_test:
-      - expr: 'count(ALERTS{alertname="HoldfastDiskFull",alertstate="firing"}) or vector(0)'
-        eval_time: 15m
-        exp_samples: [{ labels: '{}', value: 1 }]
-  - interval: 1m
-    input_series:
-      - { series: 'holdfast_descriptors{instance="fs1:8450",job="holdfast"}', values: '900x20' }
-      - { series: 'holdfast_descriptors_max{instance="fs1:8450",job="holdfast"}', values: '1000x20' }
-    promql_expr_test:
-      - expr: 'count(ALERTS{alertname="HoldfastDescriptors",alertstate="firing"}) or vector(0)'
-        eval_time: 15m
-        exp_samples: [{ labels: '{}', value: 1 }]
-  - interval: 1m
-    input_series:
-      - { series: 'holdfast_certificate_seconds{instance="fs1:8450",job="holdfast"}', values: '86400x100' }
-    promql_expr_test:
-      - expr: 'count(ALERTS{alertname="HoldfastCertificate",alertstate="firing"}) or vector(0)'
-        eval_time: 70m
-        exp_samples: [{ labels: '{}', value: 1 }]
-  - interval: 1m
-    input_series:
-      - { series: 'holdfast_newest_format_level{instance="fs1:8450",job="holdfast"}', values: '4x2000' }
-      - { series: 'holdfast_format_level{instance="fs1:8450",job="holdfast"}', values: '3x2000' }
-    promql_expr_test:
-      - expr: 'count(ALERTS{alertname="HoldfastOldVersions",alertstate="firing"}) or vector(0)'
-        eval_time: 1500m
-        exp_samples: [{ labels: '{}', value: 1 }]
-  - interval: 1m
-    input_series:
       - { series: 'smb_logon_failures_total{instance="fs1:8450",job="holdfast",reason="password"}', values: '0+600x30' }
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="HoldfastLogonsRefused",alertstate="firing"}) or vector(0)'
@@ -152,8 +95,15 @@ tests:
         exp_samples: [{ labels: '{}', value: 1 }]
   - interval: 1m
     input_series:
-      - { series: 'holdfast_nodes_fence_failed{instance="fs1:8450",job="holdfast"}', values: '1x20' }
+      - { series: 'holdfast_health_findings{code="node_down",job="holdfast",severity="critical"}', values: '1x20' }
     promql_expr_test:
-      - expr: 'count(ALERTS{alertname="HoldfastFenceFailed",alertstate="firing"}) or vector(0)'
-        eval_time: 1m
+      - expr: 'count(ALERTS{alertname="HoldfastHealthCritical",alertstate="firing"}) or vector(0)'
+        eval_time: 15m
+        exp_samples: [{ labels: '{}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_health_findings{code="disk_low",job="holdfast",severity="warning"}', values: '1x20' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="HoldfastHealthWarning",alertstate="firing"}) or vector(0)'
+        eval_time: 15m
         exp_samples: [{ labels: '{}', value: 1 }]
