@@ -173,15 +173,15 @@ async fn requests_make_few_calls_and_allocations() {
     let mut cluster = Cluster::start(&options).await.unwrap();
     cluster.signal(0, Signal::TERM).unwrap();
     cluster.wait_gone(0).await.unwrap();
-    let args = holdfast::args::ServeArgs {
-        at: holdfast::args::Local {
+    let args = holdfast::command_line::args::ServeArgs {
+        at: holdfast::command_line::args::Local {
             config: cluster.config_file(0).unwrap(),
         },
         exit_with_stdin: false,
         refill: false,
         wait: false,
     };
-    let node = tokio::spawn(async move { holdfast::daemon::serve(&args).await });
+    let node = tokio::spawn(async move { holdfast::service::daemon::serve(&args).await });
     cluster.wait_ready().await.unwrap();
     let (session, _breaks) = Session::connect(cluster.nodes[0].smb, &cluster.identity(), 0)
         .await

@@ -8,7 +8,7 @@ use chaos::client::{OpenPlan, Session, Tree, Try};
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD, Storage, USER, http};
 use holdfast::{
     config::{Config, FenceConfig},
-    identity,
+    data::identity,
 };
 use serde_json::Value;
 use smb_proto::message::lock::{LockElement, LockFlags};
@@ -144,7 +144,7 @@ async fn faults_of_the_configuration_are_found() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn faults_of_nodes_and_clients_are_found() {
-    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let (file, home) = (
         cluster.directory().join("new.toml"),
         cluster.directory().join("new"),

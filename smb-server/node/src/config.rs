@@ -18,7 +18,7 @@ use smb_server::Limits;
 
 use crate::{
     exit::{CONFIG, Failure},
-    text_file::Text,
+    input::text_file::Text,
 };
 
 pub use machine::{InterfaceConfig, Programs};

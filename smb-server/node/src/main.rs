@@ -4,14 +4,16 @@ use std::{backtrace::Backtrace, process::ExitCode};
 
 use holdfast::{
     Failure, addresses,
-    args::{InitArgs, JoinArgs},
-    c_allocator,
-    cli::{Cli, Command},
     command::{self, say},
+    command_line::{
+        args::{InitArgs, JoinArgs},
+        cli::{Cli, Command},
+    },
     config::Config,
-    daemon, demo,
+    demo,
     exit::USAGE,
-    logging,
+    process::{c_allocator, logging},
+    service::daemon,
 };
 
 #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
@@ -57,7 +59,7 @@ fn run(command: &Command) -> Result<(), Failure> {
             c_allocator::configure();
             #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
             jemalloc::configure();
-            holdfast::descriptors::exceed_limits(false);
+            holdfast::process::descriptors::exceed_limits(false);
             block_on(daemon::serve(args))
         }
         Command::Setup(args) => {

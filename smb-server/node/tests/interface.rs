@@ -11,7 +11,7 @@ use std::{
 
 use clap::CommandFactory as _;
 use holdfast::{
-    cli::Cli,
+    command_line::cli::Cli,
     config::{AdminConfig, Config, FenceConfig, Kerberos, Ports},
 };
 
@@ -262,7 +262,7 @@ fn today() -> BTreeSet<String> {
         "src/config/settings.rs",
         "src/demo",
         "src/doctor",
-        "src/samba_conf.rs",
+        "src/input/samba_conf.rs",
         "src/hooks",
         "admin-api/src",
     ]

@@ -4,8 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdfast::smb_service::{Current, each_incarnation, observe};
-use holdfast::store_adapter::IncarnationStore;
+use holdfast::service::smb_service::{Current, each_incarnation, observe};
+use holdfast::service::store_adapter::IncarnationStore;
 use persistence::{JoinError, Newcomer, NodeIdentity, OpenError, Store, StoreConfig, join_over};
 use persistence_model::{
     Command, Incarnation, NodeAddresses, NodeId, Outcome, Rejection, Share, SharePlacement,
@@ -55,7 +55,7 @@ pub(super) async fn run(service: Service, node: u64) -> turmoil::Result {
     let current = Current::default();
     observe(&store, &current);
     let own = turmoil::lookup(host_name(node));
-    holdfast::smb_service::answer_peers(&store, &current);
+    holdfast::service::smb_service::answer_peers(&store, &current);
     store.serve(addresses(own));
     let interfaces = SimulatedInterfaces::of(&service, &process);
     let stop = CancellationToken::new();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast::store_adapter::IncarnationStore;
+use holdfast::service::store_adapter::IncarnationStore;
 use persistence_model::{
     Command, Event, FileKey, Incarnation, LogTime, NodeId, OpenId, Outcome, State,
 };

@@ -9,7 +9,7 @@ use std::{
 use dcerpc_rs::{Forwarder, Listener};
 use tokio::task::JoinSet;
 
-use crate::{bind::bind_ahead, config::Config, startup::RpcPorts};
+use crate::{config::Config, network::bind::bind_ahead, service::startup::RpcPorts};
 
 /// Pause after an accept that failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -29,7 +29,7 @@ use super::{
     Interfaces, Refusal, Service, beside,
     keep::{Reply, Request, named},
 };
-use crate::{config::Config, smb_listeners::SmbListeners};
+use crate::{config::Config, network::smb_listeners::SmbListeners};
 
 /// The file in the data directory that names the addresses that this node may have.
 const FILE: &str = "public-addresses";

@@ -9,8 +9,8 @@ use persistence_model::{Node, NodeId};
 
 use super::{Admin, Problem};
 use crate::{
-    peer,
-    smb_listeners::{ListenRequest, Reply},
+    network::smb_listeners::{ListenRequest, Reply},
+    service::peer,
 };
 
 /// Addresses of one request.

@@ -19,7 +19,7 @@ use serde::Deserialize;
 use super::{Admin, Problem, change::Answer};
 use crate::{
     audit::READ_ENTRIES_MAX,
-    peer::{self, AuditPage},
+    service::peer::{self, AuditPage},
 };
 
 /// Timeout for one page of another node.

@@ -6,7 +6,7 @@ use admin_api::load::{LoadSample, LoadView};
 use persistence::Store;
 use persistence_model::NodeId;
 
-use crate::peer::{self, Request};
+use crate::service::peer::{self, Request};
 
 /// Samples in one answer between nodes.
 const PAGE_SAMPLES: usize = 120;

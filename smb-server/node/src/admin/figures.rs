@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Admin, caller::Requester};
 use crate::{
+    data::identity,
     exit::{CONFIG, Failure},
-    identity,
 };
 
 /// Ends of the buckets of all histograms, in microseconds: those of two nodes can be added up.

@@ -32,7 +32,7 @@ use super::{
     change::Answer,
     token::{TokenText, hash_of, view_of},
 };
-use crate::rpc_logons::RpcLogons;
+use crate::service::rpc_logons::RpcLogons;
 
 /// If this group exists, its members are the operators instead of the Administrators.
 const OPERATORS: &str = "dashboard-operators";

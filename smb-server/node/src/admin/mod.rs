@@ -58,9 +58,15 @@ use serde::Deserialize;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    audit::AuditLog, config::Config, domain::DomainLink, fence::Fencer, hooks::Hooks,
-    observer::Observer, rate_limit::PerMinute, registrations::Registrations,
-    smb_listeners::SmbListeners, smb_service,
+    audit::AuditLog,
+    config::Config,
+    domain::DomainLink,
+    fence::Fencer,
+    hooks::Hooks,
+    network::smb_listeners::SmbListeners,
+    observer::Observer,
+    rate_limit::PerMinute,
+    service::{registrations::Registrations, smb_service},
 };
 use listen::tls::ServerCertificates;
 

@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 use super::{Admin, Problem, caller::Requester, change::Answer, token::view_of};
 use crate::{
     observer::{count_from_outage, merge},
-    peer::{self, Request},
+    service::peer::{self, Request},
 };
 
 /// Longest wait for another node: one that has just died is not declared dead yet.

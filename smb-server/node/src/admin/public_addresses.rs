@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::{Admin, Problem, change::Answer};
 use crate::{
     addresses::{self, Objection},
-    peer::{self, Request},
+    service::peer::{self, Request},
 };
 
 /// Longest wait for the nodes concerned.

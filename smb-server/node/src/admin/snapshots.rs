@@ -197,7 +197,7 @@ pub(super) async fn list(
         .iter()
         .map(|share| is_served(share).then(|| share.settings.path.clone()))
         .collect();
-    let free = |path: Option<String>| Some(crate::identity::room(Path::new(&path?)).ok()?.0);
+    let free = |path: Option<String>| Some(crate::data::identity::room(Path::new(&path?)).ok()?.0);
     let asked = timeout(
         PATIENCE,
         snapshots::on_thread(move || Ok(paths.into_iter().map(free).collect::<Vec<_>>())),

@@ -8,7 +8,7 @@ use axum::{Json, extract::State, http::StatusCode};
 use persistence_model::{Node, NodeId, NodeState};
 
 use super::{Admin, Problem};
-use crate::{
+use crate::service::{
     cluster_view::addresses,
     registrations::{AddressWord, Request},
 };

@@ -19,10 +19,9 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::runtime::Runtime;
 
 use crate::{
-    args::At,
+    command_line::{args::At, output::warn},
     exit::{Failure, UNAVAILABLE},
-    output::warn,
-    secret,
+    input::secret,
 };
 
 pub use body::BodyReader;

@@ -17,8 +17,8 @@ use serde::Serialize;
 
 use super::{say, say_json, warn};
 use crate::{
-    args::{At, LookArgs, NameArgs},
     client::AdminClient,
+    command_line::args::{At, LookArgs, NameArgs},
     exit::Failure,
 };
 

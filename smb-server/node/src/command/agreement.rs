@@ -6,11 +6,13 @@ use admin_api::{nodes::NodeCondition, status::Status};
 use serde::Serialize;
 
 use crate::{
-    args::LookArgs,
     client::AdminClient,
+    command_line::{
+        args::LookArgs,
+        output::{say, say_json},
+    },
     exit::{Failure, UNAVAILABLE},
     health::BEHIND_MAX,
-    output::{say, say_json},
 };
 
 /// The output with `--json`.

@@ -5,8 +5,8 @@ use clap::Args;
 
 use super::{say, say_json};
 use crate::{
-    args::At,
     client::AdminClient,
+    command_line::args::At,
     exit::{Failure, UNAVAILABLE},
 };
 

@@ -16,13 +16,15 @@ use smb_types::Guid;
 
 use super::{init, local_audit, say, say_json};
 use crate::{
-    args::{BackupArgs, BackupCommand, RestoreArgs, VerifyArgs},
     client::AdminClient,
+    command_line::args::{BackupArgs, BackupCommand, RestoreArgs, VerifyArgs},
     config::Config,
-    daemon,
-    data_dir::{self, Draft},
+    data::{
+        data_dir::{self, Draft},
+        identity,
+    },
     exit::{CANNOT_CREATE, DATA, Failure, IO, UNAVAILABLE},
-    identity,
+    service::daemon,
 };
 
 /// What there is to say of a backup. The shape is the JSON of `--json`.

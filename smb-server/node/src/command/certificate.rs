@@ -8,11 +8,11 @@ use serde::Serialize;
 
 use super::{local_audit, say, say_json};
 use crate::{
-    args::{Local, LookArgs},
     client::AdminClient,
+    command_line::args::{Local, LookArgs},
     config::Config,
+    data::identity,
     exit::{CONFIG, DATA, Failure, NO_INPUT},
-    identity,
 };
 
 /// `certificate`.

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::{say, say_json};
 use crate::{
-    args::Local,
+    command_line::args::Local,
     config::{Config, Setting},
     exit::Failure,
 };
@@ -45,7 +45,7 @@ pub fn run(command: &ConfigCommand) -> Result<(), Failure> {
     match command {
         ConfigCommand::Check(args) => {
             let file = &args.at.config;
-            crate::logging::check(Config::read(file)?.log.as_deref())?;
+            crate::process::logging::check(Config::read(file)?.log.as_deref())?;
             if args.json {
                 return say_json(&Checked { file, good: true });
             }

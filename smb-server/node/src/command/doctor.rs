@@ -6,12 +6,12 @@ use admin_api::doctor::{Examined, Finding, Verdict};
 
 use super::{say, say_json, setup, warn};
 use crate::{
-    args::LookArgs,
     client::AdminClient,
+    command_line::args::LookArgs,
     config::Config,
     doctor::machine,
     exit::{CONFIG, Failure, UNAVAILABLE},
-    interfaces,
+    network::interfaces,
 };
 
 /// Asks the node; where none runs, looks at the machine alone.

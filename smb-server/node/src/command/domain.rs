@@ -13,10 +13,10 @@ use clap::{Args, Subcommand};
 
 use super::{say, say_json};
 use crate::{
-    args::{At, LookArgs},
     client::AdminClient,
+    command_line::args::{At, LookArgs},
     exit::Failure,
-    secret::PasswordArgs,
+    input::secret::PasswordArgs,
 };
 
 /// `domain`.

@@ -11,13 +11,12 @@ use clap::Args;
 
 use super::{is_output_open, say, say_json};
 use crate::{
-    arg_types::NodeAddress,
-    args::At,
     client::{ANSWER_MAX, AdminClient, endpoint_of, tls_to, token_of},
+    command_line::{arg_types::NodeAddress, args::At},
     config::Config,
+    data::identity,
     exit::{DATA, Failure, NO_PERMISSION, UNAVAILABLE},
-    identity,
-    secret::Secret,
+    input::secret::Secret,
 };
 
 /// One answer lasts so long; then the same node is asked again. A node that has vanished without a

@@ -8,8 +8,8 @@ use clap::{Args, Subcommand};
 
 use super::{say, say_json};
 use crate::{
-    args::{At, LookArgs, NameArgs},
     client::AdminClient,
+    command_line::args::{At, LookArgs, NameArgs},
     exit::Failure,
 };
 

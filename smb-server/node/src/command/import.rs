@@ -21,12 +21,14 @@ use super::{
     warn,
 };
 use crate::{
-    args::At,
     client::AdminClient,
+    command_line::args::At,
     exit::{DATA, Failure},
-    samba_conf::{self, LeftOut, SambaConf, SambaShare},
-    text_file::Text,
-    user_list::UserList,
+    input::{
+        samba_conf::{self, LeftOut, SambaConf, SambaShare},
+        text_file::Text,
+        user_list::UserList,
+    },
 };
 use accounts::Accounts;
 

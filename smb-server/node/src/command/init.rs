@@ -12,17 +12,16 @@ use smb_types::{Guid, Sid};
 
 use super::{local_audit, warn};
 use crate::{
-    arg_types::ShareArg,
-    args::InitArgs,
+    command_line::{arg_types::ShareArg, args::InitArgs},
     config::Config,
-    daemon,
-    data_dir::{self, Draft},
-    directories,
+    data::{
+        data_dir::{self, Draft},
+        identity,
+    },
     exit::{CANNOT_CREATE, CONFIG, DATA, Failure, UNAVAILABLE},
-    identity,
-    secret::Account,
-    typed_path,
-    user_list::UserList,
+    input::{secret::Account, typed_path, user_list::UserList},
+    service::daemon,
+    share_storage::directories,
 };
 
 /// Longest wait for an outcome.

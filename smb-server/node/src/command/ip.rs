@@ -10,8 +10,8 @@ use clap::{Args, Subcommand};
 
 use super::{say, say_json};
 use crate::{
-    args::{At, LookArgs},
     client::AdminClient,
+    command_line::args::{At, LookArgs},
     exit::Failure,
 };
 

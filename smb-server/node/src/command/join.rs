@@ -8,13 +8,13 @@ use super::{
     local_audit,
 };
 use crate::{
-    args::JoinArgs,
-    bind::bind,
+    command_line::args::JoinArgs,
     config::Config,
-    daemon, data_dir,
+    data::{data_dir, identity},
     exit::{DATA, Failure, UNAVAILABLE},
-    identity,
-    secret::{self, Secret},
+    input::secret::{self, Secret},
+    network::bind::bind,
+    service::daemon,
 };
 
 /// Makes this node a member.

@@ -13,7 +13,11 @@ use admin_api::{
 use serde_json::Value;
 
 use super::warn;
-use crate::{audit, data_dir, exit::Failure, identity};
+use crate::{
+    audit,
+    data::{data_dir, identity},
+    exit::Failure,
+};
 
 /// Timeout for the running node.
 const TELL_MAX: Duration = Duration::from_secs(5);

@@ -7,8 +7,8 @@ use clap_complete::Shell;
 
 use super::say;
 use crate::{
-    cli::Cli,
     command::setup,
+    command_line::cli::Cli,
     exit::{CANNOT_CREATE, Failure},
 };
 

@@ -33,4 +33,4 @@ pub mod user;
 pub mod user_import;
 pub mod witness;
 
-pub use crate::output::{is_output_open, output_written, say, say_json, warn};
+pub use crate::command_line::output::{is_output_open, output_written, say, say_json, warn};

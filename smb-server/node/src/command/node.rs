@@ -14,9 +14,11 @@ use clap::{Args, Subcommand};
 
 use super::{say, say_json, warn};
 use crate::{
-    arg_types::{raft_address, smb_address},
-    args::{At, LookArgs, NodeArgs, TokenArgs},
     client::AdminClient,
+    command_line::{
+        arg_types::{raft_address, smb_address},
+        args::{At, LookArgs, NodeArgs, TokenArgs},
+    },
     exit::{Failure, UNAVAILABLE, USAGE},
 };
 

@@ -24,14 +24,13 @@ use super::{
     join, say, say_json, warn,
 };
 use crate::{
-    arg_types::ShareArg,
-    args::Local,
+    command_line::{arg_types::ShareArg, args::Local},
     config::{Config, Ports},
-    data_dir,
+    data::{data_dir, identity},
     doctor::machine,
     exit::{CANNOT_CREATE, CONFIG, DATA, Failure, USAGE},
-    identity, interfaces,
-    secret::{self, Account, PasswordArgs, Secret},
+    input::secret::{self, Account, PasswordArgs, Secret},
+    network::interfaces,
 };
 
 /// The configuration that the service of the package reads.

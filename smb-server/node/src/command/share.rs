@@ -15,9 +15,11 @@ use super::{
     say, say_json, warn,
 };
 use crate::{
-    arg_types::ShareArg,
-    args::{At, LookArgs, NameArgs},
     client::AdminClient,
+    command_line::{
+        arg_types::ShareArg,
+        args::{At, LookArgs, NameArgs},
+    },
     exit::{CONFIG, Failure, USAGE},
 };
 

@@ -12,8 +12,8 @@ use indicatif::{HumanBytes, HumanCount, ProgressBar};
 
 use super::{say, say_json};
 use crate::{
-    args::LookArgs,
     client::AdminClient,
+    command_line::args::LookArgs,
     exit::{Failure, UNAVAILABLE},
 };
 

@@ -12,8 +12,8 @@ use serde::{Deserialize as _, Serialize};
 
 use super::{say, say_json};
 use crate::{
-    args::{LookArgs, StatusArgs},
     client::AdminClient,
+    command_line::args::{LookArgs, StatusArgs},
     exit::{DATA, Failure, NO_MAJORITY, UNAVAILABLE},
 };
 

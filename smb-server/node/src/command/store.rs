@@ -17,10 +17,12 @@ use serde::Serialize;
 
 use super::{local_audit, say, say_json};
 use crate::{
-    arg_types::raft_address,
+    command_line::arg_types::raft_address,
+    data::{
+        identity::{self, RECORDS},
+        moved,
+    },
     exit::{CANNOT_CREATE, DATA, Failure, IO, NO_INPUT, NO_PERMISSION, UNAVAILABLE},
-    identity::{self, RECORDS},
-    moved,
 };
 
 /// `store`.

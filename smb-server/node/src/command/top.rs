@@ -11,10 +11,12 @@ use indicatif::BinaryBytes;
 
 use super::agreement::of_all_nodes;
 use crate::{
-    args::LookArgs,
     client::AdminClient,
+    command_line::{
+        args::LookArgs,
+        output::{is_output_open, say, say_json, warn},
+    },
     exit::{Failure, UNAVAILABLE},
-    output::{is_output_open, say, say_json, warn},
 };
 
 /// Shares that are shown, the busiest first.
@@ -70,7 +72,7 @@ fn show(lines: &[String]) {
     });
     let text = fitted(lines, rows, columns);
     if out.is_terminal() {
-        crate::output::say_after(CLEAR, &text);
+        crate::command_line::output::say_after(CLEAR, &text);
     } else {
         say(&(text + "\n"));
     }

@@ -11,10 +11,10 @@ use super::{
     user_import::{self, ImportArgs},
 };
 use crate::{
-    args::{At, LookArgs, NameArgs},
     client::AdminClient,
+    command_line::args::{At, LookArgs, NameArgs},
     exit::{Failure, USAGE},
-    secret::{self, PasswordArgs},
+    input::secret::{self, PasswordArgs},
 };
 
 /// `user`.

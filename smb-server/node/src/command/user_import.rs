@@ -17,11 +17,10 @@ use smb_types::upcase::upcase;
 
 use super::{say, say_json, warn};
 use crate::{
-    args::At,
     client::AdminClient,
+    command_line::args::At,
     exit::{DATA, Failure, USAGE},
-    secret::Account,
-    user_list::UserList,
+    input::{secret::Account, user_list::UserList},
 };
 
 /// `user import`.

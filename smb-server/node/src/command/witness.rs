@@ -7,8 +7,8 @@ use clap::{ArgGroup, Args, Subcommand};
 
 use super::{say, say_json};
 use crate::{
-    args::At,
     client::AdminClient,
+    command_line::args::At,
     exit::{DATA, Failure, UNAVAILABLE},
 };
 

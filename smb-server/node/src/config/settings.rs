@@ -9,7 +9,7 @@ use toml::{Table, Value};
 use super::Config;
 use crate::{
     exit::{CONFIG, Failure},
-    logging,
+    process::logging,
 };
 
 /// Keys that differ more are not meant.

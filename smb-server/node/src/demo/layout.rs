@@ -6,10 +6,10 @@ use std::{
 };
 
 use crate::{
-    args::DemoArgs,
+    command_line::args::DemoArgs,
     config::{Config, Kerberos, Ports, Silence},
+    data::identity,
     exit::{CANNOT_CREATE, CONFIG, Failure, UNAVAILABLE},
-    identity,
 };
 
 /// Node 1 has this as the last number of its address.

@@ -24,14 +24,15 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    arg_types::ShareArg,
-    args::DemoArgs,
     command::{self, init::Beginning, say_json},
-    daemon,
+    command_line::{arg_types::ShareArg, args::DemoArgs},
+    data::identity,
     exit::{CANNOT_CREATE, CONFIG, Failure, UNAVAILABLE, USAGE},
-    identity,
-    secret::{Account, Secret},
-    user_list::UserList,
+    input::{
+        secret::{Account, Secret},
+        user_list::UserList,
+    },
+    service::daemon,
 };
 
 use children::Children;

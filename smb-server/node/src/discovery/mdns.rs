@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use mdns_sd::{IfKind, ServiceDaemon, ServiceInfo, TxtProperty};
 
-use crate::interfaces::Interface;
+use crate::network::interfaces::Interface;
 
 const SERVICE: &str = "_smb._tcp.local.";
 

@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use self::soap::Device;
-use crate::{config::Config, interfaces};
+use crate::{config::Config, network::interfaces};
 
 /// A node waits so long before it speaks: the one before it says goodbye meanwhile.
 const HANDOVER: Duration = Duration::from_millis(500);

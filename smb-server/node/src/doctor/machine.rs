@@ -10,7 +10,7 @@ use std::{
 use rustix::process::{Resource, getrlimit};
 
 use super::Finding;
-use crate::{config::Config, identity, thread_limit};
+use crate::{config::Config, data::identity, process::thread_limit};
 
 /// Fewer descriptors than this are too few for the connections and files of an office.
 const DESCRIPTORS_LOW: u64 = 65_536;

@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     config::Config,
     fence::Fencer,
-    peer::{self, Request},
+    service::peer::{self, Request},
 };
 
 /// Timeout for the answer of a node: it tries ports that may be silent.

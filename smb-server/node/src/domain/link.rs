@@ -28,7 +28,7 @@ use super::{
     present,
     wire::{Claim, DomainRequest, NameWord, Reply},
 };
-use crate::peer::{self, NoReply, Request};
+use crate::service::peer::{self, NoReply, Request};
 
 /// How long a client waits for its domain's answer.
 const ANSWER_MAX: Duration = Duration::from_secs(10);

@@ -12,9 +12,9 @@ use smb_backend::CephMount;
 use super::{Fencer, Level, ceph, programs::Program};
 use crate::{
     config::{Config, FenceConfig},
-    directories::on_thread,
     doctor::Finding,
-    peer::{self, Request},
+    service::peer::{self, Request},
+    share_storage::directories::on_thread,
 };
 
 /// Longest check of one level; another node waits for `doctor`'s answer a little longer.

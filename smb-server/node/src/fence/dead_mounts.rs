@@ -11,7 +11,7 @@ use persistence_model::{CephSession, Event, Incarnation, NodeId};
 use tokio::task::JoinSet;
 
 use super::{Fencer, ceph};
-use crate::directories::on_thread;
+use crate::share_storage::directories::on_thread;
 
 /// A mount that lives answers within milliseconds.
 const ANSWER_MAX: Duration = Duration::from_secs(1);

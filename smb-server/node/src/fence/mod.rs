@@ -27,7 +27,7 @@ use persistence_model::{
 use tokio::time::Instant;
 
 use self::{ceph::Sessions, programs::Program};
-use crate::peer::{self, Request};
+use crate::service::peer::{self, Request};
 
 pub(crate) use dead_mounts::evict_dead_mounts;
 

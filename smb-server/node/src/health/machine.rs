@@ -14,7 +14,8 @@ use super::shares::FULLEST_MAX;
 use crate::{
     addresses,
     config::{Config, FenceConfig},
-    fence, service_manager,
+    fence,
+    process::service_manager,
 };
 
 pub(crate) fn facts(store: &Store, config: &Config, mut shares: Vec<ShareSpace>) -> MachineFacts {

@@ -14,7 +14,7 @@ use persistence::{Death, PlacedEvent, Scope, Store, WatchError};
 use persistence_model::{BreakFailure, Event, Incarnation, NodeId, OpenId};
 
 use super::{client_of, failover::Failover, outage::Outage};
-use crate::{admin::event_names::named_line, audit::time_text, smb_service::Current};
+use crate::{admin::event_names::named_line, audit::time_text, service::smb_service::Current};
 
 /// Events that are kept.
 const EVENTS_MAX: usize = 200;

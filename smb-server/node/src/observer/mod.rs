@@ -30,7 +30,7 @@ use witness::WitnessService;
 pub(crate) use failover::{count_from_outage, merge};
 pub use journal::Journal;
 
-use crate::{config::Config, smb_service::Current};
+use crate::{config::Config, service::smb_service::Current};
 use load::Load;
 
 /// Waiting requests that are told.
@@ -184,7 +184,7 @@ impl Observer {
             node: self.store.node().0,
             error: None,
             applied: status.raft.applied,
-            disk_free_bytes: crate::identity::room(&self.config.data_dir)
+            disk_free_bytes: crate::data::identity::room(&self.config.data_dir)
                 .ok()
                 .map(|(free, _)| free),
             certificate_days: certificate.map(|report| {

@@ -7,7 +7,7 @@ use persistence_model::NodeId;
 use smb_backend::{NameChange, NamePeers, recent_name_changes};
 use tokio::runtime::Handle;
 
-use crate::peer::{self, Request};
+use crate::service::peer::{self, Request};
 
 /// After so long the directory is read instead. A question is no longer on its way.
 const ANSWER_MAX: Duration = Duration::from_millis(100);

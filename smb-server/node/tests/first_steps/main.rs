@@ -18,8 +18,8 @@ use std::{
 
 use holdfast::{
     config::{Config, Ports},
+    data::identity,
     exit::{CONFIG, DATA, NO_INPUT, USAGE},
-    identity,
 };
 use serde_json::Value;
 

@@ -14,8 +14,10 @@ use smb_types::Guid;
 use super::{bad, no_such_share};
 use crate::{
     admin::{Admin, Problem},
-    coherence::{self, verify},
-    directories::{self, DirectoryView},
+    share_storage::{
+        coherence::{self, verify},
+        directories::{self, DirectoryView},
+    },
 };
 
 /// Longest wait for the file system of a directory that an operator names.

@@ -33,7 +33,7 @@ use super::{
     Admin, Problem,
     change::{Answer, carry_out},
 };
-use crate::{
+use crate::share_storage::{
     coherence::{self, verify},
     directories,
 };

@@ -7,7 +7,7 @@ use persistence_model::{
 use smb_server::access::share_acl::{ShareAcl, ShareEntry};
 
 use super::options;
-use crate::coherence;
+use crate::share_storage::coherence;
 use smb_server::principal::name_of;
 
 /// Troubles of all shares, or of one, at live nodes.

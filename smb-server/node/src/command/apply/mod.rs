@@ -14,10 +14,10 @@ use serde::Serialize;
 
 use super::{say, say_json, warn};
 use crate::{
-    args::{At, LookArgs},
     client::AdminClient,
+    command_line::args::{At, LookArgs},
     exit::{DATA, Failure},
-    text_file::Text,
+    input::text_file::Text,
 };
 use file::ClusterFile;
 use plan::Plan;

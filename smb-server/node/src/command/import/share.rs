@@ -7,7 +7,7 @@ use smb_types::upcase::upcase;
 use super::accounts::Accounts;
 use crate::{
     exit::{DATA, Failure},
-    samba_conf::{LeftOut, SambaShare, sharesec::Permissions},
+    input::samba_conf::{LeftOut, SambaShare, sharesec::Permissions},
 };
 
 struct Translation<'a, 'b> {

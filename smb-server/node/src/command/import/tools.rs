@@ -10,8 +10,10 @@ use super::SambaArgs;
 use crate::{
     command::warn,
     exit::{DATA, Failure},
-    samba_conf::sharesec::{self, Permissions},
-    text_file::Text,
+    input::{
+        samba_conf::sharesec::{self, Permissions},
+        text_file::Text,
+    },
 };
 
 /// The output of a program. None: it is not installed, or has failed.

@@ -9,8 +9,8 @@ use std::{
 
 use super::{Goal, SetupArgs};
 use crate::{
-    arg_types::ShareArg,
-    data_dir,
+    command_line::arg_types::ShareArg,
+    data::data_dir,
     exit::{CANNOT_CREATE, Failure},
 };
 

@@ -16,9 +16,9 @@ use tokio::process::Command;
 
 use super::CONFIG_FILE;
 use crate::{
+    command_line::output::warn,
     config::Config,
     exit::{Failure, UNAVAILABLE},
-    output::warn,
 };
 
 /// What the package calls the service.

@@ -9,7 +9,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::{
     exit::{Failure, UNAVAILABLE},
-    thread_limit,
+    process::thread_limit,
 };
 
 /// Most threads of the executor, and of the runtime beside its workers: those that wait for file

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio_util::sync::CancellationToken;
 
-use crate::{config::Config, identity};
+use crate::{config::Config, data::identity};
 
 /// Pause between two looks at the disk.
 const ROOM_PAUSE: Duration = Duration::from_secs(20);

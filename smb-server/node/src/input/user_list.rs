@@ -10,7 +10,7 @@ use smb_types::upcase::upcase;
 
 use crate::{
     exit::{DATA, Failure},
-    secret::{self, Account, Secret},
+    input::secret::{self, Account, Secret},
 };
 
 /// The NT hash of no password.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use smb_backend::BackendError;
 use smb_types::Guid;
 
-use crate::peer;
+use crate::service::peer;
 
 /// Timeout for file system calls.
 const FILE_SYSTEM_TIMEOUT: Duration = Duration::from_secs(4);

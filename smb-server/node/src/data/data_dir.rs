@@ -18,8 +18,8 @@ use std::{
 use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid};
 
 use crate::{
+    data::identity::{IDENTITY, RECORDS},
     exit::{CANNOT_CREATE, Failure},
-    identity::{IDENTITY, RECORDS},
 };
 
 /// Where a new cluster is made before it is one.
@@ -243,7 +243,7 @@ mod tests {
     use std::os::unix::fs::chown;
 
     use super::*;
-    use crate::identity::AUTHORITY;
+    use crate::data::identity::AUTHORITY;
 
     /// An unprivileged user.
     const SERVICE: u32 = 65534;

@@ -15,15 +15,12 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     config::Config,
-    daemon::Rpc,
-    descriptors,
     fence::sessions::StorageSessions,
-    links::SystemLinks,
-    service_manager,
-    share_monitor::ShareMonitor,
-    smb_listeners::SmbListeners,
+    network::{links::SystemLinks, smb_listeners::SmbListeners},
+    process::{descriptors, service_manager},
+    service::{daemon::Rpc, store_adapter::IncarnationStore},
+    share_storage::share_monitor::ShareMonitor,
     storage::{self, Storage},
-    store_adapter::IncarnationStore,
 };
 
 /// Service of the present incarnation.

@@ -9,12 +9,12 @@ use tokio::net::TcpListener;
 
 use crate::{
     admin::listen::tls::ServerCertificates,
-    bind::{bind, try_address},
     config::Config,
+    data::identity,
     exit::{Failure, NO_INPUT, NO_PERMISSION},
-    identity,
     kerberos::{self, Keytab},
-    service_manager,
+    network::bind::{bind, try_address},
+    process::service_manager,
 };
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);

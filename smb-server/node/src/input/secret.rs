@@ -14,9 +14,9 @@ use clap::Args;
 use smb_auth::NtHash;
 
 use crate::{
+    command_line::output::warn,
     exit::{DATA, Failure, USAGE},
-    output::warn,
-    text_file::Text,
+    input::text_file::Text,
 };
 
 /// What there is where there is no terminal.

@@ -10,14 +10,14 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     audit::{AuditLog, Entry},
-    coherence,
     config::Config,
-    directories, doctor,
+    doctor,
     domain::{secure_channel::SecureChannel, wire::DomainRequest},
     fence::Fencer,
+    network::smb_listeners::{self, SmbListeners},
     observer::Observer,
-    registrations::{self, Registrations},
-    smb_listeners::{self, SmbListeners},
+    service::registrations::{self, Registrations},
+    share_storage::{coherence, directories},
     storage::name_peers,
 };
 

@@ -15,7 +15,7 @@ use crate::{
     admin::listen::tls::ServerCertificates,
     config::Config,
     exit::{Failure, UNAVAILABLE},
-    logging,
+    process::logging,
 };
 
 /// Exit code of a process that a second signal ends: as the shell shows one that SIGTERM has

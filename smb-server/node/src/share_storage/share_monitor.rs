@@ -36,10 +36,12 @@ use self::{
     threads::Threads,
 };
 use crate::{
-    cluster_view::addresses,
     fence::Fencer,
     hooks::{HookEvent, Hooks, KnownNodes},
-    registrations::{AddressWord, Registrations, Request},
+    service::{
+        cluster_view::addresses,
+        registrations::{AddressWord, Registrations, Request},
+    },
 };
 
 /// Shares that are opened at one time before a client asks for them.

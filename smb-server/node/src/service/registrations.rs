@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use witness::{Address, ClusterEvent, WitnessService, table::RegistrationView as TableView};
 
-use crate::peer::{self, NoReply, odd};
+use crate::service::peer::{self, NoReply, odd};
 
 /// Longest wait for one answer of one node.
 const ASK_MAX: Duration = Duration::from_secs(2);

@@ -11,7 +11,7 @@ use std::{
 use persistence::Store;
 
 use crate::{
-    data_dir,
+    data::data_dir,
     exit::{DATA, Failure},
 };
 

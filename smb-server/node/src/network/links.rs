@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use smb_server::links::{Link, Links};
 
 use crate::config::InterfaceConfig;
-use crate::netlink::{Socket, attribute, attributes, number};
+use crate::network::netlink::{Socket, attribute, attributes, number};
 
 /// Every new session may ask, and some drivers answer slowly.
 const KEPT: Duration = Duration::from_secs(10);
@@ -44,7 +44,7 @@ impl SystemLinks {
     }
 
     fn find(&self, address: IpAddr) -> Option<Link> {
-        let label = crate::interfaces::usable()
+        let label = crate::network::interfaces::usable()
             .ok()?
             .into_iter()
             .find(|other| other.address == address)?

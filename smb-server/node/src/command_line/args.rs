@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::{
-    arg_types::{NodeAddress, ShareArg},
-    secret::PasswordArgs,
+    command_line::arg_types::{NodeAddress, ShareArg},
+    input::secret::PasswordArgs,
 };
 
 /// A local node.

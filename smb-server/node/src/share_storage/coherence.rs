@@ -15,7 +15,7 @@ use persistence_model::{Coherence, Node, NodeId};
 use serde::{Deserialize, Serialize};
 use smb_backend::{CoherenceCheck, Sight, change_for_check, look_for_check};
 
-use crate::peer::{self, Request};
+use crate::service::peer::{self, Request};
 
 /// How often something is changed.
 const ROUNDS: u32 = 30;

@@ -13,7 +13,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     admin::listen::tls::ServerCertificates,
-    data_dir::{self, Draft},
+    data::data_dir::{self, Draft},
     exit::{CANNOT_CREATE, DATA, Failure, IO, NO_INPUT},
 };
 

@@ -21,7 +21,7 @@ use smb_server::{Server, executor::Spawner};
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::bind::{bind, bind_ahead};
+use crate::network::bind::{bind, bind_ahead};
 
 /// Where nothing else is configured.
 const SMB_PORT: u16 = 445;

@@ -1,0 +1,7 @@
+//! Files and text that operators write: user lists, passwords, paths, smb.conf.
+
+pub mod samba_conf;
+pub mod secret;
+pub(crate) mod text_file;
+pub(crate) mod typed_path;
+pub mod user_list;

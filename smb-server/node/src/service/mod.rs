@@ -1,0 +1,11 @@
+//! The running node: starts its services and connects them to the cluster.
+
+pub mod cluster_view;
+pub mod daemon;
+pub mod peer;
+pub mod registrations;
+pub mod rpc_logons;
+pub mod smb_service;
+pub(crate) mod startup;
+pub mod store_adapter;
+pub(crate) mod voter;

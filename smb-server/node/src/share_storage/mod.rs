@@ -1,0 +1,5 @@
+//! The shares' directories: markers, mounts and cache coherence.
+
+pub mod coherence;
+pub mod directories;
+pub mod share_monitor;
