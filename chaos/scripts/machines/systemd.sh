@@ -1,6 +1,6 @@
 #!/bin/bash
 # The package under a real systemd, on two file servers and a voter in containers: late addresses and ports, a boot
-# without quorum, and the first machine replaced. As root: systemd.sh PACKAGE
+# without quorum, the first machine replaced, and disaster recovery. As root: systemd.sh PACKAGE
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C.UTF-8
@@ -94,4 +94,19 @@ at 2 'holdfast certificate rotate'
 healthy 1
 reads_at 1
 at 1 'holdfast status'
+
+echo "== disaster recovery from one surviving node, as in docs/operations/backup.md"
+for n in 1 3; do power_off "$n"; done
+at 2 'systemctl stop holdfast; holdfast store check /var/lib/holdfast
+  holdfast store backup /var/lib/holdfast --to /var/backups/last
+  mv /var/lib/holdfast /var/lib/holdfast.old; holdfast restore --from /var/backups/last
+  systemctl enable --now holdfast; holdfast status --wait 60'
+for n in 1 3; do
+  start boot "$n"
+  at "$n" 'systemctl stop holdfast; mv /var/lib/holdfast /var/lib/holdfast.old'
+  at "$n" "echo $(at 2 'holdfast token') | holdfast setup --join --token-stdin" >/dev/null
+done
+healthy 1
+reads_at 1
+at 3 'holdfast status'
 echo "all held"
