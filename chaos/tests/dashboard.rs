@@ -126,6 +126,7 @@ async fn an_operator_looks_after_a_cluster_in_a_browser() {
         browser.script("return document.title").await,
         "Overview – Holdfast"
     );
+    done(&cluster, &["share", "set", PLAIN_SHARE, "comment="]).await;
     assert_eq!(browser.script("return document.cookie").await, "");
     assert_eq!(
         browser
@@ -191,6 +192,7 @@ async fn watch_a_failover(
     browser.sees("node-2 is down").await;
     file.write(0, Bytes::from_static(b"after")).await.unwrap();
     pictures(browser, "node-down").await;
+    browser.picture_for_readme().await;
     browser.click("", "Failovers").await;
     browser.sees("its process was gone").await;
     browser.sees("back at node").await;

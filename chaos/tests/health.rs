@@ -144,7 +144,7 @@ async fn faults_of_the_configuration_are_found() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn faults_of_nodes_and_clients_are_found() {
-    let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let (file, home) = (
         cluster.directory().join("new.toml"),
         cluster.directory().join("new"),
@@ -199,10 +199,27 @@ async fn faults_of_nodes_and_clients_are_found() {
     cluster.kill(2).unwrap();
     Views(&cluster, 0).show(&["node_down"]).await;
     cluster.kill(1).unwrap();
+    let lost = std::time::Instant::now();
     Views(&cluster, 0).show(&["no_quorum"]).await;
     assert_eq!(cluster.command(0, &["status"]).await.unwrap().0, Some(75));
     let (_, doctor) = cluster.command(0, &["doctor"]).await.unwrap();
     assert!(!doctor.contains("firewall"), "{doctor}");
+
+    // A failover counts from the loss of the quorum, not from its return.
+    until(async || lost.elapsed() > Duration::from_secs(15)).await;
+    cluster.restart(2).await.unwrap();
+    let counts_from_the_fault = |failover: &Value| {
+        failover["cause"] == "cluster_down" && failover["last_seen_ms"].as_i64() < Some(-12_000)
+    };
+    until(async || {
+        let all = cluster
+            .admin_get(0, "/api/v1/failovers")
+            .await
+            .unwrap_or_default();
+        all.as_array()
+            .is_some_and(|all| all.iter().any(counts_from_the_fault))
+    })
+    .await;
     cluster.abandon().await.unwrap();
 }
 

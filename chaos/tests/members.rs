@@ -250,7 +250,7 @@ async fn without_a_majority_every_answer_says_so() {
     let missing = [
         "node 2: its process does not run",
         "node 3: its process does not run",
-        "before 2 of them run",
+        "until 2 nodes run",
     ];
     let words = [&[summary][..], &missing].concat();
     // What was seen a moment before the deaths may be told once more.
@@ -312,7 +312,7 @@ async fn without_a_majority_every_answer_says_so() {
     // What comes from the records is the last that the node has heard, and says so.
     let listed = done(&cluster, 0, &["share", "list"]).await;
     assert!(
-        listed.contains("this is the last that") && listed.contains(summary),
+        listed.contains("may be stale") && listed.contains(summary),
         "{listed}"
     );
 

@@ -1053,7 +1053,7 @@ async fn an_operators_request_reaches_clients_at_every_node() {
         (
             &["witness", "unregister", "--id", "nonsense"],
             65,
-            "no number of a registration",
+            "not a registration id",
         ),
         (
             &["witness", "move-share", "nowhere", "--to", &to],

@@ -45,7 +45,7 @@ impl Backup {
         }
         let senseless = |because: String| {
             BackupError::Refused(format!(
-                "its records make no sense: {because}; was it made by a newer program?"
+                "its database cannot be decoded: {because}; was it written by a newer version?"
             ))
         };
         let state = State::load(records).map_err(|error| senseless(error.to_string()))?;

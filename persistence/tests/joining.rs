@@ -49,7 +49,7 @@ async fn both_directions_are_tried_before_the_token_is_spent() {
     };
     let refused = join_over(&closed, &token, &newcomer).await.unwrap_err();
     let because = refused.to_string();
-    for words in ["node 1", "node 2", &newcomer.raft, "still good"] {
+    for words in ["node 1", "node 2", &newcomer.raft, "still valid"] {
         assert!(because.contains(words), "{because}");
     }
     let second = cluster.store(2).raft_addr().to_string();

@@ -253,7 +253,7 @@ async fn a_lost_node_is_replaced_and_stays_out() {
     );
     let itself = cluster.store(2).remove(NodeId(2), false).await;
     assert!(
-        matches!(&itself, Err(StoreError::Refused(because)) if because.contains("ask another one")),
+        matches!(&itself, Err(StoreError::Refused(because)) if because.contains("on another node")),
         "{itself:?}"
     );
     let nobody = cluster.store(2).remove(NodeId(8), false).await;

@@ -81,13 +81,11 @@ pub struct BackupSize {
 #[non_exhaustive]
 pub enum BackupError {
     /// It begins otherwise.
-    #[error(
-        "it is not a backup of a cluster: it does not begin like one; name a file that `holdfast backup --to` made"
-    )]
+    #[error("it is not a backup of a cluster; specify a file that `holdfast backup --to` wrote")]
     Foreign,
     /// Written by a newer program.
     #[error(
-        "it has backup format {found}, this program reads up to {FORMAT_NEWEST}; use the program that made it, or a newer one"
+        "it has backup format {found}, this version reads up to {FORMAT_NEWEST}; use the version that wrote it, or a newer one"
     )]
     TooNew {
         /// Its version.
@@ -103,7 +101,7 @@ pub enum BackupError {
     },
     /// Bytes were changed.
     #[error(
-        "it is damaged between byte {from} and {to}: {because}; copy it again, or take another backup"
+        "it is corrupt between byte {from} and {to}: {because}; copy it again, or take another backup"
     )]
     Damaged {
         /// Where the damaged part begins.

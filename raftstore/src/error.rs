@@ -13,7 +13,7 @@ use uuid::Uuid;
 pub enum StartError {
     /// The data directory cannot be created or read.
     #[error(
-        "cannot use the data directory {path}: {source}; create it, or give this user the right to write to it"
+        "cannot use the data directory {path}: {source}; create it, or give this user write permission"
     )]
     DataDir {
         /// The directory.
@@ -38,7 +38,7 @@ pub enum StartError {
     },
     /// The database cannot be opened.
     #[error(
-        "cannot open the database in {path}: {because}; if a file is damaged, `holdfast store repair` on this directory says what can be done"
+        "cannot open the database in {path}: {because}; if a file is corrupt, run `holdfast store repair` on this directory"
     )]
     Database {
         /// The directory.
@@ -72,7 +72,7 @@ pub enum StartError {
     },
     /// A stored value cannot be read.
     #[error(
-        "{what} in {path} is damaged: {because}; `holdfast store repair` on this directory says what can be done"
+        "{what} in {path} is corrupt: {because}; run `holdfast store repair` on this directory"
     )]
     Damaged {
         /// The directory.
@@ -84,10 +84,7 @@ pub enum StartError {
     },
     /// Parts of the directory of a member are gone.
     #[error(
-        "the records of node {node} in {path} are not whole: missing are {missing}. This node is a member, and may have voted and acknowledged \
-         what is missing. If it is on a disk that is not mounted, or in a copy, bring it back and start again. If it is lost, and other \
-         nodes of the cluster run, start this one once with `holdfast serve --refill`: it gets everything from them, and does not vote \
-         before it has it"
+        "the database of node {node} in {path} is incomplete: missing are {missing}. This node is a member, and may have voted or acknowledged changes. If the files are on an unmounted disk or in a copy, restore them and start again. If they are lost and the other nodes run, start this node once with `holdfast serve --refill`: it resynchronizes, and does not vote until then"
     )]
     Incomplete {
         /// The directory.
@@ -99,9 +96,7 @@ pub enum StartError {
     },
     /// The cluster's leader lacks what a majority had on its disks, and this node holds it.
     #[error(
-        "node {node} holds entries in {path} that were acknowledged and that the cluster's leader lacks: other nodes have lost their records. \
-         Nothing was thrown away here. Save it with `holdfast store backup`, and look at what the others lack; `holdfast restore` begins a \
-         new cluster with it. To give it up instead, start this node with `holdfast serve --refill`: it then gets everything from the others"
+        "node {node} holds entries in {path} that were acknowledged and that the cluster's leader lacks: other nodes have lost their databases. Nothing was thrown away here. Save this node's data with `holdfast store backup`; `holdfast restore` creates a new cluster from it. To discard it instead, start this node with `holdfast serve --refill`"
     )]
     HoldsMore {
         /// The directory.
@@ -111,7 +106,7 @@ pub enum StartError {
     },
     /// The node runs already, from another copy of its directory.
     #[error(
-        "node {node} runs already, at {address}: the data directory {path} is a copy of its own; stop that node first, or let this one join anew"
+        "node {node} runs already, at {address}: the data directory {path} is a copy of its own; stop that node first, or join this machine again"
     )]
     RunsElsewhere {
         /// The directory.
@@ -123,7 +118,7 @@ pub enum StartError {
     },
     /// The listen address is taken.
     #[error(
-        "the address {address} is in use; stop the program that listens there or configure another port"
+        "the address {address} is in use; stop the process that listens there or configure another port"
     )]
     AddressInUse {
         /// The address.
@@ -273,7 +268,7 @@ pub enum MembershipError {
     NoLeader,
     /// The timeout has expired; the change may still happen.
     #[error(
-        "the change of membership was not confirmed in time; look at the status before trying again"
+        "the change of membership was not confirmed in time; check the status before trying again"
     )]
     Unknown,
     /// This store is shutting down or has stopped.

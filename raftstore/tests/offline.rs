@@ -220,7 +220,7 @@ async fn a_damaged_snapshot_is_set_aside() {
         .filter(|file| !file.problems.is_empty())
         .collect();
     assert!(
-        bad.len() == 1 && bad[0].path == snapshot && bad[0].problems[0].contains("damaged"),
+        bad.len() == 1 && bad[0].path == snapshot && bad[0].problems[0].contains("corrupt"),
         "{bad:?}"
     );
     let done = offline::repair(&dir, false).unwrap();

@@ -97,7 +97,7 @@ pub(crate) async fn quiesce(server: &Server, session: &Session) {
     {
         tracing::warn!(
             session = session.session_id.0,
-            "requests of an ended session still running: a share's file system may hang"
+            "requests of a closed session are still running: a share's file system may hang"
         );
     }
 }

@@ -139,6 +139,6 @@ fn tell_of_failure(error: &smb_backend::BackendError) {
         .get_or_insert_with(|| PerMinute::new(FAILURES_PER_MINUTE))
         .take(Instant::now());
     if let Some(left_out) = left_out {
-        tracing::warn!(%error, left_out, "the file system of a share failed a request: look at its server, its space and its mount");
+        tracing::warn!(%error, left_out, "the file system of a share failed a request: check its server, its free space and its mount");
     }
 }

@@ -71,7 +71,7 @@ fn handle_ready(server: &Arc<Server>, events: &mut dyn EventStream) {
             }
             Ok(None) => return,
             Err(_) => {
-                tracing::error!("events missed: all records are compared instead");
+                tracing::error!("cluster events were missed: comparing the full state instead");
                 resynchronise(server);
             }
         }
@@ -183,24 +183,21 @@ fn break_failed(
             user,
             share,
             path,
-            "a client acknowledged a lease or oplock break on none of its channels: it is disconnected, and keeps only durable \
-             and persistent handles; look at its power and network"
+            "a client acknowledged a lease or oplock break on none of its channels: it is disconnected, and keeps only durable and persistent handles; check its power and network"
         ),
         BreakFailure::Downgraded => tracing::warn!(
             client,
             user,
             share,
             path,
-            "a client did not answer a lease or oplock break in time: it may cache nothing, and what it still writes from its \
-             cache comes over newer data; `on-break-timeout=revoke` forbids that"
+            "a client did not answer a lease or oplock break in time: it loses its cache permission, and its late writes can overwrite newer data; `on-break-timeout=revoke` prevents that"
         ),
         BreakFailure::Revoked => tracing::warn!(
             client,
             user,
             share,
             path,
-            "a client did not answer a lease or oplock break in time: its handles of the file are closed, so that nothing from \
-             its cache comes over newer data; look for a program or host that hangs"
+            "a client did not answer a lease or oplock break in time: its handles of the file are closed, so that stale cached data cannot overwrite newer data; check for a hung application or host"
         ),
     }
 }
@@ -294,7 +291,7 @@ fn cut_off(server: &Server, is_blocked: impl Fn(IpAddr) -> bool) {
         .into_iter()
         .filter(|connection| is_blocked(connection.peer.ip()))
     {
-        tracing::warn!(peer = %connection.peer, "a client is cut off: its address is blocked; `holdfast client list` shows why");
+        tracing::warn!(peer = %connection.peer, "a client was disconnected: its address is blocked; `holdfast client list` shows why");
         connection.disconnect(crate::Disconnect::because("its address is blocked"));
     }
 }

@@ -80,50 +80,46 @@ macro_rules! limits {
 }
 
 limits! {
-    /// Connections of this node. At the limit the oldest one without a proved user is closed for a
-    /// new one.
+    /// SMB connections.
     connections Connections: 16_384, 16, 1 << 20;
-    /// Connections of one client address. At the limit the address's oldest one without a proved
-    /// user is closed for a new one.
+    /// SMB connections from one client address.
     connections_per_address ConnectionsPerAddress: 2048, 1, 1 << 20;
-    /// Bytes of a message on a connection where no user has proved himself.
+    /// Size of one message on an unauthenticated connection.
     message_bytes_before_logon MessageBytesBeforeLogon: 64 << 10, 8 << 10, 1 << 20;
-    /// Bytes of all messages beyond 4 KiB on connections where no user has proved himself.
+    /// Total size of the messages above 4 KiB on unauthenticated connections.
     bytes_before_logon BytesBeforeLogon: 64 << 20, 1 << 20, 1 << 34;
-    /// Logons begun and not ended, of this node. At the limit the oldest connection without a
-    /// proved user is closed for a new one.
+    /// Logons in progress.
     logons_under_way LogonsUnderWay: 4096, 16, 1 << 20;
-    /// Logons begun and not ended, of one connection.
+    /// Logons in progress on one connection.
     logons_under_way_per_connection LogonsUnderWayPerConnection: 64, 1, 1 << 16;
-    /// Sessions of one connection.
+    /// Sessions on one connection.
     sessions_per_connection SessionsPerConnection: 1024, 1, 1 << 16;
     /// Channels of one session.
     // windows: 32.
     channels_per_session ChannelsPerSession: 32, 1, 1024;
     /// Tree connects of one session.
     trees_per_session TreesPerSession: 4096, 1, 1 << 16;
-    /// Opens of this node. Lowered where the process may not have so many file descriptors.
+    /// Open handles.
     opens Opens: 1 << 20, 64, 1 << 24;
-    /// Opens of one user at this node.
+    /// Open handles of one user.
     opens_per_user OpensPerUser: 1 << 18, 1, 1 << 24;
-    /// Opens of one session.
+    /// Open handles of one session.
     opens_per_session OpensPerSession: 1 << 16, 1, 1 << 24;
-    /// Requests of one connection that wait asynchronously.
+    /// Pending asynchronous requests on one connection.
     async_requests_per_connection AsyncRequestsPerConnection: 1024, 1, 1 << 16;
-    /// CHANGE_NOTIFY requests of one user that wait at this node.
+    /// Pending CHANGE_NOTIFY requests of one user.
     notify_requests_per_user NotifyRequestsPerUser: 1 << 14, 1, 1 << 20;
-    /// Directories that one user watches at this node, from the first CHANGE_NOTIFY until the
-    /// directory is closed.
+    /// Directories that one user watches.
     watched_directories_per_user WatchedDirectoriesPerUser: 1 << 14, 1, 1 << 20;
-    /// Calls into the file system of one share that are under way at this node; each has a thread.
+    /// Concurrent file system calls of one share, each with a thread.
     share_calls ShareCalls: 64, SHARE_CALLS_MIN, 1024;
-    /// Requests for one share at this node that have waited for a second until such a call returns.
+    /// Requests for one share that have waited for a second.
     share_requests_waiting ShareRequestsWaiting: 8192, 16, 1 << 20;
-    /// Messages of one connection that are worked on at one time; further ones wait in the socket.
+    /// Messages in progress on one connection.
     messages_per_connection MessagesPerConnection: 512, 8, 1 << 13;
-    /// Watchers of events at the admin API of this node.
+    /// Event streams of the admin API.
     event_watchers EventWatchers: 64, 1, 1024;
-    /// Of them, watchers of one caller: an admin token, or a user of the node's machine.
+    /// Event streams of one token or local user.
     event_watchers_per_caller EventWatchersPerCaller: 16, 1, 1024;
 }
 
@@ -176,10 +172,10 @@ impl Limit {
             | Self::BytesBeforeLogon
             | Self::LogonsUnderWay
             | Self::LogonsUnderWayPerConnection => {
-                "no client needs that much to log on: look at what this address is, and raise it under [smb.limits] only if it belongs here"
+                "no client needs that much to log on: check what this address is, and raise it under [smb.limits] only if it is legitimate"
             }
             Self::ShareCalls | Self::ShareRequestsWaiting => {
-                "the file system of a share hangs or is too slow for its clients: look at its mount and its disks"
+                "the file system of a share hangs or is too slow for its clients: check its mount and its disks"
             }
             Self::SessionsPerConnection
             | Self::ChannelsPerSession
@@ -191,7 +187,7 @@ impl Limit {
             | Self::NotifyRequestsPerUser
             | Self::WatchedDirectoriesPerUser
             | Self::MessagesPerConnection => {
-                "look for a program at this client that does not close what it opens; raise it under [smb.limits] of the node's configuration if the client needs more"
+                "check for an application on this client that leaks handles; raise it under [smb.limits] of the node's configuration if the client needs more"
             }
             Self::EventWatchers | Self::EventWatchersPerCaller => {
                 "end watchers that nothing reads, or raise it under [smb.limits] of the node's configuration"

@@ -220,8 +220,18 @@ impl Browser {
 
     /// Keeps a picture of the whole page.
     pub(super) async fn picture(&self, name: &str) {
-        let whole =
-            json!({"cmd": "Page.captureScreenshot", "params": {"captureBeyondViewport": true}});
+        self.capture(name, json!({"captureBeyondViewport": true}))
+            .await;
+    }
+
+    /// The top of the page, small: docs/dashboard.png is a copy of it.
+    pub(super) async fn picture_for_readme(&self) {
+        let clip = json!({"x": 0, "y": 0, "width": 1265, "height": 790, "scale": 0.7});
+        self.capture("readme", json!({"clip": clip})).await;
+    }
+
+    async fn capture(&self, name: &str, params: Value) {
+        let whole = json!({"cmd": "Page.captureScreenshot", "params": params});
         let taken = self.of_session("POST", "/goog/cdp/execute", &whole).await;
         let file = pictures().join(format!("{name}.png"));
         std::fs::create_dir_all(pictures()).unwrap();

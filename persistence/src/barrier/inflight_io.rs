@@ -216,7 +216,7 @@ impl InflightIo {
             let last = self.until(|| !self.ends(index));
             if tokio::time::timeout(LAST_IO_MAX, last).await.is_err() {
                 tracing::warn!(
-                    "rights were ended while a file system hangs: what a client had begun to write may still arrive there"
+                    "access was revoked while a file system hangs: a write that a client had started may still reach it"
                 );
             }
         }

@@ -257,8 +257,7 @@ impl Proposer {
 
 fn too_low(level: u16, needed: u16) -> StoreError {
     StoreError::Refused(format!(
-        "this needs format level {needed}, and the cluster is at format level {level} until every member runs a version that knows more; \
-         `holdfast status` says who does not"
+        "this needs format level {needed}, and the cluster is at format level {level} until every member is upgraded; `holdfast status` shows which are not"
     ))
 }
 

@@ -160,8 +160,7 @@ impl Admissions {
             return Ok(members);
         }
         Err(format!(
-            "the members do not reach this machine at {} ({}): open that port for them in its packet filter and on the way, \
-             then join with the same token, which is still good",
+            "the members do not reach this machine at {} ({}): open that port for them in all firewalls on the way, then join with the same token, which is still valid",
             trial.address,
             missing.join("; ")
         ))

@@ -121,7 +121,7 @@ pub(crate) async fn retire_authorities(
     let cluster_config = proposer.node.replica.cluster_config();
     let Some(active) = cluster_config.active else {
         return Err(StoreError::Refused(
-            "there is one authority, and it is in use; `holdfast authority renew` makes another"
+            "there is one authority, and it is in use; `holdfast authority renew` creates another"
                 .to_owned(),
         ));
     };

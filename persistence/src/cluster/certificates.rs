@@ -169,7 +169,7 @@ impl Certificates {
                 Ok(Answer::Certificates(report)) => Ok(report),
                 Ok(Answer::Refused(because)) => Err(because),
                 Ok(_) => Err(format!(
-                    "node {member} does not know the question: it runs an older program"
+                    "node {member} does not support the request: it runs an older version"
                 )),
                 Err(error) => Err(error.to_string()),
             };
@@ -313,7 +313,7 @@ impl Certificates {
         } else if left_s < WARN_S {
             tracing::warn!(
                 days = left_s / (24 * 3600),
-                "this node's certificate ends soon: it renews itself while the node with the authority's key runs"
+                "this node's certificate expires soon: it is renewed automatically while a node with the CA key runs"
             );
         }
         for authority in identity.authorities_facts().map_err(unusable)? {
@@ -321,7 +321,7 @@ impl Certificates {
             if left_s < WARN_S * 6 {
                 tracing::warn!(
                     days = left_s / (24 * 3600),
-                    "an authority of the cluster ends soon: renew it with `holdfast authority renew`"
+                    "a certificate authority of the cluster expires soon: renew it with `holdfast authority renew`"
                 );
             }
         }

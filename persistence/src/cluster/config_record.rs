@@ -197,7 +197,7 @@ impl ClusterConfig {
                 .ok_or("the record of the cluster configuration makes no sense")?,
             Some((version, _)) => {
                 return Err(format!(
-                    "the record of the cluster configuration has format version {version}: use a newer program"
+                    "the record of the cluster configuration has format version {version}: use a newer version"
                 ));
             }
             None => return Err("the record of the cluster configuration is empty".to_owned()),
@@ -205,7 +205,7 @@ impl ClusterConfig {
         if cluster_config.level > newest {
             let level = cluster_config.level;
             return Err(format!(
-                "the cluster has agreed on format level {level}, this program knows up to {newest}: use a newer program"
+                "the cluster has agreed on format level {level}, this version supports up to {newest}: use a newer version"
             ));
         }
         Ok(cluster_config)
@@ -298,7 +298,7 @@ mod tests {
         };
         let because = ClusterConfig::decode(&cluster_config.encode(), 2).unwrap_err();
         assert!(
-            because.contains("level 5") && because.contains("newer program"),
+            because.contains("level 5") && because.contains("newer version"),
             "{because}"
         );
     }

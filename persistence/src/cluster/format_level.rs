@@ -80,8 +80,7 @@ pub(crate) async fn propose_change(
     {
         Outcome::Done => Ok(()),
         _ => Err(StoreError::Refused(
-            "the nodes agreed on something else meanwhile; look at the status and try again"
-                .to_owned(),
+            "the cluster changed meanwhile; check the status and try again".to_owned(),
         )),
     }
 }

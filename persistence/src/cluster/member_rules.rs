@@ -218,7 +218,7 @@ impl Roster {
         };
         let at = &entry.seat.raft;
         Err(format!(
-            "node {node} cannot be asked at {at}: {because}; start it, or say where it is with `holdfast node address {node}`"
+            "node {node} is unreachable at {at}: {because}; start it, or set its address with `holdfast node address {node}`"
         ))
     }
 
@@ -290,7 +290,7 @@ impl Roster {
         }
         if node == self.own {
             return Err(format!(
-                "node {node} cannot remove itself: ask another one, with --config"
+                "node {node} cannot remove itself: run the command on another node"
             ));
         }
         if force
@@ -321,7 +321,7 @@ impl Roster {
 }
 
 fn no_such(node: NodeId) -> String {
-    format!("there is no node {node}; `holdfast node list` names them")
+    format!("there is no node {node}; `holdfast node list` shows the nodes")
 }
 
 #[cfg(test)]

@@ -69,12 +69,12 @@ impl Newcomer {
         let ((agreed, known), (oldest, newest)) = (levels, self.levels);
         if newest < agreed {
             return Err(format!(
-                "the program here knows format levels up to {newest}, the cluster is at {agreed}: install the members' version"
+                "this version supports format levels up to {newest}, the cluster is at {agreed}: install the members' version"
             ));
         }
         if oldest > known {
             return Err(format!(
-                "the program here knows format levels from {oldest} on, the members up to {known}: upgrade them first"
+                "this version supports format levels from {oldest} on, the members up to {known}: upgrade them first"
             ));
         }
         let difference_s = self.unix_s.abs_diff(now_unix_s);

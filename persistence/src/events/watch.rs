@@ -22,14 +22,14 @@ pub enum WatchError {
     /// The events between the watcher's position and `oldest` are not known here. The stream goes
     /// on from `oldest`; what the watcher knows of the state is out of date.
     #[error(
-        "the history before {oldest} is no longer there; read the state, then go on from there"
+        "the history before {oldest} is no longer there; read the state, then continue from there"
     )]
     Gap {
         /// From here on everything is known.
         oldest: EventPosition,
     },
     /// The node has stopped: go on at another.
-    #[error("the node has stopped; go on at another")]
+    #[error("the node has stopped; continue on another node")]
     Stopped,
 }
 

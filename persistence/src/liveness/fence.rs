@@ -158,7 +158,7 @@ impl Watchdog {
         done.map_err(io::Error::other)
             .flatten()
             .unwrap_or_else(|error| {
-                tracing::error!(%error, "watchdog not fed, the machine may be reset: check the device and the rights on it");
+                tracing::error!(%error, "watchdog not fed, the machine may be reset: check the device and its permissions");
                 false
             })
     }

@@ -382,7 +382,7 @@ impl LeaseRenewal {
             tracing::warn!(
                 node = self.proposer.node.id.0,
                 because,
-                "this node applies nothing of what the others decide: it serves no client until it does"
+                "this node is out of service: replication has stalled"
             );
         }
         *stalled = because;
@@ -430,7 +430,7 @@ impl LeaseRenewal {
                 node = node.id.0,
                 wanted,
                 name,
-                "another node has the name that this one's configuration says: it goes by another one; choose a free one there"
+                "the configured node name belongs to another node, so this node keeps its previous name: configure an unused name"
             );
         }
     }
@@ -460,8 +460,7 @@ impl LeaseRenewal {
             if began.elapsed() > UNKNOWN_LONG {
                 let id = node.id;
                 self.hindered(format!(
-                    "no member has reached this node at {own} since it started: open that port for the other nodes in the packet filters between them, \
-                     or tell them where it is with `holdfast node address {id} {own}` on one of them"
+                    "no member has reached this node at {own} since it started: open that port for the other nodes in all firewalls, or run `holdfast node address {id} {own}` on one of them"
                 ));
             }
             // The membership becomes known beside the log, so it is looked at again without being

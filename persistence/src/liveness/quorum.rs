@@ -109,8 +109,7 @@ impl Quorum {
             .map(|(id, seen)| format!("node {id}: {}", silence(&seen.reach)))
             .collect();
         Some(format!(
-            "{summary} ({}); nothing is changed and no client is served before {} of them run and reach each other: \
-             start them, or look at the network between them",
+            "{summary} ({}); the cluster has no quorum and is out of service until {} nodes run and reach each other: start them, or check the network between them",
             missing.join("; "),
             self.voters() / 2 + 1
         ))
@@ -291,7 +290,7 @@ mod tests {
         for word in [
             "node 2: its process does not run",
             "node 3: no answer",
-            "before 2 of them run",
+            "until 2 nodes run",
         ] {
             assert!(because.contains(word), "{because}");
         }

@@ -104,14 +104,14 @@ impl StalledNodes {
         let because = if !takes_long {
             "small messages reach it and large ones do not: compare the MTU of its network interface, and of the switch ports on the way, with those of the other nodes"
         } else if held.is_none_or(|held| held < status.applied) {
-            "it answers, and does not store what it is sent: look at the disk of its data directory"
+            "it answers, and does not store what it is sent: check the disk of its data directory"
         } else {
-            "it stores what the others have decided, and does not apply it: look at its log and its disk, and restart it"
+            "it stores Raft entries, and does not apply them: check its log messages and its disk, and restart it"
         };
         tracing::warn!(
             node = node.0,
             because,
-            "a node answers and applies nothing: it gets no lease, and its clients go to other nodes"
+            "replication to a node has stalled: it gets no node lease, and its clients fail over"
         );
         if let Some(told) = self.told.lock().get_mut(&node) {
             told.because = Some(because.to_owned());

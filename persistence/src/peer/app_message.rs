@@ -31,7 +31,7 @@ pub enum AskError {
         because: String,
     },
     /// Its program does not answer such questions.
-    #[error("node {node} runs a program that does not understand the question: upgrade it")]
+    #[error("node {node} runs a version that does not support the request: upgrade it")]
     NotUnderstood {
         /// The node.
         node: NodeId,

@@ -203,7 +203,7 @@ fn examine_fit(
         Fit::Ahead | Fit::Behind if log.purged.is_some() && !snapshots.iter().any(can_begin) => {
             report.has_unfit_state = true;
             report.problems.push(
-                "the state does not fit the log, and there is no snapshot to make it anew from"
+                "the state does not fit the log, and there is no snapshot to rebuild it from"
                     .to_owned(),
             );
         }

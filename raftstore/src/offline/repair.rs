@@ -114,8 +114,7 @@ pub fn repair(dir: &Path, refill: bool) -> Result<Plan, OfflineError> {
         return Ok(plan);
     }
     if plan.steps.contains(&RepairStep::Refill) && !refill {
-        let because = "what is damaged cannot be made anew from what this directory holds. If other nodes of the cluster run, run this again with \
-            --refill: the node forgets what it holds and gets everything from them. If this was the only node, restore a backup";
+        let because = "the corrupt data cannot be rebuilt from this directory. If other nodes of the cluster run, run this again with --refill: the node discards its database and resynchronizes. If this was the only node, restore a backup";
         return Err(OfflineError::Refused(because.to_owned()));
     }
     let keep = set_up_keep(&place)?;
@@ -147,7 +146,7 @@ fn carry_out(place: &DataDirectory, step: &RepairStep, keep: &Path) -> Result<()
         RepairStep::Refill => {
             let whose = || {
                 OfflineError::Refused(format!(
-                    "nothing in {} says whose it is: use `holdfast serve --refill`",
+                    "no file in {} identifies its node: use `holdfast serve --refill`",
                     place.dir.display()
                 ))
             };

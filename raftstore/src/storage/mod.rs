@@ -519,7 +519,7 @@ impl Database {
 
     pub(crate) fn damaged(&self, what: &str, because: &impl ToString) -> io::Error {
         let text = format!(
-            "{what} in {} is damaged: {}",
+            "{what} in {} is corrupt: {}",
             self.dir.display(),
             because.to_string()
         );

@@ -80,7 +80,7 @@ impl Room {
     pub(crate) fn warn(&self, err: &io::Error) {
         let times = self.refused.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
         if times.is_power_of_two() {
-            tracing::warn!(%err, times, "snapshot postponed: make room, until then the log grows, and this node stops when it cannot write that either");
+            tracing::warn!(%err, times, "Raft snapshot postponed: free disk space, or the Raft log grows until this node stops");
         }
     }
 

@@ -85,7 +85,7 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Mark>> {
     file.read_exact_at(&mut bytes, 0)?;
     let mark = codec::decode(Kind::ShutdownMarker, &bytes).map_err(|err| {
         let text = format!(
-            "{} is damaged: {err}; run `holdfast store repair` on the directory",
+            "{} is corrupt: {err}; run `holdfast store repair` on the directory",
             path.display()
         );
         io::Error::new(io::ErrorKind::InvalidData, text)

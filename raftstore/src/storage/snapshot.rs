@@ -333,7 +333,7 @@ impl SnapshotReader {
 
     fn damaged(&self, because: &impl ToString) -> io::Error {
         let text = format!(
-            "the snapshot {} is damaged: {}",
+            "the snapshot {} is corrupt: {}",
             self.path.display(),
             because.to_string()
         );

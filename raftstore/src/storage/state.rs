@@ -127,7 +127,7 @@ impl StateStore {
             return Err(database.incomplete(&[Part::LogEnd]));
         }
         if fit != Fit::GoesOn {
-            tracing::warn!(?fit, applied = ?progress.log_id, log = ?log.last(), "the state is made anew from the snapshot and the log");
+            tracing::warn!(?fit, applied = ?progress.log_id, log = ?log.last(), "the state database is rebuilt from the Raft snapshot and the Raft log");
             progress = match &snapshot {
                 Some((file, head)) => {
                     if head.meta.last_log_id <= log.last() {
@@ -150,7 +150,7 @@ impl StateStore {
                 }
                 None => {
                     let because =
-                        "it does not fit the log, and there is no snapshot to make it anew from";
+                        "it does not fit the log, and there is no snapshot to rebuild it from";
                     return Err(start(database.damaged("the state", &because)));
                 }
             };

@@ -79,7 +79,7 @@ impl<I: Iterator<Item = io::Result<Item>>> View<I> {
             let (key, value) = item.map_err(unreadable)?;
             let value = codec::unwrap(Kind::Value, &value).map_err(|err| {
                 BackupError::Store(format!(
-                    "the state's value of key {} is damaged: {err}",
+                    "the state's value of key {} is corrupt: {err}",
                     key.escape_ascii()
                 ))
             })?;

@@ -70,7 +70,7 @@ impl Core {
                     tracing::warn!(
                         node = self.node_id,
                         term = leader.term,
-                        "leadership given up, no majority answers: check the network between the nodes"
+                        "leadership given up, no quorum: check the network between the nodes"
                     );
                 }
             } else if let Some(successor) = self.who_could_lead(&mut standstill, leader).await {
@@ -81,7 +81,7 @@ impl Core {
                     tracing::warn!(
                         node = self.node_id,
                         term = leader.term,
-                        "leadership given up, the others answer and nothing new is applied here: if small messages pass this node's network link and large ones do not, correct its MTU; otherwise look at its disk"
+                        "leadership given up, replication has stalled: check the MTU of this node's network link, and its disk"
                     );
                 }
             }

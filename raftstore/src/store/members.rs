@@ -521,7 +521,7 @@ impl Core {
                         tracing::warn!(
                             because,
                             address,
-                            "the new address of this node is refused; it is told again until it is taken"
+                            "the new address of this node was refused; retrying until it is accepted"
                         );
                         refused = because;
                     }

@@ -41,8 +41,7 @@ const TOGETHER_PATIENCE: Duration = Duration::from_secs(2);
 const STUCK_PATIENCE: Duration = Duration::from_secs(5);
 
 /// What a node says that starts over.
-const SUPERSEDED: &str = "the cluster went on without entries that this node had applied: a majority lost power while it was away; \
-                          start the node again, it then gets everything from its peers";
+const SUPERSEDED: &str = "the cluster continued without entries that this node had applied: a majority lost power while it was down; start the node again to resynchronize it";
 
 impl Timing {
     /// How long a vote may count that its node has forgotten: until its candidate has given up, and
@@ -309,7 +308,7 @@ impl Core {
         }
         let longest = reports.values().map(|report| report.last).max().flatten();
         if !matches!(*self.standing.borrow(), Standing::Together { .. }) {
-            tracing::warn!(node = self.node_id, voters = ?reports.keys(), ?longest, "no leader can be elected without the nodes that lost power: the longest log goes on");
+            tracing::warn!(node = self.node_id, voters = ?reports.keys(), ?longest, "no leader can be elected without the nodes that lost power: continuing with the longest Raft log");
         }
         self.standing
             .send_replace(Standing::Together { because, longest });

@@ -75,7 +75,7 @@ impl<S: Service> Server<S> {
                     // One line for a shortage of descriptors that lasts, however often it is met.
                     if told.is_none_or(|told| told.elapsed() >= ACCEPT_LINE_PAUSE) {
                         told = Some(tokio::time::Instant::now());
-                        tracing::warn!(%err, failed, "a connection of a peer cannot be accepted, trying again: look at the process's open files");
+                        tracing::warn!(%err, failed, "cannot accept a connection from another node, retrying: check the file descriptor limit");
                         failed = 0;
                     }
                     failed += 1;

@@ -301,8 +301,7 @@ impl Principal<'_> {
             sys::krb5_free_data_contents(context, &raw mut parameters);
             if copy.is_empty() {
                 return Err(Krb5Error(
-                    "the domain does not say how it makes keys of the account's password"
-                        .to_owned(),
+                    "the domain does not report the salt for the account's keys".to_owned(),
                 ));
             }
             Ok(copy)

@@ -63,10 +63,10 @@ pub enum ChannelError {
     #[error(transparent)]
     Info(#[from] LogonInfoError),
     /// It does not prove that it knows the password, or speaks no AES.
-    #[error("the domain controller does not prove who it is")]
+    #[error("the domain controller failed to authenticate itself")]
     Impostor,
     /// This machine gives no random numbers.
-    #[error("this machine gives no random numbers")]
+    #[error("the system's random number generator failed")]
     Random,
 }
 

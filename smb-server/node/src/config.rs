@@ -42,11 +42,11 @@ const LEASE_MS_MAX: u64 = 60_000;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// Name of the node, for people and for the witness's interface list.
+    /// The node's name, 1 to 63 characters, unique in the cluster.
     pub name: String,
-    /// Where log, records and identity are kept; no other process may use it.
+    /// The directory for the node's database and keys. Use a local disk.
     pub data_dir: PathBuf,
-    /// What is logged, such as `info,smb_server=debug`. SIGHUP puts a change in force.
+    /// The log level, or a filter like `info,smb_server=debug`. A reload applies it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
     /// The node only votes: it mounts no share, and has no clients and no floating IPs.
@@ -81,10 +81,10 @@ pub struct Config {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct HooksConfig {
-    /// Directory of the programs. Default: `hooks` in the data directory.
+    /// The directory of event hooks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub directory: Option<PathBuf>,
-    /// Timeout for one program, ms.
+    /// A hook is killed after this many milliseconds, at most 600000.
     pub timeout_ms: u64,
 }
 
@@ -113,9 +113,9 @@ impl HooksConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AdminConfig {
-    /// Certificate chain (PEM).
+    /// A certificate chain (PEM) for the dashboard and the admin API.
     pub certificate: PathBuf,
-    /// Private key (PEM).
+    /// Its private key (PEM).
     pub key: PathBuf,
 }
 
@@ -123,7 +123,7 @@ pub struct AdminConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Kerberos {
-    /// The keys of `cifs/NAME` for the names of the cluster.
+    /// A keytab for `cifs/NAME`, used while the cluster is in no domain.
     pub keytab: PathBuf,
 }
 
@@ -131,19 +131,19 @@ pub struct Kerberos {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Listen {
-    /// SMB: the addresses that clients use. Windows wants port 445.
+    /// The SMB addresses. Windows needs port 445.
     #[serde(deserialize_with = "forms::addresses")]
     pub smb: Vec<SocketAddr>,
-    /// Endpoint mapper. Windows wants port 135.
+    /// The RPC endpoint mapper. Windows needs port 135.
     #[serde(deserialize_with = "forms::address::<135, _>")]
     pub mapper: SocketAddr,
-    /// Witness service; clients find its port through the mapper.
+    /// The witness service. Clients find its port through the endpoint mapper.
     #[serde(deserialize_with = "forms::address::<13501, _>")]
     pub witness: SocketAddr,
-    /// The admin API (HTTPS). Keep it on an address that only operators reach.
+    /// The dashboard and the admin API (HTTPS). Prefer a management network.
     #[serde(deserialize_with = "forms::address::<8450, _>")]
     pub admin: SocketAddr,
-    /// The other nodes.
+    /// Raft replication between the nodes (mutual TLS).
     #[serde(deserialize_with = "forms::address::<7450, _>")]
     pub raft: SocketAddr,
 }
@@ -152,14 +152,14 @@ pub struct Listen {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Smb {
-    /// Domain or workgroup told in NTLM.
+    /// The workgroup or domain name that NTLM announces.
     pub workgroup: String,
-    /// Further names under which clients mount; the cluster's own is always one.
+    /// More names under which clients connect, in addition to the cluster name.
     pub aliases: Vec<String>,
-    /// Show the cluster in Explorer's and Finder's network (WS-Discovery, mDNS).
+    /// Announce the cluster to Explorer and Finder (WS-Discovery, mDNS).
     #[serde(skip_serializing_if = "Clone::clone")]
     pub announce: bool,
-    /// Clients may watch directories.
+    /// Send change notifications to clients.
     #[serde(skip_serializing_if = "Clone::clone")]
     pub change_notify: bool,
     /// By name, for multichannel.
@@ -192,11 +192,11 @@ fn is_default<T: Default + PartialEq>(table: &T) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Silence {
-    /// A connection ends when its peer's kernel has acknowledged nothing for so long, ms: neither
-    /// what was sent nor the probes of a connection on which nothing is sent.
+    /// Close a connection whose peer acknowledges neither data nor keepalives for this many
+    /// milliseconds, 3000 to 600000.
     pub connection_ms: u32,
-    /// A lease or oplock break that a channel has not acknowledged for so long goes out on the
-    /// client's other channels, ms.
+    /// Send an unacknowledged lease or oplock break on the client's other channels after this
+    /// many milliseconds, at least 500.
     pub break_ms: u32,
 }
 
@@ -245,9 +245,11 @@ impl Silence {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Takeover {
-    /// How long a node may answer clients after its last renewal, ms.
+    /// The node lease in milliseconds, 500 to 60000: how long a node may answer clients after
+    /// its last renewal.
     pub lease_ms: u64,
-    /// What must have happened to a silent node before.
+    /// The last fence level: `{ kind = "command", program, args, timeout_ms }`, `{ kind =
+    /// "watchdog", device, timeout_ms }` or `{ kind = "none" }`.
     pub fence: FenceConfig,
 }
 
@@ -310,7 +312,7 @@ impl Config {
             let hint = if text.contains('\u{A0}') {
                 "there are no-break spaces in it, as web pages have them: replace them by blanks"
             } else if text.parse::<toml::Table>().is_err() {
-                "texts, addresses and paths stand in straight quotes, like name = \"fs1\" and raft = \"192.0.2.11:7450\""
+                "put strings, addresses and paths in straight quotes, like name = \"fs1\" and raft = \"192.0.2.11:7450\""
             } else {
                 ""
             };
@@ -347,7 +349,7 @@ impl Config {
             }
             if seen.contains(&address) {
                 return Err(format!(
-                    "{address} stands twice under [listen]; give each service its own port"
+                    "{address} appears twice under [listen]; give each service its own port"
                 ));
             }
             seen.push(address);

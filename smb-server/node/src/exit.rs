@@ -9,23 +9,23 @@ use admin_api::{
 };
 use persistence::{OpenError, StartError};
 
-/// Wrong arguments.
+/// Invalid command-line arguments.
 pub const USAGE: u8 = 64;
-/// Input that makes no sense (a token, a name).
+/// Invalid input, a refused request, or corrupt data.
 pub const DATA: u8 = 65;
-/// A file or directory that should be there is not.
+/// A file or directory is missing.
 pub const NO_INPUT: u8 = 66;
-/// A service cannot be reached or does not answer.
+/// A node is unreachable or out of service, or an operation did not finish in time.
 pub const UNAVAILABLE: u8 = 69;
-/// A file or directory cannot be made.
+/// A file or directory already exists, or cannot be created.
 pub const CANNOT_CREATE: u8 = 73;
-/// Input or output failed.
+/// An I/O error, such as a full disk or a corrupt database.
 pub const IO: u8 = 74;
-/// A majority of the nodes cannot be reached: nothing was done. The same command can succeed later.
+/// The cluster has no quorum. Nothing was changed; try again later.
 pub const NO_MAJORITY: u8 = 75;
-/// Not allowed.
+/// Permission denied.
 pub const NO_PERMISSION: u8 = 77;
-/// The configuration makes no sense, or collides with the machine.
+/// The configuration is invalid or conflicts with the machine; `doctor` found a fault.
 pub const CONFIG: u8 = 78;
 
 /// A failed command.
@@ -54,7 +54,7 @@ impl Failure {
             ErrorKind::NotFound => (NO_INPUT, "; create it or name another one"),
             ErrorKind::PermissionDenied => (
                 NO_PERMISSION,
-                "; give this user the right or run as another one",
+                "; grant this user permission, or run as another user",
             ),
             ErrorKind::StorageFull => (IO, "; free some space on that disk"),
             _ => (IO, ""),

@@ -51,7 +51,7 @@ pub fn keytab(config: &Config) -> Result<Option<Keytab>, Failure> {
     Err(Failure::new(
         CONFIG,
         format!(
-            "kerberos.keytab = {}: this program was built without Kerberos; build it without --no-default-features, or take [kerberos] out",
+            "kerberos.keytab = {}: this binary was built without Kerberos; build it without --no-default-features, or remove [kerberos]",
             kerberos.keytab.display()
         ),
     ))

@@ -164,7 +164,7 @@ fn stop_on_panic() {
     // Not the hook that was there: it writes to standard error itself, and would wait for a reader
     // that is stuck.
     std::panic::set_hook(Box::new(|info| {
-        tracing::error!(%info, "bug: this node stops, the others take over; report it with this line");
+        tracing::error!(%info, "internal error: this node stops and its clients fail over; report the bug with this line");
         logging::last_line(&format!("holdfast: {info}\n{}", Backtrace::capture()));
         std::process::abort();
     }));

@@ -478,7 +478,7 @@ impl Asker {
             StoredDescriptor::None => posix::derive(security, &self.accounts),
             StoredDescriptor::Damaged => for_administrators(),
             StoredDescriptor::Bytes(bytes) => SecurityDescriptor::decode(bytes).unwrap_or_else(|error| {
-                tracing::error!(%error, "a stored security descriptor makes no sense: only administrators may open the file, and set another");
+                tracing::error!(%error, "a stored security descriptor is corrupt: only administrators can open the file and set a new one");
                 for_administrators()
             }),
         }

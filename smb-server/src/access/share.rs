@@ -50,7 +50,7 @@ impl ShareRules {
             Some(bytes) => match SecurityDescriptor::decode(bytes) {
                 Ok(descriptor) => ShareDescriptor::Some(descriptor),
                 Err(error) => {
-                    tracing::error!(%error, path = settings.path, "a share's descriptor makes no sense: set it again with `holdfast share acl`");
+                    tracing::error!(%error, path = settings.path, "a share's permissions are corrupt: set them again with `holdfast share acl`");
                     ShareDescriptor::Damaged
                 }
             },

@@ -64,7 +64,7 @@ pub(super) async fn change(
                     share = name,
                     path,
                     because,
-                    "share not added, as asked over RPC"
+                    "a request over RPC to add a share was refused"
                 );
                 return Err(NotChanged::NoDirectory);
             };
@@ -74,7 +74,7 @@ pub(super) async fn change(
                     share = name,
                     path,
                     because,
-                    "share not added, as asked over RPC"
+                    "a request over RPC to add a share was refused"
                 );
                 return Err(NotChanged::NoDirectory);
             }

@@ -114,7 +114,7 @@ async fn finish(server: &Server, open: &Arc<Open>) -> Result<(), Refusal> {
             ));
         }
     };
-    tracing::warn!(%error, "data of a client were lost when its file was closed, and it was told so: look at quotas and room of the share's file system");
+    tracing::warn!(%error, "a client's data was lost when its file was closed, and the client got an error: check the quotas and free space of the share's file system");
     Err(error.into())
 }
 

@@ -48,7 +48,7 @@ pub(crate) fn sync_now(open: &Open, file: &Arc<dyn BackendFile>) -> Result<(), N
     open.unsynced.lock().begin_sync();
     let synced = file.flush();
     if let Err(error) = &synced {
-        tracing::warn!(%error, "data of a client did not reach the disk, and it was told so: look at the share's file system");
+        tracing::warn!(%error, "a client's data did not reach the disk, and the client got an error: check the share's file system");
     }
     open.unsynced
         .lock()

@@ -266,7 +266,7 @@ async fn by_domain(
                     ?user,
                     because,
                     left_out,
-                    "logon refused: the domain cannot be asked"
+                    "logon refused: no domain controller is available"
                 );
             }
             metrics::counter!(names::LOGON_FAILURES, "reason" => "no-domain").increment(1);

@@ -250,7 +250,7 @@ impl Work {
                 share,
                 snapshot,
                 because,
-                "a snapshot that was given up may stay on disk"
+                "an abandoned snapshot may remain on disk"
             );
         }
     }

@@ -418,7 +418,7 @@ impl ShareIo {
 /// Closes a file whose client is gone: who cannot be told that data were lost is the operator.
 fn close_unheard(file: &dyn BackendFile) {
     if let Err(error) = file.finish() {
-        tracing::warn!(%error, "data of a client that is gone were lost when its file was closed: look at quotas and room of the share's file system");
+        tracing::warn!(%error, "a disconnected client's data was lost when its file was closed: check the quotas and free space of the share's file system");
     }
 }
 

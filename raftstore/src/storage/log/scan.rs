@@ -87,7 +87,7 @@ pub(crate) struct Damage {
 impl Damage {
     pub(crate) fn text(&self) -> String {
         format!(
-            "the log file {} is damaged at byte {}: {}",
+            "the log file {} is corrupt at byte {}: {}",
             self.path.display(),
             self.offset,
             self.because
@@ -380,7 +380,7 @@ impl Reader {
         }
         if let Some((upto, path)) = self.contents.missing_upto.take() {
             let from = self.contents.purged.map_or(0, |purged| purged.index + 1);
-            return Err(self.damage(&path, 0, format!("log entries {from} to {upto} are missing: the file before it is gone or damaged")));
+            return Err(self.damage(&path, 0, format!("log entries {from} to {upto} are missing: the file before it is gone or corrupt")));
         }
         Ok(self.contents)
     }

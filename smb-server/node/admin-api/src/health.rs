@@ -59,10 +59,10 @@ macro_rules! codes {
 }
 
 codes! {
-    NoQuorum "no_quorum" Critical "The node reaches no majority of the voters.";
+    NoQuorum "no_quorum" Critical "The node does not reach a quorum of the voters.";
     NoLeader "no_leader" Critical "No leader is elected, or the node has not been admitted yet.";
     NodeDown "node_down" Critical "A node is down.";
-    FenceFailed "fence_failed" Critical "A silent node cannot be fenced, so its handles stay blocked.";
+    FenceFailed "fence_failed" Critical "An unresponsive node cannot be fenced, so its handles stay blocked.";
     NodeUnreachable "node_unreachable" Critical "A node is listed as up, but does not answer this node.";
     NodeNotServing "node_not_serving" Critical "A node runs, but serves no client.";
     ShareUnavailable "share_unavailable" Critical "A node cannot serve a share.";

@@ -42,7 +42,7 @@ impl ShareSnapshotsView {
                 "not made: {}",
                 failure
                     .as_deref()
-                    .unwrap_or("it was removed, or its node has ended")
+                    .unwrap_or("it was removed, or its node has failed")
             )
         })
     }

@@ -211,6 +211,6 @@ fn text_of(body: &Bytes) -> String {
 fn nonsense(error: &dyn std::fmt::Display) -> Failed {
     Failed {
         status: StatusCode::INTERNAL_SERVER_ERROR,
-        text: format!("the page could not be made: {error}"),
+        text: format!("the page could not be rendered: {error}"),
     }
 }

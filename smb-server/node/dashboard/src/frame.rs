@@ -57,9 +57,9 @@ pub(crate) fn again() -> Markup {
 /// A page that says what went wrong.
 pub(crate) fn of_failure(text: &str) -> Markup {
     plain(
-        "That did not work",
+        "Error",
         &html! {
-            h1 { "That did not work" }
+            h1 { "Error" }
             p .bad role="alert" { (text) }
             p { a href="/" { "Back to the overview" } }
         },

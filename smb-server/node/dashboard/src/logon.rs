@@ -124,7 +124,7 @@ pub(crate) async fn log_on(State(dashboard): State<Arc<Dashboard>>, request: Req
         }
     }
     let Some(bearer) = bearer(token.trim()) else {
-        let because = "a token begins with hfadmin1-; `holdfast admin token add` makes one";
+        let because = "a token starts with hfadmin1-; create one with `holdfast admin token add`";
         return (StatusCode::BAD_REQUEST, form(Some(because))).into_response();
     };
     let mut api = dashboard.api.of_caller(extensions, bearer.clone());
@@ -184,7 +184,7 @@ fn form(because: Option<&str>) -> Markup {
                 button .plain { "Log on with the token" }
             }
             p .quiet {
-                "An operator makes tokens with "
+                "An operator creates tokens with "
                 code { "holdfast admin token add NAME --role viewer" }
                 "; the role operator may also change things."
             }

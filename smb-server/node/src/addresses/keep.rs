@@ -128,7 +128,8 @@ pub fn run(args: &KeepArgs) -> Result<(), Failure> {
     };
     // One process at a time removes and adds: that of a former node ends when it has removed.
     let lock = args.file.with_extension("lock");
-    let lock = File::create(&lock).map_err(|error| failed("cannot make the lock of", error))?;
+    let lock =
+        File::create(&lock).map_err(|error| failed("cannot create the lock file of", error))?;
     lock.lock().map_err(|error| failed("cannot lock", error))?;
     let now = Instant::now();
     let mut keeper = Keeper {

@@ -38,7 +38,7 @@ pub(super) async fn change(
         None => {
             return Err(Problem::new(
                 StatusCode::NOT_FOUND,
-                format!("there is no node {node}; `holdfast node list` names them"),
+                format!("there is no node {node}; `holdfast node list` shows the nodes"),
             ));
         }
     }

@@ -46,7 +46,7 @@ impl Write for Chunks {
         }
         Err(io::Error::new(
             io::ErrorKind::BrokenPipe,
-            "nobody reads the backup any more",
+            "the receiver of the backup has disconnected",
         ))
     }
 
@@ -87,7 +87,7 @@ pub(super) async fn stream(State(admin): State<Arc<Admin>>) -> Result<Response, 
     if let Some(Err(error)) = &first {
         return Err(Problem::new(
             StatusCode::SERVICE_UNAVAILABLE,
-            format!("the backup was not made: {error}"),
+            format!("the backup failed: {error}"),
         ));
     }
     let rest = stream::unfold((first, queue), |(first, mut queue)| async move {

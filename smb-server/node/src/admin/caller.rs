@@ -201,10 +201,10 @@ pub(super) async fn check_token(
         Err(invalid) => {
             let because = match invalid {
                 InvalidToken::Unknown => {
-                    "this token is not one of the cluster, or was removed: an operator makes one with `holdfast admin token add`"
+                    "this token is not one of the cluster, or was removed: create one with `holdfast admin token add`"
                 }
                 InvalidToken::Expired => {
-                    "this token has expired: an operator removes it and makes another one with `holdfast admin token add`"
+                    "this token has expired: remove it, and create a new one with `holdfast admin token add`"
                 }
             };
             if let Some(left_out) = admin.invalid_tokens.lock().take(Instant::now()) {

@@ -120,7 +120,7 @@ pub(super) fn decisions() -> Router<Arc<Admin>> {
     let refused = || async {
         super::Problem::new(
             StatusCode::NOT_IMPLEMENTED,
-            "this node's program was built without Kerberos; build it without --no-default-features",
+            "this node's binary was built without Kerberos; build it without --no-default-features",
         )
     };
     Router::new().route("/api/v1/domain/{what}", any(refused))

@@ -138,7 +138,7 @@ fn place(
         NoPermit::OfKey => (
             Limit::EventWatchersPerCaller,
             format!(
-                "{caller} has {of_caller} watchers at this node already; end one of them, or use a token of your own"
+                "{caller} already has {of_caller} event streams at this node; close one, or use a token of your own"
             ),
         ),
         NoPermit::OfAll => (
@@ -213,7 +213,7 @@ impl Lines {
                 Ok(None) => break,
                 Err(WatchError::Gap { oldest }) => {
                     let words =
-                        "events before this place are not known any more; look at the state"
+                        "earlier events are no longer available; check the current state with `holdfast status`"
                             .to_owned();
                     push(
                         &mut text,
@@ -396,7 +396,7 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
         ),
         Event::GroupChanged { name } => of("group_changed", format!("group {name} was changed")),
         Event::SessionEnded { session, node } => {
-            let text = format!("session {session} at node {node} was ended");
+            let text = format!("session {session} at node {node} was closed");
             EventLine {
                 session: Some(session.to_string()),
                 node: Some(node.0),

@@ -1,7 +1,7 @@
 //! GET /metrics: what this process has counted, and what it sees at this moment. Costs nothing
 //! between two requests.
 
-mod help;
+pub mod help;
 
 use std::{fmt::Write as _, sync::Arc, time::Duration, time::SystemTime};
 

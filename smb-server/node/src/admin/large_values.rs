@@ -28,7 +28,7 @@ pub(super) async fn check(
     if body.repair && !check.repair {
         return Err(Problem::new(
             StatusCode::CONFLICT,
-            "a check without repair is under way: try again after it",
+            "a check without repair is in progress: try again when it has finished",
         ));
     }
     view(&check)

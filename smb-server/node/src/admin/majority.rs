@@ -34,7 +34,7 @@ pub(super) async fn required(
             Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("the request was not carried out: {error}")).into_response()
         }),
         because = lost(&admin.store) => {
-            let because = format!("the outcome of the command is unknown, it had been sent when the majority was lost: {because}");
+            let because = format!("the outcome of the command is unknown, because the quorum was lost after it was sent: {because}");
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, because).into_response()
         }
     }

@@ -204,7 +204,7 @@ async fn wait_for(
         .map(|hindrance| format!("node {}: {}", hindrance.node, hindrance.because))
         .collect();
     let because = if all.is_empty() {
-        "the node concerned has not done it yet: `holdfast ip list` shows when it has".to_owned()
+        "the node has not finished the change yet: `holdfast ip list` shows its progress".to_owned()
     } else {
         format!("the address is not where it should be; {}", all.join("; "))
     };

@@ -74,7 +74,7 @@ impl From<SnapshotError> for Problem {
 
 fn server(admin: &Admin) -> Result<Arc<Server>, SnapshotError> {
     admin.current.read().clone().ok_or_else(|| {
-        SnapshotError::Unavailable("this node does not serve now: ask another one".to_owned())
+        SnapshotError::Unavailable("this node is out of service: use another node".to_owned())
     })
 }
 
@@ -249,7 +249,8 @@ async fn mark_missing(all: &mut [SnapshotView]) {
     {
         "missing".clone_into(&mut one.state);
         one.flaws.push(
-            "it is gone from the disk: `holdfast snapshot remove` removes its record".to_owned(),
+            "it no longer exists on disk: remove its entry with `holdfast snapshot remove`"
+                .to_owned(),
         );
     }
 }
@@ -260,7 +261,7 @@ async fn measured(mut all: Vec<ShareSnapshotsView>) -> Result<Vec<ShareSnapshots
     let turn = MEASURING.try_acquire().map_err(|_| {
         Problem::new(
             StatusCode::CONFLICT,
-            "this node is measuring already: ask again later",
+            "a measurement is already in progress at this node: try again later",
         )
     })?;
     let measure = move || {
@@ -349,7 +350,7 @@ pub(super) async fn schedule(
         };
         if used == Cephfs {
             return Err(bad(format!(
-                "CephFS takes 100 snapshots of one directory: keep at most {CEPHFS_SNAPSHOTS_KEPT} in all, not {}",
+                "CephFS allows 100 snapshots of one directory: keep at most {CEPHFS_SNAPSHOTS_KEPT} in all, not {}",
                 keep.total()
             )));
         }

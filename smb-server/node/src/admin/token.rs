@@ -32,7 +32,7 @@ impl TokenText {
         let none = |_| {
             Problem::new(
                 StatusCode::SERVICE_UNAVAILABLE,
-                "the system gives no randomness",
+                "the system's random number generator failed",
             )
         };
         rand::fill(&mut secret).map_err(none)?;
@@ -162,7 +162,7 @@ pub(super) async fn remove(
         Outcome::Rejected(Rejection::NoSuchAdminToken) => Err(Problem::new(
             StatusCode::NOT_FOUND,
             format!(
-                "there is no token {:?}; `holdfast admin token list` names them",
+                "there is no token {:?}; `holdfast admin token list` shows the tokens",
                 token.name
             ),
         )),

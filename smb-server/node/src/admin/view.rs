@@ -59,7 +59,7 @@ fn confirmed_leader(own: &StoreStatus, quorum: &Quorum) -> Option<u64> {
 /// How a node is seen from here.
 fn reach(quorum: &Quorum, node: NodeId) -> String {
     if let Some(because) = quorum.stalled.get(&node) {
-        return format!("answers, and applies nothing: {because}");
+        return format!("answers, but replication has stalled: {because}");
     }
     match quorum.members.get(&node).map(|seen| &seen.reach) {
         Some(Reach::Answers { in_doubt: false }) => "answers".to_owned(),

@@ -92,7 +92,7 @@ pub(super) async fn share_move(
         return Err(Problem::new(
             StatusCode::NOT_FOUND,
             format!(
-                "there is no share {:?}; `holdfast share list` names them",
+                "there is no share {:?}; `holdfast share list` shows the shares",
                 body.share
             ),
         ));
@@ -132,7 +132,7 @@ pub(super) async fn unregister(
         (None, Some(id)) if id.parse::<uuid::Uuid>().is_ok() => {}
         (None, Some(id)) => {
             return Err(bad(format!(
-                "{id:?} is no number of a registration; `holdfast witness list --json` shows them"
+                "{id:?} is not a registration id; `holdfast witness list --json` shows the ids"
             )));
         }
         _ => {

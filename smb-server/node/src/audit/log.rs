@@ -100,9 +100,7 @@ impl AuditLog {
             return;
         }
         if tokio::time::timeout(WRITE_MAX, done).await.is_err() {
-            tracing::warn!(
-                "the audit log takes long to write: look at the disk of the data directory"
-            );
+            tracing::warn!("writing the audit log is slow: check the disk of the data directory");
         }
     }
 
@@ -126,7 +124,7 @@ impl AuditLog {
             .await
             .ok()
             .flatten()
-            .ok_or("the audit log cannot be read: look at the disk of the data directory")
+            .ok_or("the audit log cannot be read: check the disk of the data directory")
     }
 }
 
@@ -196,7 +194,7 @@ impl Log {
     fn complain(&mut self, error: &io::Error) {
         if self.complaints.take(Instant::now()).is_some() {
             let dir = self.data_dir.join(DIRECTORY);
-            tracing::error!(dir = %dir.display(), %error, "the audit log cannot be written: make room on its disk, or give this node the right");
+            tracing::error!(dir = %dir.display(), %error, "the audit log cannot be written: check the free disk space and the permissions");
         }
     }
 }

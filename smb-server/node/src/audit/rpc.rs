@@ -27,7 +27,11 @@ fn entry(change: RemoteChange) -> Entry {
         ),
         ChangeResult::NotFound => (AuditResult::Failed, 2, Some("there is none")),
         ChangeResult::Invalid => (AuditResult::Failed, 87, Some("it cannot be like that")),
-        ChangeResult::Unavailable => (AuditResult::Failed, 21, Some("the records do not answer")),
+        ChangeResult::Unavailable => (
+            AuditResult::Failed,
+            21,
+            Some("the cluster database does not answer"),
+        ),
     };
     let target = change
         .target

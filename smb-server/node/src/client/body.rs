@@ -40,7 +40,7 @@ impl Read for BodyReader<'_> {
                 Err(_) => {
                     return Err(io::Error::new(
                         io::ErrorKind::TimedOut,
-                        "the node has fallen silent",
+                        "the node has stopped responding",
                     ));
                 }
             }

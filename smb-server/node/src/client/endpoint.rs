@@ -40,7 +40,7 @@ pub fn endpoint_of(at: &At) -> Result<Endpoint, Failure> {
         return Ok(Endpoint::local(&Config::read(&at.config)?.data_dir));
     };
     let Some(ca) = &at.ca else {
-        let message = "say with --ca FILE which authority the node's certificate must be of: `holdfast admin ca` on a node makes the file";
+        let message = "specify the cluster's CA certificate with --ca FILE: `holdfast admin ca` on a node exports it";
         return Err(Failure::new(USAGE, message));
     };
     let pem = std::fs::read(ca).map_err(|e| Failure::file("read", ca, &e))?;

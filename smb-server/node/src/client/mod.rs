@@ -171,7 +171,7 @@ impl AdminClient {
         let answer = answer.accepted().await?;
         if let Some(because) = &answer.stale {
             warn(&format!(
-                "attention, this is the last that {} has heard: {because}",
+                "warning, this data from {} may be stale: {because}",
                 answer.endpoint()
             ));
         }
@@ -221,7 +221,7 @@ pub fn token_of(at: &At, endpoint: &Endpoint) -> Result<Option<Secret>, Failure>
         (Some(file), _) => secret::of_file(file).map(Some),
         (None, _) if at.token_stdin => secret::of_stdin().map(Some),
         (None, Endpoint::Tls(_)) if std::io::stdin().is_terminal() => {
-            secret::ask_or_nothing(&format!("Admin token for {endpoint} (or nothing): "))
+            secret::ask_or_nothing(&format!("Admin token for {endpoint} (empty for none): "))
         }
         (None, _) => Ok(None),
     }

@@ -25,22 +25,21 @@ use crate::{
 /// `admin`.
 #[derive(Debug, Subcommand)]
 pub enum AdminCommand {
-    /// Makes, lists and removes tokens
+    /// Manage admin tokens
     #[command(subcommand)]
     Token(AdminTokenCommand),
-    /// Writes the certificates by which commands, browsers and Prometheus know this cluster's
-    /// nodes; no key is in them
+    /// Export the CA certificate for commands, browsers and Prometheus; it contains no key
     Ca(CaArgs),
 }
 
 /// `admin token`.
 #[derive(Debug, Subcommand)]
 pub enum AdminTokenCommand {
-    /// Makes a token and prints it: it is kept nowhere
+    /// Create a token and print it once; the cluster stores only its hash
     Add(TokenAddArgs),
-    /// Lists tokens, without their texts
+    /// List tokens, without their secrets
     List(LookArgs),
-    /// Removes a token: it is refused at every node from then on
+    /// Revoke a token on all nodes
     Remove(NameArgs),
 }
 
@@ -50,12 +49,12 @@ pub struct TokenAddArgs {
     /// Which node to ask; any will do.
     #[command(flatten)]
     pub at: At,
-    /// Who will use it: stands in the audit log
+    /// The token's name, which appears in the audit log
     pub name: String,
-    /// A viewer may look, an operator may change
+    /// A viewer can read; an operator can also make changes
     #[arg(long, value_enum)]
     pub role: Role,
-    /// How long it is good, days. Default: until it is removed
+    /// Lifetime in days. Default: until it is revoked
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=DAYS_MAX))]
     pub days: Option<u64>,
     /// Print JSON
@@ -69,7 +68,7 @@ pub struct CaArgs {
     /// Which node to ask; any will do.
     #[command(flatten)]
     pub at: At,
-    /// The file to write; one that is there is replaced. Default: standard output
+    /// The output file, which is overwritten. Default: standard output
     #[arg(long, value_name = "FILE")]
     pub to: Option<PathBuf>,
     /// Print JSON

@@ -47,7 +47,7 @@ pub(super) fn run(args: &LookArgs) -> Result<(), Failure> {
     let differences = agreement.differences.join("; ");
     Err(Failure::new(
         UNAVAILABLE,
-        format!("{differences}; if that lasts, `holdfast doctor` looks for the cause"),
+        format!("{differences}; if this persists, run `holdfast doctor`"),
     ))
 }
 

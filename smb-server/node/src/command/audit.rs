@@ -16,13 +16,13 @@ pub struct AuditArgs {
     /// Which node to ask.
     #[command(flatten)]
     pub at: At,
-    /// How many of the newest entries
+    /// Number of entries, newest first
     #[arg(long, value_name = "N", default_value_t = LIMIT_DEFAULT)]
     pub limit: usize,
-    /// Of all nodes that are up, not only of the one that is asked
+    /// Include the entries of all running nodes
     #[arg(long)]
     pub all_nodes: bool,
-    /// Print JSON, one line each
+    /// Print one JSON object per line
     #[arg(long)]
     pub json: bool,
 }

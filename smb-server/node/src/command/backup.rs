@@ -86,7 +86,7 @@ impl BackupView {
 
     fn print(&self) {
         say(&format!(
-            "cluster {} ({}), log entry {}, made by node {}",
+            "cluster {} ({}), Raft entry {}, taken by node {}",
             self.net_name, self.cluster, self.index, self.node
         ));
         say(&format!(
@@ -155,7 +155,7 @@ fn take(args: &BackupArgs, to: &Path) -> Result<(), Failure> {
     }
     view.print();
     say(&format!(
-        "written to {} in {:.1} s, and checked; it holds password hashes: keep it where nobody else reads it",
+        "written to {} in {:.1} s, and verified; it contains password hashes, so store it securely",
         to.display(),
         began.elapsed().as_secs_f64()
     ));
@@ -191,7 +191,7 @@ fn copy(stream: impl Read, staged: &Path, is_json: bool) -> Result<Backup, Failu
         BackupError::Read(_) | BackupError::CutOff { .. } => Failure::new(
             UNAVAILABLE,
             format!(
-                "the node stopped sending its backup ({error}); its log says why; nothing was kept"
+                "the node stopped sending its backup ({error}), so no file was written; check its log messages"
             ),
         ),
         error => Failure::new(
@@ -270,7 +270,7 @@ fn read_file(path: &Path, is_json: bool) -> Result<Backup, Failure> {
         return Err(Failure::new(
             DATA,
             format!(
-                "{} is a directory; name the file that `holdfast backup --to` made",
+                "{} is a directory; specify the file that `holdfast backup --to` wrote",
                 path.display()
             ),
         ));
@@ -343,7 +343,7 @@ async fn restore_into(config: &Config, args: &RestoreArgs) -> Result<Restored, F
     let records = daemon::records_dir(config);
     if records.exists() && !Draft::is_left_in(&config.data_dir) {
         let message = format!(
-            "{} exists: move it away, or name another data_dir; a restore never touches what is there",
+            "{} exists: move it away, or configure another data_dir; a restore never overwrites data",
             records.display()
         );
         return Err(Failure::new(CANNOT_CREATE, message));
@@ -426,10 +426,10 @@ fn tell_restored(restored: &Restored) {
     }
     for path in &restored.missing_directories {
         say(&format!(
-            "  attention: {path} of a share does not exist on this machine; make it or mount it before clients come"
+            "  attention: {path} of a share does not exist on this machine; create or mount it before clients connect"
         ));
     }
     say(
-        "start this node with `holdfast serve`, then let the others join with `holdfast token`; nodes of the old cluster cannot come back",
+        "start this node with `holdfast serve`, then add the others with `holdfast token`; nodes of the old cluster cannot rejoin",
     );
 }

@@ -18,25 +18,24 @@ use crate::{
 /// `certificate`.
 #[derive(Debug, Subcommand)]
 pub enum CertificateCommand {
-    /// Shows what every node shows and whom it trusts
+    /// Show each node's certificate and trusted authorities
     Show(LookArgs),
-    /// Gives a node a new key and certificate now; no client is disconnected
+    /// Give a node a new key and certificate; no client is disconnected
     Rotate(LookArgs),
 }
 
 /// `authority`.
 #[derive(Debug, Subcommand)]
 pub enum AuthorityCommand {
-    /// Shows the authorities, and which nodes hold their keys
+    /// Show the certificate authorities, and the nodes that hold their keys
     Show(LookArgs),
-    /// Makes a new authority and has every node use it; the old one stays trusted
+    /// Create a new certificate authority for all nodes; the old one stays trusted
     Renew(LookArgs),
-    /// Stops trusting former authorities
+    /// Stop trusting former certificate authorities
     Retire(LookArgs),
-    /// Copies the authority, with its key, to a file: keep it in a safe place
+    /// Export the CA with its private key; protect the file
     Export(ExportArgs),
-    /// Gives this node a copy of the authority, so that nodes can join when the other holder is
-    /// lost
+    /// Import the CA key on this node, if all nodes have lost it
     Import(ImportArgs),
 }
 
@@ -46,7 +45,7 @@ pub struct ExportArgs {
     /// The node that holds it.
     #[command(flatten)]
     pub at: Local,
-    /// The file to make, readable by its owner only
+    /// The output file; only its owner can read it
     #[arg(long, value_name = "FILE")]
     pub to: PathBuf,
     /// Print JSON
@@ -60,7 +59,7 @@ pub struct ImportArgs {
     /// The node that shall hold it too.
     #[command(flatten)]
     pub at: Local,
-    /// What `authority export` wrote
+    /// A file from `authority export`
     #[arg(long, value_name = "FILE")]
     pub from: PathBuf,
     /// Print JSON
@@ -93,7 +92,7 @@ pub fn run(command: &CertificateCommand) -> Result<(), Failure> {
                 .as_ref()
                 .map_or(0, |certificate| certificate.days);
             say(&format!(
-                "node {} has a new certificate, good for {days} days; new connections use it",
+                "node {} has a new certificate, valid for {days} days; new connections use it",
                 view.node
             ));
             Ok(())
@@ -173,7 +172,7 @@ pub fn authority(command: &AuthorityCommand) -> Result<(), Failure> {
                 short(&renewal.former)
             ));
             if renewal.behind.is_empty() {
-                say("every node has a new certificate; end with `holdfast authority retire`");
+                say("every node has a new certificate; finish with `holdfast authority retire`");
             } else {
                 let behind: Vec<String> = renewal.behind.iter().map(ToString::to_string).collect();
                 say(&format!(
@@ -293,7 +292,7 @@ fn export(args: &ExportArgs, config: &Config) -> Result<(), Failure> {
         let dir = config.data_dir.display();
         Failure::new(
             NO_INPUT,
-            format!("{dir} holds no authority: `holdfast authority show` says which nodes do"),
+            format!("{dir} holds no CA key: `holdfast authority show` lists the nodes that do"),
         )
     })?;
     identity::export_authority(&args.to, &held)?;

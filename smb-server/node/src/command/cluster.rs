@@ -14,26 +14,26 @@ use crate::{
 };
 
 /// The options, for `--help`.
-const OPTIONS_HELP: &str = "Options of a cluster:
-  signing=required|offered      required: sessions that do not sign are refused, so that no logon can be relayed
-  encryption=required|offered   required: sessions that do not encrypt are refused
-  lockout-threshold=NUMBER      failed logons in a row that lock an account out; 0: none do
-  lockout-minutes=NUMBER        how long, and how long failures are remembered
-  list-anonymously=on|off       on: who has not logged on may list shares
-  break-timeout-ms=NUMBER       longest time a client has to answer a lease or oplock break;
-                                0: 35 s, persistent handles 180 s (leases) and 60 s (oplocks)
-  comment=TEXT                  what is said of the server where it is listed
-  fence=LEVEL,...|none          how a silent node is fenced, tried in order: ceph (evicts its CephFS sessions), ipmi,
-                                libvirt, or a program in /etc/holdfast/fence; takeover.fence of the leader comes last
-  fence-timeout-ms=NUMBER       timeout for one level
-They hold on every node for the next connection or session; sessions that exist go on as they are.";
+const OPTIONS_HELP: &str = "Cluster settings:
+  signing=required|offered      required (default): refuse unsigned sessions, which stops NTLM relays
+  encryption=required|offered   required: refuse unencrypted sessions; default: offered
+  lockout-threshold=NUMBER      consecutive failed logons that lock an account; 0 (default): never
+  lockout-minutes=NUMBER        duration of a lockout, and of the memory of failures; default: 15
+  list-anonymously=on|off       let anonymous clients list shares; default: off
+  break-timeout-ms=NUMBER       time for a client to answer a lease or oplock break; 0 (default): 35 s,
+                                for persistent handles 180 s (leases) and 60 s (oplocks)
+  comment=TEXT                  the server's description
+  fence=LEVEL,...|none          fence levels, tried in order: ceph, ipmi, libvirt, or a program in
+                                /etc/holdfast/fence; the leader's takeover.fence comes last
+  fence-timeout-ms=NUMBER       timeout for one fence level; default: 30000
+Settings apply to new connections and sessions on all nodes; existing sessions are not affected.";
 
 /// `cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Shows the settings
+    /// Show the settings
     Show(LookArgs),
-    /// Changes settings on all nodes
+    /// Change settings on all nodes
     #[command(after_help = OPTIONS_HELP)]
     Set(SetArgs),
 }

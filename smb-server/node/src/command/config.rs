@@ -13,9 +13,9 @@ use crate::{
 /// `config`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Reads the file as the node does, and says what is wrong with it
+    /// Validate the configuration file
     Check(ConfigArgs),
-    /// Shows every setting with its value, and whether the file says so or it is the default
+    /// Show every setting with its value, and mark the defaults
     Show(ConfigArgs),
 }
 
@@ -49,7 +49,7 @@ pub fn run(command: &ConfigCommand) -> Result<(), Failure> {
             if args.json {
                 return say_json(&Checked { file, good: true });
             }
-            say(&format!("{}: nothing is wrong with it", file.display()));
+            say(&format!("{}: the configuration is valid", file.display()));
             Ok(())
         }
         ConfigCommand::Show(args) => {

@@ -18,16 +18,16 @@ pub struct DnsArgs {
     /// Which node to ask.
     #[command(flatten)]
     pub at: At,
-    /// The zone that the names are in
+    /// The DNS zone
     #[arg(long, value_name = "DOMAIN")]
     pub zone: String,
-    /// How long others may remember a record, s
+    /// TTL of the records in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     pub ttl: u32,
-    /// Print what `nsupdate` reads, which replaces the records of these names
+    /// Print `nsupdate` commands that replace the records
     #[arg(long, conflicts_with = "json")]
     pub nsupdate: bool,
-    /// With --nsupdate: also delete the records of this name, which a node had
+    /// With --nsupdate: also delete the records of this former node name
     #[arg(long, value_name = "NAME", requires = "nsupdate")]
     pub remove: Vec<String>,
     /// Print JSON

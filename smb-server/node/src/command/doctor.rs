@@ -45,9 +45,7 @@ fn examine(args: &LookArgs) -> Result<Vec<Examined>, Failure> {
     }
     match AdminClient::patient(&args.at)?.get("/api/v1/doctor") {
         Err(failure) if failure.code == UNAVAILABLE && is_local => {
-            warn(&format!(
-                "{failure}. This is what can be said of the machine alone"
-            ));
+            warn(&format!("{failure}. Only the local machine is checked"));
             Ok(vec![of_machine(&Config::read(file)?)])
         }
         asked => asked,

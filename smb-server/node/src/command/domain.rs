@@ -22,14 +22,13 @@ use crate::{
 /// `domain`.
 #[derive(Debug, Subcommand)]
 pub enum DomainCommand {
-    /// Joins an Active Directory domain: makes the cluster's computer account, or takes it. Joining
-    /// again renews its keys and names
+    /// Join an Active Directory domain. Joining again renews the keys and service principal names
     Join(JoinArgs),
-    /// Shows the membership
+    /// Show the domain membership
     Status(LookArgs),
-    /// Gives the cluster's account another password now; it gets one every 30 days by itself
+    /// Change the computer account's password now; it changes every 30 days automatically
     Rotate(RotateArgs),
-    /// Forgets the domain and its keys
+    /// Leave the domain and delete its keys
     Leave(LeaveArgs),
 }
 
@@ -43,22 +42,22 @@ pub struct JoinArgs {
     /// The domain's DNS name, such as example.com
     #[arg(value_name = "DOMAIN")]
     pub domain: String,
-    /// A user of the domain who may make computer accounts; the password is asked for
+    /// A domain user who may create computer accounts; prompts for the password
     #[arg(long, value_name = "NAME")]
     pub user: Option<String>,
     /// Where the password comes from.
     #[command(flatten)]
     pub password: PasswordArgs,
-    /// Keys of an account that was made by hand, instead of a user
+    /// The keytab of an existing computer account, instead of a user
     #[arg(long, value_name = "FILE")]
     pub keytab: Option<PathBuf>,
-    /// The domain controller to ask, and no other; default: those that DNS names
+    /// Use only this domain controller. Default: those in DNS
     #[arg(long, value_name = "HOST")]
     pub dc: Option<String>,
     /// The organisational unit for a new account, such as OU=Servers,DC=example,DC=com
     #[arg(long, value_name = "DN")]
     pub ou: Option<String>,
-    /// The computer account; default: as the cluster is called
+    /// The computer account. Default: the cluster name
     #[arg(long, value_name = "NAME")]
     pub account: Option<String>,
 }
@@ -77,7 +76,7 @@ pub struct LeaveArgs {
     /// Which node.
     #[command(flatten)]
     pub at: At,
-    /// A user of the domain who removes the computer account; without one it stays there
+    /// A domain user who deletes the computer account; without one, the account remains
     #[arg(long, value_name = "NAME")]
     pub user: Option<String>,
     /// Where the password comes from.
@@ -168,7 +167,7 @@ fn lines(domain: &DomainView, now_unix_s: u64) -> Vec<String> {
     let controller = domain.controller.as_deref();
     lines.push(format!(
         "  domain controller {}",
-        controller.unwrap_or("as DNS says")
+        controller.unwrap_or("from DNS")
     ));
     let days = now_unix_s.saturating_sub(domain.password_set_unix_s) / (24 * 3600);
     lines.push(match (domain.is_renewed, domain.is_renewing) {
@@ -199,7 +198,7 @@ mod tests {
             lines(&domain, 5 * 24 * 3600 + 1),
             [
                 "member of EXAMPLE.COM (EXAMPLE) as FILES$",
-                "  domain controller as DNS says",
+                "  domain controller from DNS",
                 "  password 5 days old; renewed after 30"
             ]
         );

@@ -31,21 +31,19 @@ pub struct EventsArgs {
     /// Which node to begin with.
     #[command(flatten)]
     pub at: At,
-    /// Print JSON, one line each
+    /// Print one JSON object per line
     #[arg(long)]
     pub json: bool,
-    /// Go on until Ctrl-C, at another node when this one dies
+    /// Follow events until Ctrl-C, and fail over to another node if needed
     #[arg(long)]
     pub follow: bool,
-    /// Begin behind this position, as an earlier line gave it, or with what happens from `now` on.
-    /// Default: as far back as is known
+    /// Start after this position, or at `now`. Default: the oldest available event
     #[arg(long, value_name = "INDEX.NUMBER")]
     pub from: Option<String>,
-    /// Only this kind (may be given several times): node_up, node_down, node_draining,
-    /// share_changed, …
+    /// Only this kind (repeatable): node_up, node_down, node_draining, share_changed, …
     #[arg(long = "kind", value_name = "KIND")]
     pub kinds: Vec<String>,
-    /// Only what is about this node
+    /// Only events about this node
     #[arg(long, value_name = "ID")]
     pub only_node: Option<u64>,
 }
@@ -115,7 +113,7 @@ impl<'a> Watcher<'a> {
                         failed + 1
                     };
                     if failed == self.nodes.len() {
-                        complain(&format!("no node tells anything: {failure}; trying on"));
+                        complain(&format!("no node answers: {failure}; retrying"));
                     }
                     if failed >= self.nodes.len() {
                         std::thread::sleep(ROUND_PAUSE);
@@ -161,7 +159,7 @@ impl<'a> Watcher<'a> {
         let (args, position, heard) = (self.args, &mut self.position, &mut self.heard);
         client.get_lines(&path, |text| {
             let line: EventLine = serde_json::from_str(text)
-                .map_err(|e| Failure::new(DATA, format!("a line makes no sense: {e}")))?;
+                .map_err(|e| Failure::new(DATA, format!("invalid line in the response: {e}")))?;
             *position = Some(line.position.clone());
             if line.kind != IDLE_LINE {
                 *heard = true;

@@ -16,16 +16,16 @@ use crate::{
 /// `group`.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// Adds a group
+    /// Add a group
     Add(GroupArgs),
-    /// Changes what a group is
+    /// Change a group's comment or gid
     Set(SetArgs),
-    /// Removes a group, also from other groups
+    /// Remove a group, also from other groups
     Remove(NameArgs),
-    /// Takes users and groups into a group, or out of it
+    /// Add and remove group members
     #[command(subcommand)]
     Member(MemberCommand),
-    /// Lists groups and their members
+    /// List groups and their members
     List(LookArgs),
 }
 
@@ -35,12 +35,12 @@ pub struct GroupArgs {
     /// Which node.
     #[command(flatten)]
     pub at: At,
-    /// Its name
+    /// The name
     pub name: String,
-    /// For people
+    /// A description
     #[arg(long)]
     pub comment: Option<String>,
-    /// The group on disk
+    /// The Unix gid
     #[arg(long)]
     pub gid: Option<u32>,
 }
@@ -52,15 +52,15 @@ pub struct SetArgs {
     /// Which node.
     #[command(flatten)]
     pub at: At,
-    /// Its name
+    /// The name
     pub name: String,
-    /// For people
+    /// A description
     #[arg(long)]
     pub comment: Option<String>,
-    /// The group on disk
+    /// The Unix gid
     #[arg(long)]
     pub gid: Option<u32>,
-    /// It is no group on disk any more
+    /// Remove the Unix gid
     #[arg(long, conflicts_with = "gid")]
     pub no_gid: bool,
 }
@@ -68,9 +68,9 @@ pub struct SetArgs {
 /// `group member`.
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {
-    /// Takes a user or group into a group
+    /// Add a user or group to a group
     Add(MemberArgs),
-    /// Takes a user or group out of a group
+    /// Remove a user or group from a group
     Remove(MemberArgs),
 }
 
@@ -82,7 +82,7 @@ pub struct MemberArgs {
     pub at: At,
     /// The group
     pub group: String,
-    /// A user or group by its name, or a SID
+    /// A user name, group name or SID
     pub member: String,
 }
 

@@ -38,8 +38,8 @@ const SMB_CONF: &str = "/etc/samba/smb.conf";
 /// `import`.
 #[derive(Debug, Subcommand)]
 pub enum ImportCommand {
-    /// Takes over the shares, users and groups of a Samba server of this machine. Files, with their
-    /// rights and attributes, stay where they are and are read as Samba wrote them
+    /// Import the shares, users and groups of this machine's Samba server. Files stay in place with
+    /// their permissions and attributes
     Samba(SambaArgs),
 }
 
@@ -49,21 +49,20 @@ pub struct SambaArgs {
     /// Which node.
     #[command(flatten)]
     pub at: At,
-    /// Samba's configuration; best what `testparm -s` prints. --config takes it too, for the node
-    /// of this machine. Default: /etc/samba/smb.conf
+    /// Samba's configuration file; --config accepts it too. Default: /etc/samba/smb.conf
     #[arg(long, value_name = "FILE")]
     pub smb_conf: Option<PathBuf>,
-    /// What `pdbedit -L -w` prints, or Samba's file smbpasswd: the users with their passwords
+    /// The output of `pdbedit -L -w`, or an smbpasswd file
     #[arg(long, value_name = "FILE")]
     pub users: Option<PathBuf>,
-    /// What `sharesec --view-all` prints on the Samba server. Default: it is run here
+    /// The output of `sharesec --view-all` on the Samba server. Default: run it here
     #[arg(long, value_name = "FILE")]
     pub share_permissions: Option<PathBuf>,
-    /// Import shares although this setting or VFS module is left out, and may have kept clients
-    /// out; `sharesec`: without their share permissions (may be given several times)
+    /// Import shares without this setting or VFS module, although it may restrict access;
+    /// `sharesec`: without share permissions (repeatable)
     #[arg(long, value_name = "SETTING")]
     pub ignore: Vec<String>,
-    /// Say what would be done, and change nothing
+    /// Show the changes, and make none
     #[arg(long)]
     pub dry_run: bool,
     /// Print JSON
@@ -235,7 +234,7 @@ fn report(taken: &Taken, is_json: bool) -> Result<(), Failure> {
         }
         grouped(&taken.left_out)
             .iter()
-            .for_each(|line| say(&format!("not taken over: {line}")));
+            .for_each(|line| say(&format!("not imported: {line}")));
     }
     if taken.refused.is_empty() {
         return Ok(());

@@ -34,7 +34,7 @@ pub struct EndArgs {
     /// Which node.
     #[command(flatten)]
     pub at: At,
-    /// Ids as the list shows them; or say which ones by --user, --client, --share, --path, --away
+    /// Ids from the list; or select by --user, --client, --share, --path, --away
     #[arg(value_name = "ID")]
     pub ids: Vec<String>,
     /// Which ones.
@@ -48,25 +48,25 @@ pub struct EndArgs {
 /// `session`.
 #[derive(Debug, Subcommand)]
 pub enum SessionCommand {
-    /// Ends sessions and closes all their handles, on whichever node they are
+    /// Close sessions and all their handles, on any node
     Close(EndArgs),
 }
 
 /// `handle`.
 #[derive(Debug, Subcommand)]
 pub enum HandleCommand {
-    /// Closes handles for good, also those whose client is away
+    /// Close handles permanently, including those of disconnected clients
     Close(EndArgs),
 }
 
 /// `client`.
 #[derive(Debug, Subcommand)]
 pub enum ClientCommand {
-    /// Shuts clients out by their address: ends what they have, and lets none of them in
+    /// Block client addresses, and close their sessions and handles
     Block(BlockArgs),
-    /// Lets them in again
+    /// Unblock client addresses
     Unblock(UnblockArgs),
-    /// Lists who is shut out
+    /// List blocked addresses
     List(LookArgs),
 }
 
@@ -79,7 +79,7 @@ pub struct BlockArgs {
     /// An address, or a network
     #[arg(value_name = "ADDRESS[/BITS]")]
     pub client: String,
-    /// Why, for those who look later
+    /// The reason, which `client list` shows
     #[arg(long, default_value = "")]
     pub reason: String,
     /// Print JSON
@@ -93,7 +93,7 @@ pub struct UnblockArgs {
     /// Which node.
     #[command(flatten)]
     pub at: At,
-    /// As it was blocked
+    /// The address or network, as it was blocked
     #[arg(value_name = "ADDRESS[/BITS]")]
     pub client: String,
 }

@@ -18,14 +18,13 @@ use crate::{
 /// `ip`.
 #[derive(Debug, Subcommand)]
 pub enum IpCommand {
-    /// Adds an address: one node has it, and another one takes it over when that node dies, is
-    /// drained, or cannot serve its shares
+    /// Add a floating IP. It moves when its node fails, is drained or loses a share
     Add(AddArgs),
-    /// Lists the addresses, their nodes, and what keeps nodes from having them
+    /// List floating IPs, their nodes, and why other nodes cannot take them
     List(LookArgs),
-    /// Moves an address to another node; connections to it are made anew there
+    /// Move a floating IP to another node; its clients reconnect
     Move(MoveArgs),
-    /// Removes an address from its node and from the cluster
+    /// Remove a floating IP
     Remove(RemoveArgs),
 }
 
@@ -59,13 +58,13 @@ pub struct AddArgs {
     /// Which node to ask.
     #[command(flatten)]
     pub at: At,
-    /// The address with the length of its subnet's prefix
+    /// The address with its prefix length
     #[arg(value_name = "ADDRESS/PREFIX")]
     pub address: Subnet,
-    /// The interface that gets it on each node. Default: one with an address in the same subnet
+    /// The network interface on each node. Default: the one with an address in the same subnet
     #[arg(long, value_name = "NAME")]
     pub interface: Option<String>,
-    /// The node that should have it while it can. Default: the cluster chooses
+    /// The preferred node. Default: automatic
     #[arg(long, value_name = "ID")]
     pub to: Option<u64>,
     /// Print JSON
@@ -81,7 +80,7 @@ pub struct MoveArgs {
     pub at: At,
     /// The address
     pub address: IpAddr,
-    /// The node that should have it while it can. Default: the cluster chooses again
+    /// The preferred node. Default: automatic again
     #[arg(value_name = "NODE")]
     pub to: Option<u64>,
     /// Print JSON

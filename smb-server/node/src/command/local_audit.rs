@@ -70,7 +70,7 @@ fn hand_over(dir: &Path) {
     if let Err(error) = data_dir::hand_over(dir) {
         let dir = dir.display();
         warn(&format!(
-            "not everything in {dir} could be given to its owner, as whom the node may run: {error}"
+            "cannot change the owner of all files in {dir} to the service user: {error}"
         ));
     }
 }

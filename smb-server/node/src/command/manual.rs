@@ -25,7 +25,7 @@ pub struct CompletionsArgs {
 /// `manual`.
 #[derive(Debug, Args)]
 pub struct ManualArgs {
-    /// Where to write; made when missing
+    /// The output directory; created if missing
     pub dir: PathBuf,
 }
 

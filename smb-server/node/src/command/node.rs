@@ -25,25 +25,25 @@ use crate::{
 /// `node`.
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// Lists nodes
+    /// List nodes
     List(LookArgs),
-    /// Asks the clients of a node to move elsewhere, and waits until it is safe to stop it
+    /// Move a node's clients to other nodes, and wait until it is safe to stop the node
     Drain(DrainArgs),
-    /// Ends the draining of a node
+    /// Return a drained node to service
     Undrain(NodeArgs),
-    /// Makes a node the leader
+    /// Transfer Raft leadership to a node
     Lead(NodeArgs),
-    /// Makes a node that only follows vote. Nodes that join do by themselves
+    /// Promote a learner to voter. New nodes are promoted automatically
     Promote(NodeArgs),
-    /// Declares a silent node dead when its fence fails. Switch its machine off first
+    /// Confirm that an unresponsive node is dead when fencing fails. Power its machine off first
     ConfirmDead(ConfirmDeadArgs),
-    /// Removes a node for good: one that serves stops first, a leader hands over
+    /// Remove a node permanently; a running node moves its clients first
     Remove(RemoveArgs),
-    /// Removes a node that is lost, and makes the token for the one that takes its place
+    /// Remove a lost node, and create a join token for its replacement
     Replace(ReplaceArgs),
-    /// Tells the others where a node is reached now, if it cannot tell them itself
+    /// Set a node's Raft address, if the node cannot announce it
     Address(AddressArgs),
-    /// Changes, while a node serves, the addresses at which clients reach it
+    /// Change a running node's SMB addresses
     Addresses(AddressesArgs),
 }
 
@@ -53,9 +53,9 @@ pub struct DrainArgs {
     /// Which node to ask; any will do.
     #[command(flatten)]
     pub at: At,
-    /// The node
+    /// The node id
     pub id: u64,
-    /// How long to wait for its handles to be reclaimed at other nodes, s; 0: do not wait
+    /// Seconds to wait for its handles to move; 0: do not wait
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(0..=DRAIN_SECONDS_MAX))]
     pub wait: u64,
     /// Print JSON
@@ -69,9 +69,9 @@ pub struct ConfirmDeadArgs {
     /// Which node to ask.
     #[command(flatten)]
     pub at: At,
-    /// The silent node
+    /// The unresponsive node
     pub id: u64,
-    /// Do not ask: the machine is off, or cut off from the storage
+    /// Do not prompt: the machine is off, or disconnected from the storage
     #[arg(long)]
     pub yes: bool,
     /// Print JSON
@@ -85,9 +85,9 @@ pub struct RemoveArgs {
     /// Which node to ask.
     #[command(flatten)]
     pub at: At,
-    /// The node
+    /// The node id
     pub id: u64,
-    /// Also when the only known key of the cluster's authority goes with it
+    /// Proceed even if this node has the only copy of the CA key
     #[arg(long)]
     pub force: bool,
     /// Print JSON
@@ -103,10 +103,10 @@ pub struct ReplaceArgs {
     pub at: At,
     /// The lost node
     pub id: u64,
-    /// Also when the only known key of the cluster's authority goes with it
+    /// Proceed even if this node has the only copy of the CA key
     #[arg(long)]
     pub force: bool,
-    /// How long the token is good for, s
+    /// Lifetime of the token in seconds
     #[arg(long, default_value_t = 3600)]
     pub seconds: u64,
     /// Print JSON
@@ -120,9 +120,9 @@ pub struct AddressArgs {
     /// Which node to ask.
     #[command(flatten)]
     pub at: At,
-    /// The node
+    /// The node id
     pub id: u64,
-    /// Where other nodes reach it: its listen.raft
+    /// The node's listen.raft address
     #[arg(value_name = "ADDRESS:PORT", value_parser = raft_address)]
     pub raft: std::net::SocketAddr,
     /// Print JSON
@@ -137,12 +137,12 @@ pub struct AddressesArgs {
     /// Which node to ask; any will do.
     #[command(flatten)]
     pub at: At,
-    /// The node
+    /// The node id
     pub id: u64,
-    /// It serves SMB there too, from now on (may be given several times)
+    /// Add this SMB address (repeatable)
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = smb_address)]
     pub add: Vec<std::net::SocketAddr>,
-    /// It does not serve there any more; connections to it end (may be given several times)
+    /// Remove this SMB address and close its connections (repeatable)
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = smb_address)]
     pub remove: Vec<std::net::SocketAddr>,
     /// Print JSON
@@ -234,7 +234,7 @@ fn remove(args: &RemoveArgs) -> Result<(), Failure> {
         return say_json(&done);
     }
     say(&format!(
-        "node {} is removed: its process ends; delete its data directory",
+        "node {} is removed and its process exits; delete its data directory",
         args.id
     ));
     Ok(())
@@ -251,10 +251,10 @@ fn replace(args: &ReplaceArgs) -> Result<(), Failure> {
         return say_json(&token);
     }
     say(&format!(
-        "node {} is removed; on the machine that takes its place, with an empty data directory:",
+        "node {} is removed; on its replacement, with an empty data directory, run:",
         args.id
     ));
-    say("  holdfast join        # it asks for the token, which is good once:");
+    say("  holdfast join        # it prompts for this token, which is valid once:");
     say(&token.token);
     say("  holdfast serve");
     Ok(())
@@ -272,7 +272,7 @@ fn address(args: &AddressArgs) -> Result<(), Failure> {
         return say_json(&done);
     }
     say(&format!(
-        "the others look for node {} at {} now",
+        "the other nodes now connect to node {} at {}",
         args.id, args.raft
     ));
     Ok(())
@@ -332,7 +332,7 @@ fn drain(args: &DrainArgs) -> Result<(), Failure> {
     } else {
         let leader = drained
             .leader
-            .map_or("nobody leads at the moment".to_owned(), |leader| {
+            .map_or("there is no leader at the moment".to_owned(), |leader| {
                 format!("node {leader} leads")
             });
         say(&format!(
@@ -341,20 +341,20 @@ fn drain(args: &DrainArgs) -> Result<(), Failure> {
         ));
         if drained.safe_to_stop {
             say(&format!(
-                "it is safe to stop node {}: after {} ms nothing is left there",
+                "it is safe to stop node {}: its last handle left after {} ms",
                 args.id, drained.waited_ms
             ));
         }
     }
     if drained.safe_to_stop || args.wait == 0 {
         if leads && !args.json {
-            say("attention: it still leads, because no other node can");
+            say("attention: it is still the leader, because no other node is available");
         }
         return Ok(());
     }
     let because = if drained.handles == 0 {
         format!(
-            "node {} still leads, because no other node can: start another one before this is stopped",
+            "node {} is still the leader, because no other node is available: start another node before you stop it",
             args.id
         )
     } else {

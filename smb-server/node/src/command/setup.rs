@@ -52,11 +52,10 @@ pub struct SetupArgs {
     /// Where the configuration is written. One that is there already is used as it is.
     #[command(flatten)]
     pub at: Local,
-    /// Create a cluster of this name: the one under which clients see all nodes as one server
+    /// Create a cluster with this name, under which clients see all nodes as one server
     #[arg(long, value_name = "NAME", conflicts_with_all = ["join", "token_stdin", "token_file"])]
     pub net_name: Option<String>,
-    /// Join an existing cluster, with the token that `holdfast setup` or `holdfast token` printed
-    /// on a member
+    /// Join an existing cluster with a token from `holdfast setup` or `holdfast token`
     #[arg(long)]
     pub join: bool,
     /// Join, and read the token from standard input
@@ -69,25 +68,25 @@ pub struct SetupArgs {
     /// mounts no share, and has no clients and no floating IPs
     #[arg(long, conflicts_with_all = ["net_name", "users", "shares"])]
     pub voter_only: bool,
-    /// The address of this machine for clients and other nodes. Default: its only one
+    /// This machine's address for clients and other nodes. Default: its only address
     #[arg(long, value_name = "IP")]
     pub address: Option<IpAddr>,
-    /// Name of this node. Default: that of the machine
+    /// The node name. Default: the host name
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
-    /// Where the node keeps everything but the files of its shares
+    /// The data directory, for everything except the files of shares
     #[arg(long, value_name = "DIR", default_value = DATA_DIR)]
     pub data_dir: PathBuf,
-    /// A first user, who administers the new cluster (may be given several times)
+    /// An administrator of the new cluster (repeatable)
     #[arg(long = "user", value_name = "NAME")]
     pub users: Vec<String>,
     /// Where their passwords come from.
     #[command(flatten)]
     pub passwords: PasswordArgs,
-    /// A first share of the new cluster (may be given several times)
+    /// A share of the new cluster (repeatable)
     #[arg(long = "share", value_name = "NAME=DIR[,ca][,scaleout][,encrypt]")]
     pub shares: Vec<ShareArg>,
-    /// Leave the service as it is
+    /// Do not start or enable the service
     #[arg(long)]
     pub no_start: bool,
     /// Print JSON
@@ -186,7 +185,7 @@ fn kept_config(args: &SetupArgs) -> Result<Config, Failure> {
         return Ok(config);
     }
     let message = format!(
-        "{} is there already and gives this node another name, address or role: change it there, or move it away",
+        "{} exists, with another name, address or role for this node: edit the file, or move it away",
         file.display()
     );
     Err(Failure::new(USAGE, message))
@@ -239,7 +238,7 @@ fn goal(args: &SetupArgs) -> Result<Goal, Failure> {
         Some(name) => Some(name.clone()),
         None if args.joins() => None,
         None => {
-            let question = "Name of the new cluster, like FILES (nothing: join an existing one)";
+            let question = "Name of the new cluster, like FILES (empty: join an existing cluster)";
             let name = ask(question, "--net-name NAME or --join")?;
             Some(name).filter(|name| !name.is_empty())
         }
@@ -262,7 +261,7 @@ fn goal(args: &SetupArgs) -> Result<Goal, Failure> {
             "--user NAME",
             |name| {
                 if name.is_empty() {
-                    Err("a cluster without users lets nobody in".to_owned())
+                    Err("the cluster needs a user, or no client can log on".to_owned())
                 } else {
                     Ok(name.to_owned())
                 }
@@ -272,7 +271,7 @@ fn goal(args: &SetupArgs) -> Result<Goal, Failure> {
     let administrators = args.passwords.accounts(&users)?;
     let mut shares = args.shares.clone();
     if shares.is_empty() && std::io::stdin().is_terminal() {
-        let question = "Its first share, like files=/srv/files, or vms=/srv/vms,ca for virtual machines (nothing: later)";
+        let question = "Its first share, like files=/srv/files, or vms=/srv/vms,ca for virtual machines (empty: add one later)";
         let share = ask_until(question, "--share NAME=DIR", |text| {
             if text.is_empty() {
                 return Ok(None);
@@ -295,7 +294,7 @@ fn ask(question: &str, instead: &str) -> Result<String, Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::new(
             USAGE,
-            format!("there is no terminal to ask at: use {instead}"),
+            format!("there is no terminal for the prompt: use {instead}"),
         ));
     }
     let mut typed = String::new();
@@ -453,7 +452,7 @@ async fn make_node(plan: &Plan, goal: &Goal) -> Result<Membership, Failure> {
             let joined = join::run(&plan.config, token, None).await;
             joined.map_err(|mut failure| {
                 if was_interrupted && failure.code == DATA {
-                    failure.message += ". If the interrupted setup has spent the token, `holdfast token` on a member makes another";
+                    failure.message += ". If the interrupted setup has used the token, create another one with `holdfast token` on a member";
                 }
                 failure
             })
@@ -465,7 +464,7 @@ async fn make_node(plan: &Plan, goal: &Goal) -> Result<Membership, Failure> {
 /// The node that an interrupted command has made.
 fn made_node(config: &Config) -> Result<Membership, Failure> {
     let dir = &config.data_dir;
-    warn("an interrupted setup has made this node already: going on from there");
+    warn("an interrupted setup has already created this node: continuing");
     data_dir::hand_over(dir).map_err(|e| Failure::file("hand over", dir, &e))?;
     let own = identity::load(dir)?;
     Ok(Membership {
@@ -491,7 +490,7 @@ fn print(plan: &Plan, member: &Membership, started: bool, token: Option<&str>) {
         "serves"
     };
     say(&format!(
-        "it {work}, and starts with the machine; `holdfast doctor` looks for what could go wrong"
+        "it {work}, and starts at boot; run `holdfast doctor` to check the installation"
     ));
     if let Some(token) = token {
         say("on the next machine, with this token, which is good once and for an hour:");
@@ -512,25 +511,25 @@ fn text(config: &Config) -> String {
     };
     format!(
         "\
-# One node of a Holdfast cluster. Its shares and users are not settings: `holdfast share`,
+# One node of a Holdfast cluster. Manage shares and users with `holdfast share` and
 # `holdfast user`. `holdfast config show` prints every setting with its value.
 name = {}
 data_dir = {}
 {role}
 [listen]
-# Clients. Windows wants port 445.
+# SMB clients. Windows needs port 445.
 smb = [{}]
-# Windows finds the witness through this one.
+# The RPC endpoint mapper, through which Windows finds the witness.
 mapper = {}
-# Tells clients at once when a node goes.
+# The witness, which notifies clients when a node fails.
 witness = {}
-# Commands of other machines, Prometheus.
+# The dashboard, remote commands and Prometheus.
 admin = {}
-# The other nodes.
+# Raft replication between the nodes.
 raft = {}
 
-# What must have happened to a silent machine before another one takes its handles over. The scripts
-# in /usr/share/holdfast/fence say what each needs.
+# Fencing stops an unresponsive machine before its clients fail over. Prefer
+# `holdfast cluster set fence=ipmi`; a fence in this file is tried last.
 #[takeover]
 #fence = {{ kind = \"command\", program = \"/usr/share/holdfast/fence/ipmi\", timeout_ms = 15000 }}
 ",

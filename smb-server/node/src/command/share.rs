@@ -24,50 +24,49 @@ use crate::{
 };
 
 /// The options, for `--help`.
-const OPTIONS_HELP: &str = "Options of a share:
-  path=DIR                      another directory, while nothing is open in the share (`share set`)
-  comment=TEXT                  for people
-  ca=on|off                     continuously available: handles survive the node
-  scaleout=on|off               announced as scale-out; needs ca
-  encrypt=on|off                sessions must encrypt
-  read-only=on|off              nothing is changed through it
+const OPTIONS_HELP: &str = "Share options (switches are off by default):
+  path=DIR                      move the share (`share set`); no file may be open
+  comment=TEXT                  a description that clients see
+  ca=on|off                     continuously available: open files survive the failure of a node
+  scaleout=on|off               announce the share as scale-out; needs ca
+  encrypt=on|off                require encryption
+  read-only=on|off              refuse all changes
   valid-users=NAME,NAME         only these users and groups may connect; empty: all
   hosts-allow=ADDRESS/BITS,...  only clients from these networks may connect; empty: all
-  access-based-enumeration=on|off  listings leave out what the client may not read
-  map=on|off                    files belong on disk to the user who makes them (`user map`)
-  force-user=UID[:GID]|NAME     to whom the other files belong on disk; empty: to the user of the node's process
-  force-identity=on|off         access to files is checked as force-user, like `force user` in Samba
-  file-mode=OCTAL               Unix mode of new files in folders without a Windows ACL; empty: they inherit
-  directory-mode=OCTAL          the same for new folders
-  ca-timeout=SECONDS            how long a handle waits for its client when its node is gone; 0: the usual 60
-  trim-all=on|off               TRIM frees disk space in files that are not sparse, such as fixed virtual disks
-  on-break-timeout=downgrade|revoke|default  what becomes of handles whose client does not answer a break:
-                                they stay without a cache, or are closed; default: revoke where ca=on";
+  access-based-enumeration=on|off  hide files that the user may not read
+  map=on|off                    new files belong on disk to their creator's uid (`user map`)
+  force-user=UID[:GID]|NAME     the Unix owner of other new files; empty: the service's user
+  force-identity=on|off         check file permissions as force-user, like Samba's `force user`
+  file-mode=OCTAL               Unix mode of new files in directories without a Windows ACL;
+                                empty: they inherit permissions
+  directory-mode=OCTAL          the same for new directories
+  ca-timeout=SECONDS            how long a persistent handle waits for its client; 0: the default, 60
+  trim-all=on|off               TRIM also frees disk space in files that are not sparse
+  on-break-timeout=downgrade|revoke|default  if a client does not answer a lease break, its handles
+                                lose their cache, or are closed; default: revoke where ca=on";
 
 /// `share`.
 #[derive(Debug, Subcommand)]
 pub enum ShareCommand {
-    /// Adds a share
+    /// Add a share
     #[command(after_help = OPTIONS_HELP)]
     Add(ShareArgs),
-    /// Changes options of a share; handles stay open
+    /// Change a share's options; open handles stay open
     #[command(after_help = OPTIONS_HELP)]
     Set(SetArgs),
-    /// Shows and changes who may do how much through a share
+    /// Show and change share permissions
     #[command(subcommand)]
     Acl(AclCommand),
-    /// Marks the directory at a share's path as the share's, after a restore or a change of its
-    /// file system
+    /// Mark the directory at a share's path as that share, after a restore or a new file system
     Adopt(NameArgs),
-    /// Removes a share; its handles are closed
+    /// Remove a share and close its handles; its files stay
     Remove(NameArgs),
-    /// Lists shares
+    /// List shares
     List(LookArgs),
-    /// Checks whether the nodes see each other's changes of a share's files at once; keeps and
-    /// shows what they find
+    /// Verify cache coherence: each node must see the other nodes' changes immediately
     Verify(VerifyArgs),
-    /// Checks the streams, attributes and access lists that are too large for their files, in all
-    /// shares of a file system. Exit code 65 when some are lost
+    /// Check the store of large streams, attributes and ACLs on a share's file system. Exit code 65
+    /// if some are lost
     Check(super::share_check::CheckArgs),
 }
 
@@ -80,21 +79,19 @@ pub struct ShareArgs {
     /// The share; the directory must exist on every node
     #[arg(value_name = "NAME=DIR[,ca][,scaleout][,encrypt]")]
     pub share: ShareArg,
-    /// For people
+    /// A description
     #[arg(long, default_value = "")]
     pub comment: String,
-    /// Another option, see below (may be given several times)
+    /// A share option, see below (repeatable)
     #[arg(long = "set", value_name = "OPTION=VALUE")]
     pub options: Vec<String>,
-    /// One node owns it, and its clients are told to use that one; the share is ca and scaleout by
-    /// this
+    /// One node owns the share, and clients are directed to it; implies ca and scaleout
     #[arg(long)]
     pub asymmetric: bool,
-    /// Add a ca share although the nodes do not see each other's changes in time, or one of them
-    /// cannot be asked
+    /// Add a ca share even if the cache coherence check fails
     #[arg(long)]
     pub force: bool,
-    /// The node that owns it. Default: the one that owns the fewest
+    /// The owner node. Default: the node with the fewest such shares
     #[arg(long, value_name = "ID", requires = "asymmetric")]
     pub owner: Option<u64>,
     /// Print JSON
@@ -108,7 +105,7 @@ pub struct VerifyArgs {
     /// Which node.
     #[command(flatten)]
     pub at: At,
-    /// Its name
+    /// The name
     pub name: String,
     /// Print JSON
     #[arg(long)]
@@ -121,7 +118,7 @@ pub struct SetArgs {
     /// Which node.
     #[command(flatten)]
     pub at: At,
-    /// Its name
+    /// The name
     pub name: String,
     /// Options, see below
     #[arg(value_name = "OPTION=VALUE", required = true)]
@@ -131,15 +128,15 @@ pub struct SetArgs {
 /// `share acl`.
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
-    /// Shows the list. Files have lists of their own; both must allow
+    /// Show the share permissions. File permissions apply in addition
     Show(ShowArgs),
-    /// Allows a user or group something
+    /// Allow a user or group access
     Allow(EntryArgs),
-    /// Denies a user or group something
+    /// Deny a user or group access
     Deny(EntryArgs),
-    /// Takes the entries of a user or group out
+    /// Remove the entries of a user or group
     Remove(WhoArgs),
-    /// Allows everybody everything again
+    /// Restore the default: Everyone has full access
     Reset(NameArgs),
 }
 
@@ -164,9 +161,9 @@ pub struct EntryArgs {
     pub at: At,
     /// The share
     pub name: String,
-    /// A user or group by its name, or a SID
+    /// A user name, group name or SID
     pub who: String,
-    /// full, change or read; to deny write leaves reading
+    /// full, change or read; denying write leaves read access
     #[arg(value_parser = ["full", "change", "read", "write"])]
     pub rights: String,
 }
@@ -179,7 +176,7 @@ pub struct WhoArgs {
     pub at: At,
     /// The share
     pub name: String,
-    /// A user or group by its name, or a SID
+    /// A user name, group name or SID
     pub who: String,
 }
 
@@ -256,7 +253,7 @@ fn verify(args: &VerifyArgs) -> Result<(), Failure> {
     } else {
         Err(Failure::new(
             CONFIG,
-            "mount the file system as docs/operations/filesystems.md says",
+            "mount the file system as described in docs/operations/filesystems.md",
         ))
     }
 }
@@ -422,7 +419,7 @@ fn lines(share: &ShareView) -> Vec<String> {
     if share.acl != everybody {
         lines.extend(share.acl.iter().map(|entry| format!("  {}", shown(entry))));
         if share.acl.is_empty() {
-            lines.push("  its list is empty: all access is denied".to_owned());
+            lines.push("  its share permissions are empty: all access is denied".to_owned());
         }
     }
     for trouble in &share.troubles {

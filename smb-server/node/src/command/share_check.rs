@@ -23,7 +23,7 @@ pub struct CheckArgs {
     /// The share.
     #[command(flatten)]
     pub of: VerifyArgs,
-    /// Give copies values of their own and files their lost ones, and free those of deleted files
+    /// Separate the values of copied files, reattach lost ones, and free those of deleted files
     #[arg(long)]
     pub repair: bool,
 }

@@ -24,27 +24,28 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// `snapshot`.
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
-    /// Makes a snapshot, which stays until it is removed. It goes on after Ctrl-C
+    /// Create a snapshot that stays until it is removed. Ctrl-C does not cancel it
     Create {
         /// The share.
         #[command(flatten)]
         of: OfShare,
-        /// Time that clients have for writing what they cache. Default: 10
+        /// Seconds for clients to write back their caches. Default: 10
         #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(..=30))]
         wait: Option<u64>,
     },
-    /// Lists snapshots and schedules, with the room that they took
+    /// List snapshots and schedules, with their disk space
     List {
         /// Which node to ask.
         #[command(flatten)]
         ask: LookArgs,
-        /// Of this share only
+        /// Only this share
         share: Option<String>,
-        /// Measure what each one alone holds now, on btrfs and ZFS. Takes up to three minutes
+        /// Measure each snapshot's exclusive disk space, on btrfs and ZFS. Takes up to three
+        /// minutes
         #[arg(long)]
         room: bool,
     },
-    /// Removes a snapshot, or ends one that is being made
+    /// Delete a snapshot, or cancel one in progress
     Remove {
         /// The share.
         #[command(flatten)]
@@ -52,9 +53,9 @@ pub enum SnapshotCommand {
         /// Its name as listed, or its time in UTC
         snapshot: String,
     },
-    /// Says how snapshots are made, and how many hourly, daily and weekly ones are kept
+    /// Set the snapshot method, and the number of hourly, daily and weekly snapshots
     Schedule(ScheduleArgs),
-    /// Shows clients a snapshot that another program has made. It is never removed from its disk
+    /// Show clients a snapshot from another tool. Holdfast never deletes it
     Add {
         /// The share.
         #[command(flatten)]
@@ -80,19 +81,19 @@ pub struct OfShare {
 pub struct ScheduleArgs {
     #[command(flatten)]
     of: OfShare,
-    /// Keep one for each of so many hours
+    /// Number of hourly snapshots to keep
     #[arg(long, value_name = "COUNT")]
     hourly: Option<u16>,
-    /// Keep one for each of so many days
+    /// Number of daily snapshots to keep
     #[arg(long, value_name = "COUNT")]
     daily: Option<u16>,
-    /// Keep one for each of so many weeks
+    /// Number of weekly snapshots to keep
     #[arg(long, value_name = "COUNT")]
     weekly: Option<u16>,
-    /// Make no more; those that there are stay
+    /// Stop the schedule; existing snapshots stay
     #[arg(long, conflicts_with_all = ["hourly", "daily", "weekly"])]
     off: bool,
-    /// How all new snapshots of the share are made
+    /// The method for all new snapshots of the share
     #[arg(long, value_parser = METHODS, ignore_case = true)]
     method: Option<String>,
 }
@@ -112,7 +113,8 @@ pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
                 list(&AdminClient::of(&ask.at)?, share.as_deref())?
             },
             |all| {
-                let none = || "no snapshot; `holdfast snapshot create SHARE` makes one".to_owned();
+                let none =
+                    || "no snapshot; create one with `holdfast snapshot create SHARE`".to_owned();
                 all.iter()
                     .map(table)
                     .reduce(|above, next| above + "\n\n" + &next)
@@ -128,7 +130,9 @@ pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
                 },
             )?;
             show(&of.ask, &done, |_| {
-                format!("clients see {snapshot} no more; it is listed until its room is free")
+                format!(
+                    "{snapshot} is hidden from clients; it is listed until its disk space is freed"
+                )
             })
         }
         SnapshotCommand::Schedule(ScheduleArgs {

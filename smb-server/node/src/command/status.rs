@@ -42,7 +42,7 @@ pub fn status(args: &StatusArgs) -> Result<(), Failure> {
         return brief_status(&args.look, &brief);
     }
     let status = Status::deserialize(&answer)
-        .map_err(|e| Failure::new(DATA, format!("the answer makes no sense: {e}")))?;
+        .map_err(|e| Failure::new(DATA, format!("invalid response: {e}")))?;
     let findings = findings_of(&status);
     if !args.look.json {
         print_health(&status, &findings);
@@ -64,6 +64,10 @@ fn ask(args: &StatusArgs) -> Result<serde_json::Value, Failure> {
             Ok(status) => status["serving"] == true,
             Err(failure) => failure.code != UNAVAILABLE,
         };
+        // The findings of the first such answer may be from just before the node served.
+        if is_final && answer.is_ok() && args.wait > 0 {
+            return client.get("/api/v1/status");
+        }
         if is_final || began.elapsed().as_secs() >= args.wait {
             return answer;
         }
@@ -189,7 +193,7 @@ fn print_details(status: &Status) {
     );
     let free = or(status.disk_free_bytes.map(bytes), "unknown");
     say(&format!(
-        "program {}   certificate good for {days}   disk free {free}",
+        "version {}   certificate valid for {days}   disk free {free}",
         status.program
     ));
 }
@@ -336,7 +340,7 @@ mod tests {
         let of_older_node = |status: &Status| Check::of(&findings_of(status));
         assert_eq!(of_older_node(&well).verdict, "OK");
         let noted = Status {
-            attention: vec!["make room".to_owned()],
+            attention: vec!["free disk space".to_owned()],
             ..well.clone()
         };
         assert_eq!(of_older_node(&noted).verdict, "WARNING");

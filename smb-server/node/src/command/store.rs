@@ -28,19 +28,18 @@ use crate::{
 /// `store`.
 #[derive(Debug, Subcommand)]
 pub enum StoreCommand {
-    /// Reads every byte and says what is damaged; changes nothing. Exit code 65 when something is
+    /// Check the database for corruption without changing it. Exit code 65 if it is corrupt
     Check(StoreDir),
-    /// Shows the entries of the log or the keys of the state, without secrets
+    /// Show the Raft log or the state database, without secrets
     Dump(DumpArgs),
-    /// Does what is safe to make a damaged directory usable; keeps everything that it takes away
+    /// Repair a corrupt database; replaced files are kept
     Repair(RepairArgs),
-    /// Says where the other nodes are now, when all got new addresses while they were off. Counts
-    /// from the next start until they have found each other; give it on each node
+    /// Set the other nodes' addresses after all of them changed offline. Run it on each node
     Address(StoreAddressArgs),
-    /// Gives a node a new certificate with the authority's key, when those of all nodes expired
-    /// while they were off. Counts from the next start; do it on each node
+    /// Issue a new certificate offline, after all nodes' certificates have expired. Run it on each
+    /// node
     Certificate(StoreCertificateArgs),
-    /// Writes a backup of what the state holds: for a cluster that has lost its majority
+    /// Write a backup from a stopped node, for a cluster that has lost its quorum
     Backup(StoreBackupArgs),
 }
 
@@ -49,7 +48,7 @@ pub enum StoreCommand {
 pub struct StoreCertificateArgs {
     /// The node's data_dir
     pub dir: PathBuf,
-    /// What `authority export` wrote on a node that holds the key; left out: this node holds it
+    /// A file from `authority export`. Default: this node's copy of the CA key
     #[arg(long, value_name = "FILE")]
     pub authority: Option<PathBuf>,
     /// Print JSON
@@ -82,9 +81,9 @@ fn moved_node(text: &str) -> Result<(u64, SocketAddr), String> {
 /// `store backup`.
 #[derive(Debug, Args)]
 pub struct StoreBackupArgs {
-    /// The node's data_dir, or the folder `records` in it
+    /// The node's data_dir, or its subdirectory `records`
     pub dir: PathBuf,
-    /// The file to make. It holds password hashes: it is made readable by its owner only
+    /// The backup file. It contains password hashes, so only its owner can read it
     #[arg(long, value_name = "FILE")]
     pub to: PathBuf,
     /// Print JSON
@@ -95,7 +94,7 @@ pub struct StoreBackupArgs {
 /// A node's records.
 #[derive(Debug, Args)]
 pub struct StoreDir {
-    /// The node's data_dir, or the folder `records` in it
+    /// The node's data_dir, or its subdirectory `records`
     pub dir: PathBuf,
     /// Print JSON
     #[arg(long)]
@@ -105,21 +104,21 @@ pub struct StoreDir {
 /// What a dump shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum DumpWhat {
-    /// The entries of the log
+    /// The entries of the Raft log
     Log,
-    /// The keys of the state
+    /// The keys of the state database
     State,
 }
 
 /// `store dump`.
 #[derive(Debug, Args)]
 pub struct DumpArgs {
-    /// The node's data_dir, or the folder `records` in it
+    /// The node's data_dir, or its subdirectory `records`
     pub dir: PathBuf,
     /// What to show
     #[arg(long, value_enum, default_value = "log")]
     pub what: DumpWhat,
-    /// Print JSON, one line for each
+    /// Print one JSON object per line
     #[arg(long)]
     pub json: bool,
 }
@@ -127,12 +126,12 @@ pub struct DumpArgs {
 /// `store repair`.
 #[derive(Debug, Args)]
 pub struct RepairArgs {
-    /// The node's data_dir, or the folder `records` in it
+    /// The node's data_dir, or its subdirectory `records`
     pub dir: PathBuf,
-    /// Say what would be done, and do nothing
+    /// Show the repair, and change nothing
     #[arg(long)]
     pub dry_run: bool,
-    /// Allow the node to forget what it holds: only when other nodes hold it too
+    /// Discard this node's database and resynchronize. Safe only if the other nodes have a quorum
     #[arg(long)]
     pub refill: bool,
     /// Print JSON
@@ -199,7 +198,7 @@ fn address(args: &StoreAddressArgs) -> Result<(), Failure> {
         .map(|(id, at)| format!("node {id} at {at}"))
         .collect();
     say(&format!(
-        "from its next start on this node looks for {}",
+        "from its next start, this node connects to {}",
         list.join(", ")
     ));
     Ok(())
@@ -224,8 +223,7 @@ fn certificate(args: &StoreCertificateArgs) -> Result<(), Failure> {
         }
         None => identity::load_authority(&dir)?.ok_or_else(|| {
             let message = format!(
-                "{} does not hold the authority's key: `holdfast authority export --to FILE` on the node that made the cluster copies it, and \
-                 --authority FILE takes it here",
+                "{} does not hold the authority's key: export it on another node with `holdfast authority export --to FILE`, and pass --authority FILE",
                 dir.display()
             );
             Failure::new(NO_INPUT, message)
@@ -240,7 +238,7 @@ fn certificate(args: &StoreCertificateArgs) -> Result<(), Failure> {
         return say_json(&NewCertificate { node, days });
     }
     say(&format!(
-        "node {node} has a certificate that is good for {days} days, from its next start on"
+        "node {node} has a certificate that is valid for {days} days, from its next start on"
     ));
     Ok(())
 }
@@ -316,7 +314,7 @@ fn check(args: &StoreDir) -> Result<(), Failure> {
     Err(Failure::new(
         DATA,
         format!(
-            "{} is damaged; `holdfast store repair {} --dry-run` says what can be done",
+            "{} is corrupt; `holdfast store repair {} --dry-run` shows the repair",
             dir.display(),
             args.dir.display()
         ),
@@ -383,7 +381,7 @@ fn print_report(report: &Report) {
         .iter()
         .for_each(|problem| say(&format!("  PROBLEM: {problem}")));
     if report.is_sound() {
-        say("every byte was read; nothing is wrong");
+        say("all data was read; no corruption was found");
     }
 }
 
@@ -534,7 +532,7 @@ fn repair(args: &RepairArgs) -> Result<(), Failure> {
         say(&match step {
             RepairStep::SetAside { path } => format!("{} {did} set aside: it is not needed", path.display()),
             RepairStep::MakeStateAnew { path } => {
-                format!("{} {did} set aside: the node makes its state anew from snapshot and log when it starts", path.display())
+                format!("{} {did} set aside: the node rebuilds its state from the Raft snapshot and log when it starts", path.display())
             }
             RepairStep::Refill if would => {
                 "with --refill, the node would forget what it holds, and get everything from the others; its vote stays".to_owned()
@@ -542,13 +540,13 @@ fn repair(args: &RepairArgs) -> Result<(), Failure> {
             RepairStep::Refill => {
                 "the node has forgotten what it holds, except its vote: start it, and it gets everything from the others".to_owned()
             }
-            RepairStep::Distrust => format!("the mark of the last run {did} written anew: the node does not vote before it has caught up"),
-            RepairStep::WriteIdentity => format!("the file identity {did} written anew, as the log has it"),
+            RepairStep::Distrust => format!("the marker of the last run {did} rewritten: the node does not vote until it has caught up"),
+            RepairStep::WriteIdentity => format!("the file identity {did} rewritten from the Raft log"),
         });
     }
     if let Some(kept_in) = &plan.kept_in {
         say(&format!(
-            "what was damaged is kept in {}; remove it when the node runs again",
+            "the corrupt files are kept in {}; delete them when the node runs again",
             kept_in.display()
         ));
     }

@@ -30,10 +30,10 @@ pub struct TopArgs {
     /// Node and format.
     #[command(flatten)]
     pub look: LookArgs,
-    /// Seconds between two screens; rates are means of five seconds
+    /// Seconds between updates; rates are five-second averages
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub interval: u64,
-    /// End after so many screens
+    /// Exit after this many updates
     #[arg(short = 'n', long, value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
 }

@@ -20,24 +20,23 @@ use crate::{
 /// `user`.
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
-    /// Adds a user; the password is asked for, or read from standard input or a file
+    /// Add a user; the password comes from a prompt, standard input or a file
     Add(AddArgs),
-    /// Adds the users of a list; who is there already stays as he is
+    /// Add users from a list; existing users are not changed
     Import(ImportArgs),
-    /// Changes a password, which ends the user's sessions; it is asked for, or read from standard
-    /// input or a file
+    /// Change a password and close the user's sessions
     Passwd(UserArgs),
-    /// Says which user on disk a user is, for shares with the option `map`
+    /// Set a user's Unix uid and gid, for shares with the option `map`
     Map(MapArgs),
-    /// Lets a user log on again
+    /// Enable a user
     Enable(NameArgs),
-    /// Forbids a user to log on; sessions end and handles are closed on every node at once
+    /// Disable a user, and close the user's sessions and handles on all nodes
     Disable(NameArgs),
-    /// Lets a user in again who is locked out after too many failed logons
+    /// Unlock a user who is locked out after failed logons
     Unlock(NameArgs),
-    /// Removes a user; sessions end and handles are closed on every node at once
+    /// Remove a user, and close the user's sessions and handles on all nodes
     Remove(NameArgs),
-    /// Lists users
+    /// List users
     List(LookArgs),
 }
 
@@ -61,10 +60,10 @@ pub struct AddArgs {
     /// Who.
     #[command(flatten)]
     pub user: UserArgs,
-    /// The user on disk
+    /// The Unix uid
     #[arg(long)]
     pub uid: Option<u32>,
-    /// That user's group there
+    /// The Unix gid of the primary group
     #[arg(long, requires = "uid")]
     pub gid: Option<u32>,
 }
@@ -78,13 +77,13 @@ pub struct MapArgs {
     pub at: At,
     /// The user
     pub name: String,
-    /// The user on disk
+    /// The Unix uid
     #[arg(long)]
     pub uid: Option<u32>,
-    /// That user's group there
+    /// The Unix gid of the primary group
     #[arg(long, requires = "uid")]
     pub gid: Option<u32>,
-    /// No user on disk
+    /// Remove the Unix uid
     #[arg(long)]
     pub none: bool,
 }
@@ -106,7 +105,7 @@ pub fn run(command: &UserCommand) -> Result<(), Failure> {
             };
             AdminClient::of(&args.at)?.post::<Done>("/api/v1/users/map", &mapping)?;
             say(&args.uid.map_or_else(
-                || format!("{} is nobody on disk", args.name),
+                || format!("{} has no Unix uid", args.name),
                 |uid| format!("{} is user {uid} on disk", args.name),
             ));
             Ok(())

@@ -29,9 +29,9 @@ pub struct ImportArgs {
     /// Which node.
     #[command(flatten)]
     pub at: At,
-    /// Lines of NAME:PASSWORD, or what `pdbedit -L -w` prints; `-`: standard input
+    /// A file of NAME:PASSWORD lines, or the output of `pdbedit -L -w`; `-`: standard input
     pub file: PathBuf,
-    /// Say what would be done, and change nothing
+    /// Show the changes, and make none
     #[arg(long)]
     pub dry_run: bool,
     /// Print JSON
@@ -68,7 +68,7 @@ pub fn run(args: &ImportArgs) -> Result<(), Failure> {
     if args.file.as_os_str() == "-" && args.at.token_stdin {
         return Err(Failure::new(
             USAGE,
-            "one thing at a time comes from standard input: use --token-file, or name the list's file",
+            "standard input can provide only one input: use --token-file, or pass the user list as a file",
         ));
     }
     let list = UserList::read(&args.file)?;
@@ -133,7 +133,7 @@ pub(super) fn import(
                 return Err(Failure::new(
                     failure.code,
                     format!(
-                        "not all of the {} new users were added: {failure}; give the same list again, it adds the rest",
+                        "not all of the {} new users were added: {failure}; run the command again to add the rest",
                         new.len()
                     ),
                 ));

@@ -15,17 +15,16 @@ use crate::{
 /// `witness`.
 #[derive(Debug, Subcommand)]
 pub enum WitnessCommand {
-    /// Lists the registrations of all nodes
+    /// List the registrations at all nodes
     List(ListArgs),
-    /// Asks a client to move to a node (CLIENT_MOVE)
+    /// Ask a client to move to a node (CLIENT_MOVE)
     Move(MoveArgs),
-    /// Gives an asymmetric share to a node, or tells the clients of any other one to go there
-    /// (SHARE_MOVE, to those registered for it by name)
+    /// Change the owner of an asymmetric share, or ask a scale-out share's clients to move
+    /// (SHARE_MOVE)
     MoveShare(MoveShareArgs),
-    /// Ends registrations; their clients register anew
+    /// Drop registrations; their clients register again
     Unregister(UnregisterArgs),
-    /// Tells clients the state of an address (RESOURCE_CHANGE), or that addresses changed
-    /// (IP_CHANGE)
+    /// Notify clients of an address's state (RESOURCE_CHANGE), or of changed addresses (IP_CHANGE)
     Notify(NotifyArgs),
 }
 
@@ -55,7 +54,7 @@ pub struct MoveArgs {
     /// The client computer, as `witness list` shows it
     #[arg(long, value_name = "NAME")]
     pub client: String,
-    /// The node where it should go
+    /// The target node
     #[arg(long, value_name = "ID")]
     pub to: u64,
     /// Print JSON
@@ -71,7 +70,7 @@ pub struct MoveShareArgs {
     pub at: At,
     /// The share
     pub share: String,
-    /// The node where its clients should go
+    /// The target node for the share's clients
     #[arg(long, value_name = "ID")]
     pub to: u64,
     /// Only this client
@@ -92,7 +91,7 @@ pub struct UnregisterArgs {
     /// All registrations of this client
     #[arg(long, value_name = "NAME")]
     pub client: Option<String>,
-    /// The registration of this number
+    /// The registration with this id
     #[arg(long, value_name = "ID")]
     pub id: Option<String>,
     /// Print JSON
@@ -108,22 +107,22 @@ pub struct NotifyArgs {
     /// Which node to ask; any will do.
     #[command(flatten)]
     pub at: At,
-    /// RESOURCE_CHANGE of this address; say which with --available or --unavailable
+    /// Send RESOURCE_CHANGE for this address, with --available or --unavailable
     #[arg(long, value_name = "IP", requires = "state", conflicts_with_all = ["online", "offline"])]
     pub address: Option<IpAddr>,
-    /// It serves
+    /// The address is available
     #[arg(long, requires = "address")]
     pub available: bool,
-    /// It does not
+    /// The address is unavailable
     #[arg(long, requires = "address")]
     pub unavailable: bool,
-    /// IP_CHANGE with this address online (may be given several times)
+    /// Send IP_CHANGE with this address online (repeatable)
     #[arg(long, value_name = "IP")]
     pub online: Vec<IpAddr>,
-    /// IP_CHANGE with this address offline (may be given several times)
+    /// Send IP_CHANGE with this address offline (repeatable)
     #[arg(long, value_name = "IP")]
     pub offline: Vec<IpAddr>,
-    /// Only to this client
+    /// Notify only this client
     #[arg(long, value_name = "NAME")]
     pub client: Option<String>,
     /// Print JSON
@@ -146,7 +145,7 @@ pub fn run(command: &WitnessCommand) -> Result<(), Failure> {
             };
             let told = AdminClient::of(&args.at)?.post("/api/v1/witness/move", &body)?;
             let nobody = format!(
-                "no client {} is registered at the moment; if it registers within 30 s it is told then",
+                "no client {} is registered at the moment; it is notified if it registers within 30 s",
                 args.client
             );
             say_told(&told, args.json, "asked to move", &nobody)
@@ -164,13 +163,13 @@ pub fn run(command: &WitnessCommand) -> Result<(), Failure> {
                     return say_json(&told);
                 }
                 say(&format!(
-                    "node {owner} owns the share {} now; the clients that have registered for it are told",
+                    "node {owner} owns the share {} now; its registered clients were notified",
                     args.share
                 ));
                 return Ok(());
             }
             let nobody = format!(
-                "nobody has registered for the share {} by name: clients do so for scale-out shares",
+                "no client has registered for the share {} by name: clients do so for scale-out shares",
                 args.share
             );
             say_told(&told, args.json, "told where the share is", &nobody)
@@ -201,7 +200,7 @@ pub fn run(command: &WitnessCommand) -> Result<(), Failure> {
                 &told,
                 args.json,
                 "told",
-                "no registration wants to know that; `holdfast witness list` shows them",
+                "no registration matches; `holdfast witness list` shows them",
             )
         }
     }

@@ -71,7 +71,7 @@ pub fn service_address(text: &str, port: u16) -> Result<SocketAddr, String> {
     Err(match text.parse::<IpAddr>() {
         Ok(IpAddr::V4(ip)) => format!("{text:?} has no port: write {ip}:{port}"),
         Ok(IpAddr::V6(_)) => {
-            format!("{text:?}: an IPv6 address stands in brackets before its port, {example}")
+            format!("{text:?}: put an IPv6 address in brackets before its port, {example}")
         }
         Err(_) if host.parse::<IpAddr>().is_ok() => {
             format!("{text:?} has no port that there is: write a number from 1 to 65535, {example}")

@@ -25,7 +25,7 @@ pub struct Local {
 /// Which node to ask: a local one over its socket, or any node over TLS.
 #[derive(Debug, Clone, Args)]
 pub struct At {
-    /// The configuration file of a node of this machine
+    /// The configuration file of a local node
     #[arg(
         long,
         value_name = "FILE",
@@ -33,7 +33,7 @@ pub struct At {
         default_value = "/etc/holdfast/holdfast.toml"
     )]
     pub config: PathBuf,
-    /// The admin address of a node, here or elsewhere, instead of a configuration file
+    /// The admin address of a local or remote node, instead of a configuration file
     #[arg(
         long,
         value_name = "[ID@]HOST:PORT",
@@ -41,10 +41,10 @@ pub struct At {
         conflicts_with = "config"
     )]
     pub node: Option<NodeAddress>,
-    /// What `holdfast admin ca` wrote: the node must show a certificate of this authority
+    /// The cluster's CA certificate, from `holdfast admin ca`
     #[arg(long, value_name = "FILE", env = "HOLDFAST_CA")]
     pub ca: Option<PathBuf>,
-    /// A file with the admin token to show
+    /// A file that contains the admin token
     #[arg(long, value_name = "FILE", env = "HOLDFAST_TOKEN_FILE")]
     pub token_file: Option<PathBuf>,
     /// Read the admin token from standard input
@@ -72,17 +72,17 @@ pub struct StatusArgs {
     /// Also show the Raft leader, term and index, the version and the certificate
     #[arg(long, short)]
     pub verbose: bool,
-    /// Wait up to this long until the node serves, as after `systemctl restart holdfast`
+    /// Wait up to this long for the node to be in service, for example after a restart
     #[arg(long, value_name = "SECONDS", default_value_t = 0, conflicts_with_all = ["hooks", "check", "all"])]
     pub wait: u64,
     /// Show the last runs of the event hooks instead
     #[arg(long)]
     pub hooks: bool,
-    /// Say in one line whether all is well. Exit code 0: yes; 1: something needs attention; 2: a
-    /// node or a share is not served; 3: unknown (as Nagios, Icinga and Zabbix want it)
+    /// Print one line for Nagios, Icinga or Zabbix. Exit code 0: OK; 1: warning; 2: critical; 3:
+    /// unknown
     #[arg(long, conflicts_with = "hooks")]
     pub check: bool,
-    /// Ask every node, and say whether they agree. Exit code 69 when they do not
+    /// Query every node and compare their views. Exit code 69 if they differ
     #[arg(long, conflicts_with_all = ["hooks", "check"])]
     pub all: bool,
 }
@@ -90,41 +90,41 @@ pub struct StatusArgs {
 /// `demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
-    /// How many nodes
+    /// Number of nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     pub nodes: u8,
-    /// Where everything is kept; reused when it exists. Default: a temporary directory, removed at
-    /// the end
+    /// The demo's directory; reused if it exists. Default: a temporary directory that is deleted on
+    /// exit
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
-    /// A file with users, lines of NAME:PASSWORD, or what `pdbedit -L -w` prints. Default: the user
-    /// demo with the password Holdfast1!
+    /// A file of NAME:PASSWORD lines, or the output of `pdbedit -L -w`. Default: the user demo with
+    /// the password Holdfast1!
     #[arg(long, value_name = "FILE")]
     pub users_file: Option<PathBuf>,
-    /// A user of this demo (may be given several times). Other users of the machine see the
-    /// password in the list of processes: choose one for nothing else
+    /// A demo user (repeatable). The password is visible in the process list, so do not use a real
+    /// one
     #[arg(long = "user", value_name = "NAME:PASSWORD")]
     pub users: Vec<String>,
-    /// A share (may be given several times). Default: share,ca and plain
+    /// A share (repeatable). Default: share,ca and plain
     #[arg(long = "share", value_name = "NAME[=DIR][,ca][,scaleout][,encrypt]")]
     pub shares: Vec<ShareArg>,
-    /// Kerberos keys of cifs/HOLDFAST, for users of a domain
+    /// A Kerberos keytab for cifs/HOLDFAST, for domain users
     #[arg(long, value_name = "FILE")]
     pub keytab: Option<PathBuf>,
-    /// A program that starts the nodes: it gets a node's number and the command to run, and must
-    /// become that command. For nodes with mounts of their own
+    /// A wrapper that gets a node's number and command line, and must exec that command. For nodes
+    /// with their own mounts
     #[arg(long, value_name = "PROGRAM", hide = true)]
     pub start_with: Option<PathBuf>,
-    /// Print one line of JSON when the cluster is ready, nothing else
+    /// Print only one line of JSON, when the cluster is ready
     #[arg(long)]
     pub json: bool,
-    /// Use ports 445 and 135, as Windows clients want (needs root)
+    /// Use ports 445 and 135, as Windows clients require (needs root)
     #[arg(long, conflicts_with_all = ["smb_port", "mapper_port", "ephemeral_ports"])]
     pub well_known_ports: bool,
-    /// The first three numbers of the nodes' addresses; node 1 gets .11
+    /// The first three octets of the nodes' addresses; node 1 gets .11
     #[arg(long, value_name = "A.B.C", default_value = "127.0.0")]
     pub loopback: String,
-    /// Take whatever ports are free
+    /// Use any free ports
     #[arg(long, conflicts_with_all = ["smb_port", "mapper_port", "admin_port"])]
     pub ephemeral_ports: bool,
     /// SMB port
@@ -142,13 +142,13 @@ pub struct DemoArgs {
     /// Node lease, ms
     #[arg(long, value_name = "MS", default_value_t = 2000)]
     pub lease_ms: u64,
-    /// How long a client may acknowledge nothing before its connection ends, ms
+    /// Close a connection whose client has acknowledged nothing for this long, ms
     #[arg(long, value_name = "MS", default_value_t = 20_000)]
     pub connection_silence_ms: u32,
-    /// How long a channel may not acknowledge a lease or oplock break before others are tried, ms
+    /// Send a lease or oplock break on other channels after this long, ms
     #[arg(long, value_name = "MS", default_value_t = 3000)]
     pub break_silence_ms: u32,
-    /// Stop when standard input ends: for programs that start a demo
+    /// Exit when standard input closes: for scripts that start a demo
     #[arg(long)]
     pub exit_with_stdin: bool,
 }
@@ -159,20 +159,19 @@ pub struct InitArgs {
     /// Which node.
     #[command(flatten)]
     pub at: Local,
-    /// The name under which clients see all nodes as one server
+    /// The cluster name, under which clients see all nodes as one server
     #[arg(long, value_name = "NAME")]
     pub net_name: String,
-    /// A first user, who administers the cluster; the password is asked for (may be given several
-    /// times)
+    /// An administrator; prompts for the password (repeatable)
     #[arg(long = "user", value_name = "NAME")]
     pub users: Vec<String>,
     /// Where their passwords come from.
     #[command(flatten)]
     pub passwords: PasswordArgs,
-    /// A file with further users, lines of NAME:PASSWORD, or what `pdbedit -L -w` prints
+    /// More users: a file of NAME:PASSWORD lines, or the output of `pdbedit -L -w`
     #[arg(long, value_name = "FILE")]
     pub users_file: Option<PathBuf>,
-    /// A first share (may be given several times)
+    /// A share (repeatable)
     #[arg(long = "share", value_name = "NAME=DIR[,ca][,scaleout][,encrypt]")]
     pub shares: Vec<ShareArg>,
     /// Print JSON
@@ -186,16 +185,16 @@ pub struct JoinArgs {
     /// Which node.
     #[command(flatten)]
     pub at: Local,
-    /// Read what `holdfast token` printed on a member from standard input
+    /// Read the join token from standard input
     #[arg(long)]
     pub token_stdin: bool,
-    /// Read it from a file
+    /// Read the join token from a file
     #[arg(long, value_name = "FILE", conflicts_with = "token_stdin")]
     pub token_file: Option<PathBuf>,
-    /// Refused: see --token-stdin
+    /// Not accepted: use --token-stdin
     #[arg(long, hide = true, num_args = 0..=1, default_missing_value = "")]
     pub token: Option<String>,
-    /// Take the place of this member, which is lost: it is removed
+    /// Remove this lost node and take its place
     #[arg(long, value_name = "ID")]
     pub replace: Option<u64>,
     /// Print JSON
@@ -209,11 +208,11 @@ pub struct ServeArgs {
     /// Which node.
     #[command(flatten)]
     pub at: Local,
-    /// Stop when standard input ends: for programs that start nodes
+    /// Exit when standard input closes: for scripts that start nodes
     #[arg(long)]
     pub exit_with_stdin: bool,
-    /// If records of this node are lost or damaged, set aside what is left and get everything from
-    /// the other nodes; it does not vote before
+    /// If this node's database is lost or corrupt, set it aside and resynchronize from the other
+    /// nodes
     #[arg(long)]
     pub refill: bool,
     /// Wait for addresses, ports and files that are not there yet, instead of failing. Always on
@@ -228,7 +227,7 @@ pub struct TokenArgs {
     /// Which node.
     #[command(flatten)]
     pub at: At,
-    /// How long it is good for, s
+    /// Lifetime in seconds
     #[arg(long, default_value_t = 3600)]
     pub seconds: u64,
     /// Print JSON
@@ -240,16 +239,16 @@ pub struct TokenArgs {
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct BackupArgs {
-    /// Something else than taking one
+    /// An action other than taking a backup
     #[command(subcommand)]
     pub command: Option<BackupCommand>,
     /// Which node to ask; any will do.
     #[command(flatten)]
     pub at: At,
-    /// The file to make. It holds password hashes: it is made readable by its owner only
+    /// The backup file. It contains password hashes, so only its owner can read it
     #[arg(long, value_name = "FILE", required = true)]
     pub to: Option<PathBuf>,
-    /// Replace a file that exists
+    /// Overwrite an existing file
     #[arg(long)]
     pub overwrite: bool,
     /// Print JSON
@@ -260,14 +259,14 @@ pub struct BackupArgs {
 /// `backup verify`.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// Reads a backup to its end and says what it holds, or where it is damaged
+    /// Verify a backup file, and show its contents or where it is corrupt
     Verify(VerifyArgs),
 }
 
 /// A backup by its file.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// The file
+    /// The backup file
     pub file: PathBuf,
     /// Print JSON
     #[arg(long)]
@@ -280,14 +279,13 @@ pub struct RestoreArgs {
     /// Which node.
     #[command(flatten)]
     pub at: Local,
-    /// The backup
+    /// The backup file to restore
     #[arg(long, value_name = "FILE")]
     pub from: PathBuf,
-    /// Another name for the new cluster, when the old one goes on. Default: the old name
+    /// A different cluster name, if the old cluster keeps running. Default: the old name
     #[arg(long, value_name = "NAME")]
     pub net_name: Option<String>,
-    /// Keep persistent handles for their clients. Only if the old cluster did nothing after the
-    /// backup
+    /// Keep persistent handles. Safe only if the old cluster served no client after the backup
     #[arg(long)]
     pub keep_handles: bool,
     /// Print JSON
@@ -301,7 +299,7 @@ pub struct NameArgs {
     /// Which node.
     #[command(flatten)]
     pub at: At,
-    /// Its name
+    /// The name
     pub name: String,
 }
 
@@ -311,7 +309,7 @@ pub struct NodeArgs {
     /// Which node to ask.
     #[command(flatten)]
     pub at: At,
-    /// The node
+    /// The node id
     pub id: u64,
     /// Print JSON
     #[arg(long)]

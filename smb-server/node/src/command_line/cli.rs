@@ -68,114 +68,111 @@ impl Cli {
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Starts a cluster of real processes on loopback addresses, and stops it at Ctrl-C
+    /// Run a demo cluster on loopback addresses until Ctrl-C
     Demo(DemoArgs),
-    /// Creates a new cluster; this is its first node
+    /// Create a new cluster with this node as its first member
     Init(InitArgs),
-    /// Makes this node a member of an existing cluster
+    /// Join this node to an existing cluster
     Join(JoinArgs),
-    /// Runs a node
+    /// Run a node
     Serve(ServeArgs),
-    /// Sets this machine up: writes its configuration, creates a cluster or joins one, and starts
-    /// the service
+    /// Set up this machine: create or join a cluster, and start the service
     Setup(crate::command::setup::SetupArgs),
-    /// Checks and shows the configuration file
+    /// Check or show the configuration file
     #[command(subcommand)]
     Config(crate::command::config::ConfigCommand),
-    /// Looks for what keeps the nodes from serving well, and says what to do. Exit code 78 when
-    /// something does not work
+    /// Diagnose the nodes and suggest fixes. Exit code 78 if something does not work
     Doctor(LookArgs),
-    /// Shows the cluster as a node sees it
+    /// Show health, shares, floating IPs and nodes
     Status(StatusArgs),
-    /// Shows the load of nodes and shares, and clients that wait, until Ctrl-C
+    /// Show the load of nodes and shares, and waiting clients, until Ctrl-C
     Top(crate::command::top::TopArgs),
-    /// Lists sessions: who is logged on, from where, since when
+    /// List SMB sessions
     Sessions(crate::command::in_use::FindArgs),
-    /// Lists open handles, also those whose client is away
+    /// List open files, including those of disconnected clients
     Handles(crate::command::in_use::FindArgs),
-    /// Lists byte-range locks
+    /// List byte-range locks
     Locks(crate::command::in_use::FindArgs),
-    /// Ends sessions
+    /// Close sessions
     #[command(subcommand)]
     Session(crate::command::in_use::SessionCommand),
-    /// Closes handles
+    /// Close open files
     #[command(subcommand)]
     Handle(crate::command::in_use::HandleCommand),
-    /// Shuts clients out, and lets them in again
+    /// Block and unblock client addresses
     #[command(subcommand)]
     Client(crate::command::in_use::ClientCommand),
-    /// Lists witness registrations, moves and notifies clients
+    /// List witness registrations, move and notify clients
     #[command(subcommand)]
     Witness(crate::command::witness::WitnessCommand),
-    /// Tells what has happened and what happens in the cluster
+    /// Show past and live cluster events
     Events(crate::command::events::EventsArgs),
-    /// Shows and changes what holds on every node: signing, encryption, lockout
+    /// Show and change cluster-wide settings, such as signing, encryption and fencing
     #[command(subcommand)]
     Cluster(crate::command::cluster::ClusterCommand),
-    /// Joins and leaves an Active Directory domain, shows and renews the membership
+    /// Join or leave an Active Directory domain
     #[command(subcommand)]
     Domain(crate::command::domain::DomainCommand),
-    /// Makes, changes and lists users
+    /// Manage local users
     #[command(subcommand)]
     User(crate::command::user::UserCommand),
-    /// Makes, changes and lists groups
+    /// Manage local groups
     #[command(subcommand)]
     Group(crate::command::group::GroupCommand),
-    /// Makes, changes, removes and lists shares
+    /// Manage shares and share permissions
     #[command(subcommand)]
     Share(crate::command::share::ShareCommand),
-    /// Makes, lists, schedules and removes snapshots of shares: their previous versions
+    /// Manage share snapshots (previous versions) and their schedules
     #[command(subcommand)]
     Snapshot(crate::command::snapshot::SnapshotCommand),
-    /// Adds, moves, lists and removes public addresses, which move between the nodes
+    /// Manage floating IPs (public addresses)
     #[command(subcommand)]
     Ip(crate::command::ip::IpCommand),
-    /// Prints the names and addresses of the cluster for a DNS server
+    /// Print the cluster's DNS records
     Dns(crate::command::dns::DnsArgs),
-    /// Drains, removes and replaces nodes, moves the lead
+    /// List, drain, remove and replace nodes
     #[command(subcommand)]
     Node(crate::command::node::NodeCommand),
-    /// Takes over what another file server has
+    /// Import shares and users from Samba
     #[command(subcommand)]
     Import(crate::command::import::ImportCommand),
-    /// Makes settings, groups, shares, permissions and snapshot schedules match a TOML file
+    /// Make settings, groups, shares and schedules match a TOML file
     Apply(crate::command::apply::ApplyArgs),
-    /// Prints the cluster's configuration as a file for `holdfast apply`
+    /// Print the cluster's configuration for `holdfast apply`
     Export(LookArgs),
-    /// Makes a token that lets one node join, once
+    /// Create a one-time join token for a new node
     Token(TokenArgs),
-    /// Copies the records of a running cluster to a file; clients are served meanwhile
+    /// Back up the cluster database while the cluster is in service
     Backup(BackupArgs),
-    /// Creates a new cluster that begins with a backup; this is its first node
+    /// Create a new cluster from a backup
     Restore(RestoreArgs),
-    /// Checks, shows and repairs the records of a node that does not run
+    /// Check, dump and repair the database of a stopped node
     #[command(subcommand)]
     Store(crate::command::store::StoreCommand),
-    /// Shows and replaces nodes' certificates
+    /// Show and rotate node certificates
     #[command(subcommand)]
     Certificate(crate::command::certificate::CertificateCommand),
-    /// Shows, copies and replaces the authority that issues certificates
+    /// Show, export and replace the certificate authority (CA)
     #[command(subcommand)]
     Authority(crate::command::certificate::AuthorityCommand),
-    /// Makes, lists and removes the tokens of those who use the admin API
+    /// Manage admin API tokens, and export the CA certificate
     #[command(subcommand)]
     Admin(crate::command::admin::AdminCommand),
-    /// Shows who has changed what, and who was refused
+    /// Show the audit log
     Audit(crate::command::audit::AuditArgs),
-    /// Prints what a shell needs to complete these commands
+    /// Print a shell completion script
     Completions(crate::command::manual::CompletionsArgs),
-    /// Holds the public addresses of a node in its hands, and removes them when the node is gone:
-    /// started by the node
+    /// Remove a node's floating IPs when the node fails: started by the node
     #[command(hide = true)]
     KeepAddresses(crate::addresses::keep::KeepArgs),
-    /// Evicts the CephFS sessions of a silent node: run by the packaged fence script `ceph`
+    /// Evict the CephFS sessions of an unresponsive node: run by the fence script `ceph`
     #[command(hide = true)]
     EvictCeph {
         /// Only check that eviction works
         #[arg(long)]
         check: bool,
     },
-    /// Writes manual pages, completions and an example configuration: for packages
+    /// Write manual pages, completions and an example configuration, for packages
     #[command(hide = true)]
     Manual(crate::command::manual::ManualArgs),
 }

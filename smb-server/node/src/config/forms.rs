@@ -82,7 +82,7 @@ fn complete_path(folder: &Path, path: &Path) -> Result<PathBuf, String> {
     }
     if path.starts_with("~") || path.to_string_lossy().starts_with(['~', '$']) {
         return Err(format!(
-            "{:?} is for a shell: a service knows no home directory and no variables; write the whole path, like /var/lib/holdfast",
+            "{:?} needs a shell: the service expands neither ~ nor variables; write the absolute path, like /var/lib/holdfast",
             path.display()
         ));
     }

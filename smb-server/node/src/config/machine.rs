@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct InterfaceConfig {
-    /// Its speed.
+    /// The interface's speed in Mbit/s, as multichannel announces it.
     pub speed_mbit: Option<NonZeroU32>,
-    /// Whether several connections to it are faster than one.
+    /// Announce RSS, so that clients open several connections to the interface.
     pub rss: Option<bool>,
 }
 
@@ -18,8 +18,8 @@ pub struct InterfaceConfig {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Programs {
-    /// Makes and removes snapshots: docs/operations/snapshots.md.
+    /// A program that creates and removes snapshots: docs/operations/snapshots.md.
     pub snapshot: Option<PathBuf>,
-    /// Lists and sets quotas: docs/operations/quotas.md.
+    /// A program that lists and sets quotas: docs/operations/quotas.md.
     pub quota: Option<PathBuf>,
 }

@@ -46,7 +46,10 @@ pub fn make(data_dir: &Path) -> Result<(), Failure> {
     let failed = |e: io::Error| {
         Failure::new(
             CANNOT_CREATE,
-            format!("cannot make the data directory {}: {e}", data_dir.display()),
+            format!(
+                "cannot create the data directory {}: {e}",
+                data_dir.display()
+            ),
         )
     };
     let missing: Vec<&Path> = data_dir

@@ -19,7 +19,7 @@ pub(crate) async fn watch(config: Arc<Config>, stop: CancellationToken) {
                 if free < warned / 2 {
                     warned = free;
                     let (dir, free_mib) = (config.data_dir.display(), free >> 20);
-                    tracing::warn!(%dir, free_mib, "the disk of the data directory is nearly full: make room, this node stops when it cannot write");
+                    tracing::warn!(%dir, free_mib, "the disk of the data directory is nearly full: free disk space, because this node stops when it cannot write");
                 }
             }
             Ok(_) => warned = u64::MAX,

@@ -61,8 +61,7 @@ pub fn check_not_lost(data_dir: &Path) -> Result<(), Failure> {
     Err(Failure::new(
         NO_INPUT,
         format!(
-            "{} is missing, but {dir} holds the records of a node: bring the file back from a copy. If it is lost, `holdfast node replace` on \
-             another node makes a token with which this machine joins anew, with an empty data_dir",
+            "{} is missing, but {dir} holds a node's database: restore the file from a copy. If it is lost, run `holdfast node replace` on another node, and join this machine again with an empty data_dir",
             identity.display()
         ),
     ))
@@ -185,7 +184,7 @@ pub fn room(data_dir: &Path) -> Result<(u64, u64), Failure> {
     let stat = rustix::fs::statvfs(data_dir).map_err(|e| {
         Failure::new(
             IO,
-            format!("cannot look at the disk of {}: {e}", data_dir.display()),
+            format!("cannot read the disk space of {}: {e}", data_dir.display()),
         )
     })?;
     Ok((
@@ -197,7 +196,7 @@ pub fn room(data_dir: &Path) -> Result<(u64, u64), Failure> {
 fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {
     let text = std::fs::read_to_string(path).map_err(|e| Failure::file("read", path, &e))?;
     toml::from_str(&text)
-        .map_err(|e| Failure::new(DATA, format!("{} is damaged: {e}", path.display())))
+        .map_err(|e| Failure::new(DATA, format!("{} is corrupt: {e}", path.display())))
 }
 
 /// To whom a new file belongs.
@@ -295,7 +294,7 @@ mod tests {
         for refused in [load(dir.path()).map(drop), check_not_lost(dir.path())] {
             let failure = refused.unwrap_err();
             assert!(
-                failure.code == NO_INPUT && failure.message.contains("bring the file back"),
+                failure.code == NO_INPUT && failure.message.contains("restore the file"),
                 "{failure}"
             );
         }

@@ -34,10 +34,10 @@ pub fn read(data_dir: &Path) -> Result<BTreeMap<u64, String>, Failure> {
         Err(e) => return Err(Failure::file("read", &file, &e)),
     };
     let damaged = |because: String| {
-        let again = "`holdfast store address` writes it anew";
+        let again = "rewrite it with `holdfast store address`";
         Failure::new(
             DATA,
-            format!("{} is damaged: {because}; {again}", file.display()),
+            format!("{} is corrupt: {because}; {again}", file.display()),
         )
     };
     let nodes: BTreeMap<String, String> =
@@ -71,7 +71,7 @@ pub async fn forget_when_serving(store: Store, data_dir: PathBuf) {
     if service.wait_for(|service| service.serving).await.is_ok()
         && let Err(error) = fs::remove_file(file(&data_dir))
     {
-        tracing::warn!(%error, file = %file(&data_dir).display(), "remove this file: it says where nodes were");
+        tracing::warn!(%error, file = %file(&data_dir).display(), "delete this file: it only holds former addresses of nodes");
     }
 }
 

@@ -46,7 +46,10 @@ impl Children {
     /// Starts a node's process.
     pub(crate) fn start(&mut self, plan: &NodePlan) -> Result<(), Failure> {
         let program = std::env::current_exe().map_err(|e| {
-            Failure::new(UNAVAILABLE, format!("the own program cannot be found: {e}"))
+            Failure::new(
+                UNAVAILABLE,
+                format!("the holdfast binary cannot be found: {e}"),
+            )
         })?;
         let log = File::options()
             .create(true)

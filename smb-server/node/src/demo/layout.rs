@@ -95,7 +95,7 @@ fn make(args: &DemoArgs, dir: &Path, number: u8) -> Result<NodePlan, Failure> {
     std::fs::create_dir_all(&home).map_err(|e| {
         Failure::new(
             CANNOT_CREATE,
-            format!("cannot make {}: {e}", home.display()),
+            format!("cannot create {}: {e}", home.display()),
         )
     })?;
     let mut config = Config::on_address(format!("node-{number}"), home.join("data"), ip, ports);

@@ -198,7 +198,10 @@ fn place(args: &DemoArgs) -> Result<DemoDirectory, Failure> {
     match &args.dir {
         Some(dir) => {
             std::fs::create_dir_all(dir).map_err(|e| {
-                Failure::new(CANNOT_CREATE, format!("cannot make {}: {e}", dir.display()))
+                Failure::new(
+                    CANNOT_CREATE,
+                    format!("cannot create {}: {e}", dir.display()),
+                )
             })?;
             let dir = dir
                 .canonicalize()
@@ -210,7 +213,7 @@ fn place(args: &DemoArgs) -> Result<DemoDirectory, Failure> {
             dir.map(DemoDirectory::Temporary).map_err(|e| {
                 Failure::new(
                     CANNOT_CREATE,
-                    format!("cannot make a temporary directory: {e}; name one with --dir"),
+                    format!("cannot create a temporary directory: {e}; specify one with --dir"),
                 )
             })
         }
@@ -238,7 +241,10 @@ async fn create(
         if share.dir.is_none() {
             let own = dir.join("shares").join(&share.name);
             std::fs::create_dir_all(&own).map_err(|e| {
-                Failure::new(CANNOT_CREATE, format!("cannot make {}: {e}", own.display()))
+                Failure::new(
+                    CANNOT_CREATE,
+                    format!("cannot create {}: {e}", own.display()),
+                )
             })?;
             // Every user of the demo may write, as on a share for everybody.
             std::fs::set_permissions(&own, std::fs::Permissions::from_mode(0o777))

@@ -100,7 +100,7 @@ fn commands(node: &ReadyNode, share: &ShareView, user: &ReadyUser) {
         if share.ca { ",persistenthandles" } else { "" }
     ));
     say(&format!(
-        "  kill -9 {}      (node {}; its clients go on elsewhere)",
+        "  kill -9 {}      (node {}; its clients fail over)",
         node.pid, node.id
     ));
     say(&format!(

@@ -124,7 +124,7 @@ async fn announce(present: &Announcement, outdated: &CancellationToken, stop: &C
     let port = present.own[0].port();
     let responder = mdns::Responder::start(&present.device.name, &present.addresses, port, &links);
     if let Err(error) = &responder {
-        tracing::warn!(%error, "Finder does not show the cluster; announce = false under [smb] ends the attempts");
+        tracing::warn!(%error, "Finder does not show the cluster; set announce = false under [smb] to stop the attempts");
     }
     let on_link = async |link: &interfaces::Interface| {
         if let Err(error) = wsd::serve(&present.device, link, outdated, stop).await {

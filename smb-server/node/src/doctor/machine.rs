@@ -88,12 +88,12 @@ fn ports(config: &Config) -> Vec<Finding> {
         match error.kind() {
             ErrorKind::AddrInUse => Some(Finding::bad(
                 "ports",
-                format!("another program has {at}, which is for {service}"),
+                format!("another process listens on {at}, which is for {service}"),
                 format!("`ss -ltnp 'sport = :{port}'` names it. Samba: `systemctl disable --now smbd nmbd winbind`"),
             )),
             ErrorKind::PermissionDenied => Some(Finding::doubtful(
                 "ports",
-                format!("this user may not take port {port}"),
+                format!("this user may not bind port {port}"),
                 "run this command as the user who runs the node",
             )),
             // Said of the address.
@@ -145,7 +145,7 @@ fn threads(is_running: bool) -> Finding {
     let node = limited(is_running);
     Finding::doubtful(
         "threads",
-        format!("{node} can make {calls} calls into file systems at one time"),
+        format!("{node} can run {calls} file system calls at a time"),
         "TasksMax=32768 in its service, as in that of the package, and no lower LimitNPROC",
     )
 }
@@ -173,7 +173,7 @@ fn disk(data_dir: &Path, is_running: bool) -> Vec<Finding> {
         Err(error) => findings.push(Finding::bad(
             "log disk",
             format!("{} cannot be written: {error}", dir.display()),
-            "give the node's user the right to write there, or make room",
+            "give the node's user write permission there, or free disk space",
         )),
     }
     if let Ok((free, _)) = identity::room(dir)
@@ -183,7 +183,7 @@ fn disk(data_dir: &Path, is_running: bool) -> Vec<Finding> {
         findings.push(Finding::doubtful(
             "room",
             format!("{} MiB are free for data_dir", free >> 20),
-            "make room: a node that cannot write stops",
+            "free disk space: a node that cannot write stops",
         ));
     }
     findings

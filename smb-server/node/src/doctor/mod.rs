@@ -153,12 +153,12 @@ async fn of_other(store: &Store, node: NodeId) -> Vec<Finding> {
 fn clock(theirs: u64, (from, to): (u64, u64)) -> Finding {
     let off = from.saturating_sub(theirs).max(theirs.saturating_sub(to));
     if off <= CLOCK_MS_MAX {
-        return Finding::good("clock", "goes with that of the node that was asked");
+        return Finding::good("clock", "agrees with the clock of the queried node");
     }
     Finding::doubtful(
         "clock",
         format!(
-            "differs by {} s from that of the node that was asked",
+            "differs by {} s from the clock of the queried node",
             off.div_ceil(1000)
         ),
         "have chrony or systemd-timesyncd set both: from five minutes on, tickets of a domain are refused",

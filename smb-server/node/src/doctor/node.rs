@@ -69,15 +69,15 @@ async fn ports(store: &Store) -> Vec<Finding> {
             Ok(Ok(_)) => return None,
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => (
                 "refuses connections".to_owned(),
-                "a packet filter rejects them, or another machine has that address. Between nodes a filter must drop, never reject",
+                "a firewall rejects them, or another machine has that address. Between nodes a firewall must drop, never reject",
             ),
             Ok(Err(error)) => (
                 error.to_string(),
-                "look at routes and addresses of both machines",
+                "check the routes and addresses of both machines",
             ),
             Err(_) => (
                 "does not answer".to_owned(),
-                "a packet filter drops what this node sends: let TCP through to that port",
+                "a firewall drops this node's packets: allow TCP to that port",
             ),
         };
         let text = format!("node {node} at {at}, for {service}: {text}");
@@ -113,15 +113,15 @@ impl Targets {
             ips.join(", ")
         };
         let (all, elsewhere) = if self.are_public {
-            ("all public addresses", "beside the public addresses")
+            ("all public addresses", "in addition to the floating IPs")
         } else {
             ("all nodes", "where no node is")
         };
         if *known == self.addresses {
-            return Finding::good("names", format!("{name} leads to {all}"));
+            return Finding::good("names", format!("{name} resolves to {all}"));
         }
         let cure = format!(
-            "in the name server, {name} with the addresses {}",
+            "add DNS records for {name} with the addresses {}",
             list(self.addresses.iter().collect())
         );
         if known.is_empty() {
@@ -131,10 +131,10 @@ impl Targets {
         let foreign: Vec<&IpAddr> = known.difference(&self.addresses).collect();
         let mut faults = Vec::new();
         if !missing.is_empty() {
-            faults.push(format!("does not lead to {}", list(missing)));
+            faults.push(format!("does not resolve to {}", list(missing)));
         }
         if !foreign.is_empty() {
-            faults.push(format!("leads to {}, {elsewhere}", list(foreign)));
+            faults.push(format!("resolves to {}, {elsewhere}", list(foreign)));
         }
         Finding::doubtful("names", format!("{name} {}", faults.join(", and ")), cure)
     }
@@ -179,7 +179,7 @@ fn certificate(store: &Store) -> Option<Finding> {
         .left_s(SystemTime::now())
         .div_euclid(24 * 3600);
     let is_good = days >= crate::health::CERTIFICATE_LOW_DAYS;
-    is_good.then(|| Finding::good("certificate", format!("good for {days} days")))
+    is_good.then(|| Finding::good("certificate", format!("valid for {days} days")))
 }
 
 fn principals(store: &Store, config: &Config) -> Vec<Finding> {
@@ -198,7 +198,7 @@ fn principals(store: &Store, config: &Config) -> Vec<Finding> {
         .map(|alias| {
             Finding::bad(
                 "service principals",
-                format!("the domain gives no tickets for {alias}"),
+                format!("the domain issues no Kerberos tickets for {alias}"),
                 "join again: `holdfast domain join` adds the names under smb.aliases",
             )
         })
@@ -231,8 +231,8 @@ mod tests {
         assert_eq!(
             (wrong.text.as_str(), wrong.cure.as_str()),
             (
-                "files does not lead to 192.0.2.100, and leads to 192.0.2.11, beside the public addresses",
-                "in the name server, files with the addresses 192.0.2.100"
+                "files does not resolve to 192.0.2.100, and resolves to 192.0.2.11, in addition to the floating IPs",
+                "add DNS records for files with the addresses 192.0.2.100"
             )
         );
     }

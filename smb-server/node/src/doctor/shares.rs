@@ -11,7 +11,7 @@ pub(super) fn examine(shares: &[ShareView], nodes: usize, is_troubled: bool) -> 
         .flat_map(|share| of_one(share, nodes))
         .collect();
     if found.is_empty() && !shares.is_empty() && !is_troubled {
-        return vec![Finding::good("shares", "nothing is wrong with any")];
+        return vec![Finding::good("shares", "no problem was found")];
     }
     found
 }
@@ -24,7 +24,7 @@ fn of_one(share: &ShareView, nodes: usize) -> Vec<Finding> {
         if file_system.attribute_bytes_max == 0 {
             found.push(Finding::doubtful(
                 "shares",
-                format!("{name} is on {kind} without extended attributes: no streams, no DOS attributes, rights by owner and mode alone"),
+                format!("{name} is on {kind} without extended attributes: no streams, no DOS attributes, and only Unix permissions"),
                 "mount it with extended attributes (NFS: version 4.2), or use another file system",
             ));
         }

@@ -45,7 +45,7 @@ pub(super) async fn run(mut command: Command, password: &str) -> Result<String, 
             let seconds = ADCLI_MAX.as_secs();
             format!("no domain controller has answered for {seconds} s")
         })?
-        .map_err(|error| format!("adcli cannot be asked: {error}"))?;
+        .map_err(|error| format!("cannot run adcli: {error}"))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }

@@ -74,7 +74,7 @@ impl Administrator<'_> {
         let keytab = keytab.into_content().map_err(|error| error.to_string())?;
         let value = |key| value(&told, key);
         let password = value("computer-password")
-            .ok_or("adcli does not tell the account's password: it is older than 0.9")?;
+            .ok_or("adcli does not report the account's password: install version 0.9 or newer")?;
         let name = value("domain-short").zip(value("domain-SID").and_then(|sid| sid.parse().ok()));
         Ok(Joined {
             realm: value("domain-realm").map_or_else(|| domain.to_uppercase(), str::to_owned),

@@ -117,7 +117,7 @@ impl DomainLink {
     /// Asks the node that leads. While the lead changes hands it waits for who has it next.
     async fn ask(&self, question: DomainRequest) -> Result<Reply, String> {
         let question = Request::Domain(question);
-        let mut because = "no node leads the cluster".to_owned();
+        let mut because = "the cluster has no leader".to_owned();
         let answer = timeout(ANSWER_MAX, async {
             let mut leaders = self.store.watch_leader();
             loop {

@@ -29,7 +29,7 @@ pub enum DomainError {
     #[error("{0}")]
     Rejected(Rejection),
     /// The domain, or the tool that asks it, says no.
-    #[error("the domain refuses, or cannot be asked: {0}")]
+    #[error("the domain controller refuses, or is unreachable: {0}")]
     Domain(String),
     /// The records cannot be changed now.
     #[error(transparent)]
@@ -170,7 +170,7 @@ pub async fn leave(store: &Store, login: Option<&Login>) -> Result<(), DomainErr
 
 pub(super) fn not_a_member() -> DomainError {
     DomainError::Refused(
-        "the cluster is in no domain; `holdfast domain join` makes it a member".to_owned(),
+        "the cluster is in no domain; join one with `holdfast domain join`".to_owned(),
     )
 }
 

@@ -37,7 +37,7 @@ pub async fn renew(store: &Store) -> Result<(), DomainError> {
     let before = present(store).ok_or_else(not_a_member)?;
     let Some(password) = before.password.clone() else {
         return Err(DomainError::Refused(
-            "the keys came from a keytab and are renewed as they were made: `holdfast domain join --keytab` takes the new ones".to_owned(),
+            "the keys came from a keytab: create a new keytab, and run `holdfast domain join --keytab`".to_owned(),
         ));
     };
     let (announced, next) = match before.next_password.clone() {
@@ -107,8 +107,9 @@ async fn in_domain<T: Send + 'static>(
 fn new_password() -> Result<String, DomainError> {
     const LETTERS: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
     let mut random = [0; 4 * PASSWORD_CHARS];
-    rand::fill(&mut random)
-        .map_err(|_| DomainError::Refused("this machine gives no random numbers".to_owned()))?;
+    rand::fill(&mut random).map_err(|_| {
+        DomainError::Refused("the system's random number generator failed".to_owned())
+    })?;
     // What is left over would make the first letters likelier.
     let fair = random.iter().filter(|byte| **byte < 248);
     let letters = fair.map(|byte| char::from(LETTERS[usize::from(byte % 62)]));

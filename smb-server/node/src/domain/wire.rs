@@ -156,7 +156,7 @@ impl Reply {
     pub(super) fn into_logon(self) -> Result<DomainLogon, DomainRefusal> {
         let odd = || DomainRefusal {
             status: NtStatus::INTERNAL_ERROR,
-            because: "the node that leads gave an answer that does not fit".to_owned(),
+            because: "unexpected response from the leader".to_owned(),
         };
         match self {
             Self::Refused {
@@ -221,7 +221,7 @@ impl Reply {
     pub(super) fn does_not_lead() -> Self {
         Self::Refused {
             status: NtStatus::NO_LOGON_SERVERS.0,
-            because: "the node that asks the domain for all has lost the lead".to_owned(),
+            because: "the leader changed while it was contacting the domain controller".to_owned(),
             does_not_lead: true,
         }
     }

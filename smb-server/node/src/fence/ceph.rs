@@ -140,7 +140,7 @@ impl Sessions {
             return Ok(());
         }
         Err(format!(
-            "the share is on Ceph cluster {fsid}, but /etc/ceph/ceph.conf leads to {}",
+            "the share is on Ceph cluster {fsid}, but /etc/ceph/ceph.conf refers to {}",
             self.fsid
         ))
     }

@@ -192,7 +192,7 @@ impl Fencer {
         if let Some((share, _)) = on(false).filter(|_| !has_more) {
             findings.push(Finding::doubtful(
                 "fence",
-                format!("there is none for {share}, which is continuously available: a write that a frozen machine had begun may reach a file after another node has taken it over"),
+                format!("none is configured, and {share} is continuously available: a frozen machine could finish a write after a failover and corrupt a file"),
                 "`holdfast cluster set fence=NAME`: docs/operations/fencing.md has a fence for each kind of machine",
             ));
         }

@@ -52,7 +52,7 @@ fn remedy(facts: &Facts<'_>, node: NodeId) -> Option<String> {
             "start it with `systemctl start holdfast`; `journalctl -u holdfast` there shows why it stopped".to_owned()
         }
         Reach::Silent => {
-            "check that its machine runs, and that no packet filter drops traffic between the nodes".to_owned()
+            "check that its machine runs, and that no firewall drops traffic between the nodes".to_owned()
         }
         Reach::Unreachable(because) => because.clone(),
     })
@@ -176,7 +176,7 @@ fn resources(facts: &Facts<'_>, node: &NodeCondition, name: &str) -> Vec<Finding
             Finding::new(
                 Code::DiskLow,
                 message,
-                "make room: a node that cannot write stops",
+                "free disk space: a node that cannot write stops",
             )
         });
     let days = node

@@ -325,7 +325,7 @@ fn untrusted_reason(path: &Path) -> Option<String> {
         ));
     }
     (about.mode() & WRITABLE_BY_OTHERS != 0)
-        .then(|| "can be written by others: take that right away (chmod go-w)".to_owned())
+        .then(|| "can be written by others: run chmod go-w on it".to_owned())
 }
 
 #[cfg(test)]

@@ -117,8 +117,7 @@ pub fn check_name(name: &str) -> Result<(), Failure> {
         return Ok(());
     };
     let message = format!(
-        "write the name {name:?} without a password: what stands on a command line is seen by every user of the machine. \
-         Leave it out to be asked for it, or use --password-stdin or --password-file FILE"
+        "write the name {name:?} without a password: every user of the machine can see a command line. Enter it at the prompt, or use --password-stdin or --password-file FILE"
     );
     Err(Failure::new(USAGE, message))
 }
@@ -128,8 +127,7 @@ pub fn check_name(name: &str) -> Result<(), Failure> {
 pub fn token_on_command_line() -> Failure {
     Failure::new(
         USAGE,
-        "do not write the token on the command line: it is seen there by every user of the machine. \
-         Leave it out to be asked for it, or use --token-stdin or --token-file FILE",
+        "do not write the token on the command line: every user of the machine can see it there. Enter it at the prompt, or use --token-stdin or --token-file FILE",
     )
 }
 
@@ -163,14 +161,14 @@ pub fn ask(question: &str, instead: &str) -> Result<Secret, Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::new(
             USAGE,
-            format!("there is no terminal to ask for it: use {instead}"),
+            format!("there is no terminal for the prompt: use {instead}"),
         ));
     }
     let typed = rpassword::prompt_password(question);
     let typed = typed.map_err(|e| {
         Failure::new(
             DATA,
-            format!("nothing can be read from the terminal: {e}; use {instead}"),
+            format!("cannot read from the terminal: {e}; use {instead}"),
         )
     })?;
     Ok(Secret::new(typed)?)
@@ -185,7 +183,7 @@ pub fn ask_or_nothing(question: &str) -> Result<Option<Secret>, Failure> {
     let typed = typed.map_err(|e| {
         Failure::new(
             DATA,
-            format!("nothing can be read from the terminal: {e}; use --token-file FILE"),
+            format!("cannot read from the terminal: {e}; use --token-file FILE"),
         )
     })?;
     if typed.is_empty() {

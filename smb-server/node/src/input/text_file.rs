@@ -33,7 +33,7 @@ impl Text {
             let max_mib = FILE_BYTES_MAX >> 20;
             return Err(Failure::new(
                 DATA,
-                format!("{what} is longer than {max_mib} MiB: nothing of it was used; split it"),
+                format!("{what} is longer than {max_mib} MiB and was not read; split it"),
             ));
         }
         Self::decode(&bytes)

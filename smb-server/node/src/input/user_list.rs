@@ -148,7 +148,7 @@ fn read_hashes(name: &str, rest: &[&str]) -> Result<Line, String> {
     let nt = rest.first().copied().unwrap_or_default();
     if !is_hash_field(nt) {
         return Err(format!(
-            "has no whole NT hash for {name:?}: it is cut off; make the list again"
+            "has no whole NT hash for {name:?}: the line is truncated; export the list again"
         ));
     }
     let flags = rest
@@ -263,7 +263,7 @@ mod tests {
                 "ann:x\n\nANN:y",
                 "line 3 is about \"ANN\", and so is line 1",
             ),
-            (cut.as_str(), "cut off"),
+            (cut.as_str(), "truncated"),
             ("ann:1000:Ann Miller\ndaemon:1:", "pdbedit -L -w"),
             ("ann:x:1000:1000:Ann:/home/ann:/bin/sh", "/etc/passwd"),
             ("ann:$6$salt$hash:19000:0:99999:7:::", "/etc/shadow"),

@@ -77,7 +77,7 @@ fn not_bound(service: &str, address: SocketAddr, error: &std::io::Error) -> Fail
     let (code, hint) = match error.kind() {
         ErrorKind::AddrInUse => (
             UNAVAILABLE,
-            "; stop the program that listens there or configure another port",
+            "; stop the process that listens there or configure another port",
         ),
         ErrorKind::AddrNotAvailable => (
             CONFIG,

@@ -130,7 +130,7 @@ mod tests {
         ip address add 192.0.2.2/32 dev one label one:alias
         ip address add 192.0.2.3/32 dev silent
         for link in many one silent; do ip link set $link up; done
-        exec \"$0\" --exact links::tests::the_kernel_tells_unless_the_configuration_does";
+        exec \"$0\" --exact network::links::tests::the_kernel_tells_unless_the_configuration_does";
 
     #[test]
     fn the_kernel_tells_unless_the_configuration_does() {

@@ -225,7 +225,7 @@ impl SmbListeners {
                         served.insert(address, token);
                     }
                     Err(failure) => {
-                        tracing::warn!(%failure, "an SMB address is not served, trying again: another program may use it");
+                        tracing::warn!(%failure, "cannot listen on an SMB address, retrying: another process may use it");
                         is_missing = true;
                     }
                 }

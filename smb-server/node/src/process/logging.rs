@@ -295,7 +295,7 @@ fn filter(configured: Option<&str>) -> Result<EnvFilter, Failure> {
         Failure::new(
             CONFIG,
             format!(
-                "{text:?} is no filter of the log ({e}); say for example \"info\" or \"{FILTER}\""
+                "{text:?} is no filter of the log ({e}); use for example \"info\" or \"{FILTER}\""
             ),
         )
     };

@@ -65,7 +65,7 @@ impl Replication {
         Ok(opened.map_err(|e| {
             Failure::new(
                 UNAVAILABLE,
-                format!("the replication ended while it started: {e}"),
+                format!("replication failed during startup: {e}"),
             )
         })??)
     }

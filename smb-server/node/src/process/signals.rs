@@ -98,7 +98,7 @@ impl Signals {
                 }
             }
             if told {
-                logging::last_line("holdfast: a further signal ends the node at once");
+                logging::last_line("holdfast: another signal stops the node immediately");
                 std::process::exit(KILLED);
             }
             told = true;

@@ -153,7 +153,7 @@ async fn wait_for_connections(tasks: &TaskTracker) {
 
 fn former_stay(error: &std::io::Error) -> Failure {
     let message = format!(
-        "public addresses of a former run are not removed: {error}; start the node with the rights that it had"
+        "the floating IPs of a previous run cannot be removed: {error}; start the node with its previous privileges"
     );
     Failure::new(UNAVAILABLE, message)
 }
@@ -529,13 +529,13 @@ async fn removed(store: &Store, config: &Config) -> Result<(), Failure> {
     tokio::select! {
         by = store.removed() => {
             let advice = "delete that directory; to use this machine again, join with a new token (`holdfast token`, `holdfast join`)";
-            let because = format!("node {node} was removed from the cluster, says node {by}: nothing in {dir} is of use any more; {advice}");
+            let because = format!("node {node} was removed from the cluster, as node {by} reports, so {dir} is obsolete; {advice}");
             if !*store.watch_leaving().borrow() {
                 return Err(Failure::new(DATA, because));
             }
             tracing::warn!("{because}");
         }
-        () = farewell => tracing::warn!(%node, "node stopping: it was told to leave the cluster, and no member has answered since"),
+        () = farewell => tracing::warn!(%node, "node stopping: it was asked to leave the cluster, and no member has answered since"),
     }
     Ok(())
 }

@@ -78,7 +78,7 @@ impl LogonWatch for RpcLogons {
             Some(error) => {
                 if let Logged::Yes(left_out) = self.failed.failed(&who, Instant::now()) {
                     let (user, address) = (&who.user, who.address);
-                    tracing::warn!(?user, %address, because = %error, left_out, "logon to an RPC service refused: if this goes on, a client may be guessing passwords");
+                    tracing::warn!(?user, %address, because = %error, left_out, "logon to an RPC service refused: repeated failures may be a password-guessing attack");
                 }
                 if let Some(record) = record.filter(|record| counts && !record.is_locked_out()) {
                     self.record_in_background(Command::LogonFailed { name: record.name });
@@ -90,7 +90,7 @@ impl LogonWatch for RpcLogons {
     fn unjudged(&self, attempt: Attempt<'_>, because: &dyn Display) {
         if let Logged::Yes(left_out) = self.failed.ticket_refused(Instant::now()) {
             let (user, address) = (attempt.user, attempt.peer);
-            tracing::warn!(?user, ?address, %because, left_out, "logon to an RPC service refused: the domain cannot be asked");
+            tracing::warn!(?user, ?address, %because, left_out, "logon to an RPC service refused: no domain controller is available");
         }
     }
 

@@ -181,7 +181,7 @@ fn faults(found: &Coherence) -> Vec<String> {
     let of = |count: u32, what: &str| {
         (count > 0).then(|| {
             format!(
-                "{count} of {} looks through another node {what}",
+                "{count} of {} reads through another node {what}",
                 found.looks
             )
         })

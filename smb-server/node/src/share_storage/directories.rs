@@ -130,7 +130,7 @@ pub(crate) fn identify_volume(
     if marker.is_zero() {
         let name = directory.join(smb_backend::name::MARKER);
         return Err(format!(
-            "{} is damaged: remove it if the directory belongs to no other share",
+            "{} is corrupt: delete it if the directory belongs to no other share",
             name.display()
         ));
     }
@@ -258,6 +258,6 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(smb_backend::name::MARKER), "what\n").unwrap();
         let error = identify_volume(dir.path(), new_marker(), &[], None).unwrap_err();
-        assert!(error.contains(".holdfast-volume is damaged"), "{error}");
+        assert!(error.contains(".holdfast-volume is corrupt"), "{error}");
     }
 }

@@ -370,7 +370,7 @@ impl ShareMonitor {
             tracing::warn!(
                 share = share.name,
                 path = share.settings.path,
-                "share in trouble at this node: {trouble}"
+                "share degraded at this node: {trouble}"
             );
         }
         let share = Box::new(share.clone());
@@ -420,7 +420,7 @@ impl ShareMonitor {
         tracing::warn!(
             share = name,
             clients = count,
-            "{trouble}, and does so at this node only: its clients are sent to others"
+            "{trouble}, at this node only: its clients are moved to other nodes"
         );
         self.move_clients(share, clients);
     }

@@ -47,13 +47,9 @@ fn a_machine_without_a_configuration_is_examined() {
     assert_cure(&looked, "descriptors", "LimitNOFILE=1048576 in its service");
 
     machine.done("mount -n -t tmpfs -o size=8m small /var/lib");
-    assert_cure(&machine.done(DOCTOR), "room", "make room");
+    assert_cure(&machine.done(DOCTOR), "room", "free disk space");
     machine.done("mount -n -o remount,ro -t tmpfs small /var/lib");
-    assert_cure(
-        &not_working(&machine),
-        "log disk",
-        "the right to write there",
-    );
+    assert_cure(&not_working(&machine), "log disk", "write permission there");
 
     machine.done("ip address flush dev eth0");
     assert_cure(&not_working(&machine), "addresses", "bring an interface up");
@@ -79,7 +75,7 @@ fn names_and_addresses_are_compared_with_the_network() {
         std::fs::write(machine.file("etc/hosts"), format!("{address} files\n")).unwrap();
         machine.done(DOCTOR)
     };
-    let cure = "in the name server, FILES with the addresses";
+    let cure = "add DNS records for FILES with the addresses";
     assert_cure(&named("192.0.2.99"), "names", &format!("{cure} {ADDRESS}"));
     assert_eq!(verdicts(&named(ADDRESS), "names"), ["good"]);
     machine.done("holdfast ip add 192.0.2.100/24");

@@ -365,7 +365,7 @@ fn two_machines_are_set_up_and_looked_at() {
     first.fails(&["setup"], USAGE, "--net-name NAME or --join");
     first.fails(&["setup", "--net-name", "FILES"], USAGE, "--user NAME");
     let taken = TcpListener::bind(first.config.listen.smb[0]).unwrap();
-    first.fails(&new, CONFIG, "another program has");
+    first.fails(&new, CONFIG, "another process listens on");
     drop(taken);
     let alone = first.done(&["doctor", "--json"], b"");
     assert_eq!(verdicts(&alone, "ports"), ["good"], "{alone}");
@@ -383,7 +383,12 @@ fn two_machines_are_set_up_and_looked_at() {
     named.write(&second.file()).unwrap();
     second.done(&["setup", "--token-stdin"], token.as_bytes());
     let two = second.serve(0);
-    let looked = first.done(&["doctor", "--json"], b"");
+    // A node tries the ports of those that it has heard from, which takes a new one a moment.
+    let mut looked = String::new();
+    wait_until("both nodes try the other's ports", || {
+        looked = first.done(&["doctor", "--json"], b"");
+        verdicts(&looked, "other nodes").len() == 2
+    });
     assert_eq!(
         verdicts(&looked, "other nodes"),
         ["good", "good"],

@@ -32,7 +32,7 @@ fn a_first_node_is_set_up_whatever_interrupts_it() {
     assert_eq!(killed.status.code(), None, "{killed:?}");
     assert!(machine.file("etc/holdfast/holdfast.toml").exists() && !is_member());
     let renamed = setup.replace("fs1", "fs2");
-    assert_refused(&machine, &renamed, USAGE, "another name or address");
+    assert_refused(&machine, &renamed, USAGE, "another name, address or role");
 
     let killed = machine.run(&setup);
     assert!(killed.status.code().is_none() && is_member(), "{killed:?}");

@@ -175,7 +175,7 @@ impl Server {
             DescriptorStore::Unsupported => {
                 tracing::warn!(
                     share,
-                    "the file system keeps no extended attributes: ACLs cannot be set, rights follow owner and permission bits"
+                    "the file system has no extended attributes: ACLs cannot be set, and Unix permissions apply"
                 );
             }
         }

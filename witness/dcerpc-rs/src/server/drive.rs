@@ -304,7 +304,9 @@ impl Driver {
             Ended::Panicked => {
                 // The panic's own message is in the log already. The client must not wait for this
                 // call.
-                tracing::error!("RPC call ended without a result: report it");
+                tracing::error!(
+                    "internal error: an RPC call finished without a result; report the bug"
+                );
                 self.phase = Phase::Closing;
             }
         }

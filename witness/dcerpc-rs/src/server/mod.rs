@@ -84,7 +84,7 @@ pub async fn serve_admitted(
             Err(error) => {
                 if told.is_none_or(|told| told.elapsed() >= ACCEPT_LINE_PAUSE) {
                     told = Some(Instant::now());
-                    tracing::warn!(%error, failed, port, "accept failed, trying again: look at the process's open files");
+                    tracing::warn!(%error, failed, port, "accept failed, retrying: check the file descriptor limit");
                     failed = 0;
                 }
                 failed += 1;

@@ -96,7 +96,7 @@ impl Observer {
             Ok(queue) => Box::new(queue),
             Err(Ok(queue)) => Box::new(queue),
             Err(Err(error)) => {
-                tracing::warn!(%error, "watchers do not see changes that are made beside SMB: raise fs.inotify.max_user_instances");
+                tracing::warn!(%error, "change notifications miss changes made outside SMB: raise fs.inotify.max_user_instances");
                 return None;
             }
         };
@@ -374,7 +374,7 @@ impl Observer {
 
     fn warn(&mut self, because: &dyn std::fmt::Display) {
         if !std::mem::replace(&mut self.has_warned, true) {
-            tracing::warn!(%because, "in some directories watchers do not see changes that are made beside SMB: docs/operations/shares.md");
+            tracing::warn!(%because, "change notifications miss changes made outside SMB in some directories: docs/operations/shares.md");
         }
     }
 }

@@ -153,7 +153,7 @@ impl Copier<'_> {
             fs::statat(level.from, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode,
         ) {
             FileType::Directory if self.path.len() > tree::DEPTH_MAX => {
-                self.note("left out, as it lies too deep")
+                self.note("left out, because it is nested too deeply")
             }
             FileType::Directory => {
                 let from = tree::directory(level.from, name)?;

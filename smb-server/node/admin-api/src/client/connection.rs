@@ -136,7 +136,7 @@ impl Connection {
         serde_json::from_slice(body).map_err(|e| {
             ClientError::new(
                 ErrorKind::Refused,
-                format!("the answer of {} makes no sense: {e}", self.endpoint),
+                format!("invalid response from {}: {e}", self.endpoint),
             )
         })
     }
@@ -150,7 +150,7 @@ impl Connection {
         let bad = |e: &dyn std::fmt::Display| {
             ClientError::new(
                 ErrorKind::Refused,
-                format!("{path} cannot be asked for: {e}"),
+                format!("{path} is not a valid request path: {e}"),
             )
         };
         let mut request = Request::builder()

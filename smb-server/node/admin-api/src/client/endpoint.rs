@@ -130,8 +130,7 @@ impl Tls {
             Some(rustls::Error::InvalidCertificate(because)) => ClientError::new(
                 ErrorKind::Refused,
                 format!(
-                    "{address} does not prove that it is a node of the cluster ({because}): nothing was sent to it. If the cluster's \
-                     authority was renewed, get its certificate again with `holdfast admin ca` on a node"
+                    "{address} does not prove that it is a node of the cluster ({because}); no request was sent. If the certificate authority was renewed, export its certificate again with `holdfast admin ca` on a node"
                 ),
             ),
             _ => ClientError::new(

@@ -30,8 +30,10 @@ pub(super) async fn carry_out(
             };
             let told: NotifyResult = api.post("/api/v1/witness/move", &body).await?;
             Ok(match told.registrations {
-                0 => format!("{client} is not registered any more: nobody was told."),
-                _ => format!("{client} was told to go to node {}.", body.to),
+                0 => format!(
+                    "{client} is no longer registered with the witness, so it was not notified."
+                ),
+                _ => format!("{client} was asked to move to node {}.", body.to),
             })
         }
         Action::MoveShare { share } => {
@@ -79,7 +81,7 @@ pub(super) async fn carry_out(
                 reason: String::new(),
             };
             let _: Done = api.post("/api/v1/clients/unblock", &body).await?;
-            Ok(format!("{client} is let in again."))
+            Ok(format!("{client} is unblocked."))
         }
     }
 }
@@ -103,8 +105,7 @@ async fn drain(api: &Api, node: u64, on: bool) -> Result<String, Failed> {
         (false, _) => format!("Node {node} serves again."),
         (true, true) => format!("Node {node} has no clients any more: it can be stopped."),
         (true, false) => format!(
-            "Node {node} has asked its clients to go. Still there: {}. The overview shows when \
-             they have gone.",
+            "Node {node} has asked its clients to move. Remaining: {}. The overview shows the progress.",
             count(drained.handles, "handle")
         ),
     })
@@ -112,7 +113,7 @@ async fn drain(api: &Api, node: u64, on: bool) -> Result<String, Failed> {
 
 fn of_ended(client: &str, ended: Ended) -> String {
     format!(
-        "{} and {} of {client} were ended.",
+        "{} and {} of {client} were closed.",
         count(ended.sessions, "session"),
         count(ended.handles, "handle")
     )

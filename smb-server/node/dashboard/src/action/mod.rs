@@ -101,7 +101,7 @@ async fn asked(
         .api_of_operator(parts.extensions(), parts.headers())
         .await?;
     let action = Action::of(name, fields).ok_or_else(|| {
-        let text = "there is no such action, or it does not say what it is about";
+        let text = "unknown action, or its target is missing";
         (StatusCode::NOT_FOUND, frame::of_failure(text)).into_response()
     })?;
     Ok((api, action))
@@ -183,7 +183,7 @@ fn page(api: &Api, name: &str, fields: &Fields, preview: &Preview) -> Markup {
             @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
             (preview.choice)
             button .danger { (preview.button) }
-            " " a href="/" { "Leave it as it is" }
+            " " a href="/" { "Cancel" }
         }
     };
     frame::with_menu(api, &preview.title, "", &content)

@@ -42,8 +42,7 @@ pub(super) async fn of(api: &Api, action: &Action) -> Result<Preview, Failed> {
         Action::MoveClient { client } => Ok(Preview {
             title: format!("Move {client} to another node"),
             lines: vec![
-                "The witness tells the client to go there. It takes its handles along; its users \
-                 notice a pause of a moment."
+                "The witness asks the client to move. Its handles stay open; its users notice a short pause."
                     .to_owned(),
             ],
             handles: Vec::new(),
@@ -60,8 +59,7 @@ pub(super) async fn of(api: &Api, action: &Action) -> Result<Preview, Failed> {
         }
         Action::Block { client } => {
             let title = format!("Block {client}");
-            let what = "No node serves it any more until it is let in again. Its handles are closed: \
-                        what the client has not written yet is lost.";
+            let what = "All nodes refuse the client until it is unblocked. Its handles are closed, and data that it has cached is lost.";
             let mut preview = of_client(api, client, title, what, "Block").await?;
             preview.choice = html! {
                 label for="reason" { "Why, for other operators" }
@@ -122,12 +120,11 @@ async fn drain(api: &Api, node: u64) -> Result<Preview, Failed> {
         ),
     }];
     lines.push(
-        "Windows clients of continuously available shares go at once and take their handles along; \
-         others stay until the node stops."
+        "Windows clients of continuously available shares move immediately and keep their handles; other clients stay until the node stops."
             .to_owned(),
     );
     if status.leader == Some(node) {
-        lines.push("It leads the cluster: another node will.".to_owned());
+        lines.push("This node is the leader: another node will be elected.".to_owned());
     }
     Ok(Preview {
         title: format!("Drain node {node}"),

@@ -106,8 +106,7 @@ fn of_witness(found: &Found, is_operator: bool) -> Markup {
         h2 { "Witness registrations" }
         @if found.registrations.is_empty() {
             p .quiet {
-                "None: Windows clients of continuously available shares make them, so that they are \
-                 told at once when their node goes."
+                "None. Windows clients of continuously available shares register here to be notified when their node fails."
             }
         } @else {
             table {

@@ -11,7 +11,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     let markup = html! {
         p .quiet {
             "The last events that this node has seen since it was started. "
-            code { "holdfast events --follow" } " tells all of them."
+            code { "holdfast events --follow" } " shows all of them."
         }
         (table(&events))
     };

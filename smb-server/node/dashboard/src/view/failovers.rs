@@ -16,7 +16,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
             "Times count from the last sign of the node. Kept by the nodes that saw it, the last 20."
         }
         @if failovers.is_empty() {
-            p { "No node has ended since the others were started." }
+            p { "No node has failed or stopped since the others were started." }
         }
         @for failover in &failovers { (of_failover(failover)) }
     };
@@ -39,7 +39,7 @@ fn of_failover(failover: &FailoverView) -> Markup {
         .unwrap_or_default()
         .max(0);
     let span = (begin, end);
-    let notices = format!("{} witness registrations told", failover.notices);
+    let notices = format!("{} witness registrations notified", failover.notices);
     let steps = [
         ("Last sign", failover.last_seen_ms),
         ("Found to be dead", failover.detected_ms),
@@ -134,7 +134,7 @@ mod tests {
             "03:04:05",
             "its process was gone",
             "5 ms",
-            "4 witness registrations told",
+            "4 witness registrations notified",
             "230 ms, writes after 280 ms",
             "&lt;i&gt;",
         ] {

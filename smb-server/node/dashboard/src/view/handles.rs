@@ -47,12 +47,20 @@ fn classes(activity: &Activity) -> Markup {
             activity.durable,
             "survive the loss of a connection",
         ),
-        ("Volatile", activity.volatile, "end with their connection"),
-        ("Away", activity.away, "wait for their client to come back"),
+        (
+            "Volatile",
+            activity.volatile,
+            "closed with their connection",
+        ),
+        (
+            "Disconnected",
+            activity.away,
+            "wait for their client to come back",
+        ),
         (
             "Leases",
             activity.leases,
-            "rights of clients to cache files",
+            "permissions of clients to cache files",
         ),
     ];
     html! {
@@ -110,8 +118,8 @@ pub(super) fn waits(nodes: &[NodeCondition], is_operator: bool) -> Markup {
 fn breaks(breaks: &[BreakView]) -> Markup {
     html! {
         @if !breaks.is_empty() {
-            h2 { "Breaks under way" }
-            p .quiet { "These clients were told to write back and give up what they cache." }
+            h2 { "Lease breaks" }
+            p .quiet { "These clients were asked to write back and release their caches." }
             table {
                 thead { tr { th { "Client" } th { "File" } th { "From" } th { "To" } } }
                 tbody {
@@ -147,7 +155,7 @@ fn form(filter: &Filter) -> Markup {
                 label { (label) input name=(name) value=[value.as_deref()]; }
             }
             label .check {
-                input type="checkbox" name="away" value="true" checked[filter.away]; "Client away"
+                input type="checkbox" name="away" value="true" checked[filter.away]; "Disconnected"
             }
             button { "Show" }
         }

@@ -46,9 +46,9 @@ fn numbers(status: &Status, activity: &Activity) -> Markup {
         ("Clients", activity.clients_all, "/clients"),
         ("Sessions", status.sessions, "/clients"),
         ("Handles", status.opens, "/handles"),
-        ("Handles away", activity.away, "/handles?away=true"),
+        ("Disconnected handles", activity.away, "/handles?away=true"),
         ("Leases", activity.leases, "/handles"),
-        ("Breaks under way", activity.breaks.len(), "/handles"),
+        ("Lease breaks", activity.breaks.len(), "/handles"),
     ];
     html! {
         dl .numbers {
@@ -105,7 +105,7 @@ fn of_node(
                     (node.state)
                 }
                 @if node.smb.is_empty() { " " span .tag { "voter only" } }
-                @if leader == Some(node.id) { " " span .tag { "leads" } }
+                @if leader == Some(node.id) { " " span .tag { "leader" } }
                 @if !is_good && node.reach != "answers" { " " span .quiet { (node.reach) } }
             }
             td data-label="Entries behind" { (or_dash(behind)) }

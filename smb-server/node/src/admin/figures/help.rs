@@ -3,7 +3,7 @@
 use smb_server::metrics as smb;
 
 /// What a scraper is told about each metric.
-pub(super) const HELP: &[(&str, &str)] = &[
+pub const HELP: &[(&str, &str)] = &[
     (
         "holdfast_health_findings",
         "Health findings of the cluster as this node sees it, by code",
@@ -24,28 +24,22 @@ pub(super) const HELP: &[(&str, &str)] = &[
         smb::LOGONS_DELAYED,
         "Logons whose answer waited because of failures before",
     ),
-    (
-        smb::LOGONS_UNDER_WAY,
-        "Logons that have begun and not ended",
-    ),
+    (smb::LOGONS_UNDER_WAY, "Logons in progress"),
     (smb::SESSIONS, "SMB sessions at this node"),
     (
         smb::HELD,
-        "Requests that waited because the node had lost its right to answer",
+        "Requests that waited because the node lease had expired",
     ),
     (
         smb::EVENTS_MISSED,
-        "Times that the SMB service missed events of the records",
+        "Times that the SMB service missed cluster events",
     ),
     (
         smb::LIMIT_REFUSALS,
         "What limits refused or closed, by limit",
     ),
     (smb::LIMIT, "Limits in force"),
-    (
-        smb::SHARE_CALLS,
-        "Calls into the file system of a share that are under way",
-    ),
+    (smb::SHARE_CALLS, "File system calls in progress, by share"),
     (
         smb::SHARE_OLDEST_CALL,
         "Age of the oldest call into the file system of a share",
@@ -66,7 +60,7 @@ pub(super) const HELP: &[(&str, &str)] = &[
         "holdfast_lease_valid",
         "1 while the node may answer clients",
     ),
-    ("holdfast_opens", "Open records of the cluster"),
+    ("holdfast_opens", "Open handles in the cluster"),
     (
         "holdfast_files",
         "Files and streams that are open in the cluster",
@@ -77,20 +71,20 @@ pub(super) const HELP: &[(&str, &str)] = &[
     ),
     (
         "holdfast_delegations",
-        "Delegation records, with and without a holder",
+        "Delegations, with and without a holder",
     ),
     (
         "holdfast_unresponsive_holders",
         "Nodes that do not release a delegation for which clients of this node wait",
     ),
-    ("holdfast_sessions", "Session records of the cluster"),
+    ("holdfast_sessions", "SMB sessions in the cluster"),
     (
         "holdfast_applied_index",
         "Last entry of the log that this node has applied",
     ),
     (
         "holdfast_share_troubles",
-        "Shares in trouble at this node, by trouble",
+        "Shares with a storage problem at this node, by problem",
     ),
     (
         "holdfast_peer_messages_total",
@@ -120,14 +114,14 @@ pub(super) const HELP: &[(&str, &str)] = &[
         "holdfast_info",
         "1; the labels name the node and its version",
     ),
-    ("holdfast_leads", "1 while the node leads the replication"),
+    ("holdfast_leads", "1 while the node is the Raft leader"),
     (
         "holdfast_term",
         "Raft term; each change of the leader raises it",
     ),
     (
         "holdfast_entries_behind",
-        "Committed entries that this node knows and has not applied",
+        "Committed Raft entries that this node has not applied yet",
     ),
     (
         "holdfast_nodes_fence_failed",
@@ -143,7 +137,7 @@ pub(super) const HELP: &[(&str, &str)] = &[
     ),
     (
         "holdfast_newest_format_level",
-        "Newest format level that this node knows",
+        "Newest format level that this node supports",
     ),
     (
         "holdfast_certificate_seconds",
@@ -151,7 +145,7 @@ pub(super) const HELP: &[(&str, &str)] = &[
     ),
     (
         "holdfast_disk_free_bytes",
-        "Free room on the disk of the data directory",
+        "Free disk space for the data directory",
     ),
     (
         "holdfast_disk_bytes",
@@ -168,7 +162,7 @@ pub(super) const HELP: &[(&str, &str)] = &[
     ),
     (
         "holdfast_breaks_under_way",
-        "Leases of the cluster that clients were told to give up",
+        "SMB leases with a lease break in progress",
     ),
     (
         "holdfast_waiting_requests",
@@ -183,10 +177,7 @@ pub(super) const HELP: &[(&str, &str)] = &[
         "Opens that this node decided without the log",
     ),
     ("holdfast_sync_seconds", "Time of a sync of the log"),
-    (
-        "holdfast_apply_seconds",
-        "Time to apply an entry to the records",
-    ),
+    ("holdfast_apply_seconds", "Time to apply a Raft entry"),
     (
         "holdfast_barrier_seconds",
         "Wait until another node had applied an entry",
@@ -205,7 +196,7 @@ pub(super) const HELP: &[(&str, &str)] = &[
     ),
     (
         "holdfast_snapshots_total",
-        "Snapshots, by kind: made, received",
+        "Raft snapshots, by kind: made, received",
     ),
     (
         "holdfast_leader_changes_total",

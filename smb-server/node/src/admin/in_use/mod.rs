@@ -178,7 +178,7 @@ fn number(text: &str) -> Result<u64, Problem> {
     parsed.map_err(|_| {
         Problem::new(
             StatusCode::BAD_REQUEST,
-            format!("{text:?} is no id: write it as the list shows it"),
+            format!("{text:?} is no id: copy it from the list"),
         )
     })
 }
@@ -349,7 +349,7 @@ pub(super) async fn unblock(
         Outcome::Rejected(_) => Err(Problem::new(
             StatusCode::NOT_FOUND,
             format!(
-                "{} is not blocked; `holdfast client list` shows what is",
+                "{} is not blocked; `holdfast client list` shows the blocked addresses",
                 request.client
             ),
         )),

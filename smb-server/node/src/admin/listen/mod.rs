@@ -192,7 +192,7 @@ fn restore(socket: &mut Socket, lines: &mut PerMinute) {
             "admin.sock was gone and is there again: have what cleans up leave the data directory alone"
         ),
         Err(error) if lines.take(Instant::now()).is_some() => {
-            tracing::warn!(%error, "admin.sock is gone and cannot be made: look at the data directory");
+            tracing::warn!(%error, "admin.sock is missing and cannot be created: check the data directory");
         }
         Err(_) => {}
     }

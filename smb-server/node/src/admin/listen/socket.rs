@@ -36,7 +36,7 @@ impl Socket {
         let failed = |e: io::Error| {
             Failure::new(
                 CANNOT_CREATE,
-                format!("cannot make the socket {}: {e}", path.display()),
+                format!("cannot create the socket {}: {e}", path.display()),
             )
         };
         if SocketPath::of(&path).is_ok_and(|short| UnixStream::connect(short.path).is_ok()) {

@@ -32,7 +32,7 @@ pub(super) async fn check(path: &str) -> Result<(), Problem> {
         return checked.await.map_err(bad);
     }
     Err(bad(format!(
-        "{path} is not a directory of this node; make it on every node first, and name it by its absolute path"
+        "{path} is not a directory of this node; create it on every node first, and use its absolute path"
     )))
 }
 
@@ -164,7 +164,7 @@ fn check_unused(records: &Records, share: &Share) -> Result<(), String> {
         0 => {}
         open => {
             return Err(format!(
-                "{open} handles are open in {name}, or may be reclaimed: the directory can change when they are closed; `holdfast handle list --share {name}` shows them"
+                "{open} handles are open in {name}, or may be reclaimed: close them before you change the directory; `holdfast handles --share {name}` shows them"
             ));
         }
     }
@@ -186,7 +186,7 @@ async fn is_directory(path: &Path) -> Result<bool, Problem> {
     match tokio::time::timeout(LOOK_MAX, tokio::task::spawn_blocking(move || path.is_dir())).await {
         Ok(looked) => Ok(looked.unwrap_or_default()),
         Err(_) => Err(bad(format!(
-            "the file system of {shown} does not answer at this node: look at its mount, then try again"
+            "the file system of {shown} does not answer at this node: check its mount, then try again"
         ))),
     }
 }
@@ -243,7 +243,7 @@ pub(super) async fn coherent(
     {
         return Ok(None);
     }
-    let advice = "mount it as docs/operations/filesystems.md says, or add the share without ca; --force adds it all the same";
+    let advice = "mount it as described in docs/operations/filesystems.md, or add the share without ca; --force adds it anyway";
     match verify(&admin.store, path.into()).await {
         Ok(found) if found.is_good() || force => Ok(Some(found)),
         Ok(found) => {

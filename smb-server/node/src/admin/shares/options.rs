@@ -157,7 +157,7 @@ pub(super) fn applied(
 pub(in crate::admin) fn on_disk(records: &Records, text: &str) -> Result<UnixUser, String> {
     if let Some(user) = records.user_by_name(text) {
         return user.unix.ok_or_else(|| {
-            format!("{text} is nobody on disk: `holdfast user map {text} --uid UID` changes that")
+            format!("{text} has no Unix uid: set one with `holdfast user map {text} --uid UID`")
         });
     }
     let bad = || format!("{text:?} is neither UID, UID:GID, nor a user of the cluster");
@@ -183,7 +183,7 @@ pub(super) fn acl_applied(
         (Ok(acl), _) => acl,
         (Err(error), _) => {
             return Err(format!(
-                "the share's list makes no sense ({error}): `share acl reset` makes a new one"
+                "the share's permissions are corrupt ({error}): restore the default with `share acl reset`"
             ));
         }
     };
@@ -206,7 +206,7 @@ pub(super) fn acl_applied(
         }
         AclStep::Remove { who } => {
             if !acl.take(&sid_of(records, who)?) {
-                return Err(format!("the list has no entry for {who}"));
+                return Err(format!("the share permissions have no entry for {who}"));
             }
         }
         AclStep::Reset => {}

@@ -79,7 +79,7 @@ pub(super) async fn wait_until_it_serves(config: &Config) -> Result<(), Failure>
         }
         if Instant::now() > until {
             let message = format!(
-                "the node is set up and does not serve after {} s: `journalctl -u holdfast` says why",
+                "the node is set up, but out of service after {} s: see `journalctl -u holdfast`",
                 SERVING_MAX.as_secs()
             );
             return Err(Failure::new(UNAVAILABLE, message));

@@ -258,7 +258,7 @@ impl OpenAttempt<'_> {
                 Ok(AttemptEnd::Again)
             }
             Outcome::Rejected(rejection) => {
-                tracing::warn!(%rejection, "CREATE rejected by the records, the client tries again");
+                tracing::warn!(%rejection, "CREATE rejected by the cluster database; the client retries");
                 Err(Refusal::new(
                     NtStatus::FILE_NOT_AVAILABLE,
                     "rejected by the records",
