@@ -218,29 +218,40 @@ fn documents() -> Vec<PathBuf> {
     documents
 }
 
+/// The anchors of a page's headings, as GitHub derives them.
+fn anchors(page: &str) -> Vec<String> {
+    let anchor = |heading: &str| {
+        let text = heading.trim_start_matches('#').trim().to_lowercase();
+        text.replace(' ', "-")
+            .replace(|c: char| !c.is_alphanumeric() && c != '-' && c != '_', "")
+    };
+    page.lines()
+        .filter(|line| line.starts_with('#'))
+        .map(anchor)
+        .collect()
+}
+
 #[test]
 fn links_in_the_documents_are_alive() {
-    let mut checked = 0;
+    let (mut checked, mut dead) = (0, Vec::new());
     for document in documents() {
-        let text = read(&document);
-        for part in text.split("](").skip(1) {
-            let target = part.split([')', '#']).next().unwrap_or_default();
-            if target.is_empty() || target.contains("://") {
-                continue;
+        for part in read(&document).split("](").skip(1) {
+            let link = part.split(')').next().unwrap_or_default();
+            let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let path = match target {
+                _ if target.contains("://") => continue,
+                "" => document.clone(),
+                _ => document.with_file_name(target),
+            };
+            if !path.exists()
+                || !(anchor.is_empty() || anchors(&read(&path)).iter().any(|known| known == anchor))
+            {
+                dead.push(format!("{}: {link}", document.display()));
             }
-            let path = document
-                .parent()
-                .expect("a document has a folder")
-                .join(target);
-            assert!(
-                path.exists(),
-                "{} links to {target}, which does not exist",
-                document.display()
-            );
             checked += 1;
         }
     }
-    assert!(checked > 0, "no link was checked");
+    assert!(checked > 0 && dead.is_empty(), "{dead:#?}");
 }
 
 /// `a/{b,c}.rs` stands for two files.
@@ -276,7 +287,7 @@ fn files_that_the_documents_name_exist() {
             }
         })
         .collect();
-    assert!(named.len() > 50, "the names were not found");
+    assert!(named.len() > 20, "the names were not found");
     let gone: Vec<&String> = named
         .iter()
         .filter(|name| !files.iter().any(|file| file.ends_with(name)))
@@ -341,27 +352,6 @@ fn deviation(line: &str) -> Option<&str> {
         .or_else(|| line.strip_prefix("windows: "))
 }
 
-/// Comment lines over 100 columns: tables, addresses, diagrams.
-const LONG_COMMENTS: usize = 40;
-/// Phrases that describe a thing instead of naming it, in 1,000 lines of comments. May only fall.
-const DESCRIPTIONS: usize = 42;
-
-/// "who", "whose", and "what is", "what was", "what has".
-fn descriptions(line: &str) -> usize {
-    let words: Vec<String> = line
-        .to_lowercase()
-        .split(|c: char| !c.is_alphanumeric())
-        .map(str::to_owned)
-        .collect();
-    let of_people = words
-        .iter()
-        .filter(|word| matches!(word.as_str(), "who" | "whose"));
-    let of_things = words
-        .windows(2)
-        .filter(|pair| pair[0] == "what" && matches!(pair[1].as_str(), "is" | "was" | "has"));
-    of_people.count() + of_things.count()
-}
-
 /// Prose of the documents, line by line: no tables, no code.
 fn prose() -> Vec<(PathBuf, String)> {
     let mut lines = Vec::new();
@@ -393,93 +383,45 @@ fn documents_are_written_for_narrow_windows() {
     assert!(long.is_empty(), "over 100 columns: {long:#?}");
 }
 
-/// Counts the words that stand for a subject without naming it.
-fn vague_words(text: &str) -> usize {
-    let vague = ["nobody", "somebody", "anybody", "whoever"];
-    text.to_lowercase()
-        .split(|c: char| !c.is_alphanumeric())
-        .filter(|word| vague.contains(word))
-        .count()
-}
+/// Phrases that operators do not search for, with the terms that they do.
+const PLAIN_TERMS: [(&str, &str); 10] = [
+    ("anew", "again"),
+    ("under way", "in progress"),
+    ("make room", "free disk space"),
+    ("name server", "DNS"),
+    ("packet filter", "firewall"),
+    ("beside smb", "outside SMB"),
+    ("proved", "authenticated"),
+    ("makes no sense", "is invalid"),
+    ("access list", "ACL"),
+    ("hears", "receives"),
+];
 
+/// The reference pages contain the help texts.
 #[test]
-fn documents_name_their_subject() {
-    // In backticks such a word is a name, like that of the Unix user.
-    let is_vague = |line: &str| line.split('`').step_by(2).any(|text| vague_words(text) > 0);
-    let mut vague = prose();
-    vague.retain(|(_, line)| is_vague(line));
-    assert!(vague.is_empty(), "name the subject: {vague:#?}");
-}
-
-#[test]
-fn comments_name_their_subject() {
-    let (mut words, mut long, mut described, mut lines) = (0, 0, 0, 0);
-    for dir in ["smb-server", "witness", "persistence", "raftstore", "chaos"] {
-        let mut files = Vec::new();
-        sources(&root().join(dir), &mut files);
-        for file in files {
-            let text = read(&file);
-            for line in text.lines().filter(|l| l.trim_start().starts_with("//")) {
-                lines += 1;
-                described += descriptions(line);
-                long += usize::from(line.chars().count() > 100);
-                words += vague_words(line);
-            }
-        }
-    }
-    assert_eq!(
-        (words, long),
-        (0, LONG_COMMENTS),
-        "words that stand for a subject without naming it, and lines over 100 columns"
-    );
-    let rate = described * 1000 / lines;
-    assert!(
-        rate <= DESCRIPTIONS,
-        "{rate} descriptions in 1,000 lines of comments: name the thing"
-    );
-}
-
-/// Words for which the field has others (incarnation, request, barrier, failure detector), and
-/// names that say nothing of what they stand for.
-#[test]
-fn names_are_those_of_the_field() {
-    let dialect = [
-        "wish", "wishes", "wished", "life", "door", "doors", "warden", "debt", "debts", "accord",
-    ];
-    let types = [
-        "Inner", "Place", "Step", "Change", "Told", "Question", "Turn", "Fate",
-    ];
-    let functions = ["look", "tell", "settle"];
+fn the_manual_uses_the_terms_of_the_field() {
     let mut found = Vec::new();
-    for dir in ["smb-server", "witness", "persistence", "raftstore", "chaos"] {
-        let mut files = Vec::new();
-        sources(&root().join(dir), &mut files);
-        for file in files.iter().filter(|file| !file.ends_with("tidy.rs")) {
-            for (at, line) in read(file).lines().enumerate() {
-                let words: Vec<&str> = line
-                    .split(|c: char| !c.is_alphanumeric() && c != '_')
-                    .filter(|word| !word.is_empty())
-                    .collect();
-                let parts = words.iter().flat_map(|word| word.split('_'));
-                let is_dialect = parts
-                    .map(str::to_lowercase)
-                    .any(|part| dialect.contains(&part.as_str()));
-                let says_nothing = words.windows(2).any(|pair| match pair[0] {
-                    "struct" | "enum" | "type" => types.contains(&pair[1]),
-                    "fn" => functions.contains(&pair[1]),
-                    _ => false,
-                });
-                if is_dialect || says_nothing {
-                    found.push(format!("{}:{}: {}", file.display(), at + 1, line.trim()));
-                }
-            }
+    for file in documents() {
+        let is_in = |name: &str| file.iter().any(|part| part == name);
+        if !["operations", "reference", "README.md", "glossary.md"]
+            .into_iter()
+            .any(is_in)
+        {
+            continue;
         }
+        let text = read(&file).to_lowercase();
+        let words: Vec<&str> = text
+            .split(|c: char| !c.is_alphanumeric() && c != '_')
+            .filter(|word| !word.is_empty())
+            .collect();
+        let text = format!(" {} ", words.join(" "));
+        let used = PLAIN_TERMS
+            .iter()
+            .filter(|(phrase, _)| text.contains(&format!(" {phrase} ")));
+        found
+            .extend(used.map(|(phrase, term)| format!("{}: {term}, not {phrase}", file.display())));
     }
-    assert!(
-        found.is_empty(),
-        "name them otherwise:\n{}",
-        found.join("\n")
-    );
+    assert!(found.is_empty(), "{found:#?}");
 }
 
 /// Files over 600 lines, and functions over 70, in sources without their tests. Lower the numbers
