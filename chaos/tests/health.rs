@@ -205,9 +205,12 @@ async fn faults_of_nodes_and_clients_are_found() {
     let (_, doctor) = cluster.command(0, &["doctor"]).await.unwrap();
     assert!(!doctor.contains("firewall"), "{doctor}");
 
-    // A failover counts from the loss of the quorum, not from its return.
+    // A failover counts from the fault, also when no node is left that has seen it.
+    cluster.kill(0).unwrap();
     until(async || lost.elapsed() > Duration::from_secs(15)).await;
-    cluster.restart(2).await.unwrap();
+    for node in [0, 2] {
+        cluster.restart(node).await.unwrap();
+    }
     let counts_from_the_fault = |failover: &Value| {
         failover["cause"] == "cluster_down" && failover["last_seen_ms"].as_i64() < Some(-12_000)
     };
@@ -220,7 +223,7 @@ async fn faults_of_nodes_and_clients_are_found() {
             .is_some_and(|all| all.iter().any(counts_from_the_fault))
     })
     .await;
-    cluster.abandon().await.unwrap();
+    cluster.stop().await.unwrap();
 }
 
 /// The views that need no logon, at the node of this configuration.
@@ -268,7 +271,8 @@ async fn a_node_that_is_listed_as_up_and_does_not_serve_is_found() {
     std::fs::write(&list, users).unwrap();
     operator(&cluster, leader, &format!("user import {}", list.display())).await;
     Views(&cluster, third).show(&["node_slow"]).await;
-    cluster.abandon().await.unwrap();
+    cluster.mend().await.unwrap();
+    cluster.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -292,13 +292,13 @@ fn a_close_is_heard_where_the_file_system_has_something_to_say() {
             for _ in 0..2 {
                 let said = file.finish();
                 assert!(
-                    matches!(said, Err(BackendError::NoSpace { .. })),
+                    matches!(said, Err(BackendError::OverQuota { .. })),
                     "{said:?}"
                 );
             }
             let appended = file.append(b"more", Stability::Cached);
             assert!(
-                matches!(appended, Err(BackendError::NoSpace { .. })),
+                matches!(appended, Err(BackendError::OverQuota { .. })),
                 "{appended:?}"
             );
             open(Want::READ).finish().unwrap();

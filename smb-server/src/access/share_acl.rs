@@ -330,6 +330,6 @@ mod tests {
         }
         assert_eq!(ShareRights::of(AccessMask::GENERIC_ALL), ShareRights::Full);
         assert_eq!(ShareRights::of(AccessMask(2)).to_string(), "0x00000002");
-        assert!("write".parse::<ShareRights>().is_err());
+        assert!("modify".parse::<ShareRights>().is_err());
     }
 }
