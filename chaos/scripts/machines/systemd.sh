@@ -58,6 +58,9 @@ at 1 'pid=$(systemctl show -P MainPID holdfast); systemctl reload holdfast; test
   test $(readlink /proc/$pid/ns/mnt) = $(readlink /proc/1/ns/mnt); grep -q "NoNewPrivs:.0" /proc/$pid/status
   systemctl -q disable holdfast'
 at 2 'holdfast status | grep service_disabled; holdfast doctor | grep -q service_disabled; ! holdfast status --check'
+web() { curl -fsSkL --noproxy '*' -c "$LAB/cookies" -H 'Sec-Fetch-Site: same-origin' "https://192.0.2.12:8450$1" "${@:2}"; }
+web /metrics | grep 'code="service_disabled".* 1$'
+web /login -d "user=ann&password=$PASSWORD" | grep -o '>service_disabled<'
 at 1 'systemctl -q enable holdfast'
 
 echo "== a late address, then a port that is taken"
