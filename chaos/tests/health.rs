@@ -226,7 +226,7 @@ async fn faults_of_nodes_and_clients_are_found() {
     cluster.stop().await.unwrap();
 }
 
-/// The views that need no logon, at the node of this configuration.
+/// All views at the node of this configuration. The dashboard is opened with a new token.
 pub(crate) async fn seen_without_users(program: &Path, config: &Path, code: &str) {
     let ask = async |command| {
         shell(&format!(
@@ -239,7 +239,16 @@ pub(crate) async fn seen_without_users(program: &Path, config: &Path, code: &str
         let said = ask(command).await;
         assert!(said.contains(code), "{command}: {said}");
     }
-    let socket = Config::read(config).unwrap().data_dir.join("admin.sock");
+    let node = Config::read(config).unwrap();
+    let (admin, jar) = (node.listen.admin, config.with_file_name("cookies"));
+    let page = shell(&format!(
+        "token=$({program:?} admin token add health --role viewer --config {config:?})
+        curl -fsSkL --noproxy '*' -c {jar:?} -H 'Sec-Fetch-Site: same-origin' \
+            --data-urlencode \"token=$token\" https://{admin}/login"
+    ))
+    .await;
+    assert!(page.contains(&format!(">{code}<")), "{code}: {page}");
+    let socket = node.data_dir.join("admin.sock");
     let metrics =
         String::from_utf8(http::get_patiently(&socket, "/metrics").await.unwrap().1).unwrap();
     assert!(
