@@ -73,6 +73,14 @@ async fn a_fence_that_fails_is_critical_until_an_operator_confirms_the_death() {
     let socket = &cluster.nodes[asked].socket;
     let (_, metrics) = http::get_patiently(socket, "/metrics").await.unwrap();
     assert!(String::from_utf8_lossy(&metrics).contains("holdfast_nodes_fence_failed 1"));
+    // The failure is recorded by now, and later tries must fail like the first.
+    let calls = cluster.directory().join("fence.calls");
+    let tries = || {
+        let all = std::fs::read_to_string(&calls).unwrap();
+        all.lines().filter(|line| line.trim() == id).count()
+    };
+    crate::samba_tools::until(async || tries() >= 3).await;
+    assert!(run(&["status", "--check"]).await.1.contains(&advice));
     let (code, said) = run(&["node", "confirm-dead", &id]).await;
     assert!(code == Some(64) && said.contains("--yes"), "{said}");
     let (code, said) = run(&["node", "confirm-dead", &id, "--yes"]).await;

@@ -134,9 +134,10 @@ impl Fencer {
                 Level::Program(program) => program.fence(node, &storage.ceph).await,
                 Level::Watchdog => self.configured.fence(node).await,
             };
-            // An eviction does not cut a node off from other storage, which a later level may.
-            let is_partial =
-                matches!(level, Level::Ceph) && storage.has_other && number + 1 < levels.len();
+            // An eviction does not cut a node off from other storage, so another level must. A node
+            // without sessions may not have reported its storage.
+            let needs_more = storage.has_other || storage.ceph.is_empty();
+            let is_partial = matches!(level, Level::Ceph) && needs_more && levels.len() > 1;
             match done {
                 Ok(()) if is_partial => {}
                 // Nothing was done, and nothing else can be.
