@@ -66,6 +66,9 @@ async fn a_fence_that_fails_is_critical_until_an_operator_confirms_the_death() {
     // The first level has nothing to evict here, so the second one has to succeed.
     assert_eq!(run(&["cluster", "set", "fence=ceph"]).await.0, Some(0));
 
+    let copies = ["snapshot", "schedule", "share", "--method", "copies"];
+    assert_eq!(run(&copies).await.0, Some(0));
+
     kill_process(pid, Signal::STOP).unwrap();
     let advice = format!("holdfast node confirm-dead {id}");
     let code = until_it_says(&cluster, asked, &["status", "--check"], &advice).await;
@@ -81,6 +84,13 @@ async fn a_fence_that_fails_is_critical_until_an_operator_confirms_the_death() {
     };
     crate::samba_tools::until(async || tries() >= 3).await;
     assert!(run(&["status", "--check"]).await.1.contains(&advice));
+    // The silent node may still write, so no snapshot is made.
+    let (create, list) = (
+        ["snapshot", "create", "share"],
+        ["snapshot", "list", "share"],
+    );
+    assert_ne!(run(&create).await.0, Some(0));
+    assert!(!run(&list).await.1.contains("ready"));
     let (code, said) = run(&["node", "confirm-dead", &id]).await;
     assert!(code == Some(64) && said.contains("--yes"), "{said}");
     let (code, said) = run(&["node", "confirm-dead", &id, "--yes"]).await;
@@ -90,6 +100,9 @@ async fn a_fence_that_fails_is_critical_until_an_operator_confirms_the_death() {
         said.contains("is down") && !said.contains(&advice),
         "{said}"
     );
+    crate::samba_tools::until(async || !run(&list).await.1.contains("making")).await;
+    let (_, said) = run(&create).await;
+    assert!(said.contains("ready"), "{said}");
     until_it_says(&cluster, asked, &["audit"], "confirm-dead").await;
 
     kill_process(pid, Signal::CONT).unwrap();
