@@ -94,7 +94,7 @@ pub async fn restore(
 ) -> Result<LeftBehind, OpenError> {
     let refused = |because: String| {
         OpenError::Config(format!(
-            "the backup cannot be the beginning of a cluster: {because}"
+            "cannot create a cluster from the backup: {because}"
         ))
     };
     let now = LogTime(backup.head.time_ms);

@@ -11,11 +11,12 @@ pub enum OpenError {
     #[error(transparent)]
     Start(#[from] StartError),
     /// A setting makes no sense.
-    #[error("the configuration is not usable: {0}")]
+    #[error("invalid configuration: {0}")]
     Config(String),
     /// The watchdog device cannot be used.
     #[error(
-        "the watchdog {device} cannot be opened: {source}; name a device that this user may write to, or choose another fence"
+        "the watchdog {device} cannot be opened: {source}; specify a device that this user may \
+         write to, or choose another fence"
     )]
     Watchdog {
         /// The device.
@@ -31,7 +32,7 @@ pub enum OpenError {
 #[non_exhaustive]
 pub enum StoreError {
     /// There is no leader, or it cannot be reached. Nothing was done.
-    #[error("no leader is known, nothing was done")]
+    #[error("no leader is known, so nothing was changed: check `holdfast status`")]
     NoLeader,
     /// There is no majority to decide, for this reason. Nothing was done.
     #[error("{0}")]
@@ -41,7 +42,10 @@ pub enum StoreError {
     NotApplied(String),
     /// The command may have been applied, or may still be; or it was, and a node that it concerns
     /// is neither answering nor dead.
-    #[error("the outcome of the command is unknown")]
+    #[error(
+        "the command was not confirmed (timeout or leader change), so its outcome is unknown: \
+        check whether it took effect before you retry"
+    )]
     Unknown,
     /// The command is too long. Nothing was done.
     #[error("the command has {bytes} bytes, at most {max} are allowed")]
@@ -73,7 +77,7 @@ impl StoreError {
     pub(crate) fn rejected(outcome: &Outcome) -> Self {
         Self::Refused(match outcome {
             Outcome::Rejected(rejection) => rejection.to_string(),
-            other => format!("the cluster answered {other:?}"),
+            other => format!("unexpected response from the cluster: {other:?}"),
         })
     }
 }

@@ -203,7 +203,10 @@ async fn a_new_cluster_begins_with_it_and_is_another_one() {
         let refused = persistence::join(&into_new, &Newcomer::at("127.0.0.1:9"))
             .await
             .unwrap_err();
-        assert!(refused.to_string().contains("another cluster"), "{refused}");
+        assert!(
+            refused.to_string().contains("different cluster"),
+            "{refused}"
+        );
         let fresh = store.create_token(SOON).await.unwrap();
         let old_secret = persistence::JoinToken {
             secret: token.secret,

@@ -194,7 +194,7 @@ async fn a_new_authority_takes_the_old_ones_place_while_clients_are_served() {
     .await;
     let refused = cluster.store(1).renew_authority().await;
     assert!(
-        matches!(&refused, Err(StoreError::Refused(because)) if because.contains("node 3 does not know")),
+        matches!(&refused, Err(StoreError::Refused(because)) if because.contains("node 3 does not trust")),
         "{refused:?}"
     );
     assert_eq!(report(cluster.store(1)).await.issuer, old);
@@ -260,7 +260,7 @@ async fn a_new_authority_takes_the_old_ones_place_while_clients_are_served() {
     .await;
     // ... until it is retired; a joining node trusts the new one alone then.
     assert_eq!(cluster.store(2).retire_authorities().await.unwrap(), 1);
-    until("one authority", async || {
+    until("only one certificate authority", async || {
         let mut all = true;
         for id in cluster.ids() {
             all &= report(cluster.store(id)).await.trusted.len() == 1;

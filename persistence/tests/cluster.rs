@@ -351,7 +351,7 @@ async fn a_token_is_good_for_one_node() {
         },
     )
     .await;
-    assert!(taken.is_err_and(|error| error.to_string().contains("exists already")));
+    assert!(taken.is_err_and(|error| error.to_string().contains("already exists")));
     let grant = persistence::join(
         &token,
         &Newcomer {

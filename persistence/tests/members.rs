@@ -231,7 +231,7 @@ async fn the_only_node_drains_and_goes_on_leading() {
     );
     let refused = cluster.store(1).remove(NodeId(1), false).await;
     assert!(
-        matches!(&refused, Err(StoreError::Refused(because)) if because.contains("only one that votes")),
+        matches!(&refused, Err(StoreError::Refused(because)) if because.contains("only voter")),
         "{refused:?}"
     );
 }
@@ -281,7 +281,7 @@ async fn a_lost_node_is_replaced_and_stays_out() {
     )
     .await;
     assert!(
-        options.is_err_and(|error| error.to_string().contains("given before")),
+        options.is_err_and(|error| error.to_string().contains("used before")),
         "the id is not used twice"
     );
     let grant = persistence::join(&token, &Newcomer::at(address.to_string()))
@@ -418,7 +418,7 @@ async fn a_program_that_does_not_know_the_level_is_turned_away() {
     let old = Newcomer::at(address.to_string());
     let refused = persistence::join(&token, &old).await.unwrap_err();
     assert!(
-        refused.to_string().contains("install the members' version"),
+        refused.to_string().contains("install the version"),
         "{refused}"
     );
     let upgraded = Newcomer {

@@ -93,7 +93,8 @@ pub enum BackupError {
     },
     /// It ends before its end.
     #[error(
-        "it is cut off after {bytes} bytes: the backup or the copy was interrupted; copy it again, or take another backup"
+        "it is truncated after {bytes} bytes: the backup or the copy was interrupted; copy it \
+         again, or take another backup"
     )]
     CutOff {
         /// How much there is.
@@ -113,7 +114,7 @@ pub enum BackupError {
     },
     /// Something follows its end.
     #[error(
-        "something follows its end at byte {at}: it is not what was written; copy it again, or take another backup"
+        "it has unexpected data after its end at byte {at}; copy it again, or take another backup"
     )]
     Longer {
         /// Where it should end.
@@ -129,7 +130,7 @@ pub enum BackupError {
     #[error("the state cannot be read: {0}")]
     Store(String),
     /// The store cannot begin with it.
-    #[error("the node cannot begin with it: {0}")]
+    #[error("the node cannot be initialized from it: {0}")]
     Refused(String),
 }
 
@@ -323,7 +324,7 @@ impl<R: Read> BackupReader<R> {
                 return Err(self.damaged(
                     from,
                     format!(
-                        "piece {} stands where piece {} belongs",
+                        "found piece {} where piece {} was expected",
                         piece.number, self.pieces
                     ),
                 ));
@@ -346,7 +347,7 @@ impl<R: Read> BackupReader<R> {
             ));
         }
         if sum.finish().as_ref() != end.sha256 {
-            return Err(self.damaged(0, "its checksum does not fit".to_owned()));
+            return Err(self.damaged(0, "checksum mismatch".to_owned()));
         }
         let at = self.bytes;
         if self.fill(&mut [0])? != 0 {

@@ -62,15 +62,15 @@ pub(crate) enum Kind {
 /// Why bytes are not the value that they should be.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DecodeError {
-    #[error("cut off after {0} bytes")]
+    #[error("truncated after {0} bytes")]
     Short(usize),
-    #[error("of kind {found} where kind {expected} belongs")]
+    #[error("of kind {found} instead of kind {expected}")]
     Kind { expected: u8, found: u8 },
-    #[error("of format version {0}, which this program does not know")]
+    #[error("of format version {0}, which this version does not support")]
     Version(u8),
-    #[error("its checksum does not fit: bytes were changed")]
+    #[error("corrupt (checksum mismatch)")]
     Checksum,
-    #[error("its content makes no sense: {0}")]
+    #[error("invalid: {0}")]
     Content(String),
 }
 
@@ -146,7 +146,7 @@ pub(crate) fn decode<T: DeserializeOwned>(kind: Kind, bytes: &[u8]) -> Result<T,
         .map_err(|err| DecodeError::Content(err.to_string()))?;
     if used != payload.len() {
         return Err(DecodeError::Content(format!(
-            "{} bytes are left over",
+            "{} trailing bytes",
             payload.len() - used
         )));
     }

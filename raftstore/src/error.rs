@@ -31,7 +31,10 @@ pub enum StartError {
         path: PathBuf,
     },
     /// No space left for the data directory.
-    #[error("no space is left on the disk of the data directory {path}; free some and start again")]
+    #[error(
+        "no space is left on the disk of the data directory {path}; free disk space and start \
+        the node again"
+    )]
     DiskFull {
         /// The directory.
         path: PathBuf,
@@ -84,7 +87,11 @@ pub enum StartError {
     },
     /// Parts of the directory of a member are gone.
     #[error(
-        "the database of node {node} in {path} is incomplete: missing are {missing}. This node is a member, and may have voted or acknowledged changes. If the files are on an unmounted disk or in a copy, restore them and start again. If they are lost and the other nodes run, start this node once with `holdfast serve --refill`: it resynchronizes, and does not vote until then"
+        "the database of node {node} in {path} is incomplete: it lacks {missing}. This node is a \
+         member, and may have voted or acknowledged changes. If the files are on an unmounted disk \
+         or in a copy, restore them and start again. If they are lost and the other nodes run, \
+         start this node once with `holdfast serve --refill`: it resynchronizes, and does not vote \
+         until then"
     )]
     Incomplete {
         /// The directory.
@@ -96,7 +103,10 @@ pub enum StartError {
     },
     /// The cluster's leader lacks what a majority had on its disks, and this node holds it.
     #[error(
-        "node {node} holds entries in {path} that were acknowledged and that the cluster's leader lacks: other nodes have lost their databases. Nothing was thrown away here. Save this node's data with `holdfast store backup`; `holdfast restore` creates a new cluster from it. To discard it instead, start this node with `holdfast serve --refill`"
+        "node {node} holds entries in {path} that were acknowledged and that the cluster's leader \
+         lacks: other nodes have lost their databases. No data was discarded on this node. Save \
+         this node's data with `holdfast store backup`; `holdfast restore` creates a new cluster \
+         from it. To discard it instead, start this node with `holdfast serve --refill`"
     )]
     HoldsMore {
         /// The directory.
@@ -106,7 +116,8 @@ pub enum StartError {
     },
     /// The node runs already, from another copy of its directory.
     #[error(
-        "node {node} runs already, at {address}: the data directory {path} is a copy of its own; stop that node first, or join this machine again"
+        "node {node} is already running at {address}: the data directory {path} is a copy of that \
+         node's; stop that node first, or join this machine again"
     )]
     RunsElsewhere {
         /// The directory.
@@ -137,7 +148,7 @@ pub enum StartError {
     #[error("the node's certificate is not usable: {0}")]
     Identity(#[from] crate::pki::PkiError),
     /// A setting makes no sense.
-    #[error("the configuration is not usable: {0}")]
+    #[error("invalid configuration: {0}")]
     Config(String),
     /// The machine refused the stored state.
     #[error("the stored state cannot be loaded: {0}")]
@@ -165,7 +176,10 @@ impl StartError {
 #[non_exhaustive]
 pub enum ProposeError {
     /// The timeout has expired and the command may have been applied, or may still be.
-    #[error("the outcome of the command is unknown: it may have been applied")]
+    #[error(
+        "the command was not confirmed (timeout or leader change) and may have been applied: \
+        check whether it took effect before you retry"
+    )]
     Unknown,
     /// The timeout has expired and the command was certainly not applied, nor will be.
     #[error("the command was not applied: {0}")]
@@ -207,7 +221,7 @@ pub enum ReadError {
 pub enum CallError {
     /// The node's own port refused the connection: its process is dead. This is a death
     /// certificate.
-    #[error("node {node} refused the connection: its process does not run")]
+    #[error("node {node} refused the connection: its process is not running")]
     Refused {
         /// The node.
         node: u64,
@@ -261,14 +275,15 @@ pub enum CallError {
 #[non_exhaustive]
 pub enum MembershipError {
     /// The leader refused the change.
-    #[error("the leader refused the change of membership: {0}")]
+    #[error("the leader refused the membership change: {0}")]
     Refused(String),
     /// No leader was found in time.
     #[error("no leader was found in time")]
     NoLeader,
     /// The timeout has expired; the change may still happen.
     #[error(
-        "the change of membership was not confirmed in time; check the status before trying again"
+        "the membership change was not confirmed in time; check `holdfast status` before trying \
+         again"
     )]
     Unknown,
     /// This store is shutting down or has stopped.

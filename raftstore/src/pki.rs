@@ -34,7 +34,7 @@ const AUTHORITIES_MAX: usize = 8;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PkiError {
     /// Making a key or certificate failed.
-    #[error("making a certificate failed: {0}")]
+    #[error("cannot create a certificate: {0}")]
     Make(String),
     /// A stored key or certificate cannot be read.
     #[error("{what} cannot be read: {because}")]
@@ -66,7 +66,7 @@ pub fn any_node_name(cluster: Uuid) -> String {
 /// # Errors
 /// It is no certificate, or not one of a cluster's authority.
 pub fn cluster_of_authority(pem: &str) -> Result<Uuid, PkiError> {
-    let what = "the authority's certificate";
+    let what = "the CA certificate";
     let certificate = parse_certificate(what, pem)?;
     let unread = |because: String| PkiError::Read { what, because };
     let (_, parsed) =
@@ -175,12 +175,12 @@ impl ClusterCa {
                 because: err.to_string(),
             })?;
         let ca_key = KeyPair::from_pem(&self.key_pem).map_err(|err| PkiError::Read {
-            what: "the authority's key",
+            what: "the CA key",
             because: err.to_string(),
         })?;
         let issuer = Issuer::from_ca_cert_pem(&self.certificate_pem, ca_key).map_err(|err| {
             PkiError::Read {
-                what: "the authority's certificate",
+                what: "the CA certificate",
                 because: err.to_string(),
             }
         })?;
@@ -205,7 +205,7 @@ impl ClusterCa {
     /// What its certificate says.
     pub fn facts(&self) -> Result<CertificateFacts, PkiError> {
         facts(&parse_certificate(
-            "the authority's certificate",
+            "the CA certificate",
             &self.certificate_pem,
         )?)
     }
@@ -213,7 +213,7 @@ impl ClusterCa {
     /// The fingerprint of the authority's certificate, which join tokens carry.
     pub fn fingerprint(&self) -> Result<[u8; 32], PkiError> {
         Ok(fingerprint(&parse_certificate(
-            "the authority's certificate",
+            "the CA certificate",
             &self.certificate_pem,
         )?))
     }
@@ -259,14 +259,14 @@ impl NodeKey {
         };
         identity.authorities()?;
         let unfit = |because: &str| PkiError::Read {
-            what: "the certificate that the authority made",
+            what: "the certificate that the CA issued",
             because: because.to_owned(),
         };
         let certificate = identity.certificate()?;
         let parsed = rustls::server::ParsedCertificate::try_from(&certificate)
             .map_err(|err| unfit(&err.to_string()))?;
         rustls::client::verify_server_name(&parsed, &server_name(cluster, node_id))
-            .map_err(|_| unfit("it is another node's"))?;
+            .map_err(|_| unfit("it belongs to another node"))?;
         Ok(identity)
     }
 }
@@ -334,14 +334,14 @@ impl NodeIdentity {
         let mut issuer = None;
         let mut others = Vec::new();
         for pem in authorities_pem {
-            let certificate = parse_certificate("an authority's certificate", pem)?;
+            let certificate = parse_certificate("a CA certificate", pem)?;
             if fingerprint(&certificate) == own {
                 issuer = Some(pem.clone())
             } else {
                 others.push(pem.clone())
             }
         }
-        let because = "it would no longer trust the authority of its own certificate".to_owned();
+        let because = "the node would no longer trust the CA of its own certificate".to_owned();
         let issuer = issuer.ok_or(PkiError::Read {
             what: "the list of authorities",
             because,
@@ -378,7 +378,7 @@ impl NodeIdentity {
     }
 
     pub(crate) fn authorities(&self) -> Result<Vec<CertificateDer<'static>>, PkiError> {
-        let what = "the authority's certificate";
+        let what = "the CA certificate";
         let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.ca_pem.as_bytes())
             .take(AUTHORITIES_MAX)
             .collect();
@@ -397,7 +397,7 @@ impl NodeIdentity {
 
     /// The authority that issued the node's certificate.
     pub(crate) fn issuer(&self) -> Result<CertificateDer<'static>, PkiError> {
-        parse_certificate("the authority's certificate", &self.ca_pem)
+        parse_certificate("the CA certificate", &self.ca_pem)
     }
 
     /// The fingerprint of the authority that issued the node's certificate: what a join token for
@@ -441,10 +441,7 @@ fn set_validity(params: &mut CertificateParams, from: SystemTime, lifetime: Dura
 
 /// The fingerprint of a certificate that is text.
 pub fn fingerprint_of_pem(pem: &str) -> Result<[u8; 32], PkiError> {
-    Ok(fingerprint(&parse_certificate(
-        "an authority's certificate",
-        pem,
-    )?))
+    Ok(fingerprint(&parse_certificate("a CA certificate", pem)?))
 }
 
 fn facts(certificate: &CertificateDer<'_>) -> Result<CertificateFacts, PkiError> {
@@ -497,7 +494,8 @@ impl JoinToken {
     /// Makes a token with a fresh secret.
     pub fn create(address: impl Into<String>, fingerprint: [u8; 32]) -> Result<Self, PkiError> {
         let mut secret = [0; 32];
-        rand::fill(&mut secret).map_err(|_| PkiError::Make("no randomness".to_owned()))?;
+        rand::fill(&mut secret)
+            .map_err(|_| PkiError::Make("the random number generator failed".to_owned()))?;
         Ok(Self {
             address: address.into(),
             fingerprint,
@@ -528,12 +526,12 @@ impl JoinToken {
     pub fn parse(text: &str) -> Result<Self, PkiError> {
         let text: String = text.split_whitespace().collect();
         let read = |digits| {
-            hex::decode(digits).map_err(|_| PkiError::Token("it is not hexadecimal, or cut off"))
+            hex::decode(digits).map_err(|_| PkiError::Token("it is truncated or not hexadecimal"))
         };
         let bytes = if let Some(digits) = text.strip_prefix(CHECKED_PREFIX) {
             let mut bytes = read(digits)?;
             let split = bytes.split_last_chunk::<4>();
-            let (said, check) = split.ok_or(PkiError::Token("it is cut off"))?;
+            let (said, check) = split.ok_or(PkiError::Token("it is truncated"))?;
             if crc32fast::hash(said).to_be_bytes() != *check {
                 return Err(PkiError::Token("a character is wrong or missing"));
             }
@@ -547,12 +545,12 @@ impl JoinToken {
         };
         let (fingerprint, rest) = bytes
             .split_first_chunk::<32>()
-            .ok_or(PkiError::Token("it is cut off"))?;
+            .ok_or(PkiError::Token("it is truncated"))?;
         let (secret, address) = rest
             .split_first_chunk::<32>()
-            .ok_or(PkiError::Token("it is cut off"))?;
+            .ok_or(PkiError::Token("it is truncated"))?;
         if address.is_empty() || address.len() > TOKEN_ADDRESS_MAX {
-            return Err(PkiError::Token("it holds no address"));
+            return Err(PkiError::Token("it contains no address"));
         }
         let address =
             std::str::from_utf8(address).map_err(|_| PkiError::Token("its address is not text"))?;
@@ -742,7 +740,7 @@ mod tests {
             pem,
             ca.certificate_pem.clone(),
         );
-        assert!(another.is_err_and(|err| err.to_string().contains("another node's")));
+        assert!(another.is_err_and(|err| err.to_string().contains("another node")));
         assert!(ca.certify(5, b"no key").is_err());
     }
 

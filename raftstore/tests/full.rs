@@ -142,7 +142,8 @@ async fn a_node_with_a_full_disk_stops_by_name_and_comes_back() {
         assert!(others.is_ok(), "{others:?}");
         let because = timeout(SOON, cluster.store(id).stopped()).await.unwrap();
         assert!(
-            because.contains("no space is left on the disk of") && because.contains("free some"),
+            because.contains("no space is left on the disk of")
+                && because.contains("free disk space"),
             "{because}"
         );
         let dir = cluster.data_dir(id);

@@ -82,7 +82,7 @@ async fn a_node_that_lost_its_log_does_not_elect_a_leader_without_what_it_acknow
             "{gone:?}: {refused}"
         );
         assert!(
-            refused.contains("the log") && refused.contains("--refill"),
+            refused.contains("Raft log") && refused.contains("--refill"),
             "{gone:?}: {refused}"
         );
         match offline::check(&dir, |_| {}) {

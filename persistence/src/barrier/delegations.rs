@@ -365,7 +365,7 @@ impl Proposer {
             }
             if Instant::now() >= deadline {
                 return Err(StoreError::NotApplied(format!(
-                    "node {node} decides about the file, and does not answer"
+                    "node {node} holds the file's delegation and does not answer"
                 )));
             }
             drop(tokio::time::timeout(ASK_PAUSE, incarnations.changed()).await);

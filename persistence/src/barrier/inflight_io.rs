@@ -216,7 +216,8 @@ impl InflightIo {
             let last = self.until(|| !self.ends(index));
             if tokio::time::timeout(LAST_IO_MAX, last).await.is_err() {
                 tracing::warn!(
-                    "access was revoked while a file system hangs: a write that a client had started may still reach it"
+                    "access was revoked while a file system hangs: a client's pending write may \
+                     still complete; check the share's storage"
                 );
             }
         }

@@ -6,9 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use persistence_model::{
-    Applied, Class, Command, NodeId, OpenId, Outcome, RaftGroup, Rejection, Releases,
-};
+use persistence_model::{Applied, Class, Command, NodeId, OpenId, Outcome, Rejection, Releases};
 use raftstore::{CallError, Passed, Point};
 use smb_types::durations::Durations;
 use tokio::sync::mpsc;
@@ -78,19 +76,12 @@ impl Proposer {
     ) -> Result<Outcome, StoreError> {
         self.check_level(entry)?;
         let deadline = Instant::now() + timeout;
-        let (class, group) = match entry {
-            Entry::Plain(command) | Entry::Guarded { command, .. } => self
-                .node
-                .with_state(|state| (command.class(state), command.route(state).group())),
-            Entry::TakeAuthority { .. } | Entry::ClusterConfig(_) => {
-                (Class::Persistent, RaftGroup::HOME)
+        let class = match entry {
+            Entry::Plain(command) | Entry::Guarded { command, .. } => {
+                self.node.with_state(|state| command.class(state))
             }
+            Entry::TakeAuthority { .. } | Entry::ClusterConfig(_) => Class::Persistent,
         };
-        assert_eq!(
-            group,
-            RaftGroup::HOME,
-            "there is one Raft group; with several, this is where one is chosen"
-        );
         if let Entry::Plain(command) = entry {
             self.drain_released_opens(command, deadline).await?;
         }
@@ -125,9 +116,9 @@ impl Proposer {
             }
             Ok(EntryOutcome::Void) => Ok(Outcome::Rejected(Rejection::StaleIncarnation)),
             Ok(EntryOutcome::Taken) => Ok(Outcome::Done),
-            Ok(EntryOutcome::Nonsense) => Err(StoreError::NotApplied(
-                "the command made no sense".to_owned(),
-            )),
+            Ok(EntryOutcome::Nonsense) => {
+                Err(StoreError::NotApplied("the command is invalid".to_owned()))
+            }
             Err(error) => panic!("this process cannot read what it wrote a moment ago: {error}"),
         }
     }
@@ -193,7 +184,9 @@ impl Proposer {
             .drained_through(|open| given_up.contains(&open));
         tokio::time::timeout_at(deadline, drained)
             .await
-            .map_err(|_| StoreError::NotApplied("I/O through the open does not end".to_owned()))
+            .map_err(|_| {
+                StoreError::NotApplied("I/O on the handle did not finish in time".to_owned())
+            })
     }
 
     /// Waits until each of these nodes has applied the entry, or is dead, and what clients were

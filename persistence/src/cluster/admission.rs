@@ -160,7 +160,8 @@ impl Admissions {
             return Ok(members);
         }
         Err(format!(
-            "the members do not reach this machine at {} ({}): open that port for them in all firewalls on the way, then join with the same token, which is still valid",
+            "the members cannot reach this machine at {} ({}): open that port for them in all \
+             firewalls, then join with the same token, which is still valid",
             trial.address,
             missing.join("; ")
         ))
@@ -184,8 +185,10 @@ impl Admissions {
 
     /// Spends a token and gives the new node its id, which no node had before.
     async fn redeem(&self, request: JoinRequest) -> Result<u64, String> {
-        let newcomer: Newcomer = codec::decode(&request.about)
-            .ok_or("this node runs another version than the cluster: use the same one")?;
+        let newcomer: Newcomer = codec::decode(&request.about).ok_or(
+            "this node runs a different version than the cluster: install the cluster's \
+                version",
+        )?;
         let mut given = self.given.lock().await;
         let node = &self.proposer.node;
         let text = |error: StoreError| error.to_string();
@@ -218,7 +221,7 @@ impl Admissions {
             tracing::info!(
                 lost = lost.0,
                 node = node_id,
-                "a node takes the place of a lost one"
+                "a new node replaces a lost node"
             );
         }
         given.insert(node_id);
@@ -251,12 +254,12 @@ impl Admissions {
             .max(next);
         match wanted {
             None => Ok(free),
-            Some(0) => Err("node ids begin with 1".to_owned()),
+            Some(0) => Err("node ids start at 1".to_owned()),
             Some(wanted) if known.contains(&wanted) => Err(format!(
-                "node {wanted} exists already; choose another id or remove it first"
+                "node {wanted} already exists; choose another id or remove it first"
             )),
             Some(wanted) if wanted < next || given.contains(&wanted) => Err(format!(
-                "the id {wanted} was given before; ids are not used twice, {free} is free"
+                "node id {wanted} was used before and cannot be reused; id {free} is free"
             )),
             Some(wanted) => Ok(wanted),
         }

@@ -42,7 +42,7 @@ pub(crate) async fn renew_authority(
         .config
         .keeper
         .clone()
-        .ok_or_else(|| StoreError::Refused("this node keeps no files".to_owned()))?;
+        .ok_or_else(|| StoreError::Refused("this node has no certificate files".to_owned()))?;
     let Some(held) = certificates.held_authority().map_err(StoreError::Refused)? else {
         let holders: Vec<String> = certificates
             .holders()
@@ -51,12 +51,12 @@ pub(crate) async fn renew_authority(
             .map(|node| format!("node {node}"))
             .collect();
         let where_to = if holders.is_empty() {
-            "no node that answers holds it".to_owned()
+            "no reachable node holds it".to_owned()
         } else {
             format!("ask {}", holders.join(" or "))
         };
         return Err(StoreError::Refused(format!(
-            "this node does not hold the cluster's authority; {where_to}"
+            "this node does not hold the CA key; {where_to}"
         )));
     };
     let next = match keeper.next_authority().map_err(StoreError::Refused)? {
@@ -90,7 +90,8 @@ pub(crate) async fn renew_authority(
     .await;
     if !behind.is_empty() {
         let because = format!(
-            "{} know the new authority yet; nothing has changed: start them, or remove them, and run this again",
+            "{} trust the new CA yet; nothing has changed: start them, or remove them, and run \
+             this again",
             all_of(&behind, "does not", "do not")
         );
         return Err(StoreError::Refused(because));
@@ -121,14 +122,16 @@ pub(crate) async fn retire_authorities(
     let cluster_config = proposer.node.replica.cluster_config();
     let Some(active) = cluster_config.active else {
         return Err(StoreError::Refused(
-            "there is one authority, and it is in use; `holdfast authority renew` creates another"
+            "there is only one certificate authority, and it is in use; `holdfast authority renew` \
+             creates a new one"
                 .to_owned(),
         ));
     };
     let behind: Vec<NodeId> = behind(certificates, |report| report.issuer == active).await;
     if !behind.is_empty() {
         let because = format!(
-            "{} show a certificate of the present authority; start them, or remove them, and run this again",
+            "{} have a certificate from the current CA; start them, or remove them, and run this \
+             again",
             all_of(
                 &behind,
                 "does not answer or does not",

@@ -26,7 +26,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// From this many seconds before its end on, a certificate is warned about.
 const WARN_S: i64 = 30 * 24 * 3600;
 
-pub(crate) const NO_HOLDER: &str = "no member that holds the cluster's authority answers: start one, or give another node a copy with `holdfast authority import`";
+pub(crate) const NO_HOLDER: &str = "no member that holds the CA key is reachable: start one, or \
+    import the key on another node with `holdfast authority import`";
 
 pub(crate) fn unusable(error: PkiError) -> StoreError {
     StoreError::Refused(error.to_string())
@@ -66,7 +67,7 @@ impl Certificates {
     pub(super) fn is_issuing(&self, held: &ClusterCa) -> Result<bool, String> {
         let own = held.fingerprint().map_err(|error| error.to_string())?;
         if held.cluster != self.node.config.identity.cluster {
-            return Err("the authority that this node holds is another cluster's".to_owned());
+            return Err("the CA key on this node belongs to another cluster".to_owned());
         }
         let is_active = match self.node.replica.cluster_config().active {
             Some(active) => active == own,
@@ -110,7 +111,7 @@ impl Certificates {
             let certificate_pem = authority
                 .certify(from.0, public_key)
                 .map_err(|error| error.to_string())?;
-            tracing::info!(node = from.0, "a member got a new certificate");
+            tracing::info!(node = from.0, "certificate issued to a member");
             Ok(Answer::Certified {
                 certificate_pem,
                 authority_pem: authority.certificate_pem,
@@ -209,7 +210,7 @@ impl Certificates {
             .any(|facts| facts.fingerprint == issuer)
         {
             return Err(StoreError::Refused(
-                "the new certificate is of an authority that this node does not trust".to_owned(),
+                "the new certificate was issued by a CA that this node does not trust".to_owned(),
             ));
         }
         let trusted = identity.authorities_pem();
@@ -231,7 +232,7 @@ impl Certificates {
             .map(|pem| pem.trim_end().to_owned() + "\n")
             .collect();
         self.use_identity(NodeIdentity { ca_pem, ..renewed })?;
-        tracing::info!("this node has a new certificate");
+        tracing::info!("node certificate renewed");
         Ok(())
     }
 
@@ -257,7 +258,9 @@ impl Certificates {
                 Ok(true) => LOOK_PAUSE,
                 Ok(false) => RETRY_PAUSE,
                 Err(error) => {
-                    tracing::warn!(%error, "this node's certificate was not renewed, trying again: check that the node with the authority's key runs (`holdfast certificate show`)");
+                    tracing::warn!(%error, "this node's certificate was not renewed, retrying: \
+                        check that a node with the CA key is running (`holdfast certificate \
+                        show`)");
                     RETRY_PAUSE
                 }
             };
@@ -297,7 +300,7 @@ impl Certificates {
                 )?;
                 tracing::info!(
                     authorities = wanted.len(),
-                    "this node trusts what was agreed on"
+                    "trusted certificate authorities updated"
                 );
             }
         }

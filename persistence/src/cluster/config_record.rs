@@ -194,13 +194,14 @@ impl ClusterConfig {
     pub(crate) fn decode(bytes: &[u8], newest: u16) -> Result<Self, String> {
         let cluster_config = match bytes.split_first() {
             Some((&VERSION, rest)) => codec::decode_record::<Self>(rest)
-                .ok_or("the record of the cluster configuration makes no sense")?,
+                .ok_or("the cluster configuration record is invalid")?,
             Some((version, _)) => {
                 return Err(format!(
-                    "the record of the cluster configuration has format version {version}: use a newer version"
+                    "the cluster configuration record has format version {version}: use a newer \
+                     version"
                 ));
             }
-            None => return Err("the record of the cluster configuration is empty".to_owned()),
+            None => return Err("the cluster configuration record is empty".to_owned()),
         };
         if cluster_config.level > newest {
             let level = cluster_config.level;

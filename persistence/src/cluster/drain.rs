@@ -92,12 +92,9 @@ pub(crate) async fn run(node: Arc<LocalNode>) {
             && is_drained
             && let Some(successor) = successor(&node, node.id)
         {
-            tracing::info!(
-                to = successor.0,
-                "this node is drained: it hands the lead over"
-            );
+            tracing::info!(to = successor.0, "node drained: transferring leadership");
             if let Err(error) = node.raft.transfer_leader(successor.0).await {
-                tracing::debug!(%error, "the lead was not handed over");
+                tracing::debug!(%error, "leadership transfer failed");
             }
         }
         tokio::select! {

@@ -29,7 +29,7 @@ pub(crate) async fn run(proposer: Arc<Proposer>) {
                 .await
                 .is_ok()
         {
-            tracing::info!(level, "the cluster has agreed on a format level");
+            tracing::info!(level, "cluster format level raised");
             continue;
         }
         tokio::select! {
@@ -80,7 +80,7 @@ pub(crate) async fn propose_change(
     {
         Outcome::Done => Ok(()),
         _ => Err(StoreError::Refused(
-            "the cluster changed meanwhile; check the status and try again".to_owned(),
+            "the cluster changed in the meantime; check `holdfast status` and try again".to_owned(),
         )),
     }
 }

@@ -45,7 +45,7 @@ impl Certificates {
         loop {
             cluster_config.mark_unchanged();
             let has_key = self.fetch_key(&**keeper).await.unwrap_or_else(|error| {
-                tracing::warn!(error, "the CA key is not stored at this node, trying again");
+                tracing::warn!(error, "CA key not copied to this node, retrying");
                 false
             });
             let pause = if has_key { CHECK_PAUSE } else { retry };

@@ -155,7 +155,8 @@ impl Roster {
                     .is_some_and(|entry| entry.liveness == Liveness::Live)
                 {
                     return Err(format!(
-                        "node {node} is alive; only what is lost is replaced: stop it, or use `holdfast node remove {node}`"
+                        "node {node} is alive; only a lost node can be replaced: stop it, or use \
+                         `holdfast node remove {node}`"
                     ));
                 }
                 self.remove(node, force)
@@ -167,7 +168,8 @@ impl Roster {
                 let entry = self.member(node)?;
                 if entry.votes != Some(true) {
                     return Err(format!(
-                        "node {node} does not vote, so it cannot lead: `holdfast node promote {node}` first"
+                        "node {node} is not a voter, so it cannot be the leader: run `holdfast \
+                         node promote {node}` first"
                     ));
                 }
                 self.answers(node, entry)
@@ -184,7 +186,8 @@ impl Roster {
                         .filter(|(other, _)| self.nodes[other].reach.answers()),
                 ) {
                     Some((other, what)) => Err(format!(
-                        "{what} is node {other}'s, which answers there: name the one where node {node} runs"
+                        "{what} belongs to node {other}, which answers there: specify the address \
+                         of node {node}"
                     )),
                     None => Ok(()),
                 }
@@ -211,7 +214,8 @@ impl Roster {
             Reach::Answers { in_doubt: false } => return Ok(()),
             Reach::Answers { in_doubt: true } => {
                 return Err(format!(
-                    "node {node} lost power and has not caught up yet: try again when `holdfast status` there shows no more of it"
+                    "node {node} lost power and has not caught up yet: try again when `holdfast \
+                     status` on that node shows that it has caught up"
                 ));
             }
             reach => silence(reach),
@@ -244,16 +248,19 @@ impl Roster {
         };
         Err(match self.nodes[&node].liveness {
             Liveness::Live => format!(
-                "{what} is that of node {node}, which is alive: choose another one in the configuration of this node"
+                "{what} belongs to node {node}, which is alive: choose another one in the \
+                 configuration of this node"
             ),
             Liveness::Down => format!(
-                "{what} is that of node {node}, which is down. If this machine was node {node} and has lost its disk, \
-                 `holdfast join --replace {node}` takes its place, and so does a token of `holdfast node replace {node}`; \
-                 if node {node} is gone for good, `holdfast node remove {node}` on another one; otherwise choose another one here"
+                "{what} belongs to node {node}, which is down. If this machine was node {node} and \
+                 has lost its disk, replace it with `holdfast join --replace {node}` or with a \
+                 token from `holdfast node replace {node}`; if node {node} is permanently lost, \
+                 run `holdfast node remove {node}` on another node; otherwise change this node's \
+                 configuration"
             ),
             Liveness::Expected => format!(
-                "{what} is that of node {node}, which has joined and never started: start it, \
-                 or `holdfast node remove {node}` on a member and join again"
+                "{what} belongs to node {node}, which has joined and never started: start it, or \
+                 run `holdfast node remove {node}` on a member and join again"
             ),
         })
     }
@@ -270,7 +277,7 @@ impl Roster {
                 .collect();
             if left.is_empty() {
                 return Err(format!(
-                    "node {node} is the only one that votes: a cluster cannot be without"
+                    "node {node} is the only voter: add another voter first"
                 ));
             }
             let silent: Vec<String> = left
@@ -281,8 +288,8 @@ impl Roster {
             let answering = left.len() - silent.len();
             if answering * 2 <= left.len() {
                 return Err(format!(
-                    "without node {node} the cluster would stop: {answering} of the {} nodes that vote then answer ({}); \
-                     start them or remove them first",
+                    "without node {node} the cluster would lose its quorum: {answering} of the {} \
+                     remaining voters answer ({}); start or remove the others first",
                     left.len(),
                     silent.join("; ")
                 ));
@@ -301,21 +308,21 @@ impl Roster {
         {
             return Ok(());
         }
-        let effect = "without it no node joins and no certificate is renewed";
+        let effect = "without it no node can join and no certificate can be renewed";
         if entry.holds_key {
             return Err(format!(
-                "no other node that answers holds the key of the cluster's authority, and {effect}: copy it first, with \
-                 `holdfast authority export --to FILE` on node {node} and `holdfast authority import --from FILE` on another one; \
-                 --force removes it all the same"
+                "no other reachable node holds the CA key, and {effect}: copy it first, with \
+                 `holdfast authority export --to FILE` on node {node} and `holdfast authority \
+                 import --from FILE` on another one; --force removes it anyway"
             ));
         }
         if entry.reach.answers() {
             return Ok(());
         }
         Err(format!(
-            "no node that answers holds the key of the cluster's authority, and node {node} may have the only copy; {effect}: \
-             start the nodes that are down, or `holdfast authority import --from FILE` on another node with a copy of it; \
-             --force removes it all the same"
+            "no reachable node holds the CA key, and node {node} may have the only copy; {effect}: \
+             start the nodes that are down, or run `holdfast authority import --from FILE` on \
+             another node with a copy of it; --force removes it anyway"
         ))
     }
 }
@@ -476,20 +483,20 @@ mod tests {
             (&three, remove(9), &["there is no node 9"]),
             (&three, remove(2), &["cannot remove itself"]),
             (&three, replace(3), &["alive", "node remove 3"]),
-            (&roster(1, &[]), remove(1), &["only one that votes"]),
+            (&roster(1, &[]), remove(1), &["only voter"]),
             (
                 &third_dead,
                 remove(1),
                 &[
-                    "would stop",
+                    "lose its quorum",
                     "1 of the 2",
-                    "node 3: its process does not run",
+                    "node 3: its process is not running",
                 ],
             ),
             (
                 &roster(5, &[4, 5]),
                 remove(3),
-                &["would stop", "2 of the 4"],
+                &["lose its quorum", "2 of the 4"],
             ),
             (
                 &three,
@@ -515,12 +522,12 @@ mod tests {
             (
                 &learner,
                 MembershipChange::Lead { node: NodeId(4) },
-                &["does not vote", "node promote 4"],
+                &["is not a voter", "node promote 4"],
             ),
             (
                 &third_dead,
                 MembershipChange::Lead { node: NodeId(3) },
-                &["its process does not run"],
+                &["its process is not running"],
             ),
             (
                 &in_doubt,
@@ -542,7 +549,7 @@ mod tests {
                     node: NodeId(3),
                     address: "192.0.2.1:7450",
                 },
-                &["is node 1's"],
+                &["belongs to node 1"],
             ),
             (
                 &three,
@@ -550,7 +557,7 @@ mod tests {
                     node: NodeId(3),
                     address: "192.0.2.1:8450",
                 },
-                &["is node 1's"],
+                &["belongs to node 1"],
             ),
         ];
         for (roster, request, words) in table {

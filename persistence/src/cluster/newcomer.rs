@@ -69,12 +69,14 @@ impl Newcomer {
         let ((agreed, known), (oldest, newest)) = (levels, self.levels);
         if newest < agreed {
             return Err(format!(
-                "this version supports format levels up to {newest}, the cluster is at {agreed}: install the members' version"
+                "this version supports format levels up to {newest}, the cluster is at {agreed}: \
+                 install the version that the members run"
             ));
         }
         if oldest > known {
             return Err(format!(
-                "this version supports format levels from {oldest} on, the members up to {known}: upgrade them first"
+                "this version supports format levels from {oldest} upwards, the members up to \
+                 {known}: upgrade them first"
             ));
         }
         let difference_s = self.unix_s.abs_diff(now_unix_s);
@@ -85,7 +87,8 @@ impl Newcomer {
                 "ahead of"
             };
             return Err(format!(
-                "the clock of this machine is {difference_s} s {way} that of the cluster: certificates and logons need the right time; set it first"
+                "the clock of this machine is {difference_s} s {way} that of the cluster: \
+                 certificates and logons need the correct time; set the clock first"
             ));
         }
         Ok(())
@@ -134,12 +137,12 @@ mod tests {
             ..Newcomer::at("192.0.2.4:7450")
         };
         for (newcomer, words) in [
-            (node(1, 4, now), ["up to 4", "install the members' version"]),
-            (node(7, 9, now), ["from 7 on", "upgrade them first"]),
-            (node(1, 5, now - 301), ["301 s behind", "set it first"]),
+            (node(1, 4, now), ["up to 4", "install the version"]),
+            (node(7, 9, now), ["from 7 upwards", "upgrade them first"]),
+            (node(1, 5, now - 301), ["301 s behind", "set the clock"]),
             (
                 node(1, 5, now + 86_400),
-                ["86400 s ahead of", "set it first"],
+                ["86400 s ahead of", "set the clock"],
             ),
         ] {
             let because = newcomer.fits((5, 6), now).unwrap_err();

@@ -37,7 +37,7 @@ pub(crate) async fn move_share(
     match proposer.propose(Entry::Plain(command), timeout).await? {
         Outcome::Done => Ok(()),
         Outcome::Rejected(Rejection::NoOwner) => Err(StoreError::Refused(format!(
-            "node {to} is down or being drained: name one that serves"
+            "node {to} is down or being drained: specify a node that is in service"
         ))),
         Outcome::Rejected(Rejection::NoSuchNode) => {
             Err(StoreError::Refused(format!("there is no node {to}")))
@@ -86,7 +86,7 @@ async fn move_from(proposer: &Proposer, authority: u64, share: ShareId, owner: N
         Ok(Outcome::Done) => tracing::info!(
             share = share.0,
             from = owner.0,
-            "a share has another owner, which serves"
+            "share ownership moved to a node that is in service"
         ),
         // An operator, or the next authority, was faster; or the last other node is gone.
         Ok(outcome) => tracing::debug!(share = share.0, ?outcome, "a share stays where it is"),

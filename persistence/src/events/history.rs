@@ -68,7 +68,7 @@ impl fmt::Display for EventPosition {
 
 /// A text that is no position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a position is written INDEX.NUMBER, as 4711.2")]
+#[error("write a position as INDEX.NUMBER, like 4711.2")]
 pub struct NoPosition;
 
 impl FromStr for EventPosition {

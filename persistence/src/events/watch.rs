@@ -22,7 +22,8 @@ pub enum WatchError {
     /// The events between the watcher's position and `oldest` are not known here. The stream goes
     /// on from `oldest`; what the watcher knows of the state is out of date.
     #[error(
-        "the history before {oldest} is no longer there; read the state, then continue from there"
+        "the history before {oldest} is no longer available; read the current state, then continue \
+         from there"
     )]
     Gap {
         /// From here on everything is known.

@@ -185,7 +185,8 @@ impl FailureDetector {
             tracing::warn!(
                 node = node.0,
                 incarnation = incarnation.0,
-                "node silent for longer than its lease: declaring it dead after its fence"
+                "node unresponsive for longer than its node lease: it will be fenced and declared \
+                 dead"
             );
             let found = Instant::now();
             let lease = self.node().config.lease;

@@ -115,7 +115,8 @@ impl Watchdog {
             };
             match OpenOptions::new().write(true).open(&path) {
                 Ok(file) => {
-                    tracing::info!(device = %path.display(), "watchdog armed: the machine is reset if this node falls silent");
+                    tracing::info!(device = %path.display(), "watchdog armed: the machine is reset \
+                        if this node stops responding");
                     *device = Device::Armed(file);
                     return Ok(true);
                 }

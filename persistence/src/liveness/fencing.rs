@@ -114,7 +114,9 @@ impl Fencing {
             tracing::error!(
                 node = node.0,
                 error,
-                "fencing failed: the handles and floating IPs of the silent node stay blocked; repair the fence, or make sure that the machine is off and run `holdfast node confirm-dead {node}`"
+                "fencing failed: the handles and floating IPs of the unresponsive node stay \
+                 blocked; repair the fence, or make sure that the machine is off and run `holdfast \
+                 node confirm-dead {node}`"
             );
             let reason = &error[..error.floor_char_boundary(FENCE_REASON_BYTES_MAX)];
             self.record(node, verdict.incarnation, Some(reason)).await;

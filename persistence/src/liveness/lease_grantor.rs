@@ -81,7 +81,7 @@ impl LeaseGrantor {
                 tracing::info!(
                     node = node.id.0,
                     index,
-                    "this node grants the node leases now"
+                    "this node now grants the node leases"
                 );
                 let (lease_ms, margin_ms) = (ms(node.config.lease), ms(node.config.margin));
                 let table = LeaseTable::new(index, lease_ms, margin_ms, node.now_ms());

@@ -108,7 +108,7 @@ impl LeaseRenewal {
             tracing::warn!(
                 node = self.proposer.node.id.0,
                 because,
-                "the node does not serve yet"
+                "node not in service yet"
             );
             *known = Some(because);
         }
@@ -148,7 +148,8 @@ impl LeaseRenewal {
         let declared = tokio::time::timeout(timeout, self.proposer.propose(end, timeout)).await;
         if !matches!(declared, Ok(Ok(_))) {
             tracing::warn!(
-                "shutdown not announced: the other nodes declare this one dead after its lease"
+                "shutdown not announced: the other nodes declare this node dead when its node \
+                 lease expires"
             );
         }
     }
@@ -193,7 +194,7 @@ impl LeaseRenewal {
             tracing::info!(
                 node = node.id.0,
                 incarnation = incarnation.0,
-                "a new incarnation begins"
+                "new incarnation started"
             );
             self.keep_lease(incarnation).await;
             self.lease.revoke(incarnation);
@@ -203,7 +204,8 @@ impl LeaseRenewal {
             tracing::warn!(
                 node = node.id.0,
                 incarnation = incarnation.0,
-                "node lease lost: this incarnation stops serving, the next one begins by itself"
+                "node lease lost: this incarnation stops serving, and the next one starts \
+                 automatically"
             );
         }
     }

@@ -102,7 +102,7 @@ impl NodeEnd {
             tracing::info!(
                 node = dead.0,
                 opens,
-                "the rest of a dead node's handles is taken over"
+                "taking over the remaining handles of a dead node"
             );
         }
         while let Some(incarnation) = rest().filter(|_| goes_on() && !node.stop.is_cancelled()) {

@@ -79,12 +79,14 @@ impl Quorum {
         let (node, reached, voters) = (self.node, self.reached(), self.voters());
         match (self.is_confirmed, voters, self.has_majority()) {
             (true, ..) => None,
-            (false, 0, _) => Some(format!("node {node} has not been taken into a cluster yet")),
+            (false, 0, _) => Some(format!(
+                "node {node} has not been admitted to a cluster yet"
+            )),
             (false, _, true) => Some(format!(
                 "no leader: node {node} reaches {reached} of {voters}"
             )),
             (false, _, false) => Some(format!(
-                "no majority: node {node} reaches {reached} of {voters}"
+                "no quorum: node {node} reaches {reached} of {voters}"
             )),
         }
     }
@@ -284,11 +286,11 @@ mod tests {
         );
         let because = lost.problem().unwrap();
         assert!(
-            because.starts_with("no majority: node 1 reaches 1 of 3 "),
+            because.starts_with("no quorum: node 1 reaches 1 of 3 "),
             "{because}"
         );
         for word in [
-            "node 2: its process does not run",
+            "node 2: its process is not running",
             "node 3: no answer",
             "until 2 nodes run",
         ] {
@@ -316,7 +318,7 @@ mod tests {
         assert!(
             quorum(false, &[])
                 .problem()
-                .is_some_and(|because| because.contains("not been taken"))
+                .is_some_and(|because| because.contains("not been admitted"))
         );
         // Half is no majority.
         assert!(!quorum(false, &[(1, true, here), (2, true, Reach::Refused)]).has_majority());

@@ -102,11 +102,13 @@ impl StalledNodes {
         let status = raft.status();
         let held = (status.members.get(&node.0)).and_then(|member| member.matched);
         let because = if !takes_long {
-            "small messages reach it and large ones do not: compare the MTU of its network interface, and of the switch ports on the way, with those of the other nodes"
+            "small messages reach it and large ones do not: compare the MTU of its network \
+             interface, and of the switch ports on the path, with those of the other nodes"
         } else if held.is_none_or(|held| held < status.applied) {
-            "it answers, and does not store what it is sent: check the disk of its data directory"
+            "it answers, but does not store Raft entries: check the disk of its data directory"
         } else {
-            "it stores Raft entries, and does not apply them: check its log messages and its disk, and restart it"
+            "it stores Raft entries, but does not apply them: check its log messages and its disk, \
+             and restart it"
         };
         tracing::warn!(
             node = node.0,

@@ -37,7 +37,7 @@ pub enum AskError {
         node: NodeId,
     },
     /// Nothing was asked.
-    #[error("the question has {bytes} bytes, at most {PROGRAM_BYTES_MAX} are allowed")]
+    #[error("the request has {bytes} bytes, at most {PROGRAM_BYTES_MAX} are allowed")]
     TooLong {
         /// Its length.
         bytes: usize,

@@ -145,7 +145,7 @@ impl CertificateReport {
 pub(crate) fn silence(reach: &Reach) -> String {
     match reach {
         Reach::Answers { .. } => "it answers".to_owned(),
-        Reach::Refused => "its process does not run".to_owned(),
+        Reach::Refused => "its process is not running".to_owned(),
         Reach::Unreachable(because) => because.clone(),
         Reach::Silent => "no answer".to_owned(),
     }

@@ -23,9 +23,8 @@ pub(crate) fn load(records: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<
         let builder = thread::Builder::new()
             .name("state-build".to_owned())
             .spawn_scoped(scope, move || build(&chunks));
-        let builder = builder.map_err(|error| {
-            format!("the system gives no thread for building the state: {error}")
-        })?;
+        let builder =
+            builder.map_err(|error| format!("cannot start a thread to load the state: {error}"))?;
         loop {
             let chunk = decoded
                 .by_ref()

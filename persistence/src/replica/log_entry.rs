@@ -137,7 +137,7 @@ pub fn describe_entry(bytes: &[u8]) -> String {
             ConfigChange::Give { node, .. } => format!("ClusterConfig: id {node} is given"),
             ConfigChange::Remove { node } => format!("ClusterConfig: node {node} is removed"),
         },
-        Err(error) => format!("not understood: {error}"),
+        Err(error) => format!("cannot be decoded: {error}"),
     }
 }
 

@@ -171,7 +171,7 @@ fn opens_differ(old: &State, new: &State, file: Option<&FileState>) -> bool {
 }
 
 fn names(old: &State, new: &State, events: &mut Vec<Event>) {
-    if old.settings() != new.settings() {
+    if old.settings() != new.settings() || !old.cluster_options().eq(new.cluster_options()) {
         events.push(Event::SettingsChanged);
     }
     if old.domain() != new.domain() {
@@ -195,7 +195,8 @@ fn names(old: &State, new: &State, events: &mut Vec<Event>) {
             owner: None,
             ..share.clone()
         };
-        if was.map(same) != is.map(same) || (was != is && owner.is_none()) {
+        let has_other_options = !old.options_of(id).eq(new.options_of(id));
+        if has_other_options || was.map(same) != is.map(same) || (was != is && owner.is_none()) {
             events.push(Event::ShareChanged { share: id });
         }
         events.extend(owner.map(|owner| Event::ShareMoved { share: id, owner }));

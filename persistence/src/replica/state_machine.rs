@@ -320,7 +320,7 @@ impl StateMachine {
                 node = node.0,
                 other = other.0,
                 what,
-                "a node does not join: another one has its place"
+                "node not admitted: it conflicts with another node"
             );
             let applied = Applied {
                 outcome: Outcome::Rejected(Rejection::Exists),
@@ -420,7 +420,8 @@ impl Machine for StateMachine {
                 "the log entry {index} has format version {version}: this program is too old"
             ),
             Err(error) => {
-                tracing::error!(index, %error, "log entry not decodable: skipped, as on every node; report it");
+                tracing::error!(index, %error, "Raft log entry cannot be decoded and is skipped on \
+                    every node: report this bug");
                 EntryOutcome::Nonsense
             }
         };
@@ -456,7 +457,7 @@ impl Machine for StateMachine {
             if key == AUTHORITY_KEY {
                 authority = Authority::decode(value);
                 if authority.is_none() {
-                    damaged = Some("the record of the authority makes no sense".to_owned());
+                    damaged = Some("the lease authority record is invalid".to_owned());
                 }
             } else {
                 match ClusterConfig::decode(value, self.newest_level) {
@@ -494,7 +495,10 @@ impl Machine for StateMachine {
                 .into_iter()
                 .map(Arc::new)
                 .collect();
-            tracing::info!(events = events.len(), "a snapshot replaced the records");
+            tracing::info!(
+                events = events.len(),
+                "cluster database replaced by a Raft snapshot"
+            );
             self.notify(&events);
         }
         self.incarnations.send_modify(|count| *count += 1);

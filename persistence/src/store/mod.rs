@@ -117,7 +117,7 @@ impl Store {
     pub async fn open(config: StoreConfig) -> Result<Self, OpenError> {
         if config.lease < LEASE_MIN {
             return Err(OpenError::Config(format!(
-                "the lease must be {} ms or longer",
+                "the node lease must be at least {} ms",
                 LEASE_MIN.as_millis()
             )));
         }

@@ -156,9 +156,10 @@ fn examine_parts(
             ..
         }) => {
             report.holds_more = true;
-            let because = "the cluster's leader lacks entries that were acknowledged and that this node holds: it does not start before you \
-                 have decided; save it with `holdfast store backup`, then begin a new cluster with it (`holdfast restore`), or give it up \
-                 (`holdfast serve --refill`)";
+            let because = "the cluster's leader lacks entries that were acknowledged and that this \
+                node holds: the node does not start until you decide; save its data with `holdfast \
+                store backup`, then create a new cluster from the backup (`holdfast restore`), or \
+                discard the data (`holdfast serve --refill`)";
             report.problems.push(because.to_owned());
         }
         _ => {}
@@ -203,7 +204,8 @@ fn examine_fit(
         Fit::Ahead | Fit::Behind if log.purged.is_some() && !snapshots.iter().any(can_begin) => {
             report.has_unfit_state = true;
             report.problems.push(
-                "the state does not fit the log, and there is no snapshot to rebuild it from"
+                "the state does not match the Raft log, and there is no Raft snapshot to rebuild \
+                 it from"
                     .to_owned(),
             );
         }

@@ -73,7 +73,7 @@ fn dump_log(
     let folder = place.dir.join(log::FOLDER);
     let owner = owner_of(place).ok_or_else(|| {
         OfflineError::Refused(format!(
-            "{} holds no readable file of a log",
+            "{} contains no readable Raft log file",
             folder.display()
         ))
     })?;
@@ -131,11 +131,11 @@ fn dump_log(
             what,
             command,
         })
-        .map_err(failed("write what is in", &folder))?;
+        .map_err(failed("print the contents of", &folder))?;
     }
     damage.map_or(Ok(()), |text| {
         Err(OfflineError::Refused(format!(
-            "what follows cannot be read: {text}"
+            "the remaining entries cannot be read: {text}"
         )))
     })
 }
@@ -158,7 +158,7 @@ fn dump_state(
             key: key.into_vec(),
             value,
         })
-        .map_err(failed("write what is in", &path))?;
+        .map_err(failed("print the contents of", &path))?;
     }
     Ok(())
 }

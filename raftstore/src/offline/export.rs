@@ -56,7 +56,7 @@ pub fn export<W: io::Write>(
             problems
                 .first()
                 .cloned()
-                .unwrap_or_else(|| "it holds nothing".to_owned()),
+                .unwrap_or_else(|| "it contains no data".to_owned()),
         ));
     };
     let head = BackupHead {

@@ -35,17 +35,19 @@ use crate::storage::{DATABASE, DirectoryIdentity, IDENTITY, log};
 #[non_exhaustive]
 pub enum OfflineError {
     /// It is not there.
-    #[error("{0} does not exist; name the directory of a node's records")]
+    #[error("{0} does not exist; specify the directory of a node's database")]
     Missing(PathBuf),
     /// It holds no node's records.
     #[error(
-        "{0} does not hold a node's records: it has neither a log nor a database; name the directory `records` in a node's data_dir"
+        "{0} is not a node's database: it has neither a Raft log nor a state; specify the \
+         directory `records` in a node's data_dir"
     )]
     Foreign(PathBuf),
     /// It was a member's.
     #[error(
-        "the records of a node that is a member should be in {0}, and are not there. If they are on a disk that is not mounted, or in a copy, \
-         bring them back. If they are lost, and other nodes of the cluster run, `holdfast serve --refill` has this one get everything from them"
+        "this node is a member, but its database is missing from {0}. If the files are on an \
+         unmounted disk or in a copy, restore them. If they are lost and other nodes of the \
+         cluster are running, resynchronize this node with `holdfast serve --refill`"
     )]
     Lost(PathBuf),
     /// A node works on it.

@@ -135,7 +135,7 @@ fn set_up_keep(place: &DataDirectory) -> Result<PathBuf, OfflineError> {
         }
     }
     Err(OfflineError::Refused(format!(
-        "{} holds too many folders named damaged-N: remove some",
+        "{} contains too many directories named damaged-N: remove some",
         place.dir.display()
     )))
 }

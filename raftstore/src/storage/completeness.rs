@@ -45,9 +45,9 @@ impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Identity => "the file `identity`",
-            Self::LastRun => "the file `last-run` (the mark of the last run)",
-            Self::Log => "the files of the log in `log`",
-            Self::LogEnd => "the end of the log that the state has seen",
+            Self::LastRun => "the file `last-run` (the shutdown marker)",
+            Self::Log => "the Raft log files in `log`",
+            Self::LogEnd => "the last Raft log entries that were applied to the state",
         })
     }
 }

@@ -215,13 +215,14 @@ impl Database {
             database.check_new(&contents)?;
         }
         match database.last_run.doubt {
-            Some(Doubt::New) => tracing::info!(
-                "this node holds nothing yet: it votes when it holds what the others do"
-            ),
+            Some(Doubt::New) => {
+                tracing::info!("this node has no data yet: it votes once it has caught up")
+            }
             Some(because) => {
                 tracing::warn!(
                     ?because,
-                    "acknowledged entries may be lost after a loss of power, or with a file system that was mounted anew: this node does not vote until it has caught up"
+                    "acknowledged entries may be lost after a power loss or a remount of the file \
+                     system: this node does not vote until it has caught up"
                 );
             }
             None => {}
@@ -293,7 +294,8 @@ impl Database {
     /// Forgets log, state and snapshots; the vote stays. The node then gets everything from its
     /// peers.
     fn start_over(&mut self) -> Result<(), StartError> {
-        tracing::warn!(dir = %self.dir.display(), "what this node holds is void: it starts over and gets everything from its peers");
+        tracing::warn!(dir = %self.dir.display(), "this node's database is obsolete: \
+            resynchronizing from the other nodes");
         let dir = self.dir.clone();
         let start = |source: io::Error| StartError::DataDir {
             path: dir.clone(),
@@ -531,7 +533,9 @@ impl Database {
         match err {
             RecordsError::Full => io::Error::new(
                 io::ErrorKind::StorageFull,
-                format!("no space is left on the disk of {dir}; free some and restart the node"),
+                format!(
+                    "no space is left on the disk of {dir}; free disk space and restart the node"
+                ),
             ),
             RecordsError::InUse => io::Error::other(format!(
                 "{doing} the database in {dir} failed: it is in use"

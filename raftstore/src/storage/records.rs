@@ -172,7 +172,7 @@ impl Records {
         for table in [Table::Meta, Table::State] {
             if !names.iter().any(|name| name == table.family()) {
                 return Err(RecordsError::Failed(format!(
-                    "it lacks the family {}",
+                    "the column family {} is missing",
                     table.family()
                 )));
             }

@@ -94,7 +94,7 @@ fn unused_folder(disk: &dyn Disk, dir: &Path) -> io::Result<PathBuf> {
         }
     }
     Err(io::Error::other(format!(
-        "{} holds too many folders named damaged-N: remove some",
+        "{} contains too many directories named damaged-N: remove some",
         dir.display()
     )))
 }

@@ -378,7 +378,7 @@ impl Incoming {
     pub(crate) fn add(&mut self, offset: u64, chunk: &[u8]) -> io::Result<()> {
         if offset != self.file.at {
             return Err(io::Error::other(format!(
-                "a chunk begins at {offset} where {} belongs",
+                "a chunk starts at {offset} instead of {}",
                 self.file.at
             )));
         }
@@ -509,6 +509,7 @@ pub(crate) fn remove_others(database: &Database, keep: &Path) {
 
 fn remove(disk: &dyn Disk, path: &Path) {
     if let Err(err) = disk.remove(path) {
-        tracing::warn!(%err, path = %path.display(), "old snapshot file not removed: remove it by hand if it stays");
+        tracing::warn!(%err, path = %path.display(), "old Raft snapshot file not removed: remove \
+            it manually if it remains");
     }
 }

@@ -149,8 +149,8 @@ impl StateStore {
                     Progress::default()
                 }
                 None => {
-                    let because =
-                        "it does not fit the log, and there is no snapshot to rebuild it from";
+                    let because = "it does not match the Raft log, and there is no Raft snapshot \
+                         to rebuild it from";
                     return Err(start(database.damaged("the state", &because)));
                 }
             };
@@ -337,7 +337,7 @@ impl StateCore {
         if head.meta.last_log_id != meta.last_log_id {
             return Err(self.database.damaged(
                 "a received snapshot",
-                &"it ends at another entry than announced",
+                &"it ends at a different entry than announced",
             ));
         }
         let file = snapshot::adopt(&self.database, file, meta)?;
@@ -461,7 +461,7 @@ impl RaftStateMachine<TypeConfig> for StateStore {
                 Ok(applied) => self.inner.behind.write(applied?).await?,
                 Err(panic) => {
                     return Err(io::Error::other(format!(
-                        "the machine broke: {}",
+                        "the state machine panicked: {}",
                         panic_text(panic.as_ref())
                     )));
                 }

@@ -41,7 +41,7 @@ impl Database {
             before = after;
         }
         Err(io::Error::other(
-            "the state never stood still long enough to be looked at",
+            "the state changed too often for a consistent read: try again",
         ))
     }
 }

@@ -82,7 +82,7 @@ impl WriteBehind {
                 .name("state-write".to_owned())
                 .spawn(run);
             Some(thread.map_err(|err| {
-                StartError::Core(format!("the state's thread did not start: {err}"))
+                StartError::Core(format!("cannot start the state writer thread: {err}"))
             })?)
         };
         Ok(Self {

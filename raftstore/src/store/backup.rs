@@ -107,7 +107,7 @@ impl RaftStore {
             .map_err(|err| stopped(&err))?
         {
             return Err(BackupError::Refused(
-                "it belongs to a cluster already".to_owned(),
+                "it already belongs to a cluster".to_owned(),
             ));
         }
         core.begin_alone().await.map_err(|err| stopped(&err))?;

@@ -4,7 +4,7 @@
 //! and nothing can be committed. It steps down by giving its vote for the next term to no node.
 //! Nothing is at risk: a vote that no candidate knows of counts for none, and the core refuses it
 //! while a quorum answers. Reasons and alternatives: docs/design/membership.md, A leader that no
-//! majority answers.
+//! quorum answers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -214,7 +214,8 @@ impl Core {
             Err(err) => Err(err),
         };
         if let Err(err) = marked {
-            tracing::warn!(%err, "this node did not stop cleanly: it will be in doubt if the machine loses power before it runs again");
+            tracing::warn!(%err, "this node did not stop cleanly: if the machine loses power \
+                before the next start, the node must catch up before it votes");
         }
     }
 
@@ -239,7 +240,7 @@ impl Core {
     pub(super) fn fail(&self, because: String) {
         tracing::error!(
             because,
-            "node stopping after a failure: restart it when the cause is removed"
+            "node stopping after a failure: restart it after you have fixed the cause"
         );
         if self.failed.set(because).is_ok() {
             self.halted.cancel();

@@ -291,7 +291,7 @@ impl Core {
         }
         let answering = self.majority_answers(&voters, ANSWER_MAX).await.err()?;
         let because = format!(
-            "{} nodes would vote then, and only {answering} of them answer",
+            "there would be {} voters, and only {answering} of them answer",
             voters.len()
         );
         tracing::warn!(?change, because, "membership change refused or postponed");

@@ -218,7 +218,7 @@ impl RaftStore {
             Response::Refused(_) => Err(CallError::Timeout { node }),
             _ => Err(CallError::Remote {
                 node,
-                because: "an answer that does not fit".to_owned(),
+                because: "an unexpected response".to_owned(),
             }),
         }
     }
@@ -270,7 +270,7 @@ impl RaftStore {
             Response::Refused(because) => Err(CallError::Remote { node, because }),
             _ => Err(CallError::Remote {
                 node,
-                because: "an answer that does not fit".to_owned(),
+                because: "an unexpected response".to_owned(),
             }),
         }
     }

@@ -60,7 +60,8 @@ pub(super) async fn open(
     .await;
     match opened {
         Err(err) if config.refill && err.is_mended_by_refill() => {
-            tracing::warn!(%err, "this node sets aside what is left and gets everything from the others");
+            tracing::warn!(%err, "moving the remaining data aside and resynchronizing from the \
+                other nodes");
             refill(config, boot_id.clone()).await?;
             open_as_it_is(config, boot_id, machine, clock, pending_proposals).await
         }
@@ -80,7 +81,8 @@ async fn refill(config: &Config, boot_id: String) -> Result<(), StartError> {
         .block(move || refill::refill(disk.as_ref(), &dir, node, &boot_id))
         .await;
     let kept_in = refilled.map_err(|source| StartError::DataDir { path, source })?;
-    tracing::warn!(kept_in = %kept_in.display(), "what was left is kept: remove it when the node has caught up");
+    tracing::warn!(kept_in = %kept_in.display(), "the old data was kept: remove it when the node \
+        has caught up");
     Ok(())
 }
 

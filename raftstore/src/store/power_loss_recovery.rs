@@ -224,8 +224,11 @@ impl Core {
 
     fn doubt_is_over(&self) {
         match self.vote_from_now_on() {
-            Ok(()) => tracing::info!(node = self.node_id, "this node has caught up: it votes"),
-            Err(err) => self.fail(format!("the mark of this run cannot be written: {err}")),
+            Ok(()) => tracing::info!(
+                node = self.node_id,
+                "this node has caught up and votes again"
+            ),
+            Err(err) => self.fail(format!("the start marker cannot be written: {err}")),
         }
     }
 
@@ -254,9 +257,12 @@ impl Core {
         match because {
             None => Ok(()),
             // Before it is the first: a cluster of one that does not vote would never do anything.
-            Some(Doubt::New) => self.vote_from_now_on().map_err(|err| MembershipError::Refused(err.to_string())),
+            Some(Doubt::New) => self
+                .vote_from_now_on()
+                .map_err(|err| MembershipError::Refused(err.to_string())),
             Some(_) => Err(MembershipError::Refused(
-                "this node was a member of the cluster and has lost what it held: it gets everything from the others, and begins nothing"
+                "this node was a cluster member and has lost its database: it resynchronizes from \
+                 the other nodes and cannot create a cluster"
                     .to_owned(),
             )),
         }

@@ -116,7 +116,7 @@ impl RaftStore {
         let deadline = Deadline::now() + timeout;
         let Ok(place) = tokio::time::timeout_at(deadline, self.core.places.acquire()).await else {
             return Err(ProposeError::NotApplied(
-                "too many proposals wait on this node".to_owned(),
+                "too many proposals are pending on this node".to_owned(),
             ));
         };
         let _place = place.map_err(|_| ProposeError::ShuttingDown)?;
@@ -217,7 +217,7 @@ impl Core {
                 Next::Stop => return Err(ProposeError::Unknown),
                 Next::Again if Deadline::now() >= deadline => {
                     return Err(ProposeError::NotApplied(
-                        "its leader could not take it in time".to_owned(),
+                        "the leader did not accept it in time".to_owned(),
                     ));
                 }
                 Next::Again => doubt = None,

@@ -39,9 +39,9 @@ pub(crate) async fn finds(network: &dyn Network, address: &str, mark: Mark) -> R
     };
     match tokio::time::timeout(CONNECT_MAX, look).await {
         Ok(Ok(shown)) if shown == mark => Ok(()),
-        Ok(Ok(_)) => Err("another process answers there".to_owned()),
+        Ok(Ok(_)) => Err("another process answers at that address".to_owned()),
         Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
-            Err("another process answers there".to_owned())
+            Err("another process answers at that address".to_owned())
         }
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err("no answer".to_owned()),

@@ -57,7 +57,7 @@ pub(crate) async fn read(
     if length < 8 || length > bytes_max {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("a frame of {length} bytes where at most {bytes_max} are allowed"),
+            format!("a frame of {length} bytes exceeds the limit of {bytes_max}"),
         ));
     }
     let id = input.read_u64_le().await?;

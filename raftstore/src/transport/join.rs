@@ -32,7 +32,7 @@ pub struct JoinGrant {
 #[non_exhaustive]
 pub enum JoinError {
     /// The member cannot be reached or is not what the token says.
-    #[error("the member {address} cannot be asked: {because}")]
+    #[error("cannot contact the member {address}: {because}")]
     Unreachable {
         /// Its address.
         address: String,
@@ -41,7 +41,8 @@ pub enum JoinError {
     },
     /// Members that answer each other do not answer this machine. The token is still good.
     #[error(
-        "this machine does not reach every member: {0}; let it connect to these ports (routes, packet filters), then join with the same token"
+        "this machine cannot reach every member: {0}; allow connections to these ports (routes, \
+         firewalls), then join with the same token"
     )]
     NoWay(String),
     /// The member refused.
@@ -101,7 +102,7 @@ pub async fn join(
         }
         OpeningReply::Refused(because) => Err(JoinError::Refused(because)),
         OpeningReply::Welcome { .. } | OpeningReply::Removed | OpeningReply::TriedOut { .. } => {
-            Err(unreachable("its answer does not fit".to_owned()))
+            Err(unreachable("unexpected response".to_owned()))
         }
     }
 }
@@ -120,7 +121,7 @@ async fn connect(network: &dyn Network, token: &JoinToken) -> io::Result<Stream>
 
 async fn ask_member(stream: &mut Stream, opening: &Opening) -> io::Result<OpeningReply> {
     let frame = framing::frame(0, opening, OPENING_BYTES_MAX)
-        .map_err(|_| io::Error::other("the own address is too long"))?;
+        .map_err(|_| io::Error::other("this node's address is too long"))?;
     stream.write_all(&frame).await?;
     stream.flush().await?;
     let (_, envelope) = framing::read(stream, OPENING_BYTES_MAX).await?;

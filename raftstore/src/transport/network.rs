@@ -191,7 +191,7 @@ impl PeerNetwork {
 
     fn misfit(&self) -> RPCError<TypeConfig> {
         RPCError::Network(NetworkError::from_string(format!(
-            "node {} gave an answer that does not fit",
+            "unexpected response from node {}",
             self.target
         )))
     }
@@ -275,7 +275,7 @@ impl PeerNetwork {
         {
             Response::Snapshot(response) => Ok(response),
             _ => Err(StreamingError::Network(NetworkError::from_string(format!(
-                "node {} gave an answer that does not fit",
+                "unexpected response from node {}",
                 self.target
             )))),
         }

@@ -252,8 +252,8 @@ impl Peers {
         });
         match timeout_at(deadline, connecting).await {
             Ok(Ok(Some(connection))) => connection,
-            Ok(Ok(None) | Err(_)) => Err(unreachable("this node stops")),
-            Err(_) => Err(unreachable("connecting took too long")),
+            Ok(Ok(None) | Err(_)) => Err(unreachable("this node is stopping")),
+            Err(_) => Err(unreachable("the connection timed out")),
         }
     }
 
@@ -395,7 +395,7 @@ impl Link {
         let connected = connected.unwrap_or_else(|_| {
             Err(CallError::Unreachable {
                 node,
-                because: "connecting took too long".to_owned(),
+                because: "the connection timed out".to_owned(),
             })
         });
         match connected {

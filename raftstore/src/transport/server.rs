@@ -133,7 +133,7 @@ impl<S: Service> Server<S> {
             tracing::warn!(
                 from,
                 limit = self.limits.connections_max,
-                "too many connections of peers: one is closed"
+                "too many connections from other nodes: connection closed"
             );
             return Ok(());
         };
@@ -231,7 +231,7 @@ impl<S: Service> Server<S> {
             }
             Err(because) => {
                 if self.peer_admission.has_refused(from, &because) {
-                    tracing::warn!(from, because, "connection of a peer refused");
+                    tracing::warn!(from, because, "connection from another node refused");
                 }
                 let is_removed =
                     shown.speaks_for(self.cluster, from) && self.peer_admission.is_removed(from);
@@ -284,7 +284,7 @@ enum Opened {
 
 async fn write_reply(stream: &mut Stream, reply: &OpeningReply) -> io::Result<()> {
     let frame = framing::frame(0, reply, OPENING_BYTES_MAX)
-        .map_err(|_| io::Error::other("the answer to an opening is too long"))?;
+        .map_err(|_| io::Error::other("the handshake response is too long"))?;
     stream.write_all(&frame).await?;
     stream.flush().await
 }

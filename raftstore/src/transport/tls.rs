@@ -47,7 +47,7 @@ impl Credentials {
         let mut current = self.current.write();
         let who = |identity: &NodeIdentity| (identity.cluster, identity.node_id);
         if who(&identity) != who(&current.identity) {
-            return Err(unusable("it is another node's"));
+            return Err(unusable("it belongs to another node"));
         }
         let security = Security::new(&identity, matches!(current.security, Security::Plain))?;
         *current = Current { identity, security };
@@ -231,7 +231,7 @@ impl ServerCertVerifier for Pinned {
             .find(|candidate| pki::fingerprint(candidate) == self.fingerprint)
             .ok_or_else(|| {
                 rustls::Error::General(
-                    "the member belongs to another cluster than the join token".to_owned(),
+                    "the member belongs to a different cluster than the join token".to_owned(),
                 )
             })?;
         let mut roots = RootCertStore::empty();

@@ -101,7 +101,7 @@ impl LogStore {
             .map_err(start)?;
         database
             .begin_run()
-            .map_err(|err| database.start_error("the mark of this run", &err))?;
+            .map_err(|err| database.start_error("the start marker", &err))?;
         let segments = Arc::new(Mutex::new(segments));
         let (syncer, ended) = Syncer::start(segments.clone(), database.environment().simulated)?;
         let memory = Mutex::new(memory);
@@ -319,16 +319,16 @@ impl LogStore {
                 if self.inner.memory.lock().place(place.log_id.index).is_none() {
                     return Ok(entries);
                 }
-                return Err(database.damaged(&name(), &"its bytes were changed"));
+                return Err(database.damaged(&name(), &"checksum mismatch"));
             };
             let (_, _, envelope) = record::split_entry(record.payload)
-                .ok_or_else(|| database.damaged(&name(), &"it is cut off"))?;
+                .ok_or_else(|| database.damaged(&name(), &"it is truncated"))?;
             let entry: Entry = codec::decode(codec::Kind::Entry, envelope)
                 .map_err(|err| database.damaged(&name(), &err))?;
             if entry.log_id != place.log_id {
                 return Err(database.damaged(
                     &name(),
-                    &format!("it says that it is entry {}", entry.log_id),
+                    &format!("it is labelled as entry {}", entry.log_id),
                 ));
             }
             entries.push(entry);

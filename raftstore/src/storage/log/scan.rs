@@ -272,16 +272,17 @@ impl Reader {
             // have been taken.
             Ok(_) if !self.started => Ok(None),
             Ok(head) => {
-                let because = format!("it says that it is file {:08x}", head.number);
+                let because = format!("it is labelled as file {:08x}", head.number);
                 Err(self.damage(path, 12, because))
             }
             // The head may have been half written when the process ended; whether its entries are
             // missed shows in the next file.
             Err(BadHead::Damaged) if !self.started && !last => Ok(None),
-            Err(BadHead::Damaged) => Err(self.damage(path, 0, "its head is not what was written")),
+            Err(BadHead::Damaged) => Err(self.damage(path, 0, "its header is corrupt")),
             Err(BadHead::Version(version)) => {
                 let because = format!(
-                    "it is of format version {version}, this program knows {}; use the newer program",
+                    "it has format version {version}, but this binary supports {}; use a newer \
+                     version",
                     record::VERSION
                 );
                 Err(self.damage(path, 8, because))
@@ -296,7 +297,7 @@ impl Reader {
             Some(segment) => (segment.path.clone(), u64::from(self.contents.end.offset())),
             None => (path.to_owned(), 0),
         };
-        let because = "a record is missing, and the log goes on in a later file";
+        let because = "a record is missing, and the log continues in a later file";
         self.damage(&before, offset, because)
     }
 
@@ -340,7 +341,7 @@ impl Reader {
                 "a record is missing that had been synced before later ones were written"
             }
             Some(_) if self.last_run.pages_kept => {
-                "a record is missing in front of others, and the power was never lost"
+                "a record is missing before later records, although there was no power loss"
             }
             _ if self.last_run.end.is_some_and(|end| end > place) => {
                 "the log ends here, but it was longer when the node was stopped"
@@ -398,7 +399,7 @@ impl Contents {
             Kind::Truncate => {
                 let next = <[u8; 8]>::try_from(record.payload)
                     .map(u64::from_le_bytes)
-                    .map_err(|_| "a truncation is cut off")?;
+                    .map_err(|_| "a truncation record is incomplete")?;
                 self.truncate(next);
             }
             Kind::Vote => {
@@ -416,7 +417,7 @@ impl Contents {
     }
 
     fn take_entry(&mut self, at: LogPosition, payload: &[u8]) -> Result<(), String> {
-        let (log_id, time_ms, _) = record::split_entry(payload).ok_or("an entry is cut off")?;
+        let (log_id, time_ms, _) = record::split_entry(payload).ok_or("an entry is truncated")?;
         if let Some(last) = self.entries.back()
             && (log_id.index != last.log_id.index + 1 || log_id <= last.log_id)
         {

@@ -288,7 +288,7 @@ impl Segments {
             self.rotate(checkpoint)?;
             if !self.has_room(length) {
                 return Err(io::Error::other(format!(
-                    "a record of {length} bytes does not fit into a file of the log"
+                    "a record of {length} bytes does not fit into a Raft log file"
                 )));
             }
         }
@@ -467,7 +467,9 @@ impl Shared {
         let dir = self.dir.display();
         match err.kind() {
             io::ErrorKind::StorageFull => {
-                format!("no space is left on the disk of {dir}; free some and restart the node")
+                format!(
+                    "no space is left on the disk of {dir}; free disk space and restart the node"
+                )
             }
             _ => format!("writing the log in {dir} failed: {err}"),
         }
@@ -489,7 +491,10 @@ impl Shared {
         // A failure shows when the file is needed: it is then prepared in the foreground.
         let prepared = if wanted {
             self.prepare(number)
-                .inspect_err(|err| tracing::warn!(%err, "log file not preallocated, trying again: check the space on the disk of the data directory"))
+                .inspect_err(|err| {
+                    tracing::warn!(%err, "Raft log file not preallocated, retrying: \
+                    check the free disk space of the data directory")
+                })
                 .ok()
         } else {
             None
@@ -553,7 +558,7 @@ impl Shared {
         let file = self.disk.open(spare, OpenFile::Write)?;
         if file.len()? != self.bytes {
             self.disk.remove(spare)?;
-            return Err(io::Error::other("it has another length"));
+            return Err(io::Error::other("it has an unexpected length"));
         }
         file.write_all_at(head, 0)?;
         file.sync()?;
@@ -574,7 +579,8 @@ impl Shared {
         if let Some(path) = path
             && let Err(err) = self.disk.remove(&path)
         {
-            tracing::warn!(%err, path = %path.display(), "old log file not removed: remove it by hand if it stays");
+            tracing::warn!(%err, path = %path.display(), "old Raft log file not removed: remove it \
+                manually if it remains");
         }
         true
     }

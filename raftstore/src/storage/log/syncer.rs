@@ -95,7 +95,7 @@ impl Syncer {
                 .name("log-sync".to_owned())
                 .spawn(run);
             Some(thread.map_err(|err| {
-                StartError::Core(format!("the log's thread did not start: {err}"))
+                StartError::Core(format!("cannot start the Raft log thread: {err}"))
             })?)
         };
         let queue = Arc::new(Mutex::new(SyncQueue {

@@ -432,7 +432,7 @@ async fn a_full_disk_ends_the_log_with_its_name() {
     };
     assert_eq!(err.kind(), io::ErrorKind::StorageFull);
     assert!(
-        err.to_string().contains("/node/log") && err.to_string().contains("free some"),
+        err.to_string().contains("/node/log") && err.to_string().contains("free disk space"),
         "{err}"
     );
     // Nothing is acknowledged any more, and what was is still there when room was made.

@@ -99,7 +99,7 @@ async fn start(disk: &SimulatedDisk) -> Found {
         }) if path == Path::new(DIR) => {
             let parts: Vec<&str> = missing.split(", ").collect();
             let known = [
-                &["end of the log"][..],
+                &["last Raft log entries"][..],
                 &["identity"],
                 &["last-run"],
                 &["log"],
@@ -287,7 +287,10 @@ async fn a_state_ahead_of_its_log_is_not_thrown_away_unless_the_power_was_lost()
             );
             assert_eq!(state.database().last_run().doubt, Some(Doubt::PowerLost));
         } else {
-            assert_eq!(start(&disk).await, Found::Missing(&["end of the log"]));
+            assert_eq!(
+                start(&disk).await,
+                Found::Missing(&["last Raft log entries"])
+            );
         }
     }
 }

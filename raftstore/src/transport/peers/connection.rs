@@ -81,7 +81,7 @@ impl Connection {
         };
         let opened = async {
             let frame = framing::frame(0, &hello, OPENING_BYTES_MAX)
-                .map_err(|_| io::Error::other("the opening is too long"))?;
+                .map_err(|_| io::Error::other("the handshake is too long"))?;
             tokio::io::AsyncWriteExt::write_all(&mut stream, &frame).await?;
             tokio::io::AsyncWriteExt::flush(&mut stream).await?;
             let (_, envelope) = framing::read(&mut stream, OPENING_BYTES_MAX).await?;
@@ -106,9 +106,7 @@ impl Connection {
                 });
             }
             OpeningReply::Admitted { .. } | OpeningReply::TriedOut { .. } => {
-                return Err(unreachable(format!(
-                    "{address} gave an answer that does not fit"
-                )));
+                return Err(unreachable(format!("unexpected response from {address}")));
             }
         };
         peers
