@@ -185,8 +185,8 @@ impl State {
                 timeout_ms,
                 by,
             } => command::durability::set_resilient(self, &mut fx, *open, *timeout_ms, *by),
-            Command::SetOpenClass { open, class, by } => {
-                command::durability::set_class(self, &mut fx, *open, *class, *by)
+            Command::SetOpenClass { .. } => {
+                crate::effects::refuse(smb_types::NtStatus::NOT_SUPPORTED)
             }
             Command::EndReplay { open, by } => {
                 command::durability::end_replay(self, &mut fx, *open, *by)
@@ -277,8 +277,11 @@ impl State {
                 command::reclaim_wait::wait(self, &fx, *session, *share, *open)
             }
             Command::ShareOptionSet(share, option, on) => {
-                command::share_option::set(self, &mut fx, *share, *option, *on)
+                command::share_option::set(self, &mut fx, *share, option, *on)
             }
+            Command::ClusterOptionSet(option, on) => Ok(command::share_option::set_of_cluster(
+                self, &mut fx, option, *on,
+            )),
             Command::ClusterKeyCreate(key) => Ok(command::cluster_key::create(self, *key)),
             // One consent goes with one command.
             Command::Consented { .. } => reject(Rejection::Changed),

@@ -74,6 +74,8 @@ pub enum Kind {
     FlushMark = 28,
     /// `ClusterKey`. Written from format level 6 on.
     ClusterKey = 29,
+    /// `ClusterOptions`. Written from format level 6 on.
+    ClusterOptions = 30,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -82,7 +84,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 24] = [
+    pub const RECORDS: [Self; 25] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -107,6 +109,7 @@ impl Kind {
         Self::ShareOptions,
         Self::FlushMark,
         Self::ClusterKey,
+        Self::ClusterOptions,
     ];
 }
 

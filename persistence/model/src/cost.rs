@@ -99,7 +99,6 @@ impl Bench {
         self.now += 1;
         self.state.visits.set(0);
         _ = command.class(&self.state);
-        _ = command.route(&self.state);
         let asked = self.state.visits.replace(0);
         let applied = self.state.apply(LogTime(self.now), command);
         let visits = self.state.visits.get();
@@ -260,13 +259,6 @@ fn story(others: u64) -> BTreeMap<&'static str, Work> {
         panic!("{outcome:?}")
     };
     add("lock", b.measure(&lock(a, one.open)).1);
-    let set = |class| Command::SetOpenClass {
-        open: one.open,
-        class,
-        by,
-    };
-    add("weaken", b.measure(&set(Class::Volatile)).1);
-    add("upgrade", b.measure(&set(Class::Persistent)).1);
     add(
         "end replay",
         b.measure(&Command::EndReplay { open: one.open, by }).1,

@@ -21,7 +21,6 @@ mod invariant;
 pub mod outcome;
 pub mod record;
 mod restore;
-pub mod shard;
 pub mod state;
 
 pub use class::Class;
@@ -40,18 +39,18 @@ pub use id::{
 pub use outcome::{Applied, DurableGrant, Grant, LeaseGrant, Outcome, Rejection};
 pub use record::block::client_ip;
 pub use record::{
-    AddressFinding, AddressHolder, AdminRole, AdminToken, AppInstance, Away, ByteRangeLock,
-    CEPH_FENCE, CEPHFS_SNAPSHOTS_KEPT, CephSession, ClientBlock, Cluster, ClusterKey,
-    ClusterSettings, Coherence, DateMark, Dates, Delegation, DeleteId, Domain, Durability,
-    FENCE_REASON_BYTES_MAX, FenceSettings, FileState, FlushMark, Grip, Group, Holder, JoinToken,
-    Lease, Leases, Link, LockPage, LockSequence, LockSequences, LogonFailures, Network, Node,
-    NodeAddresses, NodeFence, NodeState, NodeStorage, OnBreakTimeout, Open, OpenSet, OpenState,
-    Oplock, Owner, PendingDelete, PublicAddress, Retention, Session, ShadowCopy, ShadowSet,
-    ShadowStatus, Share, ShareOption, ShareOptions, SharePlacement, ShareSettings, ShareSnapshots,
-    ShareTrouble, SmallList, Snapshot, SnapshotContent, SnapshotMethod, SnapshotOrigin,
-    SnapshotState, StackedLock, UnixUser, User, Volume,
+    AddressFinding, AddressHolder, AdminRole, AdminToken, AppInstance, Audited, Away,
+    ByteRangeLock, CEPH_FENCE, CEPHFS_SNAPSHOTS_KEPT, CephSession, ClientBlock, Cluster,
+    ClusterKey, ClusterOption, ClusterSettings, Coherence, DateMark, Dates, Delegation, DeleteId,
+    Domain, Durability, FENCE_REASON_BYTES_MAX, FenceSettings, FileState, FlushMark, Grip, Group,
+    Holder, JoinToken, Lease, Leases, Link, LockPage, LockSequence, LockSequences, LogonFailures,
+    Network, Node, NodeAddresses, NodeFence, NodeState, NodeStorage, OfflineCaching,
+    OnBreakTimeout, Open, OpenSet, OpenState, Oplock, Owner, PendingDelete, PublicAddress,
+    QuicKeys, Retention, Session, ShadowCopy, ShadowSet, ShadowStatus, Share, ShareOption,
+    ShareOptions, SharePlacement, ShareSettings, ShareSnapshots, ShareTrouble, SmallList, Snapshot,
+    SnapshotContent, SnapshotMethod, SnapshotOrigin, SnapshotState, StackedLock, UnixUser, User,
+    Volume,
 };
 pub use restore::{LeftBehind, RestoreOptions};
-pub use shard::{RaftGroup, Route, SLOTS, shard, slot};
 pub use state::Party;
 pub use state::{Account, Loader, LocalRecords, State, StoredRecord};

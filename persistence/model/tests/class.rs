@@ -14,14 +14,6 @@ fn open(r: OpenRequest) -> Command {
     Command::OpenFile(Box::new(r))
 }
 
-fn set_class(at: At, open: OpenId, class: Class) -> Command {
-    Command::SetOpenClass {
-        open,
-        class,
-        by: at.incarnation,
-    }
-}
-
 fn lock(at: At, open: OpenId) -> Command {
     let elements = vec![ByteRangeLock {
         offset: 0,
@@ -100,7 +92,6 @@ fn of_a_persistent_open() {
             state: R,
         },
         Command::ReclaimOpen(Box::new(reconnect(a, OpenId(77), 1, Some(1)))),
-        set_class(a, id, Class::Volatile),
         Command::Expire { at_most: u32::MAX },
     ] {
         assert_eq!(class(&w, &promise), Class::Persistent, "{promise:?}");
@@ -444,91 +435,15 @@ fn of_nodes_users_and_shares() {
 }
 
 #[test]
-fn an_open_becomes_persistent_by_one_command() {
+fn the_withdrawn_change_of_class_is_refused() {
     let mut w = World::new();
     let a = w.session(1, 1);
-    let id = w.opened(request(a).leased(1, RWH).durable(1)).open;
-    assert_eq!(w.run(set_class(a, id, Class::Volatile)), Outcome::Done);
-    assert_eq!(
-        (
-            w.state.open(id).unwrap().class,
-            w.state.open(id).unwrap().durability
-        ),
-        (Class::Volatile, Durability::None)
-    );
-    assert_eq!(class(&w, &lock(a, id)), Class::Volatile);
-    assert_eq!(w.run(lock(a, id)), Outcome::LockGranted);
-
-    let up = set_class(a, id, Class::Persistent);
-    assert_eq!(class(&w, &up), Class::Persistent, "the class to be");
-    assert_eq!(w.run(up), Outcome::Done);
-    assert_eq!(class(&w, &lock(a, id)), Class::Persistent);
-    assert!(w.state.open(id).unwrap().is_persistent());
-    let down = set_class(a, id, Class::Durable);
-    assert_eq!(class(&w, &down), Class::Persistent, "the class that was");
-
-    // It survives its node and is found by its CreateGuid, with the lock.
-    w.kill(1);
-    assert!(w.state.open(id).unwrap().is_detached());
-    assert!(!w.state.expiry_due(LogTime(w.now)));
-    let again = w.session(1, 2);
-    assert!(matches!(
-        w.reclaim(reconnect(again, OpenId(0), 1, Some(1))),
-        Outcome::Reclaimed(_)
-    ));
-    assert_eq!(w.state.open(id).unwrap().locks.len(), 1);
-    assert_eq!(
-        w.run(set_class(a, id, Class::Volatile)),
-        Outcome::Refused(NtStatus::FILE_CLOSED),
-        "not his any more"
-    );
-
-    assert_eq!(w.run(set_class(again, id, Class::Durable)), Outcome::Done);
-    assert_eq!(w.state.open(id).unwrap().durability, Durability::V2);
-    assert_eq!(w.run(set_class(again, id, Class::Volatile)), Outcome::Done);
-    w.kill(2);
-    assert!(w.state.open(id).is_none(), "nothing is promised any more");
-}
-
-#[test]
-fn an_upgrade_needs_what_a_create_would_need() {
-    let mut w = World::new();
-    let a = w.session(1, 1);
-    let refused = Outcome::Refused(NtStatus::INVALID_PARAMETER);
-    let nameless = w.opened(request(a).leased(1, RWH)).open;
-    assert_eq!(
-        w.run(set_class(a, nameless, Class::Persistent)),
-        refused,
-        "no CreateGuid"
-    );
-    assert_eq!(w.run(set_class(a, nameless, Class::Durable)), Outcome::Done);
-    assert_eq!(w.state.open(nameless).unwrap().durability, Durability::V1);
-    let elsewhere = w.opened(request(a).on(2).of(11, "b").durable(2)).open;
-    assert_eq!(
-        w.run(set_class(a, elsewhere, Class::Persistent)),
-        refused,
-        "not a continuously available share"
-    );
-    assert_eq!(
-        w.run(set_class(a, elsewhere, Class::Durable)),
-        refused,
-        "neither BATCH nor H"
-    );
-    let first = w.opened(request(a).of(12, "c").durable(3)).open;
-    assert_eq!(
-        w.run(Command::EndReplay {
-            open: first,
-            by: a.incarnation
-        }),
-        Outcome::Done
-    );
-    let second = w.opened(request(a).of(13, "d").persistent(3)).open;
-    assert_eq!(
-        w.run(set_class(a, first, Class::Persistent)),
-        refused,
-        "its client would find another one by that name"
-    );
-    w.close(a, second);
-    assert_eq!(w.run(set_class(a, first, Class::Persistent)), Outcome::Done);
-    assert_eq!(w.state.open(first).unwrap().timeout_ms, 60_000);
+    let open = w.opened(request(a).persistent(1)).open;
+    let weaken = Command::SetOpenClass {
+        open,
+        class: Class::Volatile,
+        by: a.incarnation,
+    };
+    assert_eq!(w.run(weaken), Outcome::Refused(NtStatus::NOT_SUPPORTED));
+    assert!(w.state.open(open).unwrap().is_persistent());
 }

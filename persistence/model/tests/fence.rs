@@ -139,13 +139,13 @@ fn options_go_with_their_share() {
     let before = w.state.all_records();
     let trim = |on| Command::ShareOptionSet(CA, ShareOption::TrimAll, on);
     w.run(trim(true));
-    assert!(w.state.share_has(CA, ShareOption::TrimAll));
-    assert!(!w.state.share_has(ShareId(2), ShareOption::TrimAll));
+    assert!(w.state.share_has(CA, &ShareOption::TrimAll));
+    assert!(!w.state.share_has(ShareId(2), &ShareOption::TrimAll));
     w.run(trim(false));
     assert_eq!(w.state.all_records(), before);
     w.run(trim(true));
     w.run(Command::ShareRemove { share: CA });
-    assert!(!w.state.share_has(CA, ShareOption::TrimAll));
+    assert!(!w.state.share_has(CA, &ShareOption::TrimAll));
     assert_eq!(w.run(trim(true)), Outcome::Rejected(Rejection::NoSuchShare));
 }
 

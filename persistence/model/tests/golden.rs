@@ -349,6 +349,7 @@ fn commands_and_records_are_read_and_written() {
             codec::Kind::FlushMark,
             codec::Kind::ShareOptions,
             codec::Kind::ClusterKey,
+            codec::Kind::ClusterOptions,
         ]
         .map(|kind| kind as u8),
     );

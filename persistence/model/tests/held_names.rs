@@ -4,7 +4,7 @@
 
 use crate::common::*;
 use persistence_model::*;
-use smb_types::{AccessMask, CreateAction, NtStatus, ShareAccess};
+use smb_types::{AccessMask, CreateAction, CreateOptions, NtStatus, ShareAccess};
 
 fn name(text: &str) -> Option<NameClaim> {
     Some(NameClaim::new(file(1), text))
@@ -240,4 +240,72 @@ fn an_open_in_another_share_follows_its_file_or_keeps_it_there() {
     assert_eq!(announce(&mut w, at, inner, "c", None), Outcome::Done);
     conclude(&mut w, at, inner);
     assert_eq!(&*w.state.open(outer).unwrap().path, "Dept\\c");
+}
+
+#[test]
+fn a_unix_client_renames_a_directory_over_its_own_open_files() {
+    for options in [CreateOptions::POSIX, CreateOptions::APPLE] {
+        let mut w = World::new();
+        let (a, b) = (w.session(1, 1), w.session(2, 2));
+        let own = w.opened(request(a).of(11, "d\\own")).open;
+        let foreign = w.opened(request(b).of(12, "d\\foreign")).open;
+        let windows = w.opened(request(a).of(20, "d").directory()).open;
+        let unix = unix_directory(&mut w, a, options);
+        let denied = Outcome::Refused(NtStatus::ACCESS_DENIED);
+        assert_eq!(announce(&mut w, a, unix, "e", None), denied);
+        w.close(b, foreign);
+        assert_eq!(announce(&mut w, a, windows, "e", None), denied);
+        assert_eq!(announce(&mut w, a, unix, "e", None), Outcome::Done);
+        let delete = Command::SetDeletePending {
+            open: own,
+            on: true,
+            by: a.incarnation,
+        };
+        assert_eq!(w.run(delete.clone()), Outcome::MustWait { file: file(20) });
+        conclude(&mut w, a, unix);
+        assert_eq!(&*w.state.open(own).unwrap().path, "e\\own");
+        assert_eq!(w.run(delete), Outcome::Done);
+    }
+}
+
+fn unix_directory(w: &mut World, at: At, create_options: CreateOptions) -> OpenId {
+    let request = OpenRequest {
+        create_options,
+        ..request(at).of(20, "d").directory()
+    };
+    w.opened(request).open
+}
+
+#[test]
+fn a_handle_beneath_an_interrupted_rename_is_looked_for_in_both_places() {
+    let mut w = World::new();
+    let a = w.session(1, 1);
+    let own = w.opened(request(a).of(11, "d\\own").persistent(1)).open;
+    let directory = unix_directory(&mut w, a, CreateOptions::POSIX);
+    assert_eq!(announce(&mut w, a, directory, "e", None), Outcome::Done);
+    w.kill(1);
+    let back = w.session(1, 2);
+    let Outcome::Reclaimed(grant) = w.reclaim(reconnect(back, own, 1, None)) else {
+        panic!("the handle is lost")
+    };
+    assert_eq!(grant.path, "d\\own");
+    assert_eq!(grant.pending_path.as_deref(), Some("e\\own"));
+    conclude(&mut w, back, own);
+    assert_eq!(&*w.state.open(own).unwrap().path, "e\\own");
+}
+
+#[test]
+fn a_mac_replays_a_create_before_its_new_session_has_apple_s_extensions() {
+    let mut w = World::new();
+    let a = w.session(1, 1);
+    let first = OpenRequest {
+        create_options: CreateOptions::APPLE,
+        ..request(a).persistent(1)
+    };
+    let open = w.opened(first).open;
+    w.kill(1);
+    let back = w.session(1, 2);
+    let outcome = w.open(request(back).persistent(1).replayed());
+    assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
+    assert!(!w.state.open(open).unwrap().is_detached());
 }

@@ -25,6 +25,8 @@ mod logons;
 mod node_end;
 mod node_names;
 mod operator;
+mod options;
+mod posix_locks;
 mod random;
 mod reclaim;
 mod restore;

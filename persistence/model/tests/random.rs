@@ -78,10 +78,6 @@ enum Action {
         which: usize,
         to: u8,
     },
-    SetClass {
-        which: usize,
-        class: u8,
-    },
     List {
         inode: u64,
     },
@@ -123,7 +119,6 @@ fn step() -> impl Strategy<Value = Action> {
         1 => (any::<usize>(), any::<bool>()).prop_map(|(which, on)| Action::Delete { which, on }),
         1 => (any::<usize>(), 0..4u8).prop_map(|(which, to)| Action::Rename { which, to }),
         1 => (0..200_000u64).prop_map(|ms| Action::Wait { ms }),
-        1 => (any::<usize>(), 0..3u8).prop_map(|(which, class)| Action::SetClass { which, class }),
         1 => (0..3u64).prop_map(|inode| Action::List { inode }),
     ]
 }
@@ -403,6 +398,9 @@ impl Driver {
                 if delete {
                     r.create_options = CreateOptions::DELETE_ON_CLOSE;
                 }
+                if key == 3 {
+                    r.create_options |= CreateOptions::POSIX;
+                }
                 let command = Command::OpenFile(Box::new(r));
                 if inode == 2 {
                     self.must_end(command)
@@ -629,19 +627,6 @@ impl Driver {
                     done: to != 0,
                     by,
                 });
-            }
-            Action::SetClass { which, class } => {
-                let Some((o, by)) = self
-                    .pick(which, OpenState::Open)
-                    .and_then(|o| Some((o.id, o.owner?.incarnation)))
-                else {
-                    return;
-                };
-                let class =
-                    [Class::Volatile, Class::Durable, Class::Persistent][usize::from(class)];
-                if self.run(Command::SetOpenClass { open: o, class, by }) == Outcome::Done {
-                    assert_eq!(self.w.state.open(o).unwrap().class, class);
-                }
             }
             Action::List { inode } => {
                 self.run(Command::DirectoryChanged {

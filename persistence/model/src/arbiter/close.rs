@@ -6,6 +6,7 @@ use std::sync::Arc;
 use smb_types::{LeaseState, OplockLevel};
 
 use crate::arbiter::breaks;
+use crate::command::rename;
 use crate::effects::{Effects, file_of};
 use crate::event::Event;
 use crate::id::{FileKey, LogTime, NodeId, OpenId};
@@ -34,6 +35,7 @@ pub(crate) fn close(
     node: Option<NodeId>,
 ) -> Option<PendingDelete> {
     let open = state.remove_open(id)?;
+    rename::hand_down(state, &open);
     open.claim
         .into_iter()
         .for_each(|name| fx.changed(name.key()));
@@ -266,6 +268,9 @@ pub(crate) fn lose(
     // A link is not taken up again; a rename that is announced, and a CREATE, may be.
     let taken_up = open.state == OpenState::Reserved || open.pending_path.is_some();
     let claim = open.claim;
+    if let Some(renaming) = open.pending_path.is_some().then(|| open.clone()) {
+        rename::hand_down(state, &renaming);
+    }
     state.edit_open(id, |o| {
         (o.owner, o.away, o.claim) = (None, Some(away), claim.filter(|_| taken_up))
     });

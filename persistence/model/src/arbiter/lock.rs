@@ -3,7 +3,7 @@
 use crate::arbiter::close;
 use crate::id::{FileKey, OpenId};
 use crate::record::{
-    ByteRangeLock,
+    ByteRangeLock, Open,
     lock_page::{LockPages, Which},
 };
 use crate::state::State;
@@ -20,12 +20,20 @@ pub(crate) fn lock_conflict(
 ) -> bool {
     let (offset, length) = (wanted.offset, wanted.length);
     if wanted.exclusive
+        && !is_posix(state, open)
         && (new.meets(offset, length, Which::Any)
             || state.locks_meet(open, offset, length, Which::Any))
     {
         return true;
     }
-    others_meet(state, file, open, (offset, length), wanted.exclusive)
+    others_meet(
+        state,
+        file,
+        open,
+        (offset, length),
+        wanted.exclusive,
+        |_| true,
+    )
 }
 
 /// Tells whether I/O meets a lock.
@@ -42,8 +50,14 @@ pub(crate) fn io_conflict(
     if length == 0 {
         return false;
     }
-    (write && state.locks_meet(open, offset, length, Which::Shared))
-        || others_meet(state, file, open, (offset, length), write)
+    // Between POSIX opens locks are advisory.
+    let binds = |holder| !is_posix(state, holder) || !is_posix(state, open);
+    (write && state.locks_meet(open, offset, length, Which::Shared) && binds(open))
+        || others_meet(state, file, open, (offset, length), write, binds)
+}
+
+fn is_posix(state: &State, open: OpenId) -> bool {
+    state.open(open).is_some_and(Open::is_posix)
 }
 
 /// Tells whether the lock of another open is in the way: any one, or exclusive ones only.
@@ -53,6 +67,7 @@ fn others_meet(
     open: OpenId,
     (offset, length): (u64, u64),
     any: bool,
+    counts: impl Fn(OpenId) -> bool,
 ) -> bool {
     let which = if any { Which::Any } else { Which::Exclusive };
     let opens = state.file(file).into_iter().flat_map(|f| &f.opens);
@@ -60,7 +75,8 @@ fn others_meet(
         .filter(|id| **id != open)
         .filter_map(|id| state.open(*id))
         .filter(|o| !o.locks.is_empty() && !close::goes_with_its_node(state, o))
-        .any(|o| state.locks_meet(o.id, offset, length, which))
-        || (state.locks_here(*file))
-            .any(|(other, locks)| other != open && locks.meets(offset, length, which))
+        .any(|o| state.locks_meet(o.id, offset, length, which) && counts(o.id))
+        || (state.locks_here(*file)).any(|(other, locks)| {
+            other != open && locks.meets(offset, length, which) && counts(other)
+        })
 }

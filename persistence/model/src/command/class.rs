@@ -59,7 +59,9 @@ impl Command {
             }
             Self::Address(change) => change.class(),
             Self::Fence(change) => change.class(),
-            Self::ShareOptionSet(..) | Self::ClusterKeyCreate(_) => Class::Persistent,
+            Self::ShareOptionSet(..) | Self::ClusterOptionSet(..) | Self::ClusterKeyCreate(_) => {
+                Class::Persistent
+            }
             // Forgotten, the old timeouts would end the handles too early.
             Self::ReclaimWaits(..) => Class::Persistent,
             Self::Snapshot(..) | Self::Shadow(..) => Class::Persistent,
@@ -102,8 +104,7 @@ impl Command {
                 open, done: false, ..
             }
             | Self::StreamRenamed { open, .. } => of_open(open),
-            // The stronger of the two: promised before, and promised from now on.
-            Self::SetOpenClass { open, class, .. } => of_open(open).max(*class),
+            Self::SetOpenClass { .. } => Class::Volatile,
             // A delete on a continuously available share is a change of the name space that its
             // reply promises.
             Self::SetDeletePending { open, on: true, .. } => promised_delete(state, *open)

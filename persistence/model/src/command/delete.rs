@@ -1,7 +1,7 @@
 //! SetDeletePending and DeleteDone: a name of a file on its way out.
 
 use crate::arbiter::breaks;
-use crate::command::IoKind;
+use crate::command::{IoKind, rename};
 use crate::effects::{CommandResult, Effects, file_of, owned, reject};
 use crate::id::{Incarnation, OpenId};
 use crate::outcome::{Outcome, Rejection};
@@ -19,6 +19,8 @@ pub(crate) fn set_pending(
 ) -> CommandResult {
     let open = owned(state, fx, id, by)?;
     let (key, link) = (file_of(&open), Link::of(file_of(&open), &open));
+    // A deletion names a path, which must not change under it.
+    rename::check_steady(state, Some(id), open.share, &open.path)?;
     if on && breaks::break_for(state, fx, key, Some(id), IoKind::Delete) {
         return Err(Outcome::MustWait { file: key });
     }

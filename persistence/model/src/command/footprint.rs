@@ -1,7 +1,7 @@
 //! What each command is about, what its proposer gives up with it, and who must have applied it
 //! before it is answered.
 //!
-//! One exhaustive table: the barrier, the end of a node in parts and the routing read it, and a
+//! One exhaustive table: the barrier and the end of a node in parts read it, and a
 //! command that is missing in it does not compile. Only the class of a command is said elsewhere
 //! ([`Command::class`]), because it depends on what is open.
 
@@ -195,6 +195,7 @@ impl Command {
             Self::ShareAdd { .. }
             | Self::ShareChange { .. }
             | Self::ShareOptionSet(..)
+            | Self::ClusterOptionSet(..)
             | Self::ClusterKeyCreate(_)
             | Self::ShareMove { .. }
             | Self::UserAdd { .. }

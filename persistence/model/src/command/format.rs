@@ -16,6 +16,7 @@ impl Command {
             Self::Fence(_)
             | Self::ReclaimWaits(..)
             | Self::ShareOptionSet(..)
+            | Self::ClusterOptionSet(..)
             | Self::Flush(_)
             | Self::ClusterKeyCreate(_)
             | Self::StreamRenamed { .. } => 6,

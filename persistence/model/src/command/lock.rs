@@ -4,7 +4,7 @@ use smb_types::NtStatus;
 
 use crate::arbiter::breaks;
 use crate::arbiter::lock::lock_conflict;
-use crate::command::IoKind;
+use crate::command::{IoKind, posix_lock};
 use crate::effects::{CommandResult, Effects, file_of, owned, refuse};
 use crate::id::{Incarnation, OpenId};
 use crate::outcome::Outcome;
@@ -51,7 +51,13 @@ pub(crate) fn lock(
     }
     // A write cache never exists beside an open that can lock, so nothing is waited for.
     breaks::break_for(state, fx, key, Some(id), IoKind::Lock);
-    state.add_locks(id, elements);
+    if open.is_posix() {
+        for lock in elements {
+            posix_lock::set(state, id, (lock.offset, lock.length), Some(lock.exclusive));
+        }
+    } else {
+        state.add_locks(id, elements);
+    }
     store_sequence(state, id, sequence);
     fx.changed(key);
     fx.interest_in(state, key);
@@ -74,7 +80,18 @@ pub(crate) fn unlock(
         return refuse(NtStatus::INVALID_PARAMETER);
     }
     let sequence = check_sequence(state, id, sequence)?;
-    let all = state.remove_locks(id, ranges);
+    let all = if open.is_posix() {
+        // An unlock in the middle of a lock makes two of it.
+        if state.lock_count(id) + ranges.len() > 2 * state.locks_max() {
+            return refuse(NtStatus::INSUFFICIENT_RESOURCES);
+        }
+        for range in ranges {
+            posix_lock::set(state, id, *range, None);
+        }
+        true
+    } else {
+        state.remove_locks(id, ranges)
+    };
     fx.changed(key);
     if !all {
         return refuse(NtStatus::RANGE_NOT_LOCKED);

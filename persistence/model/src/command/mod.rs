@@ -27,6 +27,7 @@ pub(crate) mod lock;
 pub(crate) mod node;
 pub(crate) mod node_end;
 pub(crate) mod open;
+mod posix_lock;
 pub(crate) mod reclaim;
 pub(crate) mod reclaim_wait;
 pub(crate) mod rename;
@@ -302,8 +303,8 @@ pub enum Command {
         /// Proposer.
         by: Incarnation,
     },
-    /// Changes what an open was promised: an upgrade, or the way back, is this one command,
-    /// committed in the stronger of the two classes. → Done | Refused
+    /// Withdrawn: no release proposed it. The variant keeps its place, because the stored number of
+    /// each command is its position in this enum. → Refused
     SetOpenClass {
         /// Which open.
         open: OpenId,
@@ -583,4 +584,6 @@ pub enum Command {
         /// Proposer.
         by: Incarnation,
     },
+    /// Switches an option of the cluster on or off. → Done
+    ClusterOptionSet(crate::record::ClusterOption, bool),
 }

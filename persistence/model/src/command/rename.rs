@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use smb_types::{LeaseState, NtStatus};
+use smb_types::{CreateOptions, LeaseState, NtStatus};
 
 use crate::arbiter::breaks::{self, Broken, break_lease};
 use crate::arbiter::close::let_go;
@@ -12,7 +12,7 @@ use crate::effects::{CommandResult, Effects, file_of, owned, refuse};
 use crate::event::Event;
 use crate::id::{FileKey, Incarnation, LeaseId, NameClaim, OpenId, ShareId, path_below};
 use crate::outcome::Outcome;
-use crate::record::{Link, Open, PendingDelete};
+use crate::record::{Link, Open, OpenState, PendingDelete};
 use crate::state::State;
 
 /// Where a file is to be.
@@ -47,6 +47,7 @@ pub(crate) fn intent(
     if let Some(name) = to.claim {
         claim::check_free(state, Some(id), name)?;
     }
+    check_steady(state, Some(id), open.share, &open.path)?;
     check_steady(state, Some(id), open.share, to.path)?;
     if let Some(target) = to.target.filter(|t| *t != key) {
         settle_target(state, fx, target, (open.share, to.path), to.replace)?;
@@ -193,8 +194,45 @@ fn settle_target(
 // A directory with open files beneath it does not move. Those of disconnected persistent clients
 // count like any other.
 fn settle_children(state: &mut State, fx: &mut Effects, directory: &Open) -> CommandResult<()> {
-    let children = state.opens_within_directory(directory);
+    let mut children = state.opens_within_directory(directory);
+    children.retain(|id| {
+        !state
+            .open(*id)
+            .is_some_and(|o| moves_along(state, o, directory))
+    });
     ask_to_close(state, fx, &children)
+}
+
+/// POSIX and Mac clients rename a directory over their own open files. Only the renaming session
+/// knows the new path, by which it reclaims them. A name that is changing stays in the way.
+fn moves_along(state: &State, child: &Open, directory: &Open) -> bool {
+    let is_unix = CreateOptions::POSIX | CreateOptions::APPLE;
+    directory.create_options.intersects(is_unix)
+        && (child.owner, child.share) == (directory.owner, directory.share)
+        && child.state == OpenState::Open
+        && child.pending_path.is_none()
+        && child.claim.is_none()
+        && !child.delete_on_close
+        && !state.is_marked(child)
+}
+
+/// An open of a directory has lost its client in the middle of a rename. Each open beneath it takes
+/// the announcement over, so that its reclaim looks for the file in both places.
+pub(crate) fn hand_down(state: &mut State, directory: &Open) {
+    let is_unix = CreateOptions::POSIX | CreateOptions::APPLE;
+    let new = directory.pending_path.as_ref();
+    let Some(new) =
+        new.filter(|_| directory.is_directory && directory.create_options.intersects(is_unix))
+    else {
+        return;
+    };
+    for id in state.opens_beneath(directory.share, &directory.path) {
+        state.edit_open(id, |child| {
+            if child.pending_path.is_none() && path_below(&directory.path, &child.path).is_some() {
+                child.pending_path = Some(moved_path(&child.path, &directory.path, new));
+            }
+        });
+    }
 }
 
 /// Ok when the opens are gone; waits while those that can be asked have not answered; else
@@ -325,16 +363,20 @@ fn move_prefixed(
         let Some(path) = state.open(id).map(|o| o.path.clone()) else {
             continue;
         };
-        // Both paths fold to the same prefix; folding may change lengths, so characters are
-        // counted, not bytes.
-        let trimmed = path.trim_matches(['\\', '/']);
-        let rest: String = trimmed
-            .chars()
-            .skip(old.trim_matches(['\\', '/']).chars().count())
-            .collect();
-        let path: Arc<str> = format!("{}{rest}", new.trim_end_matches(['\\', '/'])).into();
-        move_open(state, fx, id, &path);
+        move_open(state, fx, id, &moved_path(&path, old, new));
     }
+}
+
+/// A path that starts with `old`, when that has become `new`.
+fn moved_path(path: &str, old: &str, new: &str) -> Arc<str> {
+    // Both paths fold to the same prefix; folding may change lengths, so characters are counted,
+    // not bytes.
+    let rest: String = path
+        .trim_matches(['\\', '/'])
+        .chars()
+        .skip(old.trim_matches(['\\', '/']).chars().count())
+        .collect();
+    format!("{}{rest}", new.trim_end_matches(['\\', '/'])).into()
 }
 
 pub(super) fn move_open(state: &mut State, fx: &mut Effects, id: OpenId, path: &Arc<str>) {
@@ -346,8 +388,12 @@ pub(super) fn move_open(state: &mut State, fx: &mut Effects, id: OpenId, path: &
     };
     // Until it knows, its node would look for the file under a name that may be another's by now.
     owner.into_iter().for_each(|o| fx.interest(o.node));
+    let holds_names = state.holds_names();
     state.edit_open(id, |o| {
         o.path = Arc::clone(path);
+        // An announcement that was handed down has come true.
+        o.pending_path
+            .take_if(|new| holds_names && o.claim.is_none() && new == path);
         if let Some(r) = &mut o.request {
             r.path = path.to_string();
         }

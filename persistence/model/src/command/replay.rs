@@ -1,7 +1,7 @@
 //! A CREATE that may have been carried out before: found by its CreateGuid (MS-SMB2 3.3.5.9.10,
 //! 3.3.5.9 on replays).
 
-use smb_types::NtStatus;
+use smb_types::{CreateOptions, NtStatus};
 
 use crate::arbiter::{close, grant};
 use crate::command::{OpenRequest, RequestedDurability};
@@ -153,8 +153,10 @@ fn of_persistent(
     if *o.user != r.user {
         return refuse(NtStatus::ACCESS_DENIED);
     }
-    if (o.create_options, o.desired_access, o.share_access)
-        != (r.create_options, r.desired_access, r.share_access)
+    // APPLE describes the session, and a replay may come on a new one.
+    let sent = |options: CreateOptions| options.without(CreateOptions::APPLE);
+    if (sent(o.create_options), o.desired_access, o.share_access)
+        != (sent(r.create_options), r.desired_access, r.share_access)
     {
         return refuse(NtStatus::CONTEXT_MISMATCH);
     }

@@ -1,17 +1,20 @@
-//! ShareOptionSet.
+//! ShareOptionSet and ClusterOptionSet.
+
+use std::collections::BTreeSet;
+use std::mem::discriminant;
 
 use crate::effects::{CommandResult, Effects, reject};
 use crate::event::Event;
 use crate::id::ShareId;
 use crate::outcome::{Outcome, Rejection};
-use crate::record::{ShareOption, ShareOptions};
+use crate::record::{ClusterOption, ShareOption, ShareOptions};
 use crate::state::{RecordKey, State};
 
 pub(crate) fn set(
     state: &mut State,
     fx: &mut Effects,
     share: ShareId,
-    option: ShareOption,
+    option: &ShareOption,
     on: bool,
 ) -> CommandResult {
     if state.share(share).is_none() {
@@ -24,20 +27,35 @@ pub(crate) fn set(
         share,
         on: [].into(),
     });
-    if on {
-        // An option has one value.
-        let kind = std::mem::discriminant(&option);
-        options.on.retain(|old| std::mem::discriminant(old) != kind);
-        options.on.insert(option);
-    } else {
-        options.on.remove(&option);
-    }
+    switch(&mut options.on, option, on);
     if !options.on.is_empty() {
         state.share_options.insert(share, options);
     }
     state.touch(RecordKey::ShareOptions(share));
     fx.event(Event::ShareChanged { share });
     Ok(Outcome::Done)
+}
+
+pub(crate) fn set_of_cluster(
+    state: &mut State,
+    fx: &mut Effects,
+    option: &ClusterOption,
+    on: bool,
+) -> Outcome {
+    if state.cluster_has(option) != on {
+        let mut options = state.cluster_options.take().unwrap_or_default();
+        switch(&mut options.on, option, on);
+        state.cluster_options = Some(options).filter(|options| !options.on.is_empty());
+        state.touch(RecordKey::ClusterOptions);
+        fx.event(Event::SettingsChanged);
+    }
+    Outcome::Done
+}
+
+/// An option has one value.
+fn switch<T: Ord + Clone>(options: &mut BTreeSet<T>, option: &T, on: bool) {
+    options.retain(|old| discriminant(old) != discriminant(option));
+    options.extend(on.then(|| option.clone()));
 }
 
 /// The share is removed.
@@ -49,15 +67,33 @@ pub(crate) fn forget_share(state: &mut State, share: ShareId) {
 
 impl State {
     /// The options of a share that are on.
-    pub fn options_of(&self, share: ShareId) -> impl Iterator<Item = ShareOption> {
+    pub fn options_of(&self, share: ShareId) -> impl Iterator<Item = &ShareOption> {
         let options = self.share_options.get(&share);
-        options.into_iter().flat_map(|options| &options.on).copied()
+        options.into_iter().flat_map(|options| &options.on)
     }
 
     /// Tells whether an option of a share is on.
     #[must_use]
-    pub fn share_has(&self, share: ShareId, option: ShareOption) -> bool {
+    pub fn share_has(&self, share: ShareId, option: &ShareOption) -> bool {
         let options = self.share_options.get(&share);
-        options.is_some_and(|options| options.on.contains(&option))
+        options.is_some_and(|options| options.on.contains(option))
+    }
+
+    /// The shares that have an option on.
+    pub fn shares_with(&self, option: &ShareOption) -> impl Iterator<Item = ShareId> {
+        let all = self.share_options.values();
+        all.filter(|options| options.on.contains(option))
+            .map(|options| options.share)
+    }
+
+    /// The options of the cluster that are on.
+    pub fn cluster_options(&self) -> impl Iterator<Item = &ClusterOption> {
+        self.cluster_options.iter().flat_map(|options| &options.on)
+    }
+
+    /// Tells whether an option of the cluster is on.
+    #[must_use]
+    pub fn cluster_has(&self, option: &ClusterOption) -> bool {
+        self.cluster_options().any(|on| on == option)
     }
 }

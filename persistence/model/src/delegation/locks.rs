@@ -28,6 +28,10 @@ impl State {
                 sequence: None,
                 by,
             } => {
+                // Its locks split and merge with those that the log has.
+                if self.open(open)?.is_posix() {
+                    return None;
+                }
                 let is_few = self.lock_count(open) + elements.len() <= LOCAL_LOCKS_MAX;
                 if !is_few || !permit.is_settled || !self.may_lock_here(open, by, permit) {
                     return None;

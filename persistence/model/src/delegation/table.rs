@@ -192,6 +192,7 @@ impl Command {
             | Self::Fence(..)
             | Self::ReclaimWaits(..)
             | Self::ShareOptionSet(..)
+            | Self::ClusterOptionSet(..)
             | Self::ClusterKeyCreate(_)
             | Self::Flush(..) => LOG,
         }

@@ -5,6 +5,7 @@ pub mod admin_token;
 pub mod block;
 pub mod cluster;
 pub mod cluster_key;
+pub mod cluster_options;
 pub mod dates;
 pub mod delegation;
 pub mod delete;
@@ -32,6 +33,7 @@ pub use admin_token::{AdminRole, AdminToken};
 pub use block::ClientBlock;
 pub use cluster::{Cluster, ClusterSettings};
 pub use cluster_key::ClusterKey;
+pub use cluster_options::{ClusterOption, ClusterOptions, QuicKeys};
 pub use dates::{DateMark, Dates};
 pub use delegation::{Delegation, FlushMark, Grip, Holder};
 pub use delete::{DeleteId, PendingDelete};
@@ -53,7 +55,7 @@ pub use shadow_set::{ShadowCopy, ShadowSet, ShadowStatus};
 pub use share::{
     Coherence, Network, OnBreakTimeout, Share, SharePlacement, ShareSettings, ShareTrouble, Volume,
 };
-pub use share_options::{ShareOption, ShareOptions};
+pub use share_options::{Audited, OfflineCaching, ShareOption, ShareOptions};
 pub use small_list::SmallList;
 pub use snapshots::{
     CEPHFS_SNAPSHOTS_KEPT, Retention, ShareSnapshots, Snapshot, SnapshotContent, SnapshotMethod,

@@ -172,6 +172,12 @@ pub struct Open {
 }
 
 impl Open {
+    /// Tells whether its CREATE had the POSIX context.
+    #[must_use]
+    pub const fn is_posix(&self) -> bool {
+        self.create_options.contains(CreateOptions::POSIX)
+    }
+
     /// Tells whether it neither breaks leases nor keeps them from being granted.
     #[must_use]
     pub fn is_stat(&self) -> bool {

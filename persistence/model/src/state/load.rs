@@ -11,9 +11,9 @@ use super::index::Builder;
 use super::{RecordKey, State};
 use crate::codec::{self, DecodeError, Kind};
 use crate::record::{
-    AdminToken, ClientBlock, Cluster, ClusterKey, Dates, Delegation, Domain, FenceSettings,
-    FileState, FlushMark, Group, JoinToken, LockPage, Node, NodeFence, Open, PendingDelete,
-    PublicAddress, Session, ShadowSet, Share, ShareOptions, ShareSnapshots, User,
+    AdminToken, ClientBlock, Cluster, ClusterKey, ClusterOptions, Dates, Delegation, Domain,
+    FenceSettings, FileState, FlushMark, Group, JoinToken, LockPage, Node, NodeFence, Open,
+    PendingDelete, PublicAddress, Session, ShadowSet, Share, ShareOptions, ShareSnapshots, User,
 };
 
 /// A stored record that is decoded, and not yet part of a state.
@@ -47,6 +47,7 @@ enum Record {
     ShareOptions(ShareOptions),
     FlushMark(FlushMark),
     ClusterKey(ClusterKey),
+    ClusterOptions(ClusterOptions),
 }
 
 /// A state in the making.
@@ -122,6 +123,8 @@ impl Record {
             Self::FlushMark(codec::decode(Kind::FlushMark, value)?)
         } else if kind == Kind::ClusterKey as u8 {
             Self::ClusterKey(codec::decode(Kind::ClusterKey, value)?)
+        } else if kind == Kind::ClusterOptions as u8 {
+            Self::ClusterOptions(codec::decode(Kind::ClusterOptions, value)?)
         } else {
             return Err(DecodeError::Key);
         };
@@ -154,6 +157,7 @@ impl Record {
             Self::Snapshots(r) => RecordKey::Snapshots(r.share),
             Self::ShadowSet(r) => RecordKey::ShadowSet(r.id),
             Self::ClusterKey(_) => RecordKey::ClusterKey,
+            Self::ClusterOptions(_) => RecordKey::ClusterOptions,
             Self::FenceSettings(_) => RecordKey::FenceSettings,
             Self::NodeFence(r) => RecordKey::NodeFence(r.node),
             Self::ShareOptions(r) => RecordKey::ShareOptions(r.share),
@@ -211,6 +215,7 @@ impl Loader {
             Record::Snapshots(r) => state.snapshots.insert(r.share, r).is_none(),
             Record::ShadowSet(r) => state.shadow_sets.insert(r.id, r).is_none(),
             Record::ClusterKey(r) => state.cluster_key.replace(r).is_none(),
+            Record::ClusterOptions(r) => state.cluster_options.replace(r).is_none(),
             Record::FenceSettings(r) => state.fence_settings.replace(r).is_none(),
             Record::NodeFence(r) => state.node_fences.insert(r.node, r).is_none(),
             Record::ShareOptions(r) => state.share_options.insert(r.share, r).is_none(),

@@ -24,8 +24,8 @@ use smb_types::Guid;
 use crate::codec::{self, DecodeError, Kind};
 use crate::id::{FileKey, NodeId, OpenId, SessionId, ShareId};
 use crate::record::{
-    AdminToken, ClientBlock, Cluster, ClusterKey, Dates, Delegation, DeleteId, Domain,
-    FenceSettings, FileState, FlushMark, Group, JoinToken, Network, Node, NodeFence, Open,
+    AdminToken, ClientBlock, Cluster, ClusterKey, ClusterOptions, Dates, Delegation, DeleteId,
+    Domain, FenceSettings, FileState, FlushMark, Group, JoinToken, Network, Node, NodeFence, Open,
     PendingDelete, PublicAddress, Session, ShadowSet, Share, ShareOptions, ShareSnapshots, User,
     lock_page::LockPages,
 };
@@ -68,6 +68,7 @@ pub(crate) enum RecordKey {
     ShareOptions(ShareId),
     FlushMark(NodeId),
     ClusterKey,
+    ClusterOptions,
 }
 
 /// The replicated state. Changed by `apply` only.
@@ -96,6 +97,7 @@ pub struct State {
     pub(crate) snapshots: BTreeMap<ShareId, ShareSnapshots>,
     pub(crate) shadow_sets: BTreeMap<Guid, ShadowSet>,
     pub(crate) cluster_key: Option<ClusterKey>,
+    pub(crate) cluster_options: Option<ClusterOptions>,
     pub(crate) fence_settings: Option<FenceSettings>,
     pub(crate) node_fences: BTreeMap<NodeId, NodeFence>,
     pub(crate) share_options: BTreeMap<ShareId, ShareOptions>,
@@ -154,6 +156,7 @@ impl PartialEq for State {
             && self.snapshots == o.snapshots
             && self.shadow_sets == o.shadow_sets
             && self.cluster_key == o.cluster_key
+            && self.cluster_options == o.cluster_options
             && self.fence_settings == o.fence_settings
             && self.node_fences == o.node_fences
             && self.share_options == o.share_options
@@ -245,7 +248,7 @@ impl State {
                     .map(|k| RecordKey::ShareOptions(*k)),
             )
             .chain(self.flush_marks.keys().map(|k| RecordKey::FlushMark(*k)))
-            .chain([RecordKey::ClusterKey]);
+            .chain([RecordKey::ClusterKey, RecordKey::ClusterOptions]);
         keys.filter_map(|k| self.encode_record(&k).map(|v| (k.to_bytes(), v)))
             .collect()
     }
@@ -336,6 +339,10 @@ impl State {
             RecordKey::ClusterKey => self
                 .cluster_key
                 .map(|r| codec::encode(Kind::ClusterKey, &r)),
+            RecordKey::ClusterOptions => self
+                .cluster_options
+                .as_ref()
+                .map(|r| codec::encode(Kind::ClusterOptions, r)),
             RecordKey::FenceSettings => self
                 .fence_settings
                 .as_ref()
@@ -394,6 +401,7 @@ impl RecordKey {
             Self::Snapshots(k) => with(Kind::Snapshots, &k.0.to_be_bytes()),
             Self::ShadowSet(k) => with(Kind::ShadowSet, &k.0),
             Self::ClusterKey => vec![Kind::ClusterKey as u8],
+            Self::ClusterOptions => vec![Kind::ClusterOptions as u8],
             Self::FenceSettings => vec![Kind::FenceSettings as u8],
             Self::NodeFence(k) => with(Kind::NodeFence, &k.0.to_be_bytes()),
             Self::ShareOptions(k) => with(Kind::ShareOptions, &k.0.to_be_bytes()),

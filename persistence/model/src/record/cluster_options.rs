@@ -1,0 +1,70 @@
+//! Options of the cluster that came after the format of its own record was released.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::Network;
+
+/// An option that is on. New ones are added at the end: the position is part of the format.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum ClusterOption {
+    /// The oldest dialect that is accepted, by its number on the wire.
+    MinDialect(u16),
+    /// The ciphers that are accepted, by their numbers on the wire, the preferred one first.
+    Ciphers(Vec<u16>),
+    /// NTLM logons are refused.
+    NtlmOff,
+    /// These users may log on with NTLM all the same.
+    NtlmUsers(Vec<String>),
+    /// Clients in these networks may log on with NTLM all the same.
+    NtlmNetworks(Vec<Network>),
+    /// A logon with an unknown user name becomes a guest session.
+    MapToGuest,
+    /// Domain accounts have the uidNumber and gidNumber of the directory (RFC 2307).
+    DirectoryIds,
+    /// Audited access is refused while the audit log cannot be written.
+    AuditRequired,
+    /// File audit events go to syslog, too.
+    AuditSyslog,
+    /// Disk space of the file audit log on each node, in bytes.
+    AuditSize(u64),
+    /// Macs may read and change Unix permission bits through NFS entries in ACLs.
+    AppleNfsAces,
+    /// SMB compression is not negotiated.
+    CompressionOff,
+    /// SMB over QUIC is served with these keys.
+    Quic(Box<QuicKeys>),
+    /// The UDP port of QUIC, if it is not 443; 0: the number of each node's TCP port.
+    QuicPort(u16),
+    /// Only client certificates that match one of these entries are accepted.
+    QuicAllow(Vec<String>),
+    /// Client certificates that match one of these entries are refused.
+    QuicDeny(Vec<String>),
+}
+
+/// The certificates and secrets of SMB over QUIC.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct QuicKeys {
+    /// The server's certificate chain, as PEM.
+    pub chain: String,
+    /// Its private key, as PEM.
+    pub key: String,
+    /// The authorities of client certificates, as PEM; empty: clients need no certificate.
+    pub client_authorities: String,
+    /// The source of the keys for stateless resets. It outlasts a renewal of the certificate.
+    pub reset_secret: [u8; 32],
+}
+
+impl std::fmt::Debug for QuicKeys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("QuicKeys").finish_non_exhaustive()
+    }
+}
+
+/// The options of the cluster; there is no record without any.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ClusterOptions {
+    /// The options that are on.
+    pub on: BTreeSet<ClusterOption>,
+}

@@ -1,0 +1,98 @@
+//! The stored form of the options of shares and of the cluster (format level 6).
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::fmt::Write as _;
+
+use persistence_model::*;
+
+use crate::common::*;
+use crate::golden::compare;
+
+fn of_shares() -> Vec<ShareOption> {
+    use Audited::{Delete, Denied, Open, Permissions, Read, Rename, Sacl, Write};
+    let patterns = || vec!["*.tmp".to_owned()];
+    let audited = [Open, Read, Write, Rename, Delete, Permissions, Denied, Sacl];
+    vec![
+        ShareOption::FileMode(0o660),
+        ShareOption::DirectoryMode(0o770),
+        ShareOption::ForceIdentity,
+        ShareOption::Guest,
+        ShareOption::Hidden,
+        ShareOption::HomeFolders,
+        ShareOption::HideFiles(patterns()),
+        ShareOption::VetoFiles(patterns()),
+        ShareOption::Recycle,
+        ShareOption::RecycleDays(30),
+        ShareOption::RecycleExclude(patterns()),
+        ShareOption::OfflineCaching(OfflineCaching::Documents),
+        ShareOption::OfflineCaching(OfflineCaching::Programs),
+        ShareOption::OfflineCaching(OfflineCaching::Disabled),
+        ShareOption::BytesPerSecond(1 << 20),
+        ShareOption::OperationsPerSecond(500),
+        ShareOption::DfsRoot,
+        ShareOption::DfsLinks([("old".to_owned(), vec![r"fs\new".to_owned()])].into()),
+        ShareOption::Audit(audited.into()),
+        ShareOption::Apple,
+        ShareOption::TimeMachine,
+        ShareOption::TimeMachineSize(1 << 40),
+        ShareOption::Posix,
+        ShareOption::SharedUse,
+        ShareOption::Compress,
+    ]
+}
+
+fn of_the_cluster() -> Vec<ClusterOption> {
+    vec![
+        ClusterOption::MinDialect(0x0311),
+        ClusterOption::Ciphers(vec![4, 2]),
+        ClusterOption::NtlmOff,
+        ClusterOption::NtlmUsers(vec!["scanner".to_owned()]),
+        ClusterOption::NtlmNetworks(vec!["192.0.2.0/24".parse().unwrap()]),
+        ClusterOption::MapToGuest,
+        ClusterOption::DirectoryIds,
+        ClusterOption::AuditRequired,
+        ClusterOption::AuditSyslog,
+        ClusterOption::AuditSize(1 << 30),
+        ClusterOption::AppleNfsAces,
+        ClusterOption::CompressionOff,
+        ClusterOption::Quic(Box::new(QuicKeys {
+            chain: "chain".to_owned(),
+            key: "key".to_owned(),
+            client_authorities: "authorities".to_owned(),
+            reset_secret: [7; 32],
+        })),
+        ClusterOption::QuicPort(4443),
+        ClusterOption::QuicAllow(vec!["issuer:Laptops".to_owned()]),
+        ClusterOption::QuicDeny(vec!["issuer:Lost".to_owned()]),
+    ]
+}
+
+fn commands(on: bool) -> impl Iterator<Item = Command> {
+    let of_share = move |option| Command::ShareOptionSet(ShareId(1), option, on);
+    let of_cluster = move |option| Command::ClusterOptionSet(option, on);
+    let of_shares = of_shares().into_iter().map(of_share);
+    of_shares.chain(of_the_cluster().into_iter().map(of_cluster))
+}
+
+#[test]
+fn the_bytes_of_options_stay() {
+    let (mut w, mut lines) = (World::new(), String::new());
+    let before = w.state.all_records();
+    for command in commands(true) {
+        assert_eq!(command.format(), 6);
+        writeln!(lines, "{}", hex::encode(codec::encode_command(&command))).unwrap();
+        assert_eq!(w.run(command), Outcome::Done);
+    }
+    let kinds = [codec::Kind::ShareOptions, codec::Kind::ClusterOptions].map(|kind| kind as u8);
+    for (key, value) in w.state.all_records() {
+        if kinds.contains(&key[0]) {
+            writeln!(lines, "{} {}", hex::encode(key), hex::encode(value)).unwrap();
+        }
+    }
+    assert_eq!(compare("options.hex", &lines), lines);
+    assert_eq!(State::load(w.state.all_records()).unwrap(), w.state);
+    for command in commands(false) {
+        assert_eq!(w.run(command), Outcome::Done);
+    }
+    assert_eq!(w.state.all_records(), before);
+}
