@@ -137,17 +137,6 @@ impl CompoundWriter {
         body(&mut self.out);
     }
 
-    /// Adds an element that is already encoded from its header on.
-    pub fn push_encoded(&mut self, element: &[u8]) {
-        if let Some(&last) = self.starts.last() {
-            align(&mut self.out, last, 8);
-            let next = len_u32(self.out.len().saturating_sub(last));
-            patch_u32(&mut self.out, last.saturating_add(20), next);
-        }
-        self.starts.push(self.out.len());
-        self.out.extend_from_slice(element);
-    }
-
     /// The message and the range of each element, padding included.
     #[must_use]
     pub fn finish(self) -> (Vec<u8>, Vec<std::ops::Range<usize>>) {

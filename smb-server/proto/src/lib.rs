@@ -16,10 +16,12 @@ pub mod utf16;
 pub mod wildcard;
 pub mod wire;
 
+pub mod apple;
 pub mod context;
 pub mod fsctl;
 pub mod info;
 pub mod message;
+pub mod posix;
 pub mod security;
 
 pub use error::DecodeError;

@@ -371,36 +371,8 @@ pub(crate) use record;
 
 /// Declares a set of named bits.
 macro_rules! flags {
-    ($(#[$doc:meta])* $name:ident($int:ty) { $($(#[$cdoc:meta])* $c:ident = $v:expr;)* }) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-        pub struct $name(pub $int);
-        impl $name {
-            $($(#[$cdoc])* pub const $c: Self = Self($v);)*
-            /// No bit set.
-            pub const NONE: Self = Self(0);
-            /// Tells whether every bit of `other` is set.
-            #[must_use]
-            pub const fn contains(self, other: Self) -> bool { self.0 & other.0 == other.0 }
-            /// Tells whether at least one bit of `other` is set.
-            #[must_use]
-            pub const fn intersects(self, other: Self) -> bool { self.0 & other.0 != 0 }
-            /// Tells whether no bit is set.
-            #[must_use]
-            pub const fn is_empty(self) -> bool { self.0 == 0 }
-            /// The bits of both.
-            #[must_use]
-            pub const fn union(self, other: Self) -> Self { Self(self.0 | other.0) }
-            /// The bits of `self` that are not in `other`.
-            #[must_use]
-            pub const fn without(self, other: Self) -> Self { Self(self.0 & !other.0) }
-        }
-        impl std::ops::BitOr for $name { type Output = Self; fn bitor(self, o: Self) -> Self { Self(self.0 | o.0) } }
-        impl std::ops::BitAnd for $name { type Output = Self; fn bitand(self, o: Self) -> Self { Self(self.0 & o.0) } }
-        impl std::ops::BitOrAssign for $name { fn bitor_assign(&mut self, o: Self) { self.0 |= o.0; } }
-        impl std::fmt::Debug for $name {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result { write!(f, concat!(stringify!($name), "({:#x})"), self.0) }
-        }
+    ($(#[$doc:meta])* $name:ident($int:ty) { $($bits:tt)* }) => {
+        smb_types::bits! { $(#[$doc])* $name($int) { $($bits)* } }
         impl $crate::wire::Wire for $name {
             const SIZE: usize = size_of::<$int>();
             fn get(r: &mut $crate::wire::Reader<'_>) -> Result<Self, $crate::error::DecodeError> { $crate::wire::Wire::get(r).map($name) }

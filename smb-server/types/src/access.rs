@@ -2,43 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-macro_rules! bits {
-    ($(#[$doc:meta])* $name:ident($int:ty) { $($(#[$cdoc:meta])* $c:ident = $v:expr;)* }) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
-        pub struct $name(pub $int);
-        impl $name {
-            $($(#[$cdoc])* pub const $c: Self = Self($v);)*
-            /// No bit set.
-            pub const NONE: Self = Self(0);
-            /// Tells whether every bit of `other` is set.
-            #[must_use]
-            pub const fn contains(self, other: Self) -> bool { self.0 & other.0 == other.0 }
-            /// Tells whether at least one bit of `other` is set.
-            #[must_use]
-            pub const fn intersects(self, other: Self) -> bool { self.0 & other.0 != 0 }
-            /// Tells whether no bit is set.
-            #[must_use]
-            pub const fn is_empty(self) -> bool { self.0 == 0 }
-            /// The bits of both.
-            #[must_use]
-            pub const fn union(self, other: Self) -> Self { Self(self.0 | other.0) }
-            /// The bits of `self` that are not in `other`.
-            #[must_use]
-            pub const fn without(self, other: Self) -> Self { Self(self.0 & !other.0) }
-        }
-        impl std::ops::BitOr for $name { type Output = Self; fn bitor(self, o: Self) -> Self { Self(self.0 | o.0) } }
-        impl std::ops::BitAnd for $name { type Output = Self; fn bitand(self, o: Self) -> Self { Self(self.0 & o.0) } }
-        impl std::ops::BitOrAssign for $name { fn bitor_assign(&mut self, o: Self) { self.0 |= o.0; } }
-        impl std::fmt::Debug for $name {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result { write!(f, concat!(stringify!($name), "({:#x})"), self.0) }
-        }
-    };
-}
-pub(crate) use bits;
-
-bits! {
+crate::bits! {
     /// ACCESS_MASK (MS-SMB2 2.2.13.1).
+    #[derive(Serialize, Deserialize)]
     AccessMask(u32) {
         /// FILE_READ_DATA / FILE_LIST_DIRECTORY.
         READ_DATA = 0x1;
@@ -85,8 +51,9 @@ bits! {
     }
 }
 
-bits! {
+crate::bits! {
     /// ShareAccess of CREATE.
+    #[derive(Serialize, Deserialize)]
     ShareAccess(u32) {
         /// FILE_SHARE_READ.
         READ = 0x1;
@@ -99,8 +66,9 @@ bits! {
     }
 }
 
-bits! {
+crate::bits! {
     /// CreateOptions of CREATE.
+    #[derive(Serialize, Deserialize)]
     CreateOptions(u32) {
         /// FILE_DIRECTORY_FILE.
         DIRECTORY_FILE = 0x1;
@@ -138,11 +106,16 @@ bits! {
         OPEN_NO_RECALL = 0x40_0000;
         /// FILE_OPEN_FOR_FREE_SPACE_QUERY.
         OPEN_FOR_FREE_SPACE_QUERY = 0x80_0000;
+        /// The CREATE came from a Mac, under Apple's rules. Only in records, like `POSIX`.
+        APPLE = 0x4000_0000;
+        /// The CREATE had the POSIX context. Only in records: the bit is refused on the wire.
+        POSIX = 0x8000_0000;
     }
 }
 
-bits! {
+crate::bits! {
     /// FileAttributes (MS-FSCC 2.6).
+    #[derive(Serialize, Deserialize)]
     FileAttributes(u32) {
         /// FILE_ATTRIBUTE_READONLY.
         READONLY = 0x1;

@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-super::access::bits! {
+crate::bits! {
     /// LeaseState bits. Only NONE, R, RW, RH and RWH are ever granted.
+    #[derive(Serialize, Deserialize)]
     LeaseState(u32) {
         /// SMB2_LEASE_READ_CACHING.
         READ = 0x1;

@@ -4,6 +4,7 @@
 //! records (persistence-model), of I/O.
 
 pub mod access;
+mod bits;
 pub mod dialect;
 pub mod durations;
 pub mod file_system;
@@ -17,6 +18,8 @@ pub mod upcase;
 pub use access::{
     AccessMask, CreateAction, CreateDisposition, CreateOptions, FileAttributes, ShareAccess,
 };
+#[doc(hidden)]
+pub use bitflags::bitflags;
 pub use dialect::Dialect;
 pub use id::{ClientGuid, CreateGuid, FileId, Guid, LeaseKey};
 pub use lease::{LeaseState, OplockLevel};

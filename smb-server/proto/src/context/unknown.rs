@@ -8,3 +8,14 @@ pub struct UnknownContext {
     /// Its data.
     pub data: Vec<u8>,
 }
+
+impl UnknownContext {
+    /// The data of the first such context with this name.
+    #[must_use]
+    pub fn find<'a>(contexts: &'a [super::CreateContextRequest], name: &[u8]) -> Option<&'a [u8]> {
+        contexts.iter().find_map(|context| match context {
+            super::CreateContextRequest::Unknown(other) if other.name == name => Some(&*other.data),
+            _ => None,
+        })
+    }
+}

@@ -1,5 +1,4 @@
-//! FSCTL_DFS_GET_REFERRALS and _EX (MS-DFSC 2.2.2, 2.2.3): the request only, since no referrals are
-//! given.
+//! FSCTL_DFS_GET_REFERRALS and _EX (MS-DFSC 2.2.2 to 2.2.5).
 
 use crate::error::DecodeError;
 use crate::utf16;
@@ -77,5 +76,68 @@ impl DfsReferralRequest {
         out.put_u16(u16::from(self.site_name.is_some()));
         out.put_u32(len_u32(data.len()));
         out.put_bytes(&data);
+    }
+}
+
+/// Where a DFS root or link leads.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct DfsReferralResponse {
+    /// The beginning of the requested path that the targets replace.
+    pub path: String,
+    /// The path is that of a root, not of a link.
+    pub is_root: bool,
+    /// Seconds for which a client may keep the answer.
+    pub time_to_live_s: u32,
+    /// Each like `\server\share`, in the order in which clients try them.
+    pub targets: Vec<String>,
+}
+
+impl DfsReferralResponse {
+    /// The output in the newest version up to `level`; version 4 adds nothing that is used here.
+    // MS-DFSC 2.2.4, 2.2.5.1 to 2.2.5.3
+    #[must_use]
+    pub fn to_bytes(&self, level: u16) -> Vec<u8> {
+        let text = |text: &str| utf16::to_bytes(&format!("{text}\0"));
+        let version = level.clamp(1, 3);
+        let entry_bytes: usize = if version == 2 { 22 } else { 34 };
+        let mut out = Vec::new();
+        out.put_u16(len_u16(utf16::byte_len(&self.path)));
+        out.put_u16(len_u16(self.targets.len()));
+        // ReferralServers and StorageServers.
+        out.put_u32(if self.is_root || version == 1 { 3 } else { 2 });
+        let mut strings = text(&self.path);
+        let mut to_strings = entry_bytes.saturating_mul(self.targets.len());
+        for target in self.targets.iter().map(|target| text(target)) {
+            out.put_u16(version);
+            out.put_u16(len_u16(if version == 1 {
+                target.len().saturating_add(8)
+            } else {
+                entry_bytes
+            }));
+            out.put_u16(self.is_root.into());
+            out.put_u16(0);
+            if version == 1 {
+                out.put_bytes(&target);
+                continue;
+            }
+            if version == 2 {
+                // Proximity.
+                out.put_u32(0);
+            }
+            out.put_u32(self.time_to_live_s);
+            for offset in [0, 0, strings.len()] {
+                out.put_u16(len_u16(to_strings.saturating_add(offset)));
+            }
+            if version == 3 {
+                // ServiceSiteGuid.
+                out.put_zeros(16);
+            }
+            strings.put_bytes(&target);
+            to_strings = to_strings.saturating_sub(entry_bytes);
+        }
+        if version > 1 {
+            out.put_bytes(&strings);
+        }
+        out
     }
 }

@@ -27,7 +27,7 @@ pub mod validate_negotiate;
 
 pub use compression::CompressionState;
 pub use copychunk::{CopychunkChunk, CopychunkRequest, CopychunkResponse};
-pub use dfs_referral::DfsReferralRequest;
+pub use dfs_referral::{DfsReferralRequest, DfsReferralResponse};
 pub use duplicate_extents::{DuplicateExtents, DuplicateExtentsEx};
 pub use network_interface::NetworkInterface;
 pub use object_id::ObjectIdBuffer;

@@ -33,25 +33,10 @@ impl ErrorData {
         Self::Plain(bytes.to_le_bytes().to_vec())
     }
 
-    /// The highest dialect of the cluster, with BAD_CLUSTER_DIALECT.
-    #[must_use]
-    pub fn cluster_dialect(revision: u16) -> Self {
-        Self::Plain(revision.to_le_bytes().to_vec())
-    }
-
     /// The link that STOPPED_ON_SYMLINK names.
     #[must_use]
     pub fn symlink(link: &SymlinkError) -> Self {
         Self::Plain(link.to_bytes())
-    }
-
-    /// Reads the size that BUFFER_TOO_SMALL asks for.
-    #[must_use]
-    pub fn as_needed_size(&self) -> Option<u32> {
-        match self {
-            Self::Plain(b) => b.as_slice().try_into().ok().map(u32::from_le_bytes),
-            Self::Empty | Self::ShareRedirect(_) => None,
-        }
     }
 }
 
