@@ -365,6 +365,11 @@ pub trait Backend: Send + Sync + Debug {
     /// Tells whether a directory has no entries that would keep it from being removed.
     fn is_dir_empty(&self, path: &RelPath) -> Result<bool>;
 
+    /// Tells whether a symbolic link of the file system lies on a path that is spelled as on disk.
+    fn has_symlink(&self, _path: &RelPath) -> bool {
+        false
+    }
+
     /// Puts the names in a directory on disk.
     fn sync_dir(&self, path: &RelPath) -> Result<()>;
 

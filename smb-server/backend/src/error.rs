@@ -20,7 +20,7 @@ pub enum BackendError {
         path: String,
     },
     /// A directory on the way does not exist.
-    #[error("{path}: a directory on the way does not exist")]
+    #[error("{path}: a parent directory does not exist")]
     ParentNotFound {
         /// Of what.
         path: String,
@@ -116,7 +116,7 @@ pub enum BackendError {
         path: String,
     },
     /// The name now belongs to another file than the caller means.
-    #[error("{path}: is another file now")]
+    #[error("{path}: was replaced by another file")]
     KeyMismatch {
         /// Of what.
         path: String,

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use crate::Result;
+use crate::{KernelLease, Range, Result};
 
 /// Of an open file or directory.
 pub trait FileExtras {
@@ -23,6 +23,35 @@ pub trait FileExtras {
 
     /// All and available bytes as seen from here: within the quota of a project.
     fn room(&self) -> Result<(u64, u64)>;
+
+    /// Gives a range this mode for local programs, without waiting. False: a lock of another open
+    /// file description is in the way, and nothing has changed.
+    fn lock_range(&self, _range: Range, _mode: RangeMode) -> Result<bool> {
+        Ok(true)
+    }
+
+    /// Takes a kernel lease, a write lease first if `exclusive`. It ends when the result is dropped.
+    /// `on_break` is called once, on another thread, when a process wants to open the file in a
+    /// conflicting way; it must not block.
+    /// None: the file is open elsewhere, or the file system has no leases.
+    fn take_lease(
+        &self,
+        _exclusive: bool,
+        _on_break: Box<dyn FnOnce() + Send>,
+    ) -> Option<KernelLease> {
+        None
+    }
+}
+
+/// What local programs find in a range of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RangeMode {
+    /// No lock.
+    Unlocked,
+    /// A read lock.
+    Shared,
+    /// A write lock.
+    Exclusive,
 }
 
 /// The bytes of one user's files.

@@ -413,6 +413,10 @@ impl Backend for FaultyBackend {
             .run(Op::List, path.as_str(), || self.inner.is_dir_empty(path))
     }
 
+    fn has_symlink(&self, path: &RelPath) -> bool {
+        self.inner.has_symlink(path)
+    }
+
     fn sync_dir(&self, path: &RelPath) -> Result<()> {
         self.script
             .run(Op::SyncDir, path.as_str(), || self.inner.sync_dir(path))

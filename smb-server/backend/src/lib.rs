@@ -35,7 +35,7 @@ pub use api::{
 };
 pub use dir_cursor::DirCursor;
 pub use error::{BackendError, Result};
-pub use extras::{FileExtras, Quota, Quotas};
+pub use extras::{FileExtras, Quota, Quotas, RangeMode};
 pub use faulty::{Fault, FaultyBackend, Op, When};
 pub use gate::Gate;
 pub use key::FileKey;
@@ -43,9 +43,9 @@ pub use memory::MemoryBackend;
 pub use meta::{FileKind, Metadata, SetBasic, StorageProbe, VolumeInfo};
 pub use path::{PATH_BYTES_MAX, PathError, RelPath};
 pub use posix::{
-    CephMount, CoherenceCheck, LAYER_ENTRIES_MAX, LargeValues, MountPoints, NameChange, NamePeers,
-    Observed, Observer, OutsideChange, OutsideKind, PosixBackend, RootId, RootStatus, Sight,
-    SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool, change_for_check,
+    CephMount, CoherenceCheck, KernelLease, LAYER_ENTRIES_MAX, LargeValues, MountPoints,
+    NameChange, NamePeers, Observed, Observer, OutsideChange, OutsideKind, PosixBackend, RootId,
+    RootStatus, Sight, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool, change_for_check,
     check_large_values, ensure_marker, forget_unmounted, has_retired_values, inspect_root,
     is_same_directory, is_same_volume, look_for_check, probe_storage_at, recent_name_changes,
     replace_marker, reserved_name_above, set_share_roots, volume_of_marker, wait_for_mount_of,

@@ -61,6 +61,21 @@ pub fn is_speakable_stream(name: &str) -> bool {
         && !name.contains(['\0', '/', '\\', ':'])
 }
 
+/// The name by which backends know a name of a POSIX client: characters that SMB forbids are
+/// replaced by those of the private use area.
+#[must_use]
+pub fn from_posix(name: &str) -> std::borrow::Cow<'_, str> {
+    crate::posix::mapped_names::shown(name.as_bytes())
+}
+
+/// The reverse of [`from_posix`]. A name that is not UTF-8 on disk keeps its replacements.
+#[must_use]
+pub fn to_posix(name: String) -> String {
+    let raw = crate::posix::mapped_names::unmapped(&name);
+    let raw = raw.and_then(|raw| String::from_utf8(raw).ok());
+    raw.filter(|raw| !raw.contains('\\')).unwrap_or(name)
+}
+
 /// Letters of a long name that its short name keeps in front of the tilde.
 const SHORT_PREFIX: usize = 3;
 /// Characters behind the tilde: a hash, so that every node makes the same name without a table.

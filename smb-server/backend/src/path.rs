@@ -1,7 +1,9 @@
 //! Share-relative paths. A `RelPath` holds checked components only; it knows nothing of the file
 //! system.
 
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 
 use crate::name::{self, SET_ASIDE};
 use crate::posix::mapped_names::unmapped;
@@ -31,13 +33,75 @@ pub enum PathError {
 
 /// A path below the share root: checked components joined by `/`; empty is the root itself.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct RelPath(String);
+pub struct RelPath(String, Exact);
+
+/// Whether a path is looked up in its own spelling only. No part of its identity.
+#[derive(Clone, Copy, Default)]
+struct Exact(bool);
+
+impl PartialEq for Exact {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Exact {}
+
+impl PartialOrd for Exact {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Exact {
+    fn cmp(&self, _: &Self) -> Ordering {
+        Ordering::Equal
+    }
+}
+
+impl Hash for Exact {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
 
 impl RelPath {
     /// The share root.
     #[must_use]
     pub const fn root() -> Self {
-        Self(String::new())
+        Self(String::new(), Exact(false))
+    }
+
+    /// With `true`: a path that backends compare case-sensitively, as POSIX clients expect. Paths
+    /// that are made from it are the same in that.
+    #[must_use]
+    pub fn exact(self, on: bool) -> Self {
+        Self(self.0, Exact(on))
+    }
+
+    /// Tells whether only this very spelling is meant.
+    #[must_use]
+    pub const fn is_exact(&self) -> bool {
+        self.1.0
+    }
+
+    /// This path below a directory. The snapshot of a previous version stays in front.
+    pub fn below(&self, directory: &Self) -> Result<Self, PathError> {
+        if let Some((time_s, path)) = self.snapshot() {
+            return Ok(path.below(directory)?.in_snapshot(time_s));
+        }
+        let start = directory.clone().exact(self.is_exact());
+        self.components()
+            .try_fold(start, |path, name| path.join_checked(name))
+    }
+
+    /// The rest of this path below a directory, in any spelling; None when it is not there.
+    #[must_use]
+    pub fn within(&self, directory: &Self) -> Option<Self> {
+        let rest: Vec<&str> = self
+            .components()
+            .skip(directory.components().count())
+            .collect();
+        self.starts_with(directory)
+            .then(|| Self(rest.join("/"), self.1))
     }
 
     /// Reads a path as SMB writes it, separated by backslashes, without a stream suffix. A trailing
@@ -67,13 +131,13 @@ impl RelPath {
     /// clients can name. `id` tells it from all others, now and later.
     #[must_use]
     pub fn set_aside(id: u64) -> Self {
-        Self(format!("{SET_ASIDE}/{id:016x}"))
+        Self(format!("{SET_ASIDE}/{id:016x}"), Exact(false))
     }
 
     /// The directory of the files that were set aside.
     #[must_use]
     pub fn of_set_aside() -> Self {
-        Self(SET_ASIDE.to_owned())
+        Self(SET_ASIDE.to_owned(), Exact(false))
     }
 
     /// Tells whether this is a file that was set aside.
@@ -88,13 +152,13 @@ impl RelPath {
     #[must_use]
     pub fn in_snapshot(&self, time_s: u64) -> Self {
         let separator = if self.is_root() { "" } else { "/" };
-        Self(format!("{VERSION}{time_s}{separator}{}", self.0))
+        Self(format!("{VERSION}{time_s}{separator}{}", self.0), self.1)
     }
 
     /// The time of its snapshot and the path there; None for a path of the present.
     #[must_use]
     pub fn snapshot(&self) -> Option<(u64, Self)> {
-        split_version(&self.0, '/').map(|(time_s, path)| (time_s, Self(path.to_owned())))
+        split_version(&self.0, '/').map(|(time_s, path)| (time_s, Self(path.to_owned(), self.1)))
     }
 
     /// The path as its client knows it.
@@ -142,7 +206,7 @@ impl RelPath {
         if s.len() > PATH_BYTES_MAX {
             return Err(PathError::TooLong);
         }
-        Ok(Self(s))
+        Ok(Self(s, self.1))
     }
 
     /// Tells whether this is the share root.
@@ -172,6 +236,7 @@ impl RelPath {
             self.0
                 .rsplit_once('/')
                 .map_or(String::new(), |(p, _)| p.to_owned()),
+            self.1,
         ))
     }
 

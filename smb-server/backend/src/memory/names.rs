@@ -16,7 +16,8 @@ impl MemoryBackend {
         };
         let mut components = path.components().peekable();
         while let Some(component) = components.next() {
-            let child = slot.directory.find(component);
+            let is_meant = |(name, _): &(String, _)| !path.is_exact() || name == component;
+            let child = slot.directory.find(component).filter(is_meant);
             if components.peek().is_none() {
                 slot.child = child;
                 break;

@@ -53,10 +53,12 @@ pub(super) fn probe(root: &OwnedFd) -> Capabilities {
     let Some(room) = Room::new(root) else {
         return none;
     };
-    room.try_all(none, can_sync).unwrap_or_else(|(errno, found)| {
-        tracing::warn!(%errno, file_system = found.kind, "a file system's capabilities could not be probed to the end");
-        found
-    })
+    room.try_all(none, can_sync)
+        .unwrap_or_else(|(errno, found)| {
+            tracing::warn!(%errno, file_system = found.kind, "probing the capabilities of a file \
+            system failed: some features may be disabled");
+            found
+        })
 }
 
 /// FUSE keeps `flock` of a directory to one mount, NFS refuses it; both say that a directory is
@@ -90,7 +92,7 @@ fn clear(root: &OwnedFd, directory: &OwnedFd, name: &str) {
         let _ = fs::unlinkat(directory, file, AtFlags::empty());
     }
     if let Err(errno) = fs::unlinkat(root, name, AtFlags::REMOVEDIR) {
-        tracing::warn!(%errno, name, "the directory of a probe stays in the share's root");
+        tracing::warn!(%errno, name, "probe directory left in the share: remove it manually");
     }
 }
 

@@ -71,7 +71,8 @@ impl CoherenceCheck {
 impl Drop for CoherenceCheck {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.place) {
-            tracing::warn!(%error, place = %self.place.display(), "the directory of a check stays: remove it by hand");
+            tracing::warn!(%error, place = %self.place.display(), "coherence check directory not \
+                removed: remove it manually");
         }
     }
 }

@@ -73,7 +73,8 @@ fn remove_old(from: NameInDirectory<'_>, to: NameInDirectory<'_>) -> Result<(), 
         Ok(()) | Err(Errno::NOENT) => Ok(()),
         Err(errno) => {
             if let Err(again) = fs::unlinkat(to.parent, to.name, AtFlags::empty()) {
-                tracing::warn!(%errno, %again, "a file keeps its old name beside the new one: neither could be removed");
+                tracing::warn!(%errno, %again, "rename incomplete, the file has both its old and \
+                    its new name: remove one of them on disk");
             }
             Err(errno)
         }

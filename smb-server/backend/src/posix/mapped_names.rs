@@ -35,7 +35,7 @@ fn byte_of(c: char) -> Option<u8> {
 }
 
 /// The name that clients see.
-pub(super) fn shown(raw: &[u8]) -> Cow<'_, str> {
+pub(crate) fn shown(raw: &[u8]) -> Cow<'_, str> {
     let bad_end = raw
         .last()
         .filter(|last| b" .".contains(last) && raw != b"." && raw != b"..");

@@ -15,6 +15,7 @@ mod coherence;
 mod errno;
 mod file;
 mod give_name;
+mod kernel_lease;
 mod large;
 mod lease;
 mod leftovers;
@@ -74,6 +75,7 @@ use crate::{
     VolumeInfo, Walk,
 };
 pub use ceph::CephMount;
+pub use kernel_lease::KernelLease;
 pub use large::{LargeValues, check_large_values, has_retired_values};
 pub use lease::waits_for_program;
 pub use marker::{
@@ -485,6 +487,11 @@ impl Backend for Attempt<'_> {
             });
         }
         Ok(self.leftovers(&node)?.is_some())
+    }
+
+    fn has_symlink(&self, path: &RelPath) -> bool {
+        let opened = resolve::open_straight(self.shared.root.as_fd(), path.as_str());
+        matches!(opened, Err(Errno::LOOP))
     }
 
     fn sync_dir(&self, path: &RelPath) -> Result<()> {

@@ -243,7 +243,8 @@ impl PosixBackend {
             freed.map_err(|e| error("unlink", &annex, e))
         });
         if let Err(error) = freed {
-            tracing::warn!(%error, "large values of a deleted file stay: `holdfast share check --repair` frees them");
+            tracing::warn!(%error, "large values of a deleted file were not freed: run `holdfast \
+                share check --repair`");
         }
     }
 

@@ -123,7 +123,7 @@ pub(super) fn open_listable_straight(
 /// Finds the spelling of one component after the other.
 fn spell_each(root: BorrowedFd<'_>, known: &KnownNames, path: &RelPath) -> Result<Resolved> {
     let mut components = path.components().peekable();
-    let mut found = RelPath::default();
+    let mut found = RelPath::root().exact(path.is_exact());
     while let Some(component) = components.next() {
         let exact = found
             .join_again(component)
@@ -163,6 +163,9 @@ pub(super) fn find_in(
     directory: &RelPath,
     wanted: &str,
 ) -> Result<Option<String>> {
+    if directory.is_exact() {
+        return Ok(None);
+    }
     let look = || {
         fs::statx(fd, "", AtFlags::EMPTY_PATH, STAMP)
             .map_err(|e| error("statx", directory.as_str(), e))

@@ -176,7 +176,7 @@ fn large_values_from_other_shares_are_kept_as_they_were() {
     let made = shares[1].make_snapshot(&late, &SnapshotProgress::default());
     assert_eq!(
         made.unwrap().flaws,
-        ["its large streams changed meanwhile: 0"]
+        ["its large streams changed in the meantime: 0"]
     );
     shares[1].remove_snapshot(&late).unwrap();
 

@@ -1,12 +1,15 @@
-//! Reparse points and checksums. A reparse point counts while `user.DOSATTRIB` has its bit.
+//! Reparse points, checksums, and locks for local programs. A reparse point counts while
+//! `user.DOSATTRIB` has its bit.
 
+use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, fcntl};
 use rustix::fs::{self, IFlags, OFlags};
 use smb_types::FileAttributes;
 
 use super::super::node::Node;
 use super::PosixFile;
 use crate::xname::REPARSE_POINT;
-use crate::{BackendError, FileExtras, FileKind, Result};
+use crate::{BackendError, FileExtras, FileKind, KernelLease, Range, RangeMode, Result};
 
 /// File systems with checksums of all data.
 const WITH_CHECKSUMS: [&str; 2] = ["bcachefs", "zfs"];
@@ -80,6 +83,49 @@ impl FileExtras for PosixFile {
         fs::ioctl_getflags(&file)
             .and_then(switch)
             .map_err(|e| self.node.error("setflags", e))
+    }
+
+    fn lock_range(&self, range: Range, mode: RangeMode) -> Result<bool> {
+        // The kernel's offsets end at 2⁶³ − 1, and its length 0 means "to the end".
+        let (Ok(start), 1..) = (i64::try_from(range.offset), range.length) else {
+            return Ok(true);
+        };
+        let length = i64::try_from(range.length).ok();
+        let kind = match mode {
+            RangeMode::Unlocked => libc::F_UNLCK,
+            // A write lock needs a writable descriptor; a read lock still keeps writers away.
+            RangeMode::Exclusive if self.node.writable => libc::F_WRLCK,
+            RangeMode::Exclusive | RangeMode::Shared => libc::F_RDLCK,
+        };
+        let lock = libc::flock {
+            l_type: libc::c_short::try_from(kind).expect("a small constant"),
+            l_whence: 0,
+            l_start: start,
+            l_len: length
+                .filter(|length| start.checked_add(*length).is_some())
+                .unwrap_or(0),
+            l_pid: 0,
+        };
+        match fcntl(&*self.node.fd, FcntlArg::F_OFD_SETLK(&lock)) {
+            Ok(_) => Ok(true),
+            Err(Errno::EAGAIN | Errno::EACCES) => Ok(false),
+            Err(errno) => {
+                let errno = rustix::io::Errno::from_raw_os_error(errno as i32);
+                Err(self.node.error("fcntl", errno))
+            }
+        }
+    }
+
+    fn take_lease(
+        &self,
+        exclusive: bool,
+        on_break: Box<dyn FnOnce() + Send>,
+    ) -> Option<KernelLease> {
+        // A lease is one machine's: it says nothing of programs on the others.
+        if self.shared.capabilities.shared || self.node.is_path_only {
+            return None;
+        }
+        KernelLease::take(&self.node.fd, exclusive || self.node.writable, on_break)
     }
 
     fn room(&self) -> Result<(u64, u64)> {

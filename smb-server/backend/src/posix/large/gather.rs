@@ -74,7 +74,7 @@ impl Visitor for Gathering<'_> {
         let descriptors = node.descriptor_names()?.into_iter();
         for (section, name) in descriptors.map(|name| (DESCRIPTORS, name)).chain(annex) {
             if node.in_store(self.bring(&snapshot.home.large, section, &name))? {
-                (self.note)("its large streams changed meanwhile", &node.path);
+                (self.note)("its large streams changed in the meantime", &node.path);
             }
         }
         Ok(())

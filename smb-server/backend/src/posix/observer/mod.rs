@@ -374,7 +374,8 @@ impl Observer {
 
     fn warn(&mut self, because: &dyn std::fmt::Display) {
         if !std::mem::replace(&mut self.has_warned, true) {
-            tracing::warn!(%because, "change notifications miss changes made outside SMB in some directories: docs/operations/shares.md");
+            tracing::warn!(%because, "change notifications miss changes made outside SMB in some \
+                directories: see docs/operations/shares.md");
         }
     }
 }
