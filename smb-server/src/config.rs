@@ -56,6 +56,12 @@ pub struct ServerConfig {
     pub links: Option<Arc<dyn crate::links::Links>>,
     /// Clients may watch directories.
     pub change_notify: bool,
+    /// The uids and gids that the directory has for domain accounts.
+    pub domain_ids: Arc<crate::access::DomainIds>,
+    /// Where audited access is recorded; None: nowhere.
+    pub file_audit: Option<Arc<dyn crate::file_audit::FileAuditLog>>,
+    /// The state of the listeners for QUIC and SMB Direct.
+    pub listeners: Arc<crate::state::transport::Listeners>,
 }
 
 impl Default for ServerConfig {
@@ -79,6 +85,9 @@ impl Default for ServerConfig {
             failed_logons: Arc::default(),
             links: None,
             change_notify: true,
+            domain_ids: Arc::default(),
+            file_audit: None,
+            listeners: Arc::default(),
         }
     }
 }

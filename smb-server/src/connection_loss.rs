@@ -236,7 +236,11 @@ pub(crate) async fn propose_until_taken(server: &Arc<Server>, command: Command) 
                 loop {
                     tokio::time::sleep(RETRY_PAUSE).await;
                     match server.store.propose(command.clone()).await {
-                        Ok(outcome) => return perform_deletes(&server, outcome).await,
+                        Ok(outcome) => {
+                            perform_deletes(&server, outcome).await;
+                            // An earlier try may have been applied, and its answer lost.
+                            return crate::events::start_due_deletions(&server);
+                        }
                         Err(crate::StoreError::Stopping) => return,
                         Err(_) => {}
                     }

@@ -13,9 +13,11 @@ use smb_types::NtStatus;
 
 use crate::{
     access::Names,
+    apple::AFP_RESOURCE,
     blocking::blocking,
     notify::{self, NamedChange},
     receive::parent_lease,
+    recycle_bin,
     state::{Server, Share},
     store::StoreExt as _,
 };
@@ -54,7 +56,15 @@ enum Removal {
 /// system fails, the deletion stays due: another node is assigned, and this one tries again.
 pub async fn perform(server: &Arc<Server>, delete: &PendingDelete) {
     if is_over(server, delete, None).await {
-        done(server, delete.id()).await;
+        conclude(server, delete).await;
+    }
+}
+
+/// Tells the records. If they do not answer, it goes on behind the caller's back.
+async fn conclude(server: &Arc<Server>, delete: &PendingDelete) {
+    if !done(server, delete.id()).await {
+        let (server, delete) = (Arc::clone(server), delete.clone());
+        tokio::spawn(async move { try_again(&server, &delete).await });
     }
 }
 
@@ -65,8 +75,8 @@ pub async fn perform_for_close(server: &Arc<Server>, delete: &PendingDelete, by:
     if !is_over(server, delete, by).await {
         return;
     }
-    let (server, id) = (Arc::clone(server), delete.id());
-    tokio::spawn(async move { done(&server, id).await });
+    let (server, delete) = (Arc::clone(server), delete.clone());
+    tokio::spawn(async move { conclude(&server, &delete).await });
 }
 
 /// Removes a file that no other client has open, at any node, before the records hear of it. False:
@@ -85,7 +95,8 @@ async fn is_over(server: &Arc<Server>, delete: &PendingDelete, by: Option<LeaseI
     if removal == Removal::Failed {
         tracing::warn!(
             share = delete.share.0,
-            "a file marked for deletion could not be removed: it is tried again, here or at another node, when its file system works"
+            "a file marked for deletion could not be removed: this or another node retries when \
+             the file system is available"
         );
     }
     if matches!(removal, Removal::Failed | Removal::NoLease) {
@@ -95,12 +106,11 @@ async fn is_over(server: &Arc<Server>, delete: &PendingDelete, by: Option<LeaseI
     removal == Removal::Over
 }
 
-/// Tries until the file system works again, or the deletion is not this node's any more.
+/// Tries until the file system and the records answer, or the deletion is not this node's any more.
 async fn try_again(server: &Arc<Server>, delete: &PendingDelete) {
     let mut pause = server.config.share_wait.min(RETRY_PAUSE);
     loop {
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(RETRY_PAUSE_MAX);
         let is_ours = server.store.with_state(|state| {
             let mut due = state.due_deletes();
             due.any(|due| due.id() == delete.id() && due.node == server.store.node())
@@ -109,10 +119,12 @@ async fn try_again(server: &Arc<Server>, delete: &PendingDelete) {
             return;
         }
         match remove_and_tell(server, delete, None).await {
-            Removal::Over => return done(server, delete.id()).await,
+            Removal::Over if done(server, delete.id()).await => return,
             // Who serves the share next does what is due.
             Removal::NotServed => return,
-            Removal::Failed | Removal::NoLease => {}
+            Removal::Failed => pause = (pause * 2).min(RETRY_PAUSE_MAX),
+            // No backoff while the quorum is missing: the name stays blocked until it is back.
+            Removal::Over | Removal::NoLease => {}
         }
     }
 }
@@ -154,7 +166,7 @@ async fn remove_and_tell(
     } else {
         Stability::Cached
     };
-    let Err(error) = blocking(|| remove(names, delete, stability)) else {
+    let Err(error) = blocking(|| remove(server, &share, names, delete, stability)) else {
         report(server, &share, delete, by);
         return Removal::Over;
     };
@@ -173,17 +185,18 @@ async fn remove_and_tell(
     if is_usual {
         tracing::debug!(%error, "a file to be deleted is gone already, or a directory not empty");
     } else {
-        tracing::warn!(%error, "file marked for deletion not deleted: delete it by hand");
+        tracing::warn!(%error, "file marked for deletion not deleted: delete it manually");
     }
     Removal::Over
 }
 
-async fn done(server: &Server, delete: DeleteId) {
-    if let Err(refusal) = server.propose(Command::DeleteDone { delete }).await {
-        // The record stays, and with it the order to delete: the next round finds nothing to remove
-        // and reports again.
+/// False: the record may have stayed. The next try finds nothing to remove and reports again.
+async fn done(server: &Server, delete: DeleteId) -> bool {
+    let reported = server.propose(Command::DeleteDone { delete }).await;
+    if let Err(refusal) = &reported {
         tracing::debug!(because = refusal.because, "a deletion is not reported yet");
     }
+    reported.is_ok()
 }
 
 /// Tells those who watch the directory, and those who cache it.
@@ -214,11 +227,25 @@ fn report(server: &Arc<Server>, share: &Share, delete: &PendingDelete, by: Optio
     }
 }
 
-fn remove(names: &Names, delete: &PendingDelete, stability: Stability) -> Result<(), BackendError> {
+fn remove(
+    server: &Arc<Server>,
+    share: &Share,
+    names: &Names,
+    delete: &PendingDelete,
+    stability: Stability,
+) -> Result<(), BackendError> {
     let (path, stream) = split_stream(&delete.path);
     let folded = path.replace('/', "\\");
     let path =
         RelPath::parse_recorded(&folded).map_err(|error| BackendError::from_path(error, path))?;
+    if stream.is_none() && recycle_bin::keep(server, share, delete, &path, stability)? {
+        return Ok(());
+    }
+    // macOS deletes a resource fork only by truncating it.
+    if share.features().apple && stream.is_some_and(|name| name.eq_ignore_ascii_case(AFP_RESOURCE))
+    {
+        return Ok(());
+    }
     names.remove(delete, &path, stream, backend_key(delete.file), stability)
 }
 

@@ -114,7 +114,7 @@ impl From<smb_proto::DecodeError> for Refusal {
         // left.
         Self::new(
             error.status().unwrap_or(NtStatus::INVALID_PARAMETER),
-            "the request's bytes make no sense",
+            "malformed request",
         )
     }
 }

@@ -43,7 +43,8 @@ pub fn run(server: Arc<Server>, stop: CancellationToken) -> impl Future<Output =
                 }
                 _ = sweep.tick() => {
                     if let Some(left_out) = server.failed_logons.left_out(tokio::time::Instant::now()) {
-                        tracing::warn!(left_out, "further logons were refused and not logged one by one");
+                        tracing::warn!(left_out, "further logons were refused and not logged \
+                            individually");
                     }
                     orphans = close_orphans(&server, &orphans);
                     deletion::sweep_set_aside(&server);
@@ -267,7 +268,7 @@ fn is_ours(server: &Server, open: &Open) -> bool {
 /// answered any more.
 fn stand_down(server: &Arc<Server>) {
     tracing::error!(
-        "this node was declared dead: its clients are disconnected and reconnect by themselves"
+        "this node was declared dead: its clients are disconnected and reconnect automatically"
     );
     for open in server.opens() {
         open.revoke();
@@ -338,11 +339,19 @@ fn resynchronise(server: &Arc<Server>) {
 
 /// Does what the records want this node to delete.
 pub fn start_due_deletions(server: &Arc<Server>) {
+    start_due_deletions_of(server, |_| true);
+}
+
+/// The same for some files.
+pub(crate) fn start_due_deletions_of(
+    server: &Arc<Server>,
+    is_meant: impl Fn(persistence_model::FileKey) -> bool,
+) {
     let node = server.store.node();
     let due: Vec<_> = server.store.with_state(|state| {
         state
             .due_deletes()
-            .filter(|delete| delete.node == node)
+            .filter(|delete| delete.node == node && is_meant(delete.file))
             .cloned()
             .collect()
     });
@@ -386,7 +395,7 @@ fn close_orphans(server: &Arc<Server>, before: &BTreeSet<OpenId>) -> BTreeSet<Op
         .filter(|open| server.open(*open).is_none())
         .collect();
     for open in orphans.intersection(before).copied() {
-        tracing::warn!(open = open.0, "open without a session closed");
+        tracing::warn!(open = open.0, "orphaned handle closed: it has no session");
         let server = Arc::clone(server);
         tokio::spawn(async move {
             let by = server.store.incarnation();

@@ -8,6 +8,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "tests"))]
 
 pub mod access;
+mod apple;
 pub mod audit;
 pub mod blocking;
 pub mod clock;
@@ -18,19 +19,25 @@ pub mod error;
 pub mod events;
 pub mod executor;
 pub mod failed_logons;
+pub mod file_audit;
 pub mod file_watch;
 pub mod limits;
 pub mod links;
+mod local_programs;
+pub mod logon_policy;
 pub mod metrics;
 pub mod notify;
 pub mod peers;
 pub mod permits;
 pub mod pipe;
+mod posix;
 pub mod principal;
 pub mod rate_limit;
 pub mod receive;
+pub mod recycle_bin;
 pub mod replay_cache;
 pub mod send;
+pub mod share_limits;
 pub mod snapshots;
 pub mod state;
 pub mod store;

@@ -57,7 +57,8 @@ macro_rules! limits {
                     let (min, max): (usize, usize) = ($min, $max);
                     if !(min..=max).contains(&self.$field) {
                         let name = stringify!($field);
-                        return Err(format!("smb.limits.{name} must be {min} to {max}, and is {}", self.$field));
+                        return Err(format!("smb.limits.{name} must be {min} to {max}, but is \
+                            {}", self.$field));
                     }
                 })*
                 self.check_pairs()
@@ -166,7 +167,8 @@ impl Limit {
     pub const fn advice(self) -> &'static str {
         match self {
             Self::Connections | Self::ConnectionsPerAddress => {
-                "if these clients belong here, raise it under [smb.limits] of the node's configuration; if not, keep the address out with a firewall"
+                "if these clients are legitimate, raise it under [smb.limits] of the node's \
+                 configuration; if not, block the address with a firewall"
             }
             Self::MessageBytesBeforeLogon
             | Self::BytesBeforeLogon
@@ -190,7 +192,8 @@ impl Limit {
                 "check for an application on this client that leaks handles; raise it under [smb.limits] of the node's configuration if the client needs more"
             }
             Self::EventWatchers | Self::EventWatchersPerCaller => {
-                "end watchers that nothing reads, or raise it under [smb.limits] of the node's configuration"
+                "close unused event streams, or raise it under [smb.limits] of the node's \
+                 configuration"
             }
         }
     }

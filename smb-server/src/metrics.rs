@@ -27,6 +27,14 @@ pub const LOGONS: &str = "smb_logons_total";
 pub const LOGON_FAILURES: &str = "smb_logon_failures_total";
 /// Logons whose answer waited because of failures before.
 pub const LOGONS_DELAYED: &str = "smb_logons_delayed_total";
+/// Requests that waited for a limit of their share.
+pub const THROTTLED: &str = "smb_throttled_requests_total";
+/// Bytes that compression has kept off the network, by direction.
+pub const COMPRESSION_SAVED: &str = "smb_compression_saved_bytes_total";
+/// Bytes moved by RDMA READ and RDMA WRITE.
+pub const RDMA_BYTES: &str = "smb_rdma_transferred_bytes_total";
+/// QUIC handshakes, by result.
+pub const QUIC_HANDSHAKES: &str = "smb_quic_handshakes_total";
 /// Sessions that exist now.
 pub const SESSIONS: &str = "smb_sessions";
 /// Requests held because the node had lost its right to answer.

@@ -12,7 +12,7 @@ use crate::{
         message::{Batch, Subscription},
         subscribers,
     },
-    state::Server,
+    state::{Server, throttle::Usage},
     store::BoxFuture,
 };
 
@@ -44,6 +44,8 @@ pub(crate) enum Request {
     WriteBack { share: ShareId, wait: Duration },
     /// Kerberos authenticators that the sender has accepted.
     Authenticators(Vec<[u8; 16]>),
+    /// What the sender has served of shares with limits.
+    Usage(Vec<(ShareId, Usage)>),
 }
 
 /// As [`Request`].
@@ -75,6 +77,15 @@ pub async fn answer(server: &Server, from: NodeId, message: &[u8]) -> Vec<u8> {
         )),
         Some(Request::Authenticators(ids)) => {
             server.replay_cache.learn(ids);
+            Some(Reply::Done)
+        }
+        Some(Request::Usage(shares)) => {
+            let now = tokio::time::Instant::now();
+            for (share, usage) in shares {
+                server
+                    .live_share(share)
+                    .inspect(|live| live.throttle.learn(usage, now));
+            }
             Some(Reply::Done)
         }
         None => None,

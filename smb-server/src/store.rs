@@ -45,7 +45,10 @@ pub enum StoreError {
     #[error("no leader is known")]
     NoLeader,
     /// The command was sent, and whether it will be applied is unknown.
-    #[error("the outcome is unknown")]
+    #[error(
+        "the cluster did not confirm the command, so its outcome is unknown: check `holdfast \
+        status`"
+    )]
     Unknown,
     /// This node is stopping or has been declared down.
     #[error("the node is stopping")]
@@ -60,9 +63,11 @@ impl From<StoreError> for Refusal {
             // Whether it holds an open or a lock must not be left open: without its connection the
             // client begins anew, repeats what it had asked with the flag that says so, and what it
             // cannot repeat is closed.
-            StoreError::Unknown => {
-                Self::new(NtStatus::CONNECTION_DISCONNECTED, "the outcome is unknown")
-            }
+            StoreError::Unknown => Self::new(
+                NtStatus::CONNECTION_DISCONNECTED,
+                "the cluster did not confirm the \
+                    command, so its outcome is unknown: check `holdfast status`",
+            ),
             StoreError::Stopping => Self::new(NtStatus::FILE_NOT_AVAILABLE, "the node is stopping"),
         }
     }
@@ -73,7 +78,7 @@ impl From<StoreError> for Refusal {
 pub enum EventError {
     /// Some events are not known any more: anything may have happened. The stream goes on behind
     /// them.
-    #[error("some events are not known any more")]
+    #[error("some events are no longer available")]
     Missed,
     /// This node is stopping.
     #[error("the node is stopping")]

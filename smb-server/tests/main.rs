@@ -3,8 +3,10 @@
 
 mod access;
 mod compounds;
+mod compression;
 mod create;
 mod data_loss;
+mod direct;
 mod files;
 mod hung_share;
 mod kerberos;
@@ -19,6 +21,7 @@ mod rig;
 mod sealing;
 mod session;
 mod share_health;
+mod share_options;
 mod shared_storage;
 mod silent;
 mod statuses;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use persistence_model::Open as OpenRecord;
 use smb_backend::{
     BackendError, DescriptorStore, FileKind, Metadata, RelPath, Security, StoredDescriptor,
-    UnixOwner,
 };
 use smb_proto::security::{Ace, AceFlags, Acl, SecurityControl, SecurityDescriptor};
 use smb_types::{AccessMask, FileAttributes, NtStatus, Sid};
@@ -16,7 +15,7 @@ use super::{
     ShareRules, Token, Unproven, descriptor, identity::Identities as _, inherit, names::Parent,
     posix,
 };
-use crate::{blocking::blocking, error::Refusal};
+use crate::{blocking::blocking, error::Refusal, state::features::Features};
 
 /// What a CREATE asks for.
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +47,8 @@ pub(crate) struct New<'a> {
     pub(crate) stream: Option<&'a str>,
     /// The descriptor that the client sends.
     pub(crate) descriptor: Option<&'a [u8]>,
+    /// The permission bits that a POSIX client sends.
+    pub(crate) mode: Option<u32>,
 }
 
 /// What has a name that a client wants to give, and is to be replaced by it.
@@ -72,6 +73,7 @@ pub(crate) struct Asker {
     /// The most that the share allows.
     pub(super) through_share: AccessMask,
     pub(super) accounts: Accounts,
+    pub(super) features: Arc<Features>,
 }
 
 /// A previous version is only read.
@@ -91,6 +93,7 @@ impl Asker {
         rules: Arc<ShareRules>,
         through_share: AccessMask,
         accounts: Accounts,
+        features: Arc<Features>,
     ) -> Self {
         Self {
             names,
@@ -98,12 +101,18 @@ impl Asker {
             rules,
             through_share,
             accounts,
+            features,
         }
     }
 
     /// The names of the share.
     pub(crate) fn names(&self) -> &Arc<Names> {
         &self.names
+    }
+
+    /// The options of the share.
+    pub(crate) fn features(&self) -> &Features {
+        &self.features
     }
 
     /// The client's token.
@@ -178,7 +187,12 @@ impl Asker {
     }
 
     /// The most that the client may do with an object.
-    fn maximal(&self, at: &Reached, security: &Security, for_backup: bool) -> AccessMask {
+    pub(super) fn maximal(
+        &self,
+        at: &Reached,
+        security: &Security,
+        for_backup: bool,
+    ) -> AccessMask {
         within_version(at, self.rights(at, security, for_backup))
     }
 
@@ -212,6 +226,7 @@ impl Asker {
         new: &New<'_>,
         intent: Intent,
     ) -> Result<MayCreate, Refusal> {
+        self.check_outside_bin(&at.path)?;
         let may_audit = self.token.holds(Privileges::SECURITY);
         if intent.asked.contains(AccessMask::ACCESS_SYSTEM_SECURITY) && !may_audit {
             return Err(not_privileged());
@@ -252,6 +267,7 @@ impl Asker {
             (None, Some(made)) => self.on_disk(made, new.kind == FileKind::Directory),
             (None, None) => (None, None),
         };
+        let is_inherited = by_mode.is_none();
         let is_stored = by_mode.is_none_or(|new| new.is_stored);
         Ok(MayCreate {
             path: at.path.clone(),
@@ -261,7 +277,8 @@ impl Asker {
                 .filter(|_| is_stored && self.keeps_descriptors())
                 .map(|made| made.to_bytes()),
             owner,
-            mode,
+            // An inherited ACL decides about access; the client still sees the bits that it chose.
+            mode: new.mode.filter(|_| is_inherited).or(mode),
             granted,
             maximal: maximal | granted,
         })
@@ -399,6 +416,7 @@ impl Asker {
             NtStatus::ACCESS_DENIED,
             "the root of a share has no other name",
         ))?;
+        self.check_outside_bin(&to.path)?;
         self.check_adding(parent, is_directory, false)?;
         if occupant == Occupant::Other {
             let security = blocking(|| self.names.security(&to.path))?;
@@ -455,6 +473,9 @@ impl Asker {
     /// Tells whether listings of the directory show this name: all of them, but where the share
     /// hides what cannot be read.
     pub(crate) fn may_see(&self, directory: &RelPath, name: &str) -> bool {
+        if self.features.veto.matches(name) {
+            return false;
+        }
         if !self.rules.access_based_enumeration {
             return true;
         }
@@ -484,46 +505,8 @@ impl Asker {
         }
     }
 
-    fn keeps_descriptors(&self) -> bool {
+    pub(super) fn keeps_descriptors(&self) -> bool {
         self.names.descriptor_store() != DescriptorStore::Unsupported
-    }
-
-    /// Whom a file with this descriptor belongs to on disk, and its permission bits there; None
-    /// leaves the server's user and its umask.
-    pub(crate) fn on_disk(
-        &self,
-        made: &SecurityDescriptor,
-        is_directory: bool,
-    ) -> (Option<UnixOwner>, Option<u32>) {
-        let forced = self.rules.force_user.map(|user| UnixOwner {
-            uid: user.uid,
-            gid: user.gid,
-        });
-        // Where no descriptor can be kept, owner and bits are all that says who may do what.
-        if !self.rules.map && self.keeps_descriptors() {
-            return (forced, None);
-        }
-        let Some(uid) = made
-            .owner
-            .as_ref()
-            .and_then(|owner| self.accounts.uid(owner))
-        else {
-            return (forced, None);
-        };
-        let of_user = self
-            .token
-            .unix()
-            .filter(|unix| unix.uid == uid)
-            .and_then(|unix| unix.gid);
-        let gid = made
-            .group
-            .as_ref()
-            .and_then(|group| self.accounts.gid(group))
-            .or(of_user);
-        (
-            Some(UnixOwner { uid, gid }),
-            Some(inherit::mode_of(made, is_directory)),
-        )
     }
 }
 

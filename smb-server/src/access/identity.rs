@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use persistence_model::State;
 use smb_types::Sid;
 
-use super::{domain_ids, token::Token};
+use super::{DomainIds, token::Token};
 use crate::store::{Store, StoreExt as _};
 
 /// SIDs and numbers on disk.
@@ -22,26 +23,23 @@ pub(crate) trait Identities {
 
 /// The accounts of the cluster's records, and those of its domain.
 #[derive(Clone)]
-pub(crate) struct Accounts(Arc<dyn Store>);
+pub(crate) struct Accounts(Arc<dyn Store>, Arc<DomainIds>);
 
 impl Accounts {
     /// Over these records.
-    pub(crate) fn new(store: Arc<dyn Store>) -> Self {
-        Self(store)
+    pub(crate) fn new(store: Arc<dyn Store>, domain_ids: Arc<DomainIds>) -> Self {
+        Self(store, domain_ids)
     }
 
     /// The number on disk of a domain's account. The cluster's own have those of their records.
-    fn id_in_domain(&self, sid: &Sid) -> Option<u32> {
-        let is_foreign = self
-            .0
-            .with_state(|state| Token::may_come_from_a_domain(state, sid));
-        domain_ids::id_of(sid).filter(|_| is_foreign)
-    }
-
-    /// The account of the cluster's domain that has a number on disk.
-    fn of_domain(&self, id: u32) -> Option<Sid> {
-        let domain = self.0.with_state(|state| state.domain()?.name.clone());
-        domain_ids::sid_of(id, &domain?.1)
+    fn id_in_domain(
+        &self,
+        sid: &Sid,
+        id: fn(&DomainIds, &State, &Sid) -> Option<u32>,
+    ) -> Option<u32> {
+        self.0.with_state(|state| {
+            id(&self.1, state, sid).filter(|_| Token::may_come_from_a_domain(state, sid))
+        })
     }
 }
 
@@ -57,14 +55,14 @@ impl Identities for Accounts {
     fn of_uid(&self, uid: u32) -> Sid {
         self.0
             .with_state(|state| state.user_by_uid(uid).map(|user| user.sid.clone()))
-            .or_else(|| self.of_domain(uid))
+            .or_else(|| self.0.with_state(|state| self.1.of_uid(state, uid)))
             .unwrap_or_else(|| Sid::unix_user(uid))
     }
 
     fn of_gid(&self, gid: u32) -> Sid {
         self.0
             .with_state(|state| state.group_by_gid(gid).map(|group| group.sid.clone()))
-            .or_else(|| self.of_domain(gid))
+            .or_else(|| self.0.with_state(|state| self.1.of_gid(state, gid)))
             .unwrap_or_else(|| Sid::unix_group(gid))
     }
 
@@ -75,12 +73,12 @@ impl Identities for Accounts {
         };
         number(sid, 1)
             .or_else(of_account)
-            .or_else(|| self.id_in_domain(sid))
+            .or_else(|| self.id_in_domain(sid, DomainIds::uid))
     }
 
     fn gid(&self, sid: &Sid) -> Option<u32> {
         number(sid, 2)
             .or_else(|| self.0.with_state(|state| state.group_by_sid(sid)?.gid))
-            .or_else(|| self.id_in_domain(sid))
+            .or_else(|| self.id_in_domain(sid, DomainIds::gid))
     }
 }

@@ -6,9 +6,12 @@
 //! who names the right that its open must have ([`crate::state::Open::file_with`]). Knows nothing
 //! of messages, share modes, leases and records; tokens are made from the records by [`token`].
 
+mod apple;
 mod ask;
+mod audit;
 mod descriptor;
 mod domain_ids;
+mod home_folder;
 mod identity;
 mod inherit;
 mod mask;
@@ -17,21 +20,27 @@ mod names;
 mod notify_rights;
 mod posix;
 mod reach;
+mod recycle_bin;
 mod set_aside;
 mod share;
 pub mod share_acl;
 pub mod token;
+mod unix_change;
 mod unnamed_stream;
 mod versions;
+mod veto;
 
 pub(crate) use ask::{Asker, Intent, New, Occupant};
 pub(crate) use descriptor::{merge, needed_to_change, needed_to_read};
+pub use domain_ids::DomainIds;
 pub(crate) use identity::{Accounts, Identities};
 pub(crate) use mask::{FILE_GENERIC_READ, OF_SNAPSHOT, map_generic, resolve};
 pub(crate) use names::{
     Allowed, MayCreate, MayLink, MayRename, MayRenameStream, Met, Names, Reached, Unproven,
 };
 pub(crate) use notify_rights::NotifyRight;
+pub(crate) use recycle_bin::Recycling;
 pub(crate) use share::ShareRules;
 pub use token::{Privileges, Token};
+pub(crate) use unix_change::{UnixChange, add_nfs_entries};
 pub(crate) use versions::{Versions, open_snapshot};

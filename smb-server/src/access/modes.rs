@@ -1,11 +1,11 @@
-//! New files in a share with `file-mode` or `directory-mode`: Unix permission bits instead of
-//! inherited permissions, as Samba's `create mask` and `directory mask` give them.
+//! The owner and the permission bits of new files on disk. With `file-mode`, `directory-mode` or a
+//! POSIX client they replace inherited permissions, as Samba's `create mask` does.
 
 use smb_backend::{FileKind, PosixWho, Security, StoredDescriptor, UnixOwner};
 use smb_proto::security::{AceFlags, SecurityDescriptor};
 use smb_types::Sid;
 
-use super::{Asker, New, Reached, identity::Identities, posix};
+use super::{Asker, New, Reached, identity::Identities, inherit, posix};
 
 const SET_GROUP_ID: u32 = 0o2000;
 
@@ -64,6 +64,44 @@ impl Identities for Creator {
 }
 
 impl Asker {
+    /// Whom a file with this descriptor belongs to on disk, and its permission bits there; None
+    /// leaves the server's user and its umask.
+    pub(crate) fn on_disk(
+        &self,
+        made: &SecurityDescriptor,
+        is_directory: bool,
+    ) -> (Option<UnixOwner>, Option<u32>) {
+        let forced = self.rules.force_user.map(|user| UnixOwner {
+            uid: user.uid,
+            gid: user.gid,
+        });
+        // Where no descriptor can be kept, owner and bits are all that says who may do what.
+        if !self.rules.map && self.keeps_descriptors() {
+            return (forced, None);
+        }
+        let Some(uid) = made
+            .owner
+            .as_ref()
+            .and_then(|owner| self.accounts.uid(owner))
+        else {
+            return (forced, None);
+        };
+        let of_user = self
+            .token
+            .unix()
+            .filter(|unix| unix.uid == uid)
+            .and_then(|unix| unix.gid);
+        let gid = made
+            .group
+            .as_ref()
+            .and_then(|group| self.accounts.gid(group))
+            .or(of_user);
+        (
+            Some(UnixOwner { uid, gid }),
+            Some(inherit::mode_of(made, is_directory)),
+        )
+    }
+
     /// None: the new file inherits, or gets the descriptor that its client sends.
     pub(super) fn by_mode(&self, at: &Reached, new: &New<'_>) -> Option<ByMode> {
         let (rules, is_directory) = (&self.rules, new.kind == FileKind::Directory);
@@ -72,7 +110,7 @@ impl Asker {
         } else {
             rules.file_mode
         };
-        let chosen = chosen.filter(|_| new.descriptor.is_none())?;
+        let chosen = new.mode.or(chosen).filter(|_| new.descriptor.is_none())?;
         let parent = at.parent.as_ref()?;
         let (posix, key) = (parent.posix?, parent.key);
         let group = match posix.gid {

@@ -94,6 +94,13 @@ impl Asker {
             return NotifyRight::Nothing;
         }
         let (from, depth) = (watched.components().count(), path.components().count());
+        if path
+            .components()
+            .skip(from)
+            .any(|name| self.features.veto.matches(name))
+        {
+            return NotifyRight::Nothing;
+        }
         let way = if depth > from + 1 {
             self.may_list_way(path, from, depth)
         } else {

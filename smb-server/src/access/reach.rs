@@ -24,6 +24,7 @@ impl Asker {
         if path.is_set_aside() {
             return Ok(Reached::set_aside(path));
         }
+        self.check_veto(path)?;
         let on_the_way = blocking(|| self.names.security_on_the_way(path))?;
         self.pass(path, &on_the_way)
     }
@@ -39,6 +40,7 @@ impl Asker {
         if path.is_set_aside() {
             return Ok((Reached::set_aside(path), None, Passed::default()));
         }
+        self.check_veto(path)?;
         let walk = blocking(|| self.names.walk(path))?;
         let reached = self.pass(path, &walk.on_the_way)?;
         let passed = Passed {

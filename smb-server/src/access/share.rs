@@ -69,13 +69,13 @@ impl ShareRules {
     }
 
     /// Adds the options that have a record of their own.
-    pub(crate) fn with(mut self, options: impl Iterator<Item = ShareOption>) -> Self {
+    pub(crate) fn with<'a>(mut self, options: impl Iterator<Item = &'a ShareOption>) -> Self {
         for option in options {
-            match option {
+            match *option {
                 ShareOption::FileMode(mode) => self.file_mode = Some(mode.into()),
                 ShareOption::DirectoryMode(mode) => self.directory_mode = Some(mode.into()),
                 ShareOption::ForceIdentity => self.forces_identity = true,
-                ShareOption::TrimAll => {}
+                _ => {}
             }
         }
         self
@@ -107,10 +107,10 @@ impl ShareRules {
             ShareDescriptor::Damaged => AccessMask::NONE,
         };
         if let Some(origin) = &self.origin {
-            rights = rights & origin.maximal(token, from);
+            rights &= origin.maximal(token, from);
         }
         if self.read_only {
-            rights = rights & (mask::FILE_GENERIC_READ | mask::FILE_GENERIC_EXECUTE);
+            rights &= mask::FILE_GENERIC_READ | mask::FILE_GENERIC_EXECUTE;
         }
         // An audit list is read and changed by the same right: it goes with the right to change
         // lists.

@@ -73,7 +73,7 @@ impl FromStr for ShareRights {
             .map(|(_, rights, _)| *rights);
         let mask = || u32::from_str_radix(text.strip_prefix("0x")?, 16).ok();
         let rights = known.or_else(|| Some(Self::of(AccessMask(mask()?))));
-        rights.ok_or_else(|| format!("{text:?} is none of full, change, read, write"))
+        rights.ok_or_else(|| format!("{text:?} is not one of full, change, read, write"))
     }
 }
 

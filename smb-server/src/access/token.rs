@@ -9,7 +9,7 @@ use persistence_model::{Cluster, State, UnixUser};
 use smb_auth::domain::DomainAccount;
 use smb_types::Sid;
 
-use super::domain_ids;
+use super::DomainIds;
 use crate::principal::RID_NONE;
 
 /// A group that an operator may add: its members make symbolic links and junctions.
@@ -138,16 +138,27 @@ impl Token {
     /// cluster that any of this belongs to.
     #[must_use]
     pub fn of_domain_account(state: &State, account: &DomainAccount) -> Self {
+        Self::of_mapped_account(state, account, &DomainIds::default())
+    }
+
+    /// The token of a domain's account, with the uids and gids that `ids` gives.
+    pub(crate) fn of_mapped_account(
+        state: &State,
+        account: &DomainAccount,
+        ids: &DomainIds,
+    ) -> Self {
         let mut own: BTreeSet<Sid> = account
             .groups
             .iter()
             .filter(|group| Self::may_come_from_a_domain(state, group))
             .cloned()
             .collect();
-        let gid = domain_ids::id_of(&account.primary_group);
-        let unix = domain_ids::id_of(&account.sid).map(|uid| UnixUser { uid, gid });
+        let gid = ids.gid(state, &account.primary_group);
+        let unix = ids
+            .uid(state, &account.sid)
+            .map(|uid| UnixUser { uid, gid });
         own.extend(unix.map(|unix| Sid::unix_user(unix.uid)));
-        let on_disk = own.iter().filter_map(domain_ids::id_of);
+        let on_disk = own.iter().filter_map(|group| ids.gid(state, group));
         let on_disk: Vec<Sid> = on_disk.map(Sid::unix_group).collect();
         own.extend(on_disk);
         own.extend([
@@ -178,6 +189,28 @@ impl Token {
             groups: BTreeSet::from([Sid::network()]),
             privileges: Privileges::NONE,
             unix: None,
+        }
+    }
+
+    /// The token of a guest: the user `nobody`, who is one of Everyone but not authenticated.
+    pub(crate) fn guest() -> Self {
+        const NOBODY: u32 = 65_534;
+        let (guests, primary_group) = (Sid::new(5, &[32, 546]), Sid::unix_group(NOBODY));
+        Self {
+            user: Sid::unix_user(NOBODY),
+            groups: [
+                Sid::everyone(),
+                Sid::network(),
+                guests,
+                primary_group.clone(),
+            ]
+            .into(),
+            privileges: Privileges::NONE,
+            primary_group,
+            unix: Some(UnixUser {
+                uid: NOBODY,
+                gid: Some(NOBODY),
+            }),
         }
     }
 

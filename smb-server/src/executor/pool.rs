@@ -288,7 +288,8 @@ impl Pool {
             Help::Start => {
                 // The watch tries again.
                 if let Err(error) = Self::start_thread(pool) {
-                    tracing::warn!(%error, "no thread for a client's request: raise the limits of threads (TasksMax)");
+                    tracing::warn!(%error, "cannot start a thread for a client's request: raise \
+                        the thread limit (TasksMax)");
                 }
             }
         }

@@ -22,11 +22,11 @@ use parking_lot::Mutex;
 use rustix::event::epoll::EventFlags;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::unacknowledged::{Unacknowledged, unacknowledged};
 use super::{
     linger::Linger,
     pool::{self, Pool},
 };
-use crate::transport::{Unacknowledged, unacknowledged};
 
 /// A task that has read so much leaves its thread to others.
 const READ_AT_ONCE: usize = 1 << 20;

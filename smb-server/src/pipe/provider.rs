@@ -11,6 +11,7 @@ use dcerpc_rs::{
     },
 };
 
+use persistence_model::{OfflineCaching, ShareOption, State};
 use smb_types::upcase::upcase;
 
 use super::opener::Opener;
@@ -60,9 +61,21 @@ impl ShareProvider for Provider {
         self.opener.is_administrator(caller)
     }
 
-    fn shares(&self, _caller: Option<&Identity>) -> Vec<ShareInfo> {
+    fn share(&self, name: &str, caller: Option<&Identity>) -> Option<ShareInfo> {
+        let hidden = self
+            .store
+            .with_state(|state| Some(info(state, state.share_by_name(name)?)));
+        let is_meant = |share: &ShareInfo| upcase(&share.name) == upcase(name);
+        hidden.or_else(|| self.shares(caller).into_iter().find(is_meant))
+    }
+
+    fn shares(&self, caller: Option<&Identity>) -> Vec<ShareInfo> {
         let (mut shares, comment) = self.store.with_state(|state| {
-            let shares: Vec<ShareInfo> = state.shares().map(info).collect();
+            let listed = state
+                .shares()
+                .filter(|share| !state.share_has(share.id, &ShareOption::Hidden));
+            let mut shares: Vec<ShareInfo> = listed.map(|share| info(state, share)).collect();
+            shares.extend(caller.and_then(|caller| home_folder(state, caller)));
             (shares, state.settings().comment)
         });
         shares.sort_by_key(|share| upcase(&share.name));
@@ -78,8 +91,25 @@ impl ShareProvider for Provider {
     }
 }
 
-fn info(share: &persistence_model::Share) -> ShareInfo {
-    let mut flags = 0;
+/// The share that has the caller's own name.
+fn home_folder(state: &State, caller: &Identity) -> Option<ShareInfo> {
+    let homes = state.share(state.shares_with(&ShareOption::HomeFolders).next()?)?;
+    (!caller.is_anonymous && state.share_by_name(&caller.user).is_none()).then(|| ShareInfo {
+        name: caller.user.to_lowercase(),
+        ..info(state, homes)
+    })
+}
+
+fn info(state: &State, share: &persistence_model::Share) -> ShareInfo {
+    // MS-SRVS 2.2.4.29
+    let flag = |option: &ShareOption| match option {
+        ShareOption::DfsRoot => 0x3,
+        ShareOption::OfflineCaching(OfflineCaching::Documents) => 0x10,
+        ShareOption::OfflineCaching(OfflineCaching::Programs) => 0x20,
+        ShareOption::OfflineCaching(OfflineCaching::Disabled) => 0x30,
+        _ => 0,
+    };
+    let mut flags = state.options_of(share.id).map(flag).sum();
     if share.settings.ca {
         flags |= SHARE_FLAG_CONTINUOUS_AVAILABILITY;
     }

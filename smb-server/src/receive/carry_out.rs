@@ -1,18 +1,19 @@
 //! Calls a request's handler; where it asks the file system of a share, only while that takes another
 //! call.
 
-use std::{pin::pin, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use smb_proto::{Command, HEADER_SIZE};
 use smb_types::NtStatus;
 
-use super::{RequestContext, dispatch, handle_timeouts, storage_error};
+use super::{RequestContext, create, dispatch, handle_timeouts, storage_error};
 use crate::{
     error::Refusal,
-    executor,
+    executor, file_audit,
     limits::Limit,
     send::Response,
-    state::{ShareIo, share_io::Slot},
+    share_limits,
+    state::{Share, ShareIo, TreeConnect, share_io::Slot},
 };
 
 /// A request that moves no more than this is done in a moment.
@@ -22,30 +23,68 @@ const SLOT_WAIT_SHORT: Duration = Duration::from_secs(1);
 
 /// Whether a request is usually done in a moment.
 fn is_short(ctx: &RequestContext) -> bool {
-    let asked = match ctx.header.command {
-        Command::Echo | Command::Close | Command::Lock => return true,
-        Command::Read => {
-            // MS-SMB2 2.2.19: Length follows StructureSize, Padding and Flags.
-            let length = ctx.message.get(HEADER_SIZE + 4..HEADER_SIZE + 8);
-            length.map_or(0, |length| {
-                u32::from_le_bytes([length[0], length[1], length[2], length[3]]) as usize
-            })
-        }
-        Command::Write => ctx.message.len(),
-        _ => return false,
-    };
-    asked <= SHORT_BYTES
+    match ctx.header.command {
+        Command::Echo | Command::Close | Command::Lock => true,
+        Command::Read | Command::Write => data_bytes(ctx) <= SHORT_BYTES,
+        _ => false,
+    }
+}
+
+/// The bytes that a READ or WRITE moves; 0 for other requests.
+fn data_bytes(ctx: &RequestContext) -> usize {
+    // MS-SMB2 2.2.19, 2.2.21: Length follows StructureSize and two more bytes.
+    let length = ctx
+        .message
+        .get(HEADER_SIZE + 4..)
+        .and_then(<[u8]>::first_chunk);
+    let length = length.map_or(0, |length| u32::from_le_bytes(*length));
+    match ctx.header.command {
+        // A longer one is refused.
+        Command::Read if length <= ctx.negotiated().read_bytes_max => length as usize,
+        Command::Write => ctx.message.len().min(length as usize),
+        _ => 0,
+    }
 }
 
 /// Calls the handler; where it asks the file system of a share, only while that takes another call.
 pub(super) async fn carry_out(ctx: &mut RequestContext) -> Result<Response, Refusal> {
-    if !is_short(ctx) {
-        executor::expect_long();
+    let is_observed = |tree: &&Arc<TreeConnect>| {
+        tree.share.live.is_observed() && asks_storage(ctx.header.command)
+    };
+    match ctx.tree.as_ref().filter(is_observed) {
+        Some(tree) => {
+            let share = Arc::clone(&tree.share);
+            Box::pin(with_limits_and_audit(ctx, &share)).await
+        }
+        None => on_storage(ctx).await,
     }
-    // The others change records only, or take a slot where they need one: a CLOSE or the answer to
-    // a lease break must not wait for a file system that hangs.
-    let asks = matches!(
-        ctx.header.command,
+}
+
+async fn with_limits_and_audit(
+    ctx: &mut RequestContext,
+    share: &Share,
+) -> Result<Response, Refusal> {
+    let features = share.features();
+    // A handle that waits for its client times out.
+    let is_reclaim = ctx.header.command == Command::Create
+        && features.has_limits()
+        && create::request_of(ctx).is_ok_and(|request| create::is_reconnect(&request));
+    if features.has_limits() && !is_reclaim {
+        share_limits::admit(ctx, share, data_bytes(ctx) as u64).await?;
+    }
+    let access = file_audit::begin(ctx, &features)?;
+    let result = on_storage(ctx).await;
+    if let Some(access) = access {
+        access.finish(ctx, &features, &result).await;
+    }
+    result
+}
+
+/// The others change records only, or take a slot where they need one: a CLOSE or the answer to a
+/// lease break must not wait for a file system that hangs.
+const fn asks_storage(command: Command) -> bool {
+    matches!(
+        command,
         Command::Create
             | Command::Read
             | Command::Write
@@ -54,11 +93,17 @@ pub(super) async fn carry_out(ctx: &mut RequestContext) -> Result<Response, Refu
             | Command::QueryInfo
             | Command::SetInfo
             | Command::Ioctl
-    );
+    )
+}
+
+async fn on_storage(ctx: &mut RequestContext) -> Result<Response, Refusal> {
+    if !is_short(ctx) {
+        executor::expect_long();
+    }
     let io = ctx
         .tree
         .as_ref()
-        .filter(|_| asks)
+        .filter(|_| asks_storage(ctx.header.command))
         .and_then(|tree| tree.share.io.clone());
     let Some(io) = io else {
         return dispatch(ctx).await;

@@ -10,11 +10,16 @@ use persistence_model::{Command, LeaseId, OpenId, Outcome};
 use smb_proto::message::close::{CLOSE_FLAG_POSTQUERY_ATTRIB, CloseRequest, CloseResponse};
 use smb_types::{AccessMask, NtStatus};
 
-use super::{RequestContext, parent_lease, set_info::disposition::mark_deleted, spare_room};
+use super::{
+    RequestContext, parent_lease,
+    set_info::disposition::{mark_deleted, unlink_before_close},
+    spare_room,
+};
 use crate::{
     blocking::blocking,
     deletion,
     error::Refusal,
+    local_programs,
     send::Response,
     state::{Open, Server},
     store::StoreExt as _,
@@ -43,6 +48,9 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     } else {
         CloseResponse::default()
     };
+    if open.is_posix() && open.deletes_on_close() {
+        Box::pin(unlink_before_close(ctx, &open)).await;
+    }
     // Requests that wait on it end, new ones do not find it.
     open.end();
     ctx.server.remove_open(&open);
@@ -54,6 +62,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         if open.deletes_on_close() && open.deleted_under.lock().is_none() {
             mark_deleted(&ctx.server, &open, Some(open.parent_lease_key));
         }
+        local_programs::release(&open, ctx.server.config.share_wait).await;
         let is_kept =
             open.is_persistent || open.is_durable || open.is_resilient.load(Ordering::Acquire);
         if !close_record(&ctx.server, &open).await && is_kept {
@@ -191,6 +200,11 @@ async fn propose_close(server: &Server, open: OpenId) -> Result<Outcome, Refusal
 }
 
 async fn delete_if_last(server: &Arc<Server>, open: &Open, outcome: Outcome) {
+    if !matches!(outcome, Outcome::Closed { .. }) {
+        // An earlier try may have closed it, and its answer with the deletion was lost.
+        let file = open.file.unnamed();
+        crate::events::start_due_deletions_of(server, |due| due.unnamed() == file);
+    }
     if let Outcome::Closed {
         delete: Some(delete),
     } = outcome
@@ -222,9 +236,10 @@ async fn attributes(ctx: &RequestContext, open: &Open) -> CloseResponse {
     let Ok(_slot) = tokio::time::timeout(ctx.server.config.share_wait, io.slot()).await else {
         return CloseResponse::default();
     };
-    let Ok(metadata) = blocking(|| file.metadata()) else {
+    let Ok(mut metadata) = blocking(|| file.metadata()) else {
         return CloseResponse::default();
     };
+    open.mark_hidden(&mut metadata);
     CloseResponse {
         flags: CLOSE_FLAG_POSTQUERY_ATTRIB,
         creation_time: metadata.creation,

@@ -273,6 +273,10 @@ pub(crate) fn metadata(open: &Open) -> Result<Metadata, Refusal> {
     let file = open.view()?;
     let mut metadata = blocking(|| file.metadata())?;
     metadata.change = open.deferred_change_time.lock().unwrap_or(metadata.change);
+    open.mark_hidden(&mut metadata);
+    if crate::apple::is_afp_info(open) {
+        metadata.size = crate::apple::AFP_INFO_BYTES as u64;
+    }
     if !open.is_directory {
         metadata.attributes = metadata
             .attributes

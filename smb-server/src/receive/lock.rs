@@ -1,7 +1,10 @@
 //! LOCK: byte-range locks and unlocks (MS-SMB2 3.3.5.14). The locks are in the open's record; this
 //! checks the list and waits where it may.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use persistence_model::{ByteRangeLock, Command, LockSequence, Outcome};
 use smb_proto::message::{
@@ -13,12 +16,16 @@ use smb_types::{AccessMask, Dialect, NtStatus};
 use super::{RequestContext, wait::propose_and_wait};
 use crate::{
     error::Refusal,
+    local_programs::KernelLocks,
     send::Response,
     state::{Open, SessionState},
 };
 
 /// Highest index of the lock sequence array.
 const SEQUENCE_INDEX_MAX: u32 = 64;
+
+/// The first and the longest pause of a lock that waits on a share with `shared-use`.
+const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(250));
 
 /// What one element is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -146,7 +153,62 @@ async fn lock(
         }
         elements.push(range);
     }
+    if KernelLocks::are_used(open) {
+        return Box::pin(lock_beside_programs(
+            ctx,
+            open,
+            elements,
+            fail_immediately,
+            sequence,
+        ))
+        .await;
+    }
     propose_lock(ctx, open, elements, fail_immediately, sequence).await
+}
+
+/// Takes the ranges in the kernel and then in the records. The kernel announces no unlock, so a
+/// request that waits tries again, and holds neither meanwhile.
+async fn lock_beside_programs(
+    ctx: &mut RequestContext,
+    open: &Arc<Open>,
+    elements: Vec<ByteRangeLock>,
+    fail_immediately: bool,
+    sequence: Option<LockSequence>,
+) -> Result<(), Refusal> {
+    let ranges: Vec<_> = elements
+        .iter()
+        .map(|lock| (lock.offset, lock.length))
+        .collect();
+    let (server, (mut pause, longest)) = (Arc::clone(&ctx.server), RETRY_PAUSES);
+    loop {
+        let kernel = KernelLocks::begin(&server, open).await?;
+        let result = match kernel.set(&ranges, &elements).await {
+            Ok(true) => propose_lock(ctx, open, elements.clone(), true, sequence).await,
+            Ok(false) => Err(Refusal::new(
+                NtStatus::LOCK_NOT_GRANTED,
+                "the range is locked in the kernel",
+            )),
+            Err(refusal) => Err(refusal),
+        };
+        // A POSIX lock may have weakened an older one.
+        if result.is_err() || open.is_posix() {
+            _ = kernel.set(&ranges, &[]).await;
+        }
+        drop(kernel);
+        if fail_immediately
+            || !result
+                .as_ref()
+                .is_err_and(|refusal| refusal.status == NtStatus::LOCK_NOT_GRANTED)
+        {
+            return result;
+        }
+        ctx.go_async().await?;
+        tokio::select! {
+            () = ctx.request.cancel.cancelled() => return Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),
+            () = open.ended.cancelled() => return Err(Refusal::new(NtStatus::RANGE_NOT_LOCKED, "closed while it waited")),
+            () = tokio::time::sleep(pause) => pause = (2 * pause).min(longest),
+        }
+    }
 }
 
 async fn propose_lock(
@@ -197,13 +259,21 @@ async fn unlock(
         .collect();
     let all = good == list.len();
     let by = ctx.server.store.incarnation();
+    let kernel = match KernelLocks::are_used(open) {
+        true => Some(KernelLocks::begin(&ctx.server, open).await?),
+        false => None,
+    };
     let command = Command::Unlock {
         open: open.open_id,
-        ranges,
+        ranges: ranges.clone(),
         sequence: sequence.filter(|_| all),
         by,
     };
-    match ctx.server.propose(command).await? {
+    let outcome = ctx.server.propose(command).await?;
+    if let Some(kernel) = kernel {
+        kernel.set(&ranges, &[]).await?;
+    }
+    match outcome {
         Outcome::Done | Outcome::LockAlreadyDone if all => Ok(()),
         Outcome::Done | Outcome::LockAlreadyDone => Err(Refusal::invalid(
             "something else than an unlock in a list of unlocks",

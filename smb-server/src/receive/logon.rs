@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use persistence_model::{Command, User as UserRecord};
+use persistence_model::{ClusterOption, Command, User as UserRecord};
 use smb_auth::{
     Acceptor, AcceptorStep, Account, AuthError, LogonKind, NtHash, SessionKey,
     domain::{DomainAccount, DomainControllers, NtlmClaim},
@@ -27,6 +27,7 @@ use crate::{
     clock::random,
     error::Refusal,
     failed_logons::{Answer, Claimant, Logged},
+    logon_policy::allows_ntlm,
     metrics as names,
     state::{Server, User, session::Conversation},
     store::StoreExt as _,
@@ -178,6 +179,7 @@ async fn ntlm(
     acceptor: &mut Acceptor,
     token: &[u8],
 ) -> Result<Leg, Refusal> {
+    check_ntlm_allowed(ctx, acceptor, token)?;
     if let Some(domain) = ctx.server.config.domain_controllers.clone()
         && let Some(claim) = acceptor.claim(token)
     {
@@ -221,6 +223,30 @@ async fn ntlm(
     leg(step, record)
 }
 
+/// Refuses NTLM where the operator has switched it off, before the password is looked at.
+fn check_ntlm_allowed(
+    ctx: &RequestContext,
+    acceptor: &Acceptor,
+    token: &[u8],
+) -> Result<(), Refusal> {
+    let (server, address) = (&ctx.server, ctx.connection.peer.ip());
+    let is_off = server.has_option(&ClusterOption::NtlmOff);
+    let Some(claim) = is_off.then(|| acceptor.claim(token)).flatten() else {
+        return Ok(());
+    };
+    if server
+        .store
+        .with_state(|state| allows_ntlm(state, &claim.user, address))
+    {
+        return Ok(());
+    }
+    if let Logged::Yes(left_out) = server.failed_logons.ticket_refused(Instant::now()) {
+        tracing::warn!(user = ?claim.user, %address, left_out, "logon refused, NTLM is off: use Kerberos, or add the user or address to ntlm-exceptions");
+    }
+    metrics::counter!(names::LOGON_FAILURES, "reason" => "ntlm-off").increment(1);
+    Err(Refusal::new(NtStatus::NTLM_BLOCKED, "NTLM is switched off"))
+}
+
 /// A logon that has failed before the client named an account. Where no password would have helped,
 /// the log says what would.
 fn without_name(ctx: &RequestContext, error: AuthError) -> Refusal {
@@ -228,7 +254,8 @@ fn without_name(ctx: &RequestContext, error: AuthError) -> Refusal {
     let log = || ctx.server.failed_logons.ticket_refused(Instant::now());
     match error.remedy().map(|remedy| (remedy, log())) {
         Some((remedy, Logged::Yes(left_out))) => {
-            tracing::info!(%address, because = %error, remedy, left_out, "logon refused: no password lets this client in");
+            tracing::info!(%address, because = %error, remedy, left_out, "logon refused: the \
+                client's authentication method is not accepted");
         }
         Some((_, Logged::No)) | None => tracing::debug!(%address, %error, "logon failed"),
     }
@@ -344,7 +371,8 @@ fn failed(
     let server = &ctx.server;
     if let Logged::Yes(left_out) = server.failed_logons.failed(who, Instant::now()) {
         let (user, address) = (&who.user, who.address);
-        tracing::warn!(?user, %address, because, left_out, "logon refused: if this goes on, it may be a password-guessing attack");
+        tracing::warn!(?user, %address, because, left_out, "logon refused: repeated failures may \
+            be a password-guessing attack");
     }
     metrics::counter!(names::LOGON_FAILURES, "reason" => reason(status)).increment(1);
     let counts = server.settings().lockout_threshold > 0;
@@ -405,17 +433,18 @@ fn to_records(server: &Arc<Server>, command: Command) {
 /// Whose logon it was.
 fn user_of(named: Option<UserRecord>, accepted: &Accepted) -> Result<User, Refusal> {
     match accepted.identity.kind {
-        LogonKind::Anonymous => Ok(User {
+        kind @ (LogonKind::Anonymous | LogonKind::Guest) => Ok(User {
             sid: Sid::anonymous(),
-            name: String::new(),
+            name: (if kind == LogonKind::Guest {
+                User::GUEST
+            } else {
+                ""
+            })
+            .to_owned(),
             is_anonymous: true,
             generation: 0,
             domain: None,
         }),
-        LogonKind::Guest => Err(Refusal::new(
-            NtStatus::LOGON_FAILURE,
-            "guests are not served",
-        )),
         LogonKind::User => {
             let record = named.ok_or(Refusal::new(
                 NtStatus::LOGON_FAILURE,

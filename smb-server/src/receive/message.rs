@@ -136,13 +136,33 @@ async fn answer(
     }
     let Some(mut ctx) = ctx else { return Ok(()) };
     let finished = std::mem::take(&mut ctx.finished);
+    respond(connection, finished, decrypted_by.as_deref()).await
+}
+
+/// Sends the responses to one message.
+async fn respond(
+    connection: &Connection,
+    mut finished: Vec<Outgoing>,
+    decrypted_by: Option<&Session>,
+) -> Result<(), Disconnect> {
     if finished.is_empty() {
         return Ok(());
+    }
+    // MS-SMB2 3.3.4.1.3
+    // Responses need not be compounded, and over SMB Direct they may not fit into one message.
+    if let Some(rdma) = connection.transport.rdma() {
+        let bytes = |one: &Outgoing| HEADER_SIZE + one.response.body().len() + 8;
+        while finished.len() > 1
+            && finished.iter().map(bytes).sum::<usize>() > rdma.payload_bytes_max()
+        {
+            let frame = seal::frame(vec![finished.remove(0)], decrypted_by)?;
+            let _ = connection.send(frame).await;
+        }
     }
     // MS-SMB2 3.3.4.1.4
     // The message decides, not its elements. Where encryption is demanded, plain requests get no
     // further than a plain refusal.
-    let frame = seal::frame(finished, decrypted_by.as_deref())?;
+    let frame = seal::frame(finished, decrypted_by)?;
     // A connection that has gone needs no answer.
     let _ = connection.send(frame).await;
     Ok(())
@@ -201,14 +221,19 @@ async fn one(ctx: &mut RequestContext, signature: Signature) -> Result<(), Disco
     // The key is kept from before the handler: LOGOFF takes the session away and is signed all the
     // same.
     let key = response_key(ctx);
+    let is_rdma = ctx.connection.transport.rdma().is_some();
+    let invalidate = is_rdma
+        .then(|| super::rdma::key_to_invalidate(ctx))
+        .flatten();
     let result = match admitted {
+        Ok(()) if is_rdma => Box::pin(over_rdma(ctx)).await,
         Ok(()) => carry_out(ctx).await,
         Err(refusal) => Err(refusal),
     };
     if let Some(because) = ctx.doom.take() {
         return Err(because);
     }
-    let response = match result {
+    let mut response = match result {
         Ok(response) => response,
         Err(refusal) if refusal.status == NtStatus::CONNECTION_DISCONNECTED => {
             return Err(Disconnect::because(refusal.because));
@@ -218,6 +243,7 @@ async fn one(ctx: &mut RequestContext, signature: Signature) -> Result<(), Disco
             Response::refused(&refusal, ctx.connection.dialect())
         }
     };
+    response.invalidate = invalidate;
     if command == Command::Create && response.status.is_error() {
         ctx.chain.failed = Some(response.status);
         ctx.chain.file_id = None;
@@ -238,6 +264,14 @@ async fn one(ctx: &mut RequestContext, signature: Signature) -> Result<(), Disco
     queue(ctx, response, key);
     count(ctx, bytes, ctx.server.clock.instant() - started);
     Ok(())
+}
+
+async fn over_rdma(ctx: &mut RequestContext) -> Result<Response, Refusal> {
+    let connection = Arc::clone(&ctx.connection);
+    match connection.transport.rdma() {
+        Some(rdma) => super::rdma::carry_out_over(ctx, rdma).await,
+        None => carry_out(ctx).await,
+    }
 }
 
 fn count(ctx: &RequestContext, bytes: (u64, u64), took: Duration) {
@@ -525,13 +559,15 @@ fn find_tree(ctx: &mut RequestContext, session: &Session) -> Result<(), Refusal>
     let encrypt = tree.share.encrypts();
     // A renewal may have made the session anonymous: the trees stay, and what is open; nothing new
     // is opened.
-    let barred =
-        ctx.header.command == Command::Create && session.is_anonymous() && !tree.share.is_ipc();
+    let barred = ctx.header.command == Command::Create
+        && session.is_anonymous()
+        && !tree.share.is_ipc()
+        && !ctx.server.admits_guests(&tree.share);
     ctx.tree = Some(tree);
     if barred {
         return Err(Refusal::new(
             NtStatus::ACCESS_DENIED,
-            "anonymous reaches IPC$ only",
+            "the share admits no guests",
         ));
     }
     // MS-SMB2 3.3.5.2.11

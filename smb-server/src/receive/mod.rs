@@ -1,6 +1,7 @@
 //! Receiving (MS-SMB2 3.3.5): a file per message. This one only dispatches; `message` takes a whole
 //! message through the checks of 3.3.5.2.
 
+pub(crate) mod arrival;
 pub mod cancel;
 mod carry_out;
 pub mod change_notify;
@@ -8,7 +9,7 @@ mod change_time;
 pub mod close;
 pub mod context;
 pub mod create;
-mod data_change;
+pub(crate) mod data_change;
 pub mod echo;
 pub mod flush;
 mod handle_timeouts;
@@ -25,6 +26,7 @@ pub mod parent_lease;
 pub mod query_directory;
 pub mod query_info;
 mod quota;
+mod rdma;
 pub mod read;
 pub mod session_setup;
 pub mod set_info;

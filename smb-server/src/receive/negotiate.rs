@@ -2,15 +2,18 @@
 //!
 //! Runs in the reader: nothing else may happen on the connection meanwhile.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
+use persistence_model::{ClusterOption, ShareOption};
 use smb_auth::{CipherId, SigningAlgorithm, spnego::server_hint};
+use smb_compression::Agreement;
 use smb_proto::{
     Command, Header,
     message::negotiate::{
         Capabilities, HASH_SHA512, NegotiateContext, NegotiateRequest, NegotiateResponse,
         SecurityMode,
     },
+    posix,
     smb1::{Smb1Negotiate, WILDCARD_REVISION},
 };
 use smb_types::{Dialect, FileTime, Guid, NtStatus};
@@ -19,25 +22,20 @@ use super::message::Element;
 use crate::{
     clock::random,
     error::{Disconnect, Failure, Refusal},
+    failed_logons::Logged,
+    logon_policy,
     send::{
         Response,
         seal::{self, Outgoing},
     },
-    state::{Connection, Negotiated, Server},
+    state::{Connection, Negotiated, Server, transport::Rdma},
+    store::StoreExt as _,
 };
 
 /// Largest transfer without large MTU.
 const SMALL_TRANSFER_BYTES: u32 = 65_536;
 /// Length of the salt in our preauthentication context.
 const SALT_BYTES: usize = 32;
-/// Ciphers by preference. 128 bits come first: with 256-bit ones, clients disagree about the length
-/// of signing keys.
-const CIPHERS: [CipherId; 4] = [
-    CipherId::Aes128Gcm,
-    CipherId::Aes256Gcm,
-    CipherId::Aes128Ccm,
-    CipherId::Aes256Ccm,
-];
 /// Signing algorithms by preference: GMAC is an order of magnitude faster.
 const SIGNING: [SigningAlgorithm; 3] = [
     SigningAlgorithm::AesGmac,
@@ -63,7 +61,7 @@ pub(crate) async fn handle(
     if connection.negotiated().is_some() {
         return Err(Disconnect::because("a second NEGOTIATE"));
     }
-    let response = match negotiate(server, message) {
+    let response = match negotiate(server, connection, message) {
         Ok((negotiated, response)) => {
             let dialect = negotiated.dialect;
             if dialect == Dialect::Smb311 {
@@ -110,6 +108,8 @@ pub(crate) async fn multi_protocol(
         // Sizes of the wildcard answer are provisional; the real NEGOTIATE says them again.
         response.capabilities = Capabilities::LEASING | Capabilities::LARGE_MTU;
     } else {
+        check_dialect(server, connection, Dialect::Smb202)
+            .map_err(|refusal| Disconnect::because(refusal.because))?;
         let request = NegotiateRequest {
             dialects: vec![Dialect::Smb202.to_wire()],
             ..NegotiateRequest::default()
@@ -121,6 +121,7 @@ pub(crate) async fn multi_protocol(
             None,
             SigningAlgorithm::HmacSha256,
         );
+        response.capabilities = negotiated.server_capabilities;
         connection.set_negotiated(negotiated)?;
     }
     let mut header = Header::request(Command::Negotiate, 0);
@@ -159,24 +160,50 @@ async fn answer(
     Ok(())
 }
 
-fn negotiate(server: &Server, message: &[u8]) -> Result<(Negotiated, NegotiateResponse), Failure> {
+fn negotiate(
+    server: &Server,
+    connection: &Connection,
+    message: &[u8],
+) -> Result<(Negotiated, NegotiateResponse), Failure> {
     let request = NegotiateRequest::decode(message).map_err(Refusal::from)?;
     let dialect = greatest_common(&request.dialects)
         .ok_or(Refusal::new(NtStatus::NOT_SUPPORTED, "no common dialect"))?;
-    let (cipher, signing, contexts) = match dialect {
-        Dialect::Smb311 => contexts(&request)?,
+    check_dialect(server, connection, dialect)?;
+    let ciphers = server.store.with_state(logon_policy::ciphers);
+    let (cipher, signing, mut contexts) = match dialect {
+        Dialect::Smb311 => contexts(&request, &ciphers)?,
         Dialect::Smb300 | Dialect::Smb302 => {
             let cipher = request
                 .capabilities
                 .contains(Capabilities::ENCRYPTION)
-                .then_some(CipherId::Aes128Ccm);
+                .then_some(CipherId::Aes128Ccm)
+                .filter(|cipher| ciphers.contains(cipher));
             (cipher, SigningAlgorithm::of(dialect, None), Vec::new())
         }
         Dialect::Smb202 | Dialect::Smb210 => {
             (None, SigningAlgorithm::of(dialect, None), Vec::new())
         }
     };
-    let negotiated = fix(server, &request, dialect, cipher, signing);
+    let is_posix = |context: &NegotiateContext| matches!(context, NegotiateContext::Posix(tags) if tags.chunks(16).any(|tag| tag == posix::TAG));
+    if dialect == Dialect::Smb311
+        && request.contexts.iter().any(is_posix)
+        && server.has_share_with(&ShareOption::Posix)
+    {
+        contexts.push(NegotiateContext::Posix(posix::TAG.to_vec()));
+        connection.has_posix.store(true, Ordering::Release);
+    }
+    if dialect == Dialect::Smb311 {
+        contexts.extend(compression(server, connection, &request)?);
+    }
+    let mut negotiated = fix(server, &request, dialect, cipher, signing);
+    if let Some(rdma) = connection.transport.rdma() {
+        let bulk = negotiated.read_bytes_max.min(Rdma::TRANSFER_BYTES_MAX);
+        (negotiated.read_bytes_max, negotiated.write_bytes_max) = (bulk, bulk);
+        // A listing has to fit into one message.
+        let fitting = u32::try_from(rdma.payload_bytes_max() - 64).unwrap_or(u32::MAX);
+        negotiated.transact_bytes_max =
+            bulk.min(fitting / SMALL_TRANSFER_BYTES * SMALL_TRANSFER_BYTES);
+    }
     let mut response = base_response(server);
     response.dialect_revision = dialect.to_wire();
     response.capabilities = negotiated.server_capabilities;
@@ -185,6 +212,56 @@ fn negotiate(server: &Server, message: &[u8]) -> Result<(Negotiated, NegotiateRe
     response.max_write_size = negotiated.write_bytes_max;
     response.contexts = contexts;
     Ok((negotiated, response))
+}
+
+/// Answers the compression context; no common algorithm is answered with NONE.
+// MS-SMB2 3.3.5.4
+fn compression(
+    server: &Server,
+    connection: &Connection,
+    request: &NegotiateRequest,
+) -> Result<Option<NegotiateContext>, Refusal> {
+    let offer = request.contexts.iter().find_map(|context| match context {
+        NegotiateContext::Compression { flags, algorithms } => Some((*flags, algorithms)),
+        _ => None,
+    });
+    let is_off = || {
+        connection.transport.rdma().is_some() || server.has_option(&ClusterOption::CompressionOff)
+    };
+    let Some((flags, offered)) = offer.filter(|_| !is_off()) else {
+        return Ok(None);
+    };
+    if offered.is_empty() {
+        return Err(Refusal::invalid("a compression context without algorithms"));
+    }
+    let agreement = Agreement::of(flags, offered).map(Arc::new);
+    let agreement = agreement.map(|agreed| connection.compression.get_or_init(|| agreed));
+    let (flags, algorithms) = agreement.map_or((0, vec![0]), |agreed| agreed.to_wire());
+    Ok(Some(NegotiateContext::Compression { flags, algorithms }))
+}
+
+/// Refuses a dialect that is older than the operator accepts.
+fn check_dialect(
+    server: &Server,
+    connection: &Connection,
+    dialect: Dialect,
+) -> Result<(), Refusal> {
+    if server
+        .store
+        .with_state(|state| logon_policy::allows_dialect(state, dialect))
+    {
+        return Ok(());
+    }
+    if let Logged::Yes(left_out) = server
+        .failed_logons
+        .ticket_refused(tokio::time::Instant::now())
+    {
+        tracing::warn!(address = %connection.peer.ip(), ?dialect, left_out, "client refused, its newest dialect is below min-dialect");
+    }
+    Err(Refusal::new(
+        NtStatus::NOT_SUPPORTED,
+        "the dialect is below the minimum",
+    ))
 }
 
 /// The newest dialect of those that a client offers and this server speaks.
@@ -226,6 +303,9 @@ fn fix(
     signing: SigningAlgorithm,
 ) -> Negotiated {
     let mut capabilities = Capabilities::NONE;
+    if server.has_share_with(&ShareOption::DfsRoot) {
+        capabilities |= Capabilities::DFS;
+    }
     if dialect >= Dialect::Smb210 {
         capabilities |= Capabilities::LEASING | Capabilities::LARGE_MTU;
     }
@@ -273,6 +353,7 @@ fn fix(
 // answered with id 0; absent ones not at all.
 fn contexts(
     request: &NegotiateRequest,
+    accepted: &[CipherId],
 ) -> Result<(Option<CipherId>, SigningAlgorithm, Vec<NegotiateContext>), Refusal> {
     let (mut preauth, mut ciphers, mut signing, mut compression) = (None, None, None, false);
     for context in &request.contexts {
@@ -307,8 +388,9 @@ fn contexts(
         salt: random::<SALT_BYTES>().to_vec(),
     }];
     let cipher = ciphers.and_then(|offered| {
-        CIPHERS
-            .into_iter()
+        accepted
+            .iter()
+            .copied()
             .find(|cipher| offered.contains(&cipher.to_wire()))
     });
     if let Some(offered) = ciphers {

@@ -2,30 +2,39 @@
 
 use std::sync::Arc;
 
-use smb_backend::{BackendFile, DirCursor, DirEntry, Entry, Metadata, RelPath};
+use smb_backend::{
+    BackendFile, DirCursor, DirEntry, Entry, Metadata, RelPath,
+    name::{eq_ignore_case, to_posix},
+};
 use smb_proto::{
+    apple::AppleCapabilities,
     info::{DirectoryClass, DirectoryEntry, EntryWriter, Pushed},
     message::query_directory::{
         QueryDirectoryFlags, QueryDirectoryRequest, QueryDirectoryResponse,
     },
+    posix,
     wildcard::Pattern,
 };
-use smb_types::{AccessMask, NtStatus};
+use smb_types::{AccessMask, FileAttributes, NtStatus};
 
 use super::{
     RequestContext, io,
     query_info::{ea_size, file_id_128},
 };
 use crate::{
-    access::Asker,
+    access::{Asker, Reached},
+    apple,
     blocking::blocking,
     error::Refusal,
     send::Response,
-    state::{Enumeration, Open, enumeration::Source},
+    state::{Enumeration, Open, Server, enumeration::Source},
 };
 
 /// "." and "..", in the order in which they come.
 const DOTS: [&str; 2] = [".", ".."];
+
+// MS-FSCC 2.1.2.1
+const TAG_DFS: u32 = 0x8000_000A;
 
 /// Answers the request.
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
@@ -35,7 +44,10 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     }
     ctx.check_charge(0, u64::from(request.output_buffer_length))?;
     let open = ctx.open(request.file_id)?;
-    let Some(class) = DirectoryClass::from_wire(request.information_class) else {
+    let is_posix = request.information_class == posix::CLASS && open.is_posix();
+    // The POSIX class needs of an entry what this one does.
+    let class = DirectoryClass::from_wire(request.information_class);
+    let Some(class) = class.or(is_posix.then_some(DirectoryClass::Directory)) else {
         return Err(Refusal::new(
             NtStatus::INVALID_INFO_CLASS,
             "no class of directories",
@@ -52,8 +64,25 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         ));
     }
     let asker = ctx.asker()?;
-    let path = io::current_path(&ctx.server, &open);
+    let path = io::current_path(&ctx.server, &open).exact(open.is_posix());
+    let session = ctx.session()?;
+    let layout = match class {
+        _ if is_posix => Layout::Posix,
+        DirectoryClass::IdBothDirectory if session.has_apple(AppleCapabilities::READDIR_ATTR) => {
+            Layout::Apple {
+                any_entry: path
+                    .join("x")
+                    .ok()
+                    .and_then(|entry| asker.reach(&entry).ok())
+                    .map(Box::new),
+                has_modes: session.has_apple(AppleCapabilities::NFS_ACES),
+            }
+        }
+        _ => Layout::Plain,
+    };
     let listing = Listing {
+        server: &ctx.server,
+        layout,
         open: &open,
         directory,
         asker: &asker,
@@ -64,8 +93,21 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     Ok(Response::encode(status, |out| response.encode(out)))
 }
 
+/// How entries differ from those of their class.
+enum Layout {
+    Plain,
+    Posix,
+    /// READDIR_ATTR. `any_entry` has what the directory allows.
+    Apple {
+        any_entry: Option<Box<Reached>>,
+        has_modes: bool,
+    },
+}
+
 /// One call's view of the directory.
 struct Listing<'a> {
+    server: &'a Server,
+    layout: Layout,
     open: &'a Open,
     directory: &'a Arc<dyn BackendFile>,
     asker: &'a Asker,
@@ -98,10 +140,12 @@ impl Listing<'_> {
         let mut status = NtStatus::SUCCESS;
         while !single || list.is_empty() {
             let mark = enumeration.clone_place();
-            let Some(entry) = self.next(enumeration)? else {
-                break;
+            let pushed = match self.next(enumeration)? {
+                Some(entry) => Some(self.write(entry, class, &mut list)),
+                None => self.write_link(class, &mut list)?,
             };
-            match self.wire_entry(entry, class).write(class, &mut list) {
+            let Some(pushed) = pushed else { break };
+            match pushed {
                 Pushed::Fits => enumeration.found = true,
                 Pushed::Full => {
                     enumeration.go_back(mark);
@@ -150,7 +194,7 @@ impl Listing<'_> {
             Some(true)
         };
         cursor.look_ahead(wanted, |name| {
-            if !self.asker.may_see(self.path, name) {
+            if !self.shows(name) {
                 return Ok(None);
             }
             if class == DirectoryClass::Names {
@@ -166,6 +210,10 @@ impl Listing<'_> {
 
     fn start_enumeration(&self, text: &str) -> Result<Enumeration, Refusal> {
         let pattern = Pattern::new(text);
+        if self.open.tree.is_dfs {
+            let links = self.links().filter(|name| pattern.matches(name));
+            *self.open.optional().links_to_list.lock() = links.map(str::to_owned).collect();
+        }
         // Single names and permissions are looked up by path, which may be another directory's.
         if !pattern.has_wildcards() || self.asker.hides_unreadable() {
             io::check_path(self.open, self.path, self.open.file)?;
@@ -179,12 +227,8 @@ impl Listing<'_> {
                 .join(text)
                 .ok()
                 .and_then(|path| self.look_up(&path));
-            let entry = entry.filter(|entry| {
-                entry
-                    .path
-                    .file_name()
-                    .is_some_and(|name| self.asker.may_see(self.path, name))
-            });
+            let entry =
+                entry.filter(|entry| entry.path.file_name().is_some_and(|name| self.shows(name)));
             Source::One(entry.and_then(|entry| {
                 let name = entry.path.file_name()?.to_owned();
                 Some(Box::new(DirEntry {
@@ -218,13 +262,118 @@ impl Listing<'_> {
         match &mut enumeration.source {
             Source::One(entry) => Ok(entry.take().map(|entry| *entry)),
             Source::All(cursor) => {
-                let wanted =
-                    |name: &str| pattern.matches(name) && self.asker.may_see(self.path, name);
+                let wanted = |name: &str| pattern.matches(name) && self.shows(name);
                 Ok(cursor
                     .next_matching(self.directory.as_ref(), wanted)
                     .transpose()?)
             }
         }
+    }
+
+    /// Tells whether a name on disk is listed. A DFS link covers one of its own name.
+    fn shows(&self, name: &str) -> bool {
+        let is_covered =
+            self.open.tree.is_dfs && self.links().any(|link| eq_ignore_case(link, name));
+        !is_covered && self.asker.may_see(self.path, name)
+    }
+
+    /// The names of the DFS links in the directory.
+    fn links(&self) -> impl Iterator<Item = &str> {
+        let here = self.path.within(&self.open.tree.root);
+        let is_here = move |link: &&RelPath| {
+            link.parent()
+                .zip(here.as_ref())
+                .is_some_and(|(parent, here)| parent.eq_ignore_case(here))
+        };
+        let links = self.asker.features().dfs_links.iter().map(|(link, _)| link);
+        links.filter(is_here).filter_map(RelPath::file_name)
+    }
+
+    /// Adds the next DFS link, which follow the entries on disk. None: there is no more.
+    fn write_link(
+        &self,
+        class: DirectoryClass,
+        list: &mut EntryWriter,
+    ) -> Result<Option<Pushed>, Refusal> {
+        let Some(mut links) = self
+            .open
+            .optional_if_used()
+            .map(|state| state.links_to_list.lock())
+        else {
+            return Ok(None);
+        };
+        let Some(name) = links.last().cloned() else {
+            return Ok(None);
+        };
+        let mut metadata = self.directory.metadata()?;
+        metadata.attributes = FileAttributes::DIRECTORY;
+        metadata.key.inode ^= u64::from(crc32fast::hash(name.as_bytes())) << 24;
+        let pushed = if matches!(self.layout, Layout::Posix) {
+            crate::posix::information(&metadata, None).write(&name, list)
+        } else {
+            let mut entry = self.wire_entry(
+                DirEntry {
+                    name,
+                    metadata,
+                    ea_lengths: Some(Vec::new()),
+                },
+                class,
+            );
+            entry.file_attributes |= FileAttributes::REPARSE_POINT;
+            entry.reparse_tag = TAG_DFS;
+            entry.write(class, list)
+        };
+        if matches!(pushed, Pushed::Fits) {
+            links.pop();
+        }
+        Ok(Some(pushed))
+    }
+
+    fn write(&self, mut entry: DirEntry, class: DirectoryClass, list: &mut EntryWriter) -> Pushed {
+        self.asker
+            .features()
+            .mark_hidden(Some(&entry.name), &mut entry.metadata);
+        match &self.layout {
+            Layout::Plain => self.wire_entry(entry, class).write(class, list),
+            Layout::Posix => {
+                let reparse_point = self.reparse_point_of(&entry.name, &entry.metadata);
+                crate::posix::information(&entry.metadata, reparse_point)
+                    .write(&to_posix(entry.name), list)
+            }
+            Layout::Apple {
+                any_entry,
+                has_modes,
+            } => {
+                let path = self
+                    .path
+                    .join(&entry.name)
+                    .unwrap_or_else(|_| self.path.clone());
+                apple::convert_from_fruit(self.server, &self.open.tree.share, &path);
+                let shown = any_entry
+                    .as_ref()
+                    .map(|any| self.asker.apple_attributes(any, &path));
+                let mut shown = shown.unwrap_or_default();
+                if *has_modes {
+                    let kind = if entry.metadata.is_directory() {
+                        0o40_000
+                    } else {
+                        0o100_000
+                    };
+                    shown.mode = u16::try_from(kind | entry.metadata.mode).unwrap_or_default();
+                }
+                entry.ea_lengths = Some(Vec::new());
+                shown.write(&self.wire_entry(entry, class), list)
+            }
+        }
+    }
+
+    fn reparse_point_of(&self, name: &str, metadata: &Metadata) -> Option<Vec<u8>> {
+        let is_one = metadata.attributes.contains(FileAttributes::REPARSE_POINT);
+        self.directory
+            .extras()
+            .filter(|_| is_one)?
+            .reparse_point_of(name)
+            .ok()?
     }
 
     // MS-FSA 2.1.5.6.3.3
@@ -239,12 +388,7 @@ impl Listing<'_> {
             }
             None => Vec::new(),
         };
-        let extras = self.directory.extras().filter(|_| {
-            metadata
-                .attributes
-                .contains(smb_types::FileAttributes::REPARSE_POINT)
-        });
-        let reparse_point = extras.and_then(|extras| extras.reparse_point_of(&entry.name).ok()?);
+        let reparse_point = self.reparse_point_of(&entry.name, metadata);
         let short_name = if has_short_name(class) {
             short_name(&entry.name)
         } else {
@@ -275,7 +419,7 @@ impl Listing<'_> {
 
     /// Metadata of the directory, or of the one above; the root is its own parent.
     fn dot(&self, name: &str) -> Result<Metadata, Refusal> {
-        let above = if name == ".." {
+        let above = if name == ".." && *self.path != self.open.tree.root {
             self.path.parent()
         } else {
             None

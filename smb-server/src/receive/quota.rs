@@ -13,7 +13,7 @@ use smb_proto::message::{create::CreateRequest, query_info::QueryInfoRequest};
 use smb_types::{AccessMask, CreateDisposition, NtStatus, ShareAccess, Sid};
 
 use super::RequestContext;
-use crate::access::{Accounts, Identities as _};
+use crate::access::Identities as _;
 use crate::audit::{ChangeResult, RemoteChange};
 use crate::{blocking::blocking, error::Refusal, state::Open};
 
@@ -49,10 +49,7 @@ pub(super) fn query(
 ) -> Result<Vec<u8>, Refusal> {
     let quotas = quotas_of(open).ok_or(NO_QUOTAS)?;
     let input = QuotaQuery::decode(&request.input)?;
-    let (token, accounts) = (
-        ctx.server.token(ctx.session()?)?,
-        Accounts::new(Arc::clone(&ctx.server.store)),
-    );
+    let (token, accounts) = (ctx.server.token(ctx.session()?)?, ctx.server.accounts());
     if !token.is_administrator() && input.sids != [token.user().clone()] {
         return Err(DENIED);
     }
@@ -116,10 +113,7 @@ pub(super) async fn set(ctx: &RequestContext, open: &Open, buffer: &[u8]) -> Res
     {
         return Err(DENIED);
     }
-    let (entries, accounts) = (
-        QuotaEntry::decode_list(buffer)?,
-        Accounts::new(Arc::clone(&ctx.server.store)),
-    );
+    let (entries, accounts) = (QuotaEntry::decode_list(buffer)?, ctx.server.accounts());
     let uids: Option<Vec<u32>> = entries
         .iter()
         .map(|entry| accounts.uid(&entry.sid))

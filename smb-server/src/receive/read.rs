@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use persistence_model::IoKind;
 use smb_backend::{AtHand, BackendFile};
-use smb_proto::message::read::{ReadRequest, ReadResponse};
+use smb_proto::message::read::{ReadFlags, ReadRequest, ReadResponse};
 use smb_types::{AccessMask, NtStatus};
 
 use super::{
@@ -12,6 +12,7 @@ use super::{
     io::{self, Touch},
 };
 use crate::{
+    apple,
     blocking::{blocking, waiting},
     error::Refusal,
     executor, pipe,
@@ -41,7 +42,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         ));
     }
     if request.channel != 0 {
-        return Err(Refusal::invalid("RDMA is not offered"));
+        return Err(Refusal::invalid("RDMA without SMB Direct"));
     }
     let file = open.file_with(AccessMask::READ_DATA | AccessMask::EXECUTE)?;
     // MS-FSA 2.1.5.3
@@ -62,7 +63,11 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         }),
     )
     .await?;
-    let (mut response, count) = copied(&**file, request.offset, length)?;
+    let (mut response, count) = if apple::is_afp_info(&open) {
+        holding(&apple::read_afp_info(&**file, request.offset, length)?)
+    } else {
+        copied(&**file, request.offset, length)?
+    };
     drop(guard);
     io::check_still_owned(ctx, &open)?;
     // MS-SMB2 3.3.5.12
@@ -78,6 +83,9 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     open.position
         .store(end.min(request.offset + count as u64), Ordering::Relaxed);
     seal(&mut response, count);
+    if request.flags.contains(ReadFlags::REQUEST_COMPRESSED) {
+        response.compression = ctx.connection.compression.get().cloned();
+    }
     Ok(response)
 }
 
@@ -92,6 +100,13 @@ fn copied(
     body.extend_from_slice(&[0; FIXED]);
     let count = read(file, offset, length, body)?;
     Ok((response, count))
+}
+
+/// The same for data that are at hand.
+fn holding(data: &[u8]) -> (Response, usize) {
+    let mut response = Response::with_room(FIXED + data.len());
+    response.body_end().extend([0; FIXED].iter().chain(data));
+    (response, data.len())
 }
 
 /// Reads what is in memory at once; for the rest this thread gives way to another one.

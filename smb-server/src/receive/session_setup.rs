@@ -168,12 +168,9 @@ async fn establish(
     let signing_key = Arc::new(keys.signing_key(negotiated.signing));
     let wants_signing = (request.security_mode | negotiated.client_security_mode)
         .contains(SecurityMode::SIGNING_REQUIRED);
-    let sealing = keys.cipher.as_ref().map(|cipher| Sealing {
-        encryption: cipher.encryption(Role::Server),
-        decryption: cipher.decryption(Role::Server),
-        nonces: NonceSequence::new(random()),
-    });
+    let sealing = sealing_with(&keys);
     let previous = authentication.previous_session_id;
+    session.is_by_ticket.store(by_ticket, Ordering::Relaxed);
     if by_ticket {
         *session.unconfirmed.lock().await = Some(previous);
         session.is_unconfirmed.store(true, Ordering::Release);
@@ -216,6 +213,14 @@ async fn establish(
         SignWith::Proof(signing_key)
     };
     Ok(response)
+}
+
+fn sealing_with(keys: &SessionKeys) -> Option<Sealing> {
+    keys.cipher.as_ref().map(|cipher| Sealing {
+        encryption: cipher.encryption(Role::Server),
+        decryption: cipher.decryption(Role::Server),
+        nonces: NonceSequence::new(random()),
+    })
 }
 
 /// A client speaks one dialect. Only authenticated connections count: a stranger could else lock a
@@ -331,7 +336,7 @@ fn renewed(ctx: &RequestContext, leg: Leg, session: &Session) -> Result<Response
     if !ctx.server.stands(&proof.user) {
         return Err(Refusal::new(
             NtStatus::LOGON_FAILURE,
-            "the user was shut out, or has another password, meanwhile",
+            "the user was disabled, or the password changed, during the logon",
         ));
     }
     session.set_valid_for(proof.valid_for);
@@ -346,7 +351,7 @@ fn take(ctx: &RequestContext, session: &Session) -> Result<Authentication, Refus
         .remove(&ctx.connection.connection_id);
     taken.ok_or(Refusal::new(
         NtStatus::REQUEST_NOT_ACCEPTED,
-        "another leg of this logon is under way",
+        "another leg of this logon is in progress",
     ))
 }
 
@@ -361,7 +366,9 @@ fn more(token: &[u8]) -> Response {
 fn done(session: &Session, token: &[u8]) -> Response {
     let mut flags = SessionFlags::NONE;
     if let Some(security) = session.security() {
-        if session.is_anonymous() {
+        if session.user().is_some_and(|user| user.is_guest()) {
+            flags |= SessionFlags::IS_GUEST;
+        } else if session.is_anonymous() {
             flags |= SessionFlags::IS_NULL;
         }
         if security.encrypt_data {

@@ -14,7 +14,7 @@ use crate::{blocking::waiting, connection_loss, error::Refusal, state::Share};
 
 const RECONNECT: Refusal = Refusal::new(
     NtStatus::CONNECTION_DISCONNECTED,
-    "the file descriptors of the client's handles are dead: it has to reclaim them",
+    "the file descriptors of the client's handles are stale: it must reclaim the handles",
 );
 
 /// What the client gets for a request that was refused.

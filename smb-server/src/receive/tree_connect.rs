@@ -1,8 +1,13 @@
 //! TREE_CONNECT: a session begins to use a share (MS-SMB2 3.3.5.7).
 
-use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    net::IpAddr,
+    sync::{Arc, atomic::Ordering},
+};
 
-use persistence_model::{Node, NodeState, ShareTrouble};
+use persistence_model::{Node, NodeState, OfflineCaching, ShareOption, ShareTrouble};
+use smb_backend::RelPath;
 use smb_proto::message::{
     error_response::{ERROR_ID_SHARE_REDIRECT, REDIRECT_ADDRESSES_MAX, ShareRedirect},
     negotiate::Capabilities,
@@ -11,14 +16,16 @@ use smb_proto::message::{
         TreeConnectResponse,
     },
 };
-use smb_types::{AccessMask, Dialect, NtStatus};
+use smb_types::{AccessMask, Dialect, NtStatus, upcase::eq_ignore_case};
 
 use super::{RequestContext, handle_timeouts};
 use crate::{
+    blocking::blocking,
     error::Refusal,
+    file_audit,
     limits::Limit,
     send::Response,
-    state::{Negotiated, Server, Share, TreeConnect},
+    state::{Negotiated, Server, Session, Share, TreeConnect, features::Features},
     store::StoreExt as _,
 };
 
@@ -50,12 +57,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         ));
     }
     let is_ipc = request.share_name().eq_ignore_ascii_case("IPC$");
-    if session.is_anonymous() && !is_ipc {
-        return Err(Refusal::new(
-            NtStatus::ACCESS_DENIED,
-            "anonymous reaches IPC$ only",
-        ));
-    }
+    let name = share_meant(&ctx.server, &session, request.share_name())?;
     // Without a leader this node's share list may be old, and nothing could be opened; the client
     // shall come again.
     if !is_ipc && !ctx.server.store.has_leader() {
@@ -67,7 +69,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     // Before 3.1.1 the field is reserved.
     let may_redirect = ctx.negotiated().dialect == Dialect::Smb311
         && request.flags.contains(TreeConnectFlags::REDIRECT_TO_OWNER);
-    let share = match open_share(ctx, request.share_name()).await {
+    let share = match open_share(ctx, &name).await {
         Err(refusal) if may_redirect => {
             return Err(elsewhere(&ctx.server, &request).unwrap_or(refusal));
         }
@@ -84,44 +86,32 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     if may_redirect && let Some(refusal) = redirect(&ctx.server, &share, &request) {
         return Err(refusal);
     }
-    let maximal_access = match share.rules() {
-        None => PIPE_ACCESS,
-        Some(rules) => {
-            rules.maximal(
-                ctx.server.token(&session)?.as_ref(),
-                ctx.connection.peer.ip(),
-            ) & AccessMask::FILE_ALL
-        }
-    };
-    if maximal_access.is_empty() {
-        tracing::info!(share = share.name, peer = %ctx.connection.peer, "a client is refused by the share's own rules");
-        return Err(Refusal::new(
-            NtStatus::ACCESS_DENIED,
-            "the share does not let this user, or this address, in",
-        ));
-    }
+    let maximal_access = maximal_access(ctx, &session, &share).await?;
+    let now = ctx.server.clock.instant();
+    let mut tree = TreeConnect::new(
+        session.next_tree_id(),
+        Arc::clone(&share),
+        maximal_access,
+        now,
+    );
+    tree.root = root_of(ctx, &session, &share).await?;
+    tree.is_dfs = share.features().is_dfs_root && ctx.negotiated().has(Capabilities::DFS);
     let response = TreeConnectResponse {
         share_type: if share.is_ipc() {
             ShareType::Pipe
         } else {
             ShareType::Disk
         },
-        share_flags: flags(&share),
+        share_flags: flags(&tree, ctx.connection.compression.get().is_some()),
         capabilities: capabilities(
             ctx.negotiated(),
-            &share,
+            &tree,
             ctx.server.config.announce_cluster,
             may_redirect,
         ),
         maximal_access,
     };
-    let now = ctx.server.clock.instant();
-    let tree = Arc::new(TreeConnect::new(
-        session.next_tree_id(),
-        share,
-        maximal_access,
-        now,
-    ));
+    let tree = Arc::new(tree);
     session.add_tree(Arc::clone(&tree));
     // Pairs with `connection_loss::drop_share`, which closes the root first and then ends the trees
     // it finds.
@@ -137,6 +127,107 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     // Related requests go on with the tree; this response itself need not be encrypted for it.
     ctx.chain.tree = Some(tree);
     Ok(reply)
+}
+
+/// The share that a name means: a user's own name means the share with home folders.
+///
+/// # Errors
+/// ACCESS_DENIED for a client without a password, who learns nothing of other shares.
+fn share_meant(server: &Server, session: &Session, name: &str) -> Result<String, Refusal> {
+    let user = session
+        .user()
+        .filter(|_| !name.eq_ignore_ascii_case("IPC$"));
+    let Some(user) = user else {
+        return Ok(name.to_owned());
+    };
+    server.store.with_state(|state| {
+        let share = state.share_by_name(name);
+        if user.is_anonymous && !share.is_some_and(|share| Features::of(state, share.id).guest) {
+            return Err(Refusal::new(
+                NtStatus::ACCESS_DENIED,
+                "the share admits no guests",
+            ));
+        }
+        let is_own = || eq_ignore_case(name, user.name.rsplit('\\').next().unwrap_or_default());
+        let homes = state.shares_with(&ShareOption::HomeFolders).next();
+        let homes = homes.filter(|_| share.is_none() && is_own());
+        Ok(homes
+            .and_then(|id| state.share(id))
+            .map_or(name, |share| &share.name)
+            .to_owned())
+    })
+}
+
+/// The most that the share allows the session.
+///
+/// # Errors
+/// ACCESS_DENIED when that is nothing.
+async fn maximal_access(
+    ctx: &RequestContext,
+    session: &Session,
+    share: &Share,
+) -> Result<AccessMask, Refusal> {
+    let Some(rules) = share.rules() else {
+        return Ok(PIPE_ACCESS);
+    };
+    let (_, maximal) = ctx
+        .server
+        .token_at(session, (share, rules), ctx.connection.peer.ip())?;
+    if !maximal.intersects(AccessMask::FILE_ALL) {
+        tracing::info!(share = share.name, peer = %ctx.connection.peer, "client refused by the share's permissions, valid-users or hosts-allow");
+        file_audit::refused_connect(ctx, share).await;
+        return Err(Refusal::new(
+            NtStatus::ACCESS_DENIED,
+            "the share does not let this user, or this address, in",
+        ));
+    }
+    if session.is_anonymous() {
+        ctx.connection.has_guest.store(true, Ordering::Release);
+    }
+    Ok(maximal & AccessMask::FILE_ALL)
+}
+
+/// The directory that the client sees as the share's root. A home folder is made at the first use.
+async fn root_of(
+    ctx: &RequestContext,
+    session: &Session,
+    share: &Share,
+) -> Result<RelPath, Refusal> {
+    let Some(io) = share.io.as_ref().filter(|_| share.features().home_folders) else {
+        return Ok(RelPath::root());
+    };
+    let user = session.user().filter(|user| !user.is_anonymous);
+    let user = user.ok_or(Refusal::new(
+        NtStatus::ACCESS_DENIED,
+        "guests have no home folder",
+    ))?;
+    let (plain, qualified) = ctx.server.store.with_state(|state| {
+        let domain_user = user.name.split_once('\\').filter(|_| user.domain.is_some());
+        let Some((domain, name)) = domain_user else {
+            return (user.name.to_lowercase(), None);
+        };
+        let joined = state.domain().and_then(|joined| joined.name.as_ref());
+        let is_joined = joined.is_none_or(|(short, _)| eq_ignore_case(short, domain));
+        let qualified = format!("{}@{}", name.to_lowercase(), domain.to_uppercase());
+        let is_taken = !is_joined || state.user_by_name(name).is_some();
+        (name.to_lowercase(), is_taken.then_some(qualified))
+    });
+    let slot = tokio::time::timeout(ctx.server.config.share_wait, io.slot()).await;
+    let _slot = slot.map_err(|_| {
+        Refusal::new(
+            NtStatus::SHARE_UNAVAILABLE,
+            "the share's file system does not answer",
+        )
+    })?;
+    let asker = ctx.server.asker(session, share, ctx.connection.peer.ip())?;
+    // A user keeps their folder when a local user of the same name is added.
+    let name = qualified
+        .filter(|_| !blocking(|| asker.owns_folder(&plain)))
+        .unwrap_or(plain);
+    blocking(|| asker.home_folder(&name)).map_err(|error| {
+        tracing::warn!(share = share.name, folder = name, %error, "home folder not found and not created: check the share's directory");
+        Refusal::new(NtStatus::BAD_NETWORK_NAME, "the user has no home folder")
+    })
 }
 
 /// Finds the share. A client that its storage keeps out cannot reclaim its handles, so they do not
@@ -159,8 +250,21 @@ async fn open_share(ctx: &RequestContext, name: &str) -> Result<Arc<Share>, Refu
 
 /// What the share demands, and how it lists.
 // MS-SMB2 3.3.5.7
-fn flags(share: &Share) -> ShareFlags {
-    let mut flags = ShareFlags::NONE;
+fn flags(tree: &TreeConnect, can_compress: bool) -> ShareFlags {
+    let share = &tree.share;
+    let mut flags = match share.features().offline_caching {
+        None => ShareFlags::NONE,
+        Some(OfflineCaching::Documents) => ShareFlags::AUTO_CACHING,
+        Some(OfflineCaching::Programs) => ShareFlags::VDO_CACHING,
+        Some(OfflineCaching::Disabled) => ShareFlags::NO_CACHING,
+    };
+    flags.set(
+        ShareFlags::COMPRESS_DATA,
+        can_compress && share.features().compress,
+    );
+    if tree.is_dfs {
+        flags |= ShareFlags::DFS | ShareFlags::DFS_ROOT;
+    }
     if share.encrypts() {
         flags |= ShareFlags::ENCRYPT_DATA;
     }
@@ -237,11 +341,12 @@ fn redirect_to(
 // persistent handles were negotiated.
 fn capabilities(
     negotiated: &Negotiated,
-    share: &Share,
+    tree: &TreeConnect,
     announce_cluster: bool,
     may_redirect: bool,
 ) -> ShareCapabilities {
-    let mut capabilities = ShareCapabilities::NONE;
+    let (share, mut capabilities) = (&tree.share, ShareCapabilities::NONE);
+    capabilities.set(ShareCapabilities::DFS, tree.is_dfs);
     if !negotiated.dialect.is_3x() || share.is_ipc() {
         return capabilities;
     }

@@ -16,9 +16,10 @@ use super::{
     io::{self, Touch},
 };
 use crate::{
+    apple,
     blocking::{blocking, waiting},
     error::Refusal,
-    notify, pipe,
+    notify, pipe, posix,
     send::Response,
     state::Open,
 };
@@ -55,22 +56,19 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         ));
     }
     if request.channel != 0 {
-        return Err(Refusal::invalid("RDMA is not offered"));
+        return Err(Refusal::invalid("RDMA without SMB Direct"));
     }
     let file = Arc::clone(open.file_with(AccessMask::WRITE_DATA | AccessMask::APPEND_DATA)?);
-    let append = only_appends(&open)? && request.offset == APPEND;
-    if !append {
-        let limit = if length == 0 {
-            i64::MAX.unsigned_abs()
-        } else {
-            FILE_BYTES_MAX
-        };
-        let end = request
-            .offset
-            .checked_add(length)
-            .filter(|end| *end <= limit);
-        end.ok_or(Refusal::invalid("beyond the largest offset"))?;
+    if apple::is_afp_info(&open) {
+        return Box::pin(apple::write_afp_info(ctx, &open, &request))
+            .await
+            .map(|()| written(length));
     }
+    let append = appends(&open, request.offset)?;
+    if !append {
+        check_end(request.offset, length)?;
+    }
+    let is_repeated = append && open.is_posix() && ctx.header.is_replay();
     let offset = if append {
         blocking(|| file.metadata())?.size
     } else {
@@ -88,6 +86,10 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     };
     let write = || {
         let written = change_data(&ctx.server, &open, &file, || {
+            if is_repeated && let Some(at) = posix::find_appended(&*file, &request.data)? {
+                file.flush()?;
+                return Ok(at);
+            }
             if append {
                 return Ok(file.append(&request.data, stability)?);
             }
@@ -129,12 +131,27 @@ fn known_flags(dialect: Dialect) -> WriteFlags {
 
 // MS-FSA 2.1.5.4
 // An open that may only append can name the end of the file instead of an offset.
-fn only_appends(open: &Open) -> Result<bool, Refusal> {
+fn appends(open: &Open, offset: u64) -> Result<bool, Refusal> {
     if open.granted_access.contains(AccessMask::WRITE_DATA) {
         return Ok(false);
     }
-    open.require_any(AccessMask::APPEND_DATA)?;
-    Ok(true)
+    if open.is_posix() && offset != APPEND {
+        return Err(Refusal::invalid(
+            "a POSIX open for appending names no offset",
+        ));
+    }
+    Ok(offset == APPEND)
+}
+
+fn check_end(offset: u64, length: u64) -> Result<(), Refusal> {
+    let limit = if length == 0 {
+        i64::MAX.unsigned_abs()
+    } else {
+        FILE_BYTES_MAX
+    };
+    let end = offset.checked_add(length).filter(|end| *end <= limit);
+    end.map(drop)
+        .ok_or(Refusal::invalid("beyond the largest offset"))
 }
 
 fn written(count: u64) -> Response {

@@ -328,7 +328,7 @@ async fn deliver(
         end
     });
     let (mut end, mut pause) = (None, ACKNOWLEDGED_POLL_MIN);
-    let (mut heard, mut heard_at) = (connection.outgoing.acknowledged(), Instant::now());
+    let (mut heard, mut heard_at) = (connection.outgoing.progress(), Instant::now());
     loop {
         tokio::select! {
             biased;
@@ -345,8 +345,9 @@ async fn deliver(
         if end.is_some_and(|end| acknowledged >= end) || (what.is_over)() {
             return Delivery::Taken;
         }
-        if heard != Some(acknowledged) {
-            (heard, heard_at) = (Some(acknowledged), Instant::now());
+        let progress = connection.outgoing.progress();
+        if heard != progress {
+            (heard, heard_at) = (progress, Instant::now());
         } else if heard_at.elapsed() >= server.config.break_silence {
             connection.set_silent(acknowledged);
             return Delivery::Silent;

@@ -1,6 +1,7 @@
 //! Buffers on their way to the socket: each has room in front for the length prefix and a transform
 //! header, so nothing is copied.
 
+use bytes::Bytes;
 use smb_auth::sealing::TRANSFORM_HEADER_LENGTH;
 use tokio::sync::oneshot;
 
@@ -16,26 +17,45 @@ pub struct Frame {
     parts: Vec<(Vec<u8>, usize)>,
     /// Hears where the frame ends in the stream, when it is written.
     receipt: Option<oneshot::Sender<u64>>,
+    /// SMB Direct: the client's memory key that this message invalidates.
+    pub(crate) invalidate: Option<u32>,
 }
 
 impl Frame {
     /// A message of parts, each `(buffer, start)`. The first part must have at least four bytes of
-    /// room before `start`: the prefix goes there.
+    /// room before `start`: a transport may put a prefix there.
     #[must_use]
     pub(crate) fn new(parts: Vec<(Vec<u8>, usize)>) -> Self {
-        let mut frame = Self {
+        Self {
             parts,
             receipt: None,
-        };
-        let length = frame.len();
-        let (first, start) = (frame.parts.first_mut()).expect("a message has at least one part");
+            invalidate: None,
+        }
+    }
+
+    /// Puts the length in front, as a byte stream needs it.
+    pub(crate) fn add_prefix(&mut self) {
+        let length = self.len();
+        let (first, start) = (self.parts.first_mut()).expect("a message has at least one part");
         *start = start
             .checked_sub(PREFIX)
             .expect("the first part has room for the prefix");
         let prefix = smb_proto::frame::prefix(length)
             .expect("a message fits the transport: sizes were bounded when it was asked for");
         first[*start..*start + PREFIX].copy_from_slice(&prefix);
-        frame
+    }
+
+    /// Takes the bytes out.
+    pub(crate) fn take_parts(&mut self) -> Vec<Bytes> {
+        let parts = self.parts.drain(..);
+        parts
+            .map(|(buffer, start)| Bytes::from(buffer).slice(start..))
+            .collect()
+    }
+
+    /// Tells whether its delivery is waited for.
+    pub(crate) const fn has_receipt(&self) -> bool {
+        self.receipt.is_some()
     }
 
     /// What tells where the frame ended in the stream, when it has been written to the socket.
@@ -53,11 +73,11 @@ impl Frame {
         }
     }
 
-    /// The first part without the prefix: the whole message, when it is not a compound.
+    /// The first part: the whole message, when it is not a compound.
     pub(crate) fn message(&self) -> &[u8] {
         self.parts
             .first()
-            .map_or(&[], |(buffer, start)| &buffer[start + PREFIX..])
+            .map_or(&[], |(buffer, start)| &buffer[*start..])
     }
 
     /// The bytes to write, in order.
@@ -71,7 +91,7 @@ impl Frame {
         self.slices().map(<[u8]>::len).sum()
     }
 
-    /// A frame always has a prefix.
+    /// A frame always has a header.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

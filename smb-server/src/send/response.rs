@@ -42,6 +42,10 @@ pub struct Response {
     pub(crate) tree_id: Option<u32>,
     /// The encoded response continues the hash of this session's authentication on that connection.
     pub(crate) hash_into: Option<(Arc<Session>, ConnectionId)>,
+    /// Its data are compressed if that pays.
+    pub(crate) compression: Option<Arc<smb_compression::Agreement>>,
+    /// SMB Direct: the client's memory key that it invalidates.
+    pub(crate) invalidate: Option<u32>,
 }
 
 impl Response {
@@ -84,6 +88,8 @@ impl Response {
             session_id: None,
             tree_id: None,
             hash_into: None,
+            compression: None,
+            invalidate: None,
         }
     }
 

@@ -1,5 +1,5 @@
-//! Turns finished responses into one frame: headers, links of a compound, signatures, encryption
-//! (MS-SMB2 3.3.4.1).
+//! Turns finished responses into one frame: headers, links of a compound, signatures, compression,
+//! encryption (MS-SMB2 3.3.4.1).
 //!
 //! Knows nothing of what the responses say. Each payload stays in the buffer its handler filled.
 
@@ -33,6 +33,7 @@ pub(crate) fn frame(outgoing: Vec<Outgoing>, seal: Option<&Session>) -> Result<F
     assert!(!outgoing.is_empty(), "a message has at least one element");
     let last = outgoing.len() - 1;
     let mut parts = Vec::with_capacity(outgoing.len());
+    let invalidate = outgoing.iter().find_map(|one| one.response.invalidate);
     for (index, element) in outgoing.into_iter().enumerate() {
         let Outgoing {
             mut header,
@@ -41,6 +42,7 @@ pub(crate) fn frame(outgoing: Vec<Outgoing>, seal: Option<&Session>) -> Result<F
             is_proof,
         } = element;
         let hash_into = response.hash_into.clone();
+        let compression = response.compression.clone().filter(|_| last == 0);
         let mut buffer = response.into_buffer();
         if last != 0 {
             // MS-SMB2 3.3.4.1.3
@@ -78,12 +80,28 @@ pub(crate) fn frame(outgoing: Vec<Outgoing>, seal: Option<&Session>) -> Result<F
         {
             authentication.preauth.update(&buffer[HEADROOM..]);
         }
-        parts.push((buffer, HEADROOM));
+        let compressed = compression.and_then(|agreement| compress(&agreement, &buffer));
+        parts.push((compressed.unwrap_or(buffer), HEADROOM));
     }
-    match seal {
-        None => Ok(Frame::new(parts)),
-        Some(session) => encrypt(parts, session),
-    }
+    let mut frame = match seal {
+        None => Frame::new(parts),
+        Some(session) => encrypt(parts, session)?,
+    };
+    frame.invalidate = invalidate;
+    Ok(frame)
+}
+
+/// A READ response with its data compressed; None when that does not pay.
+// MS-SMB2 3.1.4.4
+fn compress(agreement: &smb_compression::Agreement, buffer: &[u8]) -> Option<Vec<u8>> {
+    const BEFORE_DATA: usize = HEADER_SIZE + 16;
+    let mut out = vec![0; HEADROOM];
+    let is_smaller = agreement.compress(&buffer[HEADROOM..], BEFORE_DATA, &mut out);
+    is_smaller.then(|| {
+        metrics::counter!(crate::metrics::COMPRESSION_SAVED, "direction" => "sent")
+            .increment((buffer.len() - out.len()) as u64);
+        out
+    })
 }
 
 /// Encrypts a message in place; a compound is joined first.

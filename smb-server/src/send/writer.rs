@@ -1,4 +1,5 @@
-//! The task that writes a connection's frames: what has queued up goes out in one vectored write.
+//! The task that writes a connection's frames to a byte stream, each behind its length. What has
+//! queued up goes out in one vectored write.
 
 use std::{
     io::{self, IoSlice},
@@ -12,7 +13,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::frame::Frame;
-use crate::transport::Outgoing;
+use crate::state::outgoing::Outgoing;
 
 /// Frames that wait for the socket; a full queue holds up the handlers of this connection only.
 pub(crate) const QUEUE_FRAMES_MAX: usize = 256;
@@ -40,6 +41,7 @@ pub(crate) async fn run<W: AsyncWrite + Unpin>(
         if received == 0 {
             break;
         }
+        batch.iter_mut().for_each(Frame::add_prefix);
         let written = tokio::select! {
             biased;
             written = write_all(&mut socket, &outgoing, &batch) => written,
@@ -48,12 +50,21 @@ pub(crate) async fn run<W: AsyncWrite + Unpin>(
         if written.is_err() {
             break;
         }
-        let before = position;
+        let (before, is_awaited) = (position, batch.iter().any(Frame::has_receipt));
         for frame in batch.drain(..) {
             position += frame.len() as u64;
             frame.written(position);
         }
         sent.increment(position - before);
+        // QUIC learns only by a flush what has been acknowledged.
+        if is_awaited
+            && !matches!(
+                ended.run_until_cancelled(socket.flush()).await,
+                Some(Ok(()))
+            )
+        {
+            break;
+        }
     }
     ended.cancel();
     // The peer is told, or has gone already: either way nothing more can be done for it.

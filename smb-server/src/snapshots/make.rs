@@ -25,7 +25,7 @@ const FLAWS_MAX: usize = 10;
 fn served_share(server: &Server, share: ShareId) -> Result<Share, SnapshotError> {
     if !server.share_health.is_served(share) {
         return Err(SnapshotError::Unavailable(
-            "this node does not serve the share now: ask another one".to_owned(),
+            "this node does not serve the share now: use another node".to_owned(),
         ));
     }
     Ok(server
@@ -238,9 +238,9 @@ impl Work {
                 share,
                 snapshot,
                 flaws = content.flaws.len(),
-                "snapshot made"
+                "snapshot created"
             ),
-            Err(because) => tracing::warn!(share, snapshot, because, "snapshot not made"),
+            Err(because) => tracing::warn!(share, snapshot, because, "snapshot not created"),
         }
         // Its record may have been forgotten before all of it was on disk.
         if let Err(SnapshotError::Rejected(_)) = recorded

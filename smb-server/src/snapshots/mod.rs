@@ -117,10 +117,9 @@ impl Snapshots {
     }
 
     fn means(&self) -> Result<Means, SnapshotError> {
-        self.means
-            .get()
-            .cloned()
-            .ok_or_else(|| SnapshotError::Unavailable("this server makes no snapshots".to_owned()))
+        self.means.get().cloned().ok_or_else(|| {
+            SnapshotError::Unavailable("this server does not support snapshots".to_owned())
+        })
     }
 }
 

@@ -137,7 +137,7 @@ async fn attempt(server: &Arc<Server>, chore: Chore, [making, removing]: &[Semap
             error @ (SnapshotError::Unavailable(_)
             | SnapshotError::Rejected(persistence_model::Rejection::LimitReached)),
         ) => {
-            tracing::warn!(?chore, %error, "upkeep of snapshots failed, and is tried again in a minute");
+            tracing::warn!(?chore, %error, "snapshot maintenance failed, retrying in one minute");
             tokio::time::sleep(RETRY).await;
         }
         // Another node was faster.

@@ -1,4 +1,4 @@
-//! Connection: one TCP connection of a client (MS-SMB2 3.3.1.7).
+//! Connection: one transport connection of a client (MS-SMB2 3.3.1.7).
 
 use std::{
     collections::BTreeMap,
@@ -13,13 +13,17 @@ use std::{
 use parking_lot::{Mutex, RwLock};
 use persistence_model::{DisconnectReason, FileKey, SessionId};
 use smb_auth::{CipherId, PreauthHash, SigningAlgorithm};
+use smb_compression::Agreement;
 use smb_proto::message::negotiate::{Capabilities, SecurityMode};
 use smb_types::{ClientGuid, Dialect, Guid};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::{request::Request, sequence_window::SequenceWindow, session::Session};
-use crate::{error::Disconnect, send::frame::Frame, transport::Outgoing};
+use super::{
+    Transport, outgoing::Outgoing, request::Request, sequence_window::SequenceWindow,
+    session::Session,
+};
+use crate::{error::Disconnect, send::frame::Frame};
 
 /// Names a connection within one incarnation of the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -79,13 +83,21 @@ pub struct Connection {
     pub peer: SocketAddr,
     /// The address the client came to.
     pub local: SocketAddr,
+    /// What carries it.
+    pub transport: Transport,
     negotiated: OnceLock<Arc<Negotiated>>,
+    /// Connection.CompressionIds and SupportsChainedCompression.
+    pub(crate) compression: OnceLock<Arc<Agreement>>,
     /// Connection.PreauthIntegrityHashValue.
     pub(crate) preauth: Mutex<PreauthHash>,
     /// Connection.CommandSequenceWindow.
     pub(crate) window: Mutex<SequenceWindow>,
     sessions: RwLock<BTreeMap<SessionId, Arc<Session>>>,
     proved: AtomicBool,
+    /// A guest has connected to a share.
+    pub(crate) has_guest: AtomicBool,
+    /// The POSIX extensions were negotiated.
+    pub(crate) has_posix: AtomicBool,
     requests: Mutex<Requests>,
     next_async_id: AtomicU64,
     writer: mpsc::Sender<Frame>,
@@ -103,6 +115,7 @@ pub struct Connection {
 /// The ways to a connection's client, and their end.
 #[derive(Debug)]
 pub struct Ways {
+    pub(crate) transport: Transport,
     /// Frames given to it go to the socket in order.
     pub(crate) writer: mpsc::Sender<Frame>,
     /// How far the client has them.
@@ -129,6 +142,7 @@ impl Connection {
         ways: Ways,
     ) -> Self {
         let Ways {
+            transport,
             writer,
             outgoing,
             ended,
@@ -137,11 +151,15 @@ impl Connection {
             connection_id,
             peer,
             local,
+            transport,
             negotiated: OnceLock::new(),
+            compression: OnceLock::new(),
             preauth: Mutex::new(PreauthHash::START),
             window: Mutex::new(SequenceWindow::new(credits_max)),
             sessions: RwLock::new(BTreeMap::new()),
             proved: AtomicBool::new(false),
+            has_guest: AtomicBool::new(false),
+            has_posix: AtomicBool::new(false),
             requests: Mutex::new(Requests::default()),
             next_async_id: AtomicU64::new(1),
             writer,
@@ -269,6 +287,11 @@ impl Connection {
     #[must_use]
     pub fn is_proved(&self) -> bool {
         self.proved.load(Ordering::Acquire)
+    }
+
+    /// Tells whether it may send as much as a user: also a guest's.
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.is_proved() || self.has_guest.load(Ordering::Acquire)
     }
 
     /// A user has proved himself.

@@ -273,12 +273,13 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::{state::connection::Ways, transport::outgoing::Outgoing};
+    use crate::state::{Transport, connection::Ways, outgoing::Outgoing};
 
     fn connection(id: u64, address: [u8; 4]) -> Arc<Connection> {
         let peer = SocketAddr::from((address, 1000));
         let outgoing = Arc::new(Outgoing::new(Box::new(|| Some(0))));
         let ways = Ways {
+            transport: Transport::Tcp,
             writer: mpsc::channel(1).0,
             outgoing,
             ended: CancellationToken::new(),

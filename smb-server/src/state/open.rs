@@ -144,6 +144,25 @@ pub struct Open {
     pub frozen_times: AtomicU64,
     /// The frozen ChangeTime, if writes have moved the one on disk since.
     pub(crate) deferred_change_time: Mutex<Option<smb_types::FileTime>>,
+    /// What only opens on shares with certain options need; made at its first use.
+    optional: OnceLock<Box<OptionalState>>,
+}
+
+/// The part of an [`Open`] that belongs to options of its share.
+#[derive(Debug, Default)]
+pub(crate) struct OptionalState {
+    /// A read through it is in the audit log.
+    pub(crate) is_read_audited: AtomicBool,
+    /// A write through it is in the audit log.
+    pub(crate) is_write_audited: AtomicBool,
+    /// The rights whose use the file's SACL wants audited.
+    pub(crate) audited_rights: OnceLock<AccessMask>,
+    /// The DFS links that its listing has yet to give.
+    pub(crate) links_to_list: Mutex<Vec<String>>,
+    /// It may hold locks in the kernel.
+    pub(crate) has_kernel_locks: AtomicBool,
+    /// Held while its locks in the kernel differ from its records.
+    pub(crate) lock_change: tokio::sync::Mutex<()>,
 }
 
 /// What an [`Open`] is made from; the caller fills it in from the granted record.
@@ -249,6 +268,7 @@ impl Open {
             name_change: tokio::sync::Mutex::new(()),
             frozen_times: AtomicU64::new(0),
             deferred_change_time: Mutex::new(None),
+            optional: OnceLock::new(),
         }
     }
 
@@ -292,6 +312,7 @@ impl Open {
             name_change: tokio::sync::Mutex::new(()),
             frozen_times: number(&self.frozen_times),
             deferred_change_time: Mutex::new(*self.deferred_change_time.lock()),
+            optional: OnceLock::new(),
             ..*self
         }
     }
@@ -371,6 +392,27 @@ impl Open {
             client_guid: self.client_guid,
             key,
         })
+    }
+
+    /// Its CREATE had the POSIX context.
+    #[must_use]
+    pub fn is_posix(&self) -> bool {
+        self.create_options.contains(CreateOptions::POSIX)
+    }
+
+    pub(crate) fn optional(&self) -> &OptionalState {
+        self.optional.get_or_init(Box::default)
+    }
+
+    /// None: no option of its share has needed that state.
+    pub(crate) fn optional_if_used(&self) -> Option<&OptionalState> {
+        self.optional.get().map(Box::as_ref)
+    }
+
+    /// Adds the HIDDEN attribute where the share hides its name.
+    pub(crate) fn mark_hidden(&self, metadata: &mut smb_backend::Metadata) {
+        let features = self.tree.share.features();
+        features.mark_hidden(self.path.read().file_name(), metadata);
     }
 
     /// Its CREATE asked for deletion at the close.

@@ -12,14 +12,14 @@ use std::{
     net::IpAddr,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::Instant,
 };
 
 use dcerpc_rs::{AssociationGroups, EndpointMap, SecurityProvider};
 use parking_lot::{Mutex, RwLock};
-use persistence_model::{ClusterSettings, Command, OpenId, Outcome, SessionId, ShareId};
+use persistence_model::{Command, OpenId, Outcome, SessionId, ShareId};
 use smb_auth::AcceptorConfig;
 use smb_types::{ClientGuid, CreateGuid, Guid, NtStatus, Sid};
 use tokio::sync::Semaphore;
@@ -29,6 +29,7 @@ use super::{
     client_table::ClientTable,
     connection::{Connection, ConnectionId},
     connection_table::{ConnectionTable, Entered, LogonPlace, LogonTable},
+    features::LiveShare,
     open::Open,
     session::Session,
     share::Share,
@@ -119,8 +120,10 @@ pub struct Server {
     shares: Mutex<BTreeMap<ShareId, Arc<Share>>>,
     /// Counts changes of shares: what was read before one is not kept after it.
     share_changes: AtomicU64,
-    /// Which shares demand encryption, for the trees that are connected to them.
-    encrypt_data: Mutex<BTreeMap<ShareId, Arc<AtomicBool>>>,
+    /// What the tree connects of each share have in common.
+    live_shares: Mutex<BTreeMap<ShareId, Arc<LiveShare>>>,
+    /// A share with limits was used.
+    pub(crate) has_usage_to_report: tokio::sync::Notify,
     /// The file systems of shares that are in use, by share: a share whose record changes keeps its
     /// own.
     volumes: Mutex<BTreeMap<ShareId, Volume>>,
@@ -196,7 +199,8 @@ impl Server {
             positions: Mutex::new(BTreeMap::new()),
             shares: Mutex::new(BTreeMap::new()),
             share_changes: AtomicU64::new(0),
-            encrypt_data: Mutex::new(BTreeMap::new()),
+            live_shares: Mutex::default(),
+            has_usage_to_report: tokio::sync::Notify::new(),
             volumes: Mutex::new(BTreeMap::new()),
             share_health: ShareHealth::default(),
             accounts_changed: AtomicU64::new(0),
@@ -299,7 +303,7 @@ impl Server {
                 for (limit, oldest) in closed {
                     self.refused(limit, oldest.peer.ip());
                     oldest.disconnect(Disconnect::because(
-                        "a new connection takes the place of this one without a proved user",
+                        "unauthenticated connection replaced by a new connection",
                     ));
                 }
                 true
@@ -320,7 +324,7 @@ impl Server {
     pub(crate) fn make_room(&self) {
         if let Some(oldest) = self.connections.take_oldest_unproved() {
             oldest.disconnect(Disconnect::because(
-                "file descriptors are short, and no user has proved himself here",
+                "unauthenticated connection closed: too few file descriptors",
             ));
         }
     }
@@ -348,7 +352,7 @@ impl Server {
                 if let Some(oldest) = closed {
                     self.refused(Limit::LogonsUnderWay, oldest.peer.ip());
                     oldest.disconnect(Disconnect::because(
-                        "too many logons are under way, and this one is the oldest",
+                        "too many logons are in progress, and this one is the oldest",
                     ));
                 }
                 Ok(place)
@@ -359,7 +363,7 @@ impl Server {
                     Limit::LogonsUnderWay => NtStatus::REQUEST_NOT_ACCEPTED,
                     _ => NtStatus::INSUFFICIENT_RESOURCES,
                 };
-                Err(Refusal::new(status, "too many logons under way"))
+                Err(Refusal::new(status, "too many logons in progress"))
             }
         }
     }
@@ -378,7 +382,7 @@ impl Server {
             NtStatus::USER_SESSION_DELETED,
             "the session is not set up",
         ))?;
-        let of_user = if user.is_anonymous {
+        let of_user = if user.is_anonymous && !session.has_disk_tree() {
             limits.opens_per_user.min(ANONYMOUS_OPENS_MAX)
         } else {
             limits.opens_per_user
@@ -577,12 +581,6 @@ impl Server {
         if let Some(session) = self.session(open.session_id) {
             session.remove_open(open.file_id);
         }
-    }
-
-    /// What the operator has decided for all nodes, as it is now.
-    #[must_use]
-    pub fn settings(&self) -> ClusterSettings {
-        self.store.with_state(|state| state.settings())
     }
 }
 

@@ -16,6 +16,7 @@ use smb_auth::{
     Acceptor, NonceSequence, PreauthHash, SealingKey, SessionKeys, SigningKey,
     domain::DomainAccount, kerberos::KerberosAcceptor,
 };
+use smb_proto::apple::AppleCapabilities;
 use smb_types::{ClientGuid, Dialect, FileId, Sid};
 use tokio::time::Instant;
 
@@ -36,12 +37,23 @@ pub struct User {
     pub sid: Sid,
     /// The name as configured.
     pub name: String,
-    /// An anonymous logon: IPC$ only, no keys.
+    /// A logon without a password: IPC$ and guest shares only, no keys.
     pub is_anonymous: bool,
     /// The record's generation when the user proved himself: with another one the session ends.
     pub generation: u32,
     /// What a domain says of him; None for a user of the cluster's own list.
     pub domain: Option<Arc<DomainAccount>>,
+}
+
+impl User {
+    /// The name of a session whose logon named an unknown user.
+    pub(crate) const GUEST: &str = "Guest";
+
+    /// Tells whether the logon named an unknown user, and was let in as an anonymous one.
+    #[must_use]
+    pub fn is_guest(&self) -> bool {
+        self.is_anonymous && self.name == Self::GUEST
+    }
 }
 
 /// Who speaks with a client until it has proved who it is.
@@ -148,6 +160,10 @@ pub struct Session {
     pub(crate) unconfirmed: tokio::sync::Mutex<Option<u64>>,
     /// `unconfirmed` is set. Every request reads this.
     pub(crate) is_unconfirmed: AtomicBool,
+    /// Its first logon was by Kerberos.
+    pub(crate) is_by_ticket: AtomicBool,
+    /// The Apple extensions that were agreed on.
+    pub(crate) apple: Mutex<AppleCapabilities>,
     /// The user's token, and how many changes of accounts it knows.
     token: Mutex<Option<(u64, Arc<Token>)>>,
     /// Whether the first authentication has succeeded, and when the last one ends.
@@ -184,6 +200,8 @@ impl Session {
             first_user: OnceLock::new(),
             unconfirmed: tokio::sync::Mutex::default(),
             is_unconfirmed: AtomicBool::new(false),
+            is_by_ticket: AtomicBool::new(false),
+            apple: Mutex::default(),
             token: Mutex::new(None),
             validity: Mutex::new(Validity::InProgress),
             ended: AtomicBool::new(false),
@@ -375,6 +393,22 @@ impl Session {
     #[must_use]
     pub fn trees(&self) -> Vec<Arc<TreeConnect>> {
         self.trees.read().values().cloned().collect()
+    }
+
+    /// Tells whether it is connected to a share other than IPC$.
+    pub(crate) fn has_disk_tree(&self) -> bool {
+        self.trees.read().values().any(|tree| !tree.share.is_ipc())
+    }
+
+    /// Tells whether its first logon was by Kerberos.
+    #[must_use]
+    pub fn is_by_ticket(&self) -> bool {
+        self.is_by_ticket.load(Ordering::Relaxed)
+    }
+
+    /// Tells whether an Apple extension was agreed on.
+    pub(crate) fn has_apple(&self, capability: AppleCapabilities) -> bool {
+        self.apple.lock().contains(capability)
     }
 
     /// Number of tree connects.

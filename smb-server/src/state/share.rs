@@ -1,14 +1,14 @@
 //! Share: the local side of a share record, with the file system below it (MS-SMB2 3.3.1.6).
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use persistence_model::{FileKey, NameClaim, ShareId};
 use smb_backend::{Capabilities, DescriptorStore, StorageProbe};
 
-use super::share_io::ShareIo;
+use super::{
+    features::{Features, LiveShare},
+    share_io::ShareIo,
+};
 use crate::access::{Names, Reached, ShareRules};
 
 /// What kind of thing a share gives.
@@ -42,8 +42,8 @@ pub struct Share {
     pub(crate) io: Option<Arc<ShareIo>>,
     /// One node owns it: clients on others are told to go there.
     pub is_asymmetric: bool,
-    /// Share.EncryptData, as the record has it now: all that stand for the share have the same.
-    pub(crate) encrypt_data: Arc<AtomicBool>,
+    /// What follows the record at once: all that stand for the share have the same.
+    pub(crate) live: Arc<LiveShare>,
 }
 
 impl Share {
@@ -59,7 +59,7 @@ impl Share {
             is_ca: false,
             is_scaleout: false,
             is_asymmetric: false,
-            encrypt_data: Arc::default(),
+            live: Arc::default(),
         }
     }
 
@@ -134,7 +134,12 @@ impl Share {
     /// Share.EncryptData: requests in clear are refused, also on trees that were connected before.
     #[must_use]
     pub fn encrypts(&self) -> bool {
-        self.encrypt_data.load(Ordering::Acquire)
+        self.live.encrypts.load(Ordering::Acquire)
+    }
+
+    /// Its options as they are now.
+    pub(crate) fn features(&self) -> Arc<Features> {
+        self.live.features()
     }
 
     /// Tells whether this is IPC$.

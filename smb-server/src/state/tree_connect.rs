@@ -8,6 +8,7 @@ use std::{
     time::Instant,
 };
 
+use smb_backend::RelPath;
 use smb_types::AccessMask;
 
 use super::share::Share;
@@ -23,6 +24,10 @@ pub struct TreeConnect {
     pub maximal_access: AccessMask,
     /// Since when.
     pub connected_at: Instant,
+    /// The directory that the client sees as the root: its home folder, or the share's own root.
+    pub(crate) root: RelPath,
+    /// The client was told that the share is a DFS root.
+    pub(crate) is_dfs: bool,
     gone: AtomicBool,
 }
 
@@ -40,6 +45,8 @@ impl TreeConnect {
             share,
             maximal_access,
             connected_at,
+            root: RelPath::root(),
+            is_dfs: false,
             gone: AtomicBool::new(false),
         }
     }

@@ -19,7 +19,7 @@ pub(crate) async fn watch(server: Arc<Server>, connection: Arc<Connection>) {
             .iter()
             .any(|session| session.state() != SessionState::InProgress && !session.awaits_proof());
         if !authenticated {
-            connection.disconnect(Disconnect::because("nobody has logged on"));
+            connection.disconnect(Disconnect::because("no logon within the time limit"));
             return;
         }
     }

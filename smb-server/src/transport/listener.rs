@@ -1,5 +1,4 @@
-//! Accepts connections and runs each: a reader, a writer, a watch over unauthenticated ones, and
-//! the farewell.
+//! Direct TCP: accepts connections, and has each served.
 
 use std::{
     io,
@@ -12,24 +11,19 @@ use futures::FutureExt as _;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
-    sync::{AcquireError, OwnedSemaphorePermit, mpsc},
+    sync::{AcquireError, OwnedSemaphorePermit},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
+    connection::{self, Accepted, is_blocked},
     outgoing::{Outgoing, TcpWriter},
-    reader,
+    stream::Framed,
 };
 use crate::{
-    connection_loss,
-    error::Disconnect,
-    executor::{self, Spawner},
-    metrics as names,
+    executor::Spawner,
     rate_limit::PerMinute,
-    send::writer::{self, QUEUE_FRAMES_MAX},
-    state::{Connection, Server, connection::Ways},
-    store::StoreExt as _,
-    timer,
+    state::{Server, Transport},
 };
 
 /// Pause after a failed accept: the usual cause is a shortage of descriptors, which passes.
@@ -86,12 +80,7 @@ async fn accept(
                 continue;
             }
         };
-        if server
-            .store
-            .with_state(|state| state.client_block(peer.ip()).is_some())
-        {
-            // What comes again and again is not worth a line each time: the block itself was told.
-            tracing::debug!(%peer, "a blocked client is turned away");
+        if is_blocked(&server, peer) {
             continue;
         }
         let Ok(local) = stream.local_addr() else {
@@ -170,57 +159,25 @@ fn accept_failed(server: &Server, error: &io::Error, lines: &mut PerMinute) {
 
 /// Serves one connection over any stream until it ends. Returns when its opens have been dealt
 /// with. With what is written to comes what knows how much of it has arrived.
-pub async fn serve<R, W>(
+pub fn serve<R, W>(
     server: Arc<Server>,
     socket_in: R,
     (socket_out, outgoing): (W, Outgoing),
     peer: SocketAddr,
     local: SocketAddr,
     ended: CancellationToken,
-) where
+) -> impl Future<Output = ()> + Send
+where
     R: AsyncRead + Unpin + Send,
     W: AsyncWrite + Unpin + Send + 'static,
 {
-    let (sender, queue) = mpsc::channel(QUEUE_FRAMES_MAX);
-    let outgoing = Arc::new(outgoing);
-    let ways = Ways {
-        writer: sender,
-        outgoing: Arc::clone(&outgoing),
-        ended: ended.clone(),
-    };
-    let connection = Arc::new(Connection::new(
-        server.next_connection_id(),
+    let accepted = Accepted {
         peer,
         local,
-        server.config.credits_max,
-        ways,
-    ));
-    if !server.add_connection(&connection) {
-        return;
-    }
-    metrics::counter!(names::CONNECTIONS).increment(1);
-    metrics::gauge!(names::CONNECTIONS_OPEN).increment(1.0);
-    let writing = TaskTracker::new();
-    executor::spawn(writing.track_future(writer::run(socket_out, outgoing, queue, ended.clone())));
-    let watch = tokio::spawn(timer::unauthenticated::watch(
-        Arc::clone(&server),
-        Arc::clone(&connection),
-    ));
-    let tasks = TaskTracker::new();
-    let because = tokio::select! {
-        because = reader::run(&server, &connection, socket_in, &tasks) => because,
-        () = ended.cancelled() => Disconnect::because("ended"),
+        transport: Transport::Tcp,
+        outgoing,
+        ended,
     };
-    connection.disconnect(because);
-    ended.cancel();
-    tasks.close();
-    // What is under way must have ended before its opens may go to another client.
-    tasks.wait().await;
-    Box::pin(connection_loss::connection_lost(&server, &connection)).await;
-    server.remove_connection(connection.connection_id);
-    metrics::gauge!(names::CONNECTIONS_OPEN).decrement(1.0);
-    watch.abort();
-    // The writer ends by itself: its token has fired.
-    writing.close();
-    writing.wait().await;
+    let write = connection::to_stream(socket_out);
+    connection::run(server, accepted, Framed::new(socket_in), write)
 }

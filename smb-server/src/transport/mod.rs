@@ -1,11 +1,14 @@
-//! Direct TCP (MS-SMB2 2.1): accepting connections and reading messages off them.
+//! The transports (MS-SMB2 2.1): TCP, QUIC and SMB Direct. Each accepts connections, frames their
+//! messages, and reports what its client has acknowledged. Nothing else in this crate imports them.
 
+mod connection;
+pub mod direct;
 pub mod listener;
 pub mod outgoing;
-pub(crate) mod reader;
-mod unacknowledged;
+pub mod quic;
+mod reader;
+mod stream;
 
 pub use listener::{listen, listen_on, serve};
 pub use outgoing::{Outgoing, Unacknowledged};
 pub use reader::SMALL_BYTES;
-pub(crate) use unacknowledged::unacknowledged;

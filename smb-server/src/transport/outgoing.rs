@@ -2,13 +2,9 @@
 //! how far the client's kernel has acknowledged.
 
 use std::{
-    fmt,
     io::{self, IoSlice},
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
@@ -18,49 +14,8 @@ use tokio::{
     net::{TcpStream, tcp::OwnedWriteHalf},
 };
 
-use super::unacknowledged::unacknowledged;
-
-/// Tells how many written bytes the peer has not acknowledged; None when the connection is gone.
-pub type Unacknowledged = Box<dyn Fn() -> Option<u64> + Send + Sync>;
-
-/// Positions in the stream of bytes to a client.
-pub struct Outgoing {
-    written: AtomicU64,
-    unacknowledged: Unacknowledged,
-}
-
-impl Outgoing {
-    /// Of a connection on which nothing was written yet.
-    #[must_use]
-    pub fn new(unacknowledged: Unacknowledged) -> Self {
-        Self {
-            written: AtomicU64::new(0),
-            unacknowledged,
-        }
-    }
-
-    /// So many more bytes were written; gives the position after them.
-    pub(crate) fn wrote(&self, bytes: usize) -> u64 {
-        self.written.fetch_add(bytes as u64, Ordering::AcqRel) + bytes as u64
-    }
-
-    /// The position up to which the client's kernel has acknowledged, or one before it; None when
-    /// the connection is gone.
-    #[must_use]
-    pub fn acknowledged(&self) -> Option<u64> {
-        // In this order: what is written in between makes the answer too low, never too high.
-        let written = self.written.load(Ordering::Acquire);
-        Some(written.saturating_sub((self.unacknowledged)()?))
-    }
-}
-
-impl fmt::Debug for Outgoing {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Outgoing")
-            .field("written", &self.written)
-            .finish_non_exhaustive()
-    }
-}
+use crate::executor::unacknowledged::unacknowledged;
+pub use crate::{executor::unacknowledged::Unacknowledged, state::outgoing::Outgoing};
 
 /// Writes to a TCP connection that others may ask about.
 pub(super) struct TcpWriter(Arc<OwnedWriteHalf>);

@@ -34,8 +34,12 @@ pub struct Machine {
 impl Machine {
     /// Of this number, on which alice uses a share.
     pub async fn new(rig: &Rig, number: u8, share: &str) -> Self {
+        Self::over(rig.connect_as(Guid([number; 16]), share).await)
+    }
+
+    pub fn over(client: Client) -> Self {
         Self {
-            client: rig.connect_as(Guid([number; 16]), share).await,
+            client,
             answers: BTreeMap::new(),
             pending: Vec::new(),
             breaks: Vec::new(),

@@ -19,11 +19,12 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
 use persistence_model::{
-    ClusterSettings, Command as Record, Outcome, Share, SharePlacement, ShareSettings,
+    ClusterSettings, Command as Record, Outcome, Share, ShareOption, SharePlacement, ShareSettings,
 };
 use smb_auth::{
     CipherId, Credentials, Initiator, NonceSequence, NtHash, PreauthHash, Role, SealingKey,
@@ -45,7 +46,14 @@ use smb_proto::{
 };
 use smb_server::{
     BackendFactory, LocalStore, Server, ServerConfig, StoreExt as _, SystemClock, events,
-    transport::{Outgoing, serve},
+    transport::{
+        Outgoing,
+        direct::{
+            Direct,
+            emulated::{Emulated, Memory},
+        },
+        serve,
+    },
 };
 use smb_types::{Dialect, FileTime, Guid, NtStatus};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
@@ -185,6 +193,18 @@ impl Rig {
         self.server.share_changed(share);
     }
 
+    /// Turns an option of a share on.
+    pub fn set_option(&self, name: &str, option: ShareOption) {
+        let share = self
+            .store
+            .with_state(|state| state.share_by_name(name).unwrap().id);
+        let outcome = self
+            .store
+            .apply(&Record::ShareOptionSet(share, option, true));
+        assert_eq!(outcome, Outcome::Done);
+        self.server.share_changed(share);
+    }
+
     /// A new connection.
     pub fn connect(&self) -> Client {
         self.connect_from([127, 0, 0, 1])
@@ -207,25 +227,21 @@ impl Rig {
             address,
             self.stop.child_token(),
         ));
-        Client {
-            stream: ours,
-            served,
-            unacknowledged,
-            next_id: 0,
-            session_id: 0,
-            tree_id: 0,
-            key: None,
-            preauth: PreauthHash::START,
-            dialect: None,
-            signing: SigningAlgorithm::AesCmac,
-            cipher: None,
-            credits: 1,
-            session_preauth: PreauthHash::START,
-            client_guid: CLIENT,
-            last_signature: [0; 16],
-            sealing: None,
-            encrypts: false,
-        }
+        Client::over(ours, served, unacknowledged)
+    }
+
+    /// A new connection over SMB Direct, of a client with this registered memory.
+    pub async fn connect_direct(&self, memory: &Arc<parking_lot::Mutex<Memory>>) -> Client {
+        let (ours, theirs) = tokio::io::duplex(1 << 20);
+        let (silence, address) = (Duration::from_secs(600), ([127, 0, 0, 1], 445).into());
+        let (server, stop) = (Arc::clone(&self.server), self.stop.child_token());
+        let device = Emulated::new(theirs, Arc::clone(memory));
+        let served = tokio::spawn(async move {
+            let direct = Direct::new(0, silence, None);
+            direct.serve(server, device, (address, address), stop).await;
+        });
+        let stream = Emulated::new(ours, Arc::default()).connect(silence).await;
+        Client::over(stream.unwrap(), served, Arc::default())
     }
 
     /// A connection of another client machine on which alice is logged on and uses a share.
@@ -297,6 +313,8 @@ pub struct Client {
     pub cipher: Option<CipherId>,
     pub credits: u32,
     pub client_guid: Guid,
+    /// Offered in NEGOTIATE, behind the usual ones.
+    pub more_contexts: Vec<NegotiateContext>,
     /// Signature of the message sent last; refusals may echo it.
     pub last_signature: [u8; 16],
     sealing: Option<Sealing>,
@@ -316,6 +334,33 @@ struct Sealing {
 pub type Answer = (Header, Bytes);
 
 impl Client {
+    fn over(
+        stream: DuplexStream,
+        served: tokio::task::JoinHandle<()>,
+        unacknowledged: Arc<AtomicU64>,
+    ) -> Self {
+        Self {
+            stream,
+            served,
+            unacknowledged,
+            next_id: 0,
+            session_id: 0,
+            tree_id: 0,
+            key: None,
+            preauth: PreauthHash::START,
+            dialect: None,
+            signing: SigningAlgorithm::AesCmac,
+            cipher: None,
+            credits: 1,
+            session_preauth: PreauthHash::START,
+            client_guid: CLIENT,
+            more_contexts: Vec::new(),
+            last_signature: [0; 16],
+            sealing: None,
+            encrypts: false,
+        }
+    }
+
     /// Writes one message with its prefix.
     pub async fn send_raw(&mut self, message: &[u8]) {
         self.last_signature = message
@@ -439,6 +484,9 @@ impl Client {
                     algorithms: vec![1, 2, 0],
                 },
             ]
+            .into_iter()
+            .chain(self.more_contexts.clone())
+            .collect()
         } else {
             Vec::new()
         };

@@ -37,7 +37,7 @@ fn status_of(error: SnapshotError) -> u32 {
         SnapshotError::Rejected(Rejection::Changed) => status::BAD_STATE,
         SnapshotError::Rejected(Rejection::InvalidName) => status::NOT_SUPPORTED,
         error => {
-            tracing::warn!(%error, "a step of a backup failed");
+            tracing::warn!(%error, "backup step failed");
             status::WAIT_FAILED
         }
     }

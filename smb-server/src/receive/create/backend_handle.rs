@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use persistence_model::{Command, Durability, FileKey, Grant, OpenId};
+use persistence_model::{Command, Durability, FileKey, Grant, OpenId, RequestedOplock};
 use smb_backend::{BackendError, BackendFile, RelPath, Stability};
-use smb_types::{AccessMask, NtStatus};
+use smb_types::{AccessMask, LeaseState, NtStatus};
 
-use super::{plan, target::Target};
+use super::{params::CreateParams, plan, target::Target};
 use crate::{
     access::{Allowed, Names},
     blocking::blocking,
     error::Refusal,
+    local_programs::{self, Watch},
     receive::RequestContext,
     state::{Open, OpenKind, Server, Share, open::OpenParts},
     store::StoreExt as _,
@@ -25,6 +26,8 @@ pub(super) struct BackendHandle {
     pub(super) granted: AccessMask,
     /// The most that the client could have had.
     pub(super) maximal: AccessMask,
+    /// The kernel lease behind what its client may cache, on a share with `shared-use`.
+    pub(super) watch: Option<Watch>,
 }
 
 impl BackendHandle {
@@ -42,7 +45,24 @@ impl BackendHandle {
             stream,
             granted,
             maximal,
+            watch: None,
         }
+    }
+
+    /// On a share with `shared-use`: takes a kernel lease, and gives what may be cached under it.
+    pub(super) fn take_kernel_lease(
+        &mut self,
+        share: &Share,
+        params: &CreateParams,
+    ) -> Option<LeaseState> {
+        if !share.features().shared_use {
+            return None;
+        }
+        if self.stream.is_none() && params.oplock != RequestedOplock::None {
+            let writes = local_programs::limited(params.oplock, params.durability, LeaseState::RWH);
+            self.watch = Watch::take(&*self.file, local_programs::caches_writes(writes));
+        }
+        Some(self.watch.as_ref().map_or(LeaseState::NONE, Watch::caching))
     }
 }
 
@@ -159,6 +179,7 @@ pub(super) async fn attach(
             "the tree ended meanwhile",
         ));
     }
+    local_programs::guard(&ctx.server, &open, grant, below.watch);
     ctx.opened(open.file_id);
     Ok(open)
 }
@@ -240,6 +261,7 @@ pub(super) fn find_recorded(
         "the open is not confirmed yet",
     ))?;
     let want = plan::want(record.granted_access, record.is_directory, false);
+    let want = plan::readable_if(want, record.is_posix() || share.features().shared_use);
     let mut failed = false;
     for (path, renamed) in [
         (record.pending_path.as_ref(), true),
@@ -276,7 +298,8 @@ fn end_rename(share: &Share, names: &Names, record: &persistence_model::Open, ne
         return;
     };
     if let Err(error) = blocking(|| names.end_rename(&old.path, &new.path, stability)) {
-        tracing::warn!(%error, "a file that was being renamed when its node died keeps its old name beside the new one");
+        tracing::warn!(%error, "a file that was being renamed when its node died keeps its old \
+            name in addition to the new one");
     }
 }
 

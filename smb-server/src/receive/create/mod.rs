@@ -22,12 +22,15 @@ pub(crate) use backend_handle::{is_renamed, is_still_there, reopen_as};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use smb_proto::{HEADER_SIZE, message::create::CreateRequest};
+use smb_proto::{HEADER_SIZE, HeaderFlags, message::create::CreateRequest};
+use smb_types::CreateOptions;
 use smb_types::{ClientGuid, CreateDisposition, CreateGuid, NtStatus};
 
 use super::RequestContext;
 use crate::{
+    apple,
     error::Refusal,
+    posix,
     send::Response,
     state::{Server, TreeConnect},
 };
@@ -39,7 +42,7 @@ const DISPOSITION_OFFSET: usize = 36;
 
 /// Answers the request.
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
-    let request = super::quota::open_index(decode(&ctx.message)?);
+    let request = super::quota::open_index(request_of(ctx)?);
     let tree = Arc::clone(ctx.tree()?);
     let session = Arc::clone(ctx.session()?);
     let place = ctx.server.open_place(&session, ctx.connection.peer.ip())?;
@@ -60,7 +63,14 @@ async fn file(
     request: &CreateRequest,
     tree: &TreeConnect,
 ) -> Result<Response, Refusal> {
-    let mut params = CreateParams::read(request, ctx.negotiated(), tree)?;
+    let mut params = CreateParams::read(
+        request,
+        ctx.negotiated(),
+        tree,
+        posix::mode_of_create(ctx, request)?,
+    )?;
+    params.apple = apple::negotiate(ctx, request)?;
+    params.options.set(CreateOptions::APPLE, apple::is_mac(ctx));
     version::choose(ctx, &mut params)?;
     *ctx.request.create_guid.lock() = params.create_guid;
     let _under_way = match params.create_guid {
@@ -85,6 +95,18 @@ async fn file(
     ))
 }
 
+/// The request, with a name that begins at the root of the tree.
+// MS-SMB2 3.3.5.9
+// In a DFS root the name begins with the server and the share.
+pub(crate) fn request_of(ctx: &RequestContext) -> Result<CreateRequest, Refusal> {
+    let mut request = decode(&ctx.message)?;
+    if ctx.header.flags.contains(HeaderFlags::DFS_OPERATIONS) && ctx.tree()?.is_dfs {
+        let mut parts = request.name.trim_start_matches('\\').splitn(3, '\\');
+        request.name = parts.nth(2).unwrap_or_default().to_owned();
+    }
+    Ok(request)
+}
+
 /// Reads the request. A reconnect may carry anything in the fields that it leaves behind, an
 /// impossible disposition too.
 fn decode(message: &Bytes) -> Result<CreateRequest, Refusal> {
@@ -103,7 +125,7 @@ fn decode(message: &Bytes) -> Result<CreateRequest, Refusal> {
     }
 }
 
-fn is_reconnect(request: &CreateRequest) -> bool {
+pub(crate) fn is_reconnect(request: &CreateRequest) -> bool {
     let contexts = request.sorted_contexts();
     contexts.durable_reconnect.is_some() || contexts.durable_reconnect_v2.is_some()
 }

@@ -17,7 +17,7 @@ use persistence_model::{
 };
 use smb_backend::{BackendError, FileKind};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
-use smb_types::{AccessMask, CreateAction, CreateDisposition, NtStatus};
+use smb_types::{AccessMask, CreateAction, CreateDisposition, LeaseState, NtStatus};
 
 use super::{
     backend_handle::{self, BackendHandle},
@@ -29,7 +29,9 @@ use super::{
 };
 use crate::{
     access::{self, Unproven},
+    apple,
     error::Refusal,
+    local_programs,
     receive::{RequestContext, wait::propose_and_wait},
     send::Response,
     store::StoreExt as _,
@@ -62,6 +64,8 @@ struct Wanted {
     /// The most that the client could have had.
     maximal: AccessMask,
     overwrites: bool,
+    /// On a share with `shared-use`: the most that may be cached. None: no limit.
+    caching: Option<LeaseState>,
 }
 
 /// What became of a reserved CREATE in the file system.
@@ -200,7 +204,7 @@ impl OpenAttempt<'_> {
                 return Ok(AttemptEnd::Again);
             }
         }
-        let plan = match plan::decide(params, found.as_ref(), self.is_known) {
+        let plan = match self.plan(found.as_ref()) {
             Ok(plan) => plan,
             Err(refusal) if self.may_be_answered(&refusal, found.as_ref()) => {
                 return self.ask_for_replay(refusal).await;
@@ -223,6 +227,18 @@ impl OpenAttempt<'_> {
                 "a plan for a file that is not there",
             )),
         }
+    }
+
+    fn plan(&self, found: Option<&Found>) -> Result<Plan, Refusal> {
+        let is_absent = |found: &Found| {
+            let stream = found.stream.as_deref();
+            stream.is_some_and(|stream| apple::is_absent(self.ctx, stream, found.metadata.size))
+        };
+        if !self.is_known && found.is_some_and(is_absent) {
+            // It is on disk, so what would create it opens it.
+            return plan::decide(self.params, None, false).map(|_| Plan::Open);
+        }
+        plan::decide(self.params, found, self.is_known)
     }
 
     /// Tells whether a refusal may come from what the first try of this CREATE has done.
@@ -279,6 +295,9 @@ impl OpenAttempt<'_> {
             other => other,
         };
         let oplock = params.oplock_for(wanted.is_directory);
+        let oplock = wanted.caching.map_or(oplock, |most| {
+            local_programs::limited(oplock, durability, most)
+        });
         if let (RequestedOplock::Lease(lease), RequestedOplock::None) = (params.oplock, oplock) {
             // MS-SMB2 3.3.5.9.8
             // Also where no lease can be granted, a key that belongs to another file is a mistake.
@@ -354,7 +373,7 @@ impl OpenAttempt<'_> {
         let Some(unproven) = unproven else {
             return Ok(AttemptEnd::Again);
         };
-        let handle = match target.prove(unproven, found, overwrites) {
+        let mut handle = match target.prove(unproven, found, overwrites) {
             Ok(handle) => handle,
             // What the first try had made, and given a descriptor that lets its creator do less
             // than the CREATE itself.
@@ -381,6 +400,7 @@ impl OpenAttempt<'_> {
             granted: handle.granted,
             maximal: handle.maximal,
             overwrites,
+            caching: handle.take_kernel_lease(share, self.params),
         })?;
         // A supposed replay may be none. Others wait for its reservation; an open that is taken
         // back would have refused them.
@@ -456,6 +476,10 @@ impl OpenAttempt<'_> {
             claim: target.claim(),
             granted: may.granted(),
             maximal: may.maximal(),
+            caching: local_programs::caching_of_new(
+                &target.tree.share,
+                is_directory || self.params.target.stream.is_some(),
+            ),
             ..Wanted::default()
         })?;
         match self.reserve(&request).await? {
@@ -482,9 +506,13 @@ impl OpenAttempt<'_> {
     fn created(
         &self,
         target: &TargetFile<'_>,
-        handle: BackendHandle,
+        mut handle: BackendHandle,
         is_directory: bool,
     ) -> FileChange {
+        let is_file = !is_directory && handle.stream.is_none();
+        handle.watch = is_file
+            .then(|| local_programs::watch_new(&target.tree.share, &*handle.file))
+            .flatten();
         let (action, filter) = match handle.stream {
             Some(_) => (NotifyAction::AddedStream, CompletionFilter::STREAM_NAME),
             None if is_directory => (NotifyAction::Added, CompletionFilter::DIR_NAME),

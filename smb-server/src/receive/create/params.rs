@@ -8,7 +8,7 @@ use persistence_model::{
 };
 use smb_backend::{Ea, FileKind};
 use smb_proto::{
-    context::{CreateContexts, LeaseContext, MaximalAccessRequest},
+    context::{CreateContextResponse, CreateContexts, LeaseContext, MaximalAccessRequest},
     message::{create::CreateRequest, negotiate::Capabilities},
 };
 use smb_types::{
@@ -68,6 +68,10 @@ pub(super) struct CreateParams {
     pub(super) security_descriptor: Option<Vec<u8>>,
     pub(super) maximal_access: Option<MaximalAccessRequest>,
     pub(super) on_disk_id: bool,
+    /// The permission bits of the POSIX context; None: the open is not a POSIX one.
+    pub(super) posix_mode: Option<u32>,
+    /// The answer to the AAPL context.
+    pub(super) apple: Option<CreateContextResponse>,
     /// A directory lease may be granted on this connection.
     directory_leases: bool,
 }
@@ -82,31 +86,24 @@ impl CreateParams {
         request: &CreateRequest,
         negotiated: &Negotiated,
         tree: &TreeConnect,
+        posix_mode: Option<u32>,
     ) -> Result<Self, Refusal> {
         let contexts = request.sorted_contexts();
         check_combinations(&contexts)?;
         let reconnect = reconnect(&contexts, negotiated, tree);
-        let target = Target::parse(&request.name)?;
-        if reconnect.is_none() {
-            check_fields(request)?;
-        }
+        let target = Target::of_client(&request.name, tree, posix_mode.is_some())?;
         // A reconnect carries any remains of the old request; they are not looked at.
-        let access = if reconnect.is_some() {
-            AccessMask::NONE
-        } else {
-            resolve(request.desired_access)?
+        let access = match reconnect {
+            Some(_) => AccessMask::NONE,
+            None => checked_access(request, &target, tree)?,
         };
-        if reconnect.is_none() {
-            check_options(
-                request.create_options,
-                access,
-                request.create_disposition,
-                &target,
-                request.file_attributes,
-            )?;
-        }
         let lease = lease(request, &contexts, negotiated);
         let mut options = request.create_options;
+        options.set(CreateOptions::POSIX, posix_mode.is_some());
+        if posix_mode.is_some() && access == AccessMask::WRITE_ATTRIBUTES {
+            // linux: it sets the times of a symbolic link without this option.
+            options |= CreateOptions::OPEN_REPARSE_POINT;
+        }
         if tree.share.is_ca && negotiated.dialect.is_3x() {
             // MS-SMB2 3.3.5.9
             // What a continuously available share has answered must survive.
@@ -137,6 +134,8 @@ impl CreateParams {
                 .map(|context| context.to_bytes()),
             maximal_access: contexts.maximal_access.copied(),
             on_disk_id: contexts.on_disk_id.is_some(),
+            posix_mode,
+            apple: None,
             directory_leases: negotiated.has(Capabilities::DIRECTORY_LEASING),
         })
     }
@@ -241,6 +240,29 @@ fn reconnect(
 fn version(contexts: &CreateContexts<'_>) -> Option<u64> {
     let time = contexts.time_warp?.timestamp;
     (time.0 != 0).then(|| time.to_unix().0.cast_unsigned())
+}
+
+/// Checks the fields of a request that is no reconnect; gives the rights that it asks for.
+fn checked_access(
+    request: &CreateRequest,
+    target: &Target,
+    tree: &TreeConnect,
+) -> Result<AccessMask, Refusal> {
+    check_fields(request)?;
+    let (access, options) = (resolve(request.desired_access)?, request.create_options);
+    check_options(
+        options,
+        access,
+        request.create_disposition,
+        target,
+        request.file_attributes,
+    )?;
+    let is_home_folder =
+        !tree.root.is_root() && target.path == tree.root && target.stream.is_none();
+    if is_home_folder && options.contains(CreateOptions::DELETE_ON_CLOSE) {
+        return Err(Refusal::new(NtStatus::CANNOT_DELETE, "the root of a share"));
+    }
+    Ok(access)
 }
 
 fn check_fields(request: &CreateRequest) -> Result<(), Refusal> {

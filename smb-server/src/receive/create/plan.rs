@@ -63,8 +63,10 @@ fn when_found(params: &CreateParams, found: &Found, is_replay: bool) -> Result<P
         ));
     }
     let read_only = attributes.contains(FileAttributes::READONLY) && !is_directory;
+    // In POSIX the directory alone decides who deletes.
+    let is_protected = attributes.contains(FileAttributes::READONLY) && params.posix_mode.is_none();
     if params.options.contains(CreateOptions::DELETE_ON_CLOSE)
-        && (attributes.contains(FileAttributes::READONLY) || found.path.is_root())
+        && (is_protected || found.path.is_root())
     {
         return Err(Refusal::new(
             NtStatus::CANNOT_DELETE,
@@ -136,6 +138,15 @@ fn when_missing(params: &CreateParams) -> Result<Plan, Refusal> {
     } else {
         FileKind::File
     }))
+}
+
+/// A shared lock in the kernel, and the search for a repeated append, need to read a file that is
+/// open for writing.
+pub(super) const fn readable_if(want: Want, is_needed: bool) -> Want {
+    Want {
+        read: want.read || (want.write && is_needed),
+        ..want
+    }
 }
 
 /// What the descriptor of an open with these rights must be good for.

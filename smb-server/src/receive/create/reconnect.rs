@@ -21,6 +21,7 @@ use super::{
 use crate::{
     blocking::blocking,
     error::Refusal,
+    local_programs,
     receive::{
         RequestContext, handle_timeouts,
         wait::{Freed, Holder, wait_for_holder},
@@ -203,6 +204,9 @@ fn prepare(ctx: &RequestContext, reconnect: Reconnect) -> Result<Option<BackendH
         return Ok(None);
     };
     match backend_handle::open_recorded(&ctx.tree()?.share, &record) {
+        Ok((below, _)) if record.client_guid == ctx.connection.client_guid() => {
+            with_locks(ctx, record.id, below).map(Some)
+        }
         Ok((below, _)) => Ok(Some(below)),
         // Another client's handle: the records give the reason for the refusal.
         Err(_)
@@ -226,7 +230,23 @@ fn reopen(ctx: &RequestContext, open: OpenId) -> Result<BackendHandle, Refusal> 
         NtStatus::FILE_NOT_AVAILABLE,
         "the open was closed by force before it was answered",
     ))?;
-    backend_handle::open_recorded(&ctx.tree()?.share, &record).map(|(below, _)| below)
+    with_locks(
+        ctx,
+        open,
+        backend_handle::open_recorded(&ctx.tree()?.share, &record)?.0,
+    )
+}
+
+/// The kernel's copies of a handle's locks have gone with its old descriptor.
+fn with_locks(
+    ctx: &RequestContext,
+    open: OpenId,
+    below: BackendHandle,
+) -> Result<BackendHandle, Refusal> {
+    if below.stream.is_none() && ctx.tree()?.share.features().shared_use {
+        local_programs::restore_locks(&ctx.server, open, &*below.file)?;
+    }
+    Ok(below)
 }
 
 async fn answer(
@@ -242,11 +262,11 @@ async fn answer(
     open.notify.lock().forget_names();
     let reply = Reply {
         grant: &grant,
-        file_id: open.file_id,
+        open: &open,
         metadata: &metadata,
         maximal_access: open.granted_access,
     };
-    Ok(reply::created(params, &reply))
+    reply::created(params, &reply)
 }
 
 /// Reports what became of a rename whose node died in the middle of it.

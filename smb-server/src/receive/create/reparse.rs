@@ -58,6 +58,9 @@ pub(super) fn follow(
             link.to_bytes(),
         ));
     }
+    if params.posix_mode.is_some() {
+        return Err(IN_THE_WAY);
+    }
     behind_junction(ctx, path, depth, &bytes)
 }
 
@@ -110,7 +113,11 @@ fn behind_junction(
         .and_then(|buffer| buffer.junction())
         .ok_or(IN_THE_WAY)?;
     let outside = Refusal::new(NtStatus::ACCESS_DENIED, "a junction leaves the share");
-    let behind = in_share(&ctx.tree()?.share.name, &format!("{target}{rest}")).ok_or(outside)?;
+    let tree = ctx.tree()?;
+    let behind = in_share(&tree.share.name, &format!("{target}{rest}"));
+    let behind = behind
+        .and_then(|path| path.below(&tree.root).ok())
+        .ok_or(outside)?;
     Ok(path
         .snapshot()
         .map_or_else(|| behind.clone(), |(time_s, _)| behind.in_snapshot(time_s)))

@@ -9,28 +9,32 @@ use smb_proto::{
     },
     message::create::{CreateResponse, OPLOCK_LEVEL_LEASE},
 };
-use smb_types::{AccessMask, FileId, NtStatus, OplockLevel};
+use smb_types::{AccessMask, NtStatus, OplockLevel};
 
 use super::params::CreateParams;
-use crate::send::Response;
+use crate::{error::Refusal, posix, send::Response, state::Open};
 
 /// What the response tells.
 pub(super) struct Reply<'a> {
     pub(super) grant: &'a Grant,
-    pub(super) file_id: FileId,
+    pub(super) open: &'a Open,
     pub(super) metadata: &'a Metadata,
     /// What the user may do at most with the file; asked for by MxAc.
     pub(super) maximal_access: AccessMask,
 }
 
 /// Makes the response. A reconnect's has no contexts but the lease.
-pub(super) fn created(params: &CreateParams, reply: &Reply<'_>) -> Response {
-    let Reply {
-        grant,
-        file_id,
-        metadata,
-        ..
-    } = *reply;
+///
+/// # Errors
+/// What the file system says of a POSIX open's reparse point.
+pub(super) fn created(params: &CreateParams, reply: &Reply<'_>) -> Result<Response, Refusal> {
+    let (grant, file_id, mut metadata) = (reply.grant, reply.open.file_id, reply.metadata.clone());
+    reply.open.mark_hidden(&mut metadata);
+    let mut contexts = contexts(params, reply);
+    contexts.extend(params.apple.clone());
+    if params.posix_mode.is_some() {
+        contexts.push(posix::information_of(reply.open, &metadata)?.context());
+    }
     let response = CreateResponse {
         oplock_level: oplock_level(params, grant),
         flags: 0,
@@ -43,9 +47,9 @@ pub(super) fn created(params: &CreateParams, reply: &Reply<'_>) -> Response {
         end_of_file: metadata.size,
         file_attributes: metadata.attributes,
         file_id,
-        contexts: contexts(params, reply),
+        contexts,
     };
-    Response::success(|out| response.encode(out))
+    Ok(Response::success(|out| response.encode(out)))
 }
 
 /// windows: a replay that asks for less than its elder is told no more than it asks for.

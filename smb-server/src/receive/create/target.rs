@@ -1,12 +1,13 @@
 //! The name in a CREATE: path, stream, and what is there now.
 
-use smb_backend::{BackendError, Entry, FileKey, FileKind, Metadata, RelPath};
+use smb_backend::{BackendError, Entry, FileKey, FileKind, Metadata, RelPath, name::from_posix};
 use smb_proto::name::{ParsedName, SEPARATORS};
 use smb_types::{FileAttributes, NtStatus};
 
 use crate::{
     access::{Names, Reached},
     error::Refusal,
+    state::TreeConnect,
 };
 
 /// A checked name.
@@ -54,6 +55,35 @@ impl Target {
             data_type: parsed.data_type,
             trailing_separator: parsed.trailing_separator,
         })
+    }
+
+    /// Reads a name as a client of this tree means it.
+    ///
+    /// # Errors
+    /// As [`Self::parse`]; PATH_NOT_COVERED at and below a DFS link.
+    pub(crate) fn of_client(
+        name: &str,
+        tree: &TreeConnect,
+        is_posix: bool,
+    ) -> Result<Self, Refusal> {
+        let mut target = if is_posix {
+            let names: Vec<_> = name.split(SEPARATORS).map(from_posix).collect();
+            Self::parse(&names.join("\\"))?
+        } else {
+            Self::parse(name)?
+        };
+        if tree.is_dfs && tree.share.features().link_over(&target.path).is_some() {
+            return Err(Refusal::new(
+                NtStatus::PATH_NOT_COVERED,
+                "a DFS link leads elsewhere",
+            ));
+        }
+        if !tree.root.is_root() {
+            let too_long = |_| Refusal::new(NtStatus::OBJECT_NAME_INVALID, "the path is too long");
+            target.path = target.path.below(&tree.root).map_err(too_long)?;
+        }
+        target.path = target.path.exact(is_posix);
+        Ok(target)
     }
 
     /// Reads the path of a record: `directory\file:stream`.

@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     access::{Asker, Intent, MayCreate, Met, New, Reached, Unproven},
+    apple,
     blocking::blocking,
     error::Refusal,
     receive::RequestContext,
@@ -56,6 +57,11 @@ impl<'a> TargetFile<'a> {
         let asker = ctx.asker()?;
         let (at, met, passed) = asker.reach_and_meet(&params.target.path)?;
         let mut target = Self::new(ctx, params, asker, at)?;
+        if target.asker.features().apple && !passed.is_missing {
+            blocking(|| {
+                apple::convert_from_fruit(&ctx.server, &target.tree.share, target.at.path())
+            });
+        }
         let file_of_stream = match met {
             Some(Met { entry, file }) if target.stream().is_none() => {
                 return Ok((target, Some(Found::of_file(entry)), Some(file)));
@@ -182,6 +188,10 @@ impl<'a> TargetFile<'a> {
         let is_directory = found.metadata.is_directory();
         let access = self.params.access;
         let want = plan::want(access, is_directory, overwrites);
+        let want = plan::readable_if(
+            want,
+            self.asker.features().shared_use || self.params.posix_mode.is_some(),
+        );
         let best = access.contains(AccessMask::MAXIMUM_ALLOWED) && !is_directory;
         let names = self.asker.names();
         let opened = blocking(|| {
@@ -272,6 +282,7 @@ impl<'a> TargetFile<'a> {
             kind,
             stream: self.stream(),
             descriptor: self.params.security_descriptor.as_deref(),
+            mode: self.params.posix_mode.filter(|_| self.stream().is_none()),
         };
         self.asker
             .may_create(&self.at, &new, intent(self.params, false))

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use persistence_model::IoKind;
 use smb_backend::{BackendFile, Stability};
 use smb_proto::{
+    apple::AppleCapabilities,
     fsctl::{CopychunkChunk, CopychunkRequest, CopychunkResponse, code},
     message::{
         change_notify::CompletionFilter,
@@ -55,6 +56,9 @@ pub(super) async fn copy(
     let mut total = 0;
     let mut count = 0;
     let mut work = LongWork::begin(ctx);
+    if input.chunks.is_empty() && ctx.session()?.has_apple(AppleCapabilities::COPYFILE) {
+        total = Box::pin(whole_file(ctx, open, &source)).await?;
+    }
     for chunk in &input.chunks {
         let copied = match one(ctx, open, &source, chunk).await {
             Ok(()) => work.pause(ctx, open).await,
@@ -84,6 +88,38 @@ pub(super) async fn copy(
         total_bytes_written: total,
     };
     Ok((output.to_bytes(), NtStatus::SUCCESS))
+}
+
+/// Apple's copyfile: the data and all named streams. Gives the size, as far as the response can.
+async fn whole_file(
+    ctx: &mut RequestContext,
+    open: &Arc<Open>,
+    source: &Arc<Open>,
+) -> Result<u32, Refusal> {
+    let (size, mut work) = (io::metadata(source)?.size, LongWork::begin(ctx));
+    for offset in (0..size).step_by(CHUNK_BYTES_MAX as usize) {
+        let chunk = CopychunkChunk {
+            source_offset: offset,
+            target_offset: offset,
+            length: u32::try_from(size - offset)
+                .map_or(CHUNK_BYTES_MAX, |rest| rest.min(CHUNK_BYTES_MAX)),
+        };
+        one(ctx, open, source, &chunk).await?;
+        work.pause(ctx, open).await?;
+    }
+    if let (Some(from), Some(to), None, None) = (
+        source.tree.share.names(),
+        open.tree.share.names(),
+        &source.stream,
+        &open.stream,
+    ) {
+        let paths = (
+            io::own_path(&ctx.server, source)?,
+            io::own_path(&ctx.server, open)?,
+        );
+        blocking(|| to.copy_streams((from, &paths.0), &paths.1, open.stability()))?;
+    }
+    Ok(u32::try_from(size).unwrap_or(u32::MAX))
 }
 
 // MS-SMB2 3.3.5.15.6
@@ -221,6 +257,7 @@ async fn one(
             }
         });
         note_written(open, chunk.target_offset, length, Stability::Cached);
+        crate::share_limits::count_copy(&ctx.server, &open.tree.share, length);
         done
     })
 }

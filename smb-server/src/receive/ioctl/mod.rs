@@ -29,7 +29,8 @@ use smb_proto::{
 };
 use smb_types::{FileId, NtStatus};
 
-pub(super) use reparse_point::tag_of as reparse_tag;
+pub(crate) use reparse_point::tag_of as reparse_tag;
+pub(crate) use resume_key::find as open_by_resume_key;
 
 use super::RequestContext;
 use crate::{error::Refusal, send::Response, state::Open};
@@ -84,7 +85,9 @@ async fn without_file(
             reply(request, network_interface::query(ctx, request)?)
         }
         code::PIPE_WAIT => reply(request, pipe::wait(ctx, request)?),
-        code::DFS_GET_REFERRALS | code::DFS_GET_REFERRALS_EX => Err(dfs::refuse()),
+        code::DFS_GET_REFERRALS | code::DFS_GET_REFERRALS_EX => {
+            reply(request, dfs::referral(ctx, request)?)
+        }
         _ => Err(unknown()),
     }
 }

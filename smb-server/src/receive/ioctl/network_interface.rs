@@ -70,13 +70,13 @@ pub(super) fn query(ctx: &RequestContext, request: &IoctlRequest) -> Result<Outp
 
 fn describe(ctx: &RequestContext, address: IpAddr, spare_index: u32) -> NetworkInterface {
     let link = crate::blocking(|| ctx.server.config.links.as_ref()?.of(address));
+    let mut capability = InterfaceCapability::NONE;
+    capability.set(InterfaceCapability::RSS, link.is_some_and(|link| link.rss));
+    let has_rdma = ctx.server.config.listeners.rdma.lock().contains(&address);
+    capability.set(InterfaceCapability::RDMA, has_rdma);
     NetworkInterface {
         if_index: link.map_or(spare_index, |link| link.index),
-        capability: if link.is_some_and(|link| link.rss) {
-            InterfaceCapability::RSS
-        } else {
-            InterfaceCapability::NONE
-        },
+        capability,
         link_speed: link
             .and_then(|link| link.bits_per_second)
             .unwrap_or(LINK_BITS_PER_SECOND),

@@ -26,7 +26,7 @@ const INVALID: Refusal = Refusal::new(
 );
 
 /// The tag of a buffer; 0 for none.
-pub(in crate::receive) fn tag_of(buffer: Option<Vec<u8>>) -> u32 {
+pub(crate) fn tag_of(buffer: Option<Vec<u8>>) -> u32 {
     buffer
         .and_then(|buffer| buffer.first_chunk().copied())
         .map_or(0, u32::from_le_bytes)
@@ -62,7 +62,10 @@ pub(super) async fn set(
     if !is_valid || open.stream.is_some() {
         return Err(INVALID);
     }
-    check_privilege(ctx, new.tag)?;
+    // Any user of Linux makes symbolic links, and the server follows none of them.
+    if !(open.is_posix() && new.tag == TAG_SYMLINK) {
+        check_privilege(ctx, new.tag)?;
+    }
     if open.is_directory {
         let asker = ctx.asker()?;
         let at = asker.reach(&io::own_path(&ctx.server, open)?)?;

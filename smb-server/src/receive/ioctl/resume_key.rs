@@ -25,7 +25,7 @@ pub(super) fn answer(open: &Open, request: &IoctlRequest) -> Result<Output, Refu
 ///
 /// # Errors
 /// OBJECT_NAME_NOT_FOUND.
-pub(super) fn find(ctx: &RequestContext, key: &[u8; 24]) -> Result<Arc<Open>, Refusal> {
+pub(crate) fn find(ctx: &RequestContext, key: &[u8; 24]) -> Result<Arc<Open>, Refusal> {
     let unknown = || {
         Refusal::new(
             NtStatus::OBJECT_NAME_NOT_FOUND,

@@ -31,7 +31,7 @@ fn frees_all_files(ctx: &RequestContext, open: &Open) -> bool {
     let Some(can) = share.names().map(|names| names.capabilities()) else {
         return false;
     };
-    let is_chosen = |state: &State| state.share_has(share.share_id, ShareOption::TrimAll);
+    let is_chosen = |state: &State| state.share_has(share.share_id, &ShareOption::TrimAll);
     can.holes && (!can.reserves_space || ctx.server.store.with_state(is_chosen))
 }
 

@@ -1,5 +1,7 @@
 //! QUERY_INFO of a file system (MS-SMB2 3.3.5.20.2, MS-FSCC 2.5).
 
+use std::sync::atomic::Ordering;
+
 use smb_backend::{Capabilities, VolumeInfo};
 use smb_proto::{
     info::fs::{
@@ -8,11 +10,13 @@ use smb_proto::{
         FileFsVolumeInformation, FsAttributes,
     },
     message::query_info::QueryInfoRequest,
+    posix::{self, PosixFsInformation},
 };
 use smb_types::{Guid, NtStatus};
 
 use super::{Reply, fit, whole};
 use crate::{
+    apple,
     blocking::blocking,
     error::Refusal,
     receive::{RequestContext, quota},
@@ -69,7 +73,7 @@ pub(super) fn query(
         ));
     }
     let volume = blocking(|| names.volume())?;
-    let for_user = || quota::as_user_has_it(ctx, open, volume.clone());
+    let for_user = || room_of_user(ctx, open, volume.clone());
     match request.information_class {
         fs::FS_VOLUME => {
             let mut bytes = Vec::new();
@@ -113,11 +117,39 @@ pub(super) fn query(
             )
         }
         fs::FS_SECTOR_SIZE => whole(sectors(&volume).to_bytes(), request),
+        posix::CLASS if ctx.connection.has_posix.load(Ordering::Acquire) => {
+            whole(statvfs(&for_user()?).to_bytes(), request)
+        }
         fs::FS_LABEL => Err(Refusal::new(NtStatus::NOT_SUPPORTED, "a class to set only")),
         _ => Err(Refusal::new(
             NtStatus::INVALID_INFO_CLASS,
             "no such class of file systems",
         )),
+    }
+}
+
+/// The volume with the size that quotas and a Time Machine limit leave.
+fn room_of_user(
+    ctx: &RequestContext,
+    open: &Open,
+    volume: VolumeInfo,
+) -> Result<VolumeInfo, Refusal> {
+    let volume = quota::as_user_has_it(ctx, open, volume)?;
+    Ok(blocking(|| {
+        apple::within_time_machine_size(&open.tree, volume)
+    }))
+}
+
+fn statvfs(volume: &VolumeInfo) -> PosixFsInformation {
+    PosixFsInformation {
+        block_bytes: volume.cluster_bytes,
+        blocks: [
+            volume.total_bytes,
+            volume.free_bytes,
+            volume.available_bytes,
+        ]
+        .map(|bytes| bytes / unit(volume)),
+        id: volume.id,
     }
 }
 

@@ -11,13 +11,14 @@ mod stream;
 use smb_proto::{
     info::FileClass,
     message::query_info::{InfoType, QueryInfoRequest, QueryInfoResponse},
+    posix,
 };
-use smb_types::NtStatus;
+use smb_types::{AccessMask, NtStatus};
 
 pub(super) use ea::size_of as ea_size;
 pub(super) use file::file_id_128;
 
-use super::RequestContext;
+use super::{RequestContext, io};
 use crate::{error::Refusal, send::Response};
 
 /// A reply and its status: SUCCESS, or BUFFER_OVERFLOW when it was cut.
@@ -37,6 +38,12 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     )?;
     let open = ctx.open(request.file_id)?;
     let (output, status) = match request.info_type {
+        InfoType::File if request.information_class == posix::CLASS && open.is_posix() => {
+            open.require_any(AccessMask::READ_ATTRIBUTES)?;
+            let mut reply = Vec::new();
+            crate::posix::information_of(&open, &io::metadata(&open)?)?.encode(&mut reply);
+            whole(reply, &request)?
+        }
         InfoType::File => {
             let Some(class) = FileClass::from_wire(request.information_class) else {
                 return Err(Refusal::new(

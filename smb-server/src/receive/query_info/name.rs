@@ -19,8 +19,9 @@ pub(super) fn rooted(ctx: &RequestContext, open: &Open) -> String {
 }
 
 fn relative(ctx: &RequestContext, open: &Open) -> String {
+    let path = io::current_path(&ctx.server, open).without_snapshot();
     record_path(
-        &io::current_path(&ctx.server, open).without_snapshot(),
+        &path.within(&open.tree.root).unwrap_or(path),
         io::current_stream(&ctx.server, open).as_deref(),
     )
 }

@@ -1,11 +1,16 @@
 //! Security descriptors (MS-SMB2 3.3.5.20.3).
 
-use smb_proto::{message::query_info::QueryInfoRequest, security::SecurityInformation};
+use smb_proto::{
+    apple::AppleCapabilities, message::query_info::QueryInfoRequest, security::SecurityInformation,
+};
 use smb_types::NtStatus;
 
 use super::Reply;
 use crate::{
-    access::needed_to_read, blocking::blocking, error::Refusal, receive::RequestContext,
+    access::{add_nfs_entries, needed_to_read},
+    blocking::blocking,
+    error::Refusal,
+    receive::RequestContext,
     state::Open,
 };
 
@@ -26,7 +31,11 @@ pub(super) fn query(
     }
     let file = open.view()?;
     let security = blocking(|| file.security())?;
-    let bytes = ctx.asker()?.descriptor(&security).select(which).to_bytes();
+    let mut descriptor = ctx.asker()?.descriptor(&security);
+    if ctx.session()?.has_apple(AppleCapabilities::NFS_ACES) {
+        add_nfs_entries(&mut descriptor, &security);
+    }
+    let bytes = descriptor.select(which).to_bytes();
     if bytes.len() > usize::try_from(request.output_buffer_length).unwrap_or(usize::MAX) {
         let needed = u32::try_from(bytes.len())
             .unwrap_or(u32::MAX)

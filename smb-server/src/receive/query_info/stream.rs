@@ -9,6 +9,7 @@ use smb_types::NtStatus;
 
 use super::Reply;
 use crate::{
+    apple,
     blocking::blocking,
     error::Refusal,
     receive::{RequestContext, io},
@@ -46,7 +47,8 @@ pub(super) fn query(
             stream_name: "::$DATA".to_owned(),
         });
     }
-    let named = blocking(|| file.streams())?;
+    let mut named = blocking(|| file.streams())?;
+    named.retain(|stream| !apple::is_absent(ctx, &stream.name, stream.size));
     all.extend(named.into_iter().map(|stream| FileStreamInformation {
         stream_size: stream.size,
         stream_allocation_size: stream.allocation,

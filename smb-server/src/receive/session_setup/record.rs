@@ -53,7 +53,7 @@ pub(super) async fn check_stands(
     end(ctx, session).await;
     Err(Refusal::new(
         NtStatus::LOGON_FAILURE,
-        "the user was shut out, or has another password, meanwhile",
+        "the user was disabled, or the password changed, during the logon",
     ))
 }
 

@@ -10,7 +10,7 @@ use smb_proto::info::{
 use smb_types::{AccessMask, FileAttributes, LeaseKey, NtStatus};
 use tokio_util::sync::CancellationToken;
 
-use super::set_aside;
+use super::{name_change, set_aside};
 use crate::{
     blocking::blocking,
     error::Refusal,
@@ -27,11 +27,14 @@ pub(super) async fn set(
     buffer: &[u8],
 ) -> Result<(), Refusal> {
     open.require_any(AccessMask::DELETE)?;
-    let flags = match class {
+    let mut flags = match class {
         FileClass::DispositionEx => FileDispositionInformationEx::decode(buffer)?.flags,
         _ if FileDispositionInformation::decode(buffer)?.delete_pending => DispositionFlags::DELETE,
         _ => DispositionFlags::NONE,
     };
+    if open.is_posix() {
+        flags |= DispositionFlags::POSIX_SEMANTICS | DispositionFlags::IGNORE_READONLY_ATTRIBUTE;
+    }
     if flags.contains(DispositionFlags::ON_CLOSE) {
         return Err(Refusal::new(
             NtStatus::NOT_SUPPORTED,
@@ -67,6 +70,30 @@ pub(super) async fn set(
     }
     mark_deleted(&ctx.server, open, on.then_some(open.parent_lease_key));
     Ok(())
+}
+
+/// Before the CLOSE of a POSIX open that deletes on close: frees the name although others have the
+/// file open. Where that fails, the name goes with the last open.
+pub(crate) async fn unlink_before_close(ctx: &mut RequestContext, open: &Arc<Open>) {
+    if !set_aside::is_shared(ctx, open) || io::current_path(&ctx.server, open).is_set_aside() {
+        return;
+    }
+    let Some(io) = open.tree.share.io.clone() else {
+        return;
+    };
+    let Ok(slot) = tokio::time::timeout(ctx.server.config.share_wait, io.slot()).await else {
+        return;
+    };
+    let unlink = std::pin::pin!(async {
+        let _turn = name_change::begin(ctx, open).await?;
+        check_deletable(ctx, open, true)?;
+        let deleted = set_aside::delete(ctx, open).await;
+        if let Err(refusal) = &deleted {
+            name_change::failed(&ctx.server, open, refusal).await;
+        }
+        deleted
+    });
+    _ = io.run(slot, unlink).await;
 }
 
 /// Marks the name by which an open has its file for deletion, or takes the mark back. `ended` fires
@@ -108,7 +135,7 @@ fn check_deletable(
     let path = io::current_path(&ctx.server, open);
     let file = open.file_with(AccessMask::DELETE)?;
     let metadata = blocking(|| file.metadata())?;
-    if path.is_root() && open.stream.is_none() {
+    if path == open.tree.root && open.stream.is_none() {
         return Err(Refusal::new(NtStatus::CANNOT_DELETE, "the root of a share"));
     }
     if metadata.attributes.contains(FileAttributes::READONLY) && !ignore_readonly {

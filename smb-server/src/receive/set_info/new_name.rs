@@ -43,11 +43,17 @@ impl NewName {
 /// # Errors
 /// OBJECT_NAME_INVALID and the like.
 pub(super) fn parse(ctx: &RequestContext, open: &Open, name: &str) -> Result<Target, Refusal> {
-    let target = Target::parse(name.strip_prefix('\\').unwrap_or(name))?;
+    let target = Target::of_client(
+        name.strip_prefix('\\').unwrap_or(name),
+        &open.tree,
+        open.is_posix(),
+    )?;
     let from = io::current_path(&ctx.server, open);
     let path = through_junctions(ctx, &from, target.path)?;
     Ok(Target {
-        path: spelled_as_on_disk(ctx, &from, &path).unwrap_or(path),
+        path: spelled_as_on_disk(ctx, &from, &path)
+            .unwrap_or(path)
+            .exact(open.is_posix()),
         ..target
     })
 }

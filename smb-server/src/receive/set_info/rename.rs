@@ -50,14 +50,16 @@ pub(super) async fn set(
         ));
     }
     open.require_any(AccessMask::DELETE)?;
-    let info = match class {
+    let mut info = match class {
         FileClass::RenameEx => FileRenameInformation::decode_ex(buffer)?,
         _ => FileRenameInformation::decode(buffer)?,
     };
     if info.file_name.is_empty() {
         return Err(Refusal::invalid("no new name"));
     }
-    if open.stream.is_some() || info.file_name.starts_with(':') {
+    if open.is_posix() {
+        info.flags |= RenameFlags::POSIX_SEMANTICS | RenameFlags::IGNORE_READONLY_ATTRIBUTE;
+    } else if open.stream.is_some() || info.file_name.starts_with(':') {
         return stream_rename::rename(ctx, open, &info).await;
     }
     let target = new_name::parse(ctx, open, &info.file_name)?;
@@ -71,20 +73,9 @@ pub(super) async fn set(
     if finish_earlier(ctx, open, &asker, &target.path).await? {
         return Ok(());
     }
-    // The recorded name may be stale while another open renames the file.
-    let is_steady = !ctx.server.store.with_state(|state| {
-        let mut opens = state
-            .file(&open.file)
-            .into_iter()
-            .flat_map(|file| &file.opens);
-        opens.any(|id| {
-            state
-                .open(*id)
-                .is_some_and(|other| other.pending_path.is_some())
-        })
-    });
+    let is_steady = !is_being_renamed(ctx, open);
     let from = io::current_path(&ctx.server, open);
-    if from.is_root() {
+    if from == open.tree.root {
         return Err(Refusal::invalid("the root of a share keeps its name"));
     }
     if from == target.path && is_steady {
@@ -94,7 +85,7 @@ pub(super) async fn set(
             .await
             .map(drop);
     }
-    if open.is_directory && target.path.starts_with(&from) && !target.path.eq_ignore_case(&from) {
+    if open.is_directory && is_below(&target.path, &from) {
         return Err(Refusal::invalid("a directory cannot move into itself"));
     }
     for _ in 0..ATTEMPTS_MAX {
@@ -106,6 +97,27 @@ pub(super) async fn set(
         NtStatus::FILE_NOT_AVAILABLE,
         "what has the new name keeps changing",
     ))
+}
+
+/// The recorded name may be stale while another open renames the file.
+fn is_being_renamed(ctx: &RequestContext, open: &Open) -> bool {
+    ctx.server.store.with_state(|state| {
+        let file = state.file(&open.file);
+        let opens = file.into_iter().flat_map(|file| &file.opens);
+        let mut opens = opens.filter_map(|id| state.open(*id));
+        opens.any(|other| other.pending_path.is_some())
+    })
+}
+
+fn is_below(path: &RelPath, directory: &RelPath) -> bool {
+    let is_spelled_alike = || {
+        path.components()
+            .zip(directory.components())
+            .all(|(a, b)| a == b)
+    };
+    path.starts_with(directory)
+        && !path.eq_ignore_case(directory)
+        && (!path.is_exact() || is_spelled_alike())
 }
 
 /// False: another request changed one of the two names before the announcement.

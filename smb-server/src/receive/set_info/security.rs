@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use persistence_model::IoKind;
+use smb_backend::{BackendFile, Security};
 use smb_proto::{
+    apple::AppleCapabilities,
     message::{change_notify::CompletionFilter, set_info::SetInfoRequest},
     security::{SecurityDescriptor, SecurityInformation},
 };
 use smb_types::NtStatus;
 
 use crate::{
-    access::{Asker, merge, needed_to_change},
+    access::{Asker, UnixChange, merge, needed_to_change},
     blocking::blocking,
     error::Refusal,
     notify,
@@ -31,40 +33,32 @@ pub(super) async fn set(
             "a pipe keeps its security",
         ));
     }
-    let which = SecurityInformation(request.additional_information);
+    let mut which = SecurityInformation(request.additional_information);
     if needed_to_change(which).is_empty() {
         return Ok(());
     }
     let file = open.file_with(needed_to_change(which))?;
     check_rights(open, which)?;
-    let change = SecurityDescriptor::decode(&request.buffer)?;
+    let mut change = SecurityDescriptor::decode(&request.buffer)?;
+    let mut unix = UnixChange::default();
+    if open.is_posix() || ctx.session()?.has_apple(AppleCapabilities::NFS_ACES) {
+        unix = UnixChange::take(&mut change, &mut which);
+    }
     let asker = ctx.asker()?;
     let guard = io::check_conflicts(ctx, open, IoKind::Security, None).await?;
     blocking(|| -> Result<(), Refusal> {
         // Parts that others set meanwhile would be lost.
         let held = file.hold()?;
         let before = file.security()?;
-        let current = asker.descriptor(&before);
-        check_owner(&asker, &current, &change, which)?;
-        let merged = merge(current.clone(), change, which);
-        file.set_security_descriptor(&merged.to_bytes())?;
-        let (owner, mode) = asker.on_disk(&merged, open.is_directory);
-        // A list says nothing of whom new entries belong to on disk, nor of who removes them there.
-        let kept = if open.is_directory {
-            before.mode & 0o3000
+        if unix.is_chmod(&before, open.is_posix()) {
+            which.remove(SecurityInformation::DACL);
         } else {
-            0
-        };
-        let mode = mode.map(|mode| mode | kept);
-        let gives_away =
-            owner.filter(|_| merged.owner != current.owner || merged.group != current.group);
-        if gives_away.is_some() || mode.is_some_and(|mode| mode != before.mode) {
-            file.set_owner(
-                gives_away.map(|owner| owner.uid),
-                gives_away.and_then(|owner| owner.gid),
-                mode,
-            )?;
+            unix.forget_mode();
         }
+        if !needed_to_change(which).is_empty() {
+            store(&asker, (open, &**file), &before, change, which)?;
+        }
+        asker.change_unix(&**file, &unix)?;
         asker.names().rights_changed();
         drop(held);
         io::flush_if_write_through(open, file)
@@ -74,6 +68,38 @@ pub(super) async fn set(
     notify::changed(&ctx.server, open, CompletionFilter::SECURITY);
     let path = open.path.read().clone();
     io::entry_changed(&ctx.server, open, &path);
+    Ok(())
+}
+
+/// Stores the new descriptor, and what it means on disk.
+fn store(
+    asker: &Asker,
+    (open, file): (&Open, &dyn BackendFile),
+    before: &Security,
+    change: SecurityDescriptor,
+    which: SecurityInformation,
+) -> Result<(), Refusal> {
+    let current = asker.descriptor(before);
+    check_owner(asker, &current, &change, which)?;
+    let merged = merge(current.clone(), change, which);
+    file.set_security_descriptor(&merged.to_bytes())?;
+    let (owner, mode) = asker.on_disk(&merged, open.is_directory);
+    // A list says nothing of whom new entries belong to on disk, nor of who removes them there.
+    let kept = if open.is_directory {
+        before.mode & 0o3000
+    } else {
+        0
+    };
+    let mode = mode.map(|mode| mode | kept);
+    let gives_away =
+        owner.filter(|_| merged.owner != current.owner || merged.group != current.group);
+    if gives_away.is_some() || mode.is_some_and(|mode| mode != before.mode) {
+        file.set_owner(
+            gives_away.map(|owner| owner.uid),
+            gives_away.and_then(|owner| owner.gid),
+            mode,
+        )?;
+    }
     Ok(())
 }
 

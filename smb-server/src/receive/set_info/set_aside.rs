@@ -213,7 +213,7 @@ fn opening(
 
 /// Tells whether others keep the name from going with this open, and all nodes know what to do
 /// about it.
-fn is_shared(ctx: &RequestContext, open: &Open) -> bool {
+pub(super) fn is_shared(ctx: &RequestContext, open: &Open) -> bool {
     ctx.server.store.with_state(|state| {
         let (Some(own), Some(file)) = (state.open(open.open_id), state.file(&open.file)) else {
             return false;

@@ -11,6 +11,7 @@ use smb_proto::{
 use smb_types::AccessMask;
 
 use crate::{
+    apple,
     blocking::blocking,
     error::Refusal,
     notify,
@@ -27,6 +28,9 @@ pub(super) async fn set_end_of_file(
 ) -> Result<(), Refusal> {
     let file = check(open)?;
     let end = FileEndOfFileInformation::decode(buffer)?.end_of_file;
+    if apple::is_afp_info(open) {
+        return apple::check_afp_info_size(end);
+    }
     let guard = changeable(ctx, open, end).await?;
     blocking(|| {
         change_data(&ctx.server, open, file, || {

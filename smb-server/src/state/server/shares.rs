@@ -1,15 +1,15 @@
 //! The shares of this node: their file systems, opened when the first client comes.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::{Arc, atomic::Ordering};
 
-use persistence_model::{Share as ShareRecord, ShareId, Volume as VolumeMark};
+use persistence_model::{
+    ClusterOption, Share as ShareRecord, ShareId, ShareOption, Volume as VolumeMark,
+};
 use smb_backend::{DescriptorStore, RootId};
 use smb_types::NtStatus;
 
 use super::super::{
+    features::{Features, LiveShare},
     share::{Share, ShareKind},
     share_health::trouble_of,
     share_io::ShareIo,
@@ -23,6 +23,23 @@ use crate::{
 };
 
 impl Server {
+    /// What the operator has decided for all nodes, as it is now.
+    #[must_use]
+    pub fn settings(&self) -> persistence_model::ClusterSettings {
+        self.store.with_state(|state| state.settings())
+    }
+
+    /// Tells whether an option of the cluster is on.
+    pub(crate) fn has_option(&self, option: &ClusterOption) -> bool {
+        self.store.with_state(|state| state.cluster_has(option))
+    }
+
+    /// Tells whether any share has an option on.
+    pub(crate) fn has_share_with(&self, option: &ShareOption) -> bool {
+        self.store
+            .with_state(|state| state.shares_with(option).next().is_some())
+    }
+
     /// Finds a share by name, without regard to case; opens its file system when it is used for the
     /// first time.
     ///
@@ -99,7 +116,7 @@ impl Server {
             is_ca: record.settings.ca,
             is_scaleout: record.settings.scaleout,
             is_asymmetric: record.owner.is_some(),
-            encrypt_data: self.encryption_of(record.id),
+            live: self.refresh(record.id),
         });
         let mut shares = self.shares.lock();
         if self.share_changes.load(Ordering::Acquire) == changes {
@@ -108,21 +125,34 @@ impl Server {
         Ok(share)
     }
 
-    /// What all that stand for a share say of encryption, as its record has it now. A share that is
+    /// What all that stand for a share have in common, as its record has it now. A share that is
     /// gone is not used in clear either.
-    fn encryption_of(&self, share_id: ShareId) -> Arc<AtomicBool> {
-        let mut known = self.encrypt_data.lock();
-        let demand = known.entry(share_id).or_default();
-        let encrypt = self.store.with_state(|state| {
-            state
-                .share(share_id)
-                .is_none_or(|share| share.settings.encrypt)
+    fn refresh(&self, share_id: ShareId) -> Arc<LiveShare> {
+        let mut known = self.live_shares.lock();
+        let live = known.entry(share_id).or_default();
+        let (encrypt, features) = self.store.with_state(|state| {
+            let own = state.share(share_id);
+            let encrypt = own.is_none_or(|share| share.settings.encrypt)
                 || state
                     .origin_of(share_id)
-                    .is_some_and(|origin| origin.settings.encrypt)
+                    .is_some_and(|origin| origin.settings.encrypt);
+            (encrypt, own.map(|_| Features::of(state, share_id)))
         });
-        demand.store(encrypt, Ordering::Release);
-        Arc::clone(demand)
+        live.encrypts.store(encrypt, Ordering::Release);
+        if let Some(features) = features {
+            live.set(features);
+        }
+        Arc::clone(live)
+    }
+
+    /// None: no client has used the share at this node.
+    pub(crate) fn live_share(&self, share_id: ShareId) -> Option<Arc<LiveShare>> {
+        self.live_shares.lock().get(&share_id).cloned()
+    }
+
+    /// The shares that clients have used at this node.
+    pub(crate) fn live_shares(&self) -> Vec<(ShareId, Arc<LiveShare>)> {
+        self.live_shares.lock().clone().into_iter().collect()
     }
 
     /// The file system of a share: the one that is in use, unless the share has another directory
@@ -244,8 +274,8 @@ impl Server {
         self.share_changes.fetch_add(1, Ordering::AcqRel);
         shares.remove(&share_id);
         drop(shares);
-        if self.encrypt_data.lock().contains_key(&share_id) {
-            self.encryption_of(share_id);
+        if self.live_shares.lock().contains_key(&share_id) {
+            self.refresh(share_id);
             self.opens_of_removed(share_id)
                 .iter()
                 .for_each(|open| open.revoke());
@@ -275,7 +305,7 @@ impl Server {
 
     /// Any share's record may have changed.
     pub(crate) fn shares_changed(&self) {
-        let known: Vec<ShareId> = self.encrypt_data.lock().keys().copied().collect();
+        let known: Vec<ShareId> = self.live_shares.lock().keys().copied().collect();
         known
             .into_iter()
             .for_each(|share| self.share_changed(share));
@@ -284,7 +314,7 @@ impl Server {
     /// A share's record went: its file system is let go.
     pub(crate) fn share_removed(&self, share_id: ShareId) {
         self.close_share_root(share_id);
-        self.encrypt_data.lock().remove(&share_id);
+        self.live_shares.lock().remove(&share_id);
         self.config.share_ios.forget(share_id);
         self.share_health.remove(share_id);
     }

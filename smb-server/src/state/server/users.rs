@@ -5,8 +5,9 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use persistence_model::ClusterOption;
 use smb_auth::{AcceptorConfig, ServerNames};
-use smb_types::NtStatus;
+use smb_types::{AccessMask, NtStatus};
 
 use super::super::{
     open::Open,
@@ -15,7 +16,7 @@ use super::super::{
 };
 use super::Server;
 use crate::{
-    access::{Accounts, Asker, Token},
+    access::{Accounts, Asker, ShareRules, Token},
     config::ServerConfig,
     error::Refusal,
     store::StoreExt,
@@ -31,14 +32,43 @@ impl Server {
     /// How a logon by NTLM begins: under the names that the server's domain knows.
     pub(crate) fn acceptor(&self) -> Arc<AcceptorConfig> {
         let domain = self.config.domain_controllers.as_ref();
-        match domain.and_then(|domain| domain.server_names()) {
-            Some(names) => Arc::new(AcceptorConfig {
-                names,
-                in_domain: true,
-                ..(*self.acceptor).clone()
-            }),
-            None => Arc::clone(&self.acceptor),
+        let names = domain.and_then(|domain| domain.server_names());
+        let guest_allowed = self.has_option(&ClusterOption::MapToGuest);
+        if names.is_none() && !guest_allowed {
+            return Arc::clone(&self.acceptor);
         }
+        Arc::new(AcceptorConfig {
+            in_domain: names.is_some(),
+            names: names.unwrap_or_else(|| self.acceptor.names.clone()),
+            anonymous_allowed: true,
+            guest_allowed,
+        })
+    }
+
+    /// The uids and gids of accounts.
+    pub(crate) fn accounts(&self) -> Accounts {
+        Accounts::new(Arc::clone(&self.store), Arc::clone(&self.config.domain_ids))
+    }
+
+    /// Tells whether a client without a password may use a share. It cannot encrypt with a secret.
+    pub(crate) fn admits_guests(&self, share: &Share) -> bool {
+        share.features().guest && !share.encrypts() && !self.settings().encryption_required
+    }
+
+    /// The token with which a session uses a share, and the most that the share allows it.
+    pub(crate) fn token_at(
+        &self,
+        session: &Session,
+        (share, rules): (&Share, &ShareRules),
+        from: IpAddr,
+    ) -> Result<(Arc<Token>, AccessMask), Refusal> {
+        let token = match session.is_anonymous() {
+            true if self.admits_guests(share) => Arc::new(Token::guest()),
+            true => return Ok((self.token(session)?, AccessMask::NONE)),
+            false => self.token(session)?,
+        };
+        let maximal = rules.maximal(&token, from);
+        Ok((token, maximal))
     }
 
     /// Tells whether users can log on with tickets at the moment.
@@ -77,10 +107,9 @@ impl Server {
         let user = session.user().ok_or(gone.clone())?;
         let token = match &user.domain {
             _ if user.is_anonymous => Some(Token::anonymous()),
-            Some(account) => Some(
-                self.store
-                    .with_state(|state| Token::of_domain_account(state, account)),
-            ),
+            Some(account) => Some(self.store.with_state(|state| {
+                Token::of_mapped_account(state, account, &self.config.domain_ids)
+            })),
             None => self
                 .store
                 .with_state(|state| Token::of_user(state, &user.sid)),
@@ -117,8 +146,7 @@ impl Server {
         let names = Arc::clone(share.names().ok_or(gone.clone())?);
         let now = self.share_by_id(share.share_id).ok_or(gone.clone())?;
         let rules = Arc::clone(now.rules().ok_or(gone)?);
-        let token = self.token(session)?;
-        let through_share = rules.maximal(&token, from);
+        let (token, through_share) = self.token_at(session, (share, &rules), from)?;
         let token = match rules.force_user.filter(|_| rules.forces_identity) {
             Some(user) => Arc::new(self.store.with_state(|state| Token::of_unix(state, user))),
             None => token,
@@ -128,7 +156,8 @@ impl Server {
             token,
             rules,
             through_share,
-            Accounts::new(Arc::clone(&self.store)),
+            self.accounts(),
+            share.features(),
         ))
     }
 }

@@ -173,11 +173,11 @@ impl OpenAttempt<'_> {
         }
         let reply = Reply {
             grant,
-            file_id: open.file_id,
+            open: &open,
             metadata,
             maximal_access,
         };
-        Ok(AttemptEnd::Done(reply::created(self.params, &reply)))
+        Ok(AttemptEnd::Done(reply::created(self.params, &reply)?))
     }
 
     /// The CREATE has been answered before, here or on another node: the same answer again.
@@ -214,11 +214,11 @@ impl OpenAttempt<'_> {
         let metadata = blocking(|| file.metadata())?;
         let reply = Reply {
             grant: &grant,
-            file_id: open.file_id,
+            open: &open,
             metadata: &metadata,
             maximal_access: open.granted_access,
         };
-        Ok(AttemptEnd::Done(reply::created(self.params, &reply)))
+        Ok(AttemptEnd::Done(reply::created(self.params, &reply)?))
     }
 
     /// Outcomes that are the same for every kind of opening.

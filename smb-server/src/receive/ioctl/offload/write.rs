@@ -177,6 +177,7 @@ impl Source {
                 })
             });
             note_written(open, offset, length, Stability::Cached);
+            crate::share_limits::count_copy(&ctx.server, &open.tree.share, length);
             drop(guard);
             copied?;
             done += length;

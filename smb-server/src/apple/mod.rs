@@ -1,0 +1,217 @@
+//! Apple's SMB extensions: the AAPL context, the streams that hold Finder info and resource forks,
+//! and the size that Time Machine sees.
+
+pub(crate) mod apple_double;
+
+use std::sync::{Arc, atomic::Ordering};
+
+use persistence_model::{ClusterOption, IoKind, ShareOption};
+use smb_backend::{BackendFile, RelPath, VolumeInfo};
+use smb_proto::{
+    apple::{AppleCapabilities, ServerQuery},
+    context::CreateContextResponse,
+    message::{change_notify::CompletionFilter, create::CreateRequest, write::WriteRequest},
+};
+use smb_types::{AccessMask, NtStatus};
+
+use crate::{
+    blocking::blocking,
+    error::Refusal,
+    notify,
+    receive::{RequestContext, data_change::change_data, io},
+    state::{Open, Server, Share, TreeConnect},
+    store::StoreExt as _,
+};
+
+/// The stream with the Finder info.
+pub(crate) const AFP_INFO: &str = "AFP_AfpInfo";
+/// The stream with the resource fork.
+pub(crate) const AFP_RESOURCE: &str = "AFP_Resource";
+/// The size of [`AFP_INFO`].
+pub(crate) const AFP_INFO_BYTES: usize = 60;
+/// Its signature and version.
+const AFP_INFO_START: &[u8] = b"AFP\0\0\0\x01\0";
+/// The place of the Finder info in it.
+pub(crate) const FINDER_INFO: std::ops::Range<usize> = 16..48;
+/// Finder chooses the server's icon by it.
+const MODEL: &str = "Holdfast";
+
+/// Answers the AAPL context. A Mac asks once for all shares, so any share with the option counts.
+///
+/// # Errors
+/// INVALID_PARAMETER.
+pub(crate) fn negotiate(
+    ctx: &RequestContext,
+    request: &CreateRequest,
+) -> Result<Option<CreateContextResponse>, Refusal> {
+    let (server, query) = (
+        &ctx.server,
+        ServerQuery::find(&request.contexts).transpose(),
+    );
+    let is_offered = || {
+        [ShareOption::Apple, ShareOption::TimeMachine]
+            .iter()
+            .any(|option| server.has_share_with(option))
+    };
+    let Some(query) = query.filter(|_| is_offered()).transpose()? else {
+        return Ok(None);
+    };
+    let mut offered = AppleCapabilities::UNIX
+        | AppleCapabilities::COPYFILE
+        | (query.client & AppleCapabilities::READDIR_ATTR);
+    offered.set(
+        AppleCapabilities::NFS_ACES,
+        server.has_option(&ClusterOption::AppleNfsAces),
+    );
+    *ctx.session()?.apple.lock() = offered;
+    let full_sync = server.has_share_with(&ShareOption::TimeMachine);
+    Ok(Some(query.answer(offered, full_sync, MODEL)))
+}
+
+/// Converts what Samba has stored for a file of a share with Apple's rules. Blocks.
+pub(crate) fn convert_from_fruit(server: &Server, share: &Share, path: &RelPath) {
+    let Some(names) = share.names().filter(|_| share.features().apple) else {
+        return;
+    };
+    let is_open = |key| {
+        server
+            .store
+            .with_state(|state| state.has_record_of(share.file_key(key)))
+    };
+    if let Err(error) = names.convert_from_fruit(path, is_open) {
+        tracing::debug!(%error, "Finder info and resource fork of Samba are not converted");
+    }
+}
+
+/// The contents of [`AFP_INFO`] with this Finder info.
+pub(crate) fn afp_info_of(finder_info: &[u8; 32]) -> [u8; AFP_INFO_BYTES] {
+    let mut info = [0; AFP_INFO_BYTES];
+    info[..AFP_INFO_START.len()].copy_from_slice(AFP_INFO_START);
+    // The backup time "never".
+    info[12] = 0x80;
+    info[FINDER_INFO].copy_from_slice(finder_info);
+    info
+}
+
+/// Tells whether a request comes from a Mac, on a share with Apple's rules.
+pub(crate) fn is_mac(ctx: &RequestContext) -> bool {
+    let has_negotiated = ctx
+        .session()
+        .is_ok_and(|session| session.has_apple(AppleCapabilities::UNIX));
+    has_negotiated && ctx.tree().is_ok_and(|tree| tree.share.features().apple)
+}
+
+/// Tells whether a stream counts as missing: Macs know no empty streams.
+pub(crate) fn is_absent(ctx: &RequestContext, stream: &str, size: u64) -> bool {
+    let is_info = stream.eq_ignore_ascii_case(AFP_INFO);
+    let is_void = if is_info {
+        size != AFP_INFO_BYTES as u64
+    } else {
+        size == 0
+    };
+    is_void
+        && ctx.tree().is_ok_and(|tree| tree.share.features().apple)
+        && (is_info || stream.eq_ignore_ascii_case(AFP_RESOURCE) || is_mac(ctx))
+}
+
+/// Tells whether an open is one of [`AFP_INFO`], under Apple's rules.
+pub(crate) fn is_afp_info(open: &Open) -> bool {
+    open.stream.as_ref().is_some_and(|stream| {
+        stream.eq_ignore_ascii_case(AFP_INFO) && open.tree.share.features().apple
+    })
+}
+
+/// Reads [`AFP_INFO`] as macOS does: from its start whatever the offset, and with empty Finder info
+/// while nothing is written.
+///
+/// # Errors
+/// What the file system says.
+pub(crate) fn read_afp_info(
+    file: &dyn BackendFile,
+    offset: u64,
+    length: usize,
+) -> Result<Vec<u8>, Refusal> {
+    let mut info = Vec::new();
+    if offset <= AFP_INFO_BYTES as u64 {
+        if blocking(|| file.read_onto(0, AFP_INFO_BYTES, &mut info))? < AFP_INFO_BYTES {
+            info = afp_info_of(&[0; 32]).into();
+        }
+        info.truncate(length);
+    }
+    Ok(info)
+}
+
+/// A new size for [`AFP_INFO`] changes nothing.
+///
+/// # Errors
+/// ALLOTTED_SPACE_EXCEEDED for more than it has.
+pub(crate) const fn check_afp_info_size(size: u64) -> Result<(), Refusal> {
+    if size > AFP_INFO_BYTES as u64 {
+        return Err(Refusal::new(
+            NtStatus::ALLOTTED_SPACE_EXCEEDED,
+            "AFP_AfpInfo has 60 bytes",
+        ));
+    }
+    Ok(())
+}
+
+/// Replaces [`AFP_INFO`] as macOS does: from its start whatever the offset, and all-zero Finder info
+/// deletes it.
+///
+/// # Errors
+/// INVALID_PARAMETER for data that are no AFP_AfpInfo; what the file system says.
+pub(crate) async fn write_afp_info(
+    ctx: &mut RequestContext,
+    open: &Arc<Open>,
+    request: &WriteRequest,
+) -> Result<(), Refusal> {
+    let (data, invalid) = (&request.data[..], Refusal::invalid("no AFP_AfpInfo"));
+    if !data.starts_with(&AFP_INFO_START[..3])
+        || (request.offset != 0 && data.len() < AFP_INFO_BYTES)
+    {
+        return Err(invalid);
+    }
+    if data.len() <= FINDER_INFO.start {
+        return Ok(());
+    }
+    if !data.starts_with(AFP_INFO_START) {
+        return Err(invalid);
+    }
+    let mut info = data[..data.len().min(AFP_INFO_BYTES)].to_vec();
+    info.resize(AFP_INFO_BYTES, 0);
+    let file = open.file_with(AccessMask::WRITE_DATA | AccessMask::APPEND_DATA)?;
+    let guard = io::check_conflicts(ctx, open, IoKind::Write, None).await?;
+    blocking(|| {
+        change_data(&ctx.server, open, file, || {
+            let is_deleted = info[FINDER_INFO].iter().all(|byte| *byte == 0);
+            if !is_deleted {
+                file.write_at(0, &info, open.stability())?;
+            }
+            file.set_len(if is_deleted { 0 } else { AFP_INFO_BYTES as u64 })?;
+            io::flush_if_write_through(open, file)
+        })
+    })?;
+    drop(guard);
+    open.modified.store(true, Ordering::Release);
+    notify::changed(
+        &ctx.server,
+        open,
+        CompletionFilter::SIZE | CompletionFilter::LAST_WRITE,
+    );
+    io::check_still_owned(ctx, open)
+}
+
+/// The volume as a share with `time-machine-size` shows it: Time Machine fills whatever size it is
+/// told. Blocks.
+pub(crate) fn within_time_machine_size(tree: &TreeConnect, mut volume: VolumeInfo) -> VolumeInfo {
+    let (Some(limit), Some(names)) = (tree.share.features().time_machine_size, tree.share.names())
+    else {
+        return volume;
+    };
+    let left = limit.saturating_sub(names.bytes_of_sparse_bundles(&tree.root));
+    volume.total_bytes = volume.total_bytes.min(limit);
+    volume.available_bytes = volume.available_bytes.min(left);
+    volume.free_bytes = volume.free_bytes.min(left);
+    (volume.cluster_bytes, volume.sector_bytes) = (1024, 512);
+    volume
+}

@@ -1,0 +1,8 @@
+//! Shares with `shared-use`, whose files local programs and NFS servers use too: the kernel knows the
+//! locks of clients, and tells when a cache of theirs has to end.
+
+mod leases;
+mod locks;
+
+pub(crate) use leases::{Watch, caches_writes, caching_of_new, guard, limited, watch_new};
+pub(crate) use locks::{KernelLocks, release, restore_locks};

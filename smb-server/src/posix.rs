@@ -1,0 +1,129 @@
+//! The SMB3 POSIX extensions: what a POSIX open sees of a file, and its appends.
+
+use std::sync::atomic::Ordering;
+
+use smb_backend::{BackendError, BackendFile, Metadata};
+use smb_proto::{
+    message::create::CreateRequest,
+    posix::{FileType, PosixInformation, requested_mode},
+};
+use smb_types::{CreateOptions, FileAttributes, NtStatus};
+
+use crate::{
+    blocking::blocking,
+    error::Refusal,
+    receive::{RequestContext, ioctl::reparse_tag},
+    state::Open,
+};
+
+/// How far before the end of a file a repeated append is looked for.
+const APPEND_WINDOW_BYTES: u64 = 8 << 20;
+
+/// The permission bits that a client may set. No file becomes setuid or setgid: its owner on disk
+/// may be the server's.
+pub(crate) const fn settable(mode: u32, is_directory: bool) -> u32 {
+    let mode = mode & if is_directory { 0o3777 } else { 0o777 };
+    // These bits mark what is being made.
+    if mode & 0o1777 == smb_backend::UNFINISHED_MODE {
+        mode & !0o1000
+    } else {
+        mode
+    }
+}
+
+/// The permission bits of a CREATE with the POSIX context; None for other opens.
+///
+/// # Errors
+/// NOT_SUPPORTED on a share without the extensions; INVALID_PARAMETER.
+pub(crate) fn mode_of_create(
+    ctx: &RequestContext,
+    request: &CreateRequest,
+) -> Result<Option<u32>, Refusal> {
+    if !ctx.connection.has_posix.load(Ordering::Acquire) {
+        return Ok(None);
+    }
+    let Some(mode) = requested_mode(&request.contexts)? else {
+        return Ok(None);
+    };
+    if !ctx.tree()?.share.features().posix {
+        return Err(Refusal::new(
+            NtStatus::NOT_SUPPORTED,
+            "the share has posix=off",
+        ));
+    }
+    let is_directory = request
+        .create_options
+        .contains(CreateOptions::DIRECTORY_FILE);
+    // Linux sends all ones where it has no mode to give.
+    let usual = if is_directory { 0o755 } else { 0o644 };
+    Ok(Some(if mode == u32::MAX {
+        usual
+    } else {
+        settable(mode, is_directory)
+    }))
+}
+
+/// What stat(2) reports of a file with this reparse point.
+pub(crate) fn information(metadata: &Metadata, reparse_point: Option<Vec<u8>>) -> PosixInformation {
+    let plain = if metadata.is_directory() {
+        FileType::Directory
+    } else {
+        FileType::File
+    };
+    let special = reparse_point
+        .as_deref()
+        .and_then(FileType::of_reparse_point);
+    let [a, b, c, d, ..] = metadata.key.volume.to_le_bytes();
+    PosixInformation {
+        times: [
+            metadata.creation,
+            metadata.last_access,
+            metadata.last_write,
+            metadata.change,
+        ],
+        end_of_file: metadata.size,
+        allocation_size: metadata.allocation,
+        attributes: metadata.attributes,
+        inode: metadata.key.file_id(),
+        device: u32::from_le_bytes([a, b, c, d]),
+        links: metadata.links,
+        reparse_tag: reparse_tag(reparse_point),
+        file_type: special.unwrap_or(plain),
+        mode: metadata.mode,
+        uid: metadata.uid,
+        gid: metadata.gid,
+    }
+}
+
+/// [`information`] of an open file.
+///
+/// # Errors
+/// What the file system says.
+pub(crate) fn information_of(
+    open: &Open,
+    metadata: &Metadata,
+) -> Result<PosixInformation, Refusal> {
+    let (file, mut reparse_point) = (open.view()?, None);
+    if metadata.attributes.contains(FileAttributes::REPARSE_POINT) {
+        reparse_point = blocking(|| file.reparse_point())?;
+    }
+    Ok(information(metadata, reparse_point))
+}
+
+/// Where the first try of a replayed append has put its data; None: it has not. A replay carries
+/// nothing that names its first try, so equal bytes near the end of the file are taken for it.
+/// Blocks.
+pub(crate) fn find_appended(
+    file: &dyn BackendFile,
+    data: &[u8],
+) -> Result<Option<u64>, BackendError> {
+    let size = file.metadata()?.size;
+    let start = size.saturating_sub(APPEND_WINDOW_BYTES + data.len() as u64);
+    let mut tail = Vec::new();
+    file.read_onto(
+        start,
+        usize::try_from(size - start).expect("bounded"),
+        &mut tail,
+    )?;
+    Ok(memchr::memmem::rfind(&tail, data).map(|at| start + at as u64))
+}

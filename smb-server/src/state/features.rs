@@ -1,0 +1,167 @@
+//! The options of a share that act on every request, as its record has them now. Tree connects and
+//! handles follow a change at once.
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use parking_lot::RwLock;
+use persistence_model::{Audited, OfflineCaching, ShareId, ShareOption, State};
+use smb_backend::{Metadata, RelPath};
+use smb_proto::wildcard::Pattern;
+use smb_types::FileAttributes;
+
+use super::throttle::Throttle;
+
+/// Wildcard patterns for names, compared without case.
+#[derive(Debug, Default)]
+pub(crate) struct Patterns(Vec<Pattern>);
+
+impl Patterns {
+    fn of(texts: &[String]) -> Self {
+        Self(texts.iter().map(|text| Pattern::new(text)).collect())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        name != "." && name != ".." && self.0.iter().any(|pattern| pattern.matches(name))
+    }
+}
+
+/// The recycle bin of a share.
+#[derive(Debug, Default)]
+pub(crate) struct Recycle {
+    pub(crate) is_on: bool,
+    /// 0: files never expire.
+    pub(crate) days: u32,
+    pub(crate) exclude: Patterns,
+}
+
+/// See [`ShareOption`].
+#[derive(Debug, Default)]
+pub(crate) struct Features {
+    pub(crate) guest: bool,
+    pub(crate) home_folders: bool,
+    pub(crate) hide: Patterns,
+    pub(crate) veto: Patterns,
+    pub(crate) recycle: Recycle,
+    pub(crate) offline_caching: Option<OfflineCaching>,
+    /// 0: no limit.
+    pub(crate) bytes_per_second: u64,
+    /// 0: no limit.
+    pub(crate) operations_per_second: u32,
+    pub(crate) is_dfs_root: bool,
+    /// Each link with its targets.
+    pub(crate) dfs_links: Vec<(RelPath, Vec<String>)>,
+    pub(crate) audit: BTreeSet<Audited>,
+    pub(crate) apple: bool,
+    pub(crate) time_machine: bool,
+    pub(crate) time_machine_size: Option<u64>,
+    pub(crate) posix: bool,
+    pub(crate) shared_use: bool,
+    pub(crate) compress: bool,
+}
+
+impl Features {
+    /// The share of a shadow copy has those of its origin.
+    pub(crate) fn of(state: &State, share: ShareId) -> Self {
+        let origin = state.origin_of(share).map(|origin| origin.id);
+        let mut features = Self::default();
+        for option in state.options_of(origin.unwrap_or(share)) {
+            features.add(option);
+        }
+        features.recycle.is_on &= origin.is_none();
+        features.apple |= features.time_machine;
+        features
+    }
+
+    fn add(&mut self, option: &ShareOption) {
+        match option {
+            ShareOption::Guest => self.guest = true,
+            ShareOption::HomeFolders => self.home_folders = true,
+            ShareOption::HideFiles(patterns) => self.hide = Patterns::of(patterns),
+            ShareOption::VetoFiles(patterns) => self.veto = Patterns::of(patterns),
+            ShareOption::Recycle => self.recycle.is_on = true,
+            ShareOption::RecycleDays(days) => self.recycle.days = *days,
+            ShareOption::RecycleExclude(patterns) => self.recycle.exclude = Patterns::of(patterns),
+            ShareOption::OfflineCaching(mode) => self.offline_caching = Some(*mode),
+            ShareOption::BytesPerSecond(limit) => self.bytes_per_second = *limit,
+            ShareOption::OperationsPerSecond(limit) => self.operations_per_second = *limit,
+            ShareOption::DfsRoot => self.is_dfs_root = true,
+            ShareOption::DfsLinks(links) => {
+                let parse = |(path, targets): (&String, &Vec<String>)| {
+                    Some((RelPath::parse_smb(path).ok()?, targets.clone()))
+                };
+                self.dfs_links = links.iter().filter_map(parse).collect();
+            }
+            ShareOption::Audit(kinds) => self.audit.clone_from(kinds),
+            ShareOption::Apple => self.apple = true,
+            ShareOption::TimeMachine => self.time_machine = true,
+            ShareOption::TimeMachineSize(bytes) => self.time_machine_size = Some(*bytes),
+            ShareOption::Posix => self.posix = true,
+            ShareOption::SharedUse => self.shared_use = true,
+            ShareOption::Compress => self.compress = true,
+            ShareOption::TrimAll
+            | ShareOption::FileMode(_)
+            | ShareOption::DirectoryMode(_)
+            | ShareOption::ForceIdentity
+            | ShareOption::Hidden => {}
+        }
+    }
+
+    pub(crate) const fn has_limits(&self) -> bool {
+        self.bytes_per_second > 0 || self.operations_per_second > 0
+    }
+
+    /// The DFS link that a path is, or lies below.
+    pub(crate) fn link_over(&self, path: &RelPath) -> Option<&(RelPath, Vec<String>)> {
+        let mut links = self.dfs_links.iter().filter(|_| self.is_dfs_root);
+        links.find(|(link, _)| path.starts_with(link))
+    }
+
+    /// Adds the HIDDEN attribute where the name asks for it.
+    pub(crate) fn mark_hidden(&self, name: Option<&str>, metadata: &mut Metadata) {
+        if name.is_some_and(|name| self.hide.matches(name)) {
+            metadata.attributes =
+                metadata.attributes.without(FileAttributes::NORMAL) | FileAttributes::HIDDEN;
+        }
+    }
+}
+
+/// What all tree connects of one share at this node have in common.
+#[derive(Debug, Default)]
+pub(crate) struct LiveShare {
+    /// Share.EncryptData.
+    pub(super) encrypts: AtomicBool,
+    is_observed: AtomicBool,
+    features: RwLock<Arc<Features>>,
+    pub(crate) throttle: Throttle,
+    /// The last new file got no kernel lease: the file system seems to have none.
+    pub(crate) lacks_kernel_leases: AtomicBool,
+}
+
+impl LiveShare {
+    pub(crate) fn features(&self) -> Arc<Features> {
+        Arc::clone(&self.features.read())
+    }
+
+    /// Tells whether requests are audited or limited: all that other shares pay for either.
+    pub(crate) fn is_observed(&self) -> bool {
+        self.is_observed.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set(&self, features: Features) {
+        let is_observed = features.has_limits() || !features.audit.is_empty();
+        self.throttle
+            .set_limits(features.bytes_per_second, features.operations_per_second);
+        *self.features.write() = Arc::new(features);
+        self.is_observed.store(is_observed, Ordering::Release);
+    }
+}
