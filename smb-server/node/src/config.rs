@@ -14,7 +14,7 @@ use std::{
 
 use persistence::Fence;
 use serde::{Deserialize, Serialize};
-use smb_server::Limits;
+use smb_server::{Limits, transport::direct::MEMORY_BYTES_MIN};
 
 use crate::{
     exit::{CONFIG, Failure},
@@ -37,6 +37,9 @@ const BREAK_MS_MIN: u32 = 500;
 const HOOK_MS_MAX: u64 = 600_000;
 /// Longest lease: a longer wait for a dead host is of no use.
 const LEASE_MS_MAX: u64 = 60_000;
+
+/// About 600 connections, and 256 transfers of 1 MiB.
+const DIRECT_MEMORY_MIB: u16 = 512;
 
 /// One node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,6 +165,12 @@ pub struct Smb {
     /// Send change notifications to clients.
     #[serde(skip_serializing_if = "Clone::clone")]
     pub change_notify: bool,
+    /// Serve SMB Direct at the SMB addresses and floating IPs that belong to an RDMA device.
+    #[serde(skip_serializing_if = "is_default")]
+    pub direct: bool,
+    /// The most memory that SMB Direct locks, in MiB; at least 16.
+    #[serde(skip_serializing_if = "is_usual_direct_memory")]
+    pub direct_memory_mib: u16,
     /// By name, for multichannel.
     #[serde(skip_serializing_if = "is_default")]
     pub interfaces: BTreeMap<String, InterfaceConfig>,
@@ -177,10 +186,16 @@ impl Default for Smb {
             aliases: Vec::new(),
             announce: true,
             change_notify: true,
+            direct: false,
+            direct_memory_mib: DIRECT_MEMORY_MIB,
             interfaces: BTreeMap::new(),
             limits: Limits::default(),
         }
     }
+}
+
+const fn is_usual_direct_memory(mib: &u16) -> bool {
+    *mib == DIRECT_MEMORY_MIB
 }
 
 /// A table that says nothing is not written.
@@ -217,12 +232,14 @@ impl Silence {
         } = self;
         if !(SILENCE_MS_MIN..=SILENCE_MS_MAX).contains(connection_ms) {
             return Err(format!(
-                "silence.connection_ms must be {SILENCE_MS_MIN} to {SILENCE_MS_MAX}, and is {connection_ms}"
+                "silence.connection_ms must be {SILENCE_MS_MIN} to {SILENCE_MS_MAX}, but is \
+                 {connection_ms}"
             ));
         }
         if !(BREAK_MS_MIN..=*connection_ms).contains(break_ms) {
             return Err(format!(
-                "silence.break_ms must be {BREAK_MS_MIN} to silence.connection_ms ({connection_ms}), and is {break_ms}"
+                "silence.break_ms must be {BREAK_MS_MIN} to silence.connection_ms \
+                 ({connection_ms}), but is {break_ms}"
             ));
         }
         Ok(())
@@ -310,7 +327,8 @@ impl Config {
     fn parse(text: &str) -> Result<Self, String> {
         let config: Self = toml::from_str(text).map_err(|e| {
             let hint = if text.contains('\u{A0}') {
-                "there are no-break spaces in it, as web pages have them: replace them by blanks"
+                "it contains no-break spaces, probably copied from a web page: replace them with \
+                 normal spaces"
             } else if text.parse::<toml::Table>().is_err() {
                 "put strings, addresses and paths in straight quotes, like name = \"fs1\" and raft = \"192.0.2.11:7450\""
             } else {
@@ -344,7 +362,8 @@ impl Config {
         for address in all {
             if address.port() == 0 {
                 return Err(format!(
-                    "{address} under [listen] has port 0; name the port, the other nodes and clients must find it"
+                    "{address} under [listen] has port 0; specify a fixed port, so that other \
+                     nodes and clients can connect"
                 ));
             }
             if seen.contains(&address) {
@@ -357,7 +376,8 @@ impl Config {
         for address in self.listen.smb.iter().chain([&self.listen.raft]) {
             if address.ip().is_unspecified() {
                 return Err(format!(
-                    "{address} under [listen] is no address that others can connect to; name a real one"
+                    "{address} under [listen] is not an address that others can connect to; \
+                     specify a concrete address"
                 ));
             }
         }
@@ -368,6 +388,9 @@ impl Config {
             return Err(format!(
                 "takeover.lease_ms must be {LEASE_MS_MIN} to {LEASE_MS_MAX}"
             ));
+        }
+        if usize::from(self.smb.direct_memory_mib) << 20 < MEMORY_BYTES_MIN {
+            return Err("smb.direct_memory_mib must be at least 16".to_owned());
         }
         self.silence.check()?;
         self.smb.limits.check()
@@ -556,7 +579,7 @@ mod tests {
         );
         let error = Config::parse(&text.replace("= 5000", "= 2999")).unwrap_err();
         assert!(
-            error.contains("silence.connection_ms must be 3000 to 600000, and is 2999"),
+            error.contains("silence.connection_ms must be 3000 to 600000, but is 2999"),
             "{error}"
         );
         let error = Config::parse(&text.replace("break_ms = 3000", "break_ms = 5001")).unwrap_err();
@@ -591,6 +614,6 @@ mod tests {
         assert!(config.check().unwrap_err().contains("listen.smb"));
         let mut config = good();
         config.listen.raft.set_ip([0, 0, 0, 0].into());
-        assert!(config.check().unwrap_err().contains("real one"));
+        assert!(config.check().unwrap_err().contains("concrete"));
     }
 }

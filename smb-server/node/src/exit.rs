@@ -51,12 +51,12 @@ impl Failure {
     pub fn file(what: &str, path: &std::path::Path, error: &std::io::Error) -> Self {
         use std::io::ErrorKind;
         let (code, hint) = match error.kind() {
-            ErrorKind::NotFound => (NO_INPUT, "; create it or name another one"),
+            ErrorKind::NotFound => (NO_INPUT, "; create it or specify another one"),
             ErrorKind::PermissionDenied => (
                 NO_PERMISSION,
                 "; grant this user permission, or run as another user",
             ),
-            ErrorKind::StorageFull => (IO, "; free some space on that disk"),
+            ErrorKind::StorageFull => (IO, "; free space on that disk"),
             _ => (IO, ""),
         };
         Self::new(

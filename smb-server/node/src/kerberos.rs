@@ -42,7 +42,8 @@ pub fn keytab(config: &Config) -> Result<Option<Keytab>, Failure> {
             Err(Failure::new(
                 CONFIG,
                 format!(
-                    "kerberos.keytab = {path}: {error}; put the keys of cifs/NAME into it, or name another file"
+                    "kerberos.keytab = {path}: {error}; put the keys of cifs/NAME into it, or \
+                     specify another file"
                 ),
             ))
         }

@@ -92,6 +92,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Store(command) => command::store::run(command),
         Command::Certificate(command) => command::certificate::run(command),
         Command::Authority(command) => command::certificate::authority(command),
+        Command::Quic(command) => command::quic::run(command),
         Command::Import(command) => command::import::run(command),
         Command::Apply(args) => command::apply::run(args),
         Command::Export(args) => command::apply::export(args),
@@ -119,7 +120,7 @@ fn init(args: &InitArgs) -> Result<(), Failure> {
         return command::say_json(&made);
     }
     say(&format!(
-        "cluster {} is created; start this node with `holdfast serve`",
+        "cluster {} was created; start this node with `holdfast serve`",
         args.net_name
     ));
     Ok(())
@@ -149,7 +150,7 @@ fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Fa
     let runtime = runtime.map_err(|e| {
         Failure::new(
             holdfast::exit::UNAVAILABLE,
-            format!("no threads can be started: {e}"),
+            format!("cannot start threads: {e}"),
         )
     })?;
     let result = runtime.block_on(future);

@@ -242,7 +242,7 @@ fn the_port_speaks_tls_with_the_clusters_certificate_only() {
     let foreign = demo.dir.path().join("foreign.pem");
     std::fs::write(&foreign, ClusterCa::create().unwrap().certificate_pem).unwrap();
     let because = bad(&demo.remote(0, &["status"], &foreign, Some(&viewer)), DATA);
-    assert!(because.contains("does not prove"), "{because}");
+    assert!(because.contains("not be authenticated"), "{because}");
     let node = format!("2@{}", demo.nodes[0].admin);
     let because = bad(
         &run(
@@ -253,7 +253,7 @@ fn the_port_speaks_tls_with_the_clusters_certificate_only() {
         ),
         DATA,
     );
-    assert!(because.contains("does not prove"), "{because}");
+    assert!(because.contains("not be authenticated"), "{because}");
     let because = bad(&run(PROGRAM, &["status"], &["--node", &node], ""), USAGE);
     assert!(because.contains("--ca"), "{because}");
     let socket = demo.data_dir(0).join("admin.sock");

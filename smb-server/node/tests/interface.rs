@@ -148,7 +148,7 @@ fn fields(code: &str, lines: &mut BTreeSet<String>) {
         };
         let name_after = |keyword| head.split_once(keyword)?.1.split(['<', ' ']).next();
         let body = body.split("\n}").next().unwrap_or_default();
-        let is_derived = head.lines().next().is_some_and(|line| line.ends_with(")]"));
+        let is_derived = head.lines().take(2).any(|line| line.ends_with(")]"));
         // The last line of the head, since attributes and comments stand before it.
         let is_enum = head
             .lines()

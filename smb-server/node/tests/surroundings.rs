@@ -182,7 +182,7 @@ fn signals_reload_or_are_ignored() {
         (Signal::XFSZ, "SIGXFSZ"),
     ] {
         node.signal(signal);
-        told(&format!("{name} has no meaning"));
+        told(&format!("{name} is not used"));
     }
     let config = std::fs::read_to_string(&prepared.config).unwrap();
     std::fs::write(&prepared.config, "log = \"?=?\"\n".to_owned() + &config).unwrap();
@@ -286,7 +286,7 @@ fn the_service_manager_hears_of_start_pulse_and_stop() {
             assert!(Instant::now() < until, "no {state}");
         }
     };
-    for state in ["READY=1", "WATCHDOG=1", "WATCHDOG=1"] {
+    for state in ["READY=1", "STATUS=serving", "WATCHDOG=1", "WATCHDOG=1"] {
         hears(state);
     }
     node.signal(Signal::TERM);

@@ -153,6 +153,8 @@ fn pure_crates_reach_no_clock_file_socket_or_randomness() {
         ("smb-types", "smb-server/types"),
         ("smb-proto", "smb-server/proto"),
         ("smb-auth", "smb-server/auth"),
+        ("smb-compression", "smb-server/compression"),
+        ("smb-direct", "smb-server/direct"),
         ("persistence-model", "persistence/model"),
     ];
     let (imports, table) = (imports(), table());

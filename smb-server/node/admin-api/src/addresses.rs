@@ -2,10 +2,11 @@
 
 use std::net::IpAddr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A public address.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PublicAddressView {
     /// The address.
     pub address: IpAddr,
@@ -28,7 +29,7 @@ pub struct PublicAddressView {
 }
 
 /// Why a node cannot have a public address.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AddressHindrance {
     /// The node.
     pub node: u64,
@@ -37,7 +38,7 @@ pub struct AddressHindrance {
 }
 
 /// A new public address.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct AddressAdd {
     /// The address.
     pub address: IpAddr,
@@ -52,7 +53,7 @@ pub struct AddressAdd {
 }
 
 /// Where a public address should be.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AddressMove {
     /// The address.
     pub address: IpAddr,
@@ -62,7 +63,7 @@ pub struct AddressMove {
 }
 
 /// A public address by itself.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AddressWord {
     /// The address.
     pub address: IpAddr,

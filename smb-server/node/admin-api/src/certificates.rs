@@ -1,9 +1,10 @@
 //! Certificates of nodes, and the authorities that issue them.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// What one node shows, and whom it trusts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertificateView {
     /// The node.
     pub node: u64,
@@ -25,7 +26,7 @@ pub struct CertificateView {
 }
 
 /// One certificate.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FactsView {
     /// SHA-256.
     pub fingerprint: String,
@@ -36,7 +37,7 @@ pub struct FactsView {
 }
 
 /// What became of the renewal of the authority.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RenewalView {
     /// The one that issues certificates now.
     pub active: String,
@@ -47,14 +48,14 @@ pub struct RenewalView {
 }
 
 /// How many authorities are trusted no longer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Retired {
     /// Authorities.
     pub retired: usize,
 }
 
 /// Trust anchors of the cluster's certificates.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Authorities {
     /// The name in every node's certificate.
     pub server_name: String,

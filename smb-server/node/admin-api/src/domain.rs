@@ -1,9 +1,10 @@
 //! The membership in a domain.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A user of the domain who may change its directory.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoginBody {
     /// The user.
@@ -13,7 +14,7 @@ pub struct LoginBody {
 }
 
 /// A domain to join.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct JoinBody {
     /// The domain's DNS name.
@@ -36,7 +37,7 @@ pub struct JoinBody {
 }
 
 /// Leaving a domain.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct LeaveBody {
     /// Who removes the account from the directory; left out: it stays there.
@@ -45,7 +46,7 @@ pub struct LeaveBody {
 }
 
 /// The membership.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DomainView {
     /// The Kerberos realm.
     pub realm: String,

@@ -1,5 +1,6 @@
 //! What happens in the cluster, one line of JSON each.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Everything that may happen.
@@ -37,7 +38,7 @@ pub const GAP: &str = "gap";
 pub const IDLE_LINE: &str = "idle";
 
 /// One line of the answer.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct EventLine {
     /// Ask again from here for what follows, on whichever node.
     pub position: String,
@@ -83,7 +84,7 @@ pub struct EventLine {
 }
 
 /// Something that has happened, with its time.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RecentEvent {
     /// When the answering node saw it: UTC, RFC 3339.

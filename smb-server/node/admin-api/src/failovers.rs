@@ -3,10 +3,11 @@
 //! Times are in ms from the moment at which the cluster declared the node's end, which every node
 //! sees within a few milliseconds: their clocks need not agree.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The end of one incarnation of a node.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct FailoverView {
     /// The node.
@@ -37,7 +38,7 @@ pub struct FailoverView {
 }
 
 /// One client that has come back.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ReturnView {
     /// Its address.

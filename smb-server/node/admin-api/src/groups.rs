@@ -1,9 +1,10 @@
 //! Local groups.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// One group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GroupView {
     /// Name.
     pub name: String,
@@ -21,7 +22,7 @@ pub struct GroupView {
 }
 
 /// A group that is made or changed.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupRequest {
     /// Name.
@@ -38,7 +39,7 @@ pub struct GroupRequest {
 }
 
 /// Membership.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MemberRequest {
     /// The group's name.

@@ -2,10 +2,13 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// How much a finding matters; the worst sorts first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// Clients are not served as they should be, or would not be after the next fault.
@@ -69,6 +72,8 @@ codes! {
     ShareIncoherent "share_incoherent" Critical "The nodes do not see each other's changes in a continuously available share.";
     FloatingIpUnassigned "floating_ip_unassigned" Critical "No node has a floating IP.";
     FenceProgramMissing "fence_program_missing" Critical "A node lacks a configured fence program.";
+    AuditFailing "audit_failing" Critical "A node cannot write its file audit log, or has dropped events in the last hour.";
+    QuicCertificateExpired "quic_certificate_expired" Critical "The certificate of SMB over QUIC has expired.";
     NodeDrained "node_drained" Warning "A node is drained.";
     NodeNotStarted "node_not_started" Warning "A node has joined, but has never run.";
     NodeSlow "node_slow" Warning "A node is more than 10,000 log entries behind, or does not release a delegation.";
@@ -86,10 +91,13 @@ codes! {
     DhcpAddress "dhcp_address" Warning "A node listens on an address that it has leased by DHCP.";
     ServiceDisabled "service_disabled" Warning "A node's systemd unit does not start at boot.";
     DataDirWritable "data_dir_writable" Warning "Every local user can write to a node's data directory.";
+    IdMappingFailing "id_mapping_failing" Warning "A node cannot read the uids and gids of domain accounts from the directory.";
+    QuicCertificateExpiring "quic_certificate_expiring" Warning "The certificate of SMB over QUIC expires within 30 days.";
+    TransportUnavailable "transport_unavailable" Warning "A node cannot listen for SMB over QUIC or SMB Direct.";
 }
 
 /// Something that is not as it should be.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
     /// The word of a [`Code`]; later versions add others.
     pub code: String,
@@ -152,7 +160,7 @@ impl Finding {
 }
 
 /// The size of a share's file system.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ShareSpace {
     /// The share.
     pub share: String,
@@ -172,7 +180,7 @@ impl ShareSpace {
 }
 
 /// The facts that only a node itself knows.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct MachineFacts {
     /// The name in its configuration.
@@ -191,6 +199,15 @@ pub struct MachineFacts {
     pub is_data_dir_writable: bool,
     /// Why a fence program cannot be run there.
     pub missing_fence: Option<String>,
+    /// Why its file audit log is incomplete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit_problem: Option<String>,
+    /// Why it cannot read uids and gids from the directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id_mapping_problem: Option<String>,
+    /// Why it does not listen for SMB over QUIC or SMB Direct.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub transport_problems: Vec<String>,
     /// Its open file descriptors.
     pub descriptors: u64,
     /// Their limit.

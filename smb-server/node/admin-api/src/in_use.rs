@@ -1,12 +1,13 @@
 //! Who uses the cluster: sessions, handles, locks, and how an operator ends them.
 
 use clap::Args;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::escaped;
 
 /// One session.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SessionView {
     /// Its id.
     pub id: String,
@@ -26,10 +27,33 @@ pub struct SessionView {
     pub since: String,
     /// Since the logon, s, without the time in which the cluster had no leader.
     pub age_s: u64,
+    /// How it is connected; left out when its node does not answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protocol: Option<SessionProtocol>,
+}
+
+/// What a session's client has negotiated.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SessionProtocol {
+    /// Like `3.1.1`.
+    pub dialect: String,
+    /// `kerberos`, `ntlm`, `guest` or `anonymous`.
+    pub logon: String,
+    /// The signing algorithm, if every request has to be signed.
+    pub signing: Option<String>,
+    /// The cipher that was negotiated; null: the client cannot encrypt.
+    pub cipher: Option<String>,
+    /// The session, or one of its shares, requires encryption.
+    pub encrypted: bool,
+    /// The number of its connections.
+    pub channels: usize,
+    /// Their transports: `tcp`, `quic` or `rdma`.
+    #[serde(default)]
+    pub transports: Vec<String>,
 }
 
 /// One open handle.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HandleView {
     /// Persistent file id.
     pub id: String,
@@ -71,7 +95,7 @@ pub struct HandleView {
 }
 
 /// One byte-range lock.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LockView {
     /// Its handle.
     pub handle: String,
@@ -103,7 +127,7 @@ pub struct LockView {
 }
 
 /// Which sessions, handles or locks. What is not given is not looked at.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Args)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Args, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Filter {
     /// Only of this user: a name or a SID
@@ -171,7 +195,7 @@ impl Filter {
 }
 
 /// What is to be ended: these, or all that fit the filter.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Ending {
     /// Ids as the lists show them.
@@ -181,7 +205,7 @@ pub struct Ending {
 }
 
 /// Numbers of ended sessions and handles.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Ended {
     /// Sessions.
     pub sessions: usize,
@@ -190,7 +214,7 @@ pub struct Ended {
 }
 
 /// A block that is made.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BlockRequest {
     /// ADDRESS or ADDRESS/BITS.
@@ -201,7 +225,7 @@ pub struct BlockRequest {
 }
 
 /// One block.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BlockView {
     /// The addresses.
     pub client: String,
@@ -212,7 +236,7 @@ pub struct BlockView {
 }
 
 /// Who uses the cluster, in numbers, and who is in the way of whom.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Activity {
     /// Handles that survive the death of a node.
@@ -236,7 +260,7 @@ pub struct Activity {
 }
 
 /// One client machine.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ClientView {
     /// Its address.
@@ -254,7 +278,7 @@ pub struct ClientView {
 }
 
 /// The use of a share.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ShareUse {
     /// The share.
@@ -273,7 +297,7 @@ pub struct ShareUse {
 }
 
 /// A lease or an oplock that its client was told to give up.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BreakView {
     /// The share.
@@ -293,7 +317,7 @@ pub struct BreakView {
 }
 
 /// A request that waits until other clients give something up.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct WaitView {
     /// The node that serves its client.
@@ -315,7 +339,9 @@ pub struct WaitView {
 }
 
 /// A client that is in the way of another one.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(default)]
 pub struct HolderView {
     /// The client.

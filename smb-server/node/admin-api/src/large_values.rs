@@ -1,9 +1,10 @@
 //! The check of streams, attributes and descriptors that are kept beside their files.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Begins a check of all shares on a share's file system.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CheckRequest {
     /// The share.
     pub name: String,
@@ -13,7 +14,7 @@ pub struct CheckRequest {
 }
 
 /// A check; its findings are 0 until it is done.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CheckView {
     /// It has ended.
     pub done: bool,

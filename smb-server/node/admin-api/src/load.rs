@@ -1,9 +1,10 @@
 //! What a node has done during the last day.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The curves of one node.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LoadView {
     /// The node; 0: the sum of all nodes that answer.
     pub node: u64,
@@ -14,7 +15,7 @@ pub struct LoadView {
 }
 
 /// One interval. Lengths of time are exact to a quarter.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LoadSample {
     /// Its end, seconds since 1970.
@@ -38,7 +39,7 @@ pub struct LoadSample {
 }
 
 /// Chooses the curves.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct OfLoad {
     /// Those of the whole cluster: sums, and the longest of the nodes' times.
     #[serde(default)]

@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::in_use::WaitView;
 
 /// Addresses that a node gains and loses.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct AddressesChange {
     /// The node.
     pub id: u64,
@@ -20,7 +21,7 @@ pub struct AddressesChange {
 }
 
 /// What became of it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Addresses {
     /// The node.
     pub node: u64,
@@ -32,14 +33,14 @@ pub struct Addresses {
 pub const DRAIN_SECONDS_MAX: u64 = 180;
 
 /// A node by its id.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeWord {
     /// The id.
     pub id: u64,
 }
 
 /// Start or end of draining.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Drain {
     /// The node.
     pub id: u64,
@@ -51,7 +52,7 @@ pub struct Drain {
 }
 
 /// What became of it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Drained {
     /// The node.
     pub node: u64,
@@ -71,7 +72,7 @@ pub struct Drained {
 }
 
 /// A node to be removed.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Remove {
     /// The node.
     pub id: u64,
@@ -81,7 +82,7 @@ pub struct Remove {
 }
 
 /// A lost node and the token for its successor.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Replace {
     /// The lost node.
     pub id: u64,
@@ -93,7 +94,7 @@ pub struct Replace {
 }
 
 /// A node and where it is reached.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Moved {
     /// The node.
     pub id: u64,
@@ -102,21 +103,21 @@ pub struct Moved {
 }
 
 /// A body for a join token.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CreateTokenRequest {
     /// Good for this long, s.
     pub seconds: u64,
 }
 
 /// A join token.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Token {
     /// Its text.
     pub token: String,
 }
 
 /// What a live node tells of itself.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct NodeCondition {
     /// The node.
@@ -158,7 +159,7 @@ pub struct NodeCondition {
 }
 
 /// What moves through one share, or through all of a node, each second.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ShareRate {
     /// The share.

@@ -2,18 +2,19 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     settings::SettingsView,
-    shares::{BreakTimeoutChoice, ShareOptions, ShareView},
+    shares::{BreakTimeoutChoice, ShareFeatures, ShareOptions, ShareView},
 };
 
 /// The value of an option. Its text is what `share set` and `cluster set` take.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(
     untagged,
-    expecting = "write true, false, a number, a text in quotes or a list of texts"
+    expecting = "write true, false, a number, a quoted string or a list of strings"
 )]
 pub enum OptionValue {
     /// On or off.
@@ -44,7 +45,7 @@ impl ShareView {
         use OptionValue::{List, Number, Switch, Text};
         let text = |value: &Option<String>| Text(value.clone().unwrap_or_default());
         let on_timeout = self.on_break_timeout.unwrap_or(BreakTimeoutChoice::Default);
-        vec![
+        let basic = vec![
             ("path", Text(self.path.clone())),
             ("comment", Text(self.comment.clone())),
             ("ca", Switch(self.ca)),
@@ -65,7 +66,8 @@ impl ShareView {
             ("force-identity", Switch(self.force_identity)),
             ("file-mode", text(&self.file_mode)),
             ("directory-mode", text(&self.directory_mode)),
-        ]
+        ];
+        [basic, self.features.options()].concat()
     }
 
     /// A new share with these options, and the defaults of the others.
@@ -90,6 +92,7 @@ impl ShareView {
             force_identity: options.force_identity.unwrap_or_default(),
             file_mode: options.file_mode.filter(|mode| !mode.is_empty()),
             directory_mode: options.directory_mode.filter(|mode| !mode.is_empty()),
+            features: ShareFeatures::default().with(options.features),
             ..Self::default()
         }
     }
@@ -100,7 +103,7 @@ impl SettingsView {
     #[must_use]
     pub fn options(&self) -> Vec<(&'static str, OptionValue)> {
         use OptionValue::{List, Number, Switch, Text};
-        vec![
+        let basic = vec![
             ("signing", Text(self.signing.word().to_owned())),
             ("encryption", Text(self.encryption.word().to_owned())),
             ("lockout-threshold", Number(self.lockout_threshold)),
@@ -110,7 +113,8 @@ impl SettingsView {
             ("comment", Text(self.comment.clone())),
             ("fence", List(self.fence.clone())),
             ("fence-timeout-ms", Number(self.fence_timeout_ms)),
-        ]
+        ];
+        [basic, self.policy.options()].concat()
     }
 }
 
@@ -128,6 +132,9 @@ mod tests {
                 (_, OptionValue::Switch(_)) => "on",
                 ("on-break-timeout", _) => "revoke",
                 ("file-mode" | "directory-mode", _) => "0640",
+                ("offline-caching", _) => "off",
+                ("dfs-links", _) => "a=//b/c",
+                ("audit", _) => "all",
                 _ => "7",
             };
             options.set(name, other).unwrap();

@@ -1,9 +1,10 @@
 //! Quotas of users on a share's file system.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The quotas of one share.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QuotasView {
     /// The file system, or a quota program, keeps quotas.
     pub supported: bool,
@@ -12,7 +13,7 @@ pub struct QuotasView {
 }
 
 /// The quota of one user.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QuotaView {
     /// The user on disk.
     pub uid: u32,
@@ -27,7 +28,7 @@ pub struct QuotaView {
 }
 
 /// New limits for a user; one that is left out is lifted.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct QuotaSet {
     /// The share.

@@ -1,5 +1,6 @@
 //! Every route, with what it takes and answers. A test compares them with those of the server.
 
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Deserialize;
 
 use crate::{
@@ -12,6 +13,7 @@ use crate::{
     events::{EventLine, RecentEvent},
     failovers::FailoverView,
     faults::Links,
+    file_audit::{FileAccesses, FileSearch},
     groups::{GroupRequest, GroupView, MemberRequest},
     hooks::HooksView,
     in_use::SessionView,
@@ -20,7 +22,7 @@ use crate::{
     load::{LoadView, OfLoad},
     nodes::{Addresses, AddressesChange, CreateTokenRequest, Drain, Drained, Moved},
     nodes::{NodeCondition, NodeWord, Remove, Replace, Token},
-    openapi::schema::Schemas,
+    quic::{QuicSet, QuicView},
     quotas::{QuotaSet, QuotasView},
     settings::{SettingsChange, SettingsView},
     shares::{AclChange, Added, CoherenceView, EntryView, ShareSet, ShareView},
@@ -50,7 +52,7 @@ pub enum Form {
 }
 
 /// Finds the schema of a type.
-pub(crate) type SchemaOf = fn(&mut Schemas) -> serde_json::Value;
+pub(crate) type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
 
 /// One route.
 #[derive(Debug, Clone, Copy)]
@@ -82,8 +84,8 @@ macro_rules! role {
 }
 
 macro_rules! answer {
-    (json $($of:tt)*) => { (Form::Json, Some(Schemas::of::<$($of)*>)) };
-    (lines $($of:tt)*) => { (Form::Lines, Some(Schemas::of::<$($of)*>)) };
+    (json $($of:tt)*) => { (Form::Json, Some(SchemaGenerator::subschema_for::<$($of)*>)) };
+    (lines $($of:tt)*) => { (Form::Lines, Some(SchemaGenerator::subschema_for::<$($of)*>)) };
     (text) => { (Form::Text, None) };
     (bytes) => { (Form::Bytes, None) };
 }
@@ -93,7 +95,7 @@ macro_rules! optional {
         None
     };
     ($of:ty) => {
-        Some(Schemas::of::<$of>)
+        Some(SchemaGenerator::subschema_for::<$of>)
     };
 }
 
@@ -117,14 +119,14 @@ macro_rules! routes {
 }
 
 /// Query of /healthz.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[expect(dead_code, reason = "read for its fields")]
 struct OfShare {
     share: Option<String>,
 }
 
 /// Query of /api/v1/audit.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[expect(dead_code, reason = "read for its fields")]
 struct OfAudit {
     limit: Option<usize>,
@@ -132,7 +134,7 @@ struct OfAudit {
 }
 
 /// Query of /api/v1/events.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[expect(dead_code, reason = "read for its fields")]
 struct OfEvents {
     from: Option<String>,
@@ -166,11 +168,13 @@ pub const ROUTES: &[Route] = routes! {
     viewer get "/api/v1/shares" "Shares" => (json Vec<ShareView>);
     viewer get "/api/v1/shares/acl" "The permissions of a share" [query Named] => (json Vec<EntryView>);
     viewer get "/api/v1/certificates" "Certificates of all nodes" => (json Vec<CertificateView>);
+    viewer get "/api/v1/quic" "The certificate of SMB over QUIC" => (json Option<QuicView>);
     viewer get "/api/v1/witness" "Witness registrations" => (json Found);
     viewer get "/api/v1/authorities" "The authorities of the cluster's certificates" => (json Authorities);
     viewer get "/api/v1/admin/tokens" "Admin tokens, without their texts" => (json Vec<AdminTokenView>);
     viewer get "/api/v1/domain" "The membership in a domain" => (json Option<DomainView>);
     operator get "/api/v1/audit" "The audit log" [query OfAudit] => (json Entries);
+    operator get "/api/v1/audit/files" "Searches the file audit logs of all nodes" [query FileSearch] => (json FileAccesses);
     operator get "/api/v1/hooks" "The last runs of the node's hooks" => (json HooksView);
     operator get "/api/v1/doctor" "What keeps nodes from serving well" => (json Vec<Examined>);
     operator get "/api/v1/backup" "A backup of the cluster database" => (bytes);
@@ -218,6 +222,8 @@ pub const ROUTES: &[Route] = routes! {
     operator post "/api/v1/nodes/replace" "Replaces a lost node" [body Replace] => (json Token);
     operator post "/api/v1/nodes/address" "Says where other nodes reach one" [body Moved] => (json Done);
     operator post "/api/v1/nodes/addresses" "Changes where clients reach a node" [body AddressesChange] => (json Addresses);
+    operator post "/api/v1/quic" "Turns SMB over QUIC on, or renews its certificate" [body QuicSet] => (json QuicView);
+    operator post "/api/v1/quic/off" "Turns SMB over QUIC off, and deletes its key" => (json Done);
     operator post "/api/v1/authority/renew" "Renews the authority" => (json RenewalView);
     operator post "/api/v1/authority/retire" "Ends the trust in former authorities" => (json Retired);
     operator post "/api/v1/certificates/rotate" "Renews the node's certificate" => (json CertificateView);

@@ -1,10 +1,16 @@
 //! What holds on every node alike: whether sessions sign and encrypt, lockout, listings for
 //! anonymous clients.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::{
+    option_table::joined,
+    policy::{Policy, PolicyChange},
+};
+
 /// Whether something is demanded of every session.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Demand {
     /// Sessions without it are refused.
@@ -35,7 +41,7 @@ impl Demand {
 }
 
 /// The settings of a cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingsView {
     /// Name of the cluster.
     pub net_name: String,
@@ -61,10 +67,13 @@ pub struct SettingsView {
     /// Timeout for one fence level.
     #[serde(default)]
     pub fence_timeout_ms: u32,
+    /// The further settings.
+    #[serde(flatten)]
+    pub policy: Policy,
 }
 
 /// Other settings; what is left out stays as it is.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct SettingsChange {
     /// Signatures.
@@ -94,10 +103,14 @@ pub struct SettingsChange {
     /// Timeout for one fence level.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fence_timeout_ms: Option<u32>,
+    /// The further settings.
+    #[serde(flatten)]
+    pub policy: PolicyChange,
 }
 
 /// Names of the options, as `cluster set` knows them.
-pub const OPTION_NAMES: [&str; 9] = [
+pub const OPTION_NAMES: [&str; 23] = joined(&BASIC_NAMES, Policy::NAMES);
+const BASIC_NAMES: [&str; 9] = [
     "signing",
     "encryption",
     "lockout-threshold",
@@ -149,9 +162,10 @@ impl SettingsChange {
                     _ => return Err(format!("{name}={value}: write {name}=on or {name}=off")),
                 }
             }
+            _ if self.policy.set(name, text)? => {}
             _ => {
                 return Err(format!(
-                    "there is no option {name:?}; there are {}",
+                    "unknown option {name:?}; valid options: {}",
                     OPTION_NAMES.join(", ")
                 ));
             }

@@ -1,12 +1,13 @@
 //! Snapshots of shares: the previous versions of their files.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The ways to make one; `auto` is the best that the file system has.
 pub const METHODS: [&str; 6] = ["auto", "btrfs", "zfs", "cephfs", "copies", "program"];
 
 /// The snapshots of a share.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ShareSnapshotsView {
     /// The share.
     pub share: String,
@@ -39,7 +40,7 @@ impl ShareSnapshotsView {
             .find(|one| one.name == name && one.state != "removing");
         found.ok_or_else(|| {
             format!(
-                "not made: {}",
+                "not created: {}",
                 failure
                     .as_deref()
                     .unwrap_or("it was removed, or its node has failed")
@@ -49,7 +50,7 @@ impl ShareSnapshotsView {
 }
 
 /// One snapshot.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotView {
     /// As clients name it: `@GMT-2026.12.24-18.00.00`.
     pub name: String,
@@ -74,7 +75,7 @@ pub struct SnapshotView {
 }
 
 /// Limits a list.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OfSnapshots {
     /// To this share.
     #[serde(default)]
@@ -85,7 +86,7 @@ pub struct OfSnapshots {
 }
 
 /// Begins a snapshot.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotCreate {
     /// The share.
     pub share: String,
@@ -95,7 +96,7 @@ pub struct SnapshotCreate {
 }
 
 /// Shows a snapshot that another program has made.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotAdd {
     /// The share.
     pub share: String,
@@ -106,7 +107,7 @@ pub struct SnapshotAdd {
 }
 
 /// Removes a snapshot.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotRemove {
     /// The share.
     pub share: String,
@@ -115,7 +116,7 @@ pub struct SnapshotRemove {
 }
 
 /// Changes method and schedule; a field that is left out stays.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotSchedule {
     /// The share.
     pub share: String,

@@ -1,12 +1,15 @@
 //! Admin tokens: names and roles of its callers.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Longest lifetime.
 pub const DAYS_MAX: u64 = 3650;
 
 /// A role in the API and on the command line.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum, JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// May look.
@@ -16,7 +19,7 @@ pub enum Role {
 }
 
 /// Request to create a token.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CreateAdminToken {
     /// Name of the holder, as the audit log shows it.
     pub name: String,
@@ -28,7 +31,7 @@ pub struct CreateAdminToken {
 }
 
 /// A created token. Without `Debug`.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub struct CreatedAdminToken {
     /// Name of the holder, as the audit log shows it.
     pub name: String,
@@ -42,7 +45,7 @@ pub struct CreatedAdminToken {
 }
 
 /// A token in the list.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AdminTokenView {
     /// Name of the holder.
     pub name: String,
@@ -58,7 +61,7 @@ pub struct AdminTokenView {
 }
 
 /// The caller, as the API knows it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CallerView {
     /// The token's name, or that of the Unix user.
     pub name: String,
@@ -67,7 +70,7 @@ pub struct CallerView {
 }
 
 /// A logon with the password of a user of the cluster or of its domain. Without `Debug`.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PasswordLogon {
     /// `NAME`, `DOMAIN\NAME` or `NAME@DOMAIN`.

@@ -1,9 +1,10 @@
 //! Users.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// One user.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UserView {
     /// Name.
     pub name: String,
@@ -29,7 +30,7 @@ pub struct UserView {
 }
 
 /// A user with a password.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub struct UserChange {
     /// Name.
     pub name: String,
@@ -47,7 +48,7 @@ pub struct UserChange {
 }
 
 /// A user is allowed to log on, or not.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct UserEnable {
     /// Name.
     pub name: String,
@@ -56,7 +57,7 @@ pub struct UserEnable {
 }
 
 /// What a user is on disk.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UserMapping {
     /// The user's name.

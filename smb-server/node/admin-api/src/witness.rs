@@ -2,10 +2,11 @@
 
 use std::net::IpAddr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// One witness registration.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RegistrationView {
     /// The node at which the client is registered.
     pub node: u64,
@@ -33,7 +34,7 @@ pub struct RegistrationView {
 }
 
 /// A node that did not answer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Silent {
     /// The node.
     pub node: u64,
@@ -42,7 +43,7 @@ pub struct Silent {
 }
 
 /// The registrations of all nodes that answered.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Found {
     /// In the order of nodes.
     pub registrations: Vec<RegistrationView>,
@@ -51,7 +52,7 @@ pub struct Found {
 }
 
 /// A client and the node where it should go.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ClientMove {
     /// The client computer, as `holdfast witness list` shows it; case does not matter.
     pub client: String,
@@ -61,7 +62,7 @@ pub struct ClientMove {
 
 /// A share and the node where its clients should go: an asymmetric one is owned by that node from
 /// then on.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ShareMove {
     /// The share.
     pub share: String,
@@ -73,7 +74,7 @@ pub struct ShareMove {
 }
 
 /// Registrations to end: a client's, or one.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Unregister {
     /// Of this client.
     #[serde(default)]
@@ -84,7 +85,7 @@ pub struct Unregister {
 }
 
 /// Something to tell: the state of one address, or changes of addresses.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Notify {
     /// The address of which a state is told.
     #[serde(default)]
@@ -104,7 +105,7 @@ pub struct Notify {
 }
 
 /// What a request came to at one node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ToldAt {
     /// The node.
     pub node: u64,
@@ -113,7 +114,7 @@ pub struct ToldAt {
 }
 
 /// What a request came to.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NotifyResult {
     /// Registrations that it was for.
     pub registrations: usize,

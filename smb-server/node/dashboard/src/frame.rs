@@ -69,7 +69,7 @@ pub(crate) fn of_failure(text: &str) -> Markup {
 /// A page with menu; `content` is its main part.
 pub(crate) fn with_menu(api: &Api, title: &str, path: &str, content: &Markup) -> Markup {
     let body = html! {
-        a .skip href="#main" { "To the content" }
+        a .skip href="#main" { "Skip to content" }
         header {
             nav aria-label="Pages" {
                 @for (to, name) in MENU {
@@ -100,7 +100,7 @@ pub(crate) async fn of_view(api: &Api, view: &View) -> Result<Markup, Failed> {
                 section id=(id) { (markup) }
             }
         }
-        noscript { p .quiet { "Without scripts the page shows the moment at which it was loaded." } }
+        noscript { p .quiet { "Without JavaScript the page does not refresh automatically." } }
     };
     Ok(with_menu(api, &view.title(), view.path(), &content))
 }

@@ -145,7 +145,7 @@ impl Dashboard {
         };
         let Some(token) = self.sessions.token(id) else {
             return Err(logon::over(
-                "the session has expired, or is one of another node: log on again",
+                "the session has expired, or belongs to another node: log on again",
             ));
         };
         let mut api = self.api.of_caller(request.clone(), token);

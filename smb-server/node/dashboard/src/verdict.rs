@@ -49,11 +49,11 @@ pub(crate) fn markup(findings: &[Finding], activity: &Activity) -> Markup {
     let is_bad = findings.iter().any(is_critical);
     html! {
         @if findings.is_empty() {
-            p .verdict .good { "All is well" }
+            p .verdict .good { "No problems found" }
         } @else {
             p .verdict .bad[is_bad] .doubtful[!is_bad] {
-                @if findings.len() == 1 { "One thing needs attention" }
-                @else { (findings.len()) " things need attention" }
+                @if findings.len() == 1 { "One problem needs attention" }
+                @else { (findings.len()) " problems need attention" }
             }
             ul .matters {
                 @for finding in findings {
@@ -85,7 +85,11 @@ mod tests {
             }],
             ..Activity::default()
         };
-        assert!(markup(&[], &activity).into_string().contains("All is well"));
+        assert!(
+            markup(&[], &activity)
+                .into_string()
+                .contains("No problems found")
+        );
         let findings = [
             Finding::new(Code::NodeDown, "node fs2 is down", "run `a <b>`").at(2),
             Finding::new(Code::ShareDegraded, "<script> is full", "").of("<script>"),

@@ -56,7 +56,7 @@ pub(super) fn open(services: &[Service], address: IpAddr, silence: Duration) -> 
         let listener = match bind_ahead(service.name, at, silence) {
             Ok(listener) => listener,
             Err(failure) => {
-                tracing::warn!(%failure, "a service does not answer at a floating IP");
+                tracing::warn!(%failure, "a service cannot listen on a floating IP");
                 continue;
             }
         };

@@ -134,7 +134,8 @@ pub fn run(args: &KeepArgs) -> Result<(), Failure> {
     let now = Instant::now();
     let mut keeper = Keeper {
         file: args.file.clone(),
-        netlink: Netlink::open().map_err(|error| failed("no netlink for", error))?,
+        netlink: Netlink::open()
+            .map_err(|error| failed("cannot open a netlink socket for", error))?,
         began: now,
         present: BTreeMap::new(),
         until_ms: 0,
@@ -148,7 +149,7 @@ pub fn run(args: &KeepArgs) -> Result<(), Failure> {
     let served = keeper.serve();
     wait_for_end_of(parent.as_ref());
     keeper.remove_all();
-    served.map_err(|error| failed("no more requests for", error))
+    served.map_err(|error| failed("cannot receive requests for", error))
 }
 
 /// A process that is killed closes its files one after the other. Its clients hear that it is gone

@@ -224,7 +224,7 @@ impl<I: Interfaces> Follower<I> {
             // What is exclusive ends here, after the address is gone.
             self.present.remove(&address);
             self.lingering.insert(address, Instant::now());
-            tracing::info!(%address, "this node has released a public address");
+            tracing::info!(%address, "floating IP released by this node");
         }
     }
 
@@ -303,7 +303,7 @@ impl<I: Interfaces> Follower<I> {
                 self.refused.remove(&record.address);
             }
             Some((since, Refusal::Taken(by))) if since.elapsed() > OTHER_MAX => {
-                return Some(format!("another machine has it, with the card {by}"));
+                return Some(format!("another machine uses it (MAC address {by})"));
             }
             Some((_, Refusal::Impossible(because))) => return Some(because.clone()),
             _ => {}
@@ -325,7 +325,7 @@ impl<I: Interfaces> Follower<I> {
                 self.present.insert(address, (grant, exclusive));
                 self.lingering.remove(&address);
                 self.refused.remove(&address);
-                tracing::info!(%address, "this node has a public address");
+                tracing::info!(%address, "floating IP assigned to this node");
                 self.reset_clients(address).await;
                 true
             }

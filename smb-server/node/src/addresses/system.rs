@@ -102,7 +102,7 @@ impl Keeper {
             began: Instant::now(),
         };
         let Reply::Done { now_ms, .. } = keeper.ask(&Request::Time).await? else {
-            return Err(io::Error::other("it does not tell the time"));
+            return Err(io::Error::other("it does not report its clock"));
         };
         // A moment later than it was, so that no address stays longer than the lease.
         keeper.began = Instant::now() - Duration::from_millis(now_ms);
@@ -150,7 +150,8 @@ impl System {
     fn place(&mut self, record: &PublicAddress) -> Result<String, String> {
         let is_fresh = |(at, _): &(Instant, _)| at.elapsed() < SEEN_MAX;
         if !self.seen.as_ref().is_some_and(is_fresh) {
-            let all = getifaddrs().map_err(|error| format!("no interface is known: {error}"))?;
+            let all = getifaddrs()
+                .map_err(|error| format!("cannot list the network interfaces: {error}"))?;
             self.seen = Some((Instant::now(), all.collect()));
         }
         let (_, all) = self.seen.as_ref().expect("set above");
@@ -172,7 +173,8 @@ impl System {
             Ok(Reply::Done { present, .. }) => self.set_present(present.iter().copied().collect()),
             Ok(Reply::Taken { .. } | Reply::Failed { .. }) => {}
             Err(error) => {
-                tracing::warn!(%error, "the process that keeps the public addresses does not answer: another one is started");
+                tracing::warn!(%error, "the floating IP helper process does not answer: restarting \
+                    it");
                 self.replace_keeper().await;
             }
         }
@@ -200,7 +202,8 @@ impl System {
             match Keeper::start(&self.file).await {
                 Ok(keeper) => self.keeper = Some(keeper),
                 Err(error) => {
-                    tracing::error!(%error, "public addresses cannot be removed: no process starts that does it");
+                    tracing::error!(%error, "floating IPs cannot be removed: the helper process \
+                        does not start");
                     tokio::time::sleep(START_PAUSE).await;
                 }
             }
@@ -255,7 +258,7 @@ impl Interfaces for System {
 
     async fn remove(&mut self, address: IpAddr) {
         if let Ok(Reply::Failed { because }) = self.ask(|_| Request::Remove { address }).await {
-            tracing::warn!(%address, because, "a public address is not removed yet");
+            tracing::warn!(%address, because, "floating IP not removed yet");
             self.replace_keeper().await;
         }
     }
@@ -313,7 +316,7 @@ fn in_use(address: IpAddr, all: &[InterfaceAddress]) -> Option<String> {
         let (own, name) = (subnet_of(found)?, &found.interface_name);
         if own.address == address {
             return Some(format!(
-                "{name} has it, and the cluster has not added it there: remove it from that interface"
+                "it is configured on {name} outside the cluster: remove it from that interface"
             ));
         }
         (own.contains(address) && is_reserved(address, own.prefix))
@@ -343,7 +346,9 @@ fn subnet_of(found: &InterfaceAddress) -> Option<Network> {
 
 /// Why this node can have no floating IP at all.
 fn unable(config: &Config) -> Option<String> {
-    let votes = config.voter_only.then(|| "it only votes".to_owned());
+    let votes = config
+        .voter_only
+        .then(|| "it is a voter-only node".to_owned());
     votes.or_else(lacking)
 }
 
@@ -391,7 +396,7 @@ fn interface_of(
             .ok_or_else(|| format!("there is no interface {name}"))?,
         None => all.iter().find(fits).ok_or_else(|| {
             format!(
-                "no interface has an address in the subnet of {}/{}: name one with --interface",
+                "no interface has an address in the subnet of {}/{}: specify one with --interface",
                 subnet.address, subnet.prefix
             )
         })?,

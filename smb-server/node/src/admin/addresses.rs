@@ -78,12 +78,12 @@ fn check(body: &AddressesChange) -> Result<(), String> {
     let all = || body.add.iter().chain(&body.remove);
     if !(1..=ADDRESSES_MAX).contains(&all().count()) {
         return Err(format!(
-            "name 1 to {ADDRESSES_MAX} addresses to add or to remove, like 192.0.2.11:445"
+            "specify 1 to {ADDRESSES_MAX} addresses to add or to remove, like 192.0.2.11:445"
         ));
     }
     if let Some(bad) = all().find(|address| address.ip().is_unspecified() || address.port() == 0) {
         return Err(format!(
-            "{bad} is no address that clients can connect to; name a real one, with its port"
+            "clients cannot connect to {bad}; specify a concrete address with its port"
         ));
     }
     match body
@@ -92,7 +92,7 @@ fn check(body: &AddressesChange) -> Result<(), String> {
         .find(|address| body.remove.contains(address))
     {
         Some(both) => Err(format!(
-            "{both} is to be added and removed at once: choose one"
+            "{both} cannot be both added and removed: choose one"
         )),
         None => Ok(()),
     }
@@ -115,8 +115,8 @@ mod tests {
         assert_eq!(body(&["192.0.2.1:445"], &["192.0.2.2:445"]), Ok(()));
         for (add, remove, word) in [
             (&[][..], &[][..], "1 to 64"),
-            (&["0.0.0.0:445"], &[], "0.0.0.0:445 is no address"),
-            (&[], &["192.0.2.1:0"], "192.0.2.1:0 is no address"),
+            (&["0.0.0.0:445"], &[], "connect to 0.0.0.0:445"),
+            (&[], &["192.0.2.1:0"], "connect to 192.0.2.1:0"),
             (&["192.0.2.1:445"], &["192.0.2.1:445"], "added and removed"),
         ] {
             let because = body(add, remove).unwrap_err();

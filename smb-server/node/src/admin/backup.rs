@@ -73,10 +73,10 @@ pub(super) async fn stream(State(admin): State<Arc<Admin>>) -> Result<Response, 
                 index = head.index,
                 entries = size.entries,
                 bytes = size.bytes,
-                "a backup was taken"
+                "backup completed"
             ),
             Err(error) => {
-                tracing::warn!(%error, "backup aborted: make it again");
+                tracing::warn!(%error, "backup aborted: run it again");
                 // The receiver may be gone.
                 let _ = failed.send(Err(io::Error::other(error.to_string()))).await;
             }

@@ -201,7 +201,8 @@ pub(super) async fn check_token(
         Err(invalid) => {
             let because = match invalid {
                 InvalidToken::Unknown => {
-                    "this token is not one of the cluster, or was removed: create one with `holdfast admin token add`"
+                    "this token is unknown to the cluster, or was removed: create one with \
+                     `holdfast admin token add`"
                 }
                 InvalidToken::Expired => {
                     "this token has expired: remove it, and create a new one with `holdfast admin token add`"
@@ -266,7 +267,7 @@ pub(super) async fn check_role(
                     ),
                 ),
                 (None, Peer::Socket { uid, .. }) => {
-                    let own = "root, and the user whom the node runs as, are operators here";
+                    let own = "root and the node's service user are operators on this socket";
                     (
                         StatusCode::UNAUTHORIZED,
                         format!(
@@ -357,7 +358,7 @@ pub(super) async fn read_body(body: Body) -> Result<Bytes, Problem> {
         Ok(Ok(bytes)) => Ok(bytes),
         Ok(Err(_)) => Err(Problem::new(
             StatusCode::PAYLOAD_TOO_LARGE,
-            format!("a request has at most {BODY_BYTES_MAX} bytes"),
+            format!("a request may have at most {BODY_BYTES_MAX} bytes"),
         )),
         Err(_) => Err(Problem::new(
             StatusCode::REQUEST_TIMEOUT,

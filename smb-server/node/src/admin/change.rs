@@ -97,7 +97,7 @@ fn foreign_sid(admin: &Admin, text: &str) -> Result<Sid, Problem> {
     let because = || {
         Problem::new(
             StatusCode::BAD_REQUEST,
-            format!("{text} is not the SID of another server's user"),
+            format!("{text} is not the SID of a user of another server"),
         )
     };
     text.parse().ok().filter(is_foreign).ok_or_else(because)

@@ -91,8 +91,8 @@ mod with_kerberos {
         let domain = match (body.login, body.keytab) {
             (Some(login), None) => membership::join(&admin.store, &plan, &login.into()).await?,
             (None, Some(digits)) => {
-                let keytab = hex::decode(digits)
-                    .map_err(|_| bad("the keytab is not written in hexadecimal digits"))?;
+                let keytab =
+                    hex::decode(digits).map_err(|_| bad("the keytab is not hexadecimal"))?;
                 membership::join_with_keys(&admin.store, &plan, keytab).await?
             }
             _ => return Err(bad("joining needs either a login or a keytab")),

@@ -85,7 +85,7 @@ fn text_of(records: &Records, event: &Event, line: &EventLine) -> Option<String>
         Event::ShareMoved { owner, .. } => format!("node {owner} owns share {} now", share?),
         Event::ShareTrouble { node, trouble, .. } => match trouble {
             Some(trouble) => format!("share {} at node {node}: {trouble}", share?),
-            None => format!("share {} is served at node {node} as it should be", share?),
+            None => format!("share {} is healthy again at node {node}", share?),
         },
         Event::SessionEnded { node, .. } => {
             format!("the session of {} at node {node} has ended", client()?)
@@ -100,7 +100,7 @@ fn text_of(records: &Records, event: &Event, line: &EventLine) -> Option<String>
         }
         Event::LeaseBreak { current, new, .. } => {
             format!(
-                "the lease of {} on {} goes from {} to {}",
+                "the lease of {} on {} changes from {} to {}",
                 client()?,
                 file()?,
                 letters(*current),
@@ -108,7 +108,7 @@ fn text_of(records: &Records, event: &Event, line: &EventLine) -> Option<String>
             )
         }
         Event::OplockBreak { level, .. } => format!(
-            "the oplock of {} on {} goes to {level:?}",
+            "the oplock of {} on {} changes to {level:?}",
             client()?,
             file()?
         ),

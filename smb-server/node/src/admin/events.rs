@@ -143,7 +143,7 @@ fn place(
         ),
         NoPermit::OfAll => (
             Limit::EventWatchers,
-            format!("{of_all} watchers are here already; watch at another node"),
+            format!("this node already has {of_all} event streams; use another node"),
         ),
     };
     metrics::counter!(smb_server::metrics::LIMIT_REFUSALS, "limit" => limit.name()).increment(1);
@@ -154,7 +154,7 @@ fn place(
             value,
             caller,
             left_out,
-            "a watcher of events was refused: {}",
+            "event stream refused: {}",
             limit.advice()
         );
     }
@@ -173,7 +173,10 @@ fn kinds(list: Option<&str>) -> Result<BTreeSet<&'static str>, Problem> {
         let unknown = || {
             Problem::new(
                 StatusCode::BAD_REQUEST,
-                format!("there is no kind {word:?}; there are {}", KINDS.join(", ")),
+                format!(
+                    "unknown event kind {word:?}; valid kinds: {}",
+                    KINDS.join(", ")
+                ),
             )
         };
         KINDS
@@ -250,7 +253,7 @@ impl Lines {
             position: self.stream.position().to_string(),
             kind: IDLE_LINE.to_owned(),
             serving: Some(self.store.lease_valid()),
-            text: "nothing has happened".to_owned(),
+            text: "no new events".to_owned(),
             ..EventLine::default()
         };
         push(text, &line);
@@ -287,7 +290,7 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
     };
     match event {
         Event::NodeUp { node, incarnation } => {
-            let text = format!("node {node} begins incarnation {incarnation}");
+            let text = format!("node {node} starts incarnation {incarnation}");
             EventLine {
                 node: Some(node.0),
                 incarnation: Some(incarnation.0),
@@ -308,7 +311,7 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
                 if *on {
                     "asks its clients to move"
                 } else {
-                    "serves as before"
+                    "is back in service"
                 }
             );
             EventLine {
@@ -335,7 +338,7 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
         } => {
             let text = match trouble {
                 Some(trouble) => format!("share {share} at node {node}: {trouble}"),
-                None => format!("share {share} is served at node {node} as it should be"),
+                None => format!("share {share} is healthy again at node {node}"),
             };
             EventLine {
                 share: Some(share.0),
@@ -347,7 +350,7 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
             node: Some(node.0),
             ..of(
                 "node_addresses",
-                format!("clients reach node {node} at other addresses"),
+                format!("the SMB addresses of node {node} have changed"),
             )
         },
         Event::PublicAddress {
@@ -357,13 +360,13 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
             next,
         } => {
             let text = match (holder, next) {
-                (None, _) => format!("no node has the public address {address}"),
+                (None, _) => format!("no node has the floating IP {address}"),
                 (Some(holder), None) => {
                     let has = if *is_there { "has" } else { "takes" };
-                    format!("node {holder} {has} the public address {address}")
+                    format!("node {holder} {has} the floating IP {address}")
                 }
                 (Some(holder), Some(next)) => {
-                    format!("node {holder} releases the public address {address} for node {next}")
+                    format!("node {holder} releases the floating IP {address} for node {next}")
                 }
             };
             EventLine {
@@ -376,14 +379,14 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
             ..of(
                 "clients_left",
                 format!(
-                    "the {} clients of node {node} at its public addresses are another node's",
+                    "the {} clients at the floating IPs of node {node} have moved to another node",
                     clients.len()
                 ),
             )
         },
         Event::ClientsBlocked { network } => of(
             "clients_blocked",
-            format!("clients at {network} are not served any more"),
+            format!("clients at {network} are blocked"),
         ),
         Event::UserChanged { name } => of("user_changed", format!("user {name} was changed")),
         Event::SettingsChanged => of(
@@ -392,7 +395,7 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
         ),
         Event::DomainChanged => of(
             "domain_changed",
-            "the cluster's membership in a domain was changed".to_owned(),
+            "the cluster's domain membership was changed".to_owned(),
         ),
         Event::GroupChanged { name } => of("group_changed", format!("group {name} was changed")),
         Event::SessionEnded { session, node } => {
@@ -417,7 +420,7 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
             }
         }
         Event::OpenReclaimed { open, node } => {
-            let text = format!("the client of handle {open} is back, at node {node}");
+            let text = format!("the client of handle {open} has reconnected to node {node}");
             EventLine {
                 open: Some(open.to_string()),
                 node: Some(node.0),
@@ -427,7 +430,7 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
         Event::OpensExpired { opens } => of(
             "opens_expired",
             format!(
-                "the clients of {} handles did not come back in time",
+                "the clients of {} handles did not reconnect in time",
                 opens.len()
             ),
         ),
@@ -439,7 +442,7 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
             ..
         } => {
             let text = format!(
-                "a lease on file {} goes from {:#x} to {:#x}",
+                "a lease on file {} changes from {:#x} to {:#x}",
                 words(file),
                 current.0,
                 new.0
@@ -457,7 +460,7 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
             level,
             ..
         } => {
-            let text = format!("the oplock of handle {open} at node {node} goes to {level:?}");
+            let text = format!("the oplock of handle {open} at node {node} changes to {level:?}");
             EventLine {
                 open: Some(open.to_string()),
                 node: Some(node.0),
@@ -511,7 +514,7 @@ pub(super) fn became(failure: BreakFailure) -> &'static str {
         BreakFailure::Unreachable => {
             "acknowledged a break on none of its channels and was disconnected"
         }
-        BreakFailure::Downgraded => "did not answer a break in time and may cache nothing",
+        BreakFailure::Downgraded => "did not answer a break in time and lost its cache permission",
         BreakFailure::Revoked => "did not answer a break in time and lost its handles",
     }
 }

@@ -28,7 +28,8 @@ pub(super) async fn links(
     Json(links): Json<Links>,
 ) -> Result<Json<Done>, Problem> {
     let Some(faults) = &admin.faults else {
-        let because = format!("this node was started without {FAULTS_VARIABLE}: it cuts no links");
+        let because =
+            format!("this node was started without {FAULTS_VARIABLE}: fault injection is disabled");
         return Err(Problem::new(StatusCode::NOT_FOUND, because));
     };
     faults.heal();

@@ -231,28 +231,13 @@ fn histograms(admin: &Admin, knows_shares: bool) -> String {
     shares.iter().for_each(|(_, counts)| all.add(&counts.times));
     let mut text = String::new();
     let commit = "holdfast_commit_seconds";
-    head(
-        &mut text,
-        commit,
-        "histogram",
-        "Time until an entry that this node proposed was committed and applied",
-    );
+    head(&mut text, commit);
     histogram(&mut text, commit, "", &admin.store.commit_times());
     let request = "smb_request_duration_seconds";
-    head(
-        &mut text,
-        request,
-        "histogram",
-        "Time from request to response, requests to shares",
-    );
+    head(&mut text, request);
     histogram(&mut text, request, "", &all);
     let of_command = "smb_command_duration_seconds";
-    head(
-        &mut text,
-        of_command,
-        "histogram",
-        "Time from request to response, by command",
-    );
+    head(&mut text, of_command);
     let server = admin.current.read().clone();
     for (command, times) in server.iter().flat_map(|server| server.requests.times()) {
         histogram(
@@ -272,26 +257,18 @@ fn histograms(admin: &Admin, knows_shares: bool) -> String {
 fn of_shares(text: &mut String, shares: &[(String, TrafficCounts)]) {
     let used = || shares.iter().filter(|(_, counts)| counts.times.total() > 0);
     let of_share = "smb_share_request_duration_seconds";
-    head(text, of_share, "histogram", "The same, by share");
+    head(text, of_share);
     for (share, counts) in used() {
         histogram(text, of_share, &label(share), &counts.times);
     }
     type Bytes = fn(&TrafficCounts) -> u64;
     let read: Bytes = |counts| counts.read_bytes;
     let written: Bytes = |counts| counts.written_bytes;
-    for (name, help, bytes) in [
-        (
-            "smb_share_read_bytes_total",
-            "Bytes that clients have read from a share",
-            read,
-        ),
-        (
-            "smb_share_written_bytes_total",
-            "Bytes that clients have written to a share",
-            written,
-        ),
+    for (name, bytes) in [
+        ("smb_share_read_bytes_total", read),
+        ("smb_share_written_bytes_total", written),
     ] {
-        head(text, name, "counter", help);
+        head(text, name);
         for (share, counts) in used() {
             line(text, name, &label(share), bytes(counts));
         }
@@ -307,7 +284,15 @@ fn label(share: &str) -> String {
     format!("share=\"{escaped}\"")
 }
 
-fn head(text: &mut String, name: &str, kind: &str, help: &str) {
+/// The HELP and TYPE lines of a counter or a histogram.
+fn head(text: &mut String, name: &str) {
+    let known = help::HELP.iter().find(|(known, _)| *known == name);
+    let help = known.map_or("", |(_, help)| help);
+    let kind = if name.ends_with("_total") {
+        "counter"
+    } else {
+        "histogram"
+    };
     // Writing to a string does not fail.
     let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
 }

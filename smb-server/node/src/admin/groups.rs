@@ -22,7 +22,7 @@ pub(super) fn unix_user(uid: Option<u32>, gid: Option<u32>) -> Result<Option<Uni
     match (uid, gid) {
         (None, Some(_)) => Err(Problem::new(
             StatusCode::BAD_REQUEST,
-            "a gid goes with a uid",
+            "a gid requires a uid",
         )),
         (uid, gid) => Ok(uid.map(|uid| UnixUser { uid, gid })),
     }
@@ -68,7 +68,7 @@ pub(super) async fn set(
     if request.no_gid && request.gid.is_some() {
         return Err(Problem::new(
             StatusCode::BAD_REQUEST,
-            "gid and no_gid exclude each other",
+            "gid and no_gid are mutually exclusive",
         ));
     }
     let gid = if request.no_gid {

@@ -201,7 +201,7 @@ async fn token_for(
         account,
         expires_unix_s,
     });
-    let failure: &dyn std::fmt::Display = &"wrong user or password at the dashboard";
+    let failure: &dyn std::fmt::Display = &"dashboard logon refused: wrong user or password";
     watch.ended(attempt, logon.is_none().then_some(failure));
     let logon = logon.ok_or_else(refused)?;
     let role = admin

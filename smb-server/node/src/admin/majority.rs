@@ -34,7 +34,8 @@ pub(super) async fn required(
             Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("the request was not carried out: {error}")).into_response()
         }),
         because = lost(&admin.store) => {
-            let because = format!("the outcome of the command is unknown, because the quorum was lost after it was sent: {because}");
+            let because = format!("the outcome of the command is unknown, because the quorum was \
+                lost after it was sent; check whether it took effect before you retry: {because}");
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, because).into_response()
         }
     }

@@ -18,7 +18,8 @@ pub mod events;
 pub mod faults;
 mod fence;
 pub mod figures;
-pub mod groups;
+pub mod file_audit;
+mod groups;
 mod health;
 pub mod in_use;
 mod large_values;
@@ -27,8 +28,10 @@ mod logon;
 pub mod majority;
 mod names;
 mod observed;
+pub(crate) mod policy;
 mod problem;
 pub mod public_addresses;
+pub(crate) mod quic;
 mod quotas;
 mod request_id;
 pub mod settings;
@@ -188,6 +191,7 @@ fn for_viewers() -> Router<Arc<Admin>> {
         .route("/api/v1/shares/snapshots", get(snapshots::list))
         .route("/api/v1/shares/quotas", get(quotas::list))
         .route("/api/v1/certificates", get(certificate::list))
+        .route("/api/v1/quic", get(quic::show))
         .route("/api/v1/witness", get(witness::list))
         .route("/api/v1/authorities", get(token::authorities))
         .route("/api/v1/admin/tokens", get(token::list))
@@ -197,6 +201,7 @@ fn for_viewers() -> Router<Arc<Admin>> {
 fn for_operators() -> Router<Arc<Admin>> {
     Router::new()
         .route("/api/v1/audit", get(audit::list))
+        .route("/api/v1/audit/files", get(file_audit::search))
         .route("/api/v1/shares/check", get(large_values::last))
         .route("/api/v1/shares/validate", post(shares::validate))
         .route("/api/v1/hooks", get(hooks))
@@ -256,6 +261,8 @@ fn decisions() -> Router<Arc<Admin>> {
             "/api/v1/authority/retire",
             post(certificate::retire_authority),
         )
+        .route("/api/v1/quic", post(quic::set))
+        .route("/api/v1/quic/off", post(quic::off))
         .route("/api/v1/witness/move-share", post(witness::share_move))
         .route("/api/v1/admin/tokens", post(token::create))
         .route("/api/v1/admin/tokens/remove", post(token::remove))
@@ -332,7 +339,7 @@ async fn health(
         return (StatusCode::OK, "serving\n").into_response();
     }
     let mut text = format!(
-        "degraded: {} of {} shares in trouble\n",
+        "degraded: {} of {} shares have problems\n",
         troubled.len(),
         shares.len()
     );

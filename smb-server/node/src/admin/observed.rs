@@ -32,7 +32,10 @@ const ASK_MAX: Duration = Duration::from_millis(500);
 pub(super) async fn caller(Extension(requester): Extension<Requester>) -> Answer<CallerView> {
     // The layer around this route has refused everyone without a role.
     let caller = requester.caller.as_ref().ok_or_else(|| {
-        Problem::new(StatusCode::UNAUTHORIZED, "this needs a token or the socket")
+        Problem::new(
+            StatusCode::UNAUTHORIZED,
+            "this request needs an admin token or the local admin socket",
+        )
     })?;
     Ok(Json(CallerView {
         name: requester.name().to_owned(),

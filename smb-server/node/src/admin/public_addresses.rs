@@ -154,7 +154,7 @@ async fn change(admin: &Admin, command: AddressCommand) -> Result<(), Problem> {
     let (status, because) = match admin.store.propose(Command::Address(command)).await? {
         Outcome::Rejected(Rejection::Exists) => (
             StatusCode::CONFLICT,
-            "it is a public address already, or the fixed address of a node".to_owned(),
+            "it is already a floating IP or the static address of a node".to_owned(),
         ),
         Outcome::Rejected(rejection @ (Rejection::NoSuchAddress | Rejection::NoSuchNode)) => {
             (StatusCode::NOT_FOUND, rejection.to_string())
@@ -193,7 +193,7 @@ async fn wait_for(
     let waited = timeout(DONE_MAX, done).await;
     let is_over = waited.is_ok();
     let Some(record) = waited.unwrap_or_else(|_| look()) else {
-        let because = format!("{address} is not a public address any more");
+        let because = format!("{address} is no longer a floating IP");
         return Err(Problem::new(StatusCode::NOT_FOUND, because));
     };
     let view = view(&record);
@@ -206,7 +206,10 @@ async fn wait_for(
     let because = if all.is_empty() {
         "the node has not finished the change yet: `holdfast ip list` shows its progress".to_owned()
     } else {
-        format!("the address is not where it should be; {}", all.join("; "))
+        format!(
+            "the address is not on the intended node; {}",
+            all.join("; ")
+        )
     };
     Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, because))
 }

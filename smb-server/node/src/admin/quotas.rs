@@ -36,7 +36,7 @@ async fn with_quotas<T: Send + 'static>(
         )
     };
     let (record, server) = (named(admin, name)?, admin.current.read().clone());
-    let not_served = || unavailable("this node does not serve the share: ask another one");
+    let not_served = || unavailable("this node does not serve the share: use another node");
     let server = server.filter(|server| server.share_health.is_served(record.id));
     let share = server.ok_or_else(not_served)?.share(name).await;
     let share = share.map_err(|_| not_served())?;
@@ -91,7 +91,7 @@ pub(super) async fn set(
     })
     .await?;
     set.ok_or_else(|| {
-        bad("the share's file system keeps no quotas: see docs/operations/quotas.md")
+        bad("the share's file system has no quotas enabled: see docs/operations/quotas.md")
     })?;
     Ok(Json(Done { done: true }))
 }

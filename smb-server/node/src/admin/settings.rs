@@ -13,6 +13,7 @@ use persistence_model::{ClusterSettings, Command, Outcome, Rejection};
 use super::{
     Admin, Problem,
     change::{Answer, carry_out},
+    policy,
 };
 
 /// How often a change is made anew because another command changed the settings.
@@ -48,6 +49,7 @@ pub(super) async fn show(State(admin): State<Arc<Admin>>) -> Json<SettingsView> 
     let fence = fence.unwrap_or_default();
     Json(SettingsView {
         net_name,
+        policy: admin.store.with_state(policy::of_records),
         fence: fence.levels,
         fence_timeout_ms: fence.timeout_ms,
         signing: Demand::of(settings.signing_required),
@@ -66,6 +68,10 @@ pub(super) async fn set(
     Json(change): Json<SettingsChange>,
 ) -> Answer<Done> {
     let fence = super::fence::command_for(&admin, &change)?;
+    let further = admin
+        .store
+        .with_state(|state| policy::commands(&change.policy, state));
+    let further = further.map_err(|because| Problem::new(StatusCode::BAD_REQUEST, because))?;
     for _ in 0..TRIES {
         let before = admin.store.with_state(|state| state.settings());
         let command = Command::ClusterSet {
@@ -81,10 +87,10 @@ pub(super) async fn set(
                 return Err(Problem::new(StatusCode::CONFLICT, rejection.to_string()));
             }
             _ => {
-                return match fence {
-                    Some(command) => carry_out(&admin, command).await,
-                    None => Ok(Json(Done { done: true })),
-                };
+                for command in fence.into_iter().chain(further) {
+                    _ = carry_out(&admin, command).await?;
+                }
+                return Ok(Json(Done { done: true }));
             }
         }
     }
@@ -113,6 +119,20 @@ mod tests {
             " Of Us ",
             "Ceph, ipmi",
             "9000",
+            "SMB3_00",
+            "AES-256-GCM",
+            "off",
+            "ann",
+            "on",
+            "rfc2307",
+            "refuse",
+            "on",
+            "1G",
+            "on",
+            "off",
+            "4443",
+            "Issuer: Laptops",
+            "issuer:Lost",
         ]) {
             change.set(name, value).unwrap();
         }

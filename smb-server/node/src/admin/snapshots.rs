@@ -59,13 +59,14 @@ impl From<SnapshotError> for Problem {
                 StatusCode::NOT_FOUND,
                 "no such snapshot: `holdfast snapshot list` shows them",
             ),
-            Rejection::NoSuchShare => bad("the share is gone, or is a shadow copy itself"),
+            Rejection::NoSuchShare => bad("the share was removed, or is itself a shadow copy"),
             Rejection::Exists => Self::new(
                 StatusCode::CONFLICT,
-                "the share has a snapshot of that time",
+                "the share already has a snapshot with that time",
             ),
             Rejection::LimitReached => bad(format!(
-                "a share has {SNAPSHOTS_MAX} snapshots at most, {SCHEDULED_MAX} of them by schedule"
+                "a share can have at most {SNAPSHOTS_MAX} snapshots, {SCHEDULED_MAX} of them by \
+                 schedule"
             )),
             other => bad(other.to_string()),
         }
@@ -81,7 +82,8 @@ fn server(admin: &Admin) -> Result<Arc<Server>, SnapshotError> {
 fn time_of(text: &str) -> Result<u64, Problem> {
     typed_time(text).ok_or_else(|| {
         bad(format!(
-            "{text:?} is no time in UTC: write @GMT-2026.12.24-18.00.00 or \"2026-12-24 18:00:00\""
+            "{text:?} is not a valid UTC time: write @GMT-2026.12.24-18.00.00 or \"2026-12-24 \
+             18:00:00\""
         ))
     })
 }
@@ -332,8 +334,8 @@ pub(super) async fn schedule(
         let place = METHODS
             .iter()
             .position(|word| word.eq_ignore_ascii_case(wanted));
-        method = CHOICES
-            [place.ok_or_else(|| bad(format!("{wanted:?} is none of {}", METHODS.join(", "))))?];
+        method = CHOICES[place
+            .ok_or_else(|| bad(format!("{wanted:?} is not one of {}", METHODS.join(", "))))?];
     }
     if method == Some(Program) && admin.config.programs.snapshot.is_none() {
         return Err(bad(crate::storage::NO_PROGRAM));

@@ -101,12 +101,12 @@ pub(super) async fn create(
         Outcome::Done => {}
         Outcome::Rejected(Rejection::InvalidName) => {
             let because =
-                "the name of a token has 1 to 64 letters, digits, dots, dashes, underscores and @";
+                "a token name must have 1 to 64 letters, digits, dots, dashes, underscores and @";
             return Err(Problem::new(StatusCode::BAD_REQUEST, because));
         }
         Outcome::Rejected(Rejection::Exists) => {
             let because = format!(
-                "there is a token {:?} already: remove it, or choose another name",
+                "a token named {:?} already exists: remove it, or choose another name",
                 wanted.name
             );
             return Err(Problem::new(StatusCode::CONFLICT, because));
@@ -120,7 +120,7 @@ pub(super) async fn create(
         outcome => {
             return Err(Problem::new(
                 StatusCode::CONFLICT,
-                format!("the cluster answered {outcome:?}"),
+                format!("unexpected response from the cluster: {outcome:?}"),
             ));
         }
     }

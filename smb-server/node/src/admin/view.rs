@@ -64,12 +64,12 @@ fn reach(quorum: &Quorum, node: NodeId) -> String {
     match quorum.members.get(&node).map(|seen| &seen.reach) {
         Some(Reach::Answers { in_doubt: false }) => "answers".to_owned(),
         Some(Reach::Answers { in_doubt: true }) => {
-            "answers, and has to catch up after a loss of power".to_owned()
+            "answers, but must catch up after a power loss".to_owned()
         }
-        Some(Reach::Refused) => "its process does not run".to_owned(),
+        Some(Reach::Refused) => "its process is not running".to_owned(),
         Some(Reach::Unreachable(because)) => because.clone(),
         Some(Reach::Silent) => "no answer".to_owned(),
-        None => "is no member".to_owned(),
+        None => "is not a member".to_owned(),
     }
 }
 

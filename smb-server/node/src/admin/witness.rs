@@ -36,13 +36,21 @@ pub(super) fn destinations(admin: &Admin, id: u64) -> Result<Vec<AddressWord>, P
     admin.store.with_state(|state| {
         let Some(node) = state.node(NodeId(id)) else {
             let known: Vec<String> = state.nodes().map(|node| node.id.to_string()).collect();
-            return Err(Problem::new(StatusCode::NOT_FOUND, format!("there is no node {id}; there are {}", known.join(", "))));
+            return Err(Problem::new(
+                StatusCode::NOT_FOUND,
+                format!("there is no node {id}; there are {}", known.join(", ")),
+            ));
         };
         let because = match node.state {
-            _ if node.is_voter_only() => format!("node {id} only votes: name one that serves"),
+            _ if node.is_voter_only() => {
+                format!("node {id} is voter-only: specify a node that serves clients")
+            }
             NodeState::Up => return Ok(words(node)),
-            NodeState::Draining => format!("node {id} is being drained: name another one, or `holdfast node undrain {id}` first"),
-            NodeState::Down => format!("node {id} is down: name one that serves"),
+            NodeState::Draining => format!(
+                "node {id} is being drained: specify another node, or \
+                run `holdfast node undrain {id}` first"
+            ),
+            NodeState::Down => format!("node {id} is down: specify a node that is in service"),
         };
         Err(Problem::new(StatusCode::CONFLICT, because))
     })
@@ -101,7 +109,7 @@ pub(super) async fn share_move(
     if owner.is_some() {
         if body.client.is_some() {
             return Err(bad(format!(
-                "{:?} has an owner, and moves for all its clients at once: leave out the client",
+                "{:?} has an owner, and moves for all its clients at once: omit the client",
                 body.share
             )));
         }
@@ -136,9 +144,7 @@ pub(super) async fn unregister(
             )));
         }
         _ => {
-            return Err(bad(
-                "name a client or the id of a registration, and not both",
-            ));
+            return Err(bad("specify either a client or a registration id"));
         }
     }
     Ok(Json(
@@ -181,7 +187,8 @@ pub(super) async fn notify(
         }
         _ => {
             let error = format!(
-                "name an address and whether it is available, or 1 to {ADDRESSES_MAX} addresses under online and offline"
+                "specify an address and whether it is available, or 1 to {ADDRESSES_MAX} addresses \
+                 under online and offline"
             );
             return Err(bad(error));
         }

@@ -35,6 +35,18 @@ impl RotatedFiles {
     /// Appends a line and syncs it. After an error the file may hold part of the line; readers skip
     /// it.
     pub(super) fn append(&mut self, line: &str) -> io::Result<()> {
+        self.write(line, true)
+    }
+
+    /// Keeps so many files from now on; older ones are removed.
+    pub(super) fn keep(&mut self, files_max: usize) {
+        if std::mem::replace(&mut self.files_max, files_max) != files_max {
+            _ = (files_max..).try_for_each(|place| std::fs::remove_file(self.path(place)));
+        }
+    }
+
+    /// Appends one or more lines, with or without a sync.
+    pub(super) fn write(&mut self, line: &str, sync: bool) -> io::Result<()> {
         let length = line.len() as u64 + 2;
         if let Some((_, size)) = &self.open
             && size + length > self.bytes_max
@@ -62,9 +74,16 @@ impl RotatedFiles {
         self.torn = true;
         file.write_all(bytes.as_bytes())?;
         *size += bytes.len() as u64;
-        file.sync_data()?;
+        if sync {
+            file.sync_data()?;
+        }
         self.torn = false;
         Ok(())
+    }
+
+    /// Brings what was written to disk.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.open.iter().try_for_each(|(file, _)| file.sync_data())
     }
 
     /// Passes lines to `each`, newest first, until it returns false.

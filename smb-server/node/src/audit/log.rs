@@ -215,7 +215,7 @@ impl Writer {
         if !std::fs::symlink_metadata(&dir)?.is_dir() {
             return Err(io::Error::new(
                 io::ErrorKind::NotADirectory,
-                format!("{} is no directory", dir.display()),
+                format!("{} is not a directory", dir.display()),
             ));
         }
         let lock = lock(&dir)?;

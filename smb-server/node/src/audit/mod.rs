@@ -7,6 +7,8 @@
 //! change. Knows nothing of HTTP.
 
 mod entry;
+pub(crate) mod file_access;
+pub(crate) mod file_search;
 mod files;
 mod log;
 mod rpc;

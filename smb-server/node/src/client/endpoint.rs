@@ -26,7 +26,7 @@ pub fn tls_to(authorities: &[u8], node: &NodeAddress) -> Result<Tls, String> {
     };
     let tls = Tls::new(authorities, node.address(), name)?;
     if cluster.is_none() && node.id.is_some() {
-        return Err("it is not a cluster's authority: leave out the id of the node".to_owned());
+        return Err("it is not a cluster's CA certificate: omit the node id".to_owned());
     }
     Ok(tls)
 }
@@ -90,12 +90,12 @@ mod tests {
         assert!(
             name(&other, "1@files.example.com:8450")
                 .unwrap_err()
-                .contains("leave out the id")
+                .contains("omit the node id")
         );
         assert!(
             name("", "files.example.com:8450")
                 .unwrap_err()
-                .contains("no certificate")
+                .contains("no PEM certificate")
         );
     }
 }

@@ -72,8 +72,8 @@ impl AdminClient {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
-        let runtime = runtime
-            .map_err(|e| Failure::new(UNAVAILABLE, format!("no threads can be started: {e}")))?;
+        let runtime =
+            runtime.map_err(|e| Failure::new(UNAVAILABLE, format!("cannot start threads: {e}")))?;
         Ok(Self {
             connection,
             limit,

@@ -99,7 +99,7 @@ fn differences(nodes: &[NodeCondition]) -> Vec<String> {
         let (id, behind) = (node.node, newest - node.applied);
         match &node.error {
             Some(error) => Some(format!("node {id} does not answer: {error}")),
-            None if !node.serving => Some(format!("node {id} does not serve")),
+            None if !node.serving => Some(format!("node {id} is out of service")),
             None => (behind > BEHIND_MAX).then(|| format!("node {id} is {behind} entries behind")),
         }
     };

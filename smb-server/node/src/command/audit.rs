@@ -1,7 +1,9 @@
 //! `holdfast audit`: shows changes and refused requests.
 
 use admin_api::audit::{AuditResult, Entries, Entry, LIMIT_DEFAULT};
-use clap::Args;
+use admin_api::file_audit::{FileAccess, FileAccesses, FileSearch};
+use admin_api::witness::Silent;
+use clap::{Args, Subcommand};
 
 use super::{say, say_json};
 use crate::{
@@ -12,7 +14,11 @@ use crate::{
 
 /// `audit`.
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub struct AuditArgs {
+    /// Another log than that of administration.
+    #[command(subcommand)]
+    pub log: Option<OtherLog>,
     /// Which node to ask.
     #[command(flatten)]
     pub at: At,
@@ -27,11 +33,88 @@ pub struct AuditArgs {
     pub json: bool,
 }
 
+/// The other logs.
+#[derive(Debug, Subcommand)]
+pub enum OtherLog {
+    /// Search the file access logs of all nodes; see the share option `audit`
+    Files(Box<FilesArgs>),
+}
+
+/// `audit files`.
+#[derive(Debug, Args)]
+pub struct FilesArgs {
+    /// Which node to ask.
+    #[command(flatten)]
+    pub at: At,
+    /// Which events.
+    #[command(flatten)]
+    pub search: FileSearch,
+    /// Print one JSON object per line
+    #[arg(long)]
+    pub json: bool,
+}
+
+fn files(args: &FilesArgs) -> Result<(), Failure> {
+    let fields = serde_json::json!(args.search);
+    let given = fields
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, value)| !value.is_null());
+    let pairs = given.map(|(name, value)| {
+        let text = value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned);
+        format!("{name}={}", admin_api::escaped(&text))
+    });
+    let path = format!(
+        "/api/v1/audit/files?{}",
+        pairs.collect::<Vec<_>>().join("&")
+    );
+    let found: FileAccesses = AdminClient::patient(&args.at)?.get(&path)?;
+    for event in &found.events {
+        if args.json {
+            say_json(event)?
+        } else {
+            say(&access_line(event))
+        }
+    }
+    all_answered(&found.unanswered)
+}
+
+fn access_line(event: &FileAccess) -> String {
+    let FileAccess {
+        time,
+        node,
+        user,
+        client,
+        share,
+        operation,
+        path,
+        result,
+        ..
+    } = event;
+    if let Some(count) = event.dropped {
+        return format!("{time}  node {node:<3} {count} events were dropped here");
+    }
+    let to = event
+        .new_path
+        .as_ref()
+        .map_or_else(String::new, |new| format!(" -> {new}"));
+    let user = if user.is_empty() { "(anonymous)" } else { user };
+    format!(
+        "{time}  node {node:<3} {user:<16} {client:<22} {operation:<14} {result:<13} {share}\\{path}{to}"
+    )
+}
+
 /// `holdfast audit`. Exit code 69 when a live node did not answer.
 ///
 /// # Errors
 /// The node cannot be asked, or refuses.
 pub fn run(args: &AuditArgs) -> Result<(), Failure> {
+    if let Some(OtherLog::Files(args)) = &args.log {
+        return files(args);
+    }
     let path = format!(
         "/api/v1/audit?limit={}&all_nodes={}",
         args.limit, args.all_nodes
@@ -44,18 +127,21 @@ pub fn run(args: &AuditArgs) -> Result<(), Failure> {
             say(&line(entry))
         }
     }
-    if found.unanswered.is_empty() {
+    all_answered(&found.unanswered)
+}
+
+fn all_answered(unanswered: &[Silent]) -> Result<(), Failure> {
+    if unanswered.is_empty() {
         return Ok(());
     }
-    let nodes: Vec<&str> = found
-        .unanswered
+    let nodes: Vec<&str> = unanswered
         .iter()
         .map(|silent| silent.because.as_str())
         .collect();
     Err(Failure::new(
         UNAVAILABLE,
         format!(
-            "{}; what they have written down is missing: try again",
+            "{}; their audit entries are missing: try again",
             nodes.join("; ")
         ),
     ))
@@ -82,7 +168,7 @@ fn line(entry: &Entry) -> String {
         .as_ref()
         .map_or(String::new(), |error| format!("   {error}"));
     let left_out = if entry.left_out > 0 {
-        format!("   ({} refusals before it left out)", entry.left_out)
+        format!("   ({} earlier refusals not logged)", entry.left_out)
     } else {
         String::new()
     };

@@ -122,7 +122,7 @@ pub fn run(args: &BackupArgs) -> Result<(), Failure> {
         (None, Some(to)) => take(args, to),
         (None, None) => Err(Failure::new(
             crate::exit::USAGE,
-            "name the file: holdfast backup --to FILE",
+            "specify the file: holdfast backup --to FILE",
         )),
     }
 }
@@ -132,7 +132,7 @@ fn take(args: &BackupArgs, to: &Path) -> Result<(), Failure> {
         return Err(Failure::new(
             CANNOT_CREATE,
             format!(
-                "{} exists; name another file or add --overwrite",
+                "{} exists; specify another file or add --overwrite",
                 to.display()
             ),
         ));
@@ -196,7 +196,7 @@ fn copy(stream: impl Read, staged: &Path, is_json: bool) -> Result<Backup, Failu
         ),
         error => Failure::new(
             DATA,
-            format!("what the node sent is no good backup: {error}"),
+            format!("the node sent an invalid backup: {error}"),
         ),
     })?;
     let file = tee.out.into_inner().map_err(|e| write(e.error()))?;
@@ -299,7 +299,7 @@ pub(super) fn verify_file(file: &Path, is_json: bool) -> Result<(), Failure> {
         return say_json(&view);
     }
     view.print();
-    say("every byte was read and is as it was written");
+    say("all data was read; no corruption was found");
     Ok(())
 }
 
@@ -406,7 +406,7 @@ async fn restore_into(config: &Config, args: &RestoreArgs) -> Result<Restored, F
 
 fn tell_restored(restored: &Restored) {
     say(&format!(
-        "cluster {} ({}) begins with log entry {} of cluster {}",
+        "cluster {} ({}) starts from log entry {} of cluster {}",
         restored.net_name, restored.cluster, restored.from_index, restored.from_cluster
     ));
     say(&format!(
@@ -415,12 +415,12 @@ fn tell_restored(restored: &Restored) {
         restored.users.len()
     ));
     say(&format!(
-        "  handles: {} wait for their clients, {} are gone",
+        "  handles: {} wait for their clients, {} were closed",
         restored.handles_kept, restored.handles_dropped
     ));
     if restored.deletes_dropped > 0 {
         say(&format!(
-            "  {} files that were about to be removed stay where they are",
+            "  {} files that were pending deletion were not deleted",
             restored.deletes_dropped
         ));
     }

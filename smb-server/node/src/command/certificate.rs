@@ -119,7 +119,7 @@ fn show(args: &LookArgs) -> Result<(), Failure> {
                     .map(|authority| short(&authority.fingerprint))
                     .collect();
                 let holds = if view.holds.is_some() {
-                    "   holds an authority's key"
+                    "   holds a CA key"
                 } else {
                     ""
                 };
@@ -181,7 +181,8 @@ pub fn authority(command: &AuthorityCommand) -> Result<(), Failure> {
                 ));
             }
             say(
-                "the other nodes copy the new key by themselves; replace your backup of it with `holdfast authority export`",
+                "the other nodes copy the new key automatically; replace your backup of it with \
+                 `holdfast authority export`",
             );
             Ok(())
         }
@@ -192,7 +193,7 @@ pub fn authority(command: &AuthorityCommand) -> Result<(), Failure> {
                 return say_json(&retired);
             }
             say(&format!(
-                "{} former authorities are trusted no longer",
+                "{} former authorities are no longer trusted",
                 retired.retired
             ));
             Ok(())
@@ -300,7 +301,7 @@ fn export(args: &ExportArgs, config: &Config) -> Result<(), Failure> {
         args.json,
         &held,
         &args.to,
-        "it admits nodes: keep it as safe as the data",
+        "this key can admit nodes: store it securely",
     )
 }
 
@@ -313,7 +314,7 @@ fn import(args: &ImportArgs, config: &Config) -> Result<(), Failure> {
         args.json,
         &copy,
         &args.from,
-        "this node admits others with it from now on",
+        "this node can now admit new nodes",
     )
 }
 
@@ -326,7 +327,7 @@ pub(super) fn check_is_trusted(
     let unusable = |e: persistence::PkiError| Failure::new(DATA, e.to_string());
     if copy.cluster != own.cluster {
         let message = format!(
-            "{} is the authority of cluster {}, this node is one of {}",
+            "{} is the authority of cluster {}, but this node belongs to {}",
             from.display(),
             copy.cluster,
             own.cluster
@@ -341,7 +342,7 @@ pub(super) fn check_is_trusted(
         .any(|trusted| trusted.fingerprint == fingerprint)
     {
         let message = format!(
-            "{} was retired or replaced: this node does not trust it; export the present one",
+            "{} was retired or replaced: this node does not trust it; export the current one",
             from.display()
         );
         return Err(Failure::new(CONFIG, message));

@@ -26,7 +26,25 @@ const OPTIONS_HELP: &str = "Cluster settings:
   fence=LEVEL,...|none          fence levels, tried in order: ceph, ipmi, libvirt, or a program in
                                 /etc/holdfast/fence; the leader's takeover.fence comes last
   fence-timeout-ms=NUMBER       timeout for one fence level; default: 30000
-Settings apply to new connections and sessions on all nodes; existing sessions are not affected.";
+  min-dialect=2.0.2|2.1|3.0|3.0.2|3.1.1  refuse clients with only older SMB versions; default: 2.0.2
+  ciphers=NAME,...              accept only these, the preferred one first: aes-128-gcm,
+                                aes-256-gcm, aes-128-ccm, aes-256-ccm; empty (default): all
+  ntlm=on|off                   off: only Kerberos logons; local users need NTLM; default: on
+  ntlm-exceptions=NAME|ADDRESS/BITS,...  users and networks that may use NTLM while it is off
+  map-to-guest=on|off           a logon with an unknown user name becomes a guest; default: off
+  id-mapping=sssd|rfc2307       uids and gids of domain accounts: computed from the SID as SSSD does
+                                (default), or uidNumber and gidNumber from the directory
+  audit-overflow=drop|refuse    when the file audit log cannot be written: drop and count events
+                                (default), or refuse audited access
+  audit-syslog=on|off           send file audit events to syslog or the journal, too; default: off
+  audit-size=SIZE               disk space of the file audit log on each node; default: 512M
+  apple-nfs-aces=on|off         let Macs read and change Unix modes; default: off
+  compression=on|off            off: refuse SMB compression on all shares; default: on
+  quic-port=NUMBER              UDP port of SMB over QUIC; 0: that of SMB; default: 443
+  quic-allow=ENTRY,...          accept only these QUIC client certificates: SHA-256 fingerprints, or
+                                issuer:COMMON NAME; empty (default): all that the client CA has issued
+  quic-deny=ENTRY,...           refuse these QUIC client certificates, and close their connections
+Settings apply on all nodes. Those for logons, signing and encryption do not affect existing sessions.";
 
 /// `cluster`.
 #[derive(Debug, Subcommand)]
@@ -86,7 +104,7 @@ fn change(words: &[String]) -> Result<SettingsChange, Failure> {
 
 fn lines(settings: &SettingsView) -> Vec<String> {
     let threshold = settings.lockout_threshold;
-    vec![
+    let mut lines = vec![
         format!("cluster {}", settings.net_name),
         format!("  signing={}", settings.signing.word()),
         format!("  encryption={}", settings.encryption.word()),
@@ -110,7 +128,10 @@ fn lines(settings: &SettingsView) -> Vec<String> {
             levels => format!("  fence={}", levels.join(",")),
         },
         format!("  fence-timeout-ms={}", settings.fence_timeout_ms),
-    ]
+    ];
+    let further = settings.policy.options().into_iter();
+    lines.extend(further.map(|(name, value)| format!("  {name}={value}")));
+    lines
 }
 
 #[cfg(test)]

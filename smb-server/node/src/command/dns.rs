@@ -55,7 +55,10 @@ struct DnsRecord {
 pub fn run(args: &DnsArgs) -> Result<(), Failure> {
     let zone = args.zone.trim_end_matches('.').to_lowercase();
     if !zone.split('.').all(is_label) {
-        let because = format!("{:?} is no domain: write one like example.com", args.zone);
+        let because = format!(
+            "{:?} is not a valid domain: write one like example.com",
+            args.zone
+        );
         return Err(Failure::new(USAGE, because));
     }
     let client = AdminClient::of(&args.at)?;

@@ -28,8 +28,8 @@ pub fn run(args: &LookArgs) -> Result<(), Failure> {
     let findings = nodes.iter().flat_map(|node| &node.findings);
     match findings.filter(|f| f.verdict == Verdict::Bad).count() {
         0 => Ok(()),
-        1 => Err(Failure::new(CONFIG, "one thing does not work")),
-        count => Err(Failure::new(CONFIG, format!("{count} things do not work"))),
+        1 => Err(Failure::new(CONFIG, "one check failed")),
+        count => Err(Failure::new(CONFIG, format!("{count} checks failed"))),
     }
 }
 
@@ -64,8 +64,8 @@ fn of_new_machine() -> Result<Examined, Failure> {
     if usable.is_empty() {
         let none = Finding::bad(
             "addresses",
-            "this machine has none at which others can reach it",
-            "bring an interface up, with a fixed address",
+            "this machine has no address that other machines can reach",
+            "bring up an interface with a static address",
         );
         examined.findings.retain(|f| f.subject != none.subject);
         examined.findings.insert(0, none);
@@ -83,7 +83,7 @@ fn of_machine(config: &Config) -> Examined {
 
 fn print(node: &Examined) {
     say(&match node.node {
-        0 => format!("{} (its node does not run)", node.name),
+        0 => format!("{} (its node is not running)", node.name),
         id => format!("node {id} ({})", node.name),
     });
     for finding in &node.findings {

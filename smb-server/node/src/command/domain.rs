@@ -98,13 +98,16 @@ pub fn run(command: &DomainCommand) -> Result<(), Failure> {
             }
             match domain {
                 Some(domain) => lines(&domain, unix_s()).iter().for_each(|line| say(line)),
-                None => say("in no domain; `holdfast domain join DOMAIN --user NAME` joins one"),
+                None => say(
+                    "not joined to a domain; join one with `holdfast domain join DOMAIN \
+                    --user NAME`",
+                ),
             }
             Ok(())
         }
         DomainCommand::Rotate(args) => {
             AdminClient::patient(&args.at)?.post::<Done>("/api/v1/domain/rotate", &())?;
-            say("the account has another password; every node has its keys");
+            say("the computer account's password was changed; every node has the new keys");
             Ok(())
         }
         DomainCommand::Leave(args) => {
@@ -113,9 +116,9 @@ pub fn run(command: &DomainCommand) -> Result<(), Failure> {
             let client = AdminClient::patient(&args.at)?;
             client.post::<Done>("/api/v1/domain/leave", &LeaveBody { login })?;
             say(if is_removed {
-                "left; the computer account is removed"
+                "left the domain; the computer account was removed"
             } else {
-                "left; the computer account is still in the directory"
+                "left the domain; the computer account is still in the directory"
             });
             Ok(())
         }
@@ -171,7 +174,7 @@ fn lines(domain: &DomainView, now_unix_s: u64) -> Vec<String> {
     ));
     let days = now_unix_s.saturating_sub(domain.password_set_unix_s) / (24 * 3600);
     lines.push(match (domain.is_renewed, domain.is_renewing) {
-        (false, _) => format!("  keys from a keytab, {days} days old; renew them by hand"),
+        (false, _) => format!("  keys from a keytab, {days} days old; renew them manually"),
         (true, false) => format!("  password {days} days old; renewed after 30"),
         (true, true) => format!("  password {days} days old; its renewal has begun"),
     });

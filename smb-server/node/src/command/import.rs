@@ -11,6 +11,11 @@ use std::{
 };
 
 use admin_api::shares::{Added, ShareView};
+use admin_api::{
+    answer::Done,
+    policy::{Policy, PolicyChange},
+    settings::{SettingsChange, SettingsView},
+};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use smb_types::upcase::upcase;
@@ -80,6 +85,8 @@ struct Taken {
     shares: Vec<SambaShare>,
     /// Shares that were there.
     existing: Vec<String>,
+    /// The settings of the cluster that were changed, as OPTION=VALUE.
+    settings: Vec<String>,
     /// What has no equivalent.
     left_out: Vec<LeftOut>,
     /// Shares that were not made.
@@ -102,6 +109,7 @@ pub fn run(command: &ImportCommand) -> Result<(), Failure> {
     let client = AdminClient::patient(&at)?;
     let mut taken = Taken {
         dry_run: args.dry_run,
+        settings: settings(&client, conf.policy, args.dry_run)?,
         left_out: conf.left_out,
         refused: conf.refused,
         users: list
@@ -138,6 +146,32 @@ pub fn run(command: &ImportCommand) -> Result<(), Failure> {
     report(&taken, args.json)
 }
 
+/// Changes the settings of the cluster that still have their defaults; gives those.
+fn settings(
+    client: &AdminClient,
+    wanted: PolicyChange,
+    is_dry_run: bool,
+) -> Result<Vec<String>, Failure> {
+    let present = client.get::<SettingsView>("/api/v1/settings")?.policy;
+    let pairs = present
+        .options()
+        .into_iter()
+        .zip(Policy::default().options());
+    let (mut change, mut texts) = (SettingsChange::default(), Vec::new());
+    for ((name, new), (old, default)) in present.with(wanted).options().into_iter().zip(pairs) {
+        if old == default && new != old.1 {
+            change
+                .set(name, &new.to_string())
+                .map_err(|because| Failure::new(DATA, because))?;
+            texts.push(format!("{name}={new}"));
+        }
+    }
+    if !is_dry_run && !texts.is_empty() {
+        client.post::<Done>("/api/v1/settings", &change)?;
+    }
+    Ok(texts)
+}
+
 fn add(
     client: &AdminClient,
     share: &ShareView,
@@ -158,7 +192,7 @@ fn read_users(file: &Path) -> Result<UserList, Failure> {
     let list = UserList::read(file)?;
     if list == UserList::default() {
         let message = format!(
-            "{} names no user: run `pdbedit -L -w` as root, or leave --users out",
+            "{} contains no users: run `pdbedit -L -w` as root, or omit --users",
             file.display()
         );
         return Err(Failure::new(DATA, message));
@@ -218,9 +252,10 @@ fn report(taken: &Taken, is_json: bool) -> Result<(), Failure> {
             ));
         }
         for share in &taken.existing {
-            say(&format!(
-                "share {share} is there already and stays as it is"
-            ));
+            say(&format!("share {share} already exists and was not changed"));
+        }
+        for setting in &taken.settings {
+            say(&format!("cluster setting {setting} {would}set"));
         }
         if let Some(users) = &taken.users {
             say(&format!("{} users {would}added", users.added.len()));

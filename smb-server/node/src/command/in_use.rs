@@ -123,6 +123,18 @@ pub fn sessions(args: &FindArgs) -> Result<(), Failure> {
             "{:<14} node {:<3} {:<20} {:<24} handles {:<6} since {}",
             s.id, s.node, s.user, s.client, s.handles, s.since
         ));
+        if let Some(with) = &s.protocol {
+            say(&format!(
+                "  SMB {}   logon {}   signing {}   cipher {}{}   channels {} {}",
+                with.dialect,
+                with.logon,
+                with.signing.as_deref().unwrap_or("optional"),
+                with.cipher.as_deref().unwrap_or("none"),
+                if with.encrypted { " (required)" } else { "" },
+                with.channels,
+                with.transports.join(", ")
+            ));
+        }
     }
     say(&format!("{} sessions", sessions.len()));
     Ok(())
@@ -179,11 +191,14 @@ fn end(args: &EndArgs, path: &str) -> Result<(), Failure> {
     if args.ids.is_empty() && args.filter == Filter::default() {
         return Err(Failure::new(
             USAGE,
-            "say which: by id, or by --user, --client, --at, --share, --path, --away",
+            "specify ids, or filter with --user, --client, --at, --share, --path, --away",
         ));
     }
     if !args.ids.is_empty() && args.filter != Filter::default() {
-        return Err(Failure::new(USAGE, "either ids or a filter, not both"));
+        return Err(Failure::new(
+            USAGE,
+            "specify either ids or a filter, not both",
+        ));
     }
     let ending = Ending {
         ids: args.ids.clone(),
@@ -244,7 +259,7 @@ pub fn client(command: &ClientCommand) -> Result<(), Failure> {
                 reason: String::new(),
             };
             AdminClient::of(&args.at)?.post::<Done>("/api/v1/clients/unblock", &request)?;
-            say(&format!("{} may come in again", args.client));
+            say(&format!("{} is unblocked", args.client));
             Ok(())
         }
         ClientCommand::List(args) => {

@@ -131,7 +131,8 @@ pub fn check_new(config: &Config) -> Result<(), Failure> {
     Err(Failure::new(
         CANNOT_CREATE,
         format!(
-            "{dir} belongs to a cluster already; choose another data_dir, or delete it if that cluster is gone"
+            "{dir} already belongs to a cluster; choose another data_dir, or delete it if that \
+             cluster is gone"
         ),
     ))
 }
@@ -243,7 +244,7 @@ pub(super) fn check_net_name(name: &str) -> Result<(), Failure> {
     }
     Err(Failure::new(
         CONFIG,
-        format!("{name:?} is no name for a cluster: use 1 to 15 letters, digits and dashes"),
+        format!("{name:?} is not a valid cluster name: use 1 to 15 letters, digits and dashes"),
     ))
 }
 
@@ -283,7 +284,7 @@ pub fn settings_elsewhere(share: &ShareArg) -> Result<(String, ShareSettings), F
         return Err(Failure::new(
             DATA,
             format!(
-                "{} is not absolute: name the directory as the nodes see it",
+                "{} is not absolute: specify the directory's full path on the nodes",
                 dir.display()
             ),
         ));

@@ -144,7 +144,7 @@ pub fn run(command: &IpCommand) -> Result<(), Failure> {
                 return say_json(&all);
             }
             if all.is_empty() {
-                say("no public address; `holdfast ip add ADDRESS/PREFIX` adds one");
+                say("no floating IPs; add one with `holdfast ip add ADDRESS/PREFIX`");
             }
             all.iter().flat_map(lines).for_each(|line| say(&line));
             Ok(())
@@ -162,7 +162,11 @@ fn show(address: &PublicAddressView, as_json: bool) -> Result<(), Failure> {
 
 fn lines(address: &PublicAddressView) -> Vec<String> {
     let of_node = |node: u64| {
-        let about = if address.answers { "" } else { " takes it" };
+        let about = if address.answers {
+            ""
+        } else {
+            " (taking over)"
+        };
         format!("node {node}{about}")
     };
     let mut line = format!(
@@ -183,7 +187,7 @@ fn lines(address: &PublicAddressView) -> Vec<String> {
     }
     let hindrances = address.hindrances.iter();
     let hindrances =
-        hindrances.map(|other| format!("  not node {}: {}", other.node, other.because));
+        hindrances.map(|other| format!("  not on node {}: {}", other.node, other.because));
     [line].into_iter().chain(hindrances).collect()
 }
 
@@ -220,7 +224,7 @@ mod tests {
         };
         let expected = [
             "192.0.2.100/24           node 1, moves to node 2   chosen: node 2",
-            "  not node 3: eth0 has no link",
+            "  not on node 3: eth0 has no link",
         ];
         assert_eq!(lines(&address), expected);
     }

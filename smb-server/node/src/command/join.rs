@@ -42,7 +42,7 @@ pub fn token(args: &JoinArgs) -> Result<Secret, Failure> {
         (None, Some(file)) => secret::of_file(file),
         (None, None) if args.token_stdin => secret::of_stdin(),
         (None, None) => secret::ask(
-            "What `holdfast token` printed: ",
+            "Join token (from `holdfast token`): ",
             "--token-stdin or --token-file FILE",
         ),
     }

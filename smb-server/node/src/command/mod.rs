@@ -22,6 +22,7 @@ mod local_audit;
 pub mod manual;
 mod new_share;
 pub mod node;
+pub mod quic;
 pub mod setup;
 pub mod share;
 pub mod share_check;

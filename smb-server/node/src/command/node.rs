@@ -294,9 +294,7 @@ fn addresses(args: &AddressesArgs) -> Result<(), Failure> {
         now.node,
         smb.join(" ")
     ));
-    say(
-        "write it into listen.smb of its configuration too: that counts when its process starts again",
-    );
+    say("also set it in listen.smb of the node's configuration, which applies after a restart");
     Ok(())
 }
 
@@ -333,7 +331,7 @@ fn drain(args: &DrainArgs) -> Result<(), Failure> {
         let leader = drained
             .leader
             .map_or("there is no leader at the moment".to_owned(), |leader| {
-                format!("node {leader} leads")
+                format!("node {leader} is the leader")
             });
         say(&format!(
             "node {} asks its clients to move; {leader}",
@@ -359,7 +357,8 @@ fn drain(args: &DrainArgs) -> Result<(), Failure> {
         )
     } else {
         format!(
-            "{} handles are at node {} after {} s: their clients do not move. `holdfast handles` names them; stopping the node interrupts them",
+            "{} handles are at node {} after {} s: their clients do not move. `holdfast handles` \
+             lists them; stopping the node interrupts them",
             drained.handles, args.id, args.wait
         )
     };
@@ -376,7 +375,7 @@ fn undrain(args: &NodeArgs) -> Result<(), Failure> {
     if args.json {
         return say_json(&drained);
     }
-    say(&format!("node {} serves again", args.id));
+    say(&format!("node {} is back in service", args.id));
     Ok(())
 }
 

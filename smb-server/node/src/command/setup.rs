@@ -248,7 +248,7 @@ fn goal(args: &SetupArgs) -> Result<Goal, Failure> {
             Some(file) => secret::of_file(file)?,
             None if args.token_stdin => secret::of_stdin()?,
             None => secret::ask(
-                "The token that a member printed: ",
+                "Join token (from a member): ",
                 "--token-stdin or --token-file FILE",
             )?,
         }));
@@ -342,11 +342,11 @@ fn ask_address() -> Result<IpAddr, Failure> {
     ask_until(&question, &instead, |text| {
         let address: IpAddr = text
             .parse()
-            .map_err(|_| "write an address as a number".to_owned())?;
+            .map_err(|_| "enter a numeric IP address".to_owned())?;
         if found.iter().any(|found| found.address == address) {
             Ok(address)
         } else {
-            Err(format!("{address} is none of them"))
+            Err(format!("{address} is not one of these addresses"))
         }
     })
 }
@@ -477,7 +477,7 @@ fn made_node(config: &Config) -> Result<Membership, Failure> {
 fn print(plan: &Plan, member: &Membership, started: bool, token: Option<&str>) {
     let (node, name) = (member.node, &plan.config.name);
     say(&match plan.progress.net_name() {
-        Some(net_name) => format!("cluster {net_name} is created; this is node {node} ({name})"),
+        Some(net_name) => format!("cluster {net_name} was created; this is node {node} ({name})"),
         None => format!("this is node {node} ({name}) now"),
     });
     if !started {
@@ -493,7 +493,7 @@ fn print(plan: &Plan, member: &Membership, started: bool, token: Option<&str>) {
         "it {work}, and starts at boot; run `holdfast doctor` to check the installation"
     ));
     if let Some(token) = token {
-        say("on the next machine, with this token, which is good once and for an hour:");
+        say("on the next machine, with this token, which is valid once, for one hour:");
         say("  holdfast setup --join");
         say(token);
     }

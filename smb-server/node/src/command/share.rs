@@ -43,7 +43,28 @@ const OPTIONS_HELP: &str = "Share options (switches are off by default):
   ca-timeout=SECONDS            how long a persistent handle waits for its client; 0: the default, 60
   trim-all=on|off               TRIM also frees disk space in files that are not sparse
   on-break-timeout=downgrade|revoke|default  if a client does not answer a lease break, its handles
-                                lose their cache, or are closed; default: revoke where ca=on";
+                                lose their cache, or are closed; default: revoke where ca=on
+  guest=on|off                  admit clients without a password; they cannot sign or encrypt
+  hidden=on|off                 leave the share out of share listings
+  home-folders=on|off           each user sees only a folder of their own, made at the first use
+  hide-files=PATTERN,...        give these names the hidden attribute, like .*,desktop.ini
+  veto-files=PATTERN,...        clients neither see nor create these names
+  recycle=on|off                move deleted files to the recycle bin, .recycle
+  recycle-days=NUMBER           empty the recycle bin of older files; 0 (default): never
+  recycle-exclude=PATTERN,...   delete these files, and those in such folders, at once
+  offline-caching=manual|documents|programs|off  Windows' offline files; default: manual
+  max-bandwidth=SIZE            bytes per second for all nodes together, like 100M; 0: no limit
+  max-iops=NUMBER               requests per second for all nodes together; 0: no limit
+  dfs-root=on|off               the share is a standalone DFS root
+  dfs-links=PATH=//SERVER/SHARE,...  its links; repeat a path to give it several targets
+  audit=KIND,...                log file access: open, read, write, rename, delete, permissions,
+                                denied, or all of these; sacl: what each file's SACL asks for
+  apple=on|off                  Apple's SMB extensions, for Macs
+  time-machine=on|off           offer the share for Time Machine backups; includes apple
+  time-machine-size=SIZE        the size that Time Machine sees, like 2T; 0: the file system's
+  posix=on|off                  SMB3 POSIX extensions, for `mount -t cifs -o posix`
+  shared-use=on|off             local programs or an NFS server use the same files
+  compress=on|off               ask clients to compress reads and writes, for slow links";
 
 /// `share`.
 #[derive(Debug, Subcommand)]
@@ -304,7 +325,7 @@ fn add(args: &ShareArgs) -> Result<(), Failure> {
         let name = &args.share.name;
         return Err(Failure::new(
             USAGE,
-            format!("a new share gets its directory with its name: write {name}=DIR"),
+            format!("specify the directory of a new share with its name: write {name}=DIR"),
         ));
     }
     let share = ShareView {
@@ -430,10 +451,12 @@ fn lines(share: &ShareView) -> Vec<String> {
         ));
     }
     match share.descriptors.as_deref() {
-        Some("unprotected") => lines
-            .push("  lists of its files can be changed by the files' owners on disk".to_owned()),
-        Some("unsupported") => lines
-            .push("  its file system keeps no lists for files: owner and mode count".to_owned()),
+        Some("unprotected") => {
+            lines.push("  file owners on disk can change the ACLs of their files".to_owned())
+        }
+        Some("unsupported") => {
+            lines.push("  its file system cannot store ACLs: Unix owner and mode apply".to_owned())
+        }
         _ => {}
     }
     if let Some(found) = share.coherence.as_ref().filter(|found| !found.good) {

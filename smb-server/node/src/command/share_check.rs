@@ -68,12 +68,12 @@ fn show(check: &CheckView) {
         (
             check.copies,
             "copies that use the values of their original",
-            "they have their own now",
+            "they now have their own values",
         ),
         (
             check.found_again,
             "files that had lost their values",
-            "they have them again",
+            "the values were restored",
         ),
         (
             check.orphans,

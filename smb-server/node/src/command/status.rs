@@ -87,7 +87,7 @@ fn findings_of(status: &Status) -> Vec<Finding> {
         None if status.serving => {}
         None => found.push(new(
             Code::NodeNotServing,
-            format!("node {} does not serve", status.node),
+            format!("node {} is out of service", status.node),
         )),
     }
     let down = status.nodes.iter().filter(|node| node.state == "down");
@@ -121,11 +121,13 @@ fn print_health(status: &Status, findings: &[Finding]) {
         status.net_name, status.node
     ));
     for finding in findings {
+        // A message may start with the words of its code.
+        let repeated = format!("{}: ", finding.code).replace('_', " ");
         say(&format!(
             "  {} {}: {}",
             finding.severity.word(),
             finding.code,
-            finding.message
+            finding.message.trim_start_matches(&repeated)
         ));
         say(&format!("    -> {}", finding.hint));
     }
@@ -245,7 +247,7 @@ fn check(args: &LookArgs) -> Result<(), Failure> {
         say_json(&check)?;
     } else {
         let text = match check.problems.as_slice() {
-            [] => format!("{nodes} nodes serve"),
+            [] => format!("{nodes} nodes in service"),
             problems => problems.join("; "),
         };
         say(&format!("{} - {}", check.verdict, text.replace('\n', " ")));
@@ -265,7 +267,7 @@ fn hooks(args: &LookArgs) -> Result<(), Failure> {
     }
     say(&format!("hooks in {}", view.directory.display()));
     if view.hooks.is_empty() {
-        say("none has run since the node began");
+        say("no hook has run since the node started");
     }
     for hook in &view.hooks {
         let counts = format!("{} runs, {} failed", hook.runs, hook.failures);
@@ -297,7 +299,7 @@ fn brief_status(args: &LookArgs, status: &BriefStatus) -> Result<(), Failure> {
             "leader {leader}   {} of {} nodes up",
             status.nodes_up, status.nodes
         ));
-        say("more is shown to those who have a token: --token-file");
+        say("pass an admin token with --token-file for more details");
     }
     // With a problem, `nodes_up` counts the voters that answer.
     let lacks_quorum = status.nodes > 0 && status.nodes_up * 2 <= status.nodes;
@@ -322,7 +324,7 @@ fn serving(
             let because = problem.map_or_else(String::new, |problem| format!(": {problem}"));
             Err(Failure::new(
                 UNAVAILABLE,
-                format!("node {node} does not serve at the moment{because}"),
+                format!("node {node} is out of service{because}"),
             ))
         }
     }

@@ -185,8 +185,9 @@ fn address(args: &StoreAddressArgs) -> Result<(), Failure> {
     let own = identity::load(&dir)?.node_id;
     let nodes: BTreeMap<u64, SocketAddr> = args.nodes.iter().copied().collect();
     if nodes.contains_key(&own) {
-        let message =
-            format!("node {own} is this one: its own address is listen.raft in its configuration");
+        let message = format!(
+            "node {own} is this node: set its address with listen.raft in its configuration"
+        );
         return Err(Failure::new(DATA, message));
     }
     moved::write(&dir, &nodes)?;
@@ -223,7 +224,8 @@ fn certificate(args: &StoreCertificateArgs) -> Result<(), Failure> {
         }
         None => identity::load_authority(&dir)?.ok_or_else(|| {
             let message = format!(
-                "{} does not hold the authority's key: export it on another node with `holdfast authority export --to FILE`, and pass --authority FILE",
+                "{} does not hold the CA key: export it on another node with `holdfast authority \
+                 export --to FILE`, and pass --authority FILE",
                 dir.display()
             );
             Failure::new(NO_INPUT, message)
@@ -238,7 +240,8 @@ fn certificate(args: &StoreCertificateArgs) -> Result<(), Failure> {
         return say_json(&NewCertificate { node, days });
     }
     say(&format!(
-        "node {node} has a certificate that is valid for {days} days, from its next start on"
+        "node {node} has a certificate that is valid for {days} days, and uses it after its next \
+         start"
     ));
     Ok(())
 }
@@ -480,7 +483,7 @@ fn backup(args: &StoreBackupArgs) -> Result<(), Failure> {
     if args.to.exists() {
         return Err(Failure::new(
             CANNOT_CREATE,
-            format!("{} exists; name another file", args.to.display()),
+            format!("{} exists; specify another file", args.to.display()),
         ));
     }
     let io = |e: std::io::Error| Failure::file("write", &args.to, &e);
@@ -530,18 +533,31 @@ fn repair(args: &RepairArgs) -> Result<(), Failure> {
     let (would, did) = (args.dry_run, if args.dry_run { "would be" } else { "was" });
     for step in &plan.steps {
         say(&match step {
-            RepairStep::SetAside { path } => format!("{} {did} set aside: it is not needed", path.display()),
+            RepairStep::SetAside { path } => {
+                format!("{} {did} set aside: it is not needed", path.display())
+            }
             RepairStep::MakeStateAnew { path } => {
-                format!("{} {did} set aside: the node rebuilds its state from the Raft snapshot and log when it starts", path.display())
+                format!(
+                    "{} {did} set aside: the node rebuilds its state from the Raft snapshot and log when it starts",
+                    path.display()
+                )
             }
             RepairStep::Refill if would => {
-                "with --refill, the node would forget what it holds, and get everything from the others; its vote stays".to_owned()
+                "with --refill, the node would discard its database and resynchronize from the \
+                 other nodes; its vote is kept"
+                    .to_owned()
             }
             RepairStep::Refill => {
-                "the node has forgotten what it holds, except its vote: start it, and it gets everything from the others".to_owned()
+                "the node has discarded its database, except its vote: start it to resynchronize \
+                 from the other nodes"
+                    .to_owned()
             }
-            RepairStep::Distrust => format!("the marker of the last run {did} rewritten: the node does not vote until it has caught up"),
-            RepairStep::WriteIdentity => format!("the file identity {did} rewritten from the Raft log"),
+            RepairStep::Distrust => format!(
+                "the marker of the last run {did} rewritten: the node does not vote until it has caught up"
+            ),
+            RepairStep::WriteIdentity => {
+                format!("the file identity {did} rewritten from the Raft log")
+            }
         });
     }
     if let Some(kept_in) = &plan.kept_in {

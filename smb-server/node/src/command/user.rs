@@ -163,7 +163,7 @@ fn change(
     if args.password.password_stdin && args.at.token_stdin {
         return Err(Failure::new(
             USAGE,
-            "one thing at a time comes from standard input: use --token-file or --password-file",
+            "standard input can provide only one input: use --token-file or --password-file",
         ));
     }
     secret::check_name(&args.user)?;

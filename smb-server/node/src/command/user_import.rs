@@ -76,7 +76,7 @@ pub fn run(args: &ImportArgs) -> Result<(), Failure> {
         return Err(Failure::new(
             DATA,
             format!(
-                "{} names no user: write lines of NAME:PASSWORD",
+                "{} contains no users: write lines of NAME:PASSWORD",
                 args.file.display()
             ),
         ));
@@ -184,11 +184,11 @@ fn report(imported: &Imported, left_out: Option<String>, is_json: bool) -> Resul
         say(&if imported.dry_run {
             format!("{added} users would be added; nothing was changed")
         } else {
-            format!("added {added} users; none of them administers the cluster")
+            format!("added {added} users; none of them is an administrator")
         });
         if !imported.existing.is_empty() {
             say(&format!(
-                "{} were there and keep their passwords: {}",
+                "{} already existed and keep their passwords: {}",
                 imported.existing.len(),
                 imported.existing.join(", ")
             ));

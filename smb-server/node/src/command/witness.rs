@@ -172,7 +172,7 @@ pub fn run(command: &WitnessCommand) -> Result<(), Failure> {
                 "no client has registered for the share {} by name: clients do so for scale-out shares",
                 args.share
             );
-            say_told(&told, args.json, "told where the share is", &nobody)
+            say_told(&told, args.json, "notified of the share", &nobody)
         }
         WitnessCommand::Unregister(args) => {
             let body = Unregister {
@@ -270,7 +270,7 @@ fn silent(unanswered: &[Silent]) -> Result<(), Failure> {
     Err(Failure::new(
         UNAVAILABLE,
         format!(
-            "{}; what is registered there is not known: try again",
+            "{}; the registrations there are unknown: try again",
             nodes.join("; ")
         ),
     ))

@@ -74,12 +74,13 @@ pub fn service_address(text: &str, port: u16) -> Result<SocketAddr, String> {
             format!("{text:?}: put an IPv6 address in brackets before its port, {example}")
         }
         Err(_) if host.parse::<IpAddr>().is_ok() => {
-            format!("{text:?} has no port that there is: write a number from 1 to 65535, {example}")
+            format!("{text:?} has an invalid port: write a number from 1 to 65535, {example}")
         }
         Err(_) if host.contains(char::is_alphabetic) && !host.contains(['/', ':', ' ']) => format!(
-            "{text:?} names a host: write its address, {example}; `getent ahosts {host}` shows it"
+            "{text:?} is a host name: write its IP address, {example}; `getent ahosts {host}` \
+             shows it"
         ),
-        Err(_) => format!("{text:?} is no address with a port: write one {example}"),
+        Err(_) => format!("{text:?} is not an address with a port: write one {example}"),
     })
 }
 
@@ -140,7 +141,8 @@ impl std::str::FromStr for ShareArg {
                 _ if rest.is_some() => break,
                 other => {
                     return Err(format!(
-                        "{other:?} is no option of a share: there are ca, scaleout and encrypt"
+                        "{other:?} is not a share option: valid options are ca, scaleout and \
+                         encrypt"
                     ));
                 }
             }
@@ -208,10 +210,10 @@ mod tests {
         assert_eq!(smb_address(" 192.0.2.1:445 "), Ok(good));
         for (bad, words) in [
             ("192.0.2.1", "has no port: write 192.0.2.1:445"),
-            ("192.0.2.1:", "has no port that there is"),
+            ("192.0.2.1:", "has an invalid port"),
             ("192.0.2.1:99999", "from 1 to 65535"),
             ("2001:db8::1", "[2001:db8::11]:445"),
-            ("fs1.invalid:445", "names a host"),
+            ("fs1.invalid:445", "is a host name"),
             ("fs1.invalid", "`getent ahosts fs1.invalid`"),
             (":445", "like 192.0.2.11:445"),
             ("", "like 192.0.2.11:445"),

@@ -35,7 +35,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Backup and recovery", "backup restore store"),
     (
         "Certificates and tools",
-        "certificate authority admin completions",
+        "certificate authority quic admin completions",
     ),
 ];
 
@@ -155,6 +155,9 @@ pub enum Command {
     /// Show, export and replace the certificate authority (CA)
     #[command(subcommand)]
     Authority(crate::command::certificate::AuthorityCommand),
+    /// Turn SMB over QUIC on or off, and renew its certificate
+    #[command(subcommand)]
+    Quic(crate::command::quic::QuicCommand),
     /// Manage admin API tokens, and export the CA certificate
     #[command(subcommand)]
     Admin(crate::command::admin::AdminCommand),

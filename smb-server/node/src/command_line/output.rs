@@ -42,7 +42,7 @@ pub fn output_written() -> Result<(), Failure> {
     match OUTPUT_ENDED.get() {
         Some(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(Failure::new(
             IO,
-            format!("the output is incomplete: {error}; what the command changes is done"),
+            format!("the output is incomplete: {error}; the command's changes were applied"),
         )),
         _ => Ok(()),
     }

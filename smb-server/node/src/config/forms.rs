@@ -120,7 +120,7 @@ mod tests {
             (
                 "\"127.0.0.11:13500\"",
                 "\"fs1.invalid:135\"",
-                "names a host",
+                "is a host name",
             ),
             ("\"127.0.0.11:8450\"", "127.0.0.11:8450", "straight quotes"),
             ("\"node-1\"", "node-1", "name = \"fs1\""),

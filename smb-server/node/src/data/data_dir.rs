@@ -233,7 +233,7 @@ fn remove(path: &Path) -> Result<(), Failure> {
     };
     match removed {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(Failure::file(
-            "remove what an interrupted command left:",
+            "remove the leftovers of an interrupted command:",
             path,
             &e,
         )),

@@ -23,7 +23,9 @@ pub(crate) async fn watch(config: Arc<Config>, stop: CancellationToken) {
                 }
             }
             Ok(_) => warned = u64::MAX,
-            Err(failure) => tracing::warn!(%failure, "free space of the data directory unknown"),
+            Err(failure) => {
+                tracing::warn!(%failure, "cannot read the free space of the data directory")
+            }
         }
         if stop
             .run_until_cancelled(tokio::time::sleep(ROOM_PAUSE))

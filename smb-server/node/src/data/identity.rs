@@ -104,7 +104,7 @@ pub fn export_authority(to: &Path, authority: &ClusterCa) -> Result<(), Failure>
     if to.exists() {
         return Err(Failure::new(
             CANNOT_CREATE,
-            format!("{} exists; name another file", to.display()),
+            format!("{} exists; specify another file", to.display()),
         ));
     }
     write(to, authority, Owner::Myself)

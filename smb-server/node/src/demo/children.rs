@@ -109,7 +109,7 @@ impl Children {
                 return Err(Failure::new(
                     code,
                     format!(
-                        "node {} ended ({status}): {}",
+                        "node {} exited ({status}): {}",
                         running.number,
                         tail(&running.log)
                     ),

@@ -125,12 +125,13 @@ fn address(loopback: &str, number: u8) -> Result<IpAddr, Failure> {
         Ok(ip) => Err(Failure::new(
             CONFIG,
             format!(
-                "{ip} is no loopback address; --loopback takes the first three numbers of one, like 127.0.0"
+                "{ip} is not a loopback address; --loopback takes the first three numbers of one, \
+                 like 127.0.0"
             ),
         )),
         Err(_) => Err(Failure::new(
             CONFIG,
-            format!("{loopback:?} is not what --loopback takes: three numbers, like 127.0.0"),
+            format!("{loopback:?} is not valid for --loopback: write three numbers, like 127.0.0"),
         )),
     }
 }

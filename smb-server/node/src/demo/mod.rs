@@ -82,8 +82,7 @@ pub async fn run(args: &DemoArgs) -> Result<(), Failure> {
         progress.step("creating the cluster");
         create(args, dir, &plans[0], &users).await?;
     } else if has_own_users || !args.shares.is_empty() {
-        progress
-            .step("the directory holds a cluster already: its users and shares stay as they are");
+        progress.step("the directory already contains a cluster: its users and shares are kept");
     }
     let mut children = Children::new(dir, args.start_with.clone());
     let result = tokio::select! {
@@ -176,7 +175,7 @@ impl Stop {
             });
         }
         let failed = |e: std::io::Error| {
-            Failure::new(UNAVAILABLE, format!("signals cannot be received: {e}"))
+            Failure::new(UNAVAILABLE, format!("cannot install signal handlers: {e}"))
         };
         Ok(Self {
             interrupt: signal(SignalKind::interrupt()).map_err(failed)?,
@@ -342,7 +341,7 @@ async fn wait_ready(plan: &NodePlan, children: &mut Children) -> Result<(), Fail
             return Err(Failure::new(
                 UNAVAILABLE,
                 format!(
-                    "node {} does not serve; see {}",
+                    "node {} is out of service; see {}",
                     plan.number,
                     plan.log.display()
                 ),

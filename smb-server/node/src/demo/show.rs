@@ -108,7 +108,8 @@ fn commands(node: &ReadyNode, share: &ShareView, user: &ReadyUser) {
         node.config.display()
     ));
     say(&format!(
-        "  https://{address}:{}/      (the page; its token: holdfast admin token add me --role operator --config {})",
+        "  https://{address}:{}/      (dashboard; its token: holdfast admin token add me --role \
+         operator --config {})",
         node.admin_port,
         node.config.display()
     ));
@@ -137,7 +138,7 @@ pub(crate) async fn live(
             print_line(
                 is_json,
                 bar.as_ref(),
-                &format!("node {number} has ended: {how}"),
+                &format!("node {number} has exited: {how}"),
             );
         }
         if is_json {

@@ -7,6 +7,20 @@ use mdns_sd::{IfKind, ServiceDaemon, ServiceInfo, TxtProperty};
 use crate::network::interfaces::Interface;
 
 const SERVICE: &str = "_smb._tcp.local.";
+/// Time Machine looks for this service, under the same name. Its port is not used.
+const DISKS: &str = "_adisk._tcp.local.";
+
+/// The TXT record that offers shares for backups over SMB.
+fn disks(shares: &[String]) -> Vec<(String, String)> {
+    let disk = |(index, share)| (format!("dk{index}"), format!("adVN={share},adVF=0x82"));
+    let system = ("sys".to_owned(), "adVF=0x100".to_owned());
+    shares
+        .iter()
+        .enumerate()
+        .map(disk)
+        .chain([system])
+        .collect()
+}
 
 /// Answers on a thread of its own, and says goodbye when it is dropped.
 pub(super) struct Responder(ServiceDaemon);
@@ -17,6 +31,7 @@ impl Responder {
         addresses: &[IpAddr],
         port: u16,
         links: &[Interface],
+        time_machine: &[String],
     ) -> mdns_sd::Result<Self> {
         let responder = Self(ServiceDaemon::new()?);
         let daemon = &responder.0;
@@ -30,6 +45,16 @@ impl Responder {
         daemon.register(ServiceInfo::new(
             SERVICE, label, &host, addresses, port, no_text,
         )?)?;
+        if !time_machine.is_empty() {
+            daemon.register(ServiceInfo::new(
+                DISKS,
+                label,
+                &host,
+                addresses,
+                9,
+                &disks(time_machine)[..],
+            )?)?;
+        }
         Ok(responder)
     }
 }

@@ -16,7 +16,7 @@ use std::{
 
 use futures::future::join_all;
 use persistence::Store;
-use persistence_model::{Event, NodeId, NodeState, State};
+use persistence_model::{Event, NodeId, NodeState, ShareOption, State};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -34,6 +34,8 @@ struct Announcement {
     addresses: Vec<IpAddr>,
     /// This node's SMB addresses.
     own: Vec<SocketAddr>,
+    /// The shares that are offered to Time Machine.
+    time_machine: Vec<String>,
 }
 
 /// Announces the cluster whenever this node speaks for it, until cancelled.
@@ -49,6 +51,7 @@ pub async fn run(store: Store, config: Arc<Config>, stop: CancellationToken) {
         | Event::NodeDraining { .. }
         | Event::NodeAddresses { .. }
         | Event::PublicAddress { .. }
+        | Event::ShareChanged { .. }
         | Event::DomainChanged => waker.notify_one(),
         _ => {}
     });
@@ -110,6 +113,10 @@ fn announcement(state: &State, own: NodeId, workgroup: &str) -> Option<Announcem
         },
         addresses,
         own: speaker.addresses.smb.clone(),
+        time_machine: state
+            .shares_with(&ShareOption::TimeMachine)
+            .filter_map(|id| Some(state.share(id)?.name.clone()))
+            .collect(),
     })
 }
 
@@ -122,7 +129,13 @@ async fn announce(present: &Announcement, outdated: &CancellationToken, stop: &C
         return;
     }
     let port = present.own[0].port();
-    let responder = mdns::Responder::start(&present.device.name, &present.addresses, port, &links);
+    let responder = mdns::Responder::start(
+        &present.device.name,
+        &present.addresses,
+        port,
+        &links,
+        &present.time_machine,
+    );
     if let Err(error) = &responder {
         tracing::warn!(%error, "Finder does not show the cluster; set announce = false under [smb] to stop the attempts");
     }

@@ -7,7 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rustix::process::{Resource, getrlimit};
+use rustix::{
+    process::{Resource, getrlimit},
+    thread::{CapabilitySet, capabilities},
+};
 
 use super::Finding;
 use crate::{config::Config, data::identity, process::thread_limit};
@@ -33,12 +36,14 @@ pub fn examine(config: &Config, is_running: bool) -> Vec<Finding> {
             crate::health::machine::leased(config)
                 .iter()
                 .map(|address| {
-                    let cure = "configure a static address: with another one the node cannot start";
+                    let cure =
+                        "configure a static address: the node cannot start if its address changes";
                     Finding::doubtful("addresses", format!("{address} is leased by DHCP"), cure)
                 }),
         );
     }
     findings.extend([descriptors(is_running), threads(is_running)]);
+    findings.extend(rdma(config, is_running));
     findings.extend(disk(&config.data_dir, is_running));
     findings
 }
@@ -69,13 +74,16 @@ fn addresses(config: &Config) -> Vec<Finding> {
     };
     let missing: Vec<IpAddr> = ips.into_iter().filter(missing).collect();
     if missing.is_empty() {
-        return vec![Finding::good("addresses", "all are this machine's")];
+        return vec![Finding::good(
+            "addresses",
+            "all configured addresses belong to this machine",
+        )];
     }
     let missing = missing.into_iter().map(|ip| {
         Finding::bad(
             "addresses",
-            format!("{ip} under [listen] is no address of this machine"),
-            "`ip address` shows those that there are: write one of them, or bring this one up",
+            format!("{ip} under [listen] is not an address of this machine"),
+            "configure an address that `ip address` lists, or bring this address up",
         )
     });
     missing.collect()
@@ -88,8 +96,11 @@ fn ports(config: &Config) -> Vec<Finding> {
         match error.kind() {
             ErrorKind::AddrInUse => Some(Finding::bad(
                 "ports",
-                format!("another process listens on {at}, which is for {service}"),
-                format!("`ss -ltnp 'sport = :{port}'` names it. Samba: `systemctl disable --now smbd nmbd winbind`"),
+                format!("another process listens on {at}, which is needed for {service}"),
+                format!(
+                    "`ss -ltnp 'sport = :{port}'` shows the process. To stop Samba, run \
+                    `systemctl disable --now smbd nmbd winbind`"
+                ),
             )),
             ErrorKind::PermissionDenied => Some(Finding::doubtful(
                 "ports",
@@ -102,7 +113,7 @@ fn ports(config: &Config) -> Vec<Finding> {
     });
     let found: Vec<Finding> = found.collect();
     if found.is_empty() {
-        vec![Finding::good("ports", "all are free")]
+        vec![Finding::good("ports", "all ports are free")]
     } else {
         found
     }
@@ -113,7 +124,7 @@ const fn limited(is_running: bool) -> &'static str {
     if is_running {
         "the node"
     } else {
-        "a node that is started from this shell"
+        "a node started from this shell"
     }
 }
 
@@ -127,26 +138,64 @@ fn descriptors(is_running: bool) -> Finding {
     };
     let limit = limit.unwrap_or(u64::MAX);
     if limit >= DESCRIPTORS_LOW {
-        return Finding::good("descriptors", "enough files can be open");
+        return Finding::good("descriptors", "the file descriptor limit is sufficient");
     }
     let node = limited(is_running);
     Finding::doubtful(
         "descriptors",
-        format!("{node} may have {limit} files and connections open"),
-        "LimitNOFILE=1048576 in its service, as in that of the package",
+        format!("{node} is limited to {limit} file descriptors (open files and connections)"),
+        "set LimitNOFILE=1048576 in its systemd unit, as the packaged unit does",
     )
+}
+
+/// The devices of SMB Direct, and the memory that it locks.
+fn rdma(config: &Config, is_running: bool) -> Option<Finding> {
+    let devices = match crate::network::direct::devices() {
+        Ok(devices) => devices.join(", "),
+        Err(_) if !config.smb.direct => return None,
+        Err(error) => {
+            let cure = "install librdmacm1 and ibverbs-providers, and check `rdma link`";
+            return Some(Finding::bad(
+                "rdma",
+                format!("smb.direct is on, but {error}"),
+                cure,
+            ));
+        }
+    };
+    let (mib, limit) = (
+        config.smb.direct_memory_mib,
+        getrlimit(Resource::Memlock).current,
+    );
+    let is_exempt =
+        capabilities(None).is_ok_and(|own| own.effective.contains(CapabilitySet::IPC_LOCK));
+    Some(match limit.map(|bytes| bytes >> 20) {
+        _ if !config.smb.direct => Finding::good(
+            "rdma",
+            format!("smb.direct is off; RDMA devices: {devices}"),
+        ),
+        Some(limit) if limit < mib.into() && !is_exempt => Finding::doubtful(
+            "rdma",
+            format!(
+                "{} may lock {limit} MiB of memory, and SMB Direct uses up to {mib}",
+                limited(is_running)
+            ),
+            "set LimitMEMLOCK=infinity in its systemd unit, as the packaged unit does",
+        ),
+        _ => Finding::good("rdma", format!("SMB Direct can use {devices}")),
+    })
 }
 
 fn threads(is_running: bool) -> Finding {
     let calls = thread_limit::calls_of_shares();
     if calls >= CALLS_LOW {
-        return Finding::good("threads", "enough calls into file systems are possible");
+        return Finding::good("threads", "the thread limit is sufficient");
     }
     let node = limited(is_running);
     Finding::doubtful(
         "threads",
-        format!("{node} can run {calls} file system calls at a time"),
-        "TasksMax=32768 in its service, as in that of the package, and no lower LimitNPROC",
+        format!("the thread limit allows {node} only {calls} concurrent file system calls"),
+        "set TasksMax=32768 in its systemd unit, as the packaged unit does, and no lower \
+         LimitNPROC",
     )
 }
 
@@ -168,7 +217,7 @@ fn disk(data_dir: &Path, is_running: bool) -> Vec<Finding> {
                 dir.display(),
                 ms(slowest)
             ),
-            "put data_dir on a disk that syncs quickly, an SSD with protection against loss of power",
+            "put data_dir on a disk with fast syncs, such as an SSD with power-loss protection",
         )),
         Err(error) => findings.push(Finding::bad(
             "log disk",
@@ -183,7 +232,7 @@ fn disk(data_dir: &Path, is_running: bool) -> Vec<Finding> {
         findings.push(Finding::doubtful(
             "room",
             format!("{} MiB are free for data_dir", free >> 20),
-            "free disk space: a node that cannot write stops",
+            "free disk space: the node stops when it cannot write",
         ));
     }
     findings

@@ -161,7 +161,8 @@ fn clock(theirs: u64, (from, to): (u64, u64)) -> Finding {
             "differs by {} s from the clock of the queried node",
             off.div_ceil(1000)
         ),
-        "have chrony or systemd-timesyncd set both: from five minutes on, tickets of a domain are refused",
+        "synchronize both clocks with chrony or systemd-timesyncd: Kerberos tickets are refused at \
+         a difference of five minutes or more",
     )
 }
 

@@ -85,7 +85,10 @@ async fn ports(store: &Store) -> Vec<Finding> {
     });
     let found: Vec<Finding> = join_all(tries).await.into_iter().flatten().collect();
     if found.is_empty() {
-        vec![Finding::good("other nodes", "all their ports answer")]
+        vec![Finding::good(
+            "other nodes",
+            "all their ports are reachable",
+        )]
     } else {
         found
     }
@@ -113,9 +116,9 @@ impl Targets {
             ips.join(", ")
         };
         let (all, elsewhere) = if self.are_public {
-            ("all public addresses", "in addition to the floating IPs")
+            ("all floating IPs", "in addition to the floating IPs")
         } else {
-            ("all nodes", "where no node is")
+            ("all nodes", "which belongs to no node")
         };
         if *known == self.addresses {
             return Finding::good("names", format!("{name} resolves to {all}"));
@@ -206,7 +209,7 @@ fn principals(store: &Store, config: &Config) -> Vec<Finding> {
     if found.is_empty() {
         vec![Finding::good(
             "service principals",
-            "there is one for each name",
+            "every name has a service principal",
         )]
     } else {
         found

@@ -31,7 +31,10 @@ fn of_one(share: &ShareView, nodes: usize) -> Vec<Finding> {
         if !file_system.file_locks && nodes > 1 {
             found.push(Finding::doubtful(
                 "shares",
-                format!("{name} is on {kind} without locks between nodes: of two changes of a file's attributes at the same moment one can be lost"),
+                format!(
+                    "{name} is on {kind} without locks between nodes: one of two concurrent \
+                    changes to a file's attributes can be lost"
+                ),
                 "mount it without nolock, local_lock or localflocks",
             ));
         }
@@ -39,8 +42,8 @@ fn of_one(share: &ShareView, nodes: usize) -> Vec<Finding> {
     if share.ca && nodes > 1 && share.coherence.is_none() {
         found.push(Finding::doubtful(
             "shares",
-            format!("{name} is continuously available, and it was never checked whether the nodes see each other's changes"),
-            format!("`holdfast share verify {name}`"),
+            format!("{name} is continuously available, but its cache coherence was never checked"),
+            format!("run `holdfast share verify {name}`"),
         ));
     }
     found

@@ -29,7 +29,9 @@ pub(super) async fn run(mut command: Command, password: &str) -> Result<String, 
         .spawn();
     let mut child = child.map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => {
-            "adcli is not installed at this node: install it (Debian: apt install adcli), or bring the account's keys with --keytab".to_owned()
+            "adcli is not installed at this node: install it (Debian: apt install adcli), or \
+             supply the account's keys with --keytab"
+                .to_owned()
         }
         _ => format!("adcli cannot be started: {error}"),
     })?;

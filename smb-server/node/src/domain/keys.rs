@@ -53,7 +53,8 @@ impl KeySource for ServiceKeys {
             *known = content.map(|content| {
                 let keytab = Keytab::of_content(&content);
                 if let Err(error) = &keytab {
-                    tracing::error!(%error, "the keys of the cluster's account in its domain cannot be used: join the domain again (holdfast domain join)");
+                    tracing::error!(%error, "the keys of the cluster's computer account cannot be \
+                        used: join the domain again (holdfast domain join)");
                 }
                 OfDomain {
                     keytab: keytab.ok(),

@@ -123,7 +123,7 @@ impl DomainLink {
             loop {
                 let leader = match leaders.wait_for(Option::is_some).await {
                     Ok(leader) => *leader,
-                    Err(_) => return Err("the node stops".to_owned()),
+                    Err(_) => return Err("the node is stopping".to_owned()),
                 };
                 let node = leader.map_or(self.store.node(), |leader| NodeId(leader.node_id));
                 let answer = tokio::select! {
@@ -218,7 +218,7 @@ impl DomainLink {
                     }
                 }
                 Ok(Reply::Refused { because, .. }) | Err(because) => {
-                    tracing::info!(because, "the domain is not asked for names");
+                    tracing::info!(because, "name lookup in the domain failed");
                 }
                 Ok(Reply::Right { .. } | Reply::Domains(_)) => {}
             }

@@ -29,7 +29,7 @@ pub enum DomainError {
     #[error("{0}")]
     Rejected(Rejection),
     /// The domain, or the tool that asks it, says no.
-    #[error("the domain controller refuses, or is unreachable: {0}")]
+    #[error("the domain controller refused the request or is unreachable: {0}")]
     Domain(String),
     /// The records cannot be changed now.
     #[error(transparent)]
@@ -170,7 +170,7 @@ pub async fn leave(store: &Store, login: Option<&Login>) -> Result<(), DomainErr
 
 pub(super) fn not_a_member() -> DomainError {
     DomainError::Refused(
-        "the cluster is in no domain; join one with `holdfast domain join`".to_owned(),
+        "the cluster is not joined to a domain; join one with `holdfast domain join`".to_owned(),
     )
 }
 
@@ -213,12 +213,13 @@ fn account_name(store: &Store, plan: &JoinPlan) -> Result<String, DomainError> {
     };
     if !is_name(&name) || name.len() > ACCOUNT_CHARS_MAX {
         return Err(DomainError::Refused(format!(
-            "{name:?} cannot be a computer account: name one of at most {ACCOUNT_CHARS_MAX} letters, digits and hyphens with --account"
+            "{name:?} cannot be a computer account: specify a name of at most {ACCOUNT_CHARS_MAX} \
+             letters, digits and hyphens with --account"
         )));
     }
     if !plan.domain.split('.').all(is_name) {
         return Err(DomainError::Refused(format!(
-            "{:?} is no domain's DNS name, such as example.com",
+            "{:?} is not a DNS domain name like example.com",
             plan.domain
         )));
     }
@@ -230,7 +231,7 @@ fn check_free(before: Option<&Domain>, domain: &str) -> Result<(), DomainError> 
     match before {
         Some(before) if !before.realm.eq_ignore_ascii_case(domain) => {
             Err(DomainError::Refused(format!(
-                "the cluster is a member of {} already; leave it first (holdfast domain leave)",
+                "the cluster is already a member of {}; leave it first (holdfast domain leave)",
                 before.realm
             )))
         }

@@ -20,6 +20,8 @@ pub mod membership;
 mod renewal;
 pub(crate) mod secure_channel;
 pub(crate) mod service_names;
+#[cfg(feature = "krb5")]
+pub(crate) mod unix_ids;
 pub(crate) mod wire;
 
 use persistence::Store;

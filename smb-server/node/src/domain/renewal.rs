@@ -65,7 +65,7 @@ pub async fn renew(store: &Store) -> Result<(), DomainError> {
         ..announced.clone()
     };
     set(store, Some(renewed), Some(announced)).await?;
-    tracing::info!("the cluster's account in its domain has a new password");
+    tracing::info!("computer account password renewed");
     Ok(())
 }
 
@@ -99,7 +99,7 @@ async fn in_domain<T: Send + 'static>(
     });
     match asked.await {
         Ok(answer) => answer.map_err(|error| DomainError::Domain(error.to_string())),
-        Err(_) => Err(DomainError::Domain("the node stops".to_owned())),
+        Err(_) => Err(DomainError::Domain("the node is stopping".to_owned())),
     }
 }
 
@@ -127,7 +127,8 @@ pub async fn keep_renewed(store: Store, stop: CancellationToken) {
             continue;
         }
         if let Err(error) = renew(&store).await {
-            tracing::warn!(%error, "the password of the cluster's account is not renewed: another node tries it later");
+            tracing::warn!(%error, "computer account password not renewed: another node will retry \
+                later");
         }
     }
 }

@@ -97,7 +97,7 @@ impl SecureChannel {
         };
         let Some(domain) = present(&self.store) else {
             *open = None;
-            return Reply::unreachable("the cluster is in no domain");
+            return Reply::unreachable("the cluster is not joined to a domain");
         };
         let accounts = accounts(&domain);
         let doubted = match question {
@@ -211,7 +211,9 @@ impl Controllers for Way {
 
     /// Opens a channel with the password that counts.
     async fn open(&self, controller: IpAddr) -> Result<OpenChannel, String> {
-        let mut because = "the cluster's account came as a keytab, without its password".to_owned();
+        let mut because =
+            "the cluster's account was imported from a keytab, so its password is unknown"
+                .to_owned();
         for account in &self.accounts {
             let refused = match Channel::open(controller, account).await {
                 Ok(channel) => {

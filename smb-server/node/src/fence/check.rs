@@ -226,7 +226,7 @@ async fn examine_program(program: &Program, node: &Node) -> Finding {
         Err(error) => Finding::bad(
             "fence",
             format!("{name} cannot be fenced: {error}"),
-            "repair it: while every level fails, the handles of a dead machine stay blocked",
+            "repair the fence: while every level fails, the handles of a dead machine stay blocked",
         ),
     }
 }

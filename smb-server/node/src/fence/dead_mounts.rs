@@ -108,7 +108,7 @@ async fn check(fencer: Arc<Fencer>, node: NodeId, directory: PathBuf, session: C
         Ok(()) => tracing::warn!(
             node = node.0,
             client,
-            "CephFS session evicted: the mount has died with its node"
+            "CephFS session of a dead node evicted"
         ),
         Err(error) => tracing::error!(
             node = node.0,

@@ -18,10 +18,16 @@ use crate::{
     process::service_manager,
 };
 
-pub(crate) fn facts(store: &Store, config: &Config, mut shares: Vec<ShareSpace>) -> MachineFacts {
+pub(crate) fn facts(
+    store: &Store,
+    config: &Config,
+    server: Option<&smb_server::Server>,
+    mut shares: Vec<ShareSpace>,
+) -> MachineFacts {
     let status = store.status();
     let refusals = status.refusals.iter();
-    let refusals = refusals.map(|(node, because)| format!("node {node} refuses it: {because}"));
+    let refusals =
+        refusals.map(|(node, because)| format!("node {node} refuses its connections: {because}"));
     let stalled = status.stalled.iter();
     let stalled = stalled.map(|because| format!("replication has stalled: {because}"));
     shares.sort_by_key(|space| std::cmp::Reverse(space.used_percent()));
@@ -44,6 +50,13 @@ pub(crate) fn facts(store: &Store, config: &Config, mut shares: Vec<ShareSpace>)
         is_service_disabled: service_manager::is_disabled(),
         is_data_dir_writable: directory.is_ok_and(|found| found.permissions().mode() & 0o002 != 0),
         missing_fence: fence::check::missing_program(store, config),
+        audit_problem: server.and_then(|server| server.config.file_audit.as_ref()?.problem()),
+        id_mapping_problem: server
+            .and_then(|server| server.config.domain_ids.problem.lock().clone()),
+        transport_problems: server.map_or_else(Vec::new, |server| {
+            let problems = server.config.listeners.problems.lock();
+            problems.values().take(FULLEST_MAX).cloned().collect()
+        }),
         descriptors: descriptors(),
         descriptors_max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
         settings: settings(config),

@@ -57,6 +57,7 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     found.extend(shares::findings(facts));
     found.extend(floating_ips(facts));
     found.extend(ca_key(facts));
+    found.extend(quic_certificate(facts));
     found.extend(upgrade(facts));
     found.extend(settings(facts));
     found.sort_by_key(|finding| Code::ALL.iter().position(|code| finding.is(*code)));
@@ -98,7 +99,7 @@ fn ca_key(facts: &Facts<'_>) -> Option<Finding> {
         Some(only) => Finding::new(
             Code::CaKeyNotReplicated,
             format!("only {} holds the CA key", facts.name(*only)),
-            "the others copy it within a minute; if they do not, their logs say why",
+            "the others copy it within a minute; if they do not, their logs show why",
         )
         .at(*only),
         None => Finding::new(
@@ -107,6 +108,23 @@ fn ca_key(facts: &Facts<'_>) -> Option<Finding> {
             "start a node that holds it, or restore it with `holdfast authority import`",
         ),
     })
+}
+
+fn quic_certificate(facts: &Facts<'_>) -> Option<Finding> {
+    let days = crate::admin::quic::view(facts.records)?.certificate.days;
+    let (code, message) = match days {
+        ..0 => (Code::QuicCertificateExpired, "has expired".to_owned()),
+        0..CERTIFICATE_LOW_DAYS => (
+            Code::QuicCertificateExpiring,
+            format!("expires in {days} days"),
+        ),
+        _ => return None,
+    };
+    Some(Finding::new(
+        code,
+        format!("the certificate of SMB over QUIC {message}"),
+        "install a new one with `holdfast quic set`",
+    ))
 }
 
 fn upgrade(facts: &Facts<'_>) -> Option<Finding> {

@@ -35,10 +35,11 @@ fn quorum(facts: &Facts<'_>) -> Option<Finding> {
     let message = problem(facts.own, facts.quorum)?;
     Some(
         if facts.quorum.voters() > 0 && !facts.quorum.has_majority() {
-            let hint = "if the missing nodes are lost for good, see docs/operations/trouble.md";
+            let hint = "if the missing nodes are permanently lost, see docs/operations/trouble.md";
             Finding::new(Code::NoQuorum, message, hint)
         } else {
-            let hint = "if that lasts, check that the other nodes run and reach this one";
+            let hint =
+                "if this persists, check that the other nodes are running and can reach this node";
             Finding::new(Code::NoLeader, message, hint)
         },
     )
@@ -78,7 +79,9 @@ fn state(facts: &Facts<'_>, node: &Node) -> Option<Finding> {
             Code::NodeDown,
             format!("{name} is down"),
             remedy.unwrap_or_else(|| {
-                "its process runs: `holdfast status` there shows why it does not serve".to_owned()
+                "its process is running: `holdfast status` on that node shows why it is out of \
+                 service"
+                    .to_owned()
             }),
         ),
         (None, _, Some(remedy)) => Finding::new(
@@ -125,9 +128,9 @@ fn not_serving(facts: &Facts<'_>, node: &NodeCondition) -> Option<Finding> {
     if reasons.is_empty() && (node.serving || is_explained) {
         return None;
     }
-    let mut message = format!("{} serves no client", facts.name(id.0));
+    let mut message = format!("{} is out of service", facts.name(id.0));
     if node.serving {
-        message = format!("{} is hindered", facts.name(id.0));
+        message = format!("{} is degraded", facts.name(id.0));
     }
     for reason in reasons {
         message += &format!("; {reason}");
@@ -176,7 +179,7 @@ fn resources(facts: &Facts<'_>, node: &NodeCondition, name: &str) -> Vec<Finding
             Finding::new(
                 Code::DiskLow,
                 message,
-                "free disk space: a node that cannot write stops",
+                "free disk space: the node stops when it cannot write",
             )
         });
     let days = node
@@ -191,7 +194,8 @@ fn resources(facts: &Facts<'_>, node: &NodeCondition, name: &str) -> Vec<Finding
 }
 
 fn of_machine(facts: &Facts<'_>, id: u64, machine: &MachineFacts) -> Vec<Finding> {
-    let (name, mut found) = (facts.name(id), Vec::new());
+    let name = facts.name(id);
+    let mut found = of_services(&name, machine);
     let mut add = |code, message: String, hint: &str| found.push(Finding::new(code, message, hint));
     let wanted = &machine.configured_name;
     if facts
@@ -229,7 +233,7 @@ fn of_machine(facts: &Facts<'_>, id: u64, machine: &MachineFacts) -> Vec<Finding
         add(
             Code::DhcpAddress,
             message,
-            "configure a static address: with another one the node cannot start",
+            "configure a static address: the node cannot start if its address changes",
         );
     }
     if machine.is_service_disabled {
@@ -251,4 +255,30 @@ fn of_machine(facts: &Facts<'_>, id: u64, machine: &MachineFacts) -> Vec<Finding
         );
     }
     found
+}
+
+/// The file audit log, the id mapping and the transports of a node.
+fn of_services(name: &str, machine: &MachineFacts) -> Vec<Finding> {
+    let audit = machine.audit_problem.iter().map(|problem| {
+        Finding::new(
+            Code::AuditFailing,
+            format!("the file audit log of {name} is incomplete: {problem}"),
+            "free disk space for its data directory, or audit fewer kinds of access",
+        )
+    });
+    let ids = machine.id_mapping_problem.iter().map(|problem| {
+        Finding::new(
+            Code::IdMappingFailing,
+            format!("{name} cannot read uids and gids from the directory: {problem}"),
+            "check the domain controllers; the node uses the ids that it read last",
+        )
+    });
+    let transports = machine.transport_problems.iter().map(|problem| {
+        Finding::new(
+            Code::TransportUnavailable,
+            format!("{name} {problem}"),
+            "TCP still works; see docs/operations/trouble.md, QUIC or SMB Direct does not listen",
+        )
+    });
+    audit.chain(ids).chain(transports).collect()
 }

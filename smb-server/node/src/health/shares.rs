@@ -63,8 +63,7 @@ fn trouble(facts: &Facts<'_>, node: &Node, id: ShareId, trouble: ShareTrouble) -
             "node {} has lost its CephFS session, probably by eviction. On {}, run: umount -l '{quoted}' && mount '{quoted}'",
             node.id, node.name
         ),
-        None => "check its mount there; docs/operations/shares.md says what each trouble means"
-            .to_owned(),
+        None => "check its mount there; docs/operations/shares.md explains each problem".to_owned(),
     };
     let message = format!("share {share} {state} at {at}: {trouble}");
     Some(Finding::new(code, message, hint).at(node.id.0).of(share))
@@ -78,7 +77,8 @@ fn incoherent(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |name: &String| {
         let message = format!("the nodes do not see each other's changes in share {name} in time");
         let hint = format!(
-            "mount it as docs/operations/filesystems.md says, then run `holdfast share verify {name}`"
+            "mount it as described in docs/operations/filesystems.md, then run `holdfast share \
+             verify {name}`"
         );
         Finding::new(Code::ShareIncoherent, message, hint).of(name)
     };
@@ -97,12 +97,13 @@ fn nearly_full(space: &ShareSpace) -> Option<Finding> {
 }
 
 fn snapshots(facts: &Facts<'_>, all: &ShareSnapshots) -> Option<Finding> {
-    let full = (all.snapshots.len() >= SNAPSHOTS_MAX).then_some("it has as many as it may");
+    let full = (all.snapshots.len() >= SNAPSHOTS_MAX)
+        .then_some("the share has the maximum number of snapshots");
     let failure = all.failure.as_ref().map(|(_, because)| because.as_str());
     let because = full.or(failure).filter(|_| all.keep.total() > 0)?;
     let share = &facts.records.share(all.share)?.name;
     let message = format!("snapshots of {share} fail: {because}");
-    let hint = format!("remove the cause, then try `holdfast snapshot create {share}`");
+    let hint = format!("fix the cause, then try `holdfast snapshot create {share}`");
     Some(Finding::new(Code::SnapshotsFailing, message, hint).of(share))
 }
 

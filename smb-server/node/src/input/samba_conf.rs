@@ -5,12 +5,14 @@
 //! refuses its share, unless the operator has named it.
 
 mod equivalents;
+mod features;
 mod hosts;
 pub(crate) mod sharesec;
 mod syntax;
 
 use std::collections::BTreeSet;
 
+use admin_api::{policy::PolicyChange, shares::ShareFeatures};
 use serde::Serialize;
 
 pub use self::syntax::is_sambas;
@@ -54,6 +56,9 @@ pub struct SambaShare {
     pub directory_mode: Option<String>,
     /// Networks from which clients may connect, as ADDRESS/BITS.
     pub hosts_allow: Vec<String>,
+    /// Its further options.
+    #[serde(flatten)]
+    pub features: ShareFeatures,
 }
 
 /// Something that was not taken over.
@@ -77,6 +82,8 @@ pub struct SambaConf {
     pub left_out: Vec<LeftOut>,
     /// Shares that would let more people in than before.
     pub refused: Vec<LeftOut>,
+    /// The settings of the cluster that it asks for.
+    pub policy: PolicyChange,
 }
 
 impl SambaConf {
@@ -98,7 +105,10 @@ impl SambaConf {
             .iter()
             .map(|name| canonical(name))
             .collect::<Vec<_>>();
-        let mut conf = Self::default();
+        let mut conf = Self {
+            policy: features::policy(&global),
+            ..Self::default()
+        };
         conf.list_without_equivalent("global", &global, ignored);
         for section in &shares {
             let of = Of {
@@ -107,13 +117,10 @@ impl SambaConf {
                 ignored,
             };
             let because = match section.name.to_ascii_lowercase().as_str() {
-                "homes" => {
-                    "there are no shares by the name of their user: share the folder above them, with access-based-enumeration=on"
-                }
-                "ipc$" => "it is there by itself",
-                "printers" | "print$" => "there are no printers",
+                "ipc$" => "it is built in",
+                "printers" | "print$" => "printers are not supported",
                 _ if !of.is_on("available", true) || of.is_on("printable", false) => {
-                    "it is switched off, or a printer"
+                    "it is disabled or a printer share"
                 }
                 _ => {
                     conf.add(&of);
@@ -131,6 +138,11 @@ impl SambaConf {
         refused.extend(of.directory(&mut share));
         refused.extend(of.users(&mut share));
         refused.extend(of.modes(&mut share).err());
+        refused.extend(
+            of.features()
+                .map(|features| share.features = features)
+                .err(),
+        );
         match hosts::allowed(of.global, &of.section.settings) {
             Ok(networks) => share.hosts_allow = networks,
             Err((setting, because)) => refused.push(of.left_out(setting, because)),
@@ -190,6 +202,7 @@ impl Of<'_> {
         let text = |key| self.said(key).map(|value| unquoted(value).to_owned());
         // A server that demands encryption does so for every share.
         let of_server = self.global.get("smbencrypt").map(String::as_str);
+        let is_guest_only = self.is_on("guestok", false) && self.is_on("guestonly", false);
         let encrypt = [of_server, self.said("smbencrypt")];
         SambaShare {
             name: self.section.name.clone(),
@@ -197,7 +210,9 @@ impl Of<'_> {
             read_only: self.is_on("readonly", true),
             access_based_enumeration: self.is_on("hideunreadable", false),
             encrypt: encrypt.into_iter().flatten().any(is_demanded),
-            force_user: text("forceuser"),
+            force_user: text("forceuser").or_else(|| {
+                is_guest_only.then(|| text("guestaccount").unwrap_or_else(|| "nobody".to_owned()))
+            }),
             force_group: self.forced_group().map(str::to_owned),
             ..SambaShare::default()
         }
@@ -237,7 +252,7 @@ impl Of<'_> {
         let bits = |setting: &str, default: u32| match self.said(setting) {
             None => Ok(default),
             Some(text) => u32::from_str_radix(text, 8)
-                .map_err(|_| self.left_out(setting, format!("{text:?} is no octal number"))),
+                .map_err(|_| self.left_out(setting, format!("{text:?} is not an octal number"))),
         };
         let file = 0o666 & bits("createmask", 0o744)? | bits("forcecreatemode", 0)?;
         let directory = bits("directorymask", 0o755)? | bits("forcedirectorymode", 0)?;
@@ -247,13 +262,16 @@ impl Of<'_> {
     }
 
     fn directory(&self, share: &mut SambaShare) -> Option<LeftOut> {
-        let because = match self.said("path").map(unquoted) {
+        let because = match self.parent_of_homes().or(self.said("path").map(unquoted)) {
+            Some(_) if self.is_homes() && self.parent_of_homes().is_none() => {
+                "its path does not end with %S or %U".to_owned()
+            }
             // `%S` is the name of the share.
             Some(path) if !path.replace("%S", "").contains('%') => {
                 share.path = path.replace("%S", &share.name);
                 return None;
             }
-            Some(path) => format!("{path} is another directory for each client"),
+            Some(path) => format!("{path} is a different directory for each client"),
             None => "it has no directory".to_owned(),
         };
         Some(self.left_out("path", because))
@@ -273,10 +291,19 @@ impl Of<'_> {
             ("writelist", &mut share.write_list, true),
         ];
         for (setting, list, _) in lists.into_iter().filter(|(.., matters)| *matters) {
-            for word in words(self.said(setting).unwrap_or_default()) {
+            let mut names = words(self.said(setting).unwrap_or_default());
+            // A home folder admits its own user only.
+            let is_own = |name: &String| ["%S", "%U", "%u", "%D%w%S"].contains(&name.as_str());
+            if setting == "validusers"
+                && self.parent_of_homes().is_some()
+                && names.iter().any(is_own)
+            {
+                names.clear();
+            }
+            for word in names {
                 let plain = word.trim_start_matches(['@', '+', '&']);
                 if plain.contains('%') {
-                    let because = format!("{word} is another user for each client");
+                    let because = format!("{word} is a different user for each client");
                     refused.push(self.left_out(setting, because));
                 } else if plain.len() < word.len() {
                     share.groups.insert(plain.to_owned());

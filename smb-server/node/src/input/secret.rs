@@ -196,7 +196,7 @@ pub fn ask_or_nothing(question: &str) -> Result<Option<Secret>, Failure> {
 fn ask_twice(name: &str) -> Result<Secret, Failure> {
     let first = ask(&format!("Password for {name}: "), PASSWORD_INSTEAD)?;
     let second = ask(
-        &format!("Again, the password for {name}: "),
+        &format!("Repeat the password for {name}: "),
         PASSWORD_INSTEAD,
     )?;
     if first == second {
@@ -217,7 +217,10 @@ pub(crate) fn lines_of_file(path: &Path) -> Result<Vec<String>, Failure> {
     let failed = |e: std::io::Error| Failure::file("read", path, &e);
     let about = std::fs::metadata(path).map_err(failed)?;
     if about.is_file() && about.permissions().mode() & 0o077 != 0 {
-        warn(&format!("others may read {}: chmod 600 it", path.display()));
+        warn(&format!(
+            "other users can read {}: run chmod 600 on it",
+            path.display()
+        ));
     }
     Ok(lines(Text::of_file(path)?, &path.display().to_string()))
 }

@@ -37,7 +37,7 @@ impl Text {
             ));
         }
         Self::decode(&bytes)
-            .ok_or_else(|| Failure::new(DATA, format!("{what} is no text: save it as UTF-8")))
+            .ok_or_else(|| Failure::new(DATA, format!("{what} is not text: save it as UTF-8")))
     }
 
     /// Reads a file.

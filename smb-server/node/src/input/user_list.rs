@@ -56,7 +56,8 @@ impl UserList {
         };
         if numbered().next().is_some() && numbered().all(|(_, line)| is_listing(line)) {
             return Err(
-                "this is what `pdbedit -L` prints: it holds no passwords; use what `pdbedit -L -w` prints, or `holdfast user add` if these are passwords"
+                "this is the output of `pdbedit -L`, which contains no passwords; use the output \
+                 of `pdbedit -L -w`, or `holdfast user add` if these are passwords"
                     .to_owned(),
             );
         }
@@ -72,7 +73,8 @@ impl UserList {
                     if let Some(first) = seen.insert(upcase(&account.name), number) {
                         let name = &account.name;
                         return Err(format!(
-                            "line {number} is about {name:?}, and so is line {first}: remove one of them"
+                            "line {number} repeats the user {name:?} of line {first}: remove one \
+                             of them"
                         ));
                     }
                     list.accounts.push(account);
@@ -118,12 +120,12 @@ fn read_line(line: &str) -> Result<Line, String> {
     }
     if !persistence_model::is_account_name(name) {
         return Err(format!(
-            "names the user {name:?}, which is no name for one: write NAME:PASSWORD"
+            "has the invalid user name {name:?}: write NAME:PASSWORD"
         ));
     }
     if is_of_unix(&fields) {
         return Err(
-            "is one of /etc/passwd or /etc/shadow, which do not hold what SMB needs: write NAME:PASSWORD"
+            "is from /etc/passwd or /etc/shadow, which contain no NT hashes: write NAME:PASSWORD"
                 .to_owned(),
         );
     }
@@ -139,7 +141,7 @@ fn read_line(line: &str) -> Result<Line, String> {
     if password.is_empty() {
         return Err(format!("has no password for {name:?}: write NAME:PASSWORD"));
     }
-    let password = Secret::new(password).map_err(|failure| format!("is no good: {failure}"))?;
+    let password = Secret::new(password).map_err(|failure| format!("is invalid: {failure}"))?;
     Ok(Line::Account(Account::new(name, &password)))
 }
 
@@ -148,7 +150,7 @@ fn read_hashes(name: &str, rest: &[&str]) -> Result<Line, String> {
     let nt = rest.first().copied().unwrap_or_default();
     if !is_hash_field(nt) {
         return Err(format!(
-            "has no whole NT hash for {name:?}: the line is truncated; export the list again"
+            "has an incomplete NT hash for {name:?}: the line is truncated; export the list again"
         ));
     }
     let flags = rest
@@ -258,10 +260,13 @@ mod tests {
             ("ann:x\nbob", "line 2 is not NAME:PASSWORD"),
             (":x", "line 1 is not NAME:PASSWORD"),
             ("ann:", "line 1 has no password for \"ann\""),
-            ("ann;Secret:1", "line 1 names the user \"ann;Secret\""),
+            (
+                "ann;Secret:1",
+                "line 1 has the invalid user name \"ann;Secret\"",
+            ),
             (
                 "ann:x\n\nANN:y",
-                "line 3 is about \"ANN\", and so is line 1",
+                "line 3 repeats the user \"ANN\" of line 1",
             ),
             (cut.as_str(), "truncated"),
             ("ann:1000:Ann Miller\ndaemon:1:", "pdbedit -L -w"),

@@ -17,11 +17,18 @@ use parking_lot::Mutex;
 use persistence::{Scope, Store, WatchError};
 use persistence_model::{Command, Event, Outcome, Rejection};
 use serde::{Deserialize, Serialize};
-use smb_server::{Server, executor::Spawner};
+use smb_server::{Server, executor::Spawner, transport::direct::Direct};
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::network::bind::{bind, bind_ahead};
+use crate::{
+    config::Config,
+    network::{
+        bind::{bind, bind_ahead},
+        direct,
+        quic::Quic,
+    },
+};
 
 /// Where nothing else is configured.
 const SMB_PORT: u16 = 445;
@@ -77,6 +84,9 @@ pub struct SmbListeners {
     silence: Duration,
     /// Serves the connections.
     connections: Spawner,
+    quic: Quic,
+    /// None: SMB Direct is off.
+    direct: Option<Direct>,
     /// One change at a time.
     turn: tokio::sync::Mutex<()>,
 }
@@ -87,12 +97,17 @@ impl SmbListeners {
     pub fn new(
         store: Store,
         bound: BTreeMap<SocketAddr, TcpListener>,
-        silence: Duration,
+        config: &Config,
         connections: Spawner,
     ) -> Arc<Self> {
+        let silence = config.silence.of_connection();
+        let memory_bytes = usize::from(config.smb.direct_memory_mib) << 20;
+        let direct = || Direct::new(memory_bytes, silence, Some(connections.clone()));
         let wanted = watch::Sender::new(bound.keys().copied().collect());
         let port = bound.keys().next().map_or(SMB_PORT, SocketAddr::port);
         Arc::new(Self {
+            quic: Quic::default(),
+            direct: config.smb.direct.then(direct),
             public: watch::Sender::default(),
             port,
             store,
@@ -149,6 +164,7 @@ impl SmbListeners {
     pub async fn follow(self: Arc<Self>, stop: CancellationToken) {
         let own = self.store.node();
         let mut events = self.store.watch_new(Scope::News);
+        self.quic.refresh(&self.store);
         loop {
             let event = tokio::select! {
                 () = stop.cancelled() => return,
@@ -156,8 +172,12 @@ impl SmbListeners {
             };
             match event.as_ref().map(|placed| &*placed.event) {
                 Ok(Event::NodeAddresses { node }) if *node == own => self.follow_record(),
+                Ok(Event::SettingsChanged) => self.quic.refresh(&self.store),
                 Ok(_) => {}
-                Err(WatchError::Gap { .. }) => self.follow_record(),
+                Err(WatchError::Gap { .. }) => {
+                    self.follow_record();
+                    self.quic.refresh(&self.store);
+                }
                 Err(WatchError::Stopped) => return,
             }
         }
@@ -190,6 +210,7 @@ impl SmbListeners {
         let mut served: BTreeMap<SocketAddr, CancellationToken> = BTreeMap::new();
         let (mut changes, mut public) = (self.wanted.subscribe(), self.public.subscribe());
         self.follow_record();
+        self.quic.refresh(&self.store);
         while !ended.is_cancelled() {
             let fixed = changes.borrow_and_update().clone();
             let wanted: BTreeSet<SocketAddr> = &fixed | &*public.borrow_and_update();
@@ -222,6 +243,9 @@ impl SmbListeners {
                             listener,
                             token.clone(),
                         ));
+                        if served.keys().all(|other| other.ip() != address.ip()) {
+                            self.serve_beside(server, address, &tasks, &token);
+                        }
                         served.insert(address, token);
                     }
                     Err(failure) => {
@@ -239,6 +263,25 @@ impl SmbListeners {
         }
         tasks.close();
         tasks.wait().await;
+    }
+
+    /// Starts QUIC and SMB Direct beside a TCP listener.
+    fn serve_beside(
+        &self,
+        server: &Arc<Server>,
+        address: SocketAddr,
+        tasks: &TaskTracker,
+        stop: &CancellationToken,
+    ) {
+        let service = (Arc::clone(server), self.connections.clone());
+        tasks.spawn(
+            self.quic
+                .serve(service, address, self.silence, stop.clone()),
+        );
+        if let Some(direct) = self.direct.clone() {
+            let server = Arc::clone(server);
+            tasks.spawn(direct::serve(direct, server, address.ip(), stop.clone()));
+        }
     }
 
     async fn listener(&self, address: SocketAddr) -> Result<TcpListener, crate::Failure> {
@@ -268,12 +311,12 @@ impl SmbListeners {
             .filter(|_| self.store.lease_valid())
         else {
             return Err(format!(
-                "node {node} does not serve at the moment: try again when `holdfast status` shows it up"
+                "node {node} is out of service: try again when `holdfast status` shows it as up"
             ));
         };
         if self.wanted.borrow().is_empty() {
             return Err(format!(
-                "node {node} only votes: remove voter_only from its configuration and restart it"
+                "node {node} is voter-only: remove voter_only from its configuration and restart it"
             ));
         }
         let mut opened = Vec::new();
@@ -310,7 +353,7 @@ impl SmbListeners {
                 "node {node} would have no address left for its clients: add one, or drain it and stop it"
             )),
             Ok(Outcome::Rejected(rejection)) => Some(rejection.to_string()),
-            Ok(outcome) => Some(format!("the cluster answered {outcome:?}")),
+            Ok(outcome) => Some(format!("unexpected response from the cluster: {outcome:?}")),
             Err(error) => Some(error.to_string()),
         };
         if let Some(because) = because {
@@ -326,11 +369,7 @@ impl SmbListeners {
         )
         .await
         .is_ok();
-        tracing::info!(
-            ?wanted,
-            settled,
-            "clients reach this node at other addresses"
-        );
+        tracing::info!(?wanted, settled, "this node's SMB addresses have changed");
         Ok(wanted.into_iter().collect())
     }
 

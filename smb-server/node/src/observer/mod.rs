@@ -150,12 +150,18 @@ impl Observer {
         })
     }
 
+    /// The SMB server, while the node serves clients.
+    pub(crate) fn server(&self) -> Option<Arc<smb_server::Server>> {
+        self.current.read().clone()
+    }
+
     /// What the node tells of itself.
     pub(crate) async fn condition(&self) -> NodeCondition {
         let shares = self.space().await.into_values().collect();
-        let machine = crate::health::machine::facts(&self.store, &self.config, shares);
+        let server = self.server();
+        let machine =
+            crate::health::machine::facts(&self.store, &self.config, server.as_deref(), shares);
         let certificate = self.store.certificate().ok();
-        let server = self.current.read().clone();
         let rates = self.load.rates();
         let waits = server
             .as_ref()

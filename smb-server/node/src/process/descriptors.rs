@@ -40,7 +40,7 @@ pub fn raise(limits: &Limits) {
         tracing::warn!(
             soft = before.current,
             hard,
-            "the limit of open files cannot be raised to the hard one"
+            "cannot raise the file descriptor limit to the hard limit"
         );
     }
     let effective = limits.clone().within(of_smb());
@@ -56,7 +56,8 @@ pub fn raise(limits: &Limits) {
             configured,
             connections,
             opens,
-            "the process may not have enough open files for smb.limits.connections: fewer connections and opens are served; raise LimitNOFILE of its service"
+            "the file descriptor limit is too low for smb.limits.connections, so fewer connections \
+             and handles are served: raise LimitNOFILE in the systemd unit"
         );
     }
 }

@@ -173,12 +173,8 @@ fn write_all(messages: &Receiver<Message>, lost: &AtomicU64, mut out: impl Write
 pub fn start(configured: Option<&str>) -> Result<(), Failure> {
     let (filter, handle) = reload::Layer::new(filter(configured)?);
     let style = Style::of_process()?;
-    let lines = Lines::start(io::stderr(), style).map_err(|e| {
-        Failure::new(
-            CONFIG,
-            format!("the thread of the log cannot be started: {e}"),
-        )
-    })?;
+    let lines = Lines::start(io::stderr(), style)
+        .map_err(|e| Failure::new(CONFIG, format!("cannot start the logging thread: {e}")))?;
     let format = tracing_subscriber::fmt::layer()
         .with_writer(lines.clone())
         .with_ansi(false)
@@ -271,7 +267,7 @@ fn misspelled(text: &str) -> Option<&str> {
 pub fn check(configured: Option<&str>) -> Result<(), Failure> {
     let text = configured.unwrap_or(FILTER);
     let because = match (misspelled(text), EnvFilter::try_new(text)) {
-        (Some(word), _) => format!("{word:?} is no level"),
+        (Some(word), _) => format!("{word:?} is not a log level"),
         (None, Err(error)) => error.to_string(),
         (None, Ok(_)) => return Ok(()),
     };
@@ -295,7 +291,7 @@ fn filter(configured: Option<&str>) -> Result<EnvFilter, Failure> {
         Failure::new(
             CONFIG,
             format!(
-                "{text:?} is no filter of the log ({e}); use for example \"info\" or \"{FILTER}\""
+                "{text:?} is not a valid log filter ({e}); use for example \"info\" or \"{FILTER}\""
             ),
         )
     };

@@ -27,7 +27,7 @@ impl Replication {
         let failed = |e: std::io::Error| {
             Failure::new(
                 UNAVAILABLE,
-                format!("the thread of the replication cannot be started: {e}"),
+                format!("cannot start the replication thread: {e}"),
             )
         };
         let runtime = tokio::runtime::Builder::new_current_thread()

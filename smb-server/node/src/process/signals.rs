@@ -47,8 +47,9 @@ impl Signals {
     /// The system refuses.
     pub fn take() -> Result<Self, Failure> {
         let take = |kind| {
-            signal(kind)
-                .map_err(|e| Failure::new(UNAVAILABLE, format!("signals cannot be received: {e}")))
+            signal(kind).map_err(|e| {
+                Failure::new(UNAVAILABLE, format!("cannot install signal handlers: {e}"))
+            })
         };
         let ignored = IGNORED
             .iter()
@@ -83,7 +84,7 @@ impl Signals {
         for (name, mut signal) in ignored {
             ignoring.spawn(async move {
                 while signal.recv().await.is_some() {
-                    tracing::info!("{name} has no meaning for a node and is ignored");
+                    tracing::info!("{name} is not used by a node and is ignored");
                 }
             });
         }
@@ -139,7 +140,7 @@ impl Running {
                 tracing::info!(
                     log,
                     restart_needed,
-                    "SIGHUP: filter of the log and certificate of the admin API reloaded"
+                    "SIGHUP: log filter and admin API certificate reloaded"
                 );
             }
             Err(failure) => {

@@ -74,6 +74,6 @@ impl Drop for SmbRuntime {
 }
 
 fn failed(error: &std::io::Error) -> Failure {
-    let because = format!("the threads of the SMB service cannot be started: {error}");
+    let because = format!("cannot start the SMB service threads: {error}");
     Failure::new(UNAVAILABLE, because)
 }

@@ -44,7 +44,8 @@ pub fn calls_of_shares() -> usize {
             threads,
             set_by,
             calls,
-            "the process may not have many threads: shares whose file systems hang leave few for the others; raise the limit"
+            "the thread limit is low, so a share with a hung file system leaves few threads for \
+             other shares: raise the limit"
         );
     }
     calls

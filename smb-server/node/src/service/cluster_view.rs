@@ -201,7 +201,8 @@ impl Carrier {
                     for address in addresses {
                         self.floats_to(&service, address, held.get(&address).copied());
                     }
-                    tracing::warn!(%from, "events are missing; the states of nodes are compared instead");
+                    tracing::warn!(%from, "cluster events were missed: comparing the node states \
+                        instead");
                     self.compare(&service, &present.0);
                     self.compare_owners(&service, present.1);
                     events = self.store.watch(from, Scope::News);

@@ -131,7 +131,7 @@ async fn run(
         .await
         .map_err(|error| former_stay(&error))?;
     store.serve(addresses(&config));
-    tracing::info!(node = store.node().0, data_dir = %config.data_dir.display(), "the node runs");
+    tracing::info!(node = store.node().0, data_dir = %config.data_dir.display(), "node started");
     let why = wait_for_end(&store, &config, ending, args.exit_with_stdin).await;
     ending.cancel();
     service_manager::stopping();
@@ -147,7 +147,7 @@ async fn run(
 async fn wait_for_connections(tasks: &TaskTracker) {
     let drained = tokio::time::timeout(Duration::from_secs(5), tasks.wait()).await;
     if drained.is_err() {
-        tracing::warn!("connections still open at shutdown: they were cut");
+        tracing::warn!("remaining connections closed at shutdown");
     }
 }
 
@@ -161,7 +161,8 @@ fn former_stay(error: &std::io::Error) -> Failure {
 /// Root may have started the node once, by hand, where a service runs as another user.
 fn hand_over(dir: &Path) {
     if let Err(error) = data_dir::hand_over(dir) {
-        tracing::warn!(%error, dir = %dir.display(), "some files stay root's: another user cannot run this node");
+        tracing::warn!(%error, dir = %dir.display(), "some files are still owned by root: another \
+            user cannot run this node");
     }
 }
 
@@ -188,8 +189,8 @@ impl Services {
         self.start_upkeep();
         let witness = self.witness(Arc::clone(&journal));
         let registrations = Registrations::new(store.clone(), Arc::clone(&witness));
-        let (silence, spawner) = (config.silence.of_connection(), smb_runtime.connections());
-        let smb_listeners = SmbListeners::new(store.clone(), ports.smb, silence, spawner.clone());
+        let spawner = smb_runtime.connections();
+        let smb_listeners = SmbListeners::new(store.clone(), ports.smb, config, spawner.clone());
         let rpc_ports = ports.rpc.as_ref();
         self.keep_addresses(
             &smb_listeners,
@@ -423,7 +424,7 @@ fn open_audit(config: &Config, node: u64) -> Result<AuditLog, Failure> {
     let failed = |e: std::io::Error| {
         Failure::new(
             UNAVAILABLE,
-            format!("the thread of the audit log cannot be started: {e}"),
+            format!("cannot start the audit log thread: {e}"),
         )
     };
     AuditLog::open(&config.data_dir, node).map_err(failed)
@@ -563,6 +564,7 @@ async fn wait_for_end(
         () = ending.cancelled() => Ok(()),
         () = stdin_ends => Ok(()),
         removed = removed(store, config) => removed,
-        because = store.stopped() => Err(Failure::new(crate::exit::IO, format!("the replication stopped: {because}"))),
+        because = store.stopped() => Err(Failure::new(crate::exit::IO, format!("replication \
+            stopped: {because}"))),
     }
 }

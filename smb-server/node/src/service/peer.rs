@@ -9,6 +9,7 @@ use persistence_model::NodeId;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
+    admin::in_use::protocols,
     audit::{AuditLog, Entry},
     config::Config,
     doctor,
@@ -56,6 +57,10 @@ pub(crate) enum Request {
     Load { after_unix_s: u64 },
     /// Checks whether the node could have a floating IP.
     FloatingIp(admin_api::addresses::AddressAdd),
+    /// A page of the node's file audit log.
+    FileAudit(Box<crate::audit::file_search::Search>),
+    /// How these sessions of the node are connected.
+    SessionProtocols(Vec<u64>),
 }
 
 /// Audit entries, newest first.
@@ -128,6 +133,8 @@ pub fn answer(
                 }
                 (Request::FloatingIp(wanted), ..) => encode(&crate::addresses::check(&config, &wanted)),
                 (Request::Failovers, ..) => observer.map_or_else(Vec::new, |own| encode(&newest(own.failovers()))),
+                (Request::FileAudit(search), ..) => encode(&search.run(&records, &config.data_dir, PAGE_BYTES).await),
+                (Request::SessionProtocols(ids), ..) => encode(&protocols::of_sessions(observer.and_then(|own| own.server()).as_deref(), &ids)),
                 // The node is stopping.
                 (Request::Addresses(_) | Request::Witness(_), ..) => Vec::new(),
             }
@@ -192,9 +199,7 @@ pub(crate) async fn ask<T: DeserializeOwned>(
 /// The error for an answer of an unexpected type.
 pub(crate) fn odd(node: NodeId) -> NoReply {
     NoReply {
-        because: format!(
-            "node {node} gave an answer that does not fit: upgrade it to this version"
-        ),
+        because: format!("unexpected response from node {node}: upgrade it to this version"),
         is_worth_waiting: false,
     }
 }

@@ -9,6 +9,7 @@ use std::{
 use persistence::Store;
 use persistence_model::Command;
 use smb_server::failed_logons::{Claimant, FailedLogons, Logged};
+use smb_server::logon_policy::allows_ntlm;
 use tokio::{sync::Semaphore, time::Instant};
 use witness::{Attempt, LogonWatch};
 
@@ -55,7 +56,10 @@ fn claimant(attempt: Attempt<'_>) -> Claimant {
 
 impl LogonWatch for RpcLogons {
     fn may_try(&self, attempt: Attempt<'_>) -> bool {
-        self.failed.may_try(&claimant(attempt), Instant::now())
+        let who = claimant(attempt);
+        self.store
+            .with_state(|state| allows_ntlm(state, attempt.user, who.address))
+            && self.failed.may_try(&who, Instant::now())
     }
 
     fn ended(&self, attempt: Attempt<'_>, failure: Option<&dyn Display>) {
@@ -96,7 +100,8 @@ impl LogonWatch for RpcLogons {
 
     fn unable(&self, peer: Option<IpAddr>, because: &dyn Display, remedy: &str) {
         if let Logged::Yes(left_out) = self.failed.ticket_refused(Instant::now()) {
-            tracing::info!(address = ?peer, %because, remedy, left_out, "logon to an RPC service refused: no password lets this client in");
+            tracing::info!(address = ?peer, %because, remedy, left_out, "logon to an RPC service \
+                refused: the client's authentication method is not accepted");
         }
     }
 }

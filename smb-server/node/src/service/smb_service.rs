@@ -4,16 +4,17 @@
 //! A node between two incarnations refuses connections: clients then try another node instead of
 //! waiting for this one.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::RwLock;
 use persistence::Store;
 use persistence_model::{Event, Incarnation};
-use smb_server::{Server, ServerConfig, SystemClock};
+use smb_server::{Server, ServerConfig, SystemClock, access::DomainIds};
 use smb_types::Guid;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
+    audit::file_access::{Choices, FileAudit},
     config::Config,
     fence::sessions::StorageSessions,
     network::{links::SystemLinks, smb_listeners::SmbListeners},
@@ -42,14 +43,49 @@ pub struct Parts {
     pub shares: Arc<ShareMonitor>,
 }
 
+/// The socket of syslog, and of the journal.
+const SYSLOG: &str = "/dev/log";
+/// How long a node that stops waits for its last audit events to be written.
+const AUDIT_END_MAX: Duration = Duration::from_secs(3);
+
+/// What all incarnations of a process have in common.
+#[derive(Default)]
+struct Lasting {
+    file_audit: Arc<FileAudit>,
+    domain_ids: Arc<DomainIds>,
+}
+
 /// Serves one incarnation after the other until cancelled.
 pub async fn run(parts: Parts, stop: CancellationToken) {
     observe(&parts.store, &parts.current);
     answer_peers(&parts.store, &parts.current);
+    let (store, data_dir) = (parts.store.clone(), &parts.config.data_dir);
+    let lasting = Lasting::default();
+    let audit_written = lasting
+        .file_audit
+        .start(data_dir.clone(), store.node().0, move || {
+            let policy = store.with_state(crate::admin::policy::of_records);
+            Choices {
+                bytes_max: policy.audit_size,
+                syslog: policy.audit_syslog.then(|| SYSLOG.into()),
+            }
+        });
+    #[cfg(feature = "krb5")]
+    tokio::spawn(
+        stop.clone()
+            .run_until_cancelled_owned(crate::domain::unix_ids::follow(
+                parts.store.clone(),
+                data_dir,
+                Arc::clone(&lasting.domain_ids),
+                Arc::clone(&parts.current),
+            )),
+    );
     each_incarnation(&parts.store, &parts.current, &stop, |incarnation, ended| {
-        serve_incarnation(&parts, incarnation, ended)
+        serve_incarnation(&parts, &lasting, incarnation, ended)
     })
     .await;
+    lasting.file_audit.close();
+    _ = tokio::time::timeout(AUDIT_END_MAX, audit_written).await;
 }
 
 /// Has the service in `current` act on events before their commands count as applied here: no other
@@ -129,7 +165,12 @@ pub async fn each_incarnation<F: Future<Output = ()>>(
     }
 }
 
-async fn serve_incarnation(parts: &Parts, incarnation: Incarnation, ended: CancellationToken) {
+async fn serve_incarnation(
+    parts: &Parts,
+    lasting: &Lasting,
+    incarnation: Incarnation,
+    ended: CancellationToken,
+) {
     let Parts {
         config,
         store,
@@ -154,7 +195,7 @@ async fn serve_incarnation(parts: &Parts, incarnation: Incarnation, ended: Cance
     });
     let records = IncarnationStore::new(store.clone(), incarnation);
     let server = Server::new(
-        options(config, rpc, net_name),
+        options(config, rpc, lasting, net_name),
         server_guid,
         records.clone(),
         Arc::new(SystemClock),
@@ -169,15 +210,7 @@ async fn serve_incarnation(parts: &Parts, incarnation: Incarnation, ended: Cance
     *current.write() = Some(Arc::clone(&server));
     tracing::info!(incarnation = incarnation.0, "serving SMB");
     let tasks = TaskTracker::new();
-    tasks.spawn(smb_server::events::run(Arc::clone(&server), ended.clone()));
-    let replays =
-        smb_server::replay_cache::run(Arc::clone(&server), records.clone(), ended.clone());
-    tasks.spawn(replays);
-    tasks.spawn(smb_server::notify::run(
-        Arc::clone(&server),
-        records,
-        ended.clone(),
-    ));
+    spawn_upkeep(&tasks, &server, records, &ended);
     let reports = sessions.run();
     tasks.spawn(ended.clone().run_until_cancelled_owned(reports));
     tasks.spawn(Arc::clone(shares).run(Arc::clone(&server), ended.clone()));
@@ -195,7 +228,30 @@ async fn serve_incarnation(parts: &Parts, incarnation: Incarnation, ended: Cance
     tasks.wait().await;
 }
 
-fn options(config: &Config, rpc: &Rpc, net_name: String) -> ServerConfig {
+/// The tasks of the SMB service itself.
+fn spawn_upkeep(
+    tasks: &TaskTracker,
+    server: &Arc<Server>,
+    peers: Arc<IncarnationStore>,
+    ended: &CancellationToken,
+) {
+    let server = || Arc::clone(server);
+    tasks.spawn(smb_server::events::run(server(), ended.clone()));
+    tasks.spawn(smb_server::replay_cache::run(
+        server(),
+        peers.clone(),
+        ended.clone(),
+    ));
+    tasks.spawn(smb_server::share_limits::run(
+        server(),
+        peers.clone(),
+        ended.clone(),
+    ));
+    tasks.spawn(smb_server::notify::run(server(), peers, ended.clone()));
+    tasks.spawn(smb_server::recycle_bin::run(server(), ended.clone()));
+}
+
+fn options(config: &Config, rpc: &Rpc, lasting: &Lasting, net_name: String) -> ServerConfig {
     ServerConfig {
         server_name: net_name,
         domain_name: config.smb.workgroup.clone(),
@@ -208,6 +264,8 @@ fn options(config: &Config, rpc: &Rpc, net_name: String) -> ServerConfig {
         descriptors: descriptors::of_smb(),
         links: Some(Arc::new(SystemLinks::new(config.smb.interfaces.clone()))),
         change_notify: config.smb.change_notify,
+        domain_ids: Arc::clone(&lasting.domain_ids),
+        file_audit: Some(Arc::clone(&lasting.file_audit) as _),
         ..ServerConfig::default()
     }
 }

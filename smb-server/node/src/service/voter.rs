@@ -26,7 +26,7 @@ pub(crate) async fn hand_lead_over(store: Store) {
         if let Some(server) = server.filter(|_| store.leader() == Some(own))
             && let Err(error) = store.transfer_leader(server).await
         {
-            tracing::debug!(%error, "the lead stays with this node for now");
+            tracing::debug!(%error, "leadership transfer failed");
         }
     }
 }

@@ -187,11 +187,11 @@ fn faults(found: &Coherence) -> Vec<String> {
         })
     };
     [
-        of(found.old_data, "saw old data"),
-        of(found.old_names, "saw old names"),
-        of(found.old_attributes, "saw old attributes or times"),
-        of(found.other_inodes, "saw another inode number"),
-        of(found.open_locks, "got a lock that was taken"),
+        of(found.old_data, "saw stale data"),
+        of(found.old_names, "saw stale names"),
+        of(found.old_attributes, "saw stale attributes or times"),
+        of(found.other_inodes, "saw a different inode number"),
+        of(found.open_locks, "got a lock that was already held"),
     ]
     .into_iter()
     .flatten()

@@ -117,7 +117,8 @@ pub(crate) fn identify_volume(
 ) -> Result<Volume, String> {
     let failed = |error: BackendError| match error {
         BackendError::ReadOnly { .. } => format!(
-            "{} is read-only and has no marker of a share: mount it so that it can be written, add the share, and mount it read-only again",
+            "{} is read-only and has no share marker: mount it read-write, add the share, and \
+             mount it read-only again",
             directory.display()
         ),
         error => format!(

@@ -44,7 +44,11 @@ fn a_machine_without_a_configuration_is_examined() {
     assert_eq!(mistyped.status.code(), Some(NO_INPUT.into()));
 
     let looked = machine.done(&format!("prlimit --nofile=1024 {DOCTOR}"));
-    assert_cure(&looked, "descriptors", "LimitNOFILE=1048576 in its service");
+    assert_cure(
+        &looked,
+        "descriptors",
+        "LimitNOFILE=1048576 in its systemd unit",
+    );
 
     machine.done("mount -n -t tmpfs -o size=8m small /var/lib");
     assert_cure(&machine.done(DOCTOR), "room", "free disk space");
@@ -52,7 +56,7 @@ fn a_machine_without_a_configuration_is_examined() {
     assert_cure(&not_working(&machine), "log disk", "write permission there");
 
     machine.done("ip address flush dev eth0");
-    assert_cure(&not_working(&machine), "addresses", "bring an interface up");
+    assert_cure(&not_working(&machine), "addresses", "bring up an interface");
 }
 
 #[test]
@@ -62,7 +66,7 @@ fn a_taken_port_is_named() {
     let output = machine.run(&["doctor", "--json"], b"");
     assert_eq!(output.status.code(), Some(CONFIG.into()));
     let port = taken.local_addr().unwrap().port();
-    let cure = format!("`ss -ltnp 'sport = :{port}'` names it");
+    let cure = format!("`ss -ltnp 'sport = :{port}'` shows the process");
     assert_cure(&String::from_utf8(output.stdout).unwrap(), "ports", &cure);
 }
 
@@ -84,9 +88,5 @@ fn names_and_addresses_are_compared_with_the_network() {
     node.stop();
 
     machine.done("ip address flush dev eth0");
-    assert_cure(
-        &not_working(&machine),
-        "addresses",
-        "`ip address` shows those",
-    );
+    assert_cure(&not_working(&machine), "addresses", "`ip address` lists");
 }

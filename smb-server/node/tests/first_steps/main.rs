@@ -216,7 +216,7 @@ fn an_init_that_failed_can_be_corrected() {
     machine.fails(
         &init,
         holdfast::exit::CANNOT_CREATE,
-        "belongs to a cluster already",
+        "already belongs to a cluster",
     );
 }
 
@@ -308,7 +308,7 @@ fn lists_of_users_are_read_as_people_save_them() {
         .find(|user| user["name"] == "carl")
         .unwrap();
     assert_eq!(carl["disabled"], true, "he could not log on there either");
-    machine.fails(&["user", "import", "/dev/null"], DATA, "names no user");
+    machine.fails(&["user", "import", "/dev/null"], DATA, "contains no users");
     machine.fails(
         &["user", "import", "/dev/null/x"],
         holdfast::exit::IO,
@@ -409,7 +409,7 @@ fn two_machines_are_set_up_and_looked_at() {
     let output = first.run(&["doctor", "--json"], b"");
     let looked = String::from_utf8(output.stdout).unwrap();
     assert_eq!(verdicts(&looked, "shares"), ["bad", "bad"], "{looked}");
-    doctor::assert_cure(&looked, "shares", "shares.md says what each trouble means");
+    doctor::assert_cure(&looked, "shares", "shares.md explains each problem");
     assert_eq!(output.status.code(), Some(CONFIG.into()));
     two.stop();
     one.stop();
@@ -474,7 +474,7 @@ fn what_a_samba_server_had_is_taken_over() {
     };
     let conf = format!(
         "[global]\nworkgroup = OFFICE\n[data]\npath = {}\nvalid users = ann, @nogroup\nwriteable = yes\n\
-         [closed]\npath = {}\nveto files = /secret/\n[homes]\n",
+         [closed]\npath = {}\nmax connections = 5\n[printers]\n",
         folder("data"),
         folder("closed"),
     );
@@ -522,7 +522,7 @@ fn what_a_samba_server_had_is_taken_over() {
     let said = import(&[]);
     assert_eq!(said["refused"][0]["share"], "closed");
     assert_eq!(said["left_out"][0]["setting"], "workgroup");
-    assert_eq!(said["left_out"][1]["share"], "homes");
+    assert_eq!(said["left_out"][1]["share"], "printers");
     let shares = list("share");
     assert_eq!(shares.len(), 1, "{shares:?}");
     let named = ["ann", "nogroup"].map(Value::from).to_vec();
@@ -534,7 +534,7 @@ fn what_a_samba_server_had_is_taken_over() {
     assert_eq!(again["existing"], serde_json::json!(["data"]));
     let no_users = ["import", "samba", "--users", "/dev/null", "--smb-conf"];
     let no_users = [&no_users[..], &[smb_conf.to_str().unwrap()]].concat();
-    machine.fails(&no_users, DATA, "names no user");
+    machine.fails(&no_users, DATA, "contains no users");
     let mut short = Command::new(PROGRAM);
     short
         .args(["import", "samba", "--json", "--config"])

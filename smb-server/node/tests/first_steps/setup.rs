@@ -43,12 +43,7 @@ fn a_first_node_is_set_up_whatever_interrupts_it() {
     }
 
     on_enable("exit 1");
-    assert_refused(
-        &machine,
-        &setup,
-        UNAVAILABLE,
-        "the same command tries again",
-    );
+    assert_refused(&machine, &setup, UNAVAILABLE, "the same command to retry");
 
     // Its service runs by now, and has the ports.
     let node = machine.serve();
@@ -63,7 +58,7 @@ fn a_first_node_is_set_up_whatever_interrupts_it() {
         &machine,
         &setup,
         CANNOT_CREATE,
-        "belongs to a cluster already",
+        "already belongs to a cluster",
     );
     node.stop();
 }

@@ -226,7 +226,7 @@ impl Answer {
         whole.map(|body| body.to_bytes()).map_err(|e| {
             ClientError::new(
                 ErrorKind::Unreachable,
-                format!("the answer of {} is cut off: {e}", self.endpoint),
+                format!("the response from {} is truncated: {e}", self.endpoint),
             )
         })
     }

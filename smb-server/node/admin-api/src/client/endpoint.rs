@@ -80,9 +80,9 @@ impl Tls {
                 .map_err(|e| e.to_string())?;
         }
         if roots.is_empty() {
-            return Err("it holds no certificate (PEM)".to_owned());
+            return Err("it contains no PEM certificate".to_owned());
         }
-        let bad = format!("{name:?} is no name of a host");
+        let bad = format!("{name:?} is not a valid host name");
         let name = ServerName::try_from(name).map_err(|_| bad)?;
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
@@ -130,12 +130,16 @@ impl Tls {
             Some(rustls::Error::InvalidCertificate(because)) => ClientError::new(
                 ErrorKind::Refused,
                 format!(
-                    "{address} does not prove that it is a node of the cluster ({because}); no request was sent. If the certificate authority was renewed, export its certificate again with `holdfast admin ca` on a node"
+                    "{address} could not be authenticated as a node of the cluster ({because}); no \
+                     request was sent. If the certificate authority was renewed, export its \
+                     certificate again with `holdfast admin ca` on a node"
                 ),
             ),
             _ => ClientError::new(
                 ErrorKind::Unreachable,
-                format!("{address} does not speak TLS as a node does: {error}"),
+                format!(
+                    "TLS handshake with {address} failed; is it a node's admin address? {error}"
+                ),
             ),
         }
     }

@@ -1,17 +1,20 @@
 //! Shares: what they are, what their file systems can do, what is wrong with them.
 
+mod features;
 mod options;
 
+pub use features::{AUDITED, FeatureChange, OFFLINE_CACHING, ShareFeatures};
 pub use options::{
     AclChange, AclStep, BreakTimeoutChoice, CA_TIMEOUT_S_MAX, EntryView, OPTION_NAMES,
     ShareOptions, ShareSet, mode_of,
 };
 
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use smb_types::file_system::Capabilities;
 
 /// One share.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ShareView {
     /// Name.
     pub name: String,
@@ -73,6 +76,9 @@ pub struct ShareView {
     /// The same for new directories.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory_mode: Option<String>,
+    /// Its further options.
+    #[serde(flatten)]
+    pub features: ShareFeatures,
     /// The access list with which it is added; left out: everyone has full access. Never shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub initial_acl: Option<Vec<EntryView>>,
@@ -105,11 +111,20 @@ pub struct ShareView {
     pub force: bool,
     /// What the file system can do at the answering node. Not read when a share is added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "capabilities_schema")]
     pub file_system: Option<Capabilities>,
 }
 
+/// Made from a value, so that `smb-types` needs no JSON library.
+fn capabilities_schema(_: &mut SchemaGenerator) -> Schema {
+    let mut schema = schemars::schema_for_value!(Capabilities::default());
+    schema.remove("$schema");
+    schema.remove("examples");
+    schema
+}
+
 /// Trouble of a share at one node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TroubleView {
     /// The share.
     pub share: String,
@@ -124,7 +139,7 @@ pub struct TroubleView {
 }
 
 /// A share was added or changed, or its directory adopted.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Added {
     /// Always true: failures are errors.
     pub done: bool,
@@ -134,7 +149,7 @@ pub struct Added {
 }
 
 /// The last check of a share.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct CoherenceView {
     /// Every node saw everything as it was.
     pub good: bool,

@@ -1,9 +1,13 @@
 //! What an operator may choose for a share: its options, its access list.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::{FeatureChange, ShareFeatures};
+use crate::option_table::joined;
+
 /// What becomes of handles whose client does not answer a break in time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum BreakTimeoutChoice {
     /// What suits the share.
@@ -27,7 +31,7 @@ impl BreakTimeoutChoice {
 }
 
 /// One entry of a share's access list.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EntryView {
     /// For whom, by name where there is one.
     pub who: String,
@@ -51,7 +55,7 @@ impl EntryView {
 }
 
 /// Other options of a share; what is left out stays as it is.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ShareOptions {
     /// Another directory, for a share in which nothing is open.
@@ -107,6 +111,9 @@ pub struct ShareOptions {
     /// The same for new directories.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub directory_mode: Option<String>,
+    /// The further options.
+    #[serde(flatten)]
+    pub features: FeatureChange,
 }
 
 /// Reads permission bits; an empty text is none.
@@ -120,7 +127,7 @@ pub fn mode_of(text: &str) -> Result<Option<u16>, String> {
     let mode = u16::from_str_radix(text, 8)
         .ok()
         .filter(|mode| *mode <= 0o777);
-    let bad = || format!("{text:?} is no mode: write octal digits up to 0777, like 0660");
+    let bad = || format!("{text:?} is not a valid mode: write octal digits up to 0777, like 0660");
     mode.map(Some).ok_or_else(bad)
 }
 
@@ -128,7 +135,8 @@ pub fn mode_of(text: &str) -> Result<Option<u16>, String> {
 pub const CA_TIMEOUT_S_MAX: u32 = 300;
 
 /// Names of the options, as `share set` knows them.
-pub const OPTION_NAMES: [&str; 17] = [
+pub const OPTION_NAMES: [&str; 37] = joined(&BASIC_NAMES, ShareFeatures::NAMES);
+const BASIC_NAMES: [&str; 17] = [
     "path",
     "comment",
     "ca",
@@ -192,7 +200,8 @@ impl ShareOptions {
                 let seconds = seconds.ok().filter(|s| *s <= CA_TIMEOUT_S_MAX);
                 let bad = || {
                     format!(
-                        "{name}={value}: write seconds, up to {CA_TIMEOUT_S_MAX}, like {name}=120; 0 is the usual time"
+                        "{name}={value}: write seconds, up to {CA_TIMEOUT_S_MAX}, like {name}=120; \
+                         0 is the default"
                     )
                 };
                 self.ca_timeout = Some(seconds.ok_or_else(bad)?);
@@ -211,9 +220,10 @@ impl ShareOptions {
             "file-mode" => self.file_mode = Some(mode_text(value)?),
             "directory-mode" => self.directory_mode = Some(mode_text(value)?),
             "on-break-timeout" => self.on_break_timeout = Some(break_timeout(name, value)?),
+            _ if self.features.set(name, value)? => {}
             _ => {
                 return Err(format!(
-                    "there is no option {name:?}; there are {}",
+                    "unknown option {name:?}; valid options: {}",
                     OPTION_NAMES.join(", ")
                 ));
             }
@@ -223,7 +233,7 @@ impl ShareOptions {
 }
 
 /// Other options of a share.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShareSet {
     /// The share.
@@ -233,7 +243,7 @@ pub struct ShareSet {
 }
 
 /// A change of a share's access list.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AclChange {
     /// The share.
@@ -243,7 +253,7 @@ pub struct AclChange {
 }
 
 /// What happens to an access list.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AclStep {
     /// An entry, in the place of one of the same kind for the same account.
@@ -274,6 +284,10 @@ mod tests {
                 "on-break-timeout" => "revoke",
                 "ca-timeout" => "120 s",
                 "file-mode" | "directory-mode" => "660",
+                "recycle-days" | "max-bandwidth" | "max-iops" | "time-machine-size" => "7",
+                "offline-caching" => "off",
+                "dfs-links" => "a=//b/c",
+                "audit" => "all",
                 _ => "on",
             };
             options.set(name, value).unwrap();

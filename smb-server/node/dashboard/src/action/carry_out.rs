@@ -44,7 +44,7 @@ pub(super) async fn carry_out(
             };
             let _: NotifyResult = api.post("/api/v1/witness/move-share", &body).await?;
             Ok(format!(
-                "Node {} owns {share} now; its clients follow.",
+                "Node {} owns {share} now; its clients move there.",
                 body.to
             ))
         }
@@ -102,8 +102,8 @@ async fn drain(api: &Api, node: u64, on: bool) -> Result<String, Failed> {
     };
     let drained: Drained = api.post("/api/v1/nodes/drain", &body).await?;
     Ok(match (on, drained.safe_to_stop) {
-        (false, _) => format!("Node {node} serves again."),
-        (true, true) => format!("Node {node} has no clients any more: it can be stopped."),
+        (false, _) => format!("Node {node} is back in service."),
+        (true, true) => format!("Node {node} has no clients left and can be stopped."),
         (true, false) => format!(
             "Node {node} has asked its clients to move. Remaining: {}. The overview shows the progress.",
             count(drained.handles, "handle")

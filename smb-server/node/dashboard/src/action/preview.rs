@@ -30,14 +30,15 @@ pub(super) async fn of(api: &Api, action: &Action) -> Result<Preview, Failed> {
             button: "The machine is off",
         }),
         Action::Drain { node, on: false } => Ok(Preview {
-            title: format!("Let node {node} serve again"),
+            title: format!("Return node {node} to service"),
             lines: vec![
-                "Clients may come to it again; those that have left stay where they are."
+                "Clients can connect to it again. Clients that have moved stay on their current \
+                 nodes."
                     .to_owned(),
             ],
             handles: Vec::new(),
             choice: html! {},
-            button: "Serve again",
+            button: "Return to service",
         }),
         Action::MoveClient { client } => Ok(Preview {
             title: format!("Move {client} to another node"),
@@ -52,27 +53,27 @@ pub(super) async fn of(api: &Api, action: &Action) -> Result<Preview, Failed> {
         Action::MoveShare { share } => move_share(api, share).await,
         Action::Close { id, place } => close(api, id, place).await,
         Action::LogOff { client } => {
-            let title = format!("End the sessions of {client}");
-            let what = "Its handles are closed: what the client has not written yet is lost. It may \
-                        log on again at once.";
-            of_client(api, client, title, what, "End the sessions").await
+            let title = format!("Close the sessions of {client}");
+            let what = "Its handles are closed, and data that it has cached is lost. It can log on \
+                again immediately.";
+            of_client(api, client, title, what, "Close the sessions").await
         }
         Action::Block { client } => {
             let title = format!("Block {client}");
             let what = "All nodes refuse the client until it is unblocked. Its handles are closed, and data that it has cached is lost.";
             let mut preview = of_client(api, client, title, what, "Block").await?;
             preview.choice = html! {
-                label for="reason" { "Why, for other operators" }
+                label for="reason" { "Reason (shown to other operators)" }
                 input #reason name="reason" maxlength="200";
             };
             Ok(preview)
         }
         Action::Unblock { client } => Ok(Preview {
-            title: format!("Let {client} in again"),
-            lines: vec!["Every node serves it again.".to_owned()],
+            title: format!("Unblock {client}"),
+            lines: vec!["All nodes accept the client again.".to_owned()],
             handles: Vec::new(),
             choice: html! {},
-            button: "Let in",
+            button: "Unblock",
         }),
     }
 }
@@ -107,13 +108,13 @@ async fn drain(api: &Api, node: u64) -> Result<Preview, Failed> {
     let opens = status.nodes.iter().find(|known| known.id == node);
     let opens = opens.map_or(0, |known| known.opens);
     let mut lines = vec![match (clients.len(), others.as_slice()) {
-        (0, _) => "No client is there.".to_owned(),
+        (0, _) => "No client is connected to it.".to_owned(),
         (number, []) => format!(
-            "{} cannot go anywhere: no other node serves.",
+            "{} cannot move: no other node is in service.",
             count(number, "client")
         ),
         (number, others) => format!(
-            "Asked to go to {}: {} with {}.",
+            "Asked to move to {}: {} with {}.",
             others.join(" or "),
             count(number, "client"),
             count(opens, "handle")
@@ -142,7 +143,7 @@ async fn move_share(api: &Api, share: &str) -> Result<Preview, Failed> {
     Ok(Preview {
         title: format!("Move the share {share}"),
         lines: vec![format!(
-            "{} with {} go to the node that owns it then.",
+            "{} with {} will move to the new owner node.",
             count(clients, "client"),
             count(handles, "handle")
         )],
@@ -161,11 +162,11 @@ async fn close(api: &Api, id: &str, place: &Filter) -> Result<Preview, Failed> {
     handles.retain(|handle| handle.id == id);
     let line = match handles.first() {
         Some(handle) => format!(
-            "{} loses the handle at once: what its client has not written yet is lost, and its \
-             program gets an error.",
+            "{} loses the handle immediately: cached data is lost, and the application gets an \
+             error.",
             handle.user
         ),
-        None => "It is closed already.".to_owned(),
+        None => "The handle is already closed.".to_owned(),
     };
     Ok(Preview {
         title: "Close a handle".to_owned(),

@@ -19,7 +19,7 @@ pub(super) async fn input(api: &Api, name: &'static str) -> Result<Input, Failed
         .map(|group| group.name)
         .chain(users.into_iter().map(|user| user.name));
     let input = Input::new(name, "User or group", Kind::Account(known.collect()));
-    Ok(input.help("An account of the domain is written DOMAIN\\name."))
+    Ok(input.help("Write a domain account as DOMAIN\\name."))
 }
 
 pub(super) async fn form(
@@ -55,7 +55,7 @@ fn of_user(name: &str, user: &str) -> Option<Form> {
     };
     let passwords = [
         Input::new("password", "Password", Kind::Password),
-        Input::new("again", "The password again", Kind::Password),
+        Input::new("again", "Repeat the password", Kind::Password),
     ];
     Some(match name {
         "user-add" => Form::new("Add a user", ("Add", "/api/v1/users"), with_password)
@@ -86,7 +86,7 @@ fn of_user(name: &str, user: &str) -> Option<Form> {
             ("Unlock", "/api/v1/users/unlock"),
             named("user"),
         )
-        .says("Its failed logons are forgotten."),
+        .says("Its count of failed logons is reset."),
         "user-remove" => Form::new(
             format!("Remove {user}"),
             ("Remove", "/api/v1/users/remove"),
@@ -118,7 +118,7 @@ async fn of_group(api: &Api, name: &str, group: &str) -> Result<Option<Form>, Fa
             ("Remove", "/api/v1/groups/remove"),
             named("group"),
         )
-        .warns("Permissions that allow or deny something to it no longer apply to its members."),
+        .warns("Permission entries for the group no longer apply to its members."),
         "member-add" => Form::new(
             format!("Add a member to {group}"),
             ("Add", "/api/v1/groups/member"),
@@ -149,7 +149,7 @@ async fn of_group(api: &Api, name: &str, group: &str) -> Result<Option<Form>, Fa
 fn with_password(values: &Values<'_>) -> Result<UserChange, String> {
     let password = values.raw("password");
     if password.is_empty() || password != values.raw("again") {
-        return Err("the password is empty, or the two differ".to_owned());
+        return Err("the password is empty, or the two passwords differ".to_owned());
     }
     Ok(UserChange {
         name: values.text("user"),

@@ -37,7 +37,8 @@ async fn of_address(api: &Api, name: &str, shown: &str) -> Result<Option<Form>, 
         )
         .asks([
             Input::new("address", "Address and prefix", Kind::Required).help("Like 192.0.2.20/24."),
-            Input::new("interface", "Interface", Kind::Text).help("Empty: the one in that subnet."),
+            Input::new("interface", "Interface", Kind::Text)
+                .help("Empty: the interface in that subnet."),
         ]),
         "ip-move" => {
             let body = |values: &Values<'_>| {
@@ -100,7 +101,7 @@ async fn of_settings(api: &Api, name: &str) -> Result<Option<Form>, Failed> {
         .asks(login_inputs())
         .asks([
             Input::new("controller", "Domain controller", Kind::Text)
-                .help("Empty: DNS names them."),
+                .help("Empty: found through DNS."),
             Input::new("unit", "Organizational unit", Kind::Text).help("Optional."),
         ]),
         "domain-leave" => Form::new(
@@ -121,7 +122,7 @@ async fn of_settings(api: &Api, name: &str) -> Result<Option<Form>, Failed> {
 
 fn address(text: &str) -> Result<IpAddr, String> {
     text.parse()
-        .map_err(|_| format!("{text:?} is no IP address"))
+        .map_err(|_| format!("{text:?} is not an IP address"))
 }
 
 fn new_address(values: &Values<'_>) -> Result<AddressAdd, String> {
@@ -130,7 +131,7 @@ fn new_address(values: &Values<'_>) -> Result<AddressAdd, String> {
         .split_once('/')
         .and_then(|(address, prefix)| Some((address, prefix.parse().ok()?)));
     let (ip, prefix) =
-        parts.ok_or("write the address with the length of its prefix, like 192.0.2.20/24")?;
+        parts.ok_or("write the address with its prefix length, like 192.0.2.20/24")?;
     Ok(AddressAdd {
         address: address(ip)?,
         prefix,

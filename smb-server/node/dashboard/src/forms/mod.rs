@@ -163,7 +163,7 @@ impl Values<'_> {
     fn parsed<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, String> {
         let parse = |text: String| {
             text.parse()
-                .map_err(|_| format!("{text:?} is no valid {name}"))
+                .map_err(|_| format!("{text:?} is not a valid {name}"))
         };
         self.optional(name).map(parse).transpose()
     }

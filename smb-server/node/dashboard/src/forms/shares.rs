@@ -45,7 +45,7 @@ pub(super) async fn form(
                     change: change(values),
                 })
             })
-            .warns("Its entries that allow and those that deny are removed.")
+            .warns("Both its allow and its deny entries are removed.")
         }
         "schedule" => schedule(api, &share).await?,
         "snapshot-create" => {
@@ -55,8 +55,12 @@ pub(super) async fn form(
                     wait_s: None,
                 })
             };
-            Form::new(format!("Take a snapshot of {share}"), ("Take it", "/api/v1/shares/snapshots"), create)
-                .says("Clients are asked to write what they have cached. The snapshot stays until it is deleted.")
+            Form::new(
+                format!("Take a snapshot of {share}"),
+                ("Create", "/api/v1/shares/snapshots"),
+                create,
+            )
+            .says("Clients are asked to flush their caches. The snapshot stays until deleted.")
         }
         "snapshot-remove" => {
             let remove = |values: &Values<'_>| {
@@ -70,7 +74,7 @@ pub(super) async fn form(
                 ("Delete", "/api/v1/shares/snapshots/remove"),
                 remove,
             )
-            .warns("The previous versions in it are lost for good.")
+            .warns("The previous versions in it are lost permanently.")
         }
         "quota" => quota(api, &share, &values.raw("user")).await?,
         _ => return Ok(None),
@@ -216,7 +220,7 @@ async fn schedule(api: &Api, share: &str) -> Result<Form, Failed> {
         Input::new("weekly", "Weekly snapshots to keep", Kind::Number).value(&now.weekly),
         Input::new("method", "Method", Kind::choice(&METHODS))
             .value(&now.method)
-            .help("auto: the best one that the file system has."),
+            .help("auto: the best method that the file system supports."),
     ]))
 }
 
@@ -234,8 +238,9 @@ async fn quota(api: &Api, share: &str, user: &str) -> Result<Form, Failed> {
     let body = |values: &Values<'_>| {
         let limit = |name| {
             let parse = |text: String| {
-                size::parse(&text)
-                    .ok_or_else(|| format!("{text:?} is no size: write it like 500M or 20G"))
+                size::parse(&text).ok_or_else(|| {
+                    format!("{text:?} is not a valid size: write it like 500M or 20G")
+                })
             };
             values.optional(name).map(parse).transpose()
         };
@@ -263,7 +268,7 @@ async fn quota(api: &Api, share: &str, user: &str) -> Result<Form, Failed> {
         ("Save", "/api/v1/shares/quotas"),
         body,
     )
-    .says("It counts for the share's whole file system.")
+    .says("The quota applies to the share's whole file system.")
     .asks([
         Input::new("user", "User or uid", Kind::Required).value(&user),
         limit("soft", "Soft limit", now.and_then(|now| now.soft_bytes)),

@@ -26,7 +26,8 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
             html! { (offer(api, "ip-move", &of, "Move …")) (offer(api, "ip-remove", &of, "Remove …")) },
         ]
     };
-    let none = "There is none. A floating IP moves to another node when its node fails.";
+    let none = "No floating IP is configured. A floating IP moves to another node when its node \
+        fails.";
     let markup = html! {
         p { (offer(api, "ip-add", &[], "Add a floating IP …")) }
         (table(["Address", "Node", "Interface", "Problems", "Actions"], status.addresses.iter().map(row), none))

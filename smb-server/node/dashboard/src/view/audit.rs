@@ -11,7 +11,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     let log: Entries = api.get("/api/v1/audit?all_nodes=true").await?;
     let markup = html! {
         p .quiet { "The newest changes and refusals. " code { "holdfast audit" } " shows older ones." }
-        @if !log.unanswered.is_empty() { p .bad { "The lines of " (log.unanswered.len()) " nodes are missing: they do not answer." } }
+        @if !log.unanswered.is_empty() { p .bad { "The entries of " (log.unanswered.len()) " nodes are missing: they do not answer." } }
         (table(["Time", "Who", "Request", "Result"], log.entries.iter().rev().map(row), "The log is empty."))
     };
     Ok(vec![Section::new("audit", markup)])

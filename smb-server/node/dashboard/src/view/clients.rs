@@ -1,7 +1,7 @@
 //! Connected clients by node, blocked ones, and registrations at the witness.
 
 use admin_api::{
-    in_use::{Activity, BlockView, ClientView},
+    in_use::{Activity, BlockView, ClientView, SessionView},
     witness::Found,
 };
 use maud::{Markup, html};
@@ -9,15 +9,21 @@ use maud::{Markup, html};
 use super::{Section, action, clock};
 use crate::api::{Api, Failed};
 
+/// The page shows no more sessions.
+const SESSIONS_MAX: usize = 100;
+
 pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
-    let (activity, blocks, witness) = tokio::join!(
+    let sessions = format!("/api/v1/sessions?limit={SESSIONS_MAX}");
+    let (activity, sessions, blocks, witness) = tokio::join!(
         api.activity(),
+        api.get::<Vec<SessionView>>(&sessions),
         api.get::<Vec<BlockView>>("/api/v1/clients/blocked"),
         api.get::<Found>("/api/v1/witness"),
     );
     let is_operator = api.is_operator();
     Ok(vec![
         Section::new("clients", of_clients(&activity?, is_operator)),
+        Section::new("sessions", of_sessions(&sessions?)),
         Section::new("blocked", of_blocks(&blocks?, is_operator)),
         Section::new("witness", of_witness(&witness?, is_operator)),
     ])
@@ -63,8 +69,44 @@ fn of_client(client: &ClientView, is_operator: bool) -> Markup {
             td data-label="Away" { (client.away) }
             @if is_operator {
                 td data-label="Actions" {
-                    (action("log-off", &[("client", address)], "End sessions …")) " "
+                    (action("log-off", &[("client", address)], "Close sessions …")) " "
                     (action("block", &[("client", address)], "Block …"))
+                }
+            }
+        }
+    }
+}
+
+fn of_sessions(sessions: &[SessionView]) -> Markup {
+    let known = sessions
+        .iter()
+        .filter_map(|s| Some((s, s.protocol.as_ref()?)));
+    html! {
+        @if !sessions.is_empty() {
+            h2 { "Sessions" }
+            @if sessions.len() == SESSIONS_MAX {
+                p .quiet { "The first " (SESSIONS_MAX) ". " code { "holdfast sessions" } " lists all." }
+            }
+            table {
+                thead {
+                    tr {
+                        th { "Client" } th { "User" } th { "At" } th { "SMB" } th { "Transport" }
+                        th { "Channels" } th { "Signing" } th { "Encryption" }
+                    }
+                }
+                tbody {
+                    @for (session, with) in known {
+                        tr {
+                            th scope="row" data-label="Client" { (session.client) }
+                            td data-label="User" { (session.user) }
+                            td data-label="At" { "node " (session.node) }
+                            td data-label="SMB" { (with.dialect) }
+                            td data-label="Transport" { (with.transports.join(", ").to_uppercase()) }
+                            td data-label="Channels" { (with.channels) }
+                            td data-label="Signing" { (with.signing.as_deref().unwrap_or("optional")) }
+                            td data-label="Encryption" { @if with.encrypted { "required" } @else { "optional" } }
+                        }
+                    }
                 }
             }
         }
@@ -90,7 +132,7 @@ fn of_blocks(blocks: &[BlockView], is_operator: bool) -> Markup {
                             td data-label="Since" { (clock(&block.since)) }
                             @if is_operator {
                                 td data-label="Actions" {
-                                    (action("unblock", &[("client", &block.client)], "Let in …"))
+                                    (action("unblock", &[("client", &block.client)], "Unblock …"))
                                 }
                             }
                         }

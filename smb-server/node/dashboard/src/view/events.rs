@@ -21,7 +21,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
 pub(super) fn table(events: &[RecentEvent]) -> Markup {
     html! {
         @if events.is_empty() {
-            p .quiet { "Nothing has happened since this node was started." }
+            p .quiet { "No events since this node was started." }
         } @else {
             table {
                 thead { tr { th { "Time" } th { "Event" } th { "What" } } }

@@ -13,7 +13,8 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     let failovers: Vec<FailoverView> = api.get("/api/v1/failovers").await?;
     let markup = html! {
         p .quiet {
-            "Times count from the last sign of the node. Kept by the nodes that saw it, the last 20."
+            "Times are measured from the last contact with the node. The nodes that observed a \
+             failover keep the last 20."
         }
         @if failovers.is_empty() {
             p { "No node has failed or stopped since the others were started." }
@@ -25,8 +26,8 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
 
 fn of_failover(failover: &FailoverView) -> Markup {
     let cause = match failover.cause.as_str() {
-        "process_gone" => "its process was gone",
-        "silent" => "it was silent",
+        "process_gone" => "its process exited",
+        "silent" => "it stopped responding",
         "cluster_down" => "the whole cluster was down",
         _ => "it was stopped",
     };
@@ -41,9 +42,9 @@ fn of_failover(failover: &FailoverView) -> Markup {
     let span = (begin, end);
     let notices = format!("{} witness registrations notified", failover.notices);
     let steps = [
-        ("Last sign", failover.last_seen_ms),
-        ("Found to be dead", failover.detected_ms),
-        ("End declared: its handles are free", Some(0)),
+        ("Last contact", failover.last_seen_ms),
+        ("Failure detected", failover.detected_ms),
+        ("Declared dead: handles can be reclaimed", Some(0)),
         (
             &notices,
             failover.noticed_ms.filter(|_| failover.notices > 0),
@@ -68,7 +69,7 @@ fn of_failover(failover: &FailoverView) -> Markup {
                 }
             }
             @if failover.clients.is_empty() {
-                p .quiet { "No client had handles there that it wanted back." }
+                p .quiet { "No client had handles to reclaim from that node." }
             }
         }
     }
@@ -132,7 +133,7 @@ mod tests {
         let text = of_failover(&failover).into_string();
         for words in [
             "03:04:05",
-            "its process was gone",
+            "its process exited",
             "5 ms",
             "4 witness registrations notified",
             "230 ms, writes after 280 ms",

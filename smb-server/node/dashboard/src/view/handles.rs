@@ -40,7 +40,7 @@ fn classes(activity: &Activity) -> Markup {
         (
             "Persistent",
             activity.persistent,
-            "survive the death of a node and of the cluster",
+            "survive the failure of a node or of the whole cluster",
         ),
         (
             "Durable",
@@ -55,7 +55,7 @@ fn classes(activity: &Activity) -> Markup {
         (
             "Disconnected",
             activity.away,
-            "wait for their client to come back",
+            "wait for their client to reconnect",
         ),
         (
             "Leases",
@@ -78,10 +78,10 @@ pub(super) fn waits(nodes: &[NodeCondition], is_operator: bool) -> Markup {
     waits.sort_by_key(|wait| std::cmp::Reverse(wait.waits_s));
     html! {
         @if !waits.is_empty() {
-            h2 { "Who waits for whom" }
+            h2 { "Blocked requests" }
             table {
                 thead {
-                    tr { th { "Waits" } th { "For" } th { "In the way" } th { "Since" } }
+                    tr { th { "Waits" } th { "For" } th { "Blocked by" } th { "Since" } }
                 }
                 tbody {
                     @for wait in waits {
@@ -92,7 +92,7 @@ pub(super) fn waits(nodes: &[NodeCondition], is_operator: bool) -> Markup {
                             td data-label="For" {
                                 (wait.command) " of " (wait.path) " on " (wait.share)
                             }
-                            td data-label="In the way" {
+                            td data-label="Blocked by" {
                                 @for holder in &wait.holders {
                                     span .holder {
                                         (holder.user) " " span .quiet { (holder.client) } " "
@@ -165,7 +165,7 @@ fn form(filter: &Filter) -> Markup {
 fn list(handles: &[HandleView], is_operator: bool) -> Markup {
     html! {
         @if handles.is_empty() {
-            p .quiet { "No handle fits." }
+            p .quiet { "No handle matches." }
         } @else {
             table {
                 thead {

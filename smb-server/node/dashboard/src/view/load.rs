@@ -44,12 +44,12 @@ fn markup(load: &LoadView, now: u64) -> Markup {
     html! {
         p .quiet {
             @if load.node == 0 { "All nodes together" } @else { "Node " (load.node) }
-            ", the last " (hours(span)) ". A node keeps a day, from its start on. "
-            @if load.node == 0 { a href="/load?here=true" { "This node alone" } }
+            ", the last " (hours(span)) ". Each node keeps up to one day of data since its start. "
+            @if load.node == 0 { a href="/load?here=true" { "This node only" } }
             @else { a href="/load" { "The whole cluster" } }
         }
         @if load.samples.is_empty() {
-            p { "The curves begin a minute after the start of the node." }
+            p { "The charts appear one minute after the node starts." }
         } @else {
             (chart("Requests", range, &[curve("all", |s| s.operations, seconds)],
                 |value| format!("{value}/s")))
@@ -57,11 +57,11 @@ fn markup(load: &LoadView, now: u64) -> Markup {
                 curve("read", |s| s.read_bytes, seconds),
                 curve("written", |s| s.written_bytes, seconds),
             ], by_second))
-            (chart("Time of a request", range, &[
+            (chart("Request latency", range, &[
                 curve("p50", |s| s.p50_us, 1),
                 curve("p99", |s| s.p99_us, 1),
             ], time))
-            (chart("Time of a commit", range, &[
+            (chart("Commit latency", range, &[
                 curve("p50", |s| s.commit_p50_us, 1),
                 curve("p99", |s| s.commit_p99_us, 1),
             ], time))
@@ -111,7 +111,7 @@ mod tests {
         assert!(
             markup(&LoadView::default(), 0)
                 .into_string()
-                .contains("begin a minute after")
+                .contains("appear one minute after")
         );
         assert_eq!(time(1250), "1.2 ms");
     }

@@ -122,7 +122,7 @@ fn of_node(
                         },
                         _ if node.smb.is_empty() => "–",
                         "up" => (action("drain", &[("node", &id)], "Drain …")),
-                        "draining" => (action("undrain", &[("node", &id)], "Serve again …")),
+                        "draining" => (action("undrain", &[("node", &id)], "Return to service …")),
                         _ => "–",
                     }
                 }
@@ -158,7 +158,7 @@ fn of_shares(
     html! {
         h2 { "Shares" }
         @if activity.shares.is_empty() {
-            p .quiet { "There is none. " @if is_operator { (edit("share-add", &[], "Add a share …")) } }
+            p .quiet { "There are no shares. " @if is_operator { (edit("share-add", &[], "Add a share …")) } }
         } @else {
             table {
                 thead {
@@ -197,7 +197,8 @@ fn of_share(
         tr {
             th scope="row" data-label="Share" {
                 a href=(shares::address(&share.share)) { (share.share) }
-                @if share.ca { " " span .tag title="Handles survive the death of a node" { "CA" } }
+                @if share.ca { " " span .tag title="Handles survive the failure of a \
+                    node" { "CA" } }
                 @if !share.comment.is_empty() { " " span .quiet { (share.comment) } }
             }
             td data-label="State" {

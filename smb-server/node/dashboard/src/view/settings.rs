@@ -26,7 +26,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
             p { "The cluster is a member of " strong { (domain.realm) } " as " (domain.account) "." }
             p { (offer(api, "domain-leave", &[], "Leave the domain …")) }
         } @else {
-            p { "The cluster is in no domain." }
+            p { "The cluster is not joined to a domain." }
             p { (offer(api, "domain-join", &[], "Join a domain …")) }
         }
     };

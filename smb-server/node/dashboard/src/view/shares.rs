@@ -160,7 +160,7 @@ fn of_snapshots(api: &Api, share: &str, all: &ShareSnapshotsView) -> Markup {
         @if (all.hourly, all.daily, all.weekly) == (0, 0, 0) { p { "There is no schedule." } } @else {
             p { "The schedule keeps " (all.hourly) " hourly, " (all.daily) " daily and " (all.weekly) " weekly snapshots." }
         }
-        @if let Some(failure) = &all.failure { p .bad { "The last one has failed: " (failure) } }
+        @if let Some(failure) = &all.failure { p .bad { "The last snapshot failed: " (failure) } }
         (table(["Taken", "State", "By", "Flaws", "Actions"], all.snapshots.iter().rev().map(row), "There is no snapshot."))
         p { (offer(api, "schedule", &of, "Change the schedule …")) (offer(api, "snapshot-create", &of, "Take a snapshot …")) }
     }
@@ -188,7 +188,8 @@ fn of_quotas(api: &Api, share: &str, quotas: Result<QuotasView, Failed>) -> Mark
         h2 { "Quotas" }
         @match quotas {
             Err(failed) => p .bad { (failed.text) },
-            Ok(quotas) if !quotas.supported => p .quiet { "The share's file system keeps no quotas of users." },
+            Ok(quotas) if !quotas.supported => p .quiet { "The share's file system has no user \
+                quotas." },
             Ok(quotas) => {
                 (table(["User", "Used", "Soft limit", "Hard limit", "Actions"], quotas.users.iter().map(row), "No user has a quota."))
                 p { (offer(api, "quota", &[("share", share)], "Set a quota …")) }

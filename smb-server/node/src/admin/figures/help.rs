@@ -215,6 +215,58 @@ pub const HELP: &[(&str, &str)] = &[
         "Handles that clients got back at this node",
     ),
     (
+        "holdfast_commit_seconds",
+        "Time until an entry that this node proposed was committed and applied",
+    ),
+    (
+        "smb_request_duration_seconds",
+        "Time from request to response, for requests to shares",
+    ),
+    (
+        "smb_command_duration_seconds",
+        "Time from request to response, by command",
+    ),
+    (
+        "smb_share_request_duration_seconds",
+        "Time from request to response, by share",
+    ),
+    (
+        "smb_share_read_bytes_total",
+        "Bytes that clients have read from a share",
+    ),
+    (
+        "smb_share_written_bytes_total",
+        "Bytes that clients have written to a share",
+    ),
+    (
+        smb::COMPRESSION_SAVED,
+        "Bytes that SMB compression has kept off the network, by direction",
+    ),
+    (
+        smb::RDMA_BYTES,
+        "Bytes that SMB Direct has moved by RDMA READ and RDMA WRITE",
+    ),
+    (
+        smb::QUIC_HANDSHAKES,
+        "QUIC handshakes, by result: ok, failed, denied, retry or overload",
+    ),
+    (
+        smb::THROTTLED,
+        "Requests that waited for the max-bandwidth or max-iops of their share",
+    ),
+    (
+        "holdfast_file_audit_events_total",
+        "Lines written to the file audit log",
+    ),
+    (
+        "holdfast_file_audit_dropped_total",
+        "File audit events dropped because the queue was full",
+    ),
+    (
+        "holdfast_file_audit_syslog_lost_total",
+        "File audit events that syslog did not take",
+    ),
+    (
         "holdfast_waiting_locks",
         "LOCK requests of this node that wait for a range",
     ),

@@ -1,6 +1,7 @@
 //! Who uses the cluster: sessions, handles, locks, and how an operator ends them.
 
 pub(super) mod activity;
+pub(crate) mod protocols;
 mod views;
 
 use views::{Wall, client_of, handle_view, lock_view, session_view};
@@ -112,15 +113,17 @@ pub(super) async fn sessions(
     Query(filter): Query<Filter>,
 ) -> Answer<Vec<SessionView>> {
     let (wanted, wall) = (Wanted::of(&filter)?, Wall::of(&admin));
-    Ok(Json(admin.store.with_state(|records| {
+    let mut found: Vec<_> = admin.store.with_state(|records| {
         let fitting = records
             .sessions()
             .filter(|session| wanted.fits_session(records, session));
         fitting
             .take(wanted.limit)
-            .map(|session| session_view(records, session, wall))
+            .map(|session| (session.id, session_view(records, session, wall)))
             .collect()
-    })))
+    });
+    protocols::add(&admin, &mut found).await;
+    Ok(Json(found.into_iter().map(|(_, view)| view).collect()))
 }
 
 pub(super) async fn handles(
@@ -178,7 +181,7 @@ fn number(text: &str) -> Result<u64, Problem> {
     parsed.map_err(|_| {
         Problem::new(
             StatusCode::BAD_REQUEST,
-            format!("{text:?} is no id: copy it from the list"),
+            format!("{text:?} is not a valid id: copy it from the list"),
         )
     })
 }
@@ -196,7 +199,7 @@ fn ids(ending: &Ending) -> Result<Option<Vec<u64>>, Problem> {
     if ending.filter.is_empty() {
         return Err(Problem::new(
             StatusCode::BAD_REQUEST,
-            "say which: by id, or by a filter",
+            "specify ids or a filter",
         ));
     }
     Ok(None)

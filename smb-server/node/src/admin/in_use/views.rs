@@ -79,6 +79,7 @@ pub(super) fn session_view(records: &Records, session: &Session, wall: Wall) -> 
         handles: records.opens_of_session(session.id).count(),
         since: wall.text(records, session.opened_at),
         age_s: wall.age_s(session.opened_at),
+        protocol: None,
     }
 }
 

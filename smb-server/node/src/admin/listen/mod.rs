@@ -189,7 +189,8 @@ fn restore(socket: &mut Socket, lines: &mut PerMinute) {
     match socket.restore() {
         Ok(false) => {}
         Ok(true) => tracing::warn!(
-            "admin.sock was gone and is there again: have what cleans up leave the data directory alone"
+            "admin.sock was deleted and has been recreated: exclude the data directory from \
+             cleanup jobs"
         ),
         Err(error) if lines.take(Instant::now()).is_some() => {
             tracing::warn!(%error, "admin.sock is missing and cannot be created: check the data directory");

@@ -116,7 +116,10 @@ impl ServerCertificates {
     /// The crypto provider does not support TLS.
     pub fn acceptor(self: &Arc<Self>) -> Result<TlsAcceptor, Failure> {
         let unusable = |error: rustls::Error| {
-            Failure::new(CONFIG, format!("the admin API cannot speak TLS: {error}"))
+            Failure::new(
+                CONFIG,
+                format!("cannot set up TLS for the admin API: {error}"),
+            )
         };
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
@@ -218,7 +221,7 @@ fn read(files: &AdminConfig) -> Result<Arc<CertifiedKey>, Failure> {
     if chain.is_empty() {
         return Err(unfit(
             &files.certificate,
-            "it holds no certificate (PEM)".to_owned(),
+            "it contains no PEM certificate".to_owned(),
         ));
     }
     let key = PrivateKeyDer::from_pem_slice(&text(&files.key)?)
@@ -227,7 +230,7 @@ fn read(files: &AdminConfig) -> Result<Arc<CertifiedKey>, Failure> {
     key.map(Arc::new).map_err(|error| {
         unfit(
             &files.key,
-            format!("it does not fit the certificate: {error}"),
+            format!("it does not match the certificate: {error}"),
         )
     })
 }
@@ -286,7 +289,7 @@ mod tests {
         std::fs::write(&files.key, &ca.issue(2).unwrap().key_pem).unwrap();
         let failure = Own::open(&files).map(drop).unwrap_err();
         assert!(
-            failure.message.contains("key.pem") && failure.message.contains("does not fit"),
+            failure.message.contains("key.pem") && failure.message.contains("does not match"),
             "{failure}"
         );
         std::fs::write(&files.certificate, "").unwrap();
@@ -295,7 +298,7 @@ mod tests {
                 .map(drop)
                 .unwrap_err()
                 .message
-                .contains("holds no certificate")
+                .contains("no PEM certificate")
         );
         std::fs::remove_file(&files.certificate).unwrap();
         assert!(

@@ -45,7 +45,7 @@ impl<S> WriteTimeout<S> {
         match sleep.as_mut().poll(cx) {
             Poll::Ready(()) => Poll::Ready(Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                "the peer reads nothing",
+                "the peer has stopped reading",
             ))),
             Poll::Pending => Poll::Pending,
         }

@@ -158,7 +158,11 @@ impl OtherDirectory {
 fn check_unused(records: &Records, share: &Share) -> Result<(), String> {
     let name = &share.name;
     if records.level() < 2 {
-        return Err("the directory of a share can change when all nodes run this version: `holdfast status` shows who does not".to_owned());
+        return Err(
+            "the directory of a share can only be changed when all nodes run this version: \
+            `holdfast status` shows which do not"
+                .to_owned(),
+        );
     }
     match records.opens_of_share(share.id).len() {
         0 => {}
@@ -256,7 +260,7 @@ pub(super) async fn coherent(
         Err(_) if force => Ok(None),
         Err(because) => Err(Problem::new(
             StatusCode::CONFLICT,
-            format!("{because}; --force adds the share all the same"),
+            format!("{because}; --force adds the share anyway"),
         )),
     }
 }

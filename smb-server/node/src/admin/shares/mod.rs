@@ -1,6 +1,7 @@
 //! Shares: what they are, and what they allow.
 
 mod directory;
+mod features;
 mod options;
 mod remote;
 mod view;
@@ -111,11 +112,11 @@ async fn settings_of_new(
 ) -> Result<(ShareSettings, ShareOptions), Problem> {
     if admin.config.voter_only {
         return Err(bad(
-            "this node only votes, and mounts no share: ask a file server",
+            "this node is voter-only and mounts no shares: use a node that serves clients",
         ));
     }
     if share.name.eq_ignore_ascii_case("IPC$") {
-        return Err(bad("IPC$ is the server's own share"));
+        return Err(bad("IPC$ is a built-in share"));
     }
     let (mut valid_users, mut acl) = (share.valid_users.clone(), share.initial_acl.clone());
     let entries = acl.iter_mut().flatten().map(|entry| &mut entry.who);
@@ -185,8 +186,8 @@ pub(super) async fn add(
         placement,
     };
     _ = carry_out(&admin, command).await?;
-    set_added_later(&admin, &share.name, &options).await?;
-    let mut warnings = directory::missing_at(&admin, &path, marker).await;
+    let mut warnings = set_added_later(&admin, &share.name, &options).await?;
+    warnings.extend(directory::missing_at(&admin, &path, marker).await);
     if is_ca {
         warnings.extend(admin.fencer.adopt_cephfs().await);
     }
@@ -196,16 +197,26 @@ pub(super) async fn add(
     }))
 }
 
-/// Sets the options that have a record of their own.
-async fn set_added_later(admin: &Admin, name: &str, options: &ShareOptions) -> Result<(), Problem> {
+/// Sets the options that have a record of their own; gives the warnings about them.
+async fn set_added_later(
+    admin: &Admin,
+    name: &str,
+    options: &ShareOptions,
+) -> Result<Vec<String>, Problem> {
     let share = named(admin, name)?;
+    let present = || {
+        admin
+            .store
+            .with_state(|state| features::of_records(state.options_of(share.id)))
+    };
     let changes = admin
         .store
         .with_state(|state| options::added_later(options, state, Some(share.id), &share.settings));
+    let before = present();
     for (option, on) in changes.map_err(bad)? {
         _ = carry_out(admin, Command::ShareOptionSet(share.id, option, on)).await?;
     }
-    Ok(())
+    Ok(features::warnings(&before, &present(), &share.settings))
 }
 
 /// Creates the marker for the directory at a share's path, after a restore or a change of the file
@@ -296,7 +307,7 @@ fn check_owned(settings: &ShareSettings) -> Result<(), Problem> {
     if settings.ca && settings.scaleout {
         Ok(())
     } else {
-        Err(bad("a share that one node owns must be ca and scaleout"))
+        Err(bad("an asymmetric share must be ca and scaleout"))
     }
 }
 
@@ -337,11 +348,10 @@ pub(super) async fn set(
         }
     })
     .await?;
-    set_added_later(&admin, &request.name, &request.options).await?;
-    let mut warnings = match moved {
-        Some(new) => new.missing(&admin).await,
-        None => Vec::new(),
-    };
+    let mut warnings = set_added_later(&admin, &request.name, &request.options).await?;
+    if let Some(new) = moved {
+        warnings.extend(new.missing(&admin).await);
+    }
     if request.options.ca == Some(true) || request.options.path.is_some() {
         warnings.extend(admin.fencer.adopt_cephfs().await);
     }

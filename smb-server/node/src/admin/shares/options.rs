@@ -14,6 +14,9 @@ use smb_server::{
     principal::sid_of,
 };
 
+use super::features;
+use crate::admin::policy::switches;
+
 const fn record_of(choice: BreakTimeoutChoice) -> OnBreakTimeout {
     match choice {
         BreakTimeoutChoice::Default => OnBreakTimeout::ByShare,
@@ -50,6 +53,7 @@ pub(super) fn of_new(share: &ShareView, valid_users: Vec<String>) -> ShareOption
         force_identity: Some(share.force_identity),
         file_mode: share.file_mode.clone(),
         directory_mode: share.directory_mode.clone(),
+        features: share.features.as_change(),
     }
 }
 
@@ -62,7 +66,7 @@ pub(super) fn added_later(
 ) -> Result<Vec<(ShareOption, bool)>, String> {
     let present: Vec<ShareOption> = share
         .iter()
-        .flat_map(|id| records.options_of(*id))
+        .flat_map(|id| records.options_of(*id).cloned())
         .collect();
     let mut wanted = vec![];
     wanted.extend(options.trim_all.map(|on| (ShareOption::TrimAll, on)));
@@ -80,11 +84,21 @@ pub(super) fn added_later(
         let is_old = |old: &&ShareOption| discriminant(*old) == discriminant(&option(0));
         match text.as_deref().map(mode_of).transpose()? {
             Some(Some(mode)) => wanted.push((option(mode), true)),
-            Some(None) => wanted.extend(present.iter().find(is_old).map(|old| (*old, false))),
+            Some(None) => {
+                wanted.extend(present.iter().find(is_old).map(|old| (old.clone(), false)))
+            }
             None => {}
         }
     }
     wanted.retain(|(option, on)| present.contains(option) != *on);
+    let before = features::of_records(present.iter());
+    let after = before.clone().with(options.features.checked()?);
+    wanted.extend(switches(
+        &features::to_records(&before)?,
+        &features::to_records(&after)?,
+    ));
+    // What lets clients in comes after what restricts them.
+    wanted.sort_by_key(|(option, on)| (*option == ShareOption::Guest) == *on);
     let forces = options
         .force_identity
         .unwrap_or(present.contains(&ShareOption::ForceIdentity));
@@ -92,10 +106,13 @@ pub(super) fn added_later(
         return Err("force-identity needs force-user".to_owned());
     }
     let is_early = |(option, on): &(ShareOption, bool)| {
-        records.level() < Command::ShareOptionSet(ShareId(0), *option, *on).format()
+        records.level() < Command::ShareOptionSet(ShareId(0), option.clone(), *on).format()
     };
     if wanted.iter().any(is_early) {
-        return Err("trim-all, force-identity, file-mode and directory-mode can be set when all nodes run this version".to_owned());
+        return Err(
+            "this option can only be set when all nodes run this version; finish the upgrade first"
+                .to_owned(),
+        );
     }
     Ok(wanted)
 }

@@ -30,7 +30,7 @@ impl ShareMaker for RemoteShares {
     ) -> BoxFuture<'static, Result<(), String>> {
         let admin = self.0.get().and_then(Weak::upgrade);
         Box::pin(async move {
-            let admin: Arc<Admin> = admin.ok_or("the node begins or stops")?;
+            let admin: Arc<Admin> = admin.ok_or("the node is starting or stopping")?;
             let share = serde_json::json!({"name": name, "path": path, "comment": comment});
             let share: ShareView =
                 serde_json::from_value(share).map_err(|error| error.to_string())?;

@@ -6,7 +6,7 @@ use persistence_model::{
 };
 use smb_server::access::share_acl::{ShareAcl, ShareEntry};
 
-use super::options;
+use super::{features, options};
 use crate::share_storage::coherence;
 use smb_server::principal::name_of;
 
@@ -94,17 +94,19 @@ pub(super) fn view(
         file_system: served.and_then(|share| share.capabilities()),
         marker: settings.volume.marker.to_string(),
         troubles: troubles(records, Some(*id)),
+        features: features::of_records(records.options_of(*id)),
         ..ShareView::default()
     };
     records.options_of(*id).fold(view, with_option)
 }
 
-fn with_option(mut view: ShareView, option: ShareOption) -> ShareView {
+fn with_option(mut view: ShareView, option: &ShareOption) -> ShareView {
     match option {
         ShareOption::TrimAll => view.trim_all = true,
         ShareOption::ForceIdentity => view.force_identity = true,
         ShareOption::FileMode(mode) => view.file_mode = Some(format!("{mode:04o}")),
         ShareOption::DirectoryMode(mode) => view.directory_mode = Some(format!("{mode:04o}")),
+        _ => {}
     }
     view
 }

@@ -49,7 +49,7 @@ impl Plan {
     pub(super) fn new(file: &ClusterFile, present: &Present, prunes: bool) -> Result<Self, String> {
         let (named_groups, named_shares) = (folded(file.groups.keys()), folded(file.shares.keys()));
         if named_groups.len() < file.groups.len() || named_shares.len() < file.shares.len() {
-            return Err("two groups or two shares differ only in upper and lower case".to_owned());
+            return Err("two groups or two shares differ only in letter case".to_owned());
         }
         let groups = by_name(&present.groups, |group| &group.name);
         let shares = by_name(&present.shares, |share| &share.name);

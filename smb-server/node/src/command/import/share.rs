@@ -1,6 +1,6 @@
 //! A share of Samba's as the cluster takes it: its lists of users become share permissions.
 
-use admin_api::shares::{EntryView, ShareView};
+use admin_api::shares::{EntryView, ShareFeatures, ShareView};
 use nix::unistd::{Group, User};
 use smb_types::upcase::upcase;
 
@@ -77,12 +77,41 @@ pub(super) fn view(
         directory_mode: share.directory_mode.clone(),
         map: force_user.is_none(),
         force_identity: force_user.is_some(),
+        features: with_dfs_links(share),
         initial_acl: acl,
         read_only,
         valid_users,
         force_user,
         ..ShareView::default()
     })
+}
+
+/// Samba keeps DFS links as symbolic links to `msdfs:SERVER\SHARE,...`.
+fn with_dfs_links(share: &SambaShare) -> ShareFeatures {
+    /// A root with more entries holds data; its links are near the top.
+    const ENTRIES_MAX: usize = 100_000;
+    let (mut features, root) = (share.features.clone(), std::path::Path::new(&share.path));
+    let mut directories =
+        std::collections::VecDeque::from_iter(features.dfs_root.then(|| root.to_owned()));
+    let mut seen = 0;
+    while let Some(directory) = directories.pop_front().filter(|_| seen < ENTRIES_MAX) {
+        for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+            seen += 1;
+            let path = entry.path();
+            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                directories.push_back(path);
+            } else if let (Ok(link), Ok(name)) =
+                (std::fs::read_link(&path), path.strip_prefix(root))
+            {
+                let targets = link.to_str().and_then(|link| link.strip_prefix("msdfs:"));
+                let targets = targets.into_iter().flat_map(|all| all.split(','));
+                features
+                    .dfs_links
+                    .extend(targets.map(|target| format!("{}={target}", name.display())));
+            }
+        }
+    }
+    features
 }
 
 fn entries(accounts: &[String], rights: &str, denies: bool) -> Vec<EntryView> {
@@ -153,7 +182,8 @@ impl Translation<'_, '_> {
 
     /// None: everyone has full access.
     fn permissions(&mut self, all: &Permissions) -> Result<Option<Vec<EntryView>>, Failure> {
-        let unknown = "its share permissions are not known: give the output of `sharesec --view-all` with --share-permissions, or `--ignore sharesec` if it has none";
+        let unknown = "its share permissions are not known: pass the output of `sharesec \
+            --view-all` with --share-permissions, or `--ignore sharesec` if it has none";
         let found = all
             .get(&upcase(&self.share.name))
             .ok_or_else(|| Failure::new(DATA, unknown))?;
@@ -170,7 +200,8 @@ impl Translation<'_, '_> {
                 }),
                 None if entry.denies => {
                     let because = format!(
-                        "its share permissions deny {}, which is no account here: remove that entry with `sharesec`, or add the share by hand",
+                        "its share permissions deny {}, which is not an account in this cluster: \
+                         remove that entry with `sharesec`, or add the share manually",
                         entry.who
                     );
                     return Err(Failure::new(DATA, because));

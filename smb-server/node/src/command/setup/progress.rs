@@ -72,7 +72,8 @@ impl Progress {
             return Ok(());
         }
         let message = format!(
-            "{} belongs to a cluster already, by an interrupted `holdfast setup {}`: run that again to finish it",
+            "{} already belongs to a cluster, from an interrupted `holdfast setup {}`: run that \
+             again to finish it",
             self.data_dir.display(),
             made.join(" ")
         );

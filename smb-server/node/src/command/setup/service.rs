@@ -47,7 +47,8 @@ pub(super) async fn start_service(file: &Path) -> Result<bool, Failure> {
     }
     let failed = |because: String| {
         let message = format!(
-            "the node is set up, and its service does not start: {because}; the same command tries again"
+            "the node is set up, but its service does not start: {because}; run the same command \
+             to retry"
         );
         Failure::new(UNAVAILABLE, message)
     };
@@ -71,7 +72,7 @@ fn connection(config: &Config) -> Connection {
 pub(super) async fn wait_until_it_serves(config: &Config) -> Result<(), Failure> {
     let connection = connection(config);
     let until = Instant::now() + SERVING_MAX;
-    warn("waiting until the node serves");
+    warn("waiting until the node is in service");
     loop {
         let status: Result<Status, ClientError> = connection.get("/api/v1/status").await;
         if status.is_ok_and(|status| status.serving) {

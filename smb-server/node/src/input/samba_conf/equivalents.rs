@@ -3,11 +3,12 @@
 use super::syntax::{is_demanded, is_no, is_one_of, is_yes, words};
 
 /// Modules whose work is done here without them.
-const BUILT_IN: &str = "acl_xattr streams_xattr dfs_samba4 default";
+const BUILT_IN: &str =
+    "acl_xattr streams_xattr dfs_samba4 default audit extd_audit full_audit catia fruit recycle";
 /// Modules that keep no client from any file.
-const HARMLESS_MODULES: &str = "aio_fork aio_pthread audit btrfs catia ceph_snapshots commit crossrename \
-    default_quota dirsort extd_audit fileid fruit full_audit glusterfs_fuse io_uring readahead recycle \
-    shadow_copy2 snapper streams_depot time_audit widelinks";
+const HARMLESS_MODULES: &str = "aio_fork aio_pthread btrfs ceph_snapshots commit crossrename \
+    default_quota dirsort fileid glusterfs_fuse io_uring readahead shadow_copy2 snapper \
+    streams_depot time_audit widelinks";
 /// Modules with which a path is not one of this machine.
 const REMOTE_MODULES: &str = "ceph ceph_new glusterfs";
 /// Logging, tuning, printing, NetBIOS and Samba's own files: clients notice none of them.
@@ -20,14 +21,18 @@ const WITHOUT_MEANING: &str = "aioreadsize aiowritesize allocationroundupsize bi
     preferredmaster printcap printcapname printing privatedir readraw showaddprinterwizard smb2leases \
     socketoptions statedirectory syslog syslogonly unixpasswordsync usesendfile usershareallowguests \
     winsserver winssupport writeraw";
+/// They become further options of a share, or settings of the cluster.
+const FEATURES: &str = "browseable cscpolicy fruit:timemachine fruit:timemachinemaxsize guestok guestonly \
+    hidedotfiles kerneloplocks minprotocol msdfsroot recycle:exclude serverminprotocol \
+    serversmb3encryptionalgorithms smb3unixextensions vetofiles";
 /// Clients may notice that these are left out, but reach no more files for it.
 const HARMLESS: &str = "accessbasedshareenum aclallowexecutealways aclgroupcontrol adminusers blocksize \
-    casesensitive changenotify cscpolicy dedicatedkeytabfile defaultcase deletereadonly deletevetofiles \
-    dfreecommand dosfilemode dosfiletimes durablehandles fakeoplocks fstype hidedotfiles hidefiles hostmsdfs \
-    inheritacls kerberosmethod kernelchangenotify kerneloplocks kernelsharemodes level2oplocks locking \
-    manglednames mapaclinherit maparchive maphidden mapreadonly mapsystem maxprotocol minprotocol msdfsroot \
+    casesensitive changenotify dedicatedkeytabfile defaultcase deletereadonly deletevetofiles \
+    dfreecommand dosfilemode dosfiletimes durablehandles fakeoplocks fstype hidefiles hostmsdfs \
+    inheritacls kerberosmethod kernelchangenotify kernelsharemodes level2oplocks locking \
+    manglednames mapaclinherit maparchive maphidden mapreadonly mapsystem maxprotocol \
     oplocks passwordserver posixlocking preservecase restrictanonymous servermaxprotocol \
-    serverminprotocol servermultichannelsupport shortpreservecase spotlight storedosattributes easupport \
+    servermultichannelsupport shortpreservecase spotlight storedosattributes easupport \
     strictallocate strictlocking syncalways templatehomedir templateshell unixextensions volume widelinks \
     allowinsecurewidelinks";
 
@@ -59,7 +64,7 @@ pub(super) fn effect(setting: &str, value: &str, ignored: &[String]) -> Effect {
     }
     // Options of modules count only with their module.
     let is_harmless = is_in(HARMLESS, setting)
-        || (setting == "ntlmauth" && !is_one_of(value, &["disabled"]))
+        || setting == "ntlmauth"
         || setting.starts_with("winbind")
         || (setting.contains(':') && setting != "acl_xattr:security_acl_name");
     if is_harmless || ignored.iter().any(|name| name == setting) {
@@ -72,7 +77,7 @@ pub(super) fn effect(setting: &str, value: &str, ignored: &[String]) -> Effect {
         "forcegroup" => {
             "new files would get their creator's group; run `chmod g+s` on the share's directories instead"
         }
-        _ => "it has no equivalent, and may keep clients out",
+        _ => "it has no equivalent, and may restrict access",
     };
     Effect::Unsafe(format!(
         "{value:?}: {because}. `--ignore {setting}` imports the share without it"
@@ -91,19 +96,24 @@ fn of_modules(value: &str, ignored: &[String]) -> Effect {
         |module: &&String| !is_in(HARMLESS_MODULES, module) && !ignored.contains(module);
     match modules.iter().find(is_unsafe) {
         Some(module) => Effect::Unsafe(format!(
-            "there is no module {module}, and it may keep clients out. `--ignore {module}` imports the share without it"
+            "the module {module} is not supported, and it may restrict access. `--ignore {module}` \
+             imports the share without it"
         )),
         None if modules.is_empty() => Effect::Same,
-        None => Effect::Differs(format!("there is no module {}", modules.join(", "))),
+        None => Effect::Differs(format!(
+            "the module {} is not supported",
+            modules.join(", ")
+        )),
     }
 }
 
 fn advice(setting: &str, value: &str) -> Option<&'static str> {
     Some(match setting {
-        "browseable" => "every share is listed",
-        "guestok" | "guestonly" | "maptoguest" | "guestaccount" => "there are no guest logons",
+        "maptoguest" => "only unknown user names become guests, with map-to-guest=on",
+        "guestaccount" => "guests are the user nobody; force-user and force-identity change that",
+        "recycle:repository" => "the recycle bin is .recycle, with a folder for each day",
         "obeypamrestrictions" => {
-            "PAM is not asked: disable expired accounts with `holdfast user disable`"
+            "PAM is not used: disable expired accounts with `holdfast user disable`"
         }
         "usernamemap" => "users log on by their Unix names only",
         "registryshares" => "they are imported if `testparm` lists them",
@@ -111,7 +121,7 @@ fn advice(setting: &str, value: &str) -> Option<&'static str> {
             "user shares are not imported: see `net usershare info -l`"
         }
         "strictsync" => "a flush always waits for the disk",
-        "smbencrypt" => "clients choose, unless `holdfast share set` says encrypt=on",
+        "smbencrypt" => "clients choose, unless `holdfast share set` sets encrypt=on",
         "serversigning" if is_demanded(value) => "`holdfast cluster set signing=required`",
         "serversigning" => "`holdfast cluster set signing=offered`",
         "serverstring" => "`holdfast cluster set comment=TEXT`",
@@ -127,7 +137,9 @@ fn advice(setting: &str, value: &str) -> Option<&'static str> {
 
 fn is_without_loss(setting: &str, value: &str) -> bool {
     match setting {
-        _ if value.is_empty() || is_in(WITHOUT_MEANING, setting) => true,
+        _ if value.is_empty() || is_in(WITHOUT_MEANING, setting) || is_in(FEATURES, setting) => {
+            true
+        }
         "createmask"
         | "directorymask"
         | "forcecreatemode"
@@ -156,10 +168,16 @@ fn is_without_loss(setting: &str, value: &str) -> bool {
                 || is_one_of(value, &["default", "if_required", "enabled", "auto"])
         }
         // As they are here anyway.
-        "browseable" | "inheritacls" | "ntaclsupport" | "easupport" | "storedosattributes"
-        | "oplocks" | "locking" | "kerneloplocks" | "strictsync" => is_yes(value),
-        "guestok" | "guestonly" => is_no(value),
-        "maptoguest" => is_one_of(value, &["never"]),
+        "inheritacls" | "ntaclsupport" | "easupport" | "storedosattributes" | "hostmsdfs"
+        | "recycle:keeptree" | "recycle:versions" | "oplocks" | "locking" | "strictsync" => {
+            is_yes(value)
+        }
+        "hidefiles" => !value.contains([',', '%']),
+        "guestaccount" => is_one_of(value, &["nobody"]),
+        "recycle:repository" => value == ".recycle",
+        "ntlmauth" => is_one_of(value, &["disabled", "ntlmv2-only"]) || is_no(value),
+        "maptoguest" => is_one_of(value, &["never", "bad user"]),
+        _ if setting.starts_with("idmapconfig") && is_one_of(value, &["ad", "rfc2307"]) => true,
         "workgroup" => is_one_of(value, &["WORKGROUP"]),
         "security" => is_one_of(value, &["user", "auto"]),
         "serverrole" => is_one_of(value, &["standalone server", "standalone", "auto"]),

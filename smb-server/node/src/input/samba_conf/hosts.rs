@@ -44,13 +44,14 @@ fn networks(allow: &[String], deny: &[String]) -> Result<Vec<Network>, Refusal> 
     let denies_the_rest = !allow.is_empty() && is_all(deny, &["ALL", "0.0.0.0/0"]);
     if !deny.is_empty() && !denies_the_rest {
         let because = format!(
-            "{:?} cannot be taken over, and the share would let more in without it: name the networks that may connect in `hosts allow` instead",
+            "{:?} cannot be imported, and the share would admit more clients without it: list the \
+             networks that may connect in `hosts allow` instead",
             deny.join(" ")
         );
         return Err(("hostsdeny", because));
     }
     let read = |word: &String| {
-        let because = || format!("{word} is no network: write addresses, like 192.0.2.0/24");
+        let because = || format!("{word} is not a network: write addresses, like 192.0.2.0/24");
         network(word).ok_or_else(|| ("hostsallow", because()))
     };
     allow.iter().map(read).collect()

@@ -28,7 +28,7 @@ pub(crate) fn parse(text: &str) -> Result<Permissions, String> {
             share = upcase(name);
             all.entry(share.clone()).or_default();
         } else if let Some(text) = line.strip_prefix("ACL:") {
-            let entry = entry(text).ok_or_else(|| format!("{line:?} is no entry of sharesec"))?;
+            let entry = entry(text).ok_or_else(|| format!("{line:?} is not a sharesec entry"))?;
             all.entry(share.clone()).or_default().push(entry);
         }
     }

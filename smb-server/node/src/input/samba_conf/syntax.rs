@@ -125,7 +125,7 @@ fn lines(text: &str) -> Vec<(usize, String)> {
 fn section_name(line: &str) -> Option<Result<String, String>> {
     Some(match line.strip_prefix('[')?.split_once(']') {
         Some((name, _)) => Ok(name.split_whitespace().collect::<Vec<_>>().join(" ")),
-        None => Err("a section ends with ]".to_owned()),
+        None => Err("a section header must end with ]".to_owned()),
     })
 }
 
@@ -136,10 +136,10 @@ fn is_global(name: &str) -> bool {
 fn setting(line: &str) -> Result<(String, String), String> {
     let (name, value) = line
         .split_once('=')
-        .ok_or("a setting is written NAME = VALUE")?;
+        .ok_or("write a setting as NAME = VALUE")?;
     let (key, value) = (canonical(name), value.trim());
     if SWITCHES.contains(&key.as_str()) && !is_yes(value) && !is_no(value) {
-        return Err(format!("{} is yes or no, not {value:?}", name.trim()));
+        return Err(format!("{} must be yes or no, not {value:?}", name.trim()));
     }
     // One setting with two names of opposite sense: the last line counts.
     if key == "writeable" {

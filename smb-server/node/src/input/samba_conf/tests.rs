@@ -53,12 +53,18 @@ fn a_share_is_what_it_was() {
             ]
             .map(str::to_owned)
             .into(),
+            features: ShareFeatures {
+                hidden: true,
+                hide_files: vec![".*".into()],
+                recycle: true,
+                ..ShareFeatures::default()
+            },
             ..SambaShare::default()
         }
     );
     assert!(archive.read_only && !data.read_only);
     let told: Vec<&str> = conf.left_out.iter().map(|l| l.setting.as_str()).collect();
-    assert_eq!(told, ["workgroup", "browseable", "vfsobjects", ""]);
+    assert_eq!(told, ["workgroup", ""]);
 }
 
 #[test]
@@ -71,7 +77,7 @@ fn a_share_that_would_let_more_in_is_refused() {
         "a setting of next year = 1",
         "create mask = rw",
         "[global]\nroot directory = /jail",
-        "[global]\nntlm auth = disabled",
+        "veto files = /a,b/",
         "hosts deny = ALL",
         "read list = %U\nwriteable = yes",
         "max connections = 5",
@@ -83,7 +89,7 @@ fn a_share_that_would_let_more_in_is_refused() {
         "include = /etc/samba/a.conf",
         "hosts allow = .example.com",
         "valid users = %U",
-        "path = /home/%u",
+        "path = /home/%m",
     ] {
         let conf = SambaConf::parse(&format!("[a]\npath = /a\n{restriction}\n")).unwrap();
         assert!(
@@ -97,8 +103,11 @@ fn a_share_that_would_let_more_in_is_refused() {
 fn a_line_that_says_nothing_is_named() {
     for (text, words) in [
         ("[a]\npath\n", "line 2"),
-        ("[a]\nread only = maybe", "line 2: read only is yes or no"),
-        ("[a", "ends with ]"),
+        (
+            "[a]\nread only = maybe",
+            "line 2: read only must be yes or no",
+        ),
+        ("[a", "end with ]"),
     ] {
         let because = SambaConf::parse(text).unwrap_err();
         assert!(because.contains(words), "{because}");
@@ -129,11 +138,11 @@ fn a_restriction_that_restricts_nothing_refuses_nothing() {
 #[test]
 fn a_setting_without_an_equivalent_is_listed_in_its_section() {
     for (line, words) in [
-        ("vfs objects = recycle", "no module recycle"),
+        ("vfs objects = dirsort", "module dirsort is not supported"),
         ("server signing = mandatory", "signing=required"),
         ("strict sync = no", "waits for the disk"),
         ("smb encrypt = desired", "encrypt=on"),
-        ("guest ok = yes", "no guest logons"),
+        ("guest account = ftp", "guests are the user nobody"),
         ("wide links = yes", "no equivalent"),
     ] {
         for section in ["global", "a"] {
@@ -205,9 +214,9 @@ fn a_file_of_sambas_is_told_from_a_nodes() {
 
 #[test]
 fn the_operator_may_ignore_a_setting_but_no_remote_file_system() {
-    let ignored = ["Veto Files", "worm", "glusterfs", "vfs objects"].map(str::to_owned);
+    let ignored = ["Max Connections", "worm", "glusterfs", "vfs objects"].map(str::to_owned);
     for (line, shares) in [
-        ("veto files = /a/", 1),
+        ("max connections = 5", 1),
         ("vfs objects = worm", 1),
         ("vfs objects = glusterfs", 0),
     ] {
@@ -224,4 +233,22 @@ fn only_share(text: &str) -> SambaShare {
     let mut conf = SambaConf::parse(text).unwrap();
     assert_eq!(conf.shares.len(), 1, "{conf:?}");
     conf.shares.remove(0)
+}
+
+#[test]
+fn the_options_of_an_office_are_taken_over() {
+    let conf = SambaConf::parse(
+        "[global]\nntlm auth = disabled\nserver min protocol = SMB3_00\n\
+         server smb3 encryption algorithms = -AES-128-CCM -AES-256-CCM\n\
+         [homes]\nvalid users = %S\n[a]\npath = /a\nguest ok = yes\nveto files = /*.exe/x/\n",
+    )
+    .unwrap();
+    let [homes, a] = conf.shares.as_slice() else {
+        panic!("{conf:?}")
+    };
+    assert!(homes.features.home_folders && homes.path == "/home" && a.features.guest);
+    assert_eq!(a.features.veto_files, ["*.exe", "x"]);
+    assert_eq!(conf.policy.ntlm, Some(false));
+    assert_eq!(conf.policy.min_dialect.unwrap(), "3.0");
+    assert_eq!(conf.policy.ciphers.unwrap(), ["aes-256-gcm", "aes-128-gcm"]);
 }

@@ -27,7 +27,7 @@ impl Style {
             "" | "text" => false,
             "json" => true,
             _ => {
-                let because = format!("{FORMAT} is {format:?}: it can be text or json");
+                let because = format!("{FORMAT} is {format:?}: it must be text or json");
                 return Err(Failure::new(CONFIG, because));
             }
         };

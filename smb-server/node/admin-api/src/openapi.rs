@@ -1,21 +1,23 @@
 //! The OpenAPI document, made from the routes and the types that both sides use.
 
-pub(crate) mod schema;
-mod tracer;
-
+use schemars::{SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Map, Value, json};
 
 use crate::{
     answer::Problem,
     routes::{Form, ROUTES, Route},
 };
-use schema::Schemas;
+
+/// The prefix of a reference to a schema.
+const SCHEMAS: &str = "#/components/schemas/";
 
 /// The document (OpenAPI 3.1).
 #[must_use]
 pub fn document() -> Value {
-    let mut schemas = Schemas::default();
-    let problem = Schemas::of::<Problem>(&mut schemas);
+    let mut settings = SchemaSettings::draft2020_12();
+    settings.definitions_path = SCHEMAS.into();
+    let mut schemas = settings.into_generator();
+    let problem = schemas.subschema_for::<Problem>().to_value();
     let mut paths: Map<String, Value> = Map::new();
     for route in ROUTES {
         let path = paths.entry(route.path).or_insert_with(|| json!({}));
@@ -30,20 +32,22 @@ pub fn document() -> Value {
         },
         "paths": paths,
         "components": {
-            "schemas": schemas.all(),
+            "schemas": schemas.definitions(),
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
         },
     })
 }
 
-fn operation(route: &Route, problem: &Value, schemas: &mut Schemas) -> Value {
+fn operation(route: &Route, problem: &Value, schemas: &mut SchemaGenerator) -> Value {
     let kind = match route.form {
         Form::Json => "application/json",
         Form::Lines => "application/x-ndjson",
         Form::Text => "text/plain",
         Form::Bytes => "application/octet-stream",
     };
-    let answer = route.answer.map_or_else(|| json!({}), |of| of(schemas));
+    let answer = route
+        .answer
+        .map_or_else(|| json!({}), |of| of(schemas).to_value());
     let mut operation = json!({
         "summary": route.about,
         "responses": {
@@ -59,7 +63,7 @@ fn operation(route: &Route, problem: &Value, schemas: &mut Schemas) -> Value {
         operation["x-role"] = json!(role);
     }
     if let Some(of) = route.query {
-        operation["parameters"] = parameters(&of(schemas), schemas);
+        operation["parameters"] = parameters(of(schemas).as_value(), schemas);
     }
     if let Some(of) = route.body {
         let body = of(schemas);
@@ -72,8 +76,9 @@ fn operation(route: &Route, problem: &Value, schemas: &mut Schemas) -> Value {
 }
 
 /// The fields of a query's type.
-fn parameters(query: &Value, schemas: &Schemas) -> Value {
-    let Some(found) = schemas.referred(query) else {
+fn parameters(query: &Value, schemas: &SchemaGenerator) -> Value {
+    let name = query["$ref"].as_str().and_then(|r| r.strip_prefix(SCHEMAS));
+    let Some(found) = name.and_then(|name| schemas.definitions().get(name)) else {
         return json!([]);
     };
     let required = |name: &str| {

@@ -1,0 +1,198 @@
+//! Declares a group of options once: its values, a change of them, and their names and texts.
+
+use crate::options::OptionValue;
+
+/// A type that an option can have.
+pub(crate) trait Shown {
+    fn shown(&self) -> OptionValue;
+}
+
+impl Shown for bool {
+    fn shown(&self) -> OptionValue {
+        OptionValue::Switch(*self)
+    }
+}
+
+impl Shown for u16 {
+    fn shown(&self) -> OptionValue {
+        OptionValue::Number((*self).into())
+    }
+}
+
+impl Shown for u32 {
+    fn shown(&self) -> OptionValue {
+        OptionValue::Number(*self)
+    }
+}
+
+/// Bytes, in the largest unit that is exact.
+impl Shown for u64 {
+    fn shown(&self) -> OptionValue {
+        let power = if *self == 0 {
+            0
+        } else {
+            (self.trailing_zeros() / 10).min(4)
+        };
+        let unit = ["", "K", "M", "G", "T"][power as usize];
+        OptionValue::Text(format!("{}{unit}", self >> (10 * power)))
+    }
+}
+
+impl Shown for String {
+    fn shown(&self) -> OptionValue {
+        OptionValue::Text(self.clone())
+    }
+}
+
+impl Shown for Vec<String> {
+    fn shown(&self) -> OptionValue {
+        OptionValue::List(self.clone())
+    }
+}
+
+/// Each option has a field, a name, a type, a default, and a function that reads its text.
+macro_rules! option_table {
+    ($(#[doc = $about:literal])* $values:ident, $(#[doc = $of_change:literal])* $change:ident {
+        $($(#[doc = $doc:literal])* $field:ident $name:literal: $kind:ty = $default:expr, $read:expr;)*
+    }) => {
+        $(#[doc = $about])*
+        #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+        #[serde(default)]
+        pub struct $values {
+            $($(#[doc = $doc])* pub $field: $kind,)*
+        }
+
+        $(#[doc = $of_change])*
+        #[derive(Debug, Clone, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+        #[serde(default)]
+        pub struct $change {
+            $($(#[doc = $doc])* #[serde(skip_serializing_if = "Option::is_none")] pub $field: Option<$kind>,)*
+        }
+
+        impl Default for $values {
+            fn default() -> Self {
+                Self { $($field: $default.into(),)* }
+            }
+        }
+
+        impl $values {
+            /// The names of the options.
+            pub const NAMES: &[&str] = &[$($name),*];
+
+            /// Every option with its value.
+            #[must_use]
+            pub fn options(&self) -> Vec<(&'static str, $crate::options::OptionValue)> {
+                vec![$(($name, $crate::option_table::Shown::shown(&self.$field))),*]
+            }
+
+            /// The change that gives these values to what has the defaults.
+            #[must_use]
+            pub fn as_change(&self) -> $change {
+                let default = Self::default();
+                $change { $($field: (self.$field != default.$field).then(|| Clone::clone(&self.$field)),)* }
+            }
+
+            /// These values after a change.
+            #[must_use]
+            pub fn with(self, change: $change) -> Self {
+                Self { $($field: change.$field.unwrap_or(self.$field),)* }
+            }
+        }
+
+        impl $change {
+            /// Sets one option by its name. False: there is no such option.
+            ///
+            /// # Errors
+            /// The text is no value of the option.
+            pub fn set(&mut self, name: &str, text: &str) -> Result<bool, String> {
+                let wrong = |because: String| format!("{name}={text}: {because}");
+                match name {
+                    $($name => self.$field = Some($read(text.trim()).map_err(wrong)?),)*
+                    _ => return Ok(false),
+                }
+                Ok(true)
+            }
+
+            /// The same change with every value checked and in its one spelling: it may have come as
+            /// JSON.
+            ///
+            /// # Errors
+            /// As [`Self::set`].
+            pub fn checked(&self) -> Result<Self, String> {
+                let mut checked = Self::default();
+                $(if let Some(value) = &self.$field {
+                    checked.set($name, &$crate::option_table::Shown::shown(value).to_string())?;
+                })*
+                Ok(checked)
+            }
+        }
+    };
+}
+pub(crate) use option_table;
+
+/// The names of two groups of options.
+pub(crate) const fn joined<const N: usize>(
+    first: &[&'static str],
+    second: &[&'static str],
+) -> [&'static str; N] {
+    assert!(first.len() + second.len() == N);
+    let mut all = [""; N];
+    let (front, back) = all.split_at_mut(first.len());
+    front.copy_from_slice(first);
+    back.copy_from_slice(second);
+    all
+}
+
+pub(crate) fn switch(text: &str) -> Result<bool, String> {
+    match text.to_ascii_lowercase().as_str() {
+        "on" | "yes" | "true" => Ok(true),
+        "off" | "no" | "false" => Ok(false),
+        _ => Err("write on or off".to_owned()),
+    }
+}
+
+pub(crate) fn number(text: &str) -> Result<u32, String> {
+    let text = if text.is_empty() { "0" } else { text };
+    text.parse()
+        .map_err(|_| "write a whole number, or 0 for none".to_owned())
+}
+
+pub(crate) fn size(text: &str) -> Result<u64, String> {
+    let text = text.strip_suffix("/s").unwrap_or(text);
+    crate::size::parse(if text.is_empty() { "0" } else { text })
+        .ok_or_else(|| "write a size like 500M or 2T, or 0 for none".to_owned())
+}
+
+/// One of some words, in any case.
+pub(crate) fn word(text: &str, words: &[&str]) -> Result<String, String> {
+    let known = words.iter().find(|word| word.eq_ignore_ascii_case(text));
+    known
+        .map(|word| (*word).to_owned())
+        .ok_or_else(|| format!("{text:?} is none of {}", words.join(", ")))
+}
+
+/// A list with commas, without repetitions. Every node keeps it in memory, so its length is limited.
+pub(crate) fn list(
+    text: &str,
+    most: usize,
+    item: impl Fn(&str) -> Result<String, String>,
+) -> Result<Vec<String>, String> {
+    const ITEM_BYTES_MAX: usize = 1024;
+    let mut all = Vec::new();
+    for part in text
+        .split(',')
+        .map(str::trim)
+        .filter(|part| !part.is_empty())
+    {
+        if all.len() == most || part.len() > ITEM_BYTES_MAX || part.contains(char::is_control) {
+            return Err(format!(
+                "write at most {most} entries of up to {ITEM_BYTES_MAX} bytes, without control characters"
+            ));
+        }
+        let item = item(part)?;
+        if !all.contains(&item) {
+            all.push(item);
+        }
+    }
+    Ok(all)
+}

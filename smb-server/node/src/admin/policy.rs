@@ -1,0 +1,135 @@
+//! The further settings of the cluster, between their form in the admin API and in the records.
+
+use std::mem::discriminant;
+
+use admin_api::policy::{CIPHERS, DIALECTS, Policy, PolicyChange};
+use persistence_model::{ClusterOption, Command, Network, State as Records};
+use smb_types::Dialect;
+
+/// The settings that the records have.
+pub(crate) fn of_records(records: &Records) -> Policy {
+    let mut all = Policy::default();
+    for option in records.cluster_options() {
+        match option {
+            ClusterOption::MinDialect(number) => {
+                let known = Dialect::ALL
+                    .into_iter()
+                    .find(|dialect| dialect.to_wire() == *number);
+                all.min_dialect = known.map(dialect_word).unwrap_or_default().to_owned();
+            }
+            ClusterOption::Ciphers(numbers) => {
+                all.ciphers = numbers
+                    .iter()
+                    .map(|number| cipher_word(*number).to_owned())
+                    .collect()
+            }
+            ClusterOption::NtlmOff => all.ntlm = false,
+            ClusterOption::NtlmUsers(users) => all.ntlm_exceptions.extend(users.iter().cloned()),
+            ClusterOption::NtlmNetworks(networks) => all
+                .ntlm_exceptions
+                .extend(networks.iter().map(Network::to_string)),
+            ClusterOption::MapToGuest => all.map_to_guest = true,
+            ClusterOption::DirectoryIds => "rfc2307".clone_into(&mut all.id_mapping),
+            ClusterOption::AuditRequired => "refuse".clone_into(&mut all.audit_overflow),
+            ClusterOption::AuditSyslog => all.audit_syslog = true,
+            ClusterOption::AuditSize(bytes) => all.audit_size = *bytes,
+            ClusterOption::AppleNfsAces => all.apple_nfs_aces = true,
+            ClusterOption::CompressionOff => all.compression = false,
+            ClusterOption::QuicPort(port) => all.quic_port = *port,
+            ClusterOption::QuicAllow(entries) => all.quic_allow.clone_from(entries),
+            ClusterOption::QuicDeny(entries) => all.quic_deny.clone_from(entries),
+            // It has a secret, and routes of its own.
+            ClusterOption::Quic(_) => {}
+        }
+    }
+    all
+}
+
+pub(crate) fn dialect_word(dialect: Dialect) -> &'static str {
+    let mut all = Dialect::ALL.into_iter().zip(DIALECTS);
+    all.find(|(known, _)| *known == dialect)
+        .map_or("", |(_, word)| word)
+}
+
+pub(crate) fn cipher_word(number: u16) -> &'static str {
+    (1..)
+        .zip(CIPHERS)
+        .find(|(known, _)| *known == number)
+        .map_or("", |(_, word)| word)
+}
+
+fn to_records(all: &Policy) -> Result<Vec<ClusterOption>, String> {
+    let default = Policy::default();
+    let mut newer = Dialect::ALL.into_iter().skip(1);
+    let dialect = newer.find(|dialect| dialect_word(*dialect) == all.min_dialect);
+    let number = |word: &String| {
+        (1..)
+            .zip(CIPHERS)
+            .find(|(_, known)| *known == word)
+            .map(|(number, _)| number)
+    };
+    let (mut users, mut networks) = (Vec::new(), Vec::new());
+    for who in &all.ntlm_exceptions {
+        match who.parse::<Network>() {
+            Ok(network) => networks.push(network),
+            Err(because) if who.contains(['/', ':']) => return Err(because),
+            Err(_) if who.contains(['\\', '@']) => {
+                return Err(format!("ntlm-exceptions: write {who} without its domain"));
+            }
+            Err(_) => users.push(who.clone()),
+        }
+    }
+    let options = [
+        dialect.map(|dialect| ClusterOption::MinDialect(dialect.to_wire())),
+        (!all.ciphers.is_empty())
+            .then(|| ClusterOption::Ciphers(all.ciphers.iter().filter_map(number).collect())),
+        (!users.is_empty()).then_some(ClusterOption::NtlmUsers(users)),
+        (!networks.is_empty()).then_some(ClusterOption::NtlmNetworks(networks)),
+        (!all.ntlm).then_some(ClusterOption::NtlmOff),
+        all.map_to_guest.then_some(ClusterOption::MapToGuest),
+        (all.id_mapping != default.id_mapping).then_some(ClusterOption::DirectoryIds),
+        (all.audit_overflow != default.audit_overflow).then_some(ClusterOption::AuditRequired),
+        all.audit_syslog.then_some(ClusterOption::AuditSyslog),
+        (all.audit_size != default.audit_size).then_some(ClusterOption::AuditSize(all.audit_size)),
+        all.apple_nfs_aces.then_some(ClusterOption::AppleNfsAces),
+        (!all.compression).then_some(ClusterOption::CompressionOff),
+        (all.quic_port != default.quic_port).then_some(ClusterOption::QuicPort(all.quic_port)),
+        (!all.quic_allow.is_empty()).then(|| ClusterOption::QuicAllow(all.quic_allow.clone())),
+        (!all.quic_deny.is_empty()).then(|| ClusterOption::QuicDeny(all.quic_deny.clone())),
+    ];
+    Ok(options.into_iter().flatten().collect())
+}
+
+/// The switches that lead from some options to others. One with a new value is not switched off in
+/// between.
+pub(super) fn switches<T: Clone + PartialEq>(before: &[T], wanted: &[T]) -> Vec<(T, bool)> {
+    let new = wanted.iter().filter(|option| !before.contains(option));
+    let gone = before.iter().filter(|old| {
+        wanted
+            .iter()
+            .all(|option| discriminant(option) != discriminant(*old))
+    });
+    new.map(|option| (option.clone(), true))
+        .chain(gone.map(|option| (option.clone(), false)))
+        .collect()
+}
+
+/// The commands that carry a change out.
+///
+/// # Errors
+/// A value is wrong, or not all nodes know these settings yet.
+pub(super) fn commands(change: &PolicyChange, records: &Records) -> Result<Vec<Command>, String> {
+    let before = of_records(records);
+    let wanted = before.clone().with(change.checked()?);
+    let switches = switches(&to_records(&before)?, &to_records(&wanted)?).into_iter();
+    let commands: Vec<_> = switches
+        .map(|(option, on)| Command::ClusterOptionSet(option, on))
+        .collect();
+    if commands
+        .iter()
+        .any(|command| records.level() < command.format())
+    {
+        return Err("these settings can be changed when all nodes run this version".to_owned());
+    }
+    Ok(commands)
+}

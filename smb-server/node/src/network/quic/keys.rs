@@ -1,0 +1,143 @@
+//! From the PEM texts in the records to the TLS settings of QUIC.
+
+use std::sync::Arc;
+
+use admin_api::{certificates::FactsView, policy::ISSUER, quic::QuicView};
+use aws_lc_rs::digest::{SHA256, digest};
+use persistence_model::{ClusterOption, QuicKeys, State as Records};
+use rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject as _},
+    server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
+};
+use smb_server::transport::quic::{ALPN, Tls};
+use x509_parser::prelude::{GeneralName, X509Certificate};
+
+/// None: QUIC is off.
+pub(crate) fn of_records(records: &Records) -> Option<&QuicKeys> {
+    records.cluster_options().find_map(|option| match option {
+        ClusterOption::Quic(keys) => Some(&**keys),
+        _ => None,
+    })
+}
+
+fn certificates(pem: &str, what: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    all.ok()
+        .filter(|all| !all.is_empty())
+        .ok_or_else(|| format!("{what} has no valid BEGIN CERTIFICATE block"))
+}
+
+fn parsed<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, String> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(der)
+        .map_err(|error| format!("a certificate is malformed: {error}"))?;
+    Ok(certificate)
+}
+
+fn fingerprint(der: &CertificateDer<'_>) -> String {
+    hex::encode(digest(&SHA256, der))
+}
+
+fn authorities(keys: &QuicKeys) -> Result<Vec<CertificateDer<'static>>, String> {
+    match keys.client_authorities.as_str() {
+        "" => Ok(Vec::new()),
+        pem => certificates(pem, "the client CA file"),
+    }
+}
+
+/// What operators see.
+pub(crate) fn view(keys: &QuicKeys, port: u16) -> Result<QuicView, String> {
+    let chain = certificates(&keys.chain, "the certificate file")?;
+    let own = parsed(&chain[0])?;
+    let alternatives = own.subject_alternative_name().ok().flatten();
+    let names = alternatives.iter().flat_map(|all| &all.value.general_names);
+    let names = names.filter_map(|name| match name {
+        GeneralName::DNSName(name) => Some((*name).to_owned()),
+        _ => None,
+    });
+    let until_unix_s = own.validity().not_after.timestamp();
+    let left_s = until_unix_s - UnixTime::now().as_secs().cast_signed();
+    let subject = |der| Ok(parsed(der)?.subject().to_string());
+    Ok(QuicView {
+        certificate: FactsView {
+            fingerprint: fingerprint(&chain[0]),
+            until_unix_s,
+            days: left_s.div_euclid(24 * 3600),
+        },
+        names: names.collect(),
+        port,
+        client_ca: (authorities(keys)?.iter().map(subject)).collect::<Result<_, String>>()?,
+    })
+}
+
+fn verifier(keys: &QuicKeys) -> Result<Option<Arc<dyn ClientCertVerifier>>, String> {
+    let mut roots = RootCertStore::empty();
+    for authority in authorities(keys)? {
+        (roots.add(authority)).map_err(|error| format!("the client CA is unusable: {error}"))?;
+    }
+    let provider = rustls::crypto::aws_lc_rs::default_provider().into();
+    // It fails without authorities.
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build();
+    Ok(verifier.ok())
+}
+
+/// Tells whether an entry of a list names a certificate.
+fn is_listed(entries: &[String], der: &CertificateDer<'_>) -> bool {
+    let (own, certificate) = (fingerprint(der), parsed(der));
+    let issuers = certificate
+        .iter()
+        .flat_map(|c| c.issuer().iter_common_name());
+    let issuers: Vec<&str> = issuers.filter_map(|name| name.as_str().ok()).collect();
+    entries
+        .iter()
+        .any(|entry| match entry.strip_prefix(ISSUER) {
+            Some(name) => {
+                (issuers.iter()).any(|issuer| issuer.to_lowercase() == name.to_lowercase())
+            }
+            None => *entry == own,
+        })
+}
+
+/// The settings for these keys and lists.
+///
+/// # Errors
+/// What is wrong with a text, for the operator.
+pub(crate) fn tls(keys: &QuicKeys, allow: Vec<String>, deny: Vec<String>) -> Result<Tls, String> {
+    let chain = certificates(&keys.chain, "the certificate file")?;
+    let key = PrivateKeyDer::from_pem_slice(keys.key.as_bytes()).map_err(|_| {
+        "the key file has no private key, or an encrypted one: remove its password with `openssl pkey`"
+    })?;
+    let (verifier, provider) = (
+        verifier(keys)?,
+        rustls::crypto::aws_lc_rs::default_provider(),
+    );
+    let mut config = rustls::ServerConfig::builder_with_provider(provider.into())
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .map_err(|error| error.to_string())?
+        .with_client_cert_verifier(
+            (verifier.clone()).unwrap_or_else(WebPkiClientVerifier::no_client_auth),
+        )
+        .with_single_cert(chain, key)
+        .map_err(|error| {
+            format!("the key does not fit the first certificate of the file: {error}")
+        })?;
+    config.alpn_protocols = vec![ALPN.to_vec()];
+    // Without resumption there is no 0-RTT, and every handshake checks the client's certificate.
+    config.send_tls13_tickets = 0;
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    let admits = move |chain: &[CertificateDer<'static>]| match (&verifier, chain) {
+        // An allow list admits nobody while clients show no certificate.
+        (None, _) => allow.is_empty(),
+        (Some(_), []) => false,
+        (Some(verifier), [own, others @ ..]) => {
+            let verified = verifier.verify_client_cert(own, others, UnixTime::now());
+            verified.is_ok()
+                && !is_listed(&deny, own)
+                && (allow.is_empty() || is_listed(&allow, own))
+        }
+    };
+    Ok(Tls {
+        config: Arc::new(config.try_into().map_err(|_| "no cipher suite for QUIC")?),
+        admits: Box::new(admits),
+    })
+}
