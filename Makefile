@@ -13,7 +13,7 @@ PROGRAM := $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && exec $$C
 OPTIMISED := $(ENV) && CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo build -p holdfast -p chaos && \
   install -D -t $$CARGO_TARGET_DIR/optimised $$CARGO_TARGET_DIR/debug/{holdfast,chaos}
 
-.PHONY: help demo check test package upgrade clusterfs machines systemd failover linux conformance garbage soak chaos bench logons lint deny
+.PHONY: help demo check test package upgrade clusterfs machines systemd failover linux quic rdma conformance garbage soak chaos bench logons lint deny
 .DEFAULT_GOAL := demo
 
 help: ## this list
@@ -51,6 +51,13 @@ systemd: ## the package under systemd in containers: late addresses, a boot with
 linux: ## the SMB client of Debian's kernel, under QEMU, against three nodes; as root
 	@chaos/scripts/setup.sh linux && $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && \
 	  exec chaos/scripts/linux/run.sh $$CARGO_TARGET_DIR/debug/holdfast $(ARGS)
+
+quic: ## SMB over QUIC: Samba's client and test suite, kills, attacks, and rates with and without compression; as root
+	@chaos/scripts/setup.sh machines && $(OPTIMISED) && exec chaos/scripts/transports/quic.sh $$CARGO_TARGET_DIR/optimised $(ARGS)
+
+rdma: ## SMB Direct and compression with the Linux kernel's client, under QEMU, also over a kill; as root
+	@chaos/scripts/setup.sh machines && $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && \
+	  exec chaos/scripts/transports/rdma.sh $$CARGO_TARGET_DIR/debug/holdfast $(ARGS)
 
 conformance: ## smbtorture against one node and three, compared with the pass list in the tree
 	@chaos/scripts/setup.sh tests && $(BUILD)/chaos conformance $(ARGS)

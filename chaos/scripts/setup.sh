@@ -1,5 +1,5 @@
 #!/bin/bash
-# Installs what a fresh Debian or Ubuntu machine lacks: a C++ compiler and libclang (RocksDB), MIT's Kerberos library, smbclient and
+# Installs what a fresh Debian or Ubuntu machine lacks: a C++ compiler and libclang (RocksDB), CMake (RDMA), MIT's Kerberos library, smbclient and
 # smbtorture (tests).
 # `setup.sh tests`: also a key distribution centre and a domain controller, ip and iptables, for tests in network namespaces, bindfs, for a mount of each node,
 # Chromium, promtool, strace and Ceph.
@@ -12,6 +12,7 @@ need=() idle=()
 command -v clang++ >/dev/null || need+=(clang)
 command -v cc >/dev/null || need+=(gcc libc6-dev)
 command -v make >/dev/null || need+=(make)
+command -v cmake >/dev/null || need+=(cmake)
 ls /usr/lib/llvm-*/lib/libclang.so* /usr/lib/*/libclang*.so* >/dev/null 2>&1 || need+=(libclang-dev)
 command -v smbclient >/dev/null || need+=(smbclient)
 command -v smbtorture >/dev/null || need+=(samba-testsuite)
@@ -26,6 +27,7 @@ if [ "${1:-}" = tests ]; then
   command -v kinit >/dev/null || need+=(krb5-user)
   command -v setfattr >/dev/null || need+=(attr)
   command -v curl >/dev/null || need+=(curl)
+  command -v lz4 >/dev/null || need+=(lz4)
   command -v strace >/dev/null || need+=(strace)
   command -v bindfs >/dev/null || need+=(bindfs)
   command -v mkfs.xfs >/dev/null || need+=(xfsprogs)
@@ -37,6 +39,8 @@ if [ "${1:-}" = tests ]; then
   [ -e /usr/lib/"$(uname -m)"-linux-gnu/samba/vfs/acl_xattr.so ] || need+=(samba-vfs-modules)
   [ -e /usr/lib/"$(uname -m)"-linux-gnu/samba/ldb/samba_dsdb.so ] || need+=(samba-dsdb-modules)
   command -v adcli >/dev/null || need+=(adcli)
+  command -v ldapsearch >/dev/null || need+=(ldap-utils)
+  ls /usr/lib/*/sasl2/libgssapiv2.so >/dev/null 2>&1 || need+=(libsasl2-modules-gssapi-mit)
   command -v samba >/dev/null || { need+=(samba); idle+=(smbd nmbd samba-ad-dc); }
 fi
 if [[ ${1:-} =~ ^(tests|machines)$ ]]; then
@@ -64,6 +68,9 @@ if [[ ${1:-} =~ ^(linux|machines)$ ]]; then
   dpkg -s busybox-static >/dev/null 2>&1 || need+=(busybox-static)
   command -v mount.cifs >/dev/null || need+=(cifs-utils)
   command -v depmod >/dev/null || need+=(kmod)
+  command -v xz >/dev/null || need+=(xz-utils)
+  command -v rsync >/dev/null || need+=(rsync)
+  [ -x /usr/bin/python3 ] || need+=(python3)
   command -v xfs_quota >/dev/null || need+=(xfsprogs)
   command -v cpio >/dev/null || need+=(cpio)
   command -v git >/dev/null || need+=(git)

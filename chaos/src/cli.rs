@@ -85,6 +85,9 @@ pub struct ClusterArgs {
     /// First three numbers of the loopback addresses
     #[arg(long, value_name = "A.B.C")]
     pub loopback: Option<String>,
+    /// Serve QUIC at the number of each SMB port, and connect over it
+    #[arg(long)]
+    pub quic: bool,
 }
 
 impl ClusterArgs {
@@ -94,6 +97,7 @@ impl ClusterArgs {
         ClusterOptions {
             program: self.holdfast.clone(),
             loopback: self.loopback.clone(),
+            quic: self.quic,
             nodes,
             ..ClusterOptions::default()
         }

@@ -6,6 +6,7 @@
 mod faults;
 mod keeper;
 mod names;
+mod quic;
 mod services;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -156,6 +157,7 @@ fn answered(address: SocketAddr) -> Instant {
 /// Writes one record after the other at the only address that it knows.
 struct Client {
     address: SocketAddr,
+    identity: ClientIdentity,
     stop: CancellationToken,
     writes: Arc<Writes>,
 }
@@ -173,8 +175,7 @@ impl Client {
             smb: self.address,
             mapper: None,
         };
-        let identity = ClientIdentity::new(USER, PASSWORD);
-        let mut options = MountOptions::new(vec![endpoint], NET_NAME, CA_SHARE, identity);
+        let mut options = MountOptions::new(vec![endpoint], NET_NAME, CA_SHARE, self.identity);
         options.patience = PATIENCE;
         let mount = Mount::connect(options, 0, Timeline::default())
             .await
@@ -211,9 +212,14 @@ struct Writer {
 
 impl Writer {
     fn start(address: SocketAddr) -> Self {
+        Self::start_as(address, ClientIdentity::new(USER, PASSWORD))
+    }
+
+    fn start_as(address: SocketAddr, identity: ClientIdentity) -> Self {
         let (stop, writes) = (CancellationToken::new(), Arc::new(Writes::default()));
         let client = Client {
             address,
+            identity,
             stop: stop.clone(),
             writes: writes.clone(),
         };
@@ -356,7 +362,7 @@ fn foreign_address_stays(switch: &Switch) {
     let refused = switch.command(0, &["ip", "add", &format!("{FOREIGN}/24")], "");
     let refused = refused.unwrap_err().to_string();
     assert!(
-        refused.contains("eth0 has it, and the cluster"),
+        refused.contains("configured on eth0 outside the cluster"),
         "{refused}"
     );
     assert!(
@@ -449,4 +455,12 @@ async fn the_witness_and_the_dashboard_answer_at_a_floating_ip() {
         return services::answer_at_a_floating_ip().await;
     }
     in_a_namespace("the_witness_and_the_dashboard_answer_at_a_floating_ip").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_holder_resets_quic_connections() {
+    if std::env::var_os(INSIDE).is_some() {
+        return quic::connections_follow_the_address().await;
+    }
+    in_a_namespace("the_next_holder_resets_quic_connections").await;
 }

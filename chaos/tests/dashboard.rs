@@ -117,7 +117,7 @@ async fn an_operator_looks_after_a_cluster_in_a_browser() {
     browser
         .type_into("token", &format!("hfadmin1-00{ENTER}"))
         .await;
-    browser.sees("not one of the cluster").await;
+    browser.sees("unknown to the cluster").await;
     pictures(&browser, "login").await;
     log_on(&browser, &address, &viewer).await;
     sees_no_fault(&browser).await;
@@ -170,7 +170,7 @@ async fn see_who_waits(browser: &Browser, cluster: &Cluster, address: &str, file
         locked.await.unwrap();
     };
     let looks = async {
-        browser.sees("Who waits for whom").await;
+        browser.sees("Blocked requests").await;
         browser.sees("Lock of diary.txt on share").await;
         pictures(browser, "waits").await;
         file.unlock(held).await.unwrap();
@@ -194,7 +194,7 @@ async fn watch_a_failover(
     pictures(browser, "node-down").await;
     browser.picture_for_readme().await;
     browser.click("", "Failovers").await;
-    browser.sees("its process was gone").await;
+    browser.sees("its process exited").await;
     browser.sees("back at node").await;
     browser.sees("writes after").await;
     pictures(browser, "failover").await;
@@ -219,17 +219,17 @@ async fn drain_and_close(
     browser.sees(&format!("Node {busy} has")).await;
     browser.open(address).await;
     browser.sees("is drained").await;
-    browser.click(&name, "Serve again").await;
-    browser.click("", "Serve again").await;
-    browser.sees(&format!("Node {busy} serves again")).await;
+    browser.click(&name, "Return to service").await;
+    browser.click("", "Return to service").await;
+    browser
+        .sees(&format!("Node {busy} is back in service"))
+        .await;
 
     browser.open(&format!("{address}handles")).await;
     browser.sees("diary.txt").await;
     pictures(browser, "handles").await;
     browser.click("diary.txt", "Close").await;
-    browser
-        .sees("what its client has not written yet is lost")
-        .await;
+    browser.sees("cached data is lost").await;
     browser.click("", "Close the handle").await;
     browser.sees("The handle is closed.").await;
     assert!(file.write(0, Bytes::from_static(b"gone")).await.is_err());

@@ -123,7 +123,7 @@ async fn one_client_with_every_handle_it_can_get_costs_no_node_its_place() {
         )
         .unwrap();
         assert!(
-            log.contains("fewer connections and opens are served"),
+            log.contains("fewer connections and handles are served"),
             "told at the start: {log}"
         );
         assert!(

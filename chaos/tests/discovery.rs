@@ -121,6 +121,11 @@ async fn file_managers_find_the_cluster() {
         .command(0, &["ip", "add", "10.99.0.100/24"], "")
         .unwrap();
     finder([10, 99, 0, 100]);
+    let time_machine = ["share", "set", "files", "time-machine=on"];
+    switch.command(0, &time_machine, "").unwrap();
+    let disks = || b"\0\0\0\0\0\x01\0\0\0\0\0\0\x06_adisk\x04_tcp\x05local\0\0\x0c\0\x01".to_vec();
+    let offer: [&[u8]; 2] = [b"\x08HOLDFAST", b"dk0=adVN=files,adVF=0x82"];
+    ask(([224, 0, 0, 251], 5353), disks, &offer);
     let device = explorer(1);
     switch.kill(0).unwrap();
     assert_eq!(explorer(2), device, "it stays one computer");

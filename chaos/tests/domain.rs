@@ -15,6 +15,7 @@ use smb_types::NtStatus;
 
 mod passwords;
 mod replay;
+mod unix_ids;
 
 const REALM: &str = "HOLD.TEST";
 /// Where the controller listens: its own ports are the well-known ones.
@@ -371,6 +372,7 @@ async fn a_cluster_is_at_home_in_a_domain() {
 
     replay::is_refused_at_every_node(&domain, &cluster).await;
     tickets_and_groups(&domain, &cluster).await;
+    unix_ids::come_from_the_directory(&domain, &cluster).await;
     passwords::are_judged_by_the_domain(&mut domain, &cluster).await;
     keys_change_under_load(&domain, &cluster).await;
     // A ticket ends under an open file with a lock: what is there can be given back, and a new

@@ -328,8 +328,10 @@ async fn faults_of_machines() {
         .await;
         operator(&cluster, 0, &format!("share add {name}={path}")).await;
     }
+    // A remount fails while a node has its probe file open.
     shell(&format!(
-        "cd {root:?}; fallocate -l 97M small/large; mount -o remount,ro,bind frozen"
+        "cd {root:?}; fallocate -l 97M small/large
+         for try in $(seq 100); do mount -o remount,ro,bind frozen && exit; done; exit 1"
     ))
     .await;
     shell(&format!("rm {root:?}/shares/plain/.holdfast-volume")).await;

@@ -114,7 +114,7 @@ async fn the_membership_refuses_what_would_harm_it() {
         0,
         &["node", "address", "3", &first],
         REFUSED,
-        &["is node 1's"],
+        &["belongs to node 1"],
     )
     .await;
     fails(
@@ -142,7 +142,7 @@ async fn the_membership_refuses_what_would_harm_it() {
         0,
         &["node", "lead", "3"],
         REFUSED,
-        &["node 3", "its process does not run"],
+        &["node 3", "its process is not running"],
     )
     .await;
     eprintln!("`node lead` of a dead node was answered in {took:?}");
@@ -151,7 +151,7 @@ async fn the_membership_refuses_what_would_harm_it() {
         0,
         &["node", "remove", "2"],
         REFUSED,
-        &["the cluster would stop", "1 of the 2"],
+        &["the cluster would lose its quorum", "1 of the 2"],
     )
     .await;
     let data = cluster.directory().join("node-3").join("data");
@@ -246,13 +246,12 @@ async fn without_a_majority_every_answer_says_so() {
     for lost in [1, 2] {
         cluster.wait_gone(lost).await.unwrap();
     }
-    let summary = "no majority: node 1 reaches 1 of 3";
+    let summary = "no quorum: node 1 reaches 1 of 3";
     let missing = [
-        "node 2: its process does not run",
-        "node 3: its process does not run",
+        "node 2: its process is not running",
+        "node 3: its process is not running",
         "until 2 nodes run",
     ];
-    let words = [&[summary][..], &missing].concat();
     // What was seen a moment before the deaths may be told once more.
     until("the loss of the majority", async || {
         let (code, said) = cluster.command(0, &["status"]).await.unwrap();
@@ -263,7 +262,8 @@ async fn without_a_majority_every_answer_says_so() {
         }
     })
     .await;
-    let took = fails(&cluster, 0, &["status"], NO_MAJORITY, &words).await;
+    let line = [&["no_quorum: node 1 reaches 1 of 3"][..], &missing].concat();
+    let took = fails(&cluster, 0, &["status"], NO_MAJORITY, &line).await;
     eprintln!("status: {took:?}");
     let status = status(&cluster, 0).await;
     assert_eq!(
@@ -284,7 +284,7 @@ async fn without_a_majority_every_answer_says_so() {
             )
         })
         .collect();
-    let dead = ("unknown", "its process does not run");
+    let dead = ("unknown", "its process is not running");
     assert_eq!(seen, [("unknown", "answers"), dead, dead]);
 
     // There is no majority to decide: the same reason, and nothing is sent.

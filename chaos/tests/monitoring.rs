@@ -87,7 +87,7 @@ async fn nodes_agree_until_one_is_killed() {
     let status = cluster.admin_get(0, "/api/v1/status").await.unwrap();
     let attention = status["attention"].as_array();
     if attention.is_none_or(Vec::is_empty) {
-        checked(&cluster, 0, 0, "OK - 3 nodes serve").await;
+        checked(&cluster, 0, 0, "OK - 3 nodes in service").await;
     }
     cluster.signal(2, Signal::KILL).unwrap();
     cluster.wait_gone(2).await.unwrap();

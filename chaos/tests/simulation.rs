@@ -77,7 +77,7 @@ const NOT_OF_CLIENTS: &str = "ClusterInit NodeJoin NodeEnd NodeDrain NodeRemove 
     ShareRemove ShareMove ShareReport ShareOptionSet UserAdd UserMap UserSetPassword UserEnable \
     UserRemove UserUnlock GroupAdd GroupChange GroupRemove GroupMember TokenAdd TokenUse \
     AdminTokenAdd AdminTokenRemove SessionClose OpenClose ClientBlock ClientUnblock ClusterSet \
-    DomainSet LogonFailed LogonSucceeded SetOpenClass ClusterKeyCreate";
+    DomainSet LogonFailed LogonSucceeded SetOpenClass ClusterKeyCreate ClusterOptionSet";
 /// Commands that need a file system that hangs, or a client that loses its last channel at the
 /// moment of a break: the tests of `smb-server` cause them.
 const NOT_SIMULATED: &str = "ReclaimWaits BreakUndeliverable";

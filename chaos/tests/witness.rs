@@ -368,7 +368,7 @@ async fn a_drained_node_moves_its_clients_and_only_them() {
         .unwrap();
     assert_eq!(
         (code, said.trim()),
-        (Some(0), format!("node {id} serves again").as_str())
+        (Some(0), format!("node {id} is back in service").as_str())
     );
     // Once it is not drained any more no client is asked to leave.
     assert!(again.wait_end(SOON).await);
@@ -620,7 +620,7 @@ async fn a_share_moves_with_its_owner_and_is_told_once() {
     for (arguments, word) in [
         (
             &["witness", "move-share", "own", "--to", &to, "--client", "X"][..],
-            "leave out the client",
+            "omit the client",
         ),
         (
             &["witness", "move-share", "own", "--to", "9"],
@@ -850,7 +850,7 @@ async fn an_address_leaves_a_running_node() {
         (
             &["node", "addresses", &id, "--add", "0.0.0.0:445"],
             65,
-            "no address that clients can connect to",
+            "clients cannot connect to",
         ),
         (
             &["node", "addresses", "9", "--add", &there],

@@ -5,14 +5,14 @@
 GUEST_MACHINE=(-accel tcg -cpu max -m 1024 -nodefaults -display none -no-reboot -append "console=ttyS0 panic=-1 mitigations=off"
   -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap)
 
-# Prints the folder with `vmlinuz` and `initrd`, which are made once.
+# Prints the folder with `vmlinuz` and `initrd`, which are made once: of the kernel that a package depends on.
 guest_image() {
-  local out work version module name
-  out=$CARGO_TARGET_DIR/linux-$(sha256sum <"${BASH_SOURCE[0]}" | cut -c1-12)
+  local package=${1:-linux-image-amd64} out work version module name
+  out=$CARGO_TARGET_DIR/linux-$(cat "${BASH_SOURCE[0]}" - <<<"$package" | sha256sum | cut -c1-12)
   [ -f "$out/initrd" ] && { echo "$out"; return; }
   work=$(mktemp -d)
-  name=$(apt-cache depends linux-image-amd64 | awk '/Depends/ {print $2; exit}')
-  [ -n "$name" ] || { echo "linux: apt knows no linux-image-amd64: this needs Debian on amd64" >&2; return 69; }
+  name=$(apt-cache depends "$package" | awk '/Depends/ {print $2; exit}')
+  [ -n "$name" ] || { echo "linux: apt knows no $package: this needs Debian on amd64" >&2; return 69; }
   (cd "$work" && apt-get download -qq -o APT::Sandbox::User=root "$name" && dpkg-deb -x ./*.deb kernel) >&2
   [ -e "$work/kernel/lib" ] || ln -s usr/lib "$work/kernel/lib"
   version=$(ls "$work/kernel/lib/modules")
@@ -23,7 +23,8 @@ guest_image() {
     crc32c loop quota_v2 ext4 xfs virtio_blk overlay cbc ceph nfsv4 nfsd; do
     modprobe -d "$work/kernel" -S "$version" --show-depends "$name" 2>/dev/null || true
   done | awk '$1 == "insmod" && !seen[$2]++ {print $2}' | while read -r module; do
-    cp "$module" "$work/root/modules/" && echo "/modules/${module##*/}"
+    name=$(basename "$module" .xz)
+    xz -dcf "$module" >"$work/root/modules/$name" && echo "/modules/$name"
   done >"$work/root/order"
   cat >"$work/root/init" <<'INIT'
 #!/bin/busybox sh

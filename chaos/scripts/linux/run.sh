@@ -1,12 +1,13 @@
 #!/bin/bash
 # `run.sh PROGRAM [CHECK...]`: the SMB client of the Linux kernel against three nodes, as root, in a network of its own.
-# Checks: trees, versions, links, watch, address, quotas. The guest is emulated: only the rates of the limited links mean anything.
+# Checks: trees, versions, links, watch, address, quotas, posix. The guest is emulated: only the rates of the limited
+# links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/guest.sh"
 [ "$(id -u)" = 0 ] || { echo "linux: only root can make the guest's network" >&2; exit 77; }
 if [ -z "${HOLDFAST_LINUX_IMAGE:-}" ]; then
-  HOLDFAST_LINUX_IMAGE=$(guest_image)
+  HOLDFAST_LINUX_IMAGE=$(guest_image "${HOLDFAST_LINUX_KERNEL:-}")
   export HOLDFAST_LINUX_IMAGE
   exec unshare --net -- "$0" "$@"
 fi
@@ -162,6 +163,34 @@ check_address() {
   echo "address    $said synced writes over three kills of its holder, none lost, no error"
 }
 
+# Jobs that need Unix semantics, with the SMB3 POSIX extensions; then again, with their node killed in each job.
+check_posix() {
+  local public=10.96.1.101 job holder
+  mkdir -m 777 "$work/unix"
+  at 1 share add "unix=$work/unix,ca" >/dev/null && at 1 share set unix map=on posix=on >/dev/null
+  at 1 user map ann --uid 2001 --gid 2001 >/dev/null
+  at 1 ip add "$public/24" >/dev/null
+  until_so guest "$MOUNT,posix,persistenthandles //$public/unix /run/mnt"
+  guest "bash $here/posix.sh prepare"
+  for job in semantics git rsync venv sqlite; do
+    guest "bash $here/posix.sh $job /run/mnt/$job"
+    echo "posix      $job: $said"
+  done
+  for job in git rsync venv sqlite; do
+    holder=$(at 1 ip list --json | jq --arg address $public '.[] | select(.address | startswith($address)) | .node')
+    guest "bash $here/posix.sh $job /run/mnt/$job-killed >/run/job 2>&1 & job=\$!"
+    has_begun() { (($(find "$work/unix/$job-killed" | wc -l) > 2)); }
+    until_so has_begun
+    kill -9 "${pid[$holder]}" && wait "${pid[$holder]}" 2>/dev/null || true
+    guest 'wait $job; failed=$?; cat /run/job; [ $failed = 0 ]'
+    echo "posix      $job over a kill of its node: $said"
+    serve "$holder"
+  done
+  # Symbolic links and special files are stored as reparse points.
+  [ -z "$(find "$work/unix" ! -type f ! -type d)" ]
+  guest "umount /run/mnt"
+}
+
 # Not every kernel has quotas, Debian's has: here the node runs in the guest, on file systems of its own.
 check_quotas() {
   local samba="-s /dev/null -U" kind share
@@ -196,6 +225,10 @@ start_cluster
 guest_start "$HOLDFAST_LINUX_IMAGE" "$work/guest.log"
 guest "mkdir /run/mnt /run/old && uname -r"
 echo "Linux $said against three nodes"
-(($#)) || set -- trees versions links watch address quotas
+if (($# == 0)); then
+  set -- trees versions links watch address quotas
+  # Linux 6.12 mounts with the extensions, but git finds changes in a fresh clone.
+  if ((${said%%.*} >= 7)); then set -- "$@" posix; else echo "posix      NOT RUN: it needs Linux 7"; fi
+fi
 for check; do "check_$check"; done
 echo "all held"

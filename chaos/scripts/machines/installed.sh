@@ -79,7 +79,7 @@ form_cluster() {
   for n in 1 2 3; do wait -n; done
   for n in 1 2 3; do at "$n" "mkdir -p $MOUNT && mount $MOUNT"; done
   answer 1 "$(page_commands 4)" 'Name of the new cluster' FILES administrator "$USER_NAME" \
-    Password "$PASSWORD" Again "$PASSWORD" 'first share' '' | tee "$LAB/setup.out"
+    Password "$PASSWORD" Repeat "$PASSWORD" 'first share' '' | tee "$LAB/setup.out"
   token=$(tail -n 1 "$LAB/setup.out")
   answer 2 "$(page_commands 5)" token "$token"
   answer 3 "$(page_commands 5)" token "$(at 1 'holdfast token')"

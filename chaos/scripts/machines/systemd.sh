@@ -1,6 +1,7 @@
 #!/bin/bash
 # The package under a real systemd, on two file servers and a voter in containers: late addresses and ports, a boot
-# without quorum, the first machine replaced, and disaster recovery. As root: systemd.sh PACKAGE
+# without quorum, the first machine replaced, rollback and upgrade, a moved data directory, and disaster recovery.
+# As root: systemd.sh PACKAGE
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C.UTF-8
@@ -97,6 +98,29 @@ at 2 'holdfast certificate rotate'
 healthy 1
 reads_at 1
 at 1 'holdfast status'
+
+echo "== rollback of a node and its rolling upgrade, as in docs/operations/upgrades.md"
+# The same program under a lower version: `make upgrade` has the released programs.
+at 1 'dpkg-deb -R holdfast_*.deb older && sed -i "s/^Version: .*/Version: 0.0.1-1/" older/DEBIAN/control
+  dpkg-deb -Znone -b older older.deb' >/dev/null
+id_of_1() { at 1 'holdfast status --json' | jq .node; }
+at 2 "holdfast node remove $(id_of_1)"
+at 1 'systemctl disable --now holdfast; mv /var/lib/holdfast /var/lib/holdfast.older
+  apt-get install -y -qq --allow-downgrades ./older.deb >/dev/null; holdfast config check'
+at 1 "echo $(at 2 'holdfast token') | holdfast setup --join --token-stdin" >/dev/null
+await "new certificates" at 2 'holdfast certificate rotate'
+healthy 1
+at 1 "holdfast node drain $(id_of_1); apt-get install -y -qq ./holdfast_*.deb >/dev/null; holdfast status --wait 120"
+healthy 1
+reads_at 1
+
+echo "== a moved data directory, as in docs/operations/trouble.md"
+at 1 'systemctl stop holdfast; mkdir /mnt/ssd; cp -a /var/lib/holdfast /mnt/ssd/holdfast; cp /etc/holdfast/holdfast.toml .
+  sed -i "/^data_dir/d; 1i data_dir = \"/mnt/ssd/holdfast\"" /etc/holdfast/holdfast.toml
+  systemctl start holdfast; holdfast status --wait 60; rm -r /var/lib/holdfast'
+healthy 1
+at 1 'systemctl stop holdfast; mv /mnt/ssd/holdfast /var/lib; mv holdfast.toml /etc/holdfast; systemctl start holdfast'
+healthy 1
 
 echo "== disaster recovery from one surviving node, as in docs/operations/backup.md"
 for n in 1 3; do power_off "$n"; done

@@ -26,6 +26,7 @@ pub mod printer;
 mod records;
 mod rows;
 pub mod smbd;
+mod transports;
 mod trees;
 mod trouble;
 mod turns;
@@ -79,11 +80,13 @@ pub enum Section {
     Records,
     /// Many clients at one witness
     Witness,
+    /// Long reads and writes over encrypted TCP and QUIC, with and without compression
+    Transports,
 }
 
 impl Section {
     /// All, in their order.
-    pub const EVERY: [Self; 16] = [
+    pub const EVERY: [Self; 17] = [
         Self::Disk,
         Self::Commits,
         Self::Deaths,
@@ -100,6 +103,7 @@ impl Section {
         Self::Wire,
         Self::Records,
         Self::Witness,
+        Self::Transports,
     ];
 
     /// Its name.
@@ -122,6 +126,7 @@ impl Section {
             Self::Wire => "wire",
             Self::Records => "records",
             Self::Witness => "witness",
+            Self::Transports => "transports",
         }
     }
 }
@@ -279,6 +284,9 @@ pub async fn bench(options: &BenchOptions) -> anyhow::Result<bool> {
     if wants(Section::Witness) {
         witness::witness(printer, scale, &options.cluster).await?;
     }
+    if wants(Section::Transports) {
+        transports::transports(printer, scale, &options.cluster).await?;
+    }
     Ok(good)
 }
 
@@ -333,6 +341,7 @@ async fn open_rows(options: &BenchOptions, cluster: &Cluster) -> anyhow::Result<
         &[
             "CREATE and CLOSE of existing files, one after the other on each connection; ours: a cluster of three processes with its records on disk.",
             "\"leader\" and \"follower\" say at which node the connections are. Rounds alternate between the servers.",
+            "\"audited\" is the leader, with audit=all.",
         ],
     );
     for node in &cluster.nodes {
@@ -354,6 +363,10 @@ async fn open_rows(options: &BenchOptions, cluster: &Cluster) -> anyhow::Result<
     if cluster.nodes.len() > 1 {
         targets.push(target("ours follower", leader + 1));
     }
+    targets.push(Target {
+        share: audited_share(cluster, leader).await?,
+        ..target("ours audited", leader)
+    });
     match &options.peer {
         Some(peer) => targets.push(peer.clone()),
         None => printer.absent(
@@ -363,4 +376,17 @@ async fn open_rows(options: &BenchOptions, cluster: &Cluster) -> anyhow::Result<
         ),
     }
     opens::opens(printer, &options.scale, &targets).await
+}
+
+/// Adds a continuously available share with `audit=all`, and returns its name.
+async fn audited_share(cluster: &Cluster, node: usize) -> anyhow::Result<String> {
+    use std::os::unix::fs::PermissionsExt as _;
+    let root = cluster.directory().join("shares/audited");
+    std::fs::create_dir(&root)?;
+    std::fs::set_permissions(&root, std::fs::Permissions::from_mode(0o777))?;
+    let share = format!("audited={},ca", root.display());
+    let add = ["share", "add", &share, "--set", "audit=all"];
+    let (code, said) = cluster.command(node, &add).await?;
+    anyhow::ensure!(code == Some(0), "share add: {said}");
+    Ok("audited".to_owned())
 }

@@ -4,6 +4,7 @@
 //! Knows nothing of what the messages ask for, nor of what to do when the connection goes.
 
 mod compound;
+pub(super) mod compression;
 mod incoming;
 mod interim;
 
@@ -161,6 +162,7 @@ struct ConnectionState {
     table: Mutex<Table>,
     credits_came: Notify,
     security: OnceLock<Security>,
+    compression: OnceLock<smb_compression::Agreement>,
     closed: CancellationToken,
     request_limit: Duration,
 }
@@ -206,7 +208,9 @@ impl Connection {
         Ok(Self::speak(address, halves(stream)?, request_limit))
     }
 
-    fn speak(
+    /// Speaks over the halves of any connection.
+    #[must_use]
+    pub fn speak(
         address: SocketAddr,
         (reader, writer): (Incoming, Outgoing),
         request_limit: Duration,
@@ -223,6 +227,7 @@ impl Connection {
             }),
             credits_came: Notify::new(),
             security: OnceLock::new(),
+            compression: OnceLock::new(),
             closed: CancellationToken::new(),
             request_limit,
         });
@@ -425,6 +430,7 @@ impl Connection {
         if let Some(s) = signing {
             s.signing.sign(&mut out[start..], Role::Client);
         }
+        self.compress(&mut out, start);
         if let Some((s, x)) = sealing {
             let nonce = x
                 .nonces
@@ -491,7 +497,7 @@ impl Connection {
         breaks: &mpsc::UnboundedSender<OplockBreakResponse>,
     ) -> Result<(), ClientError> {
         let encrypted = match MessageKind::of(&message)? {
-            MessageKind::Plain => false,
+            MessageKind::Plain | MessageKind::Compressed | MessageKind::Smb1 => false,
             MessageKind::Encrypted => {
                 let sealing = self.inner.security.get().and_then(|s| s.sealing.as_ref());
                 let sealing =
@@ -503,11 +509,8 @@ impl Connection {
                 message = message.split_off(TRANSFORM_HEADER_LENGTH);
                 true
             }
-            MessageKind::Compressed | MessageKind::Smb1 => {
-                return Err(ClientError::Protocol("message of a kind never asked for"));
-            }
         };
-        for element in frame::split(&message.freeze())? {
+        for element in frame::split(&self.decompress(message)?)? {
             let header = element.header;
             if header.message_id == UNSOLICITED_MESSAGE_ID {
                 // The receiver may be gone: a client that holds no oplock does not listen.

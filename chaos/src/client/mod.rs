@@ -12,6 +12,7 @@ pub mod error;
 pub mod file;
 pub mod listener;
 pub mod mount;
+pub mod quic;
 pub mod retry;
 pub mod session;
 pub mod timeline;

@@ -29,7 +29,7 @@ pub const REQUEST_LIMIT: Duration = Duration::from_secs(20);
 pub struct ClientIdentity {
     /// ClientGuid: the same on all connections of one client.
     pub client_guid: Guid,
-    /// User name.
+    /// User name; empty for an anonymous logon.
     pub user: String,
     /// Password.
     pub password: String,
@@ -37,6 +37,8 @@ pub struct ClientIdentity {
     pub encrypt: bool,
     /// Sign everything, as if the server demanded it; else only what it always demands.
     pub sign: bool,
+    /// Offer these compression algorithms, and ask for compressed reads.
+    pub compression: Vec<u16>,
     /// How long a silent server is believed in.
     pub request_limit: Duration,
     /// Makes its connections.
@@ -53,6 +55,7 @@ impl ClientIdentity {
             password: password.to_owned(),
             encrypt: false,
             sign: true,
+            compression: Vec::new(),
             request_limit: REQUEST_LIMIT,
             dialer: Dialer::default(),
         }
@@ -61,6 +64,9 @@ impl ClientIdentity {
     /// The credentials that go with it.
     #[must_use]
     pub fn credentials(&self) -> Credentials {
+        if self.user.is_empty() {
+            return Credentials::Anonymous;
+        }
         Credentials::password(&self.user, "", &self.password)
     }
 }
@@ -194,6 +200,15 @@ fn secured(
     let cipher = chosen_cipher(negotiated);
     let keys = SessionKeys::derive(Dialect::Smb311, &key, preauth, cipher);
     let signing = keys.signing_key(chosen_signing(negotiated));
+    if identity.user.is_empty() {
+        return Ok(Security {
+            session_id: reply.header.session_id,
+            signing,
+            sealing: None,
+            encrypt_all: false,
+            sign_all: false,
+        });
+    }
     if response
         .session_flags
         .intersects(SessionFlags::IS_GUEST | SessionFlags::IS_NULL)
@@ -233,7 +248,7 @@ async fn negotiate(
     identity: &ClientIdentity,
     preauth: &mut PreauthHash,
 ) -> Result<NegotiateResponse, ClientError> {
-    let request = NegotiateRequest {
+    let mut request = NegotiateRequest {
         security_mode: SecurityMode::SIGNING_ENABLED,
         // DFS is a thing that this client never asks about.
         capabilities: Capabilities::LEASING
@@ -255,8 +270,12 @@ async fn negotiate(
             NegotiateContext::Signing {
                 algorithms: vec![SIGNING_AES_GMAC, SIGNING_AES_CMAC],
             },
+            NegotiateContext::Posix(smb_proto::posix::TAG.to_vec()),
         ],
     };
+    request
+        .contexts
+        .extend(super::connection::compression::offer(&identity.compression));
     let reply = connection
         .call(Command::Negotiate, Call::default(), |out| {
             request.encode(out)
@@ -267,6 +286,7 @@ async fn negotiate(
     if response.dialect_revision != Dialect::Smb311.to_wire() {
         return Err(ClientError::Protocol("server does not speak 3.1.1"));
     }
+    connection.agree_on_compression(&response);
     preauth.update(&reply.sent);
     preauth.update(&reply.message);
     Ok(response)

@@ -14,7 +14,7 @@ use smb_proto::message::query_directory::{
     QueryDirectoryFlags, QueryDirectoryRequest, QueryDirectoryResponse,
 };
 use smb_proto::message::query_info::{InfoType, QueryInfoRequest, QueryInfoResponse};
-use smb_proto::message::read::{ReadRequest, ReadResponse};
+use smb_proto::message::read::{ReadFlags, ReadRequest, ReadResponse};
 use smb_proto::message::set_info::SetInfoRequest;
 use smb_proto::message::tree_connect::{
     ShareCapabilities, ShareFlags, TreeConnectRequest, TreeConnectResponse,
@@ -177,7 +177,13 @@ impl Tree {
         length: u32,
         again: Try,
     ) -> Result<Bytes, ClientError> {
+        let mut flags = ReadFlags::NONE;
+        flags.set(
+            ReadFlags::REQUEST_COMPRESSED,
+            self.session.connection.compresses(),
+        );
         let request = ReadRequest {
+            flags,
             length,
             offset,
             file_id,

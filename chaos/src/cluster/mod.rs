@@ -6,6 +6,7 @@ pub mod http;
 mod mounts;
 mod node;
 mod power;
+mod quic;
 
 use self::node::AnnouncedNode;
 
@@ -64,6 +65,8 @@ pub struct ClusterOptions {
     pub keytab: Option<PathBuf>,
     /// Where the shares are; None: in the demo's own directory.
     pub storage: Option<Storage>,
+    /// The nodes serve QUIC, and [`Cluster::identity`] uses it.
+    pub quic: bool,
 }
 
 /// A directory that each node sees through a mount of its own.
@@ -88,6 +91,7 @@ impl Default for ClusterOptions {
             well_known_ports: false,
             keytab: None,
             storage: None,
+            quic: false,
         }
     }
 }
@@ -104,6 +108,8 @@ pub struct Cluster {
     pub net_name: String,
     /// The nodes, by index.
     pub nodes: Vec<Node>,
+    /// Its clients use QUIC.
+    pub quic: bool,
     program: PathBuf,
     start_with: Option<PathBuf>,
     directory: tempfile::TempDir,
@@ -237,12 +243,16 @@ impl Cluster {
         let cluster = Self {
             net_name: announced.net_name,
             nodes,
+            quic: options.quic,
             program,
             start_with,
             directory,
             demo,
         };
         cluster.wait_ready().await?;
+        if cluster.quic {
+            cluster.start_quic().await?;
+        }
         Ok(cluster)
     }
 
@@ -297,7 +307,11 @@ impl Cluster {
     /// A client machine with our user.
     #[must_use]
     pub fn identity(&self) -> ClientIdentity {
-        ClientIdentity::new(USER, PASSWORD)
+        let mut identity = ClientIdentity::new(USER, PASSWORD);
+        if self.quic {
+            identity.dialer = crate::client::quic::dialer();
+        }
+        identity
     }
 
     /// What a node's admin API shows to an operator.

@@ -147,6 +147,12 @@ async fn persistent(
     Ok((mount, file))
 }
 
+/// The mount is made read-only before the node can see it: while a file is open for writing, such
+/// as the node's probe, a remount fails with "mount point is busy".
+const MOUNT_READ_ONLY: &str = r#"aside=$(mktemp -d) && mount --bind "$1" "$aside" &&
+    mount -o remount,bind,ro "$aside" && mount --bind "$aside" "$1" &&
+    umount "$aside" && rmdir "$aside""#;
+
 async fn read_only(cluster: &Cluster, mounted: &Mounted) -> Outcome {
     let (here, there) = (
         tree(cluster, APART, PLAIN_SHARE).await?,
@@ -154,11 +160,7 @@ async fn read_only(cluster: &Cluster, mounted: &Mounted) -> Outcome {
     );
     write(&here, "kept", 0).await?;
     cluster
-        .among_mounts(
-            APART,
-            "mount --bind \"$1\" \"$1\" && mount -o remount,bind,ro \"$1\"",
-            &mounted.seen(),
-        )
+        .among_mounts(APART, MOUNT_READ_ONLY, &mounted.seen())
         .await?;
     let noticed = told(cluster, &[APART], "read_only").await?;
     let here_again = tree(cluster, APART, PLAIN_SHARE).await?;

@@ -3,6 +3,7 @@
 //!
 //! The wire is judged here, because our own client shares the server's codec.
 
+mod extensions;
 mod versions;
 
 use std::collections::BTreeSet;
@@ -179,6 +180,7 @@ pub async fn conformance(
         .await?
         .into_iter()
         .filter(|t| is_wanted(t, &options.only))
+        .filter(|t| !(options.cluster.quic && extensions::needs_tcp(t)))
         .collect();
     if tests.is_empty() {
         bail!("smbtorture has no such test");
@@ -388,7 +390,7 @@ fn names(listing: &str) -> Vec<String> {
                     .strip_prefix(s)
                     .is_some_and(|rest| rest.starts_with('.'))
         });
-        if ours && !all.iter().any(|n| n == name) {
+        if (ours || extensions::share_of(name).is_some()) && !all.iter().any(|n| n == name) {
             all.push(name.to_owned());
         }
     }
@@ -422,6 +424,10 @@ async fn run_at(
         )
         .await;
     }
+    if let Some(share) = extensions::share_of(test) {
+        let arguments = extensions::prepare(cluster, share).await?;
+        return run_test(options, scratch, at, test, &arguments).await;
+    }
     if !test.starts_with(WITHOUT_NOTIFY) {
         return run_test(options, scratch, at, test, &[]).await;
     }
@@ -444,7 +450,7 @@ async fn run_test(
     } else if test.starts_with(versions::SUITE) {
         versions::SHARE
     } else {
-        SHARE
+        extensions::share_of(test).unwrap_or(SHARE)
     };
     let is_of_rights = test.starts_with("smb2.acls.") || test.starts_with(CLOSED_SHARE_TESTS);
     let user = if is_of_rights && !PRIVILEGED.contains(&test) {

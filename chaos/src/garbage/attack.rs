@@ -36,6 +36,17 @@ const LIMIT_BYTES: usize = 64 << 10;
 pub(super) struct Target {
     pub(super) smb: SocketAddr,
     pub(super) seed: u64,
+    pub(super) is_quic: bool,
+}
+
+impl Target {
+    async fn connect(self, from: Option<std::net::IpAddr>) -> std::io::Result<Wire> {
+        if self.is_quic {
+            Wire::connect_quic(from, self.smb).await
+        } else {
+            Wire::connect(from, self.smb).await
+        }
+    }
 }
 
 /// What an attack leaves: connections that are still open go with it.
@@ -75,7 +86,7 @@ where
 pub(super) async fn connections(target: Target, count: usize, per_source: Option<usize>) -> Left {
     let wires = many(count, move |number| async move {
         let from = per_source.map(|each| source(number / each.max(1)));
-        Wire::connect(from, target.smb).await.ok()
+        target.connect(from).await.ok()
     });
     let wires = wires.await;
     Left {
@@ -88,7 +99,7 @@ pub(super) async fn connections(target: Target, count: usize, per_source: Option
 /// Connections each with `each` logons that are begun and not ended.
 pub(super) async fn half_open_logons(target: Target, count: usize, each: usize) -> Left {
     let wires = many(count, move |_| async move {
-        let mut wire = Wire::connect(None, target.smb).await.ok()?;
+        let mut wire = target.connect(None).await.ok()?;
         if !wire.negotiate().await {
             return None;
         }
@@ -114,7 +125,7 @@ pub(super) async fn refused_logons(target: Target, workers: usize, time: Duratio
         tasks.spawn(async move {
             let mut made = 0;
             while Instant::now() < until {
-                let Ok(mut wire) = Wire::connect(Some(source(worker)), target.smb).await else {
+                let Ok(mut wire) = target.connect(Some(source(worker))).await else {
                     continue;
                 };
                 made += 1;
@@ -152,7 +163,7 @@ pub(super) async fn long_messages(target: Target, count: usize) -> Left {
     let wires = many(count, move |number| {
         let message = message.clone();
         async move {
-            let mut wire = Wire::connect(None, target.smb).await.ok()?;
+            let mut wire = target.connect(None).await.ok()?;
             if number % 2 == 0 {
                 wire.negotiate().await;
             }
@@ -171,7 +182,7 @@ pub(super) async fn long_messages(target: Target, count: usize) -> Left {
 /// Messages as long as they may be before a logon: all but their last byte, and then nothing.
 pub(super) async fn unfinished_messages(target: Target, count: usize) -> Left {
     let wires = many(count, move |_| async move {
-        let mut wire = Wire::connect(None, target.smb).await.ok()?;
+        let mut wire = target.connect(None).await.ok()?;
         wire.negotiate().await;
         let whole = wire::framed(&vec![0xFE; LIMIT_BYTES]);
         push(&mut wire, &whole[..whole.len() - 1]).await;
@@ -188,7 +199,7 @@ pub(super) async fn unfinished_messages(target: Target, count: usize) -> Left {
 /// Many first legs of logons one after the other, and none of their answers is read.
 pub(super) async fn unread_answers(target: Target, count: usize, each: usize) -> Left {
     let wires = many(count, move |_| async move {
-        let mut wire = Wire::connect(None, target.smb).await.ok()?;
+        let mut wire = target.connect(None).await.ok()?;
         wire.negotiate().await;
         let mut token = wire::first_token();
         token.resize(48 << 10, 0);
@@ -220,7 +231,7 @@ async fn push(wire: &mut Wire, bytes: &[u8]) -> bool {
 pub(super) async fn spoilt_logons(target: Target, count: usize) -> Left {
     let made = many(count, move |number| async move {
         let mut rng = Rng::new(target.seed ^ (number as u64) << 16);
-        let mut wire = Wire::connect(None, target.smb).await.ok()?;
+        let mut wire = target.connect(None).await.ok()?;
         let mut message = match rng.between(0, 4) {
             0 => {
                 let mut noise = vec![0; usize::try_from(rng.between(1, 4096)).unwrap_or(1)];
@@ -400,7 +411,9 @@ pub(super) async fn slow(target: Target, count: usize, time: Duration) -> Left {
     let mut left = connections(target, count, None).await;
     for byte in bytes {
         for wire in &mut left.wires {
-            _ = wire.stream.try_write(&[byte]);
+            _ = futures::FutureExt::now_or_never(tokio::task::coop::unconstrained(
+                wire.stream.write(&[byte]),
+            ));
         }
         tokio::time::sleep(pause).await;
     }
@@ -420,11 +433,12 @@ pub(super) async fn idle(
             ..identity.clone()
         };
         async move {
-            let wire = Wire::connect(Some(source(number / per_source.max(1))), target.smb)
+            let wire = target
+                .connect(Some(source(number / per_source.max(1))))
                 .await
                 .ok()?;
             let (connection, _breaks) =
-                Connection::over(wire.stream, identity.request_limit).ok()?;
+                Connection::speak(target.smb, wire.stream.into_inner(), identity.request_limit);
             Session::log_on(&connection, &identity, 0).await.ok()
         }
     });

@@ -189,6 +189,7 @@ pub async fn siege(
         target: Target {
             smb: node.smb,
             seed,
+            is_quic: cluster.quic,
         },
         memory: Memory::watch(node.pid),
         honest: Honest::start(cluster, index).await?,
@@ -208,6 +209,11 @@ pub async fn siege(
     }
     siege.honest.stop().await;
     Ok(rows)
+}
+
+/// A QUIC connection has its keys and buffers in the process, and a TCP one in the kernel.
+const fn memory_factor(is_quic: bool) -> u64 {
+    if is_quic { 3 } else { 1 }
 }
 
 /// Connections need descriptors on this side too; who may not have them attacks less.
@@ -394,11 +400,12 @@ impl Siege<'_> {
 
     fn judge(&self, before: u64, peak: u64, during: &Seen, broken: &mut Vec<String>) {
         let growth = peak.saturating_sub(before);
-        if growth > self.scale.growth_kib_max {
+        let growth_max = self.scale.growth_kib_max * memory_factor(self.target.is_quic);
+        if growth > growth_max {
             broken.push(format!(
                 "the node has grown by {} MiB, {} are allowed",
                 growth / 1024,
-                self.scale.growth_kib_max / 1024
+                growth_max / 1024
             ));
         }
         if during.echo.count() == 0 || during.logon.count() == 0 {

@@ -72,7 +72,7 @@ pub async fn garbage(
         bail!("node {} is gone", node.id);
     }
     let after_kib = resident_kib(node.pid).context("memory of the node")?;
-    if after_kib > RESIDENT_KIB_MAX {
+    if after_kib > RESIDENT_KIB_MAX * super::memory_factor(cluster.quic) {
         bail!(
             "node {} has grown from {before_kib} to {after_kib} KiB",
             node.id

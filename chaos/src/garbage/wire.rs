@@ -1,6 +1,7 @@
 //! A connection that keeps no rules: frames of a logon, whole or spoilt, from any address of the
 //! loopback net.
 
+use std::collections::btree_map::Entry;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -12,8 +13,12 @@ use smb_proto::message::negotiate::{
 use smb_proto::message::session_setup::{SessionSetupRequest, SessionSetupResponse};
 use smb_proto::{Command, Header, frame};
 use smb_types::{Dialect, FileTime, Guid, NtStatus};
+use tokio::io::Join;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpSocket;
+
+use crate::client::connection::{Incoming, Outgoing};
+use crate::client::quic;
 
 use crate::client::random;
 use crate::rng::Rng;
@@ -108,7 +113,7 @@ pub(super) fn spoil(bytes: &mut Vec<u8>, from: usize, rng: &mut Rng) {
 
 /// One connection.
 pub(crate) struct Wire {
-    pub(super) stream: TcpStream,
+    pub(super) stream: Join<Incoming, Outgoing>,
     next_id: u64,
 }
 
@@ -122,7 +127,30 @@ impl Wire {
         let stream = tokio::time::timeout(LIMIT, socket.connect(to))
             .await
             .map_err(|_| std::io::ErrorKind::TimedOut)??;
-        Ok(Self { stream, next_id: 0 })
+        let (incoming, outgoing) = stream.into_split();
+        Ok(Self::over((Box::new(incoming), Box::new(outgoing))))
+    }
+
+    /// Connects over QUIC. An address has one socket, as each costs megabytes.
+    pub(super) async fn connect_quic(
+        from: Option<IpAddr>,
+        to: SocketAddr,
+    ) -> std::io::Result<Self> {
+        type Sockets = std::collections::BTreeMap<(Option<IpAddr>, SocketAddr), quinn::Endpoint>;
+        static SOCKETS: parking_lot::Mutex<Sockets> = parking_lot::Mutex::new(Sockets::new());
+        let endpoint = match SOCKETS.lock().entry((from, to)) {
+            Entry::Occupied(known) => known.get().clone(),
+            Entry::Vacant(place) => place.insert(quic::endpoint(from, None)?).clone(),
+        };
+        let halves = tokio::time::timeout(LIMIT, quic::connect(&endpoint, to)).await;
+        Ok(Self::over(halves??))
+    }
+
+    fn over((incoming, outgoing): (Incoming, Outgoing)) -> Self {
+        Self {
+            stream: tokio::io::join(incoming, outgoing),
+            next_id: 0,
+        }
     }
 
     /// Writes a message with its prefix.

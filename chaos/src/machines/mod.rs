@@ -81,6 +81,9 @@ pub struct MachinesArgs {
     /// Run this many seeds of `chaos workload` instead; in every second one a machine loses power
     #[arg(long, value_name = "SEEDS", conflicts_with_all = ["fault", "exec"])]
     pub workload: Option<u64>,
+    /// These features of the workload instead of each seed's (may be given several times)
+    #[arg(long, value_enum, requires = "workload")]
+    pub feature: Vec<crate::workload::Feature>,
     /// Run this shell command in the lab instead, with the lab's script in $LAB_SH
     #[arg(long, value_name = "COMMAND")]
     pub exec: Option<String>,
@@ -155,7 +158,7 @@ pub async fn machines(
         return lab.exec(command).await;
     }
     if let Some(seeds) = args.workload {
-        return workload::run(&lab, seeds, args.json).await;
+        return workload::run(&lab, seeds, &args.feature, args.json).await;
     }
     let mut faults = args.fault.clone();
     if faults.is_empty() {

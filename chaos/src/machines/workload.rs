@@ -3,24 +3,35 @@
 use std::net::SocketAddr;
 
 use super::lab::{self, Lab, NODES};
+use crate::workload::Feature;
 use crate::workload::real::{self, WorkloadArgs};
 
 /// Where the machines mount the storage.
 const MOUNT: &str = "/srv/shared";
 
 /// Makes the runs and prints each; tells whether all were good.
-pub(super) async fn run(lab: &Lab, seeds: u64, as_json: bool) -> anyhow::Result<bool> {
+pub(super) async fn run(
+    lab: &Lab,
+    seeds: u64,
+    features: &[Feature],
+    as_json: bool,
+) -> anyhow::Result<bool> {
     let args = WorkloadArgs {
         from: 1,
         seeds,
         seconds: 9.0,
-        feature: Vec::new(),
+        feature: features.to_vec(),
     };
     let mut is_good = true;
     for seed in 1..=seeds {
         lab.run(&["at", "1", &real::prepare_command(MOUNT)]).await?;
         for share in real::shares(MOUNT).iter().filter(|_| seed == 1) {
-            lab.run(&["at", "1", &format!("holdfast share add {share}")])
+            // Other shares may lose what was not flushed when a machine loses power.
+            lab.run(&["at", "1", &format!("holdfast share add {share},ca")])
+                .await?;
+        }
+        for line in args.share_options(seed) {
+            lab.run(&["at", "1", &format!("set -f; holdfast {line}")])
                 .await?;
         }
         let addresses: Vec<SocketAddr> = lab::endpoints().iter().map(|node| node.smb).collect();

@@ -157,13 +157,6 @@ impl Totals {
         }
     }
 
-    /// Points that were passed less often than this.
-    #[must_use]
-    pub fn rare_points(&self, least: u64) -> Vec<Point> {
-        let rare = |point: &&Point| self.points.passed.get(point).copied().unwrap_or(0) < least;
-        Point::ALL.iter().filter(rare).copied().collect()
-    }
-
     /// The tables, as text.
     #[must_use]
     pub fn text(&self) -> String {

@@ -19,6 +19,8 @@ use crate::checker::linear::namespace::{
 use crate::client::{ClientError, ClientIdentity, Session, Tree};
 use crate::simulation::digest;
 
+/// The client that is a guest in runs with [`Feature::Guests`].
+const GUEST: u64 = 4;
 /// A client has no more handles.
 const HANDLES_MAX: usize = 3;
 /// Locks may wait for each other in a circle: a client waits no longer for one.
@@ -64,13 +66,20 @@ impl<'a> Client<'a> {
     pub(super) fn new(
         workload: &'a Workload,
         number: u64,
-        identity: ClientIdentity,
+        mut identity: ClientIdentity,
         site: &'a dyn Site,
     ) -> Self {
+        let is_guest = number == GUEST && workload.has(Feature::Guests);
+        let mut unchecked: Vec<Path> = FILES.map(|name| vec![name]).into();
+        if is_guest {
+            identity.user.clear();
+            unchecked.clear();
+        }
         Self {
             draw: Draw {
                 random: Random::new(digest(workload.seed, &number.to_le_bytes())),
                 features: &workload.features,
+                is_guest,
             },
             workload,
             number,
@@ -79,7 +88,7 @@ impl<'a> Client<'a> {
             trees: Vec::new(),
             handles: Vec::new(),
             unknown: Vec::new(),
-            unchecked: FILES.map(|name| vec![name]).into(),
+            unchecked,
         }
     }
 
@@ -99,6 +108,8 @@ impl<'a> Client<'a> {
                 continue;
             };
             previous = session.session_id;
+            let arrival = format!("client {} logs on at {node}", self.number);
+            self.site.note(arrival, false);
             self.end_lost_session();
             let is_done = self
                 .connect_trees(&session, &node.ip().to_string())
@@ -165,6 +176,7 @@ impl<'a> Client<'a> {
                 access: READ,
                 share: 7,
                 deletes: false,
+                is_posix: false,
             };
             self.carry_out(vec![Input::Open(opening)]).await?;
             self.unchecked.pop();
@@ -359,6 +371,10 @@ impl<'a> Client<'a> {
             }
             Ok(Err(error)) => match wire::refusal(&error) {
                 Some(output) => {
+                    if output == Output::NotFound {
+                        let line = format!("client {}: {path:.40}: {error}", self.number);
+                        self.site.note(line, false);
+                    }
                     self.returned(&call, input, output);
                     return Ok(None);
                 }
@@ -395,7 +411,14 @@ impl<'a> Client<'a> {
                 input => format!("{input:?}"),
             };
             let kind = text.split(['(', ' ']).next().unwrap_or_default();
-            *books.successes.entry(kind.to_owned()).or_default() += 1;
+            let mut kinds = vec![kind];
+            kinds.extend(self.draw.is_guest.then_some("AsGuest"));
+            if matches!(input, Input::Open(opening) if opening.is_posix) {
+                kinds.push("PosixOpen");
+            }
+            for kind in kinds {
+                *books.successes.entry(kind.to_owned()).or_default() += 1;
+            }
         }
         let at = books.history.now();
         drop(books);

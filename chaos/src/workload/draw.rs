@@ -42,6 +42,12 @@ pub enum Feature {
     Others,
     /// All clients prefer one node, which then holds the delegation of all files
     OneNode,
+    /// Shares with a recycle bin, auditing, Apple's extensions, name patterns, limits and DFS links
+    ShareOptions,
+    /// Opens with the SMB3 POSIX context
+    PosixOpens,
+    /// One client is a guest, who only reads
+    Guests,
 }
 
 /// The features of a run.
@@ -62,6 +68,10 @@ impl Features {
             features.remove(Feature::LongPaths);
             features.remove(Feature::Links);
         }
+        if features.has(Feature::Spellings) {
+            // To a POSIX open, another spelling is another name.
+            features.remove(Feature::PosixOpens);
+        }
         features
     }
 
@@ -81,6 +91,8 @@ impl Features {
 pub(super) struct Draw<'a> {
     pub(super) random: Random,
     pub(super) features: &'a Features,
+    /// A guest cannot end its previous session, so it changes nothing.
+    pub(super) is_guest: bool,
 }
 
 impl Draw<'_> {
@@ -155,7 +167,13 @@ impl Draw<'_> {
         if self.sometimes(Feature::Renames, 2) || self.sometimes(Feature::Deletes, 3) {
             access |= DELETE;
         }
+        let (disposition, access) = if self.is_guest {
+            (Disposition::Open, READ)
+        } else {
+            (disposition, access)
+        };
         Opening {
+            is_posix: !path.ends_with(&[STREAM]) && self.sometimes(Feature::PosixOpens, 2),
             handle,
             path,
             disposition,
@@ -178,7 +196,12 @@ impl Draw<'_> {
         let last = open.path.last().copied().unwrap_or_default();
         let (is_directory, is_file) = (DIRECTORIES.contains(&last), FILES.contains(&last));
         let (deletes, writes) = (open.access & DELETE != 0, open.access & WRITE != 0);
-        let has = |feature| self.features.has(feature);
+        let (features, is_guest) = (self.features, self.is_guest);
+        // The model has no advisory locks, and to a POSIX open a colon is part of a name.
+        let has = |feature| match feature {
+            Feature::Locks | Feature::Streams if open.is_posix => false,
+            _ => features.has(feature) && !is_guest,
+        };
         loop {
             let slot = self.below(SLOTS);
             return match self.below(16) {
@@ -207,7 +230,7 @@ impl Draw<'_> {
                     Request::Rename(self.directory(), Replace::Never)
                 }
                 10..12 if deletes && is_file && has(Feature::Renames) => {
-                    Request::Rename(self.file(), self.replace())
+                    Request::Rename(self.file(), self.replace(open))
                 }
                 12 if is_file && has(Feature::Links) => Request::Link(
                     self.file(),
@@ -217,7 +240,7 @@ impl Draw<'_> {
                     Request::Undelete
                 }
                 13 if deletes && has(Feature::Deletes) => Request::Delete {
-                    posix: self.sometimes(Feature::Posix, 2),
+                    posix: self.sometimes(Feature::Posix, 2) || open.is_posix,
                 },
                 14 if writes && self.sometimes(Feature::Others, 3) => Request::Truncate,
                 15 if has(Feature::Others) => Request::Other(self.below(super::wire::OTHERS)),
@@ -226,8 +249,8 @@ impl Draw<'_> {
         }
     }
 
-    fn replace(&mut self) -> Replace {
-        if self.sometimes(Feature::Posix, 2) {
+    fn replace(&mut self, open: &Opening) -> Replace {
+        if self.sometimes(Feature::Posix, 2) || open.is_posix {
             Replace::Posix
         } else {
             self.one_of(&[Replace::Never, Replace::IfClosed, Replace::IfClosed])

@@ -28,6 +28,8 @@ use crate::client::ClientIdentity;
 pub const SHARE: &str = "work";
 /// A directory in that share, and a share of its own.
 pub const INNER_SHARE: &str = "dept";
+/// The DFS link of runs with [`Feature::ShareOptions`], and its target.
+pub const DFS_LINK: (&str, &str) = ("moved", "elsewhere\\archive");
 /// The number of that directory's name.
 const INNER: Name = DIRECTORIES[0];
 
@@ -88,6 +90,12 @@ impl Workload {
         client::Client::new(self, number, identity, site)
             .run()
             .await;
+    }
+
+    /// Tells whether the run has a feature.
+    #[must_use]
+    pub fn has(&self, feature: Feature) -> bool {
+        self.features.has(feature)
     }
 
     /// How often each kind of request has succeeded.

@@ -8,11 +8,12 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use clap::Args;
 use futures::future::{join, join_all};
+use parking_lot::Mutex;
 use rustix::process::Signal;
 use serde::Serialize;
 use tokio::sync::Notify;
 
-use super::{Feature, Features, INNER_SHARE, SHARE, Site, Workload, long_directory};
+use super::{DFS_LINK, Feature, Features, INNER_SHARE, SHARE, Site, Workload, long_directory};
 use crate::client::ClientIdentity;
 use crate::cluster::{Cluster, ClusterOptions};
 
@@ -47,6 +48,8 @@ pub struct Report {
     pub successes: BTreeMap<String, u64>,
     /// Broken promises.
     pub broken: Vec<String>,
+    /// Every answer, if a promise is broken.
+    pub history: Vec<String>,
 }
 
 impl std::fmt::Display for Report {
@@ -62,9 +65,8 @@ impl std::fmt::Display for Report {
             "seed {:<5} {verdict:<6} {successes} requests succeeded",
             self.seed
         )?;
-        self.broken
-            .iter()
-            .try_for_each(|broken| write!(f, "\n  {broken}"))
+        let mut lines = self.history.iter().chain(&self.broken);
+        lines.try_for_each(|line| write!(f, "\n  {line}"))
     }
 }
 
@@ -74,6 +76,7 @@ struct Nodes {
     /// Notified by each answer in the last two thirds of the run.
     is_under_way: Notify,
     first_third_ends: Instant,
+    history: Mutex<Vec<String>>,
 }
 
 impl Site for Nodes {
@@ -85,7 +88,8 @@ impl Site for Nodes {
         Instant::now() < self.until
     }
 
-    fn note(&self, _line: String, is_answer: bool) {
+    fn note(&self, line: String, is_answer: bool) {
+        self.history.lock().push(line);
         if is_answer && Instant::now() >= self.first_third_ends {
             self.is_under_way.notify_one();
         }
@@ -117,6 +121,34 @@ pub fn shares(root: &str) -> [String; 2] {
     ]
 }
 
+impl WorkloadArgs {
+    fn features(&self, seed: u64) -> Features {
+        if self.feature.is_empty() {
+            return Features::of_seed(seed);
+        }
+        Features(self.feature.clone())
+    }
+
+    /// The arguments of the `holdfast` commands that give the shares the options of a run.
+    #[must_use]
+    pub fn share_options(&self, seed: u64) -> [String; 2] {
+        let features = self.features(seed);
+        let on = |feature| if features.has(feature) { "on" } else { "off" };
+        let (link, target) = (DFS_LINK.0, DFS_LINK.1.replace('\\', "/"));
+        let many = if features.has(Feature::ShareOptions) {
+            format!(
+                "recycle=on apple=on audit=all veto-files=*.exe max-iops=2000 dfs-root=on \
+                 dfs-links={link}=//{target}"
+            )
+        } else {
+            "recycle=off apple=off audit=off veto-files= max-iops=0 dfs-root=off dfs-links=".into()
+        };
+        let (posix, guest) = (on(Feature::PosixOpens), on(Feature::Guests));
+        let options = format!("{many} posix={posix} map={posix} guest={guest}");
+        [SHARE, INNER_SHARE].map(|share| format!("share set {share} {options}"))
+    }
+}
+
 /// Makes one run on prepared directories. `fault`, if there is one, runs beside the clients.
 ///
 /// # Errors
@@ -127,10 +159,7 @@ pub async fn run(
     (addresses, identity): (Vec<SocketAddr>, impl Fn() -> ClientIdentity),
     fault: Option<impl Future<Output = anyhow::Result<()>>>,
 ) -> anyhow::Result<Report> {
-    let mut features = Features::of_seed(seed);
-    if !args.feature.is_empty() {
-        features = Features(args.feature.clone());
-    }
+    let mut features = args.features(seed);
     features.remove(Feature::Outside);
     let workload = Workload::new(seed, features, fault.is_some(), PATIENCE);
     let duration = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
@@ -139,6 +168,7 @@ pub async fn run(
         until: Instant::now() + duration,
         is_under_way: Notify::new(),
         first_third_ends: Instant::now() + duration / 3,
+        history: Mutex::default(),
     };
     let clients =
         join_all((1..=CLIENTS).map(|number| workload.run_client(number, identity(), &site)));
@@ -155,10 +185,13 @@ pub async fn run(
     .await;
     repaired?;
     ended.context("the clients got no answers after the run")?;
+    let (broken, mut history) = (workload.judge(), site.history.into_inner());
+    history.retain(|_| !broken.is_empty());
     Ok(Report {
         seed,
         successes: workload.successes(),
-        broken: workload.judge(),
+        broken,
+        history,
     })
 }
 
@@ -187,12 +220,20 @@ pub async fn on_cluster(
             let added = cluster.command(0, &["share", "add", share]).await?;
             anyhow::ensure!(added.0 == Some(0), "share add {share}: {added:?}");
         }
+        for line in args.share_options(seed) {
+            let words: Vec<&str> = line.split(' ').collect();
+            let set = cluster.command(0, &words).await?;
+            anyhow::ensure!(set.0 == Some(0), "{line}: {set:?}");
+        }
         let addresses: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.smb).collect();
         let (known, victim) = (
             cluster.identity(),
             usize::try_from(seed / 2)? % addresses.len(),
         );
-        let identity = || ClientIdentity::new(&known.user, &known.password);
+        let identity = || ClientIdentity {
+            dialer: known.dialer.clone(),
+            ..ClientIdentity::new(&known.user, &known.password)
+        };
         let kill = async {
             cluster.signal(victim, Signal::KILL)?;
             cluster.wait_gone(victim).await?;

@@ -1,7 +1,10 @@
 //! The messages of the workload's requests, and what their answers mean to the model.
 
 use bytes::Bytes;
-use smb_proto::context::{CreateContextRequest, CreateContextResponse, OnDiskIdRequest};
+use smb_proto::context::{
+    CreateContextRequest, CreateContextResponse, OnDiskIdRequest, UnknownContext,
+};
+use smb_proto::fsctl::code;
 use smb_proto::info::{
     DirectoryClass, FileClass, FileLinkInformation, FileRenameInformation, RenameFlags,
 };
@@ -14,6 +17,7 @@ use smb_types::{
 };
 use tokio::sync::mpsc;
 
+use super::{DFS_LINK, SHARE};
 use crate::checker::linear::namespace::{
     DELETE, DIRECTORIES, Disposition, Opening, Output, Replace, Request, WRITE,
 };
@@ -30,8 +34,8 @@ const PLAIN_CLASSES: [FileClass; 6] = [
     FileClass::Position,
     FileClass::Mode,
 ];
-/// Kinds of [`Request::Other`]: those, a listing, a flush and a request for resiliency.
-pub(super) const OTHERS: usize = PLAIN_CLASSES.len() + 3;
+/// Kinds of [`Request::Other`]: those, a listing, a flush, a DFS referral and resiliency.
+pub(super) const OTHERS: usize = PLAIN_CLASSES.len() + 4;
 // MS-SMB2 2.2.31.3
 const REQUEST_RESILIENCY: u32 = 0x0014_01D4;
 /// A resilient handle outlives its session by this time.
@@ -56,6 +60,7 @@ pub(super) fn refusal(error: &ClientError) -> Option<Output> {
         | NtStatus::DIRECTORY_NOT_EMPTY
         | NtStatus::FILE_DELETED
         | NtStatus::FILE_LOCK_CONFLICT
+        | NtStatus::FS_DRIVER_REQUIRED
         | NtStatus::INVALID_PARAMETER
         | NtStatus::LOCK_NOT_GRANTED
         | NtStatus::NOT_SUPPORTED
@@ -65,19 +70,20 @@ pub(super) fn refusal(error: &ClientError) -> Option<Output> {
     })
 }
 
+fn access_mask(access: u8) -> AccessMask {
+    let mut mask = AccessMask::READ_DATA | AccessMask::READ_ATTRIBUTES;
+    let writes = AccessMask::WRITE_DATA | AccessMask::WRITE_ATTRIBUTES | AccessMask::WRITE_EA;
+    mask.set(writes, access & WRITE != 0);
+    mask.set(AccessMask::DELETE, access & DELETE != 0);
+    mask
+}
+
 pub(super) async fn open(
     tree: &Tree,
     opening: &Opening,
     path: &str,
     cache: Cache,
 ) -> Result<(FileId, Output), ClientError> {
-    let when = |bit, mask| {
-        if opening.access & bit == 0 {
-            AccessMask::NONE
-        } else {
-            mask
-        }
-    };
     let is_directory = opening
         .path
         .last()
@@ -93,13 +99,7 @@ pub(super) async fn open(
         options |= CreateOptions::DELETE_ON_CLOSE;
     }
     let plan = OpenPlan {
-        desired_access: AccessMask::READ_DATA
-            | AccessMask::READ_ATTRIBUTES
-            | when(
-                WRITE,
-                AccessMask::WRITE_DATA | AccessMask::WRITE_ATTRIBUTES | AccessMask::WRITE_EA,
-            )
-            | when(DELETE, AccessMask::DELETE),
+        desired_access: access_mask(opening.access),
         share_access: ShareAccess(opening.share.into()),
         disposition: match opening.disposition {
             Disposition::Open => CreateDisposition::Open,
@@ -121,6 +121,15 @@ pub(super) async fn open(
     request
         .contexts
         .push(CreateContextRequest::OnDiskId(OnDiskIdRequest));
+    if opening.is_posix {
+        let context = UnknownContext {
+            name: smb_proto::posix::TAG.to_vec(),
+            data: 0o777_u32.to_le_bytes().to_vec(),
+        };
+        request
+            .contexts
+            .push(CreateContextRequest::Unknown(context));
+    }
     let response = tree.create(&request, Try::default()).await?;
     let id = response.contexts.iter().find_map(|context| match context {
         CreateContextResponse::OnDiskId(id) => Some(id.disk_file_id),
@@ -205,12 +214,33 @@ async fn other(tree: &Tree, file: FileId, kind: usize) -> Result<(), ClientError
         None => set(tree, file, PLAIN_CLASSES[kind], None).await,
         Some(0) => tree.list(file, DirectoryClass::Names, "*").await.map(drop),
         Some(1) => tree.flush(file, once).await,
+        Some(2) => referral(tree).await,
         Some(_) => {
             let input = [RESILIENT_MS.to_le_bytes(), [0; 4]].concat();
             tree.fsctl(file, REQUEST_RESILIENCY, &input, once)
                 .await
                 .map(drop)
         }
+    }
+}
+
+// MS-DFSC 2.2.2
+async fn referral(tree: &Tree) -> Result<(), ClientError> {
+    let utf16 =
+        |text: &str| -> Vec<u8> { text.encode_utf16().flat_map(u16::to_le_bytes).collect() };
+    let path = format!("\\server\\{SHARE}\\{}\\below\0", DFS_LINK.0);
+    let input = [vec![4, 0], utf16(&path)].concat();
+    let referral = tree.fsctl(
+        FileId::ALL_ONES,
+        code::DFS_GET_REFERRALS,
+        &input,
+        Try::default(),
+    );
+    let (referral, target) = (referral.await?, utf16(DFS_LINK.1));
+    if referral.windows(target.len()).any(|text| text == target) {
+        Ok(())
+    } else {
+        Err(ClientError::Protocol("a DFS referral without its target"))
     }
 }
 

@@ -35,7 +35,7 @@ async fn an_operator_sets_up_a_share_in_a_browser() {
     log_on(&browser, USER, "wrong").await;
     browser.sees("the user or the password is wrong").await;
     log_on(&browser, USER, PASSWORD).await;
-    browser.sees("There is none.").await;
+    browser.sees("There are no shares.").await;
 
     browser.click("", "Users").await;
     for user in ["ann", "bob"] {
@@ -115,11 +115,32 @@ async fn add_a_share(browser: &Browser, cluster: &Cluster) {
     browser.click("", "Change options").await;
     fill(
         browser,
-        &[("comment", "Plans"), ("access-based-enumeration", " ")],
+        &[
+            ("comment", "Plans"),
+            ("access-based-enumeration", " "),
+            ("veto-files", "*.exe, <b>*"),
+            ("recycle", " "),
+            ("max-iops", "\u{E017}5000"),
+            ("audit", "delete"),
+            ("apple", " "),
+            ("posix", " "),
+            ("compress", " "),
+        ],
         "Save",
     )
     .await;
-    browser.sees("Access-based enumeration").await;
+    browser.sees("Linux clients see the Unix owner").await;
+    browser.click("", "Continue").await;
+    for shown in ["Access-based enumeration", "<b>*", "Recycle bin", "5000"] {
+        browser.sees(shown).await;
+    }
+    let set = done(cluster, &["share", "list", "--json"]).await;
+    for option in ["recycle", "apple", "posix", "compress"] {
+        assert!(
+            set.replace(' ', "").contains(&format!("\"{option}\":true")),
+            "{option}: {set}"
+        );
+    }
     pictures(browser, "share").await;
 }
 
@@ -145,6 +166,9 @@ async fn use_the_share(browser: &Browser, cluster: &Cluster) {
     browser.click("", "Handles").await;
     browser.sees("longlong").await;
     pictures(browser, "long-name").await;
+    browser.click("", "Clients").await;
+    browser.sees("TCP").await;
+    pictures(browser, "sessions").await;
     browser.click("", "Events").await;
     browser.sees("share team was changed").await;
     pictures(browser, "named-events").await;

@@ -66,6 +66,8 @@ pub struct Opening {
     pub share: u8,
     /// FILE_DELETE_ON_CLOSE.
     pub deletes: bool,
+    /// It has the SMB3 POSIX context.
+    pub is_posix: bool,
 }
 
 /// How a rename or a link treats an existing name.

@@ -124,6 +124,9 @@ impl Client {
             client_guid: Guid([number.to_le_bytes()[0]; 16]),
             request_limit: REQUEST_LIMIT,
             dialer,
+            // LZ77 and Pattern_V1, or LZ4: long paths are compressed.
+            compression: [vec![2, 4], vec![], vec![5]][usize::from(number.to_le_bytes()[0]) % 3]
+                .clone(),
             ..ClientIdentity::new(USER.0, USER.1)
         };
         let nodes = service
@@ -230,6 +233,9 @@ async fn dial(
         None => {}
     }
     let stream = service.wires.client(TcpStream::connect(address).await?)?;
+    if service.uses_direct(from - FIRST) {
+        return super::direct::connect(stream).await;
+    }
     let (incoming, outgoing) = tokio::io::split(stream);
     Ok((Box::new(incoming), Box::new(outgoing)))
 }

@@ -6,7 +6,9 @@
 //! what), [`verdict`] (what must hold).
 
 mod addresses;
+mod audit;
 mod client;
+mod direct;
 mod fence;
 mod node;
 mod store;
@@ -52,6 +54,7 @@ pub(super) struct Service {
     files: MemoryBackend,
     /// If set, the clients are those of this workload.
     workload: Option<Arc<Workload>>,
+    trail: Arc<audit::Trail>,
     authority: ClusterCa,
     wires: wire::Wires,
     /// For nodes that have not joined yet.
@@ -94,6 +97,7 @@ impl Service {
             workload: (run.program == Program::Workload)
                 .then(|| workload::prepare(&files, run.seed)),
             files,
+            trail: Arc::default(),
             wires: wire::Wires::default(),
             tokens: watch::Sender::default(),
             is_founded: watch::Sender::default(),

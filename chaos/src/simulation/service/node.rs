@@ -72,6 +72,9 @@ pub(super) async fn run(service: Service, node: u64) -> turmoil::Result {
                 let tasks = TaskTracker::new();
                 tasks.spawn(events::run(server.clone(), ended.clone()));
                 let peers = IncarnationStore::new(records, incarnation);
+                let limits =
+                    smb_server::share_limits::run(server.clone(), peers.clone(), ended.clone());
+                tasks.spawn(limits);
                 tasks.spawn(smb_server::notify::run(
                     server.clone(),
                     peers,
@@ -156,7 +159,10 @@ fn server(service: &Service, store: &Store, incarnation: Incarnation) -> Arc<Ser
         Ok(Arc::new(files))
     };
     Server::new(
-        ServerConfig::default(),
+        ServerConfig {
+            file_audit: Some(service.trail.clone()),
+            ..ServerConfig::default()
+        },
         guid.unwrap_or(Guid::ZERO),
         super::store::Records::new(records, service),
         Arc::new(SimulatedClock),
@@ -181,6 +187,16 @@ async fn listen(
         };
         let guarded = Guarded::new(stream, run.clone());
         let (counted, outgoing) = service.wires.server(guarded, client);
+        if service.is_direct(client) {
+            let (server, ended) = (server.clone(), ended.child_token());
+            tasks.spawn(super::direct::serve(
+                server,
+                counted,
+                (client, local),
+                ended,
+            ));
+            continue;
+        }
         let (reader, writer) = tokio::io::split(counted);
         tasks.spawn(serve(
             server.clone(),
@@ -287,6 +303,12 @@ impl Node {
                 Outcome::ShareAdded { .. } | Outcome::UserAdded { .. } | Outcome::Rejected(_)
             );
             assert!(is_there, "{outcome:?}");
+        }
+        let options = self.service.workload.iter().flat_map(|workload| {
+            (self.store).with_state(|state| super::workload::share_options(workload, state))
+        });
+        for command in options.collect::<Vec<_>>() {
+            assert_eq!(self.store.propose(command).await?, Outcome::Done);
         }
         for address in made() {
             let outcome = self.store.propose(Command::Address(address)).await?;

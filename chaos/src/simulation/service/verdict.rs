@@ -46,7 +46,7 @@ pub(in super::super) fn judge(service: &Service, world: &World) -> Verdict {
         service
             .workload
             .iter()
-            .flat_map(|workload| workload.judge()),
+            .flat_map(|workload| [workload.judge(), service.trail.gaps(workload)].concat()),
     );
     verdict
 }

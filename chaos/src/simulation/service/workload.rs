@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use persistence_model::{Command, Share, SharePlacement, ShareSettings};
+use persistence_model::{
+    Audited, Command, Share, ShareOption, SharePlacement, ShareSettings, State,
+};
 use smb_backend::{
     Backend as _, CreateArgs, FileKind, MemoryBackend, OpenHow, RelPath, Stability, Want,
 };
@@ -12,7 +14,9 @@ use smb_types::CreateDisposition;
 
 use super::Service;
 use crate::client::ClientIdentity;
-use crate::workload::{Features, INNER_SHARE, SHARE, Site, Workload, long_directory};
+use crate::workload::{
+    DFS_LINK, Feature, Features, INNER_SHARE, SHARE, Site, Workload, long_directory,
+};
 
 /// The path of the simulated file system.
 const ROOT: &str = "/files";
@@ -65,6 +69,35 @@ pub(super) fn shares() -> [Command; 2] {
         },
         placement: SharePlacement::AllNodes,
     })
+}
+
+/// The commands that give all shares the options of a run. None changes what the clients see.
+pub(super) fn share_options(workload: &Workload, state: &State) -> Vec<Command> {
+    let link = (DFS_LINK.0.to_owned(), vec![DFS_LINK.1.to_owned()]);
+    let audited = [
+        Audited::Open,
+        Audited::Write,
+        Audited::Rename,
+        Audited::Delete,
+    ];
+    let many = [
+        ShareOption::Recycle,
+        ShareOption::Apple,
+        ShareOption::VetoFiles(vec!["*.exe".to_owned()]),
+        ShareOption::OperationsPerSecond(2000),
+        ShareOption::DfsRoot,
+        ShareOption::DfsLinks([link].into()),
+        ShareOption::Audit(audited.into()),
+    ];
+    let mut options: Vec<_> = many.map(|option| (Feature::ShareOptions, option)).into();
+    options.push((Feature::PosixOpens, ShareOption::Posix));
+    options.push((Feature::Guests, ShareOption::Guest));
+    options.retain(|(feature, _)| workload.has(*feature));
+    let set = |share| {
+        let options = options.iter();
+        options.map(move |(_, option)| Command::ShareOptionSet(share, option.clone(), true))
+    };
+    state.shares().flat_map(|share| set(share.id)).collect()
 }
 
 /// The directory of a share in the simulated file system.

@@ -5,6 +5,7 @@ use super::*;
 fn open(handle: Handle, path: &[Name], disposition: Disposition, access: u8, share: u8) -> Input {
     let path = path.to_vec();
     Input::Open(Opening {
+        is_posix: false,
         handle,
         path,
         disposition,

@@ -39,6 +39,7 @@ struct Open {
     access: u8,
     share: u8,
     deletes: bool,
+    is_posix: bool,
     /// Slot, and whether the lock is exclusive.
     locks: Vec<(usize, bool)>,
     is_lost: bool,
@@ -301,6 +302,7 @@ impl Volume {
             access,
             share,
             deletes,
+            is_posix: opening.is_posix,
             locks: Vec::new(),
             is_lost: false,
         };
@@ -426,6 +428,8 @@ impl Volume {
     fn let_go(&mut self, model: Namespace, open: &Open) {
         if let Some(entry) = self.entry_of(open.own_link(), open.object) {
             entry.is_marked |= open.deletes;
+            // A POSIX open does not wait for the other opens of the file.
+            entry.is_doubtful |= open.deletes && open.is_posix;
         }
         for (link, object) in [(open.own_link(), open.object), (open.link, open.file)] {
             let is_held = self.live_opens().any(|other| {
@@ -485,6 +489,7 @@ impl Volume {
         ensure(!self.is_within(to.0, open.file))?;
         ensure(
             !is_known
+                || open.is_posix
                 || !self
                     .live_opens()
                     .any(|other| self.is_open_within(other, open.file)),

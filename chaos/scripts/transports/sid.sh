@@ -1,0 +1,21 @@
+# Sourced: a Debian sid in $SID, for clients that Debian's releases lack. It is made once, as root.
+SID=${HOLDFAST_SID:-$CARGO_TARGET_DIR/debian-sid}
+SID_ENV=(/usr/bin/env -i PATH=/usr/sbin:/usr/bin HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive)
+
+in_sid() { unshare --mount sh -ec 'mount -t proc proc "$0/proc"; exec chroot "$0" "$@"' "$SID" "${SID_ENV[@]}" "$@"; }
+
+# Installs those of these packages that are missing.
+sid_install() {
+  local mirror
+  if [ ! -x "$SID/usr/bin/apt-get" ] || [ -d "$SID/debootstrap" ]; then
+    mirror=$(apt-get indextargets --format '$(REPO_URI)' | grep -m1 '/debian/*$') || mirror=
+    echo "installing Debian sid in $SID, once" >&2
+    debootstrap --variant=minbase sid "$SID" ${mirror:+"$mirror"} >&2
+    printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$SID/usr/sbin/policy-rc.d"
+  fi
+  ! in_sid dpkg -s "$@" >/dev/null 2>&1 || return 0
+  # It uses this machine's mirror, and so needs its settings for that mirror.
+  apt-config dump Acquire::Check-Valid-Until Acquire::http::Proxy >"$SID/etc/apt/apt.conf.d/90host"
+  in_sid apt-get update -q >&2
+  in_sid apt-get install -y -q --no-install-recommends "$@" >&2
+}
