@@ -65,7 +65,7 @@ impl std::fmt::Display for Report {
             "seed {:<5} {verdict:<6} {successes} requests succeeded",
             self.seed
         )?;
-        let mut lines = self.history.iter().chain(&self.broken);
+        let mut lines = self.broken.iter().chain(&self.history);
         lines.try_for_each(|line| write!(f, "\n  {line}"))
     }
 }

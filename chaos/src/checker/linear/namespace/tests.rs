@@ -152,3 +152,30 @@ fn a_deleted_file_is_gone_and_an_unanswered_write_may_have_happened() {
         );
     }
 }
+
+#[test]
+fn a_directory_that_was_not_empty_at_its_deletion_outlives_later_opens() {
+    let deleting = Input::Open(Opening {
+        is_posix: false,
+        handle: 1,
+        path: vec![3],
+        disposition: Disposition::Create,
+        access: DELETE,
+        share: 7,
+        deletes: true,
+    });
+    let history = [
+        (deleting, opened(true, 1)),
+        (shared(2, &[3, 0]), opened(true, 2)),
+        done(1, Request::Close),
+        done(2, Request::Delete { posix: false }),
+        done(2, Request::Close),
+        (shared(3, &[3]), opened(false, 1)),
+        done(3, Request::Close),
+    ];
+    judge(
+        &history,
+        &shared(4, &[3]),
+        (opened(false, 1), opened(false, 3)),
+    );
+}

@@ -424,8 +424,12 @@ impl Volume {
     }
 
     // MS-FSA 2.1.5.5
-    // A marked name goes with its last open.
+    // A marked name goes with its last open. A directory with entries stays, and loses its mark.
     fn let_go(&mut self, model: Namespace, open: &Open) {
+        let has_entries = self
+            .entries
+            .keys()
+            .any(|(directory, name)| *directory == open.object && *name != STREAM);
         if let Some(entry) = self.entry_of(open.own_link(), open.object) {
             entry.is_marked |= open.deletes;
             // A POSIX open does not wait for the other opens of the file.
@@ -442,12 +446,11 @@ impl Volume {
             {
                 continue;
             }
-            let has_entries = self
-                .entries
-                .keys()
-                .any(|(directory, name)| *directory == object && *name != STREAM);
             if model.has_faults || has_entries || self.opens.values().any(|other| other.is_lost) {
-                self.doubt(link, object);
+                if let Some(entry) = self.entry_of(link, object) {
+                    entry.is_doubtful = true;
+                    entry.is_marked &= !has_entries;
+                }
             } else {
                 self.entries.remove(&link);
             }
