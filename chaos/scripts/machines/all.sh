@@ -16,10 +16,13 @@ run --on ceph-fuse --fault power-loss --runs 10
 run --on ceph-fuse --fault power-loss --runs 10 --lease-ms 1000
 run --on ceph-fuse --fault switch --runs 50
 run --on ceph-fuse --workload 12
+run --on ceph-fuse --quic
 run --on ceph-fuse --fence none
 run --on glusterfs
 run --on ceph-kernel --fence ceph
 run --on ceph-kernel --fence none
 run --on nfs
-run --package "$(chaos/scripts/package.sh | sed -n 1p)"
+package=$(chaos/scripts/package.sh | sed -n 1p)
+run --package "$package"
+run --package "$package" --quic
 exit "$failed"

@@ -15,10 +15,15 @@ use quinn::{
 use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use smb_server::transport::quic::{ALPN, DATAGRAM_BYTES_MAX};
 
-use super::connection::{Dialer, Incoming, Outgoing};
+use super::{
+    ClientError, ClientIdentity, Session,
+    connection::{Dialer, Incoming, Outgoing},
+};
 
 /// The name in the certificate of a test cluster.
 pub const SERVER_NAME: &str = "files.holdfast.test";
+/// The validity of a certificate that gives no warning.
+pub const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 /// As Samba's client does.
 const KEEPALIVE: Duration = Duration::from_millis(1500);
 const WINDOW: u32 = 8 << 20;
@@ -132,4 +137,19 @@ pub fn dialer_of(endpoint: Endpoint) -> Dialer {
 #[must_use]
 pub fn dialer() -> Dialer {
     Dialer::new(|to| async move { connect(&endpoint(None, None)?, to).await })
+}
+
+/// Logs on and off at a node that is about to serve QUIC.
+///
+/// # Errors
+/// The error of the last try.
+pub async fn await_logon(node: SocketAddr, identity: &ClientIdentity) -> Result<(), ClientError> {
+    let mut tries = 0;
+    loop {
+        match Session::connect(node, identity, 0).await {
+            Ok((session, _)) => return session.log_off().await,
+            Err(error) if tries == 10 => return Err(error),
+            Err(_) => tries += 1,
+        }
+    }
 }

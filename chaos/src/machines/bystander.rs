@@ -8,7 +8,7 @@ use smb_types::NtStatus;
 use tokio_util::sync::CancellationToken;
 
 use super::lab;
-use crate::client::{ClientError, Endpoint, OpenPlan, Remedy, Session, Tree, Try};
+use crate::client::{ClientError, ClientIdentity, Endpoint, OpenPlan, Remedy, Session, Tree, Try};
 use crate::cluster::CA_SHARE;
 
 /// What a bystander has seen.
@@ -23,7 +23,7 @@ pub(super) struct Seen {
 
 /// Works until told to stop. `is_spared`: its node has no reason to refuse the share.
 pub(super) async fn run(
-    node: Endpoint,
+    (node, identity): (Endpoint, ClientIdentity),
     name: String,
     is_spared: bool,
     pause: Duration,
@@ -32,7 +32,7 @@ pub(super) async fn run(
     let mut seen = Seen::default();
     for number in 0.. {
         let (began, path) = (Instant::now(), format!("{name}-{number}"));
-        let done = tokio::time::timeout(lab::PATIENCE, round(node, &path)).await;
+        let done = tokio::time::timeout(lab::PATIENCE, round(node, &identity, &path)).await;
         seen.longest = seen.longest.max(began.elapsed());
         match done.unwrap_or(Err(ClientError::Protocol("no answer"))) {
             Ok(()) => seen.rounds += 1,
@@ -56,8 +56,8 @@ pub(super) async fn run(
     seen
 }
 
-async fn round(node: Endpoint, path: &str) -> Result<(), ClientError> {
-    let (session, _breaks) = Session::connect(node.smb, &lab::identity(), 0).await?;
+async fn round(node: Endpoint, identity: &ClientIdentity, path: &str) -> Result<(), ClientError> {
+    let (session, _breaks) = Session::connect(node.smb, identity, 0).await?;
     let work = async {
         let tree = Tree::connect(&session, &node.smb.ip().to_string(), CA_SHARE).await?;
         let once = Try::default;

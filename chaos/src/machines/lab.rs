@@ -12,7 +12,8 @@ use clap::ValueEnum;
 use tokio::process::Command;
 
 use super::{MachinesArgs, word};
-use crate::client::{ClientIdentity, Endpoint, MountOptions};
+use crate::client::connection::Dialer;
+use crate::client::{ClientIdentity, Endpoint, MountOptions, quic};
 use crate::cluster::{CA_SHARE, PASSWORD, USER, program_beside_us};
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/machines/lab.sh");
@@ -20,6 +21,8 @@ const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/machines/lab.
 pub(super) const NODES: usize = 3;
 /// How long a client tries: longer than any storage keeps a dead machine's rights.
 pub(super) const PATIENCE: Duration = Duration::from_secs(240);
+/// The UDP port of SMB over QUIC.
+const QUIC_PORT: u16 = 443;
 
 /// What the machines mount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -47,6 +50,8 @@ pub(super) struct Lab {
     pub(super) storage: Storage,
     /// The cluster's fence evicts CephFS sessions.
     pub(super) evicts: bool,
+    /// How its clients connect.
+    dialer: Dialer,
 }
 
 impl Lab {
@@ -72,13 +77,53 @@ impl Lab {
             ],
             storage: args.on,
             evicts: false,
+            dialer: Dialer::default(),
         };
         if let Err(error) = lab.run(&["up"]).await {
             return Err(error.context(lab.log_ends().await));
         }
         let settings = lab.run(&["at", "1", "holdfast cluster show"]).await?;
         lab.evicts = settings.contains("fence=ceph");
+        if args.quic {
+            lab.start_quic().await?;
+        }
         Ok(lab)
+    }
+
+    /// Installs a certificate, and waits until every node accepts a logon over QUIC.
+    async fn start_quic(&mut self) -> anyhow::Result<()> {
+        let issued = quic::TRUSTED.issue(quic::SERVER_NAME, quic::YEAR);
+        let [certificate, key] = [issued.certificate.pem(), issued.key.serialize_pem()]
+            .map(|pem| pem.replace('\n', "\\n"));
+        let set = format!(
+            "cd /run && printf %b '{certificate}' >quic.pem && printf %b '{key}' >quic.key && \
+             holdfast quic set --certificate quic.pem --key quic.key"
+        );
+        self.run(&["at", "1", &set]).await?;
+        self.dialer = Dialer::new(|node| async move {
+            let to = SocketAddr::new(node.ip(), QUIC_PORT);
+            quic::connect(&quic::endpoint(None, None)?, to).await
+        });
+        for node in endpoints() {
+            quic::await_logon(node.smb, &self.identity()).await?;
+        }
+        Ok(())
+    }
+
+    /// Another client machine with the lab's user.
+    pub(super) fn identity(&self) -> ClientIdentity {
+        ClientIdentity {
+            dialer: self.dialer.clone(),
+            ..ClientIdentity::new(USER, PASSWORD)
+        }
+    }
+
+    /// The options of such a client.
+    pub(super) fn mount_options(&self) -> MountOptions {
+        MountOptions {
+            patience: PATIENCE,
+            ..MountOptions::new(endpoints(), "FILES", CA_SHARE, self.identity())
+        }
     }
 
     /// Runs a verb of the script; returns what it printed.
@@ -141,17 +186,4 @@ pub(super) fn endpoints() -> Vec<Endpoint> {
         }
     };
     (1..).take(NODES).map(endpoint).collect()
-}
-
-/// Another client machine with the lab's user.
-pub(super) fn identity() -> ClientIdentity {
-    ClientIdentity::new(USER, PASSWORD)
-}
-
-/// The options of such a client.
-pub(super) fn mount_options() -> MountOptions {
-    MountOptions {
-        patience: PATIENCE,
-        ..MountOptions::new(endpoints(), "FILES", CA_SHARE, identity())
-    }
 }

@@ -72,6 +72,9 @@ pub struct MachinesArgs {
     /// they have one network
     #[arg(long, value_name = "FILE", conflicts_with_all = ["holdfast", "on", "lease_ms"])]
     pub package: Option<PathBuf>,
+    /// The nodes serve SMB over QUIC on its standard port, and all clients use it
+    #[arg(long)]
+    pub quic: bool,
     /// Only this fault (may be given several times)
     #[arg(long, value_enum)]
     pub fault: Vec<Fault>,

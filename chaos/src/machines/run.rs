@@ -39,7 +39,7 @@ struct Clients {
 
 impl Clients {
     async fn start(lab: &Lab, fault: Fault, victim: usize, path: &str) -> anyhow::Result<Self> {
-        let mount = Mount::connect(lab::mount_options(), victim, Timeline::default()).await?;
+        let mount = Mount::connect(lab.mount_options(), victim, Timeline::default()).await?;
         let writer = Writer::open(&mount, path, victim as u64, 0).await?;
         // One machine carries storage, nodes and clients: the pace leaves them room.
         let slowness = if lab.storage.is_emulated() { 10 } else { 1 };
@@ -54,7 +54,7 @@ impl Clients {
                 share: CA_SHARE.to_owned(),
                 path: path.to_owned(),
                 victim: 0,
-                identity: lab::identity(),
+                identity: lab.identity(),
                 epoch: Instant::now(),
             };
             let pause = Duration::from_millis(200) * slowness;
@@ -64,7 +64,8 @@ impl Clients {
                 stop.clone(),
             )));
             let name = format!("{path}-beside-{}", node.id);
-            let work = bystander::run(node, name, !fault.hits_all(), pause, stop.clone());
+            let client = (node, lab.identity());
+            let work = bystander::run(client, name, !fault.hits_all(), pause, stop.clone());
             bystanders.push(tokio::spawn(work));
         }
         Ok(Self {
@@ -175,7 +176,7 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
     }
     row.blocks += writer.count();
     // Through the machine that was hit: it has to serve again, and to see what the others wrote.
-    let lost = check_blocks_through(lab::mount_options(), victim, &path, &[writer]).await?;
+    let lost = check_blocks_through(lab.mount_options(), victim, &path, &[writer]).await?;
     row.failures.extend(lost.into_iter().take(3));
     Ok(())
 }

@@ -41,7 +41,7 @@ pub(super) async fn run(
             lab.run(&["recover", &victim]).await.map(drop)
         };
         let fault = seed.is_multiple_of(2).then_some(power_loss);
-        let report = real::run(&args, seed, (addresses, lab::identity), fault).await?;
+        let report = real::run(&args, seed, (addresses, || lab.identity()), fault).await?;
         is_good &= report.broken.is_empty();
         if as_json {
             println!("{}", serde_json::json!(report));
