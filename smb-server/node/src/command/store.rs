@@ -36,8 +36,7 @@ pub enum StoreCommand {
     Repair(RepairArgs),
     /// Set the other nodes' addresses after all of them changed offline. Run it on each node
     Address(StoreAddressArgs),
-    /// Issue a new certificate offline, after all nodes' certificates have expired. Run it on each
-    /// node
+    /// Issue a new certificate offline. Run it on each stopped node whose certificate has expired
     Certificate(StoreCertificateArgs),
     /// Write a backup from a stopped node, for a cluster that has lost its quorum
     Backup(StoreBackupArgs),
