@@ -138,6 +138,15 @@ impl Domain {
             .arg(format!("--option=interfaces={CONTROLLER}/8"))
             .arg("--option=bind interfaces only=yes")
             .arg("--option=tls enabled=no")
+            // The defaults belong to a Samba that runs on this machine.
+            .arg(format!(
+                "--option=pid directory={}",
+                self.path("dc").display()
+            ))
+            .arg(format!(
+                "--option=ncalrpc dir={}",
+                self.path("dc/rpc").display()
+            ))
             .output()
             .expect("samba-tool, of Debian's samba-common-bin");
         assert!(made.status.success(), "{}", said(&made));
