@@ -43,7 +43,9 @@ impl Keeper for Kept {
         Ok(())
     }
     fn promote_next_authority(&self) -> Result<(), String> {
-        *self.authority.lock() = self.next.lock().take();
+        // The second of two callers finds it done.
+        let mut authority = self.authority.lock();
+        *authority = self.next.lock().take().or(authority.take());
         Ok(())
     }
 }

@@ -341,7 +341,10 @@ impl Certificates {
             return Ok(false);
         }
         self.renew_own().await?;
-        Ok(true)
+        // A member that has not applied the change of the CA yet still issues from the old one.
+        let renewed = self.node.raft.identity();
+        let issuer = renewed.issuer_fingerprint().map_err(unusable)?;
+        Ok(cluster_config.active.is_none_or(|active| active == issuer))
     }
 
     /// A renewal that was interrupted between the agreement and the file.
