@@ -308,26 +308,7 @@ impl Certificates {
         let identity = self.node.raft.identity();
         let (facts, now) = (identity.facts().map_err(unusable)?, SystemTime::now());
         let issuer = identity.issuer_fingerprint().map_err(unusable)?;
-        let left_s = facts.left_s(now);
-        if left_s < 0 {
-            tracing::error!(
-                "this node's certificate has expired: other nodes refuse it; see docs/operations/certificates.md"
-            );
-        } else if left_s < WARN_S {
-            tracing::warn!(
-                days = left_s / (24 * 3600),
-                "this node's certificate expires soon: it is renewed automatically while a node with the CA key runs"
-            );
-        }
-        for authority in identity.authorities_facts().map_err(unusable)? {
-            let left_s = authority.left_s(now);
-            if left_s < WARN_S * 6 {
-                tracing::warn!(
-                    days = left_s / (24 * 3600),
-                    "a certificate authority of the cluster expires soon: renew it with `holdfast authority renew`"
-                );
-            }
-        }
+        warn_of_expiry(&identity, now)?;
         if !facts.is_old(now) && cluster_config.active.is_none_or(|active| active == issuer) {
             return Ok(true);
         }
@@ -374,4 +355,29 @@ impl Certificates {
             .map(|(node, _)| node)
             .collect()
     }
+}
+
+/// Logs the certificates and CAs of a node that have expired or expire soon.
+fn warn_of_expiry(identity: &NodeIdentity, now: SystemTime) -> Result<(), StoreError> {
+    let left_s = identity.facts().map_err(unusable)?.left_s(now);
+    if left_s < 0 {
+        tracing::error!(
+            "this node's certificate has expired: other nodes refuse it; see docs/operations/certificates.md"
+        );
+    } else if left_s < WARN_S {
+        tracing::warn!(
+            days = left_s / (24 * 3600),
+            "this node's certificate expires soon: it is renewed automatically while a node with the CA key runs"
+        );
+    }
+    for authority in identity.authorities_facts().map_err(unusable)? {
+        let left_s = authority.left_s(now);
+        if left_s < WARN_S * 6 {
+            tracing::warn!(
+                days = left_s / (24 * 3600),
+                "a certificate authority of the cluster expires soon: renew it with `holdfast authority renew`"
+            );
+        }
+    }
+    Ok(())
 }
