@@ -137,8 +137,13 @@ impl QuorumProbe {
     /// Looks which members answer and whether a majority has a leader; [`LOOK_MAX`] at most.
     pub(crate) async fn quorum(&self) -> Arc<Quorum> {
         let now = Instant::now();
-        self.quorum_since(now.checked_sub(FRESH).unwrap_or(now))
-            .await
+        let fresh = now.checked_sub(FRESH).unwrap_or(now);
+        let quorum = self.quorum_since(fresh).await;
+        if !quorum.is_confirmed && self.lease.valid() {
+            // The kept result may be from before this node began to serve.
+            return self.quorum_since(now).await;
+        }
+        quorum
     }
 
     /// A look that ended at this time or later.
