@@ -86,6 +86,8 @@ struct StateCore {
     /// Snapshots that were put off because they do not fit on the disk.
     postponed: watch::Sender<u64>,
     behind: WriteBehind,
+    /// Held while a batch is applied and queued: callers see it as applied before it is queued.
+    applying: tokio::sync::Mutex<()>,
 }
 
 impl StateStore {
@@ -185,6 +187,7 @@ impl StateStore {
             applied,
             current,
             postponed: watch::Sender::new(0),
+            applying: tokio::sync::Mutex::default(),
             behind,
         };
         Ok(Self {
@@ -240,6 +243,7 @@ impl StateStore {
     /// # Errors
     /// The disk.
     pub(crate) async fn wait_written(&self) -> io::Result<()> {
+        drop(self.inner.applying.lock().await);
         self.inner.behind.wait_written().await
     }
 }
@@ -455,6 +459,7 @@ impl RaftStateMachine<TypeConfig> for StateStore {
             let batch = batch.into_iter().collect::<Result<_, _>>()?;
             let environment = self.inner.database.environment();
             environment.reach(Point::ApplyWait).await;
+            let _applying = tokio::task::unconstrained(self.inner.applying.lock()).await;
             // A panic would end this task alone and leave a node that leads and applies nothing: it
             // must stop the node.
             match catch_unwind(AssertUnwindSafe(|| self.inner.apply_batch(batch))) {
