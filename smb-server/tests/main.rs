@@ -16,6 +16,7 @@ mod offload;
 mod permissions;
 mod posix_semantics;
 mod programs;
+mod recycle_bin;
 mod reparse_points;
 mod rig;
 mod sealing;

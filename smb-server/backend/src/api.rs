@@ -1,19 +1,22 @@
 //! The trait that SMB handlers call. It decides nothing about who may do what: share modes, leases
 //! and access rights are the caller's.
 
+mod open_how;
+
 use std::any::Any;
 use std::fmt::Debug;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
 use smb_types::FileTime;
-use smb_types::access::{CreateAction, CreateDisposition, FileAttributes};
+use smb_types::access::{CreateAction, FileAttributes};
 
 use crate::piecewise::write_zeros;
 use crate::{
     BackendError, Capabilities, DescriptorStore, FileKey, FileKind, Metadata, RelPath, Result,
     Security, SetBasic, UnixOwner, VolumeInfo,
 };
+pub use open_how::OpenHow;
 
 /// How safe a change must be before the call returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -120,68 +123,6 @@ pub struct Overwrite {
     pub eas: Vec<Ea>,
     /// Bytes to reserve; 0 for none.
     pub allocation: u64,
-}
-
-/// How to open.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct OpenHow {
-    /// What to do when it exists and when it does not. An overwriting disposition overwrites during
-    /// the call; a caller that must arbitrate first opens with `Open` and calls
-    /// `BackendFile::overwrite` later.
-    pub disposition: CreateDisposition,
-    /// Which kind it must be.
-    pub must_be: MustBe,
-    /// What the descriptor must be good for.
-    pub want: Want,
-    /// What a new file gets.
-    pub create: CreateArgs,
-    /// `Stable`: a new or overwritten file and its name are on disk before the call returns.
-    pub stability: Stability,
-}
-
-impl OpenHow {
-    /// Opens what exists.
-    #[must_use]
-    pub fn existing(want: Want) -> Self {
-        Self {
-            disposition: CreateDisposition::Open,
-            must_be: MustBe::Either,
-            want,
-            create: CreateArgs::default(),
-            stability: Stability::Cached,
-        }
-    }
-
-    /// Creates what must not exist, for reading and writing.
-    #[must_use]
-    pub fn create_new(kind: FileKind) -> Self {
-        let must_be = match kind {
-            FileKind::File => MustBe::File,
-            FileKind::Directory => MustBe::Directory,
-        };
-        let want = if kind == FileKind::File {
-            Want::READ_WRITE
-        } else {
-            Want::READ
-        };
-        let attributes = if kind == FileKind::File {
-            FileAttributes::ARCHIVE
-        } else {
-            FileAttributes::NONE
-        };
-        let create = CreateArgs {
-            kind,
-            attributes,
-            ..CreateArgs::default()
-        };
-        Self {
-            disposition: CreateDisposition::Create,
-            must_be,
-            want,
-            create,
-            stability: Stability::Cached,
-        }
-    }
 }
 
 /// What `open` gives.
@@ -368,6 +309,26 @@ pub trait Backend: Send + Sync + Debug {
     /// Tells whether a symbolic link of the file system lies on a path that is spelled as on disk.
     fn has_symlink(&self, _path: &RelPath) -> bool {
         false
+    }
+
+    /// The path of a file or directory after every symbolic link on it is followed. `path` is
+    /// spelled as on disk.
+    fn resolve_links(&self, path: &RelPath) -> Result<RelPath> {
+        Ok(path.clone())
+    }
+
+    /// Removes a file, an empty directory or a symbolic link itself. `path` is spelled as on disk.
+    /// A symbolic link before its last component is never followed (`Escapes`).
+    fn remove_without_following(&self, path: &RelPath) -> Result<()> {
+        if path.parent().is_some_and(|above| self.has_symlink(&above)) {
+            let path = path.as_str().to_owned();
+            return Err(BackendError::Escapes { path });
+        }
+        let Metadata { key, kind, .. } = self.lookup(path)?.metadata;
+        match kind {
+            FileKind::File => self.unlink(path, Some(key), Stability::Cached),
+            FileKind::Directory => self.remove_dir(path, Some(key), Stability::Cached),
+        }
     }
 
     /// Puts the names in a directory on disk.

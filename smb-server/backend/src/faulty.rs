@@ -1,17 +1,19 @@
 //! Wraps another backend and fails, delays or reports chosen operations: for tests of what the
 //! server does when the disk does not.
 
-use std::any::Any;
+mod file;
+
 use std::collections::VecDeque;
-use std::fmt::{self, Debug};
+use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use self::file::FaultyFile;
 use crate::{
-    Backend, BackendError, BackendFile, Capabilities, CreateArgs, DescriptorStore, DirEntry, Ea,
-    Entry, FileKey, FileKind, Gate, Metadata, OpenHow, Opened, Overwrite, Range, RelPath, Result,
-    Security, SetBasic, Stability, StreamInfo, VolumeInfo,
+    Backend, BackendError, BackendFile, Capabilities, CreateArgs, DescriptorStore, Entry, FileKey,
+    Gate, Metadata, OpenHow, Opened, RelPath, Result, Security, Stability, StreamInfo, VolumeInfo,
+    Walk,
 };
 
 /// An operation that can be made to fail.
@@ -165,6 +167,11 @@ struct Script {
 }
 
 impl Script {
+    /// Tells whether a fault waits for this operation, on any path.
+    fn has(&self, op: Op) -> bool {
+        self.faults.lock().iter().any(|fault| fault.op == op)
+    }
+
     /// The fault that applies to this operation now.
     fn take(&self, op: Op, path: &str) -> Option<Fault> {
         let mut faults = self.faults.lock();
@@ -271,18 +278,22 @@ impl FaultyBackend {
     }
 
     fn wrap(&self, opened: Opened, path: String) -> Opened {
-        let file = FaultyFile {
-            inner: opened.file,
-            script: self.script.clone(),
-            path,
-        };
         Opened {
-            file: Arc::new(file),
+            file: self.wrap_file(opened.file, path),
             ..opened
         }
     }
+
+    fn wrap_file(&self, inner: Arc<dyn BackendFile>, path: String) -> Arc<dyn BackendFile> {
+        Arc::new(FaultyFile {
+            inner,
+            script: self.script.clone(),
+            path,
+        })
+    }
 }
 
+#[warn(clippy::missing_trait_methods)]
 impl Backend for FaultyBackend {
     fn volume(&self) -> Result<VolumeInfo> {
         self.script.run(Op::Volume, "", || self.inner.volume())
@@ -316,6 +327,31 @@ impl Backend for FaultyBackend {
     fn lookup(&self, path: &RelPath) -> Result<Entry> {
         self.script
             .run(Op::Lookup, path.as_str(), || self.inner.lookup(path))
+    }
+
+    fn walk(&self, path: &RelPath) -> Result<Walk> {
+        let walk = self
+            .script
+            .run(Op::Security, path.as_str(), || self.inner.walk(path))?;
+        let above = || path.parent().unwrap_or_default().as_str().to_owned();
+        Ok(Walk {
+            end: walk.end.map(|end| self.wrap(end, path.as_str().to_owned())),
+            directory: walk.directory.map(|open| self.wrap_file(open, above())),
+            ..walk
+        })
+    }
+
+    fn key_at(&self, path: &RelPath) -> Result<FileKey> {
+        self.script
+            .run(Op::Lookup, path.as_str(), || self.inner.key_at(path))
+    }
+
+    fn look_again(&self, path: &RelPath, file: &dyn BackendFile) -> Result<Option<Metadata>> {
+        let look = || self.inner.look_again(path, FaultyFile::unwrapped(file));
+        match self.script.run(Op::Lookup, path.as_str(), look) {
+            Err(fault) => crate::api::still_there(Err(fault), file),
+            seen => seen,
+        }
     }
 
     fn open(&self, path: &RelPath, how: &OpenHow) -> Result<Opened> {
@@ -417,179 +453,33 @@ impl Backend for FaultyBackend {
         self.inner.has_symlink(path)
     }
 
+    fn resolve_links(&self, path: &RelPath) -> Result<RelPath> {
+        self.inner.resolve_links(path)
+    }
+
+    fn remove_without_following(&self, path: &RelPath) -> Result<()> {
+        self.script.run(Op::Remove, path.as_str(), || {
+            self.inner.remove_without_following(path)
+        })
+    }
+
+    fn snapshot(&self, location: &str, volume: u64) -> Result<Arc<dyn Backend>> {
+        Ok(Arc::new(Self {
+            inner: self.inner.snapshot(location, volume)?,
+            ..self.clone()
+        }))
+    }
+
+    fn quotas(&self) -> Option<Arc<dyn crate::Quotas>> {
+        self.inner.quotas()
+    }
+
+    fn observer(&self) -> Option<crate::Observer> {
+        self.inner.observer()
+    }
+
     fn sync_dir(&self, path: &RelPath) -> Result<()> {
         self.script
             .run(Op::SyncDir, path.as_str(), || self.inner.sync_dir(path))
-    }
-}
-
-/// An open file of the fault-injecting backend.
-#[derive(Clone)]
-struct FaultyFile {
-    inner: Arc<dyn BackendFile>,
-    script: Arc<Script>,
-    path: String,
-}
-
-impl fmt::Debug for FaultyFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FaultyFile")
-            .field("inner", &self.inner)
-            .finish_non_exhaustive()
-    }
-}
-
-impl FaultyFile {
-    fn run<T>(&self, op: Op, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        self.script.run(op, &self.path, work)
-    }
-}
-
-impl BackendFile for FaultyFile {
-    fn key(&self) -> FileKey {
-        self.inner.key()
-    }
-
-    fn kind(&self) -> FileKind {
-        self.inner.kind()
-    }
-
-    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize> {
-        self.run(Op::Read, || self.inner.read_at(offset, buffer))
-    }
-
-    fn read_onto(&self, offset: u64, length: usize, out: &mut Vec<u8>) -> Result<usize> {
-        self.run(Op::Read, || self.inner.read_onto(offset, length, out))
-    }
-
-    fn write_at(&self, offset: u64, data: &[u8], stability: Stability) -> Result<()> {
-        self.run(Op::Write, || self.inner.write_at(offset, data, stability))
-    }
-
-    fn append(&self, data: &[u8], stability: Stability) -> Result<u64> {
-        self.run(Op::Write, || self.inner.append(data, stability))
-    }
-
-    fn flush(&self) -> Result<()> {
-        self.run(Op::Flush, || self.inner.flush())
-    }
-
-    fn finish(&self) -> Result<()> {
-        self.run(Op::Finish, || self.inner.finish())
-    }
-
-    fn set_len(&self, size: u64) -> Result<()> {
-        self.run(Op::Resize, || self.inner.set_len(size))
-    }
-
-    fn allocate(&self, bytes: u64) -> Result<()> {
-        self.run(Op::Resize, || self.inner.allocate(bytes))
-    }
-
-    fn free_spare_room(&self) -> Result<()> {
-        self.run(Op::Resize, || self.inner.free_spare_room())
-    }
-
-    fn overwrite(&self, with: &Overwrite, stability: Stability) -> Result<()> {
-        self.run(Op::Overwrite, || self.inner.overwrite(with, stability))
-    }
-
-    fn metadata(&self) -> Result<Metadata> {
-        self.run(Op::Metadata, || self.inner.metadata())
-    }
-
-    fn set_basic(&self, set: &SetBasic) -> Result<()> {
-        self.run(Op::SetBasic, || self.inner.set_basic(set))
-    }
-
-    fn set_change_time(&self, time: smb_types::FileTime) -> Result<()> {
-        self.run(Op::SetBasic, || self.inner.set_change_time(time))
-    }
-
-    fn last_change(&self) -> Result<smb_types::FileTime> {
-        self.run(Op::Metadata, || self.inner.last_change())
-    }
-
-    fn mark_for_backup(&self) -> Result<()> {
-        self.run(Op::SetBasic, || self.inner.mark_for_backup())
-    }
-
-    fn names(&self) -> Result<Vec<String>> {
-        self.run(Op::List, || self.inner.names())
-    }
-
-    fn entry(&self, name: &str) -> Result<Option<DirEntry>> {
-        self.run(Op::List, || self.inner.entry(name))
-    }
-
-    fn ea_lengths_of(&self, name: &str) -> Result<Vec<(usize, usize)>> {
-        self.run(Op::Ea, || self.inner.ea_lengths_of(name))
-    }
-
-    fn security(&self) -> Result<Security> {
-        self.run(Op::Security, || self.inner.security())
-    }
-
-    fn hold(&self) -> Result<Box<dyn Debug + '_>> {
-        self.inner.hold()
-    }
-
-    fn set_security_descriptor(&self, descriptor: &[u8]) -> Result<()> {
-        self.run(Op::Security, || {
-            self.inner.set_security_descriptor(descriptor)
-        })
-    }
-
-    fn set_owner(&self, uid: Option<u32>, gid: Option<u32>, mode: Option<u32>) -> Result<()> {
-        self.run(Op::Security, || self.inner.set_owner(uid, gid, mode))
-    }
-
-    fn eas(&self) -> Result<Vec<Ea>> {
-        self.run(Op::Ea, || self.inner.eas())
-    }
-
-    fn set_eas(&self, eas: &[Ea]) -> Result<()> {
-        self.run(Op::Ea, || self.inner.set_eas(eas))
-    }
-
-    fn streams(&self) -> Result<Vec<StreamInfo>> {
-        self.run(Op::Stream, || self.inner.streams())
-    }
-
-    fn zero_range(&self, range: Range) -> Result<()> {
-        self.run(Op::Ranges, || self.inner.zero_range(range))
-    }
-
-    fn clear_range(&self, range: Range) -> Result<()> {
-        self.run(Op::Ranges, || self.inner.clear_range(range))
-    }
-
-    fn allocated_ranges(&self, range: Range, limit: usize) -> Result<Vec<Range>> {
-        self.run(Op::Ranges, || self.inner.allocated_ranges(range, limit))
-    }
-
-    fn set_sparse(&self, sparse: bool) -> Result<()> {
-        self.run(Op::Ranges, || self.inner.set_sparse(sparse))
-    }
-
-    fn copy_from(
-        &self,
-        offset: u64,
-        source: &dyn BackendFile,
-        source_offset: u64,
-        length: u64,
-    ) -> Result<u64> {
-        // The inner backend must see its own kind of file to share blocks.
-        let source = source
-            .as_any()
-            .downcast_ref::<Self>()
-            .map_or(source, |s| s.inner.as_ref());
-        self.run(Op::Copy, || {
-            self.inner.copy_from(offset, source, source_offset, length)
-        })
-    }
-
-    fn as_any(&self) -> &dyn Any {
-        self
     }
 }

@@ -56,38 +56,37 @@ impl Names {
         expected: FileKey,
         how: &Recycling<'_>,
     ) -> Result<Vec<RelPath>, BackendError> {
-        let place = place_in_bin(how.features, path).filter(|_| !path.is_set_aside());
-        let (Some((home, rest)), Some(name)) = (place, path.file_name()) else {
+        let Some((home, real)) = self.kept_as(path, expected, how.features)? else {
             return Ok(Vec::new());
         };
-        let metadata = self.backend.lookup(path)?.metadata;
-        if metadata.key != expected.base()
-            || metadata.size == 0
-            || rest
-                .components()
-                .any(|name| how.features.recycle.exclude.matches(name))
-            || self.backend.has_symlink(path)
-        {
-            return Ok(Vec::new());
-        }
         let join = |directory: &RelPath, name: &str| {
             directory
                 .join(name)
                 .map_err(|error| BackendError::from_path(error, name))
         };
-        let (mut made, mut original) = (Vec::new(), home.clone());
-        let args = self.like(&original, how.accounts)?;
+        // A link may lead out of the home folder: then every directory from the root on counts.
+        let is_in_home = home
+            .components()
+            .eq(real.components().take(home.components().count()));
+        let mut original = if is_in_home {
+            home.clone()
+        } else {
+            RelPath::root()
+        };
+        let rest = real.within(&original).unwrap_or_default();
+        let (mut made, args) = (Vec::new(), self.like(&home, how.accounts)?);
         let mut directory = join(&home, BIN)?;
         if self.make_directory(&directory, &args, how.stability)? {
             made.push(directory.clone());
         }
+        directory = self.backend.resolve_links(&directory)?;
         directory = self.directory_like(&directory, how.day, &args, how.stability, &mut made)?;
         for name in rest.parent().unwrap_or_default().components() {
             original = join(&original, name)?;
             let args = self.like(&original, how.accounts)?;
             directory = self.directory_like(&directory, name, &args, how.stability, &mut made)?;
         }
-        for name in numbered(name) {
+        for name in numbered(real.file_name().unwrap_or_default()) {
             let to = join(&directory, &name)?;
             match self.backend.rename(path, &to, false, how.stability) {
                 Err(BackendError::Exists { .. }) => {}
@@ -97,6 +96,38 @@ impl Names {
         Err(BackendError::Exists {
             path: directory.to_string(),
         })
+    }
+
+    /// The directory whose bin takes a file, and the file's path, both without symbolic links.
+    /// None: the file is not kept.
+    fn kept_as(
+        &self,
+        path: &RelPath,
+        expected: FileKey,
+        features: &Features,
+    ) -> Result<Option<(RelPath, RelPath)>, BackendError> {
+        let place = place_in_bin(features, path).filter(|_| !path.is_set_aside());
+        let (Some((home, rest)), Some(parent), Some(name)) =
+            (place, path.parent(), path.file_name())
+        else {
+            return Ok(None);
+        };
+        let metadata = self.backend.lookup(path)?.metadata;
+        if metadata.key != expected.base()
+            || metadata.size == 0
+            || rest
+                .components()
+                .any(|name| features.recycle.exclude.matches(name))
+        {
+            return Ok(None);
+        }
+        let real = self.backend.resolve_links(&parent)?.join(name);
+        let real = real.map_err(|error| BackendError::from_path(error, name))?;
+        // Only the last name can be a link now, and deleting a link loses no data.
+        if self.backend.has_symlink(&real) || place_in_bin(features, &real).is_none() {
+            return Ok(None);
+        }
+        Ok(Some((self.backend.resolve_links(&home)?, real)))
     }
 
     /// What a new directory needs to have the permissions of this one.
@@ -210,26 +241,26 @@ impl Names {
         bins.flat_map(|bin| self.entries(&bin)).collect()
     }
 
-    /// Removes a file or an empty directory of a bin, unless it is in use. Gives the entries of a
-    /// directory that has some.
+    /// Removes a file, a symbolic link or an empty directory of a bin, unless it is in use. Gives
+    /// the entries of a directory that has some.
     pub(crate) fn expire(
         &self,
         path: &RelPath,
         is_in_use: impl Fn(FileKey) -> bool,
     ) -> Result<Vec<RelPath>, BackendError> {
-        let metadata = self.backend.lookup(path)?.metadata;
-        let (key, cached) = (Some(metadata.key), Stability::Cached);
-        let entries = if metadata.is_directory() {
-            self.entries(path)
-        } else {
-            Vec::new()
-        };
-        if entries.is_empty() && !is_in_use(metadata.key) {
-            match metadata.kind {
-                FileKind::File => self.backend.unlink(path, key, cached)?,
-                FileKind::Directory => self.backend.remove_dir(path, key, cached)?,
+        if !self.backend.has_symlink(path) {
+            let metadata = self.backend.lookup(path)?.metadata;
+            let entries = if metadata.is_directory() {
+                self.entries(path)
+            } else {
+                Vec::new()
+            };
+            if !entries.is_empty() || is_in_use(metadata.key) {
+                return Ok(entries);
             }
         }
-        Ok(entries)
+        // A directory on the way may have become a link since it was listed.
+        self.backend.remove_without_following(path)?;
+        Ok(Vec::new())
     }
 }

@@ -494,6 +494,20 @@ impl Backend for Attempt<'_> {
         matches!(opened, Err(Errno::LOOP))
     }
 
+    fn resolve_links(&self, path: &RelPath) -> Result<RelPath> {
+        if !self.has_symlink(path) {
+            return Ok(path.clone());
+        }
+        let real = self.path_of(&self.node(path)?.0);
+        real.ok_or_else(|| BackendError::NameInvalid {
+            path: path.as_str().to_owned(),
+        })
+    }
+
+    fn remove_without_following(&self, path: &RelPath) -> Result<()> {
+        self.remove_straight(path)
+    }
+
     fn sync_dir(&self, path: &RelPath) -> Result<()> {
         let (node, _) = self.node(path)?;
         self.shared.sync_directory(&node.fd, path.as_str())

@@ -5,11 +5,11 @@ use std::os::fd::{AsFd, OwnedFd};
 use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, Statx};
 use rustix::io::Errno;
 
-use super::errno::{error, pair_error};
+use super::errno::{error, pair_error, walk_error};
 use super::give_name::{self, rename_to_free};
 use super::mapped_names::{on_disk, shown_path};
-use super::node::{STATX, key_of, kind_of};
-use super::resolve::{Resolved, spell};
+use super::node::{Node, STATX, key_of, kind_of};
+use super::resolve::{Resolved, open_straight, spell};
 use super::{PosixBackend, volumes};
 use crate::{BackendError, FileKey, FileKind, RelPath, Result, Stability};
 
@@ -201,9 +201,34 @@ impl PosixBackend {
         if expected.is_some_and(|k| k.base() != node.key_of(&stat)) {
             return Err(BackendError::KeyMismatch { path: shown() });
         }
+        self.remove_name((&parent, &name), node, path, stability)
+    }
+
+    /// Removes a name from the directory that its path leads to without any symbolic link.
+    pub(super) fn remove_straight(&self, path: &RelPath) -> Result<()> {
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+            let path = path.as_str().to_owned();
+            return Err(BackendError::AccessDenied { path });
+        };
+        let failed = |e| walk_error("openat2", path.as_str(), e);
+        let parent = open_straight(self.shared.root.as_fd(), parent.as_str()).map_err(failed)?;
+        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let fd = fs::openat(&parent, &*on_disk(&parent, name), flags, Mode::empty());
+        let node = (self.shared).node(fd.map_err(failed)?, path.as_str(), false, false);
+        self.remove_name((&parent, name), &node, path, Stability::Cached)
+    }
+
+    /// Removes a name of `node` from an open directory.
+    fn remove_name(
+        &self,
+        (parent, name): (&OwnedFd, &str),
+        node: &Node,
+        path: &RelPath,
+        stability: Stability,
+    ) -> Result<()> {
         let itself = fs::statx(
-            &parent,
-            &*on_disk(&parent, &name),
+            parent,
+            &*on_disk(parent, name),
             AtFlags::SYMLINK_NOFOLLOW,
             STATX,
         )
@@ -216,8 +241,8 @@ impl PosixBackend {
         };
         let annex = node.annex_of_last_name(&itself);
         // The file's room is given back when `node` goes, not here.
-        let change = self.shared.names.changing(&parent);
-        let unlink = || fs::unlinkat(&parent, &*on_disk(&parent, &name), flags);
+        let change = self.shared.names.changing(parent);
+        let unlink = || fs::unlinkat(parent, &*on_disk(parent, name), flags);
         let mut removed = unlink();
         if matches!(removed, Err(Errno::NOTEMPTY | Errno::EXIST)) {
             self.remove_leftovers(node)?;
@@ -225,11 +250,11 @@ impl PosixBackend {
         }
         removed.map_err(|e| error("unlink", path.as_str(), e))?;
         if let Some(change) = change {
-            change.made(&parent, None);
+            change.made(parent, None);
         }
-        self.free_values(&parent, annex);
+        self.free_values(parent, annex);
         if stability == Stability::Stable {
-            self.shared.sync_directory(&parent, path.as_str())?;
+            self.shared.sync_directory(parent, path.as_str())?;
         }
         Ok(())
     }

@@ -72,6 +72,7 @@ impl PosixBackend {
     }
 }
 
+#[warn(clippy::missing_trait_methods)]
 impl Backend for PosixBackend {
     fn observer(&self) -> Option<crate::Observer> {
         crate::Observer::new(self, true)
@@ -197,6 +198,18 @@ impl Backend for PosixBackend {
 
     fn is_dir_empty(&self, path: &RelPath) -> Result<bool> {
         self.again(&[path], |now| now.is_dir_empty(path))
+    }
+
+    fn has_symlink(&self, path: &RelPath) -> bool {
+        Attempt(self).has_symlink(path)
+    }
+
+    fn resolve_links(&self, path: &RelPath) -> Result<RelPath> {
+        self.again(&[path], |now| now.resolve_links(path))
+    }
+
+    fn remove_without_following(&self, path: &RelPath) -> Result<()> {
+        self.again(&[path], |now| now.remove_without_following(path))
     }
 
     fn sync_dir(&self, path: &RelPath) -> Result<()> {

@@ -209,7 +209,7 @@ impl PosixBackend {
         real.map(Some)
     }
 
-    fn path_of(&self, node: &Node) -> Option<RelPath> {
+    pub(super) fn path_of(&self, node: &Node) -> Option<RelPath> {
         let shown = |fd: &OwnedFd| {
             fs::readlinkat(
                 fs::CWD,

@@ -3,6 +3,7 @@
 
 mod large_values;
 mod leftovers;
+mod links;
 mod mapped_names;
 mod snapshots;
 
