@@ -2,6 +2,7 @@
 //! compiled again.
 
 mod access;
+mod apple_double;
 mod compounds;
 mod compression;
 mod create;

@@ -11,6 +11,7 @@ mod ask;
 mod audit;
 mod descriptor;
 mod domain_ids;
+mod fruit;
 mod home_folder;
 mod identity;
 mod inherit;

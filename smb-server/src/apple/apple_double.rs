@@ -5,6 +5,7 @@ const START: &[u8] = b"\x00\x05\x16\x07\x00\x02\x00\x00";
 const COUNT_OFFSET: usize = 24;
 const ENTRY_BYTES: usize = 12;
 const RESOURCE_FORK: usize = 2;
+const COMMENT: usize = 4;
 const FINDER_INFO: usize = 9;
 /// From the Finder info to the `ATTR` header, from that to its count of attributes, and from the
 /// start of an attribute to the length of its name.
@@ -20,6 +21,10 @@ pub(crate) struct AppleDouble<'a> {
     pub(crate) resource_fork: &'a [u8],
     /// Names and values.
     pub(crate) attributes: Vec<(&'a str, &'a [u8])>,
+    /// It has a Finder comment, which the fields above leave out.
+    pub(crate) has_comment: bool,
+    /// It has any data that the fields above leave out.
+    pub(crate) has_more: bool,
 }
 
 fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<usize> {
@@ -44,12 +49,16 @@ impl<'a> AppleDouble<'a> {
         if !bytes.starts_with(START) {
             return None;
         }
-        let mut found = Self::default();
+        let (mut found, mut has_finder_info) = (Self::default(), false);
+        let has_data = |bytes: &[u8]| bytes.iter().any(|byte| *byte != 0);
         for index in 0..number::<2>(bytes, COUNT_OFFSET)? {
             let entry = COUNT_OFFSET + 2 + index * ENTRY_BYTES;
             match number::<4>(bytes, entry)? {
-                RESOURCE_FORK => found.resource_fork = part(bytes, entry + 4)?,
-                FINDER_INFO => {
+                RESOURCE_FORK if found.resource_fork.is_empty() => {
+                    found.resource_fork = part(bytes, entry + 4)?;
+                }
+                FINDER_INFO if !has_finder_info => {
+                    has_finder_info = true;
                     let info = part(bytes, entry + 4)?;
                     found.finder_info = info.first_chunk().filter(|info| **info != [0; 32]);
                     if info
@@ -58,9 +67,15 @@ impl<'a> AppleDouble<'a> {
                     {
                         found.attributes =
                             attributes(bytes, number::<4>(bytes, entry + 4)? + ATTR_OFFSET)?;
+                    } else {
+                        found.has_more |= has_data(info.get(32..).unwrap_or(info));
                     }
                 }
-                _ => {}
+                other => {
+                    let is_used = part(bytes, entry + 4).is_none_or(has_data);
+                    found.has_more |= is_used;
+                    found.has_comment |= is_used && other == COMMENT;
+                }
             }
         }
         Some(found)
@@ -114,6 +129,7 @@ mod tests {
             finder_info: Some(&[7; 32]),
             resource_fork: b"fork",
             attributes: vec![("tag", b"on")],
+            ..AppleDouble::default()
         };
         assert_eq!(AppleDouble::decode(&sample()), Some(expected));
     }

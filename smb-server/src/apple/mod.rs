@@ -6,7 +6,7 @@ pub(crate) mod apple_double;
 use std::sync::{Arc, atomic::Ordering};
 
 use persistence_model::{ClusterOption, IoKind, ShareOption};
-use smb_backend::{BackendFile, RelPath, VolumeInfo};
+use smb_backend::{BackendFile, FileKey, RelPath, VolumeInfo};
 use smb_proto::{
     apple::{AppleCapabilities, ServerQuery},
     context::CreateContextResponse,
@@ -15,6 +15,7 @@ use smb_proto::{
 use smb_types::{AccessMask, NtStatus};
 
 use crate::{
+    access::{Asker, Reached},
     blocking::blocking,
     error::Refusal,
     notify,
@@ -68,17 +69,30 @@ pub(crate) fn negotiate(
     Ok(Some(query.answer(offered, full_sync, MODEL)))
 }
 
-/// Converts what Samba has stored for a file of a share with Apple's rules. Blocks.
-pub(crate) fn convert_from_fruit(server: &Server, share: &Share, path: &RelPath) {
-    let Some(names) = share.names().filter(|_| share.features().apple) else {
+/// Converts what Samba has stored for a file of a share with Apple's rules, as far as the client
+/// may: see [`Asker::convert_from_fruit`]. Blocks.
+pub(crate) fn convert_from_fruit(
+    (server, share): (&Server, &Share),
+    asker: &Asker,
+    at: &Reached,
+    path: &RelPath,
+    for_stream: Option<(&str, AccessMask)>,
+) {
+    if !asker.features().apple {
         return;
+    }
+    let is_open = |key: FileKey| {
+        let (file, node) = (share.file_key(key), server.store.node());
+        server.store.with_state(|state| {
+            let is_recorded = if key == key.base() {
+                state.has_record_of(file)
+            } else {
+                state.file(&file).is_some()
+            };
+            is_recorded || state.may_be_open_elsewhere(file, node)
+        })
     };
-    let is_open = |key| {
-        server
-            .store
-            .with_state(|state| state.has_record_of(share.file_key(key)))
-    };
-    if let Err(error) = names.convert_from_fruit(path, is_open) {
+    if let Err(error) = asker.convert_from_fruit(at, path, for_stream, &is_open) {
         tracing::debug!(%error, "Finder info and resource fork of Samba are not converted");
     }
 }

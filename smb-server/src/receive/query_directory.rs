@@ -348,10 +348,14 @@ impl Listing<'_> {
                     .path
                     .join(&entry.name)
                     .unwrap_or_else(|_| self.path.clone());
-                apple::convert_from_fruit(self.server, &self.open.tree.share, &path);
-                let shown = any_entry
-                    .as_ref()
-                    .map(|any| self.asker.apple_attributes(any, &path));
+                let shown = any_entry.as_ref().map(|any| {
+                    let place = (self.server, &*self.open.tree.share);
+                    // The dot entries have no path of their own.
+                    if path != *self.path {
+                        apple::convert_from_fruit(place, self.asker, any, &path, None);
+                    }
+                    self.asker.apple_attributes(any, &path)
+                });
                 let mut shown = shown.unwrap_or_default();
                 if *has_modes {
                     let kind = if entry.metadata.is_directory() {

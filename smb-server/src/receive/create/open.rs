@@ -218,7 +218,7 @@ impl OpenAttempt<'_> {
             );
             return self.ask_for_replay(missing).await;
         };
-        match (plan, found) {
+        let end = match (plan, found) {
             (Plan::Create(kind), _) => self.create(&target, kind).await,
             (Plan::Open, Some(found)) => self.open_found(&target, &found, file, false).await,
             (Plan::Overwrite, Some(found)) => self.open_found(&target, &found, file, true).await,
@@ -226,7 +226,11 @@ impl OpenAttempt<'_> {
                 NtStatus::INTERNAL_ERROR,
                 "a plan for a file that is not there",
             )),
+        }?;
+        if matches!(end, AttemptEnd::Done(_)) {
+            target.convert_from_fruit(self.ctx);
         }
+        Ok(end)
     }
 
     fn plan(&self, found: Option<&Found>) -> Result<Plan, Refusal> {

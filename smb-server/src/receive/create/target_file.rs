@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use persistence_model::{NameClaim, Open as OpenRecord};
 use smb_backend::{BackendError, CreateArgs, FileKind, Metadata, Overwrite, Stability, Want};
-use smb_types::{AccessMask, CreateDisposition, CreateOptions, FileAttributes};
+use smb_types::{AccessMask, CreateDisposition, CreateOptions, FileAttributes, ShareAccess};
 
 use super::{
     backend_handle::BackendHandle,
@@ -23,6 +23,7 @@ use crate::{
     error::Refusal,
     receive::RequestContext,
     state::TreeConnect,
+    store::StoreExt as _,
 };
 
 /// The name that a CREATE is about, and who asks.
@@ -58,9 +59,7 @@ impl<'a> TargetFile<'a> {
         let (at, met, passed) = asker.reach_and_meet(&params.target.path)?;
         let mut target = Self::new(ctx, params, asker, at)?;
         if target.asker.features().apple && !passed.is_missing {
-            blocking(|| {
-                apple::convert_from_fruit(&ctx.server, &target.tree.share, target.at.path())
-            });
+            target.convert_for_stream(ctx);
         }
         let file_of_stream = match met {
             Some(Met { entry, file }) if target.stream().is_none() => {
@@ -102,6 +101,50 @@ impl<'a> TargetFile<'a> {
             at,
             is_behind_reparse_point: false,
         })
+    }
+
+    /// Converts Samba's Apple data of the file, after its open was granted.
+    pub(super) fn convert_from_fruit(&self, ctx: &RequestContext) {
+        if self.asker.features().apple {
+            self.convert(ctx, None);
+        }
+    }
+
+    /// Converts Samba's Apple data before the open, because the named stream may exist only there.
+    /// Changes nothing if the open would be refused.
+    fn convert_for_stream(&self, ctx: &RequestContext) {
+        let params = self.params;
+        let Some(stream) = self.stream() else { return };
+        let Ok(file) = blocking(|| self.asker.names().lookup(&self.at)) else {
+            return;
+        };
+        let found = Found::of_file(file);
+        let (share, path) = (&self.tree.share, target::record_path(&found.path, None));
+        let key = share.file_key(found.metadata.key);
+        let is_refused_by_opens = ctx.server.store.with_state(|state| {
+            state.is_delete_pending(&key, share.share_id, &path)
+                || (state.file(&key).is_some()
+                    && !params.share_access.contains(ShareAccess::DELETE))
+        });
+        let metadata = Metadata {
+            kind: FileKind::File,
+            ..found.metadata
+        };
+        let found = Found { metadata, ..found };
+        if is_refused_by_opens
+            || self.stops_at(Some(&found.metadata))
+            || plan::decide(params, Some(&found), false).is_err()
+        {
+            return;
+        }
+        let Intent { asked, needed, .. } = intent(params, params.overwrites());
+        let rights = (asked | needed).without(AccessMask::MAXIMUM_ALLOWED);
+        self.convert(ctx, Some((stream, rights)));
+    }
+
+    fn convert(&self, ctx: &RequestContext, for_stream: Option<(&str, AccessMask)>) {
+        let (place, at) = ((&*ctx.server, &*self.tree.share), &self.at);
+        blocking(|| apple::convert_from_fruit(place, &self.asker, at, at.path(), for_stream));
     }
 
     fn stream(&self) -> Option<&str> {
