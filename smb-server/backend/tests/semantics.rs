@@ -35,6 +35,11 @@ macro_rules! scenarios {
                 super::scenario::$name(&super::MemoryBackend::new());
             }
             #[test]
+            fn layer() {
+                let (_keep, backend) = super::layer();
+                super::scenario::$name(&*backend);
+            }
+            #[test]
             fn faulty() {
                 let (_keep, backend) = super::posix();
                 super::scenario::$name(&super::FaultyBackend::new(std::sync::Arc::new(backend)));
@@ -76,6 +81,23 @@ fn posix() -> (tempfile::TempDir, PosixBackend) {
     let dir = tempfile::tempdir().unwrap();
     let backend = PosixBackend::open_root(dir.path()).unwrap();
     (dir, backend)
+}
+
+/// A writable layer over an empty directory, which plays a snapshot of CephFS.
+fn layer() -> (tempfile::TempDir, std::sync::Arc<dyn Backend>) {
+    let (dir, share) = posix();
+    std::fs::create_dir(dir.path().join(".snap")).unwrap();
+    let job = smb_backend::SnapshotJob {
+        tool: smb_backend::SnapshotTool::Ceph,
+        directory: dir.path().display().to_string(),
+        name: "s".to_owned(),
+        previous: None,
+        quiet_after: std::time::Duration::ZERO,
+        writable: true,
+    };
+    let progress = smb_backend::SnapshotProgress::default();
+    let made = share.make_snapshot_lazily(&job, &progress).unwrap();
+    (dir, share.snapshot(&made.location, 7).unwrap())
 }
 
 fn p(path: &str) -> RelPath {

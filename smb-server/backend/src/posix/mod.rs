@@ -141,6 +141,7 @@ impl PosixBackend {
             root: Arc::clone(&root),
             volume,
             supplement: None,
+            below: None,
             condition: Default::default(),
         };
         let attributes = AttributeCache::new(ceph::is_cephfs(&capabilities.kind));
@@ -162,6 +163,7 @@ impl PosixBackend {
                 layer: None,
             }),
             snapshots: Default::default(),
+            overlays: Default::default(),
             origin: None,
             quota_program: None,
             umask: umask(),

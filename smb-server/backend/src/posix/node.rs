@@ -42,7 +42,7 @@ const POSIX_DEFAULT_ACL: &str = "system.posix_acl_default";
 const FIRST_BUFFER_BYTES: usize = 1024;
 
 /// A descriptor, and what it is good for.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Node {
     /// The root's is shared by all that look at it.
     pub(super) fd: Arc<OwnedFd>,

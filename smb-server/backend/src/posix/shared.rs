@@ -16,6 +16,7 @@ use super::marker;
 use super::names::KnownNames;
 use super::node::{Home, Node, STATX, creation_of, kind_of};
 use super::node_file::NodeFile;
+use super::snapshot::OverlayState;
 use super::stream::OpenStreams;
 use super::update_lock::{UpdateLock, UpdateLocks};
 use super::volumes::Claim;
@@ -42,6 +43,8 @@ pub(super) struct Shared {
     pub(super) home: Arc<Home>,
     /// Its snapshots that have open files, by volume id.
     pub(super) snapshots: Mutex<BTreeMap<u64, Weak<Self>>>,
+    /// The same for its writable layers that started empty.
+    pub(super) overlays: Mutex<BTreeMap<u64, Weak<OverlayState>>>,
     /// Of a snapshot: the root of its share.
     pub(super) origin: Option<Arc<OwnedFd>>,
     /// Keeps the quotas in the place of the kernel.

@@ -79,7 +79,10 @@ impl Backend for PosixBackend {
     }
 
     fn snapshot(&self, location: &str, volume: u64) -> Result<Arc<dyn Backend>> {
-        Ok(Arc::new(self.open_snapshot(location, volume)?))
+        Ok(match self.open_overlay(location, volume)? {
+            Some(overlay) => Arc::new(overlay),
+            None => Arc::new(self.open_snapshot(location, volume)?),
+        })
     }
 
     fn quotas(&self) -> Option<Arc<dyn crate::Quotas>> {

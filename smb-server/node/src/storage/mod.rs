@@ -18,6 +18,8 @@ use crate::{config::Programs, fence::sessions::StorageSessions};
 
 /// The format level from which all nodes read large values.
 const LARGE_LEVEL: u16 = 5;
+/// The format level from which all nodes read writable layers that start empty.
+const LAZY_LAYER_LEVEL: u16 = 7;
 /// Longer than a write takes on a file system that does not hang.
 const QUIET_AFTER: Duration = Duration::from_secs(30);
 pub(crate) const NO_PROGRAM: &str =
@@ -64,6 +66,10 @@ impl BackendFactory for Storage {
 }
 
 impl Storage {
+    fn has_lazy_layers(&self) -> bool {
+        self.store.with_state(|state| state.level()) >= LAZY_LAYER_LEVEL
+    }
+
     fn job(&self, order: &SnapshotOrder) -> Result<SnapshotJob, String> {
         let SnapshotOrder {
             share,
@@ -108,9 +114,12 @@ impl SnapshotMaker for Storage {
         order: &SnapshotOrder,
         progress: &SnapshotProgress,
     ) -> Result<SnapshotContent, String> {
-        let made = open(&order.share)
-            .map_err(text)?
-            .make_snapshot(&self.job(order)?, progress);
+        let (backend, job) = (open(&order.share).map_err(text)?, self.job(order)?);
+        let made = if self.has_lazy_layers() {
+            backend.make_snapshot_lazily(&job, progress)
+        } else {
+            backend.make_snapshot(&job, progress)
+        };
         let SnapshotMade {
             location,
             bytes,
@@ -125,9 +134,9 @@ impl SnapshotMaker for Storage {
 
     fn check_complete(&self, order: &SnapshotOrder) -> Result<(), String> {
         let (backend, job) = (open(&order.share).map_err(text)?, self.job(order)?);
-        if !backend.is_small_enough(&job).map_err(text)? {
+        if !self.has_lazy_layers() && !backend.is_small_enough(&job).map_err(text)? {
             return Err(format!(
-                "the backup asks for auto-recovery, which on CephFS is limited to {} files and directories: divide the share",
+                "the backup asks for auto-recovery, which on CephFS is limited to {} files and directories until every node runs this version: finish the upgrade",
                 smb_backend::LAYER_ENTRIES_MAX
             ));
         }

@@ -73,6 +73,8 @@ pub(super) struct LargeStore {
     pub(super) volume: Option<u64>,
     /// Of a snapshot: its copies of their values, for the annexes of those shares are today's.
     pub(super) supplement: Option<Supplement>,
+    /// Of a writable layer that starts empty: the root of its snapshot.
+    pub(super) below: Option<Arc<OwnedFd>>,
     pub(super) condition: OnceLock<Condition>,
 }
 
@@ -110,6 +112,7 @@ impl LargeStore {
                 .find_map(|root| section.open(&marker::open(root).ok()?, name))
         };
         let own = section.open(&self.root, name);
+        let own = own.or_else(|| section.open(self.below.as_ref()?, name));
         own.or_else(of_supplement).or_else(of_others).transpose()
     }
 
@@ -174,7 +177,7 @@ fn owner_prefix(stat: &Statx) -> String {
 }
 
 /// Cannot be guessed: local users may set the pointers of their own files.
-fn random_name() -> String {
+pub(super) fn random_name() -> String {
     let mut bytes = [0; 16];
     aws_lc_rs::rand::fill(&mut bytes).expect("the system's random generator works");
     hex::encode(bytes)

@@ -255,7 +255,7 @@ pub(super) fn take_room(progress: &SnapshotProgress, file: &File, bytes: u64) ->
     }
 }
 
-fn stat_of(file: impl AsFd) -> Result<Statx> {
+pub(super) fn stat_of(file: impl AsFd) -> Result<Statx> {
     fs::statx(
         file,
         "",
@@ -275,7 +275,12 @@ fn origin(stat: &Statx) -> Vec<u8> {
     .into_bytes()
 }
 
-fn copy_metadata(from: impl AsFd, to: impl AsFd, stat: &Statx, is_in_store: bool) -> Result<()> {
+pub(super) fn copy_metadata(
+    from: impl AsFd,
+    to: impl AsFd,
+    stat: &Statx,
+    is_in_store: bool,
+) -> Result<()> {
     let list = match read_growing(|buffer| fs::flistxattr(&from, buffer)) {
         Err(Errno::OPNOTSUPP) => Vec::new(),
         list => list?,

@@ -1,25 +1,28 @@
 //! A writable layer over a read-only snapshot (docs/formats/records.md, Writable layers).
 //!
-//! The layer is a copy of the snapshot's tree, so names, streams and permissions are those of
-//! ordinary files. Only the data of large files stay in the snapshot: such a file is a
-//! [`LayeredFile`], which holds the changed blocks alone.
+//! From format level 7 on, the layer starts empty and is read as an [`Overlay`]. Before, it is a copy
+//! of the snapshot's whole tree. In both formats the data of large files stay in the snapshot: the
+//! copy of such a file is a [`LayeredFile`], which holds the changed blocks alone.
 
 mod file;
+mod overlay;
 
 use std::ffi::CString;
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::OwnedFd;
 
-use rustix::fs::{self, AtFlags, FileType, OFlags, Statx};
+use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, Statx};
 use rustix::io::Errno;
 
 use super::super::{node::key_of, tree};
 use super::{SNAPSHOTS, SnapshotJob, SnapshotMade, SnapshotProgress, copies};
 use crate::name::MARKER;
 pub(in crate::posix) use file::LayeredFile;
+pub(in crate::posix) use overlay::{Overlay, OverlayState};
 
-/// Most files and directories of a snapshot with a layer: each is created while the backup program
-/// keeps its writers frozen.
+/// Most files and directories of a snapshot whose layer copies the whole tree, as
+/// [`crate::PosixBackend::make_snapshot`] does: the backup program keeps its writers frozen
+/// meanwhile.
 pub const LAYER_ENTRIES_MAX: usize = 5000;
 /// Ends the name of a layer's directory.
 const SUFFIX: &str = ".layer";
@@ -36,10 +39,29 @@ pub(in crate::posix) struct Layer {
 }
 
 impl Layer {
-    /// The layer that a snapshot's location names; None for any other location.
+    /// The layer with a copy of the whole tree that a location names; None for any other location.
     pub(super) fn open(root: &OwnedFd, location: &str) -> Result<Option<Self>, Errno> {
+        Ok(Self::open_at(root, location, FILES)?.map(|(layer, ..)| layer))
+    }
+
+    /// The layer of an [`Overlay`] that a location names, with its directory and the location of
+    /// its snapshot; None for any other location.
+    pub(super) fn open_for_overlay(
+        root: &OwnedFd,
+        location: &str,
+    ) -> Result<Option<(Self, OwnedFd, String)>, Errno> {
+        Self::open_at(root, location, BASE)
+    }
+
+    fn open_at(
+        root: &OwnedFd,
+        location: &str,
+        last_name: &str,
+    ) -> Result<Option<(Self, OwnedFd, String)>, Errno> {
         let is_layer = |path: &&str| path.starts_with(SNAPSHOTS) && path.ends_with(SUFFIX);
-        let path = location.rsplit_once('/').filter(|(_, last)| *last == FILES);
+        let path = location
+            .rsplit_once('/')
+            .filter(|(_, last)| *last == last_name);
         let Some(path) = path.map(|(path, _)| path).filter(is_layer) else {
             return Ok(None);
         };
@@ -47,10 +69,11 @@ impl Layer {
         std::fs::File::from(tree::open(&directory, BASE, OFlags::RDONLY)?)
             .read_to_string(&mut base)
             .map_err(errno)?;
-        Ok(Some(Self {
+        let layer = Self {
             maps: tree::directory(&directory, MAPS)?,
-            base: tree::directory(root, base)?,
-        }))
+            base: tree::directory(root, base.as_str())?,
+        };
+        Ok(Some((layer, directory, base)))
     }
 
     /// The data of a file in the layer; None if the file holds them itself.
@@ -91,19 +114,41 @@ fn errno(error: io::Error) -> Errno {
     Errno::from_io_error(&error).unwrap_or(Errno::IO)
 }
 
-/// Puts a layer over the snapshot that `made` names, and names the layer instead.
+/// Creates the directory of a layer over the snapshot at `location`; returns it and its name.
+fn begin(root: &OwnedFd, job: &SnapshotJob, location: &str) -> io::Result<(OwnedFd, String)> {
+    let name = format!("{}{SUFFIX}", job.name);
+    let directory = tree::own_directory(tree::own_directory(root, SNAPSHOTS)?, &name)?;
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
+    let mut base = std::fs::File::from(tree::open(&directory, BASE, flags)?);
+    base.write_all(location.as_bytes())?;
+    base.sync_all()?;
+    Ok((directory, name))
+}
+
+/// Puts an empty layer over the snapshot that `made` names, and names the layer instead.
+pub(super) fn make_empty(
+    root: &OwnedFd,
+    job: &SnapshotJob,
+    made: &mut SnapshotMade,
+) -> io::Result<()> {
+    let (directory, name) = begin(root, job, &made.location)?;
+    for part in [MAPS, overlay::CHANGED] {
+        fs::mkdirat(&directory, part, Mode::RWXU)?;
+    }
+    // This is a file, so an older version fails to open it and never shows an empty share.
+    made.location = format!("{SNAPSHOTS}/{name}/{BASE}");
+    Ok(tree::sync(directory)?)
+}
+
+/// Puts a layer with a copy of the whole tree over the snapshot that `made` names, and names the
+/// layer instead.
 pub(super) fn make(
     root: &OwnedFd,
     job: &SnapshotJob,
     progress: &SnapshotProgress,
     made: &mut SnapshotMade,
 ) -> io::Result<()> {
-    let name = format!("{}{SUFFIX}", job.name);
-    let directory = tree::own_directory(tree::own_directory(root, SNAPSHOTS)?, &name)?;
-    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
-    let mut base = std::fs::File::from(tree::open(&directory, BASE, flags)?);
-    base.write_all(made.location.as_bytes())?;
-    base.sync_all()?;
+    let (directory, name) = begin(root, job, &made.location)?;
     let layer = Layer {
         maps: tree::own_directory(&directory, MAPS)?,
         base: tree::directory(root, made.location.as_str())?,

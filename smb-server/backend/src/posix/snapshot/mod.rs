@@ -23,7 +23,7 @@ use super::{
 };
 use crate::Result;
 pub use layer::LAYER_ENTRIES_MAX;
-pub(super) use layer::{Layer, LayeredFile};
+pub(super) use layer::{Layer, LayeredFile, Overlay, OverlayState};
 pub(super) use supplement::Supplement;
 
 /// In the root of a share: its copies, or btrfs snapshots.
@@ -141,7 +141,29 @@ impl PosixBackend {
         }
     }
 
-    /// Makes a snapshot.
+    /// Makes a snapshot like [`Self::make_snapshot`], but a writable layer starts empty, so its
+    /// time does not depend on the number of files. Version 0.3.0 cannot open such a layer.
+    ///
+    /// # Errors
+    /// For the operator. Parts may be left for [`Self::remove_snapshot`].
+    pub fn make_snapshot_lazily(
+        &self,
+        job: &SnapshotJob,
+        progress: &SnapshotProgress,
+    ) -> io::Result<SnapshotMade> {
+        if !job.writable || job.tool != SnapshotTool::Ceph {
+            return self.make_snapshot(job, progress);
+        }
+        let read_only = SnapshotJob {
+            writable: false,
+            ..job.clone()
+        };
+        let mut made = self.make_snapshot(&read_only, progress)?;
+        layer::make_empty(&self.shared.root, job, &mut made)?;
+        Ok(made)
+    }
+
+    /// Makes a snapshot. A writable layer on CephFS gets a copy of the whole tree.
     ///
     /// # Errors
     /// For the operator. Parts may be left for [`Self::remove_snapshot`].
@@ -222,8 +244,8 @@ impl PosixBackend {
         Ok(paths)
     }
 
-    /// Tells whether a snapshot can be made in the time of a backup: one that needs a writable
-    /// layer may have [`LAYER_ENTRIES_MAX`] files and directories.
+    /// Tells whether [`Self::make_snapshot`] fits in the time of a backup: a snapshot that needs a
+    /// writable layer may have [`LAYER_ENTRIES_MAX`] files and directories.
     ///
     /// # Errors
     /// The share cannot be read.
@@ -288,18 +310,55 @@ impl PosixBackend {
         Ok(Self { shared })
     }
 
-    /// Probes nothing, for that would write: a snapshot is like its share.
-    fn snapshot_view(&self, location: &str, volume: u64) -> Result<Shared> {
+    /// Opens a writable layer that started empty; None for any other location.
+    pub(super) fn open_overlay(&self, location: &str, volume: u64) -> Result<Option<Overlay>> {
         let share = &self.shared;
-        let root = Arc::new(self.snapshot_root(location)?);
+        if let Some(state) = share.overlays.lock().get(&volume).and_then(Weak::upgrade) {
+            return Ok(Some(Overlay(state)));
+        }
+        let found = Layer::open_for_overlay(&share.root, location);
+        let Some((layer, directory, base)) = found.map_err(|e| error("open", location, e))? else {
+            return Ok(None);
+        };
+        let lower = self.snapshot_view(&base, volume)?;
+        let below = Some(Arc::clone(&lower.root));
+        let upper = self.view(directory, &base, volume, Some(layer), below);
+        let [upper, lower] = [upper, lower].map(|shared| Self {
+            shared: Arc::new(shared),
+        });
+        let overlay = Overlay::new(upper, lower, volume);
+        let mut open = share.overlays.lock();
+        open.retain(|_, overlay| overlay.strong_count() > 0);
+        open.insert(volume, Arc::downgrade(&overlay.0));
+        Ok(Some(overlay))
+    }
+
+    fn snapshot_view(&self, location: &str, volume: u64) -> Result<Shared> {
+        let root = self.snapshot_root(location)?;
+        let layer = Layer::open(&self.shared.root, location);
+        let layer = layer.map_err(|e| error("open", location, e))?;
+        Ok(self.view(root, location, volume, layer, None))
+    }
+
+    /// Probes nothing, for that would write: a snapshot is like its share. `location` names the
+    /// supplement, and `below` is a further root with large values.
+    fn view(
+        &self,
+        root: OwnedFd,
+        location: &str,
+        volume: u64,
+        layer: Option<Layer>,
+        below: Option<Arc<OwnedFd>>,
+    ) -> Shared {
+        let (share, root) = (&self.shared, Arc::new(root));
         let large = LargeStore {
             root: Arc::clone(&root),
             volume: share.home.large.volume,
             supplement: Some(Supplement::new(&share.root, location)),
+            below,
             condition: Default::default(),
         };
-        let layer = Layer::open(&share.root, location).map_err(|e| error("open", location, e))?;
-        Ok(Shared {
+        Shared {
             root,
             _claim: None,
             holds: UpdateLocks::new(),
@@ -317,9 +376,10 @@ impl PosixBackend {
                 layer,
             }),
             snapshots: Default::default(),
+            overlays: Default::default(),
             origin: Some(Arc::clone(&share.root)),
             quota_program: None,
             umask: share.umask,
-        })
+        }
     }
 }

@@ -9,10 +9,10 @@ use crate::{
     Stability::Cached, Want,
 };
 
-const BLOCK: usize = 64 << 10;
+pub(super) const BLOCK: usize = 64 << 10;
 const LOCATION: &str = ".holdfast-volume.snapshots/s.layer/files";
 
-fn job() -> SnapshotJob {
+pub(super) fn job() -> SnapshotJob {
     SnapshotJob {
         tool: SnapshotTool::Ceph,
         directory: String::new(),
@@ -43,16 +43,16 @@ fn node(dir: &tempfile::TempDir) -> Arc<dyn Backend> {
     share.snapshot(LOCATION, 7).unwrap()
 }
 
-fn path(text: &str) -> RelPath {
+pub(super) fn path(text: &str) -> RelPath {
     RelPath::parse_smb(text).unwrap()
 }
 
-fn open(fs: &dyn Backend, name: &str) -> Arc<dyn BackendFile> {
+pub(super) fn open(fs: &dyn Backend, name: &str) -> Arc<dyn BackendFile> {
     let how = OpenHow::existing(Want::READ_WRITE);
     fs.open(&path(name), &how).unwrap().file
 }
 
-fn read(file: &dyn BackendFile) -> Vec<u8> {
+pub(super) fn read(file: &dyn BackendFile) -> Vec<u8> {
     let mut data = Vec::new();
     file.read_onto(0, 16 * BLOCK, &mut data).unwrap();
     data
