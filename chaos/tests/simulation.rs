@@ -104,7 +104,7 @@ fn simulated_clients_cause_every_command() {
         "the variants were not found"
     );
     for seed in 1..=40 {
-        let program = if seed % 4 == 0 {
+        let program = if seed % 4 == 0 || seed % 8 == 2 {
             Program::Service
         } else {
             Program::Workload

@@ -402,3 +402,31 @@ async fn many_opens_with_long_paths_reach_another_node() {
     assert_eq!(outcome, Outcome::MustWait { file: file(10) });
     assert_eq!(cluster.store(3).with_state(State::open_count), 48);
 }
+
+/// The holder of all files would have to consent to each of them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn while_a_fence_fails_other_nodes_open_and_create_unrelated_files() {
+    let fence = persistence::Fence::Command {
+        program: "/bin/false".into(),
+        args: Vec::new(),
+        timeout: SOON,
+    };
+    let options = ClusterOptions {
+        fence,
+        ..ClusterOptions::of_silence()
+    };
+    let cluster = Cluster::new(3, options).await;
+    let leader = cluster.authority().await;
+    let silent = *cluster.ids().iter().find(|id| **id != leader).unwrap();
+    until_delegated(&cluster, cluster.session(1, silent).await, 1).await;
+    cluster.faults.isolate(silent, &cluster.ids());
+    let at = cluster.session(2, leader).await;
+    cluster.opened(caching(at, 2)).await;
+    let reserve = Command::ReserveOpen(Box::new(OpenRequest {
+        file: None,
+        claim: Some(NameClaim::new(file(3), "new")),
+        ..request(at)
+    }));
+    let outcome = cluster.run(leader, reserve).await;
+    assert!(matches!(outcome, Outcome::Reserved { .. }));
+}

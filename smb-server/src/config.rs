@@ -6,13 +6,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use persistence_model::Share as ShareRecord;
+use persistence_model::{Share as ShareRecord, ShareId, WriteCache};
 use smb_auth::{domain::DomainControllers, kerberos::KerberosProvider};
 use smb_backend::{Backend, BackendError};
 
 use crate::failed_logons::FailedLogons;
 use crate::limits::Limits;
 use crate::state::ShareIos;
+use crate::store::BoxFuture;
 
 /// Options of one node's SMB service. `Default` is what a cluster node wants.
 #[derive(Debug, Clone)]
@@ -96,6 +97,17 @@ impl Default for ServerConfig {
 pub trait BackendFactory: Send + Sync + 'static {
     /// Opens the backend that a share's record names. Called once for each change of the record.
     fn backend(&self, share: &ShareRecord) -> Result<Arc<dyn Backend>, BackendError>;
+
+    /// Tells whether the mount that a node had under a share when its process ended is still
+    /// alive, and was never evicted. The answer must describe a moment after the call. False
+    /// where nothing shows that; None when it cannot be found out now.
+    fn is_cache_alive<'a>(
+        &'a self,
+        _share: ShareId,
+        _cache: &'a WriteCache,
+    ) -> BoxFuture<'a, Option<bool>> {
+        Box::pin(async { Some(false) })
+    }
 }
 
 impl<F> BackendFactory for F

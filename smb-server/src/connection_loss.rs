@@ -4,9 +4,10 @@
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 use persistence_model::{Command, DisconnectReason, OpenId, Outcome, ShareId};
+use tokio_util::task::TaskTracker;
 
 use crate::{
-    Disconnect, deletion, metrics as names,
+    Disconnect, cached_writes, deletion, metrics as names,
     receive::spare_room,
     state::{Connection, Open, Server, Session, TreeConnect},
 };
@@ -16,6 +17,9 @@ const CLOSED_AT_ONCE: usize = 4096;
 
 /// Pause between two tries to tell the store that opens have lost their session.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// Requests on a share that is dropped count as hung when they have not ended after this time.
+const HUNG_AFTER: Duration = Duration::from_secs(1);
 
 /// The connection is gone and nothing of it runs any more: sessions without another channel end.
 // MS-SMB2 3.3.7.1
@@ -31,17 +35,31 @@ pub(crate) async fn connection_lost(server: &Arc<Server>, connection: &Arc<Conne
         if session.remove_channel(connection.connection_id)
             && server.remove_session(session.session_id).is_some()
         {
-            end_session(server, &session, connection.loss()).await;
+            let reports = end_session(server, &session, connection.loss()).await;
+            // A node that stops waits for its connections, and so for these reports.
+            _ = tokio::time::timeout(server.config.propose_timeout, reports.wait()).await;
         }
     }
 }
 
 /// Ends a session that is in no table any more: its local opens are gone at once, the records learn
-/// of it as soon as they can.
+/// of it as soon as they can. The result tracks the sync of the handles that can be reclaimed.
 pub(crate) async fn end_session(
     server: &Arc<Server>,
     session: &Arc<Session>,
     why: DisconnectReason,
+) -> TaskTracker {
+    let reports = cached_writes::leave(server, &session.opens());
+    end_session_without(server, session, why, None).await;
+    reports
+}
+
+/// Ends a session without waiting for its requests on the share `hung`.
+async fn end_session_without(
+    server: &Arc<Server>,
+    session: &Arc<Session>,
+    why: DisconnectReason,
+    hung: Option<ShareId>,
 ) {
     session.end();
     for connection in session
@@ -54,10 +72,10 @@ pub(crate) async fn end_session(
     for tree in session.take_trees() {
         tree.disconnect();
     }
-    quiesce(server, session).await;
+    quiesce_without(server, session, hung).await;
     for open in session.opens() {
         // A handle that its client may come back for keeps its room.
-        if !open.is_durable {
+        if !open.is_durable && !is_on(&open, hung) {
             spare_room::give_back(server, &open);
         }
         server.forget_open(session, &open);
@@ -82,12 +100,20 @@ pub(crate) async fn end_session(
 /// may its opens be given to its successor.
 // A replayed WRITE must not overtake its twin of the old session.
 pub(crate) async fn quiesce(server: &Server, session: &Session) {
+    quiesce_without(server, session, None).await;
+}
+
+fn is_on(open: &Open, share: Option<ShareId>) -> bool {
+    Some(open.tree.share.share_id) == share
+}
+
+async fn quiesce_without(server: &Server, session: &Session, hung: Option<ShareId>) {
     server.remove_session(session.session_id);
     let opens = session.opens();
     opens.iter().for_each(|open| open.revoke());
     cancel_waiting(server, session, &opens);
     let all_idle = async {
-        for open in &opens {
+        for open in opens.iter().filter(|open| !is_on(open, hung)) {
             open.idle().await;
         }
     };
@@ -128,6 +154,16 @@ pub(crate) async fn end_tree(
     session: &Arc<Session>,
     tree: &Arc<TreeConnect>,
 ) {
+    end_tree_until(server, session, tree, std::future::pending()).await;
+}
+
+/// Ends a tree, and waits for its requests only until `hung` returns.
+async fn end_tree_until(
+    server: &Arc<Server>,
+    session: &Arc<Session>,
+    tree: &Arc<TreeConnect>,
+    hung: impl Future<Output = ()>,
+) {
     tree.disconnect();
     let opens: Vec<Arc<Open>> = session
         .opens()
@@ -136,11 +172,22 @@ pub(crate) async fn end_tree(
         .collect();
     opens.iter().for_each(|open| open.revoke());
     cancel_waiting(server, session, &opens);
+    let all_idle = async {
+        for open in &opens {
+            open.idle().await;
+        }
+    };
+    let is_idle = tokio::select! {
+        biased;
+        () = all_idle => true,
+        () = hung => false,
+    };
     let mut open_ids: Vec<OpenId> = Vec::new();
-    for open in opens {
-        open.idle().await;
-        spare_room::give_back(server, &open);
-        server.forget_open(session, &open);
+    for open in &opens {
+        if is_idle {
+            spare_room::give_back(server, open);
+        }
+        server.forget_open(session, open);
         if open.pipe().is_none() {
             open_ids.push(open.open_id);
         }
@@ -155,6 +202,8 @@ pub(crate) async fn end_tree(
         )
         .await;
     }
+    // The end of the session may have come first, and kept some for their client.
+    cached_writes::leave(server, &opens);
 }
 
 /// Addresses of the clients with a tree connect to a share at this node.
@@ -190,6 +239,9 @@ pub(crate) fn keeps_handles(session: &Session, share: ShareId) -> bool {
 /// Clients of a continuously available share, and clients with durable handles there, lose their
 /// connection: they reconnect and reclaim the handles, here or at another node. All others lose
 /// only their tree connects.
+///
+/// A request that hangs in the share keeps neither its session nor its tree. The store records
+/// their end when the request's I/O has returned or was abandoned after an eviction.
 pub fn drop_share(server: &Arc<Server>, share: ShareId) -> BTreeSet<IpAddr> {
     server.close_share_root(share);
     let users = clients_of_share(server, share);
@@ -212,15 +264,29 @@ pub fn drop_share(server: &Arc<Server>, share: ShareId) -> BTreeSet<IpAddr> {
                     "a share that the client uses is not served at this node any more",
                 ));
             }
+            tokio::spawn(end_if_hung(Arc::clone(server), session, share));
             continue;
         }
         for tree in trees {
             session.remove_tree(tree.tree_id);
             let (server, session) = (Arc::clone(server), Arc::clone(&session));
-            tokio::spawn(async move { end_tree(&server, &session, &tree).await });
+            tokio::spawn(async move {
+                end_tree_until(&server, &session, &tree, tokio::time::sleep(HUNG_AFTER)).await;
+            });
         }
     }
     users
+}
+
+/// A connection ends with its last request, and only then its session: ends a disconnected session
+/// that is still there.
+async fn end_if_hung(server: Arc<Server>, session: Arc<Session>, share: ShareId) {
+    tokio::time::sleep(HUNG_AFTER).await;
+    if server.remove_session(session.session_id).is_some() {
+        cached_writes::leave(&server, &session.opens());
+        let why = DisconnectReason::ConnectionLost;
+        end_session_without(&server, &session, why, Some(share)).await;
+    }
 }
 
 /// Proposes the command; while the store cannot take it, goes on trying behind the caller's back,

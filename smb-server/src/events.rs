@@ -10,7 +10,7 @@ use persistence_model::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    connection_loss, deletion, metrics as names, notify,
+    cached_writes, connection_loss, deletion, metrics as names, notify,
     send::{breaks, second_break},
     state::{Open, Server},
     store::{EventStream, StoreExt as _},
@@ -132,6 +132,7 @@ fn handle(server: &Arc<Server>, event: &Event) {
                 break_failed(server, *failure, *share, path, (user.as_str(), client.as_str()));
             }
         }
+        Event::WritesLost { .. } => writes_lost(server, event),
         Event::FileChanged { file } => notify::file_changed(server, *file),
         Event::ShareChanged { share } => {
             let is_gone = server.store.with_state(|state| state.share(*share).is_none());
@@ -203,6 +204,32 @@ fn break_failed(
     }
 }
 
+/// The node that had the writes may be dead, so every node names the file.
+fn writes_lost(server: &Server, event: &Event) {
+    let Event::WritesLost {
+        node,
+        share,
+        path,
+        user,
+        client,
+        ..
+    } = event
+    else {
+        return;
+    };
+    let share = server
+        .store
+        .with_state(|state| state.share(*share).map(|share| share.name.clone()));
+    tracing::warn!(
+        client,
+        user,
+        share,
+        path,
+        node = node.0,
+        "writes that a client has not flushed may be lost with the cache of their node: the client gets an error instead of its durable handle; check the file, or write it again"
+    );
+}
+
 /// Ends the sessions whose user may not be in any more, or has another password. Most have ended
 /// with their records; those that have another user by now, after a renewal, have not.
 fn end_fallen(server: &Arc<Server>) {
@@ -224,17 +251,18 @@ fn end_session(server: &Arc<Server>, session: SessionId) {
     session.end();
     let server = Arc::clone(server);
     tokio::spawn(async move {
-        connection_loss::end_session(&server, &session, DisconnectReason::Logoff).await
+        connection_loss::end_session(&server, &session, DisconnectReason::Logoff).await;
     });
 }
 
 /// An open was closed or taken by another client. Events may be late: one that has come back to
 /// this very session since stays.
-fn forget(server: &Server, open: OpenId) {
+fn forget(server: &Arc<Server>, open: OpenId) {
     let Some(open) = server.open(open) else {
         return;
     };
     if !is_ours(server, &open) {
+        cached_writes::leave(server, std::slice::from_ref(&open));
         open.revoke();
         server.remove_open(&open);
     }
@@ -270,6 +298,7 @@ fn stand_down(server: &Arc<Server>) {
     tracing::error!(
         "this node was declared dead: its clients are disconnected and reconnect automatically"
     );
+    cached_writes::leave(server, &server.opens());
     for open in server.opens() {
         open.revoke();
         server.remove_open(&open);

@@ -11,6 +11,7 @@ pub mod access;
 mod apple;
 pub mod audit;
 pub mod blocking;
+mod cached_writes;
 pub mod clock;
 pub mod config;
 pub mod connection_loss;

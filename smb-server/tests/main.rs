@@ -3,6 +3,7 @@
 
 mod access;
 mod apple_double;
+mod cached_writes;
 mod compounds;
 mod compression;
 mod create;

@@ -76,6 +76,8 @@ scenarios! {
     names_in_closed_directories_are_not_told
     hidden_names_are_not_told
     who_waits_for_a_file_that_is_being_made
+    files_whose_final_mode_was_lost_are_finished
+    files_that_have_lost_their_descriptor_too_inherit_one
     owners_are_kept
     whom_files_belong_to_on_disk
     a_damaged_descriptor
@@ -1281,8 +1283,8 @@ async fn who_waits_for_a_file_that_is_being_made(world: World) {
     world.member("Administrators", "bob", true);
     assert_eq!(
         try_open(&mut bob, "closed\\left", AccessMask::DELETE).await,
-        NtStatus::OBJECT_NAME_NOT_FOUND,
-        "he may remove it now"
+        OK,
+        "he could have created it"
     );
     world.on_disk("dir", FileKind::Directory, (0, 0), UNFINISHED_MODE);
     let inside = create(
@@ -1292,7 +1294,68 @@ async fn who_waits_for_a_file_that_is_being_made(world: World) {
         CreateOptions::NONE,
         CreateDisposition::Create,
     );
-    assert_eq!(inside.await.err(), Some(NtStatus::OBJECT_PATH_NOT_FOUND));
+    assert!(inside.await.is_ok());
+}
+
+/// As a CephFS client leaves them that loses power with their owner and mode in its cache.
+async fn files_whose_final_mode_was_lost_are_finished(world: World) {
+    let (mut alice, mut bob) = (world.alice().await, world.bob().await);
+    let user = world.sid("alice");
+    let private = SecurityDescriptor {
+        control: SecurityControl::DACL_PRESENT,
+        owner: Some(user.clone()),
+        dacl: Some(Acl::new(vec![Ace::allow(user, ALL, AceFlags::NONE)])),
+        ..SecurityDescriptor::default()
+    };
+    let (file, directory) = (FileKind::File, FileKind::Directory);
+    let all = [
+        ("a", directory),
+        ("a\\b", directory),
+        ("a\\b\\written", file),
+        ("empty", file),
+    ];
+    for (path, kind) in all {
+        let mut how = OpenHow::create_new(kind);
+        how.create.mode = Some(UNFINISHED_MODE);
+        how.create.security_descriptor = Some(private.to_bytes());
+        how.create.attributes = smb_types::FileAttributes::HIDDEN;
+        let made = world.disk.open(&p(path), &how).unwrap().file;
+        if path.ends_with("written") {
+            made.append(b"data", smb_backend::Stability::Cached)
+                .unwrap();
+        }
+    }
+    let read = AccessMask::READ_DATA;
+    assert_eq!(try_open(&mut bob, "empty", read).await, DENIED);
+    assert_eq!(try_open(&mut alice, "empty", read).await, OK);
+    assert_eq!(try_open(&mut alice, "a\\b\\written", read).await, OK);
+    for (path, _) in all {
+        let metadata = world.disk.lookup(&p(path)).unwrap().metadata;
+        assert!(!metadata.is_unfinished(), "{path}");
+        assert!(
+            metadata
+                .attributes
+                .contains(smb_types::FileAttributes::HIDDEN)
+        );
+        assert_eq!(world.stored(path).unwrap().dacl, private.dacl);
+    }
+}
+
+/// The client that comes first does not become the owner of another user's data.
+async fn files_that_have_lost_their_descriptor_too_inherit_one(world: World) {
+    let mut bob = world.bob().await;
+    for (path, uid, status) in [("inherits", 0, OK), ("of a local user", 4711, DENIED)] {
+        world.on_disk(path, FileKind::File, (uid, uid), UNFINISHED_MODE);
+        let file = world.disk.open(&p(path), &OpenHow::existing(Want::WRITE));
+        let file = file.unwrap().file;
+        file.append(b"data", smb_backend::Stability::Cached)
+            .unwrap();
+        let found = try_open(&mut bob, path, AccessMask::READ_DATA).await;
+        assert_eq!(found, status, "{path}");
+        assert!(!file.security().unwrap().is_unfinished());
+        let owner = world.stored(path).and_then(|stored| stored.owner);
+        assert_ne!(owner, Some(world.sid("bob")));
+    }
 }
 
 async fn rename(client: &mut Client, id: FileId, to: &str) -> NtStatus {

@@ -364,14 +364,11 @@ async fn a_handle_does_not_touch_the_file_that_has_taken_its_name() {
 }
 
 #[tokio::test]
-async fn a_file_that_a_dead_node_had_begun_to_make_is_made_anew() {
+async fn a_file_that_a_dead_node_had_begun_to_make_is_finished() {
     let directory = tempfile::tempdir().unwrap();
     let rig = on_disk(directory.path());
     let mut machine = Machine::new(&rig, 1, "plain").await;
-    for (name, content, status) in [
-        ("left", "", NtStatus::SUCCESS),
-        ("kept", "data", NtStatus::OBJECT_NAME_COLLISION),
-    ] {
+    for (name, content) in [("left", ""), ("kept", "data")] {
         let path = directory.path().join(name);
         std::fs::write(&path, content).unwrap();
         std::fs::set_permissions(&path, Permissions::from_mode(smb_backend::UNFINISHED_MODE))
@@ -380,10 +377,11 @@ async fn a_file_that_a_dead_node_had_begun_to_make_is_made_anew() {
             create_disposition: CreateDisposition::Create,
             ..plain(name)
         };
-        assert_eq!(try_open(&mut machine, &exclusive).await, status);
+        let status = try_open(&mut machine, &exclusive).await;
+        assert_eq!(status, NtStatus::OBJECT_NAME_COLLISION);
         assert_eq!(std::fs::read_to_string(path).unwrap(), content);
+        machine.open(&existing(name)).await;
     }
-    machine.open(&existing("left")).await;
 }
 
 // MS-FSA 2.1.5.1.2.1

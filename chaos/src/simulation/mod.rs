@@ -84,16 +84,19 @@ pub enum Bug {
     Consent,
     /// A node says that it has released a public address, and still has it
     Address,
+    /// The cache of a machine that has lost power counts as written back
+    Cache,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Barrier,
         Self::Break,
         Self::Reclaim,
         Self::Consent,
         Self::Address,
+        Self::Cache,
     ];
 }
 

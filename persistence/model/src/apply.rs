@@ -185,6 +185,9 @@ impl State {
                 timeout_ms,
                 by,
             } => command::durability::set_resilient(self, &mut fx, *open, *timeout_ms, *by),
+            Command::ReportWrites(reports) => {
+                command::cached_writes::report(self, &mut fx, reports)
+            }
             Command::SetOpenClass { .. } => {
                 crate::effects::refuse(smb_types::NtStatus::NOT_SUPPORTED)
             }

@@ -76,6 +76,8 @@ pub enum Kind {
     ClusterKey = 29,
     /// `ClusterOptions`. Written from format level 6 on.
     ClusterOptions = 30,
+    /// `CachedWrites`. Written from format level 7 on.
+    CachedWrites = 32,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -84,7 +86,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 25] = [
+    pub const RECORDS: [Self; 26] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -110,6 +112,7 @@ impl Kind {
         Self::FlushMark,
         Self::ClusterKey,
         Self::ClusterOptions,
+        Self::CachedWrites,
     ];
 }
 

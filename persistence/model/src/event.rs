@@ -194,4 +194,19 @@ pub enum Event {
         /// Addresses and ports of its clients.
         clients: Vec<SocketAddr>,
     },
+    /// Writes that were acknowledged through a durable open may be lost, so it is not reclaimed.
+    WritesLost {
+        /// Which open.
+        open: OpenId,
+        /// The node that had the writes in its cache.
+        node: NodeId,
+        /// The file's share.
+        share: ShareId,
+        /// The file's path in the share.
+        path: String,
+        /// The user.
+        user: String,
+        /// The client's address and port.
+        client: String,
+    },
 }

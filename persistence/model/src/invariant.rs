@@ -25,6 +25,7 @@ impl State {
             check_file(self, file)?;
         }
         self.check_lock_pages()?;
+        self.check_cached_writes()?;
         check_addresses(self)?;
         self.check_shadow_sets()?;
         check_indexes(self)

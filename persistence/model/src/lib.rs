@@ -24,6 +24,7 @@ mod restore;
 pub mod state;
 
 pub use class::Class;
+pub use command::cached_writes::WritesReport;
 pub use command::{
     AddressCommand, Barrier, BreakTarget, Command, DisconnectReason, FenceCommand, Flush,
     Footprint, IoKind, OpenRequest, ReclaimKind, ReclaimLease, ReclaimRequest, Releases,
@@ -38,6 +39,7 @@ pub use id::{
 };
 pub use outcome::{Applied, DurableGrant, Grant, LeaseGrant, Outcome, Rejection};
 pub use record::block::client_ip;
+pub use record::cached_writes::{CachedWrites, WriteCache, WriteState};
 pub use record::{
     AddressFinding, AddressHolder, AdminRole, AdminToken, AppInstance, Audited, Away,
     ByteRangeLock, CEPH_FENCE, CEPHFS_SNAPSHOTS_KEPT, CephSession, ClientBlock, Cluster,

@@ -4,6 +4,7 @@
 mod accounts;
 mod addresses;
 mod admin_tokens;
+mod cached_writes;
 mod caching;
 mod class;
 mod common;

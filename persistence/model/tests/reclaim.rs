@@ -136,6 +136,7 @@ fn a_persistent_flag_on_a_durable_handle_is_wrong() {
         Durability::V2,
         "the share is not continuously available"
     );
+    w.synced(a, open);
     w.kill(1);
     let b = w.session(1, 2);
     let r = ReclaimRequest {
@@ -172,6 +173,7 @@ fn version_one_handles_come_back_from_another_client_guid_without_a_lease() {
         }
     );
     w.lose(a);
+    w.synced(a, g.open);
     let b = w.session(1, 1);
     let r = ReclaimRequest {
         kind: ReclaimKind::V1,

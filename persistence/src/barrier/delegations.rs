@@ -1,9 +1,9 @@
 //! How files come to be delegated to this node, and how another node gets them.
 //!
-//! A node asks for all files while it is the only one with clients, else for those that it opens
-//! again and again. A node that wants a file of another one's asks for its consent, which goes into
-//! the log with the command. From its consent on the other node uses the delegation no more, also
-//! when the log never gets the command.
+//! A node asks for all files while it is the only one with clients and no fence could hold up its
+//! end, else for those that it opens again and again. A node that wants a file of another one's
+//! asks for its consent, which goes into the log with the command. From its consent on the other
+//! node uses the delegation no more, also when the log never gets the command.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +16,10 @@ use raftstore::{Passed, Point};
 use tokio::time::Instant;
 
 use super::propose::Proposer;
+use crate::config::Fence;
 use crate::error::StoreError;
 use crate::peer::rpc::{Answer, Call};
+use crate::replica::local_node::LocalNode;
 use crate::replica::log_entry::Entry;
 
 /// Pause between two looks at what is to be done, as long as there is something.
@@ -83,8 +85,22 @@ async fn review(proposer: &Arc<Proposer>) -> bool {
     let age = u64::try_from(node.config.delegated_for.as_millis()).unwrap_or(u64::MAX);
     let now = node.replica.log_time();
     let old = held.iter().filter(|(_, since)| since.plus(age) <= now);
-    give_back(proposer, &old.map(|(grip, _)| *grip).collect::<Vec<_>>()).await;
-    has_doubts || !held.is_empty()
+    let (of_all, may_keep) = node.with_state(|state| {
+        let own = state.holder_of_names().filter(|(_, h)| h.node == node.id);
+        (own.map(|(grip, _)| grip), may_hold_all(node, state))
+    });
+    let back = old.map(|(grip, _)| *grip);
+    let back: Vec<Grip> = back.chain(of_all.filter(|_| !may_keep)).collect();
+    give_back(proposer, &back).await;
+    has_doubts || !held.is_empty() || of_all.is_some()
+}
+
+/// Every open at another node waits for the holder of all files. With a fence that can fail, that
+/// wait has no limit: the holder may have any file open, and is not declared dead.
+fn may_hold_all(node: &LocalNode, state: &State) -> bool {
+    let has_fence = matches!(node.config.fence, Fence::Command { .. })
+        || state.fence_settings().is_some_and(|s| !s.levels.is_empty());
+    !has_fence || (state.nodes()).all(|other| other.id == node.id || other.is_voter_only())
 }
 
 /// One round. Says whether there is more to do, now or later.
@@ -131,7 +147,7 @@ async fn ask_for_more(proposer: &Proposer) {
         let is_free = |file: &Option<FileKey>| {
             state.delegates() && state.may_be_delegated(now, *file, node.id)
         };
-        let files: Vec<Option<FileKey>> = if is_free(&None) {
+        let files: Vec<Option<FileKey>> = if is_free(&None) && may_hold_all(node, state) {
             vec![None]
         } else {
             wanted
@@ -270,7 +286,9 @@ impl Proposer {
         let (has_holder, all_are_free) = self.node.with_state(|state| {
             let now = self.node.replica.log_time();
             let has_holder = !state.delegates() || state.holder_of(grant.file).is_some();
-            let all_are_free = !has_holder && state.may_be_delegated(now, None, self.node.id);
+            let all_are_free = !has_holder
+                && state.may_be_delegated(now, None, self.node.id)
+                && may_hold_all(&self.node, state);
             (has_holder, all_are_free)
         });
         if !has_holder && !is_persistent && (self.local.saw(grant.file) || all_are_free) {

@@ -343,6 +343,9 @@ fn bytes_of(event: &Event) -> usize {
         Event::DeleteDue { delete } => delete.path.len(),
         Event::BreakFailed {
             path, user, client, ..
+        }
+        | Event::WritesLost {
+            path, user, client, ..
         } => path.len() + user.len() + client.len(),
         Event::ClientsLeft { clients, .. } => size_of_val(clients.as_slice()),
         Event::UserChanged { name } | Event::GroupChanged { name } => name.len(),

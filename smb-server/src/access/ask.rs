@@ -76,6 +76,14 @@ pub(crate) struct Asker {
     pub(super) features: Arc<Features>,
 }
 
+/// An unfinished file is listed by its stored descriptor: the open that finishes it needs its name.
+fn as_finished(mut security: Security) -> Security {
+    if security.is_unfinished() && matches!(security.stored, StoredDescriptor::Bytes(_)) {
+        security.mode &= !posix::STICKY;
+    }
+    security
+}
+
 /// A previous version is only read.
 fn within_version(at: &Reached, rights: AccessMask) -> AccessMask {
     if at.path.snapshot().is_some() {
@@ -482,7 +490,8 @@ impl Asker {
         let security = directory
             .join(name)
             .ok()
-            .and_then(|path| self.names.security(&path).ok());
+            .and_then(|path| self.names.security(&path).ok())
+            .map(as_finished);
         let rights = security
             .map(|security| descriptor::maximal(&self.descriptor(&security), &self.token, false));
         rights.is_some_and(|rights| rights.contains(READS))

@@ -26,7 +26,7 @@ pub(super) fn of_new(
         .map(SecurityDescriptor::decode)
         .transpose()?
         .unwrap_or_default();
-    let owner = match sent.owner {
+    let owner = match sent.owner.clone() {
         Some(owner) if !token.may_give_to(&owner) => {
             return Err(Refusal::new(
                 NtStatus::INVALID_OWNER,
@@ -36,7 +36,22 @@ pub(super) fn of_new(
         Some(owner) => owner,
         None => token.user().clone(),
     };
-    let group = sent.group.unwrap_or_else(|| token.primary_group().clone());
+    let group = sent.group.clone();
+    let group = group.unwrap_or_else(|| token.primary_group().clone());
+    of_new_for((owner, group), sent, parent, may_audit, is_directory)
+}
+
+/// The descriptor of a new file or directory with this owner and group.
+///
+/// # Errors
+/// PRIVILEGE_NOT_HELD for an audit list without the privilege.
+pub(super) fn of_new_for(
+    (owner, group): (Sid, Sid),
+    sent: SecurityDescriptor,
+    parent: &SecurityDescriptor,
+    may_audit: bool,
+    is_directory: bool,
+) -> Result<SecurityDescriptor, Refusal> {
     let mut made = SecurityDescriptor {
         owner: Some(owner.clone()),
         group: Some(group.clone()),

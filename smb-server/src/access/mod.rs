@@ -6,6 +6,7 @@
 //! who names the right that its open must have ([`crate::state::Open::file_with`]). Knows nothing
 //! of messages, share modes, leases and records; tokens are made from the records by [`token`].
 
+mod abandoned;
 mod apple;
 mod ask;
 mod audit;
@@ -40,6 +41,7 @@ pub(crate) use names::{
     Allowed, MayCreate, MayLink, MayRename, MayRenameStream, Met, Names, Reached, Unproven,
 };
 pub(crate) use notify_rights::NotifyRight;
+pub(crate) use reach::UNFINISHED_ON_THE_WAY;
 pub(crate) use recycle_bin::Recycling;
 pub(crate) use share::ShareRules;
 pub use token::{Privileges, Token};

@@ -180,7 +180,7 @@ impl MayCreate {
     }
 
     /// All that it gets: `args`, and whom it belongs to and who may do what with it.
-    fn args(&self, args: &CreateArgs) -> CreateArgs {
+    pub(super) fn args(&self, args: &CreateArgs) -> CreateArgs {
         CreateArgs {
             kind: self.kind,
             security_descriptor: self.descriptor.clone(),
@@ -465,19 +465,6 @@ impl Names {
     ) -> Result<(), BackendError> {
         self.backend
             .finish_creation(&file.path, file.key(), &may.args(args))
-    }
-
-    /// Removes an empty file or directory that a CREATE had begun to make when its node died.
-    pub(crate) fn remove_abandoned(
-        &self,
-        may: &MayCreate,
-        key: FileKey,
-        stability: Stability,
-    ) -> Result<(), BackendError> {
-        match may.kind {
-            FileKind::File => self.backend.unlink(&may.path, Some(key), stability),
-            FileKind::Directory => self.backend.remove_dir(&may.path, Some(key), stability),
-        }
     }
 
     /// Puts a new file and its name on disk.

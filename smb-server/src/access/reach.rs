@@ -10,6 +10,12 @@ use super::{
 };
 use crate::{blocking::blocking, error::Refusal};
 
+/// The refusal of a path through an unfinished directory.
+pub(crate) const UNFINISHED_ON_THE_WAY: Refusal = Refusal::new(
+    NtStatus::OBJECT_PATH_NOT_FOUND,
+    "a directory on the way is being created",
+);
+
 impl Asker {
     /// Reaches a path.
     ///
@@ -57,10 +63,7 @@ impl Asker {
         for (depth, directory) in on_the_way.iter().enumerate() {
             // It lacks the ACL that it will pass on, and its creator has no answer yet.
             if directory.is_unfinished() {
-                return Err(Refusal::new(
-                    NtStatus::OBJECT_PATH_NOT_FOUND,
-                    "a directory on the way is being created",
-                ));
+                return Err(UNFINISHED_ON_THE_WAY);
             }
             // Behind the path's own directories come those of a link.
             let is_parent = depth + 1 == own;

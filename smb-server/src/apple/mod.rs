@@ -19,7 +19,11 @@ use crate::{
     blocking::blocking,
     error::Refusal,
     notify,
-    receive::{RequestContext, data_change::change_data, io},
+    receive::{
+        RequestContext,
+        data_change::{change_data, note_resized},
+        io,
+    },
     state::{Open, Server, Share, TreeConnect},
     store::StoreExt as _,
 };
@@ -202,6 +206,7 @@ pub(crate) async fn write_afp_info(
                 file.write_at(0, &info, open.stability())?;
             }
             file.set_len(if is_deleted { 0 } else { AFP_INFO_BYTES as u64 })?;
+            note_resized(open);
             io::flush_if_write_through(open, file)
         })
     })?;

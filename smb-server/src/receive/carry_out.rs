@@ -8,12 +8,13 @@ use smb_types::NtStatus;
 
 use super::{RequestContext, create, dispatch, handle_timeouts, storage_error};
 use crate::{
+    cached_writes,
     error::Refusal,
     executor, file_audit,
     limits::Limit,
     send::Response,
     share_limits,
-    state::{Share, ShareIo, TreeConnect, share_io::Slot},
+    state::{Open, Share, ShareIo, TreeConnect, share_io::Slot},
 };
 
 /// A request that moves no more than this is done in a moment.
@@ -112,11 +113,28 @@ async fn on_storage(ctx: &mut RequestContext) -> Result<Response, Refusal> {
         Some(slot) => slot,
         None => wait_for_slot(ctx, &io).await?,
     };
-    let handler = pin!(async {
-        let answer = dispatch(ctx).await;
-        answer.map_err(|refusal| storage_error::judge(ctx, refusal))
-    });
-    io.run(slot, handler).await
+    let answer = {
+        let handler = pin!(async {
+            let answer = dispatch(ctx).await;
+            answer.map_err(|refusal| storage_error::judge(ctx, refusal))
+        });
+        io.run(slot, handler).await
+    };
+    // Also after an error: a copy that fails acknowledges its first part.
+    if let Some(open) = with_unreported_writes(ctx) {
+        Box::pin(cached_writes::report_unsynced(&ctx.server, &open)).await?;
+    }
+    answer
+}
+
+/// The request's open, if the records must learn of its unsynced writes before the answer.
+fn with_unreported_writes(ctx: &RequestContext) -> Option<Arc<Open>> {
+    let may_write = matches!(
+        ctx.header.command,
+        Command::Write | Command::SetInfo | Command::Ioctl
+    );
+    let open = ctx.counted.as_ref().filter(|_| may_write)?.open();
+    (!open.write_through && cached_writes::needs_report(open)).then(|| Arc::clone(open))
 }
 
 /// Waits until the share's file system takes another call. After [`SLOT_WAIT_SHORT`] the

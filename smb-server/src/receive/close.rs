@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     blocking::blocking,
-    deletion,
+    cached_writes, deletion,
     error::Refusal,
     local_programs,
     send::Response,
@@ -67,6 +67,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
             open.is_persistent || open.is_durable || open.is_resilient.load(Ordering::Acquire);
         if !close_record(&ctx.server, &open).await && is_kept {
             // Its client comes back for it, here or at another node, and closes it again.
+            cached_writes::leave(&ctx.server, std::slice::from_ref(&open));
             return Err(crate::StoreError::Unknown.into());
         }
     }

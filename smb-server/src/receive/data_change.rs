@@ -69,6 +69,13 @@ pub(crate) fn note_written(open: &Open, offset: u64, length: u64, stability: Sta
     }
 }
 
+/// Notes a change of the size, which a cache may lose as it loses bytes.
+pub(crate) fn note_resized(open: &Open) {
+    if !open.write_through {
+        open.unsynced.lock().resized();
+    }
+}
+
 /// Sets ARCHIVE, which tells incremental backups that the file was changed.
 // MS-FSA 2.1.4.17
 pub(crate) fn mark_for_backup(server: &Server, open: &Open, file: &Arc<dyn BackendFile>) {

@@ -8,7 +8,7 @@ use smb_proto::message::flush::{FlushRequest, FlushResponse};
 use smb_types::{AccessMask, NtStatus};
 
 use super::{RequestContext, io, long_work::long_call};
-use crate::{error::Refusal, send::Response, state::Open};
+use crate::{cached_writes, error::Refusal, send::Response, state::Open};
 
 /// Answers the request.
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
@@ -24,6 +24,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     // Whatever went through a write-through open is on disk already.
     if !open.write_through {
         sync(ctx, &open, file).await?;
+        cached_writes::report_when_quiet(&ctx.server, &open);
     }
     io::check_still_owned(ctx, &open)?;
     done()

@@ -29,6 +29,7 @@ pub mod transport;
 pub mod tree_connect;
 pub mod unsynced;
 pub mod waits;
+pub(crate) mod write_reports;
 
 pub use channel_sequence::ChannelSequence;
 pub use client_table::ClientTable;

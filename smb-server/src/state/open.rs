@@ -29,6 +29,7 @@ use super::{
     pipe::Pipe,
     tree_connect::TreeConnect,
     unsynced::Unsynced,
+    write_reports::WriteReports,
 };
 use crate::{blocking::blocking, error::Refusal, permits::Permit};
 
@@ -130,6 +131,8 @@ pub struct Open {
     pub first_write: OnceLock<Instant>,
     /// What was written through it and may be lost yet.
     pub unsynced: Mutex<Unsynced>,
+    /// What the records were told about that. Locked before `unsynced`.
+    pub(crate) write_reports: Mutex<WriteReports>,
     /// The file's ARCHIVE bit as this open has seen it last.
     pub backup_mark: Mutex<Option<SeenMark>>,
     /// Room beyond the end of the file was asked for, here or through an open that is closed.
@@ -148,7 +151,7 @@ pub struct Open {
     optional: OnceLock<Box<OptionalState>>,
 }
 
-/// The part of an [`Open`] that belongs to options of its share.
+/// The part of an [`Open`] that belongs to options of its share, or is rarely needed.
 #[derive(Debug, Default)]
 pub(crate) struct OptionalState {
     /// A read through it is in the audit log.
@@ -163,6 +166,8 @@ pub(crate) struct OptionalState {
     pub(crate) has_kernel_locks: AtomicBool,
     /// Held while its locks in the kernel differ from its records.
     pub(crate) lock_change: tokio::sync::Mutex<()>,
+    /// Held while its writes are reported as unsynced.
+    pub(crate) unsynced_report: tokio::sync::Mutex<()>,
 }
 
 /// What an [`Open`] is made from; the caller fills it in from the granted record.
@@ -262,6 +267,7 @@ impl Open {
             modified: AtomicBool::new(false),
             first_write: OnceLock::new(),
             unsynced: Mutex::default(),
+            write_reports: Mutex::default(),
             backup_mark: Mutex::default(),
             reserves_room: AtomicBool::new(false),
             deleted_under: Mutex::new(None),
@@ -305,6 +311,7 @@ impl Open {
             place: Mutex::new(self.place.lock().take()),
             modified: flag(&self.modified),
             first_write: self.first_write.clone(),
+            write_reports: Mutex::new(self.write_reports.lock().hand_over()),
             unsynced: Mutex::new(std::mem::take(&mut self.unsynced.lock())),
             backup_mark: Mutex::default(),
             reserves_room: AtomicBool::new(false),
@@ -512,6 +519,11 @@ impl Drop for Open {
 }
 
 impl CountedRequest {
+    /// The open that the request is counted in.
+    pub(crate) const fn open(&self) -> &Arc<Open> {
+        &self.open
+    }
+
     /// Counts a request in.
     ///
     /// # Errors

@@ -89,6 +89,8 @@ pub struct Server {
     pub requests: crate::metrics::Requests,
     /// Which files are known to belong into the next backup.
     pub(crate) backup_marks: BackupMarks,
+    /// Reports which opens have unsynced writes.
+    pub(crate) reporter: crate::cached_writes::Reporter,
     /// Breaks on their way to clients of this node.
     pub pending_breaks: Arc<PendingBreaks>,
     /// Kerberos authenticators that have been used.
@@ -181,6 +183,7 @@ impl Server {
             waits: Arc::default(),
             requests: crate::metrics::Requests::default(),
             backup_marks: BackupMarks::default(),
+            reporter: Default::default(),
             pending_breaks: Arc::default(),
             failed_logons: Arc::clone(&config.failed_logons),
             config,

@@ -62,6 +62,8 @@ pub struct Unsynced {
     in_doubt: Ranges,
     syncs: usize,
     lost: Ranges,
+    /// The size was changed since the last sync began, and before a sync that goes on.
+    resized: (bool, bool),
     /// What the failed sync said.
     cause: Option<NtStatus>,
 }
@@ -73,6 +75,12 @@ impl Unsynced {
         [&self.written, &self.in_doubt, &self.lost]
             .iter()
             .all(|ranges| ranges.0.is_empty())
+            && self.resized == (false, false)
+    }
+
+    /// The file's size was changed, but for all that is known only in a cache.
+    pub(crate) const fn resized(&mut self) {
+        self.resized.0 = true;
     }
 
     /// These bytes were written, but for all that is known only to a cache.
@@ -97,6 +105,7 @@ impl Unsynced {
     /// A sync begins; [`Self::end_sync`] must follow.
     pub fn begin_sync(&mut self) {
         self.syncs += 1;
+        self.resized = (false, self.resized.0 || self.resized.1);
         for (from, to) in std::mem::take(&mut self.written).0 {
             self.in_doubt.add(from, to);
         }
@@ -109,6 +118,7 @@ impl Unsynced {
     pub fn end_sync(&mut self, result: Result<(), NtStatus>) -> Result<(), NtStatus> {
         self.syncs -= 1;
         if let Err(status) = result {
+            self.resized.0 |= self.resized.1;
             for (from, to) in std::mem::take(&mut self.in_doubt).0 {
                 self.lost.add(from, to);
             }
@@ -121,6 +131,7 @@ impl Unsynced {
         }
         if self.syncs == 0 {
             self.in_doubt = Ranges::default();
+            self.resized.1 = false;
         }
         match self.cause {
             Some(status) if !self.lost.0.is_empty() => Err(status),

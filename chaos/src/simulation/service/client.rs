@@ -1,6 +1,7 @@
 //! Clients on machines of their own. An owner has persistent handles and leases, as Hyper-V does;
 //! an intruder has neither, disturbs the owners, and loses its connection now and then.
 
+mod appender;
 mod watcher;
 
 use std::net::SocketAddr;
@@ -51,6 +52,8 @@ pub(super) async fn run(service: Service, number: u64) -> turmoil::Result {
         super::workload::run(&service, workload, number, client.identity, nodes).await;
     } else if number <= OWNERS {
         client.own().await;
+    } else if number > OWNERS + INTRUDERS && service.has_appender() {
+        client.append().await;
     } else if number > OWNERS + INTRUDERS {
         client.watch().await;
     } else {

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod audit;
+mod cache;
 mod client;
 mod direct;
 mod fence;
@@ -75,6 +76,8 @@ struct State {
     /// Reads and writes that were answered, by file.
     accesses: BTreeMap<u8, Vec<Access>>,
     opens: u32,
+    /// What only the cache of one machine has.
+    dirty: Option<cache::Dirty>,
     /// Clients that have closed everything.
     ended: u64,
     /// Public addresses on interfaces.
@@ -130,7 +133,12 @@ impl Service {
 
     /// Every fourth seed has a watcher, too. Without it a node is more often alone with clients.
     fn clients(&self) -> u64 {
-        OWNERS + INTRUDERS + u64::from(self.shared.seed.is_multiple_of(4))
+        OWNERS + INTRUDERS + u64::from(self.shared.seed.is_multiple_of(4) || self.has_appender())
+    }
+
+    /// Another fourth of the seeds has a client with a durable handle in the watcher's place.
+    fn has_appender(&self) -> bool {
+        self.workload.is_none() && self.shared.seed % 4 == 2
     }
 
     /// Returns when the cluster has its share and its user.

@@ -8,12 +8,10 @@ use holdfast::service::smb_service::{Current, each_incarnation, observe};
 use holdfast::service::store_adapter::IncarnationStore;
 use persistence::{JoinError, Newcomer, NodeIdentity, OpenError, Store, StoreConfig, join_over};
 use persistence_model::{
-    Command, Incarnation, NodeAddresses, NodeId, Outcome, Rejection, Share, SharePlacement,
-    ShareSettings,
+    Command, Incarnation, NodeAddresses, NodeId, Outcome, Rejection, SharePlacement, ShareSettings,
 };
 use raftstore::Status;
 use smb_auth::NtHash;
-use smb_backend::{Backend, BackendError, OpenHow, RelPath, Want};
 use smb_server::transport::serve;
 use smb_server::{Clock, Server, ServerConfig, events};
 use smb_types::{FileTime, Guid};
@@ -26,6 +24,7 @@ use super::super::order::Order;
 use super::super::process::{Process, Subject, small_limits};
 use super::Service;
 use super::addresses::{SimulatedInterfaces, made};
+use super::cache::{self, Mounts};
 
 /// Port of the SMB service.
 pub(super) const SMB_PORT: u16 = 445;
@@ -60,14 +59,15 @@ pub(super) async fn run(service: Service, node: u64) -> turmoil::Result {
     let interfaces = SimulatedInterfaces::of(&service, &process);
     let stop = CancellationToken::new();
     tokio::spawn(holdfast::addresses::run(store.clone(), interfaces, stop));
+    let mounts = Mounts::new(&service, &process);
     let (files, records, run) = (service.clone(), store.clone(), process.run.clone());
     tokio::spawn(async move {
         let stop = CancellationToken::new();
         each_incarnation(&records, &current, &stop, |incarnation, ended| {
             let (service, records, current) = (files.clone(), records.clone(), current.clone());
-            let run = run.clone();
+            let (run, mounts) = (run.clone(), mounts.clone());
             async move {
-                let server = server(&service, &records, incarnation);
+                let server = server(&service, &records, incarnation, mounts);
                 *current.write() = Some(server.clone());
                 let tasks = TaskTracker::new();
                 tasks.spawn(events::run(server.clone(), ended.clone()));
@@ -115,7 +115,7 @@ fn configure(service: &Service, process: &Process, identity: NodeIdentity) -> St
     config.margin = MARGIN;
     config.shared_for = SHARED;
     config.delegated_for = DELEGATED;
-    config.boot_id = Some(format!("boot-{}", process.boot));
+    config.boot_id = Some(cache::boot_id(process.node, process.boot));
     config.limits = small_limits();
     config.faults = process.shared.faults.clone();
     config.environment = process.environment.clone();
@@ -148,16 +148,14 @@ impl Clock for SimulatedClock {
     }
 }
 
-fn server(service: &Service, store: &Store, incarnation: Incarnation) -> Arc<Server> {
+fn server(
+    service: &Service,
+    store: &Store,
+    incarnation: Incarnation,
+    mounts: Mounts,
+) -> Arc<Server> {
     let guid = store.with_state(|state| state.cluster().map(|cluster| cluster.server_guid));
     let records = IncarnationStore::new(store.clone(), incarnation);
-    let files = service.files.clone();
-    let backend = move |share: &Share| -> Result<Arc<dyn Backend>, BackendError> {
-        let files = files.subtree(&super::workload::directory_of(share))?;
-        let root = files.open(&RelPath::root(), &OpenHow::existing(Want::PATH_ONLY))?;
-        root.file.set_owner(None, None, Some(0o777))?;
-        Ok(Arc::new(files))
-    };
     Server::new(
         ServerConfig {
             file_audit: Some(service.trail.clone()),
@@ -166,7 +164,7 @@ fn server(service: &Service, store: &Store, incarnation: Incarnation) -> Arc<Ser
         guid.unwrap_or(Guid::ZERO),
         super::store::Records::new(records, service),
         Arc::new(SimulatedClock),
-        Arc::new(backend),
+        Arc::new(mounts),
     )
 }
 
@@ -296,7 +294,8 @@ impl Node {
             .workload
             .iter()
             .flat_map(|_| super::workload::shares());
-        for command in [user, share].into_iter().chain(more) {
+        let cached = self.service.has_appender().then(cache::share);
+        for command in [user, share].into_iter().chain(cached).chain(more) {
             let outcome = self.store.propose(command).await?;
             let is_there = matches!(
                 outcome,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use smb_types::{LeaseState, OplockLevel};
 
 use crate::arbiter::breaks;
-use crate::command::rename;
+use crate::command::{cached_writes, rename};
 use crate::effects::{Effects, file_of};
 use crate::event::Event;
 use crate::id::{FileKey, LogTime, NodeId, OpenId};
@@ -271,6 +271,7 @@ pub(crate) fn lose(
     if let Some(renaming) = open.pending_path.is_some().then(|| open.clone()) {
         rename::hand_down(state, &renaming);
     }
+    cached_writes::detach(state, id);
     state.edit_open(id, |o| {
         (o.owner, o.away, o.claim) = (None, Some(away), claim.filter(|_| taken_up))
     });
@@ -299,6 +300,7 @@ pub(crate) fn attach(state: &mut State, fx: &mut Effects, id: OpenId, owner: Own
     let Some(open) = state.open(id) else { return };
     let (file, lease, oplock) = (open.file, open.lease, open.oplock);
     state.edit_open(id, |o| (o.owner, o.away) = (Some(owner), None));
+    cached_writes::attach(state, id, owner);
     fx.event(Event::OpenReclaimed {
         open: id,
         node: owner.node,

@@ -104,6 +104,7 @@ impl Command {
                 open, done: false, ..
             }
             | Self::StreamRenamed { open, .. } => of_open(open),
+            Self::ReportWrites(reports) => super::cached_writes::class(reports),
             Self::SetOpenClass { .. } => Class::Volatile,
             // A delete on a continuously available share is a change of the name space that its
             // reply promises.

@@ -20,6 +20,7 @@ impl Command {
             | Self::Flush(_)
             | Self::ClusterKeyCreate(_)
             | Self::StreamRenamed { .. } => 6,
+            Self::ReportWrites(_) => super::cached_writes::CACHED_WRITES_LEVEL,
             _ => FORMAT_VERSION,
         }
     }

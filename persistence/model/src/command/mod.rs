@@ -6,6 +6,7 @@
 pub mod address;
 pub(crate) mod admin_token;
 pub(crate) mod block;
+pub mod cached_writes;
 pub(crate) mod caching;
 pub(crate) mod claim;
 mod class;
@@ -586,4 +587,6 @@ pub enum Command {
     },
     /// Switches an option of the cluster on or off. → Done
     ClusterOptionSet(crate::record::ClusterOption, bool),
+    /// Records whether the writes of durable opens are on stable storage. → Done | Refused
+    ReportWrites(Vec<cached_writes::WritesReport>),
 }

@@ -3,7 +3,7 @@
 use smb_types::{CreateAction, LeaseState, NtStatus, OplockLevel};
 
 use crate::arbiter::{breaks, close, grant};
-use crate::command::{ReclaimKind, ReclaimRequest};
+use crate::command::{ReclaimKind, ReclaimRequest, cached_writes};
 use crate::effects::{CommandResult, Effects, file_of, live, refuse};
 use crate::id::fold_path;
 use crate::outcome::Outcome;
@@ -48,6 +48,7 @@ pub(crate) fn reclaim(state: &mut State, fx: &mut Effects, r: &ReclaimRequest) -
     if *open.user != r.user {
         return refuse(NtStatus::ACCESS_DENIED);
     }
+    cached_writes::check_survived(state, &open)?;
     renew_lease(state, r, &open);
     let told_now = open
         .lease

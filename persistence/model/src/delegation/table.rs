@@ -154,6 +154,7 @@ impl Command {
             | Self::DisconnectOpens { .. }
             | Self::Expire { .. }
             | Self::SetResilient { .. }
+            | Self::ReportWrites(_)
             | Self::SetOpenClass { .. }
             | Self::ShareAdd { .. }
             | Self::ShareChange { .. }

@@ -3,6 +3,7 @@
 
 pub mod admin_token;
 pub mod block;
+pub mod cached_writes;
 pub mod cluster;
 pub mod cluster_key;
 pub mod cluster_options;
@@ -31,6 +32,7 @@ pub mod user;
 
 pub use admin_token::{AdminRole, AdminToken};
 pub use block::ClientBlock;
+pub use cached_writes::{CachedWrites, WriteCache, WriteState};
 pub use cluster::{Cluster, ClusterSettings};
 pub use cluster_key::ClusterKey;
 pub use cluster_options::{ClusterOption, ClusterOptions, QuicKeys};

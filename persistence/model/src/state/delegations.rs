@@ -35,7 +35,8 @@ impl State {
     }
 
     /// The node that gives names without the log: the holder of all files.
-    pub(crate) fn holder_of_names(&self) -> Option<(Grip, Holder)> {
+    #[must_use]
+    pub fn holder_of_names(&self) -> Option<(Grip, Holder)> {
         let holder = self.delegations.get(&None)?.holder?;
         let grip = Grip {
             file: None,

@@ -10,6 +10,7 @@ use smb_types::{Sid, upcase::upcase};
 use super::index::Builder;
 use super::{RecordKey, State};
 use crate::codec::{self, DecodeError, Kind};
+use crate::record::cached_writes::CachedWrites;
 use crate::record::{
     AdminToken, ClientBlock, Cluster, ClusterKey, ClusterOptions, Dates, Delegation, Domain,
     FenceSettings, FileState, FlushMark, Group, JoinToken, LockPage, Node, NodeFence, Open,
@@ -46,6 +47,7 @@ enum Record {
     NodeFence(NodeFence),
     ShareOptions(ShareOptions),
     FlushMark(FlushMark),
+    CachedWrites(CachedWrites),
     ClusterKey(ClusterKey),
     ClusterOptions(ClusterOptions),
 }
@@ -121,6 +123,8 @@ impl Record {
             Self::ShareOptions(codec::decode(Kind::ShareOptions, value)?)
         } else if kind == Kind::FlushMark as u8 {
             Self::FlushMark(codec::decode(Kind::FlushMark, value)?)
+        } else if kind == Kind::CachedWrites as u8 {
+            Self::CachedWrites(codec::decode(Kind::CachedWrites, value)?)
         } else if kind == Kind::ClusterKey as u8 {
             Self::ClusterKey(codec::decode(Kind::ClusterKey, value)?)
         } else if kind == Kind::ClusterOptions as u8 {
@@ -162,6 +166,7 @@ impl Record {
             Self::NodeFence(r) => RecordKey::NodeFence(r.node),
             Self::ShareOptions(r) => RecordKey::ShareOptions(r.share),
             Self::FlushMark(r) => RecordKey::FlushMark(r.node),
+            Self::CachedWrites(r) => RecordKey::CachedWrites(r.open),
         }
     }
 }
@@ -220,6 +225,7 @@ impl Loader {
             Record::NodeFence(r) => state.node_fences.insert(r.node, r).is_none(),
             Record::ShareOptions(r) => state.share_options.insert(r.share, r).is_none(),
             Record::FlushMark(r) => state.flush_marks.insert(r.node, r).is_none(),
+            Record::CachedWrites(r) => state.cached_writes.insert(r.open, r).is_none(),
         };
         if is_new {
             Ok(())

@@ -23,6 +23,7 @@ use smb_types::Guid;
 
 use crate::codec::{self, DecodeError, Kind};
 use crate::id::{FileKey, NodeId, OpenId, SessionId, ShareId};
+use crate::record::cached_writes::CachedWrites;
 use crate::record::{
     AdminToken, ClientBlock, Cluster, ClusterKey, ClusterOptions, Dates, Delegation, DeleteId,
     Domain, FenceSettings, FileState, FlushMark, Group, JoinToken, Network, Node, NodeFence, Open,
@@ -69,6 +70,7 @@ pub(crate) enum RecordKey {
     FlushMark(NodeId),
     ClusterKey,
     ClusterOptions,
+    CachedWrites(OpenId),
 }
 
 /// The replicated state. Changed by `apply` only.
@@ -102,6 +104,7 @@ pub struct State {
     pub(crate) node_fences: BTreeMap<NodeId, NodeFence>,
     pub(crate) share_options: BTreeMap<ShareId, ShareOptions>,
     pub(crate) flush_marks: BTreeMap<NodeId, FlushMark>,
+    pub(crate) cached_writes: BTreeMap<OpenId, CachedWrites>,
     /// Locks that do not fit into the records of their opens: see `locks.rs`.
     lock_pages: Table<OpenId, Box<LockPages>>,
     /// How many they are.
@@ -161,6 +164,7 @@ impl PartialEq for State {
             && self.node_fences == o.node_fences
             && self.share_options == o.share_options
             && self.flush_marks == o.flush_marks
+            && self.cached_writes == o.cached_writes
             && self.lock_pages == o.lock_pages
     }
 }
@@ -248,7 +252,12 @@ impl State {
                     .map(|k| RecordKey::ShareOptions(*k)),
             )
             .chain(self.flush_marks.keys().map(|k| RecordKey::FlushMark(*k)))
-            .chain([RecordKey::ClusterKey, RecordKey::ClusterOptions]);
+            .chain([RecordKey::ClusterKey, RecordKey::ClusterOptions])
+            .chain(
+                self.cached_writes
+                    .keys()
+                    .map(|k| RecordKey::CachedWrites(*k)),
+            );
         keys.filter_map(|k| self.encode_record(&k).map(|v| (k.to_bytes(), v)))
             .collect()
     }
@@ -359,6 +368,10 @@ impl State {
                 .flush_marks
                 .get(k)
                 .map(|r| codec::encode(Kind::FlushMark, r)),
+            RecordKey::CachedWrites(k) => self
+                .cached_writes
+                .get(k)
+                .map(|r| codec::encode(Kind::CachedWrites, r)),
         }
     }
 }
@@ -406,6 +419,7 @@ impl RecordKey {
             Self::NodeFence(k) => with(Kind::NodeFence, &k.0.to_be_bytes()),
             Self::ShareOptions(k) => with(Kind::ShareOptions, &k.0.to_be_bytes()),
             Self::FlushMark(k) => with(Kind::FlushMark, &k.0.to_be_bytes()),
+            Self::CachedWrites(k) => with(Kind::CachedWrites, &k.0.to_be_bytes()),
             // IPv4 before IPv6, as addresses sort.
             Self::PublicAddress(IpAddr::V4(v4)) => {
                 with(Kind::PublicAddress, &[&[4], &v4.octets()[..]].concat())

@@ -44,6 +44,7 @@ impl State {
         self.visit();
         let open = *self.opens.remove(&id)?;
         self.forget_lock_pages(id);
+        self.forget_cached_writes(id);
         self.index
             .open_changed(id, Some(&OpenKeys::of(&open)), None);
         self.touch(RecordKey::Open(id));

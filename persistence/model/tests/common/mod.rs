@@ -303,6 +303,16 @@ impl World {
         })
     }
 
+    /// The writes of a durable open are on stable storage.
+    pub fn synced(&mut self, at: At, open: OpenId) {
+        self.run(Command::ReportWrites(vec![WritesReport {
+            open,
+            session: at.session,
+            number: 1,
+            state: WriteState::Synced,
+        }]));
+    }
+
     pub fn reclaim(&mut self, r: ReclaimRequest) -> Outcome {
         self.run(Command::ReclaimOpen(Box::new(r)))
     }

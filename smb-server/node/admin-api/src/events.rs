@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Everything that may happen.
-pub const KINDS: [&str; 21] = [
+pub const KINDS: [&str; 22] = [
     "node_up",
     "node_down",
     "node_draining",
@@ -24,6 +24,7 @@ pub const KINDS: [&str; 21] = [
     "lease_break",
     "oplock_break",
     "break_failed",
+    "writes_lost",
     "delete_due",
     FILE_CHANGED,
 ];

@@ -57,6 +57,13 @@ fn party_of(records: &Records, event: &Event) -> Option<Party> {
             user,
             client,
             ..
+        }
+        | Event::WritesLost {
+            share,
+            path,
+            user,
+            client,
+            ..
         } => Some(Party {
             user: user.to_string().into(),
             client: client.to_string().into(),
@@ -115,6 +122,11 @@ fn text_of(records: &Records, event: &Event, line: &EventLine) -> Option<String>
         Event::BreakFailed { failure, .. } => {
             format!("{} {}: {}", client()?, became(*failure), file()?)
         }
+        Event::WritesLost { node, .. } => format!(
+            "unflushed writes of {} to {} may be lost with the cache of node {node}",
+            client()?,
+            file()?
+        ),
         Event::DeleteDue { delete } => format!(
             "node {} has to remove {} on {}",
             delete.node, delete.path, share?

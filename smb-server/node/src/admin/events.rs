@@ -488,6 +488,18 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
                 ..of("break_failed", text)
             }
         }
+        Event::WritesLost {
+            open,
+            node,
+            share,
+            path,
+            ..
+        } => EventLine {
+            open: Some(open.to_string()),
+            node: Some(node.0),
+            share: Some(share.0),
+            ..of("writes_lost", format!("writes to {path} may be lost"))
+        },
         Event::DeleteDue { delete } => {
             let text = format!("node {} has to remove {}", delete.node, delete.path);
             let (file, node, share) = (

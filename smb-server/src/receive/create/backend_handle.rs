@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use persistence_model::{Command, Durability, FileKey, Grant, OpenId, RequestedOplock};
+use persistence_model::{Command, Durability, FileKey, Grant, OpenId, RequestedOplock, WriteState};
 use smb_backend::{BackendError, BackendFile, RelPath, Stability};
 use smb_types::{AccessMask, LeaseState, NtStatus};
 
@@ -10,6 +10,7 @@ use super::{params::CreateParams, plan, target::Target};
 use crate::{
     access::{Allowed, Names},
     blocking::blocking,
+    cached_writes,
     error::Refusal,
     local_programs::{self, Watch},
     receive::RequestContext,
@@ -82,14 +83,21 @@ pub(super) async fn attach(
         ctx.opened(open.file_id);
         return Ok(open);
     }
-    let (record, parent_lease_key, has_moved) = ctx.server.store.with_state(|state| {
+    let (record, parent_lease_key, has_moved, is_synced) = ctx.server.store.with_state(|state| {
         let share = state.share(tree.share.share_id);
         let has_moved = share.is_some_and(|share| share.settings.path != tree.share.directory);
         let record = state.open(grant.open).cloned();
         let lease = record
             .as_ref()
             .and_then(|record| state.lease(&record.file?, record.lease?));
-        (record, lease.and_then(|lease| lease.parent_key), has_moved)
+        let writes = state.cached_writes(grant.open);
+        let is_synced = writes.is_some_and(|writes| writes.state == WriteState::Synced);
+        (
+            record,
+            lease.and_then(|lease| lease.parent_key),
+            has_moved,
+            is_synced,
+        )
     });
     if has_moved {
         // The tree leads to the directory that the share had before, and is ended soon.
@@ -153,6 +161,9 @@ pub(super) async fn attach(
         durability == Durability::Resilient,
         std::sync::atomic::Ordering::Release,
     );
+    if is_synced {
+        cached_writes::begin_as_synced(&ctx.server, &open);
+    }
     if !ctx.server.take_over_open(&session, &open) {
         return Err(Refusal::new(
             NtStatus::FILE_NOT_AVAILABLE,
@@ -179,6 +190,7 @@ pub(super) async fn attach(
             "the tree ended meanwhile",
         ));
     }
+    cached_writes::report_when_quiet(&ctx.server, &open);
     local_programs::guard(&ctx.server, &open, grant, below.watch);
     ctx.opened(open.file_id);
     Ok(open)

@@ -13,6 +13,7 @@ mod plan;
 mod reconnect;
 pub(super) mod reparse;
 mod reply;
+mod survival;
 pub(crate) mod target;
 mod target_file;
 mod version;

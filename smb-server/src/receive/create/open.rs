@@ -122,7 +122,7 @@ pub(super) async fn open(
         ctx,
         params,
         is_known,
-        has_checked_creator: false,
+        checked: None,
         reserving: None,
     };
     for _ in 0..ATTEMPTS_MAX {
@@ -182,8 +182,8 @@ struct OpenAttempt<'a> {
     params: &'a CreateParams,
     /// The records have this CREATE already: what it finds may be its own work.
     is_known: bool,
-    /// It has waited for the creator of an unfinished file.
-    has_checked_creator: bool,
+    /// The unfinished file that it has looked for last; `Some(None)`: there was none.
+    checked: Option<Option<smb_backend::FileKey>>,
     /// Held from its first reservation on.
     reserving: Option<Arc<()>>,
 }
@@ -194,13 +194,16 @@ impl OpenAttempt<'_> {
         let (target, found, file) = match TargetFile::reach_and_find(self.ctx, params) {
             Ok((target, found, file)) => (Some(target), found, file),
             Err(_) if self.is_known => (None, None, None),
-            Err(refusal) => return Err(refusal),
+            Err(refusal) => {
+                let is_again = refusal == access::UNFINISHED_ON_THE_WAY
+                    && Box::pin(self.finish_path()).await?;
+                return is_again.then_some(AttemptEnd::Again).ok_or(refusal);
+            }
         };
         if let Some(target) = target.as_ref().filter(|_| !self.is_known) {
             target.check_reparse_points(found.as_ref())?;
-            if let Some(found) = &found
-                && self.wait_for_creator(target, found).await?
-            {
+            let is_unfinished = found.as_ref().is_some_and(|f| f.metadata.is_unfinished());
+            if is_unfinished && Box::pin(self.finish_path()).await? {
                 return Ok(AttemptEnd::Again);
             }
         }

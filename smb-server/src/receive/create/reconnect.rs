@@ -16,6 +16,7 @@ use super::{
     backend_handle::{self, BackendHandle},
     params::{CreateParams, Reconnect},
     reply::{self, Reply},
+    survival,
     target::record_path,
 };
 use crate::{
@@ -98,6 +99,10 @@ pub(super) async fn reconnect(
                     return Err(still_held(ctx, node));
                 }
             }
+            Outcome::Refused(NtStatus::FILE_NOT_AVAILABLE) if has_cached_writes(ctx, reconnect) => {
+                drop(prepared);
+                survival::settle(ctx, OpenId(reconnect.persistent)).await?;
+            }
             Outcome::Refused(status) => {
                 return Err(Refusal::new(status, "the records refuse the reconnect"));
             }
@@ -109,6 +114,11 @@ pub(super) async fn reconnect(
             }
         }
     }
+}
+
+fn has_cached_writes(ctx: &RequestContext, reconnect: Reconnect) -> bool {
+    let open = OpenId(reconnect.persistent);
+    (ctx.server.store).with_state(|state| state.cached_writes(open).is_some())
 }
 
 /// On shared storage the file of a dead node's handle may not open for a minute or more. The client

@@ -198,16 +198,31 @@ impl<'a> TargetFile<'a> {
         Some(self.tree.share.file_key(file.with_stream(stream)))
     }
 
-    /// Removes an empty file or directory that its creator has not finished.
-    pub(super) fn remove_abandoned(
+    /// Finishes a file or directory whose creator is gone, and tells whether it has.
+    pub(super) fn finish_abandoned(
         &self,
-        may: &MayCreate,
-        key: smb_backend::FileKey,
-    ) -> Result<(), BackendError> {
+        found: &Found,
+        is_in_use: bool,
+    ) -> Result<bool, BackendError> {
+        let kind = if found.metadata.is_directory() {
+            FileKind::Directory
+        } else {
+            FileKind::File
+        };
+        // What this CREATE sends is meant for another file.
+        let new = New {
+            kind,
+            stream: None,
+            descriptor: None,
+            mode: None,
+        };
+        let intent = Intent {
+            asked: AccessMask::READ_ATTRIBUTES,
+            ..intent(self.params, false)
+        };
+        let may = self.asker.may_create(&self.at, &new, intent).ok();
         blocking(|| {
-            self.asker
-                .names()
-                .remove_abandoned(may, key, self.stability())
+            (self.asker).finish_abandoned(&self.at, &found.metadata, may.as_ref(), is_in_use)
         })
     }
 

@@ -7,6 +7,7 @@ use smb_proto::{fsctl::ResiliencyRequest, message::ioctl::IoctlRequest};
 use smb_types::{Dialect, NtStatus};
 
 use crate::{
+    cached_writes,
     error::Refusal,
     receive::{RequestContext, io},
     state::Open,
@@ -33,5 +34,6 @@ pub(super) async fn request(
     };
     io::done(&ctx.server.propose(command).await?)?;
     open.is_resilient.store(true, Ordering::Release);
+    cached_writes::report_when_quiet(&ctx.server, open);
     Ok(())
 }

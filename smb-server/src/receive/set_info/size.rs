@@ -15,7 +15,11 @@ use crate::{
     blocking::blocking,
     error::Refusal,
     notify,
-    receive::{RequestContext, data_change::change_data, io},
+    receive::{
+        RequestContext,
+        data_change::{change_data, note_resized},
+        io,
+    },
     state::Open,
     store::IoGuard,
 };
@@ -36,6 +40,7 @@ pub(super) async fn set_end_of_file(
         change_data(&ctx.server, open, file, || {
             file.set_len(end).map_err(beyond_limit)?;
             open.unsynced.lock().cut(end);
+            note_resized(open);
             io::flush_if_write_through(open, file)
         })
     })?;
@@ -57,6 +62,7 @@ pub(super) async fn set_allocation(
     blocking(|| {
         change_data(&ctx.server, open, file, || {
             file.allocate(bytes)?;
+            note_resized(open);
             io::flush_if_write_through(open, file)
         })
     })?;

@@ -83,6 +83,11 @@ impl Server {
         share.filter(|share| self.is_in_use(share))
     }
 
+    /// What makes the file systems of shares.
+    pub(crate) fn backends(&self) -> &dyn crate::BackendFactory {
+        &*self.backends
+    }
+
     /// The shares whose roots are open.
     pub(crate) fn shares_in_use(&self) -> Vec<Arc<Share>> {
         self.shares.lock().values().cloned().collect()

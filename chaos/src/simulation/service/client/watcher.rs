@@ -34,7 +34,7 @@ impl Client {
         }
     }
 
-    async fn log_on(&mut self, previous: &mut u64) -> Session {
+    pub(super) async fn log_on(&mut self, previous: &mut u64) -> Session {
         loop {
             self.pause(50).await;
             let address = self.any_node();

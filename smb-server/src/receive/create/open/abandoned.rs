@@ -1,23 +1,53 @@
 //! Files that a CREATE has made and not finished (docs/design/files.md, Files that are being made).
-//! Their creator holds the name. If no open does, the creator's node has died, and the file, which
-//! no client has heard of, is removed.
+//! Their creator holds the name. If no open does, the creator's node has died, or the last step was
+//! lost with its cache. A client may know the file, so it is finished and never removed.
 
 use persistence_model::Outcome;
-use smb_backend::FileKind;
+use smb_backend::RelPath;
 use smb_types::NtStatus;
 
-use super::super::{target::Found, target_file::TargetFile};
+use super::super::{
+    target::{Found, record_path},
+    target_file::TargetFile,
+};
 use super::{OpenAttempt, Wanted, is_known_replay, new_stream::anonymous};
 use crate::{error::Refusal, store::StoreExt as _};
 
 impl OpenAttempt<'_> {
-    /// Waits until an unfinished file is finished, or removes it. True: look at the name again.
-    pub(super) async fn wait_for_creator(
+    /// Has the first unfinished file or directory on the client's path finished. True: look at the
+    /// name again.
+    pub(super) async fn finish_path(&mut self) -> Result<bool, Refusal> {
+        let path = &self.params.target.path;
+        if path.snapshot().is_some() {
+            return Ok(false);
+        }
+        let above = std::iter::successors(Some(path.clone()), RelPath::parent);
+        let paths: Vec<RelPath> = above.filter(|path| !path.is_root()).collect();
+        let mut params = self.params.clone();
+        params.target.stream = None;
+        for path in paths.into_iter().rev() {
+            params.target.path = path;
+            let target = TargetFile::reach(self.ctx, &params)?;
+            match target.find()? {
+                Some(found) if found.metadata.is_unfinished() => {
+                    return self.wait_for_creator(&target, &found).await;
+                }
+                Some(_) => {}
+                None => break,
+            }
+        }
+        // Its creator has finished it meanwhile.
+        Ok(self.checked.replace(None) != Some(None))
+    }
+
+    /// Waits until the creator has finished the file, or finishes it. True: look at the name again.
+    async fn wait_for_creator(
         &mut self,
         target: &TargetFile<'_>,
         found: &Found,
     ) -> Result<bool, Refusal> {
-        if !is_unfinished(found) || std::mem::replace(&mut self.has_checked_creator, true) {
+        let key = found.metadata.key;
+        if self.checked.replace(Some(key)) == Some(Some(key)) {
             return Ok(false);
         }
         if self.ctx.header.is_replay() {
@@ -27,19 +57,10 @@ impl OpenAttempt<'_> {
                 return Ok(true);
             }
         }
-        let is_directory = found.metadata.is_directory();
-        let kind = if is_directory {
-            FileKind::Directory
-        } else {
-            FileKind::File
-        };
-        // Only a client that could have made the file removes it.
-        let Ok(may) = target.may_create(kind) else {
-            return Ok(false);
-        };
         let wanted = Wanted {
+            path: Some(record_path(&found.path, None)),
             claim: target.claim_of(found),
-            is_directory,
+            is_directory: found.metadata.is_directory(),
             ..Wanted::default()
         };
         let request = anonymous(self.request(wanted)?);
@@ -53,30 +74,28 @@ impl OpenAttempt<'_> {
                 ));
             }
         };
-        let (key, store) = (found.metadata.key, &self.ctx.server.store);
+        let store = &self.ctx.server.store;
         let (file, node) = (target.tree.share.file_key(key), store.node());
         let is_in_use = store.with_state(|state| {
             state.has_record_of(file) || state.may_be_open_elsewhere(file, node)
         });
-        let is_same = |now: &Found| now.metadata.key == key && is_unfinished(now);
-        if !is_in_use
+        let is_same = |now: &Found| now.metadata.key == key && now.metadata.is_unfinished();
+        if let Some(now) = target.find().ok().flatten().filter(is_same)
             && store.lease_valid()
-            && target
-                .find()
-                .is_ok_and(|now| now.as_ref().is_some_and(is_same))
-            && let Err(error) = target.remove_abandoned(&may, key)
         {
-            tracing::debug!(%error, "a file that was being made when its node died is not removed");
+            let (share, path) = (&target.tree.share.name, now.path.as_str());
+            match target.finish_abandoned(&now, is_in_use) {
+                Ok(true) => tracing::info!(share, path, "unfinished file completed"),
+                Ok(false) => {}
+                Err(error) => tracing::warn!(
+                    share,
+                    path,
+                    %error,
+                    "unfinished file not completed: it admits only administrators until `chmod` gives it a mode"
+                ),
+            }
         }
         self.abort(reservation).await;
         Ok(true)
     }
-}
-
-/// A file with data was given the mode of unfinished files by hand.
-fn is_unfinished(found: &Found) -> bool {
-    let metadata = &found.metadata;
-    found.stream.is_none()
-        && metadata.is_unfinished()
-        && (metadata.is_directory() || metadata.size == 0)
 }

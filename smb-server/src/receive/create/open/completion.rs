@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use persistence_model::{Command, Grant, LeaseId, Open, OpenId, OpenRequest, Outcome};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
-use smb_types::{CreateDisposition, NtStatus};
+use smb_types::{CreateAction, CreateDisposition, NtStatus};
 
 use super::super::{
     backend_handle::{self, BackendHandle},
@@ -20,6 +20,7 @@ use crate::{
     error::Refusal,
     notify,
     receive::{
+        data_change::note_resized,
         parent_lease,
         wait::{Freed, Holder, propose_and_wait, wait_for_holder},
     },
@@ -168,6 +169,11 @@ impl OpenAttempt<'_> {
     ) -> Result<AttemptEnd, Refusal> {
         let maximal_access = handle.maximal;
         let open = backend_handle::attach(self.ctx, grant, handle).await?;
+        if let CreateAction::Overwritten | CreateAction::Superseded = grant.create_action
+            && !open.tree.share.is_ca
+        {
+            note_resized(&open);
+        }
         if self.params.allocation > 0 {
             open.reserves_room.store(true, Ordering::Release);
         }

@@ -1,0 +1,84 @@
+//! Tells the records whether the acknowledged writes of durable and resilient opens are on stable
+//! storage (docs/design/opens.md, Unsynced writes of durable handles).
+//!
+//! An open counts as unsynced unless it was reported as synced, so writes need no command. Knows
+//! nothing of reclaims: `receive/create/survival.rs` judges the writes of a node that has ended.
+
+mod leave;
+mod quiet;
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use parking_lot::Mutex;
+use persistence_model::{Command, WriteState, WritesReport};
+
+pub(crate) use leave::leave;
+pub(crate) use quiet::report_when_quiet;
+
+use crate::{
+    error::Refusal,
+    receive::io,
+    state::{Open, Server},
+};
+
+/// Reports in one command: at most 32 KiB.
+const REPORTS_AT_ONCE: usize = 1024;
+
+/// The reports of one node.
+#[derive(Debug, Default)]
+pub(crate) struct Reporter {
+    last_number: AtomicU64,
+    quiet: Mutex<quiet::Queue>,
+}
+
+impl Reporter {
+    fn next_number(&self) -> u64 {
+        self.last_number.fetch_add(1, Ordering::Relaxed) + 1
+    }
+}
+
+/// The record of a new `Open` says that its writes are synced: it was reclaimed.
+pub(crate) fn begin_as_synced(server: &Server, open: &Open) {
+    let number = server.reporter.next_number();
+    open.write_reports.lock().send_synced(number);
+}
+
+/// Tells whether [`report_unsynced`] must succeed before a change is acknowledged.
+pub(crate) fn needs_report(open: &Open) -> bool {
+    let reports = open.write_reports.lock();
+    reports.may_say_synced() && !open.unsynced.lock().is_empty()
+}
+
+/// Withdraws the report that all writes of an open are synced.
+///
+/// # Errors
+/// FILE_CLOSED when the open has lost its session; what the store says.
+pub(crate) async fn report_unsynced(server: &Server, open: &Arc<Open>) -> Result<(), Refusal> {
+    // Concurrent writes share one command.
+    let _turn = open.optional().unsynced_report.lock().await;
+    if !needs_report(open) {
+        return Ok(());
+    }
+    let number = {
+        let mut reports = open.write_reports.lock();
+        let number = server.reporter.next_number();
+        reports.send_unsynced(number);
+        number
+    };
+    let command = Command::ReportWrites(vec![report_of(open, number, WriteState::Unsynced)]);
+    io::done(&server.propose(command).await?)?;
+    open.write_reports.lock().confirm_unsynced(number);
+    Ok(())
+}
+
+fn report_of(open: &Open, number: u64, state: WriteState) -> WritesReport {
+    WritesReport {
+        open: open.open_id,
+        session: open.session_id,
+        number,
+        state,
+    }
+}
