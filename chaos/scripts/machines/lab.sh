@@ -131,20 +131,22 @@ up() {
   for n in 1 2 3; do await "share at node $n" at "$n" "test -e $MOUNT/share/.holdfast-volume.node.$n"; done
 }
 
-# Runs the command that `status` names for a machine, if it names one.
+# Runs the command that `status` names for a machine, if it names one. A node first gets 25 s to
+# recover by itself.
 follow_advice() {
   local command
   command=$(status "$1" | jq -r '.attention[]?' | sed -n "s/.* On fs$1, run: //p")
-  [ -z "$command" ] || { echo "$command" >>"$LAB/advice" && at "$1" "$command"; }
+  [ -z "$command" ] || ((SECONDS < operator_at)) || { echo "$command" >>"$LAB/advice" && at "$1" "$command"; }
   serves "$1" && at "$1" "timeout 10 ls $MOUNT/share"
 }
 
 recover() {
-  local n
+  local n operator_at
   : >"$LAB/advice"
   plug 1 2 3
   is_on "$1" || boot "$1" >&2
   restart_if_dead "$1"
+  operator_at=$((SECONDS + 25))
   for n in "$1" 1 2 3; do await "recovery of node $n" follow_advice "$n"; done
   cat "$LAB/advice"
 }

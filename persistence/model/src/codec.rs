@@ -76,6 +76,8 @@ pub enum Kind {
     ClusterKey = 29,
     /// `ClusterOptions`. Written from format level 6 on.
     ClusterOptions = 30,
+    /// `NodeMounts`. Written from format level 7 on.
+    NodeMounts = 31,
     /// `CachedWrites`. Written from format level 7 on.
     CachedWrites = 32,
     /// `Command`.
@@ -86,7 +88,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 26] = [
+    pub const RECORDS: [Self; 27] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -112,6 +114,7 @@ impl Kind {
         Self::FlushMark,
         Self::ClusterKey,
         Self::ClusterOptions,
+        Self::NodeMounts,
         Self::CachedWrites,
     ];
 }

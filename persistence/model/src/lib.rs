@@ -46,12 +46,12 @@ pub use record::{
     ClusterKey, ClusterOption, ClusterSettings, Coherence, DateMark, Dates, Delegation, DeleteId,
     Domain, Durability, FENCE_REASON_BYTES_MAX, FenceSettings, FileState, FlushMark, Grip, Group,
     Holder, JoinToken, Lease, Leases, Link, LockPage, LockSequence, LockSequences, LogonFailures,
-    Network, Node, NodeAddresses, NodeFence, NodeState, NodeStorage, OfflineCaching,
-    OnBreakTimeout, Open, OpenSet, OpenState, Oplock, Owner, PendingDelete, PublicAddress,
-    QuicKeys, Retention, Session, ShadowCopy, ShadowSet, ShadowStatus, Share, ShareOption,
-    ShareOptions, SharePlacement, ShareSettings, ShareSnapshots, ShareTrouble, SmallList, Snapshot,
-    SnapshotContent, SnapshotMethod, SnapshotOrigin, SnapshotState, StackedLock, UnixUser, User,
-    Volume,
+    MountAddress, Network, Node, NodeAddresses, NodeFence, NodeMounts, NodeState, NodeStorage,
+    OfflineCaching, OnBreakTimeout, Open, OpenSet, OpenState, Oplock, Owner, PendingDelete,
+    PublicAddress, QuicKeys, Retention, Session, ShadowCopy, ShadowSet, ShadowStatus, Share,
+    ShareOption, ShareOptions, SharePlacement, ShareSettings, ShareSnapshots, ShareTrouble,
+    SmallList, Snapshot, SnapshotContent, SnapshotMethod, SnapshotOrigin, SnapshotState,
+    StackedLock, UnixUser, User, Volume,
 };
 pub use restore::{LeftBehind, RestoreOptions};
 pub use state::Party;

@@ -76,6 +76,7 @@ impl State {
         (left.opens_kept, left.opens) = (kept, left.opens - kept);
         self.nodes.clear();
         self.node_fences.clear();
+        self.node_mounts.clear();
         self.sessions.clear();
         self.tokens.clear();
         self.dates.join_tokens.clear();

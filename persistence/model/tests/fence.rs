@@ -185,3 +185,55 @@ fn the_bytes_of_level_six_stay() {
     assert_eq!(compare("fence.hex", &lines), lines);
     assert_eq!(State::load(w.state.all_records()).unwrap(), w.state);
 }
+
+fn addresses(incarnation: u64, address: &str) -> Command {
+    let session = storage(1, "/srv").ceph.remove(0);
+    Command::Fence(FenceCommand::Addresses {
+        node: NodeId(2),
+        by: Incarnation(incarnation),
+        addresses: vec![MountAddress {
+            fsid: session.fsid,
+            client: session.client,
+            address: address.into(),
+        }],
+    })
+}
+
+#[test]
+fn the_address_of_a_mount_counts_for_its_incarnation_only() {
+    let (mut w, node) = (World::new(), NodeId(2));
+    let [known, unknown] = storage(2, "/srv").ceph.try_into().unwrap();
+    w.run(addresses(2, "192.0.2.12:0/7"));
+    w.run(report(2, storage(2, "/srv")));
+    w.kill(2);
+    assert_eq!(w.state.mount_address(node, &known), Some("192.0.2.12:0/7"));
+    assert_eq!(w.state.mount_address(node, &unknown), None);
+    assert_eq!(
+        w.run(addresses(2, "192.0.2.12:0/8")),
+        Outcome::Rejected(Rejection::StaleIncarnation)
+    );
+    let next = w.join(2);
+    w.run(report(next.0, storage(1, "/srv")));
+    assert_eq!(w.state.mount_address(node, &known), None);
+    assert_eq!(
+        w.run(addresses(next.0, &"1".repeat(64 << 10))),
+        Outcome::Rejected(Rejection::LimitReached)
+    );
+    w.kill(2);
+    w.run(Command::NodeRemove { node });
+    assert_eq!(w.state.mount_addresses(node, Incarnation(2)), []);
+}
+
+#[test]
+fn the_bytes_of_mount_addresses_stay() {
+    let (mut w, command) = (World::new(), addresses(2, "192.0.2.12:0/7"));
+    assert_eq!(command.format(), 7);
+    let mut lines = format!("{}\n", hex::encode(codec::encode_command(&command)));
+    assert_eq!(w.run(command), Outcome::Done);
+    let records = w.state.all_records().into_iter();
+    for (key, value) in records.filter(|(key, _)| key[0] == codec::Kind::NodeMounts as u8) {
+        lines += &format!("{} {}\n", hex::encode(key), hex::encode(value));
+    }
+    assert_eq!(compare("mount-addresses.hex", &lines), lines);
+    assert_eq!(State::load(w.state.all_records()).unwrap(), w.state);
+}

@@ -348,6 +348,7 @@ fn commands_and_records_are_read_and_written() {
         [
             codec::Kind::FenceSettings,
             codec::Kind::NodeFence,
+            codec::Kind::NodeMounts,
             codec::Kind::FlushMark,
             codec::Kind::ShareOptions,
             codec::Kind::ClusterKey,

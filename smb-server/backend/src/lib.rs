@@ -43,13 +43,13 @@ pub use memory::MemoryBackend;
 pub use meta::{FileKind, Metadata, SetBasic, StorageProbe, VolumeInfo};
 pub use path::{PATH_BYTES_MAX, PathError, RelPath};
 pub use posix::{
-    CephMount, CoherenceCheck, KernelLease, LAYER_ENTRIES_MAX, LargeValues, MountPoints,
-    NameChange, NamePeers, Observed, Observer, OutsideChange, OutsideKind, PosixBackend, RootId,
-    RootStatus, Sight, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool, change_for_check,
-    check_large_values, ensure_marker, forget_unmounted, has_retired_values, inspect_root,
-    is_same_directory, is_same_volume, look_for_check, probe_storage_at, recent_name_changes,
-    replace_marker, reserved_name_above, set_share_roots, volume_of_marker, wait_for_mount_of,
-    waits_for_program,
+    CephClient, CephMount, CoherenceCheck, JournalFlusher, KernelLease, LAYER_ENTRIES_MAX,
+    LargeValues, MountPoints, NameChange, NamePeers, Observed, Observer, OutsideChange,
+    OutsideKind, PosixBackend, RootId, RootStatus, Sight, SnapshotJob, SnapshotMade,
+    SnapshotProgress, SnapshotTool, change_for_check, check_large_values, ensure_marker,
+    forget_unmounted, has_retired_values, inspect_root, is_out_of_space, is_same_directory,
+    is_same_volume, look_for_check, probe_storage_at, recent_name_changes, replace_marker,
+    reserved_name_above, set_share_roots, volume_of_marker, wait_for_mount_of, waits_for_program,
 };
 pub use security::{
     DescriptorStore, PosixEntry, PosixWho, Security, StoredDescriptor, UNFINISHED_MODE, UnixOwner,

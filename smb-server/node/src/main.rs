@@ -102,6 +102,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Completions(args) => command::manual::completions(args),
         Command::KeepAddresses(args) => addresses::keep::run(args),
         Command::EvictCeph { check } => holdfast::fence::ceph::run_script(*check),
+        Command::CephConnection => holdfast::fence::librados::run(),
         Command::Manual(args) => command::manual::write(args),
     }
 }

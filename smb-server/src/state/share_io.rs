@@ -99,6 +99,16 @@ impl ShareIos {
         self.hung.subscribe()
     }
 
+    /// The shares that have had a call in progress for this long.
+    #[must_use]
+    pub fn with_call_older_than(&self, age: Duration) -> Vec<ShareId> {
+        let is_slow =
+            |io: &ShareIo| io.under_way() > 0 && io.oldest().is_some_and(|at| at.elapsed() >= age);
+        let shares = self.shares.lock();
+        let slow = shares.iter().filter(|(_, io)| is_slow(io));
+        slow.map(|(id, _)| *id).collect()
+    }
+
     /// Looks for calls that hang until `stop` fires. One task per process, on a runtime that serves
     /// no share.
     pub async fn watch(self: Arc<Self>, stop: CancellationToken) {

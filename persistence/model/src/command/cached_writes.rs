@@ -99,10 +99,15 @@ pub(crate) fn detach(state: &mut State, id: OpenId) {
         return;
     };
     let storage = state.node_storage(owner.node, owner.incarnation);
+    let addresses = state.mount_addresses(owner.node, owner.incarnation);
+    let sessions = storage.iter().flat_map(|storage| &storage.ceph);
+    let ceph: Option<Vec<_>> = sessions
+        .map(|session| addresses.iter().find(|mount| mount.is_of(session)).cloned())
+        .collect();
     writes.cache = state.node(owner.node).map(|node| {
         Box::new(WriteCache {
             boot_id: node.boot_id.clone(),
-            ceph: storage.map_or_else(Vec::new, |storage| storage.ceph.clone()),
+            ceph: ceph.unwrap_or_default(),
         })
     });
     state.set_cached_writes(writes);

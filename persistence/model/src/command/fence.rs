@@ -6,7 +6,10 @@ use crate::class::Class;
 use crate::effects::{CommandResult, reject};
 use crate::id::{Incarnation, NodeId};
 use crate::outcome::{Outcome, Rejection};
-use crate::record::{FENCE_REASON_BYTES_MAX, FenceSettings, NodeFence, NodeStorage};
+use crate::record::{
+    CephSession, FENCE_REASON_BYTES_MAX, FenceSettings, MountAddress, NodeFence, NodeMounts,
+    NodeStorage,
+};
 use crate::state::{RecordKey, State};
 
 /// A change that concerns fencing. New ones are added at the end: the position is part of the
@@ -38,13 +41,22 @@ pub enum FenceCommand {
         /// Why the fence failed; None: the node answers again.
         reason: Option<String>,
     },
+    /// A node reports the addresses of all its CephFS mounts, before it reports the mounts.
+    Addresses {
+        /// The node.
+        node: NodeId,
+        /// Its present incarnation.
+        by: Incarnation,
+        /// The addresses.
+        addresses: Vec<MountAddress>,
+    },
 }
 
 impl FenceCommand {
     pub(crate) const fn class(&self) -> Class {
         match self {
             // A forgotten session would not be evicted.
-            Self::Set { .. } | Self::Storage { .. } => Class::Persistent,
+            Self::Set { .. } | Self::Storage { .. } | Self::Addresses { .. } => Class::Persistent,
             // It is only displayed, and reported again after the next try.
             Self::Failure { .. } => Class::Volatile,
         }
@@ -84,8 +96,35 @@ pub(crate) fn apply(state: &mut State, command: &FenceCommand) -> CommandResult 
                 .failure
                 .clone_from(reason);
         }
+        FenceCommand::Addresses {
+            node,
+            by,
+            addresses,
+        } => {
+            let mounts = NodeMounts {
+                node: *node,
+                incarnation: *by,
+                addresses: addresses.clone(),
+            };
+            if !mounts.is_within_limits() {
+                return reject(Rejection::LimitReached);
+            }
+            check_live(state, *node, *by)?;
+            state.node_mounts.insert(*node, mounts);
+            state.touch(RecordKey::NodeMounts(*node));
+        }
     }
     Ok(Outcome::Done)
+}
+
+fn check_live(state: &State, node: NodeId, incarnation: Incarnation) -> CommandResult<()> {
+    match state.node(node) {
+        None => reject(Rejection::NoSuchNode),
+        Some(known) if !known.is_live() || known.incarnation != incarnation => {
+            reject(Rejection::StaleIncarnation)
+        }
+        Some(_) => Ok(()),
+    }
 }
 
 /// The record of a live incarnation, to be changed; it replaces that of an earlier one.
@@ -94,13 +133,7 @@ fn record_of(
     node: NodeId,
     incarnation: Incarnation,
 ) -> CommandResult<&mut NodeFence> {
-    match state.node(node) {
-        None => return reject(Rejection::NoSuchNode),
-        Some(known) if !known.is_live() || known.incarnation != incarnation => {
-            return reject(Rejection::StaleIncarnation);
-        }
-        Some(_) => {}
-    }
+    check_live(state, node, incarnation)?;
     state.touch(RecordKey::NodeFence(node));
     let empty = || NodeFence {
         node,
@@ -133,6 +166,24 @@ impl State {
     #[must_use]
     pub fn last_node_storage(&self, node: NodeId) -> Option<&NodeStorage> {
         self.node_fences.get(&node).map(|record| &record.storage)
+    }
+
+    /// The addresses of the mounts that an incarnation has reported.
+    #[must_use]
+    pub fn mount_addresses(&self, node: NodeId, incarnation: Incarnation) -> &[MountAddress] {
+        let record = self.node_mounts.get(&node);
+        let record = record.filter(|record| record.incarnation == incarnation);
+        record.map_or(&[], |record| &record.addresses)
+    }
+
+    /// The address of a session in [`Self::last_node_storage`], if its incarnation has reported one.
+    /// That of another incarnation does not count: the kernel's client keeps its id when it changes
+    /// its address.
+    #[must_use]
+    pub fn mount_address(&self, node: NodeId, session: &CephSession) -> Option<&str> {
+        let addresses = self.mount_addresses(node, self.node_fences.get(&node)?.incarnation);
+        let found = addresses.iter().find(|mount| mount.is_of(session));
+        found.map(|mount| mount.address.as_str())
     }
 
     /// Why a silent node cannot be declared dead, if its fence has failed.

@@ -1,7 +1,10 @@
 //! The format level that each command needs.
 
-use super::Command;
+use super::{Command, FenceCommand};
 use crate::codec::FORMAT_VERSION;
+
+/// The format level from which nodes record the addresses of their CephFS mounts.
+const MOUNT_ADDRESSES_LEVEL: u16 = 7;
 
 impl Command {
     /// The format in which it is written. Programs that know only lower ones do not understand it:
@@ -13,6 +16,7 @@ impl Command {
             Self::Delegate { .. } | Self::BringOpens { .. } | Self::Consented { .. } => 3,
             Self::Address(_) => 4,
             Self::Snapshot(..) | Self::Shadow(..) => 5,
+            Self::Fence(FenceCommand::Addresses { .. }) => MOUNT_ADDRESSES_LEVEL,
             Self::Fence(_)
             | Self::ReclaimWaits(..)
             | Self::ShareOptionSet(..)

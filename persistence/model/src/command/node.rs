@@ -238,6 +238,9 @@ pub(crate) fn remove(state: &mut State, id: NodeId) -> CommandResult {
     }
     state.nodes.remove(&id);
     state.touch(RecordKey::Node(id));
+    if state.node_mounts.remove(&id).is_some() {
+        state.touch(RecordKey::NodeMounts(id));
+    }
     if state.node_fences.remove(&id).is_some() {
         state.touch(RecordKey::NodeFence(id));
     }

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use smb_types::{AccessMask, CreateOptions};
 
-use super::{CephSession, Durability, Open, OpenState, Owner};
+use super::{Durability, MountAddress, Open, OpenState, Owner};
 use crate::id::OpenId;
 
 /// Where the acknowledged writes of an open are.
@@ -23,8 +23,8 @@ pub enum WriteState {
 pub struct WriteCache {
     /// The boot id of the writer's machine.
     pub boot_id: String,
-    /// The writer's CephFS mounts.
-    pub ceph: Vec<CephSession>,
+    /// The writer's CephFS mounts; none if the address of one is not known.
+    pub ceph: Vec<MountAddress>,
 }
 
 /// The writes of one open. An attached open without this record counts as unsynced.

@@ -116,3 +116,42 @@ pub struct NodeFence {
     /// It is silent and its fence has failed, for this reason.
     pub failure: Option<String>,
 }
+
+/// The address by which Ceph's blocklist knows a mount.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct MountAddress {
+    /// The fsid of the Ceph cluster.
+    pub fsid: String,
+    /// The client id, as in [`CephSession`].
+    pub client: u64,
+    /// IP address, port and nonce, as in `192.0.2.11:0/4182370245`.
+    pub address: String,
+}
+
+impl MountAddress {
+    /// Tells whether it is the address of this session.
+    #[must_use]
+    pub fn is_of(&self, session: &CephSession) -> bool {
+        self.client == session.client && self.fsid == session.fsid
+    }
+}
+
+/// The addresses of an incarnation's CephFS mounts. Stays after its end, until the next one reports.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NodeMounts {
+    /// The node.
+    pub node: NodeId,
+    /// The incarnation.
+    pub incarnation: Incarnation,
+    /// The addresses that are known.
+    pub addresses: Vec<MountAddress>,
+}
+
+impl NodeMounts {
+    /// Tells whether it is small enough to be recorded.
+    pub(crate) fn is_within_limits(&self) -> bool {
+        let text = |mount: &MountAddress| mount.fsid.len() + mount.address.len();
+        self.addresses.len() <= SESSIONS_MAX
+            && self.addresses.iter().map(text).sum::<usize>() <= SESSION_TEXT_BYTES_MAX
+    }
+}

@@ -41,7 +41,8 @@ pub use delegation::{Delegation, FlushMark, Grip, Holder};
 pub use delete::{DeleteId, PendingDelete};
 pub use domain::Domain;
 pub use fence::{
-    CEPH_FENCE, CephSession, FENCE_REASON_BYTES_MAX, FenceSettings, NodeFence, NodeStorage,
+    CEPH_FENCE, CephSession, FENCE_REASON_BYTES_MAX, FenceSettings, MountAddress, NodeFence,
+    NodeMounts, NodeStorage,
 };
 pub use file::{FileState, Link};
 pub use group::Group;

@@ -13,8 +13,9 @@ use crate::codec::{self, DecodeError, Kind};
 use crate::record::cached_writes::CachedWrites;
 use crate::record::{
     AdminToken, ClientBlock, Cluster, ClusterKey, ClusterOptions, Dates, Delegation, Domain,
-    FenceSettings, FileState, FlushMark, Group, JoinToken, LockPage, Node, NodeFence, Open,
-    PendingDelete, PublicAddress, Session, ShadowSet, Share, ShareOptions, ShareSnapshots, User,
+    FenceSettings, FileState, FlushMark, Group, JoinToken, LockPage, Node, NodeFence, NodeMounts,
+    Open, PendingDelete, PublicAddress, Session, ShadowSet, Share, ShareOptions, ShareSnapshots,
+    User,
 };
 
 /// A stored record that is decoded, and not yet part of a state.
@@ -45,6 +46,7 @@ enum Record {
     ShadowSet(ShadowSet),
     FenceSettings(FenceSettings),
     NodeFence(NodeFence),
+    NodeMounts(NodeMounts),
     ShareOptions(ShareOptions),
     FlushMark(FlushMark),
     CachedWrites(CachedWrites),
@@ -117,6 +119,8 @@ impl Record {
             Self::ShadowSet(codec::decode(Kind::ShadowSet, value)?)
         } else if kind == Kind::FenceSettings as u8 {
             Self::FenceSettings(codec::decode(Kind::FenceSettings, value)?)
+        } else if kind == Kind::NodeMounts as u8 {
+            Self::NodeMounts(codec::decode(Kind::NodeMounts, value)?)
         } else if kind == Kind::NodeFence as u8 {
             Self::NodeFence(codec::decode(Kind::NodeFence, value)?)
         } else if kind == Kind::ShareOptions as u8 {
@@ -163,6 +167,7 @@ impl Record {
             Self::ClusterKey(_) => RecordKey::ClusterKey,
             Self::ClusterOptions(_) => RecordKey::ClusterOptions,
             Self::FenceSettings(_) => RecordKey::FenceSettings,
+            Self::NodeMounts(r) => RecordKey::NodeMounts(r.node),
             Self::NodeFence(r) => RecordKey::NodeFence(r.node),
             Self::ShareOptions(r) => RecordKey::ShareOptions(r.share),
             Self::FlushMark(r) => RecordKey::FlushMark(r.node),
@@ -222,6 +227,7 @@ impl Loader {
             Record::ClusterKey(r) => state.cluster_key.replace(r).is_none(),
             Record::ClusterOptions(r) => state.cluster_options.replace(r).is_none(),
             Record::FenceSettings(r) => state.fence_settings.replace(r).is_none(),
+            Record::NodeMounts(r) => state.node_mounts.insert(r.node, r).is_none(),
             Record::NodeFence(r) => state.node_fences.insert(r.node, r).is_none(),
             Record::ShareOptions(r) => state.share_options.insert(r.share, r).is_none(),
             Record::FlushMark(r) => state.flush_marks.insert(r.node, r).is_none(),

@@ -26,9 +26,9 @@ use crate::id::{FileKey, NodeId, OpenId, SessionId, ShareId};
 use crate::record::cached_writes::CachedWrites;
 use crate::record::{
     AdminToken, ClientBlock, Cluster, ClusterKey, ClusterOptions, Dates, Delegation, DeleteId,
-    Domain, FenceSettings, FileState, FlushMark, Group, JoinToken, Network, Node, NodeFence, Open,
-    PendingDelete, PublicAddress, Session, ShadowSet, Share, ShareOptions, ShareSnapshots, User,
-    lock_page::LockPages,
+    Domain, FenceSettings, FileState, FlushMark, Group, JoinToken, Network, Node, NodeFence,
+    NodeMounts, Open, PendingDelete, PublicAddress, Session, ShadowSet, Share, ShareOptions,
+    ShareSnapshots, User, lock_page::LockPages,
 };
 pub use accounts::Account;
 use hash::Table;
@@ -70,6 +70,7 @@ pub(crate) enum RecordKey {
     FlushMark(NodeId),
     ClusterKey,
     ClusterOptions,
+    NodeMounts(NodeId),
     CachedWrites(OpenId),
 }
 
@@ -102,6 +103,7 @@ pub struct State {
     pub(crate) cluster_options: Option<ClusterOptions>,
     pub(crate) fence_settings: Option<FenceSettings>,
     pub(crate) node_fences: BTreeMap<NodeId, NodeFence>,
+    pub(crate) node_mounts: BTreeMap<NodeId, NodeMounts>,
     pub(crate) share_options: BTreeMap<ShareId, ShareOptions>,
     pub(crate) flush_marks: BTreeMap<NodeId, FlushMark>,
     pub(crate) cached_writes: BTreeMap<OpenId, CachedWrites>,
@@ -162,6 +164,7 @@ impl PartialEq for State {
             && self.cluster_options == o.cluster_options
             && self.fence_settings == o.fence_settings
             && self.node_fences == o.node_fences
+            && self.node_mounts == o.node_mounts
             && self.share_options == o.share_options
             && self.flush_marks == o.flush_marks
             && self.cached_writes == o.cached_writes
@@ -253,6 +256,7 @@ impl State {
             )
             .chain(self.flush_marks.keys().map(|k| RecordKey::FlushMark(*k)))
             .chain([RecordKey::ClusterKey, RecordKey::ClusterOptions])
+            .chain(self.node_mounts.keys().map(|k| RecordKey::NodeMounts(*k)))
             .chain(
                 self.cached_writes
                     .keys()
@@ -356,6 +360,10 @@ impl State {
                 .fence_settings
                 .as_ref()
                 .map(|r| codec::encode(Kind::FenceSettings, r)),
+            RecordKey::NodeMounts(k) => self
+                .node_mounts
+                .get(k)
+                .map(|r| codec::encode(Kind::NodeMounts, r)),
             RecordKey::NodeFence(k) => self
                 .node_fences
                 .get(k)
@@ -416,6 +424,7 @@ impl RecordKey {
             Self::ClusterKey => vec![Kind::ClusterKey as u8],
             Self::ClusterOptions => vec![Kind::ClusterOptions as u8],
             Self::FenceSettings => vec![Kind::FenceSettings as u8],
+            Self::NodeMounts(k) => with(Kind::NodeMounts, &k.0.to_be_bytes()),
             Self::NodeFence(k) => with(Kind::NodeFence, &k.0.to_be_bytes()),
             Self::ShareOptions(k) => with(Kind::ShareOptions, &k.0.to_be_bytes()),
             Self::FlushMark(k) => with(Kind::FlushMark, &k.0.to_be_bytes()),

@@ -18,8 +18,34 @@ pub struct CephMount {
     pub session: Option<(String, u64)>,
 }
 
+/// The program behind a CephFS mount.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CephClient {
+    /// The kernel's client.
+    Kernel,
+    /// ceph-fuse.
+    Fuse,
+}
+
+impl CephClient {
+    fn of(kind: &str) -> Option<Self> {
+        match kind {
+            "ceph" => Some(Self::Kernel),
+            "fuse.ceph-fuse" => Some(Self::Fuse),
+            _ => None,
+        }
+    }
+
+    /// The client that is mounted on exactly this path. Asks no file system.
+    #[must_use]
+    pub fn mounted_on(mount_point: &Path) -> Option<Self> {
+        let mount = mounts::containing(mount_point).filter(|mount| mount.point == mount_point)?;
+        Self::of(&mount.kind)
+    }
+}
+
 pub(super) fn is_cephfs(kind: &str) -> bool {
-    matches!(kind, "ceph" | "fuse.ceph-fuse")
+    CephClient::of(kind).is_some()
 }
 
 impl CephMount {

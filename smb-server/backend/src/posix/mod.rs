@@ -74,7 +74,7 @@ use crate::{
     FileKind, Metadata, MustBe, OpenHow, Opened, RelPath, Result, Security, Stability, StreamInfo,
     VolumeInfo, Walk,
 };
-pub use ceph::CephMount;
+pub use ceph::{CephClient, CephMount};
 pub use kernel_lease::KernelLease;
 pub use large::{LargeValues, check_large_values, has_retired_values};
 pub use lease::waits_for_program;
@@ -84,7 +84,7 @@ pub use marker::{
 };
 pub use mounts::MountPoints;
 pub use name_changes::{NameChange, NamePeers, recent_name_changes};
-pub use node_file::{probe_storage_at, wait_for_mount_of};
+pub use node_file::{JournalFlusher, is_out_of_space, probe_storage_at, wait_for_mount_of};
 pub use observer::{Observed, Observer, OutsideChange, OutsideKind};
 pub use reserved_names::reserved_name_above;
 pub use snapshot::{LAYER_ENTRIES_MAX, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};

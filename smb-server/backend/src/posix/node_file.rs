@@ -132,3 +132,47 @@ pub fn wait_for_mount_of(directory: &Path, node: u64) {
         StatxFlags::SIZE | StatxFlags::MTIME,
     );
 }
+
+/// Opens this node's file if it exists. Reads no marker: a dead machine may have rights on that.
+fn open_existing(directory: &Path, node: u64) -> Option<OwnedFd> {
+    let root = marker::open(directory).ok()?;
+    let flags = OFlags::RDWR | OFlags::NOFOLLOW;
+    open_beneath(root.as_fd(), &name_of(node), flags, Mode::empty()).ok()
+}
+
+/// Tells whether the storage refuses a write to this node's own file for lack of space.
+#[must_use]
+pub fn is_out_of_space(directory: &Path, node: u64) -> bool {
+    open_existing(directory, node).is_some_and(|file| {
+        let written = rustix::io::pwrite(&file, b"\n", 0).and_then(|_| fs::fsync(&file));
+        matches!(written, Err(Errno::NOSPC | Errno::DQUOT))
+    })
+}
+
+/// Makes a metadata server write its journal, by syncing a change of this node's own file.
+#[derive(Debug)]
+pub struct JournalFlusher(OwnedFd);
+
+impl JournalFlusher {
+    /// None if this node has never served the share.
+    #[must_use]
+    pub fn open(directory: &Path, node: u64) -> Option<Self> {
+        open_existing(directory, node).map(Self)
+    }
+
+    /// Returns when the journal is written; false if the mount has failed.
+    #[must_use]
+    pub fn flush(&self) -> bool {
+        let now = fs::Timespec {
+            tv_sec: 0,
+            tv_nsec: fs::UTIME_NOW,
+        };
+        let times = fs::Timestamps {
+            last_access: now,
+            last_modification: now,
+        };
+        fs::futimens(&self.0, &times)
+            .and_then(|()| fs::fsync(&self.0))
+            .is_ok()
+    }
+}

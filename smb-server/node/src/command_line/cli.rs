@@ -175,6 +175,9 @@ pub enum Command {
         #[arg(long)]
         check: bool,
     },
+    /// Keep a connection to Ceph's monitors open: started by the node
+    #[command(hide = true)]
+    CephConnection,
     /// Write manual pages, completions and an example configuration, for packages
     #[command(hide = true)]
     Manual(crate::command::manual::ManualArgs),

@@ -6,21 +6,21 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use persistence::{Scope, WatchError};
-use persistence_model::{CephSession, Event, Incarnation, NodeId};
+use persistence::{Scope, Store, WatchError};
+use persistence_model::{Event, Incarnation, Node, NodeId};
 use tokio::task::JoinSet;
 
-use super::{Fencer, ceph};
+use super::{Fencer, ceph::Mount, eviction::with_addresses, journal};
 use crate::share_storage::directories::on_thread;
 
 /// A mount that lives answers within milliseconds.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// Pause before Ceph is asked again after a failure.
+/// Pause before the next try while Ceph does not answer.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// After a minute Ceph ends the session by itself.
 const TRIES: usize = 20;
 
-/// Follows the ends of nodes. Every node does, and the one that leads acts.
+/// Follows the ends of nodes. Every node does, and one of them acts.
 pub(crate) async fn evict_dead_mounts(fencer: Arc<Fencer>) {
     let store = &fencer.store;
     let (mut events, mut checks) = (store.watch_new(Scope::News), JoinSet::new());
@@ -29,8 +29,11 @@ pub(crate) async fn evict_dead_mounts(fencer: Arc<Fencer>) {
         match events.next().await {
             Ok(placed) => {
                 if let Event::NodeDown { node, incarnation } = *placed.event {
-                    for (directory, session) in mounts_of(&fencer, node, incarnation) {
-                        checks.spawn(check(Arc::clone(&fencer), node, directory, session));
+                    for (directory, mount) in mounts_of(&fencer, node, incarnation) {
+                        journal::flush_after_end_of(store, node, &mount.session);
+                        if fencer.evicts() && judge_of(store, node) == Some(store.node()) {
+                            checks.spawn(check(Arc::clone(&fencer), node, directory, mount));
+                        }
                     }
                 }
             }
@@ -40,28 +43,34 @@ pub(crate) async fn evict_dead_mounts(fencer: Arc<Fencer>) {
     }
 }
 
-/// The sessions that this node has to look after, each with the directory of a share on it.
-fn mounts_of(
-    fencer: &Fencer,
-    node: NodeId,
-    incarnation: Incarnation,
-) -> Vec<(PathBuf, CephSession)> {
-    let store = &fencer.store;
-    if !fencer.evicts() || store.leader() != Some(store.node()) {
-        return Vec::new();
-    }
+/// The leader, unless it only votes: that one has no mount.
+fn judge_of(store: &Store, dead: NodeId) -> Option<NodeId> {
+    let leader = store.leader();
     store.with_state(|state| {
-        let storage = state.node_storage(node, incarnation).into_iter();
-        let with_directory = |session: &CephSession| {
-            let share = state.share(session.share)?;
-            Some((share.settings.path.clone().into(), session.clone()))
-        };
-        let sessions = storage.flat_map(|storage| &storage.ceph);
-        sessions.filter_map(with_directory).collect()
+        let servers = state
+            .nodes()
+            .filter(|node| node.is_live() && !node.is_voter_only());
+        let ids = servers.map(|node| node.id).filter(|id| *id != dead);
+        ids.min_by_key(|id| Some(*id) != leader)
     })
 }
 
-async fn check(fencer: Arc<Fencer>, node: NodeId, directory: PathBuf, session: CephSession) {
+/// The mounts of an incarnation, each with the directory of a share on it.
+fn mounts_of(fencer: &Fencer, node: NodeId, incarnation: Incarnation) -> Vec<(PathBuf, Mount)> {
+    fencer.store.with_state(|state| {
+        let sessions = state
+            .node_storage(node, incarnation)
+            .map(|storage| &storage.ceph[..]);
+        let with_directory = |mount: Mount| {
+            let share = state.share(mount.session.share)?;
+            Some((share.settings.path.clone().into(), mount))
+        };
+        let mounts = with_addresses(state, node, sessions.unwrap_or_default());
+        mounts.into_iter().filter_map(with_directory).collect()
+    })
+}
+
+async fn check(fencer: Arc<Fencer>, node: NodeId, directory: PathBuf, mount: Mount) {
     let (sender, answer) = tokio::sync::oneshot::channel();
     let asked = directory.clone();
     let ask = move || {
@@ -73,55 +82,54 @@ async fn check(fencer: Arc<Fencer>, node: NodeId, directory: PathBuf, session: C
     if thread.spawn(ask).is_err() {
         return;
     }
+    let client = mount.session.client;
     let judge = async {
         for _ in 0..TRIES {
             // The mount gets its time while the metadata servers answer, not while they restart.
-            let waited = tokio::time::sleep(ANSWER_MAX);
-            tokio::time::sleep(ANSWER_MAX / 10).await;
-            let listed = ceph::within(fencer.timeout(), ceph::Sessions::list()).await;
-            if let Some(sessions) = listed.ok().filter(ceph::Sessions::is_complete)
-                && own_mount_answers(&directory, &fencer).await
-            {
-                waited.await;
-                return Some(sessions);
+            if mds_answers(&directory, &fencer).await {
+                tokio::time::sleep(ANSWER_MAX).await;
+                return true;
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        None
+        false
     };
-    let sessions = tokio::select! {
+    let is_dead = tokio::select! {
         biased;
-        _ = answer => None,
-        sessions = judge => sessions,
+        _ = answer => false,
+        is_dead = judge => is_dead,
     };
     // The node may be back, and serve through that very mount.
-    let is_in_use = fencer.store.with_state(|state| {
-        let live = state.node(node).filter(|node| node.is_live());
-        let storage = live.and_then(|live| state.node_storage(node, live.incarnation));
-        storage.is_some_and(|storage| storage.ceph.iter().any(|s| s.client == session.client))
-    });
-    let Some(sessions) = sessions.filter(|_| !is_in_use) else {
-        return;
+    let is_in_use = || {
+        let recorded = fencer.storage_of(node).ceph;
+        let is_live = fencer
+            .store
+            .with_state(|state| state.node(node).is_some_and(Node::is_live));
+        is_live && recorded.iter().any(|session| session.client == client)
     };
-    let (client, mounts) = (session.client, [session]);
-    match ceph::within(fencer.timeout(), sessions.evict_mounts(&mounts)).await {
-        Ok(()) => tracing::warn!(
-            node = node.0,
-            client,
-            "CephFS session of a dead node evicted"
-        ),
-        Err(error) => tracing::error!(
-            node = node.0,
-            client,
-            error,
-            "CephFS session of a dead node not evicted: its files stay blocked for up to a minute"
-        ),
+    let mut result = Ok(());
+    for _ in 0..TRIES {
+        if !is_dead || is_in_use() {
+            return;
+        }
+        result = fencer.evict(node, std::slice::from_ref(&mount)).await;
+        if result.is_ok() {
+            return;
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
+    tracing::error!(
+        node = node.0,
+        client,
+        error = result.err(),
+        "CephFS session of a dead node not evicted: its files stay blocked for up to a minute"
+    );
 }
 
-/// Tells whether it is the other mount that does not answer, and not this node's.
-async fn own_mount_answers(directory: &std::path::Path, fencer: &Fencer) -> bool {
+/// Tells whether it is the other mount that does not answer, and not this node's or the MDS.
+async fn mds_answers(directory: &std::path::Path, fencer: &Fencer) -> bool {
     let (directory, own) = (directory.to_owned(), fencer.store.node().0);
-    let probe = on_thread(move || smb_backend::probe_storage_at(&directory, own));
-    probe.await == Some(smb_backend::StorageProbe::Answers)
+    let flush =
+        move || smb_backend::JournalFlusher::open(&directory, own).is_some_and(|file| file.flush());
+    on_thread(flush).await == Some(true)
 }

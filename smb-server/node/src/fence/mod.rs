@@ -3,44 +3,32 @@
 //!
 //! Knows nothing of when a node is silent, or of what follows from its death.
 
+mod blocklist;
 pub mod ceph;
 pub(crate) mod check;
 mod dead_mounts;
+mod eviction;
+mod journal;
+pub mod librados;
+mod mds;
+mod monitors;
 mod programs;
+mod remount;
 pub(crate) mod sessions;
 
 use std::{
-    collections::BTreeMap,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::AtomicBool},
     time::Duration,
 };
 
-use futures::{
-    FutureExt as _,
-    future::{BoxFuture, Shared},
-};
-use parking_lot::Mutex;
+use futures::{FutureExt as _, future::BoxFuture};
 use persistence::{Fence, FenceAgent, Store};
-use persistence_model::{
-    CEPH_FENCE, CephSession, FenceSettings, Node, NodeId, NodeStorage, Share, State,
-};
-use tokio::time::Instant;
+use persistence_model::{CEPH_FENCE, FenceSettings, Node, NodeId, NodeStorage};
 
-use self::{ceph::Sessions, programs::Program};
-use crate::service::peer::{self, Request};
+use self::{monitors::Monitors, programs::Program};
 
 pub(crate) use dead_mounts::evict_dead_mounts;
-
-/// Ceph's list of sessions is used for so long after it was asked for.
-const LIST_AGE_MAX: Duration = Duration::from_secs(5);
-
-/// Ceph's sessions, listed while a node was late with its renewal.
-struct Listing {
-    asked: Instant,
-    sessions: Shared<BoxFuture<'static, Result<Arc<Sessions>, String>>>,
-    /// A further try lists again.
-    is_used: bool,
-}
+pub(crate) use remount::remount_evicted;
 
 /// One way to fence a node.
 #[derive(Debug)]
@@ -57,7 +45,9 @@ pub struct Fencer {
     store: Store,
     /// `takeover.fence`.
     configured: Fence,
-    listings: Mutex<BTreeMap<NodeId, Listing>>,
+    monitors: Arc<Monitors>,
+    /// The connection to the monitors is being checked, or just was.
+    is_preparing: Arc<AtomicBool>,
 }
 
 impl Fencer {
@@ -67,10 +57,15 @@ impl Fencer {
         let fencer = Arc::new(Self {
             store: store.clone(),
             configured,
-            listings: Mutex::default(),
+            monitors: Arc::default(),
+            is_preparing: Arc::default(),
         });
         store.fence_with(Arc::new(Agent(Arc::downgrade(&fencer))));
         fencer
+    }
+
+    pub(crate) const fn store(&self) -> &Store {
+        &self.store
     }
 
     fn settings(&self) -> FenceSettings {
@@ -127,11 +122,11 @@ impl Fencer {
             return Ok(());
         }
         let (levels, storage) = (self.levels(), self.storage_of(node.id));
-        let mut failures = Vec::new();
+        let (mounts, mut failures) = (self.mounts_of(node.id), Vec::new());
         for (number, level) in levels.iter().enumerate() {
             let done = match level {
-                Level::Ceph => self.evict_by_any_node(node.id, &storage.ceph).await,
-                Level::Program(program) => program.fence(node, &storage.ceph).await,
+                Level::Ceph => self.evict_by_any_node(node.id, &mounts).await,
+                Level::Program(program) => program.fence(node, &mounts).await,
                 Level::Watchdog => self.configured.fence(node).await,
             };
             // An eviction does not cut a node off from other storage, so another level must. A node
@@ -154,117 +149,6 @@ impl Fencer {
         }
         Err(failures.join("; "))
     }
-
-    /// Evicts from here; if that fails, through the other nodes: this one may lack the key, or the
-    /// storage network.
-    async fn evict_by_any_node(
-        &self,
-        node: NodeId,
-        sessions: &[CephSession],
-    ) -> Result<(), String> {
-        if sessions.is_empty() {
-            return Ok(());
-        }
-        let Err(error) = self.evict(node, sessions).await else {
-            return Ok(());
-        };
-        tracing::warn!(
-            node = node.0,
-            error,
-            "CephFS sessions not evicted: asking the other nodes"
-        );
-        self.evict_by_others(node, sessions).await.or(Err(error))
-    }
-
-    /// Has this node's session under a share evicted, so that writes that hang in it can never
-    /// arrive. `Ok(false)`: the fence does not evict, or the share is not on CephFS.
-    pub(crate) async fn evict_own(&self, share: &Share) -> Result<bool, String> {
-        let own = self.store.node();
-        let is_on = |state: &State, session: &CephSession| {
-            let first = state.share(session.share);
-            first.is_some_and(|first| first.settings.volume.id == share.settings.volume.id)
-        };
-        let mut sessions = self.storage_of(own).ceph;
-        self.store
-            .with_state(|state| sessions.retain(|session| is_on(state, session)));
-        if !self.evicts() || sessions.is_empty() {
-            return Ok(false);
-        }
-        self.evict_by_others(own, &sessions).await.map(|()| true)
-    }
-
-    /// Has another live node evict sessions of a node, which may be this one.
-    async fn evict_by_others(&self, node: NodeId, sessions: &[CephSession]) -> Result<(), String> {
-        let own = self.store.node();
-        let others: Vec<NodeId> = self.store.with_state(|state| {
-            let live = state.nodes().filter(|other| other.is_live());
-            let ids = live.map(|other| other.id);
-            ids.filter(|id| *id != own && *id != node).collect()
-        });
-        let clients = sessions.iter().map(|session| session.client).collect();
-        let request = Request::Evict { node, clients };
-        let mut result = Err("no other node is up".to_owned());
-        for other in others {
-            let answer = peer::ask(&self.store, other, &request, self.timeout()).await;
-            result = answer.unwrap_or_else(|none| Err(none.because));
-            if result.is_ok() {
-                break;
-            }
-        }
-        result
-    }
-
-    /// Evicts for another node. Only sessions that the named node has recorded are touched.
-    pub(crate) async fn answer_evict(&self, node: NodeId, clients: &[u64]) -> Result<(), String> {
-        let mut sessions = self.storage_of(node).ceph;
-        sessions.retain(|session| clients.contains(&session.client));
-        if !self.evicts() || sessions.len() != clients.len() {
-            return Err(format!("node {node} has other CephFS sessions by now"));
-        }
-        self.evict(node, &sessions).await
-    }
-
-    async fn evict(&self, node: NodeId, sessions: &[CephSession]) -> Result<(), String> {
-        let prepared = self.listings.lock().get_mut(&node).and_then(|listing| {
-            let was_used = std::mem::replace(&mut listing.is_used, true);
-            (!was_used && listing.asked.elapsed() < LIST_AGE_MAX).then(|| listing.sessions.clone())
-        });
-        let evict = async {
-            let listed = match prepared {
-                Some(listed) => listed.await?,
-                None => Arc::new(Sessions::list().await?),
-            };
-            listed.evict_mounts(sessions).await
-        };
-        ceph::within(self.timeout(), evict).await?;
-        let clients: Vec<u64> = sessions.iter().map(|session| session.client).collect();
-        tracing::warn!(
-            node = node.0,
-            ?clients,
-            "CephFS sessions evicted and blocklisted"
-        );
-        Ok(())
-    }
-
-    /// Lists Ceph's sessions ahead of a fence. Only one list is asked for at a time: on a slow
-    /// machine or cluster more would delay the fence.
-    fn prepare_listing(&self, node: NodeId) {
-        let timeout = self.timeout();
-        let mut listings = self.listings.lock();
-        listings.retain(|_, listing| {
-            listing.asked.elapsed() < LIST_AGE_MAX || listing.sessions.peek().is_none()
-        });
-        listings.entry(node).or_insert_with(|| {
-            let sessions = ceph::within(timeout, Sessions::list());
-            let sessions = sessions.map(|list| list.map(Arc::new)).boxed().shared();
-            tokio::spawn(sessions.clone());
-            Listing {
-                asked: Instant::now(),
-                sessions,
-                is_used: false,
-            }
-        });
-    }
 }
 
 /// The store's handle on the fence, which in turn has the store.
@@ -279,13 +163,12 @@ impl FenceAgent for Agent {
         fence.boxed()
     }
 
-    /// Listing the sessions takes as long as evicting them, and has no effect.
     fn prepare(&self, node: NodeId) {
         if let Some(fencer) = self.0.upgrade()
             && fencer.evicts()
             && !fencer.storage_of(node).ceph.is_empty()
         {
-            fencer.prepare_listing(node);
+            fencer.prepare_connection();
         }
     }
 }

@@ -7,9 +7,11 @@ use std::{
 };
 
 use persistence::{fence_command, run_fence_program};
-use persistence_model::{CephSession, Node};
+use persistence_model::Node;
 use rustix::fs::{Access, access};
 use tokio::process::Command;
+
+use super::ceph::Mount;
 
 /// Where a level's name is looked up: the operator's programs, then the packaged ones.
 const DIRECTORIES: [&str; 2] = ["/etc/holdfast/fence", "/usr/share/holdfast/fence"];
@@ -42,7 +44,7 @@ impl Program {
         }
     }
 
-    pub(super) async fn fence(&self, node: &Node, ceph: &[CephSession]) -> Result<(), String> {
+    pub(super) async fn fence(&self, node: &Node, ceph: &[Mount]) -> Result<(), String> {
         let mut command = fence_command(&self.path, &self.args, node);
         if !ceph.is_empty() {
             let sessions = serde_json::to_string(ceph).map_err(|error| error.to_string())?;

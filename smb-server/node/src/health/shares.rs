@@ -60,7 +60,7 @@ fn trouble(facts: &Facts<'_>, node: &Node, id: ShareId, trouble: ShareTrouble) -
     let lost = sessions.find(|session| session.share == id && trouble == ShareTrouble::Failing);
     let hint = match lost.map(|session| session.mount_point.replace('\'', "'\\''")) {
         Some(quoted) => format!(
-            "node {} has lost its CephFS session, probably by eviction. On {}, run: umount -l '{quoted}' && mount '{quoted}'",
+            "node {} has lost its CephFS session, probably by eviction, and has not mounted it again yet; its log has the reason. On {}, run: umount -l '{quoted}' && mount '{quoted}'",
             node.id, node.name
         ),
         None => "check its mount there; docs/operations/shares.md explains each problem".to_owned(),

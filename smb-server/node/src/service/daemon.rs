@@ -279,6 +279,10 @@ impl Services {
         tasks.spawn(disk_space::watch(Arc::clone(config), stop.clone()));
         let evict = fence::evict_dead_mounts(Arc::clone(&self.fencer));
         tasks.spawn(stop.clone().run_until_cancelled_owned(evict));
+        if !config.voter_only {
+            let remount = fence::remount_evicted(Arc::clone(&self.fencer));
+            tasks.spawn(stop.clone().run_until_cancelled_owned(remount));
+        }
         let found = moved::forget_when_serving(store.clone(), config.data_dir.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(found));
         if config.voter_only {

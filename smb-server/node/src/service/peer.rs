@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use admin_api::failovers::FailoverView;
 use futures::FutureExt as _;
 use persistence::{AskError, Store};
-use persistence_model::NodeId;
+use persistence_model::{NodeId, ShareId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
     network::smb_listeners::{self, SmbListeners},
     observer::Observer,
     service::registrations::{self, Registrations},
-    share_storage::{coherence, directories},
+    share_storage::{coherence, directories, share_monitor},
     storage::name_peers,
 };
 
@@ -61,6 +61,8 @@ pub(crate) enum Request {
     FileAudit(Box<crate::audit::file_search::Search>),
     /// How these sessions of the node are connected.
     SessionProtocols(Vec<u64>),
+    /// Writes to a share's storage now. `must_evict`: Ceph's monitors must answer too.
+    ProbeStorage { share: ShareId, must_evict: bool },
 }
 
 /// Audit entries, newest first.
@@ -135,6 +137,7 @@ pub fn answer(
                 (Request::Failovers, ..) => observer.map_or_else(Vec::new, |own| encode(&newest(own.failovers()))),
                 (Request::FileAudit(search), ..) => encode(&search.run(&records, &config.data_dir, PAGE_BYTES).await),
                 (Request::SessionProtocols(ids), ..) => encode(&protocols::of_sessions(observer.and_then(|own| own.server()).as_deref(), &ids)),
+                (Request::ProbeStorage { share, must_evict }, ..) => encode(&share_monitor::answer_probe(observer.and_then(|own| own.server()), &fencer, share, must_evict).await),
                 // The node is stopping.
                 (Request::Addresses(_) | Request::Witness(_), ..) => Vec::new(),
             }

@@ -186,7 +186,7 @@ async fn serve_incarnation(
                 .map(|cluster| (cluster.net_name.clone(), cluster.server_guid))
         })
         .unwrap_or_else(|| ("HOLDFAST".to_owned(), Guid::ZERO));
-    let sessions = StorageSessions::new(store.clone(), incarnation);
+    let sessions = StorageSessions::new(shares.fencer(), incarnation);
     let storage = Arc::new(Storage {
         sessions: Arc::clone(&sessions),
         runtime: tokio::runtime::Handle::current(),

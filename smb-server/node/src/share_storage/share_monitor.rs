@@ -7,6 +7,7 @@
 //! dead machine.
 
 mod check;
+mod isolation;
 mod places;
 mod schedule;
 mod threads;
@@ -29,6 +30,7 @@ use smb_server::{Server, connection_loss, events};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::isolation::answer_probe;
 use self::{
     check::{Check, CheckState, Running, calls_hang},
     places::Places,
@@ -50,6 +52,8 @@ const OPENING_MAX: usize = 4;
 /// long: by then they have found out whether it is the same for them, and this node whether its
 /// trouble has ended with theirs.
 const MOVE_AFTER: Duration = Duration::from_secs(20);
+/// Time between two writes that find out whether a CephFS data pool is full.
+const SPACE_TEST_INTERVAL: Duration = Duration::from_secs(15);
 /// Timeout for recording a share's health in the cluster.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -63,6 +67,8 @@ pub struct ShareMonitor {
     opening: Arc<Semaphore>,
     /// Shares that hang or became read-only.
     ailing: Mutex<BTreeMap<ShareId, Ailing>>,
+    /// When shares were last tested for a full data pool.
+    space_tested: Mutex<BTreeMap<ShareId, Instant>>,
 }
 
 /// A share that is better used at another node, if there is one.
@@ -104,11 +110,23 @@ impl ShareMonitor {
             fencer,
             opening: Arc::new(Semaphore::new(OPENING_MAX)),
             ailing: Mutex::default(),
+            space_tested: Mutex::default(),
         })
+    }
+
+    pub(crate) fn fencer(&self) -> Arc<Fencer> {
+        Arc::clone(&self.fencer)
     }
 
     /// Runs for one incarnation of the node.
     pub async fn run(self: Arc<Self>, server: Arc<Server>, ended: CancellationToken) {
+        tokio::select! {
+            () = self.check_shares(Arc::clone(&server), ended) => {}
+            () = self.watch_isolation(&server) => {}
+        }
+    }
+
+    async fn check_shares(&self, server: Arc<Server>, ended: CancellationToken) {
         let own = self.store.node();
         let (mut nodes, position) = self
             .store
@@ -237,8 +255,10 @@ impl ShareMonitor {
                 .any(|node| node.is_live() && node.troubles.get(&id) == Some(&ShareTrouble::Hung))
         });
         // What is only read may come from a cache.
-        let probes =
-            server.share_health.take_probe_request(id) || hangs_somewhere || calls_hang(server, id);
+        let probes = server.share_health.take_probe_request(id)
+            || hangs_somewhere
+            || calls_hang(server, id)
+            || self.is_space_test_due(server, id);
         match Running::start(server, threads, &share, probes) {
             Ok(running) => self.wait_for(server, threads, share, running).boxed(),
             Err(error) => {
@@ -246,6 +266,32 @@ impl ShareMonitor {
                 ready(Progress::Done(id)).boxed()
             }
         }
+    }
+
+    /// CephFS reports free space although its data pool has reached its quota: only a write shows
+    /// that. One share of each mount is tested, and every share that is known to be full.
+    fn is_space_test_due(&self, server: &Server, share: ShareId) -> bool {
+        let own = self.store.node();
+        let (is_first_of_mount, has_ceph) = self.store.with_state(|state| {
+            let sessions = state
+                .last_node_storage(own)
+                .map(|storage| &storage.ceph[..]);
+            let sessions = sessions.unwrap_or_default();
+            (
+                sessions.iter().any(|s| s.share == share),
+                !sessions.is_empty(),
+            )
+        });
+        if has_ceph && server.share_health.trouble(share) == Some(ShareTrouble::Full) {
+            return true;
+        }
+        let mut tested = self.space_tested.lock();
+        tested.retain(|_, at| at.elapsed() < SPACE_TEST_INTERVAL);
+        let is_due = is_first_of_mount && !tested.contains_key(&share);
+        if is_due {
+            tested.insert(share, Instant::now());
+        }
+        is_due
     }
 
     /// Waits for the file system. While it does not answer, the share hangs.
@@ -350,8 +396,8 @@ impl ShareMonitor {
         if is_served && check.is_shared {
             self.open_early(server, share);
         }
-        self.leave_to_others(server, share, now);
         self.report(server, share, now).await;
+        self.leave_to_others(server, share, now).await;
     }
 
     fn trigger_share_hook(
@@ -384,38 +430,63 @@ impl ShareMonitor {
 
     /// Moves the clients of a share that hangs or became read-only to nodes where it did not, if
     /// there are such.
-    fn leave_to_others(&self, server: &Arc<Server>, share: &Share, now: Option<ShareTrouble>) {
-        let mut ailing = self.ailing.lock();
-        let Some(trouble) =
-            now.filter(|trouble| matches!(trouble, ShareTrouble::ReadOnly | ShareTrouble::Hung))
-        else {
-            ailing.remove(&share.id);
+    async fn leave_to_others(
+        &self,
+        server: &Arc<Server>,
+        share: &Share,
+        now: Option<ShareTrouble>,
+    ) {
+        // A CephFS mount that hangs is left together with its eviction, or not at all.
+        let is_ailing = |trouble: &ShareTrouble| match trouble {
+            ShareTrouble::Hung => self.fencer.own_sessions_under(share).is_empty(),
+            other => *other == ShareTrouble::ReadOnly,
+        };
+        let Some(trouble) = now.filter(is_ailing) else {
+            self.ailing.lock().remove(&share.id);
             return;
         };
-        let begins = || Ailing {
-            trouble,
-            since: Instant::now(),
-            is_left: false,
-        };
-        let entry = ailing.entry(share.id).or_insert_with(begins);
-        if entry.trouble != trouble {
-            *entry = begins();
-        }
-        if self.fit_addresses(share.id).is_empty() {
-            entry.since = Instant::now();
-        }
-        if entry.is_left || entry.since.elapsed() < MOVE_AFTER {
+        let is_same = |entry: &&Ailing| entry.trouble == trouble;
+        if self
+            .ailing
+            .lock()
+            .get(&share.id)
+            .filter(is_same)
+            .is_some_and(|entry| entry.is_left)
+        {
             return;
         }
-        entry.is_left = true;
-        drop(ailing);
+        let is_served_elsewhere = !self.fit_addresses(share.id).is_empty()
+            && self.serves_elsewhere(share, false).await.is_some();
+        {
+            let mut ailing = self.ailing.lock();
+            let before = ailing
+                .get(&share.id)
+                .filter(is_same)
+                .filter(|_| is_served_elsewhere);
+            let since = before.map_or_else(Instant::now, |entry| entry.since);
+            let is_left = since.elapsed() >= MOVE_AFTER;
+            ailing.insert(
+                share.id,
+                Ailing {
+                    trouble,
+                    since,
+                    is_left,
+                },
+            );
+            if !is_left {
+                return;
+            }
+        }
         // Read-only files can be read on; what hangs keeps its clients from looking elsewhere.
         let clients = if trouble == ShareTrouble::Hung {
-            self.fence_own_writes(share);
             connection_loss::drop_share(server, share.id)
         } else {
             connection_loss::clients_of_share(server, share.id)
         };
+        self.send_away(share, trouble, clients);
+    }
+
+    fn send_away(&self, share: &Share, trouble: ShareTrouble, clients: BTreeSet<IpAddr>) {
         let (name, count) = (&share.name, clients.len());
         tracing::warn!(
             share = name,
@@ -423,22 +494,6 @@ impl ShareMonitor {
             "{trouble}, at this node only: its clients are moved to other nodes"
         );
         self.move_clients(share, clients);
-    }
-
-    /// A handle is not taken over while a write hangs in it. After an eviction none can arrive.
-    fn fence_own_writes(&self, share: &Share) {
-        let (fencer, store, share) = (Arc::clone(&self.fencer), self.store.clone(), share.clone());
-        tokio::spawn(async move {
-            match fencer.evict_own(&share).await {
-                Ok(true) => store.abandon_io(share.settings.volume.id),
-                Ok(false) => {}
-                Err(error) => tracing::error!(
-                    share = share.name,
-                    error,
-                    "this node's CephFS session was not evicted: handles with a write in progress stay blocked until the storage answers"
-                ),
-            }
-        });
     }
 
     /// SMB addresses of the other nodes where the share has no trouble.

@@ -5,7 +5,10 @@ pub(crate) mod name_peers;
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use persistence_model::{Share, ShareSettings, SnapshotContent, SnapshotMethod};
+use futures::future::BoxFuture;
+use persistence_model::{
+    Share, ShareId, ShareSettings, SnapshotContent, SnapshotMethod, WriteCache,
+};
 use smb_backend::{
     Backend, BackendError, PosixBackend, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool,
 };
@@ -62,6 +65,14 @@ impl BackendFactory for Storage {
             Some(program) => backend.with_quota_program(program, &share.settings.path),
             None => backend,
         }))
+    }
+
+    fn is_cache_alive<'a>(
+        &'a self,
+        share: ShareId,
+        cache: &'a WriteCache,
+    ) -> BoxFuture<'a, Option<bool>> {
+        Box::pin(self.sessions.are_alive(share, &cache.ceph))
     }
 }
 

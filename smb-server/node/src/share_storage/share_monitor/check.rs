@@ -78,10 +78,19 @@ impl Running {
         let (sender, result) = oneshot::channel();
         let probe = probes.then(|| probe_of(server, share));
         let (share, calls_hang) = (share.clone(), calls_hang(server, share.id));
+        let node = server.store.node().0;
         threads.run(move || {
             let probed = probe.map(|probe| probe());
+            let mut check = inspect(&share, probed, calls_hang);
+            if check.trouble.is_none()
+                && check.is_shared
+                && probed == Some(StorageProbe::Unknown)
+                && smb_backend::is_out_of_space(Path::new(&share.settings.path), node)
+            {
+                check.trouble = Some(ShareTrouble::Full);
+            }
             // The receiver is gone if the incarnation has ended.
-            let _ = sender.send(inspect(&share, probed, calls_hang));
+            let _ = sender.send(check);
         })?;
         Ok(Self {
             result,
@@ -129,7 +138,10 @@ impl Running {
 }
 
 /// The work that writes to this node's own file in a share.
-fn probe_of(server: &Server, share: &Share) -> impl FnOnce() -> StorageProbe + Send + use<> {
+pub(super) fn probe_of(
+    server: &Server,
+    share: &Share,
+) -> impl FnOnce() -> StorageProbe + Send + use<> {
     let (open, node) = (server.share_in_use(share.id), server.store.node().0);
     let (path, is_read_only) = (share.settings.path.clone(), share.settings.read_only);
     move || match open {

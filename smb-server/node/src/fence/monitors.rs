@@ -1,0 +1,207 @@
+//! Commands to Ceph's monitors: over a connection that a child process keeps open, or else through
+//! the `ceph` program, which takes a second to start. Asks no MDS and no OSD.
+
+use std::{process::Stdio, time::Duration};
+
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
+    process::{Child, ChildStdin, ChildStdout, Command},
+};
+
+use super::{ceph, librados};
+
+/// A connection that has not answered by then is replaced: its monitor may have died with the node
+/// that is to be fenced, and librados notices that after 30 s only. The limit doubles with each try.
+const FIRST_TRY_MAX: Duration = Duration::from_secs(2);
+const LAST_TRY_MAX: Duration = Duration::from_secs(16);
+
+/// A command to the monitors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum MonitorCommand<'a> {
+    Fsid,
+    Health,
+    FsDump,
+    ProposeInterval,
+    BlocklistList,
+    BlocklistAdd { address: &'a str, seconds: u32 },
+    BlocklistRemove { address: &'a str },
+}
+
+impl MonitorCommand<'_> {
+    /// The name of the command, and its arguments in the order of the command line.
+    fn parts(self) -> (&'static str, Vec<(&'static str, serde_json::Value)>) {
+        let change = |op, address| vec![("blocklistop", json!(op)), ("addr", json!(address))];
+        match self {
+            Self::Fsid => ("fsid", Vec::new()),
+            Self::Health => ("health", Vec::new()),
+            Self::FsDump => ("fs dump", Vec::new()),
+            Self::ProposeInterval => {
+                let key = json!("paxos_propose_interval");
+                ("config get", vec![("who", json!("mon")), ("key", key)])
+            }
+            Self::BlocklistList => ("osd blocklist ls", Vec::new()),
+            Self::BlocklistAdd { address, seconds } => {
+                let mut arguments = change("add", address);
+                // The monitors take it as a floating-point number only.
+                arguments.push(("expire", json!(f64::from(seconds))));
+                ("osd blocklist", arguments)
+            }
+            Self::BlocklistRemove { address } => ("osd blocklist", change("rm", address)),
+        }
+    }
+
+    /// As librados takes it.
+    fn json(self) -> String {
+        let (prefix, arguments) = self.parts();
+        let mut command = json!({ "prefix": prefix, "format": "json" });
+        for (name, value) in arguments {
+            command[name] = value;
+        }
+        command.to_string()
+    }
+
+    /// As the `ceph` program takes it.
+    fn words(self) -> Vec<String> {
+        let (prefix, arguments) = self.parts();
+        let word = |value: serde_json::Value| match value {
+            serde_json::Value::String(text) => text,
+            number => number.to_string(),
+        };
+        let arguments = arguments.into_iter().map(|(_, value)| word(value));
+        let format = ["--format", "json"].map(str::to_owned);
+        let prefix = prefix.split(' ').map(str::to_owned);
+        prefix.chain(arguments).chain(format).collect()
+    }
+}
+
+/// Whatever answers monitor commands.
+pub(super) trait AskMonitors: Sync {
+    /// Returns the command's output. Waits for as long as the monitors are silent.
+    fn ask(
+        &self,
+        command: MonitorCommand<'_>,
+    ) -> impl Future<Output = Result<String, String>> + Send;
+
+    /// Decodes the first value of the output: Ceph 16 prints two lists for `osd blocklist ls`.
+    fn read<T: DeserializeOwned>(
+        &self,
+        command: MonitorCommand<'_>,
+    ) -> impl Future<Output = Result<T, String>> + Send {
+        async move {
+            let output = self.ask(command).await?;
+            let mut values = serde_json::Deserializer::from_str(&output);
+            T::deserialize(&mut values).map_err(|error| {
+                format!("unexpected output of `ceph {}`: {error}", command.parts().0)
+            })
+        }
+    }
+}
+
+/// The monitors of the cluster in `/etc/ceph/ceph.conf`.
+#[derive(Debug, Default)]
+pub(super) struct Monitors {
+    /// A command takes the connection, so that none waits behind another that hangs.
+    idle: Mutex<Option<Connection>>,
+}
+
+impl AskMonitors for Monitors {
+    async fn ask(&self, command: MonitorCommand<'_>) -> Result<String, String> {
+        let mut limit = FIRST_TRY_MAX;
+        loop {
+            match tokio::time::timeout(limit, self.ask_librados(command)).await {
+                Ok(Ok(answer)) => return answer,
+                Ok(Err(error)) => {
+                    tracing::debug!(%error, "librados is not usable: running the ceph program");
+                    return ceph::run(&command.words()).await;
+                }
+                Err(_) => limit = (2 * limit).min(LAST_TRY_MAX),
+            }
+        }
+    }
+}
+
+impl Monitors {
+    /// The outer error: the monitors have not given the answer.
+    async fn ask_librados(
+        &self,
+        command: MonitorCommand<'_>,
+    ) -> std::io::Result<Result<String, String>> {
+        let idle = self.idle.lock().take();
+        let mut connection = match idle {
+            Some(connection) => connection,
+            None => Connection::open().await?,
+        };
+        let line = command.json() + "\n";
+        connection.input.write_all(line.as_bytes()).await?;
+        let answer = connection.answer().await?;
+        *self.idle.lock() = Some(connection);
+        Ok(answer)
+    }
+}
+
+/// The child process. It is killed when this is dropped.
+#[derive(Debug)]
+struct Connection {
+    _child: Child,
+    input: ChildStdin,
+    output: Lines<BufReader<ChildStdout>>,
+}
+
+impl Connection {
+    async fn open() -> std::io::Result<Self> {
+        // That is this version, also after the package has replaced the file.
+        let mut child = Command::new("/proc/self/exe")
+            .arg0("holdfast")
+            .arg(librados::COMMAND)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()?;
+        let input = child.stdin.take().expect("it is piped");
+        let output = child.stdout.take().expect("it is piped");
+        let mut connection = Self {
+            _child: child,
+            input,
+            output: BufReader::new(output).lines(),
+        };
+        connection.answer().await?.map_err(std::io::Error::other)?;
+        Ok(connection)
+    }
+
+    async fn answer(&mut self) -> std::io::Result<Result<String, String>> {
+        let line = self.output.next_line().await?;
+        let line = line.ok_or(std::io::ErrorKind::UnexpectedEof)?;
+        Ok(serde_json::from_str(&line)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The names and the order are those of `ceph osd blocklist --help`.
+    #[test]
+    fn a_command_is_the_same_for_librados_and_for_the_program() {
+        let add = MonitorCommand::BlocklistAdd {
+            address: "192.0.2.11:0/7",
+            seconds: 3600,
+        };
+        assert_eq!(
+            add.words().join(" "),
+            "osd blocklist add 192.0.2.11:0/7 3600.0 --format json"
+        );
+        let sent: serde_json::Value = serde_json::from_str(&add.json()).unwrap();
+        let expected = json!({
+            "prefix": "osd blocklist",
+            "blocklistop": "add",
+            "addr": "192.0.2.11:0/7",
+            "expire": 3600.0,
+            "format": "json",
+        });
+        assert_eq!(sent, expected);
+    }
+}
