@@ -31,7 +31,11 @@ const LISTS: [(&str, &[&str], &[&str]); 6] = [
     ("user", &["user", "list"], &[]),
     ("group", &["group", "list"], &[]),
     ("cluster", &["cluster", "show"], &[]),
-    ("share", &["share", "list"], &["descriptors", "file_system"]),
+    (
+        "share",
+        &["share", "list"],
+        &["descriptors", "file_system", "space"],
+    ),
     ("client", &["client", "list"], &["since"]),
     (
         "handles",
@@ -52,17 +56,28 @@ struct Release {
     place: &'static str,
     /// The first three numbers of its addresses.
     loopback: &'static str,
+    /// The last numbers of the addresses of its first and last file server.
+    servers: [u8; 2],
 }
 
 const FIRST: Release = Release {
     level: 1,
     place: "/srv/released/1",
     loopback: "127.0.90",
+    servers: [11, 13],
 };
 const SECOND: Release = Release {
     level: 5,
     place: "/srv/released/2",
     loopback: "127.0.45",
+    servers: [11, 13],
+};
+/// Its third node only votes.
+const THIRD: Release = Release {
+    level: 6,
+    place: "/srv/released/3",
+    loopback: "127.0.56",
+    servers: [11, 12],
 };
 
 /// The unpacked cluster.
@@ -246,7 +261,11 @@ async fn start_and_compare(released: &Released, mut demo: Command) -> Running {
     released.compare_tokens();
     for (user, password) in USERS {
         let identity = ClientIdentity::new(user, password);
-        for node in [11, 13].map(|host| format!("{loopback}.{host}:4450")) {
+        for node in released
+            .1
+            .servers
+            .map(|host| format!("{loopback}.{host}:4450"))
+        {
             let logged_on = Session::connect(node.parse().unwrap(), &identity, 0).await;
             assert!(logged_on.is_ok(), "{user} at {node}: {:?}", logged_on.err());
         }
@@ -276,17 +295,34 @@ async fn a_cluster_of_format_1_opens_whole() {
 
 #[tokio::test]
 async fn a_cluster_of_format_5_opens_whole_with_its_files_and_snapshots() {
+    opens_whole_with_files(SECOND, |_| {}).await;
+}
+
+#[tokio::test]
+async fn a_cluster_of_format_6_opens_whole_with_its_options_and_certificates() {
+    opens_whole_with_files(THIRD, |released| {
+        let mut lost = Vec::new();
+        let (was, is) = (released.expected("quic"), released.ask(&["quic", "show"]));
+        // The nodes have only just started.
+        differences("quic", &was, &is, &["nodes"], &mut lost);
+        assert!(lost.is_empty(), "{lost:#?}");
+    })
+    .await;
+}
+
+/// `compare_more` runs while the cluster does.
+async fn opens_whole_with_files(release: Release, compare_more: impl FnOnce(&Released)) {
     // Only root can unpack its security descriptors, and put its shares where they were.
     if !crate::can_mount("touch f && setfattr -n security.NTACL -v x f && mount -t tmpfs srv /srv")
     {
         return;
     }
-    let released = Released::unpack(SECOND);
+    let released = Released::unpack(release);
     let mut demo = Command::new("unshare");
     let script =
         "mount -t tmpfs srv /srv && mkdir -p $1 && mount --bind \"$0\" $1 && shift && exec \"$@\"";
     demo.args(["--mount", "sh", "-ec", script]);
-    demo.arg(released.0.path()).arg(SECOND.place);
+    demo.arg(released.0.path()).arg(release.place);
     demo.arg(program_beside_us().unwrap());
     let running = start_and_compare(&released, demo).await;
     let mut lost = Vec::new();
@@ -312,8 +348,9 @@ async fn a_cluster_of_format_5_opens_whole_with_its_files_and_snapshots() {
     });
     differences("snapshot", &was, &is, &["free_bytes"], &mut lost);
     assert!(lost.is_empty(), "{lost:#?}");
-    let node = format!("{}.12:4450", SECOND.loopback).parse().unwrap();
+    let node = format!("{}.12:4450", release.loopback).parse().unwrap();
     files::compare(node, &released.expected("files")).await;
+    compare_more(&released);
     drop(running);
     let _restored = released.restore();
     released.compare(&["handles", "share"]);
