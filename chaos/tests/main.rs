@@ -43,6 +43,7 @@ mod silence;
 mod simulation;
 mod skip;
 mod time_machine;
+mod volumes;
 mod witness;
 mod workload;
 

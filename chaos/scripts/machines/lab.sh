@@ -128,7 +128,7 @@ up() {
   form_cluster
   [ "$FENCE" = auto ] || at 1 "holdfast cluster set fence=$FENCE fence-timeout-ms=$FENCE_TIMEOUT_MS"
   at 1 "holdfast share add share=$MOUNT/share,ca"
-  for n in 1 2 3; do await "share at node $n" at "$n" "test -e $MOUNT/share/.holdfast-volume.node.$n"; done
+  for n in 1 2 3; do await "share at node $n" at "$n" "test -e $MOUNT/share/.holdfast-volume.node.$n/probe"; done
 }
 
 # Runs the command that `status` names for a machine, if it names one. A node first gets 25 s to

@@ -9,11 +9,27 @@ use super::Cluster;
 
 /// Puts an empty directory, which everybody may write, over the first argument.
 const HIDE: &str = "mount -t tmpfs -o mode=0777 none \"$1\"";
+/// Puts a copy of the first argument over it.
+const COPY: &str = "cp -a \"$1\" \"$1.copy\" && mount --bind \"$1.copy\" \"$1\"";
 
 impl Cluster {
     /// As [`Self::restart`], with mounts of its own, and with an empty directory in the place of
     /// this one: as if its file system were not mounted there. Needs root.
     pub async fn restart_without(&mut self, index: usize, directory: &Path) -> anyhow::Result<()> {
+        self.restart_after(index, HIDE, directory).await
+    }
+
+    /// The same with a `cp -a` copy of the directory in its place.
+    pub async fn restart_on_copy(&mut self, index: usize, directory: &Path) -> anyhow::Result<()> {
+        self.restart_after(index, COPY, directory).await
+    }
+
+    async fn restart_after(
+        &mut self,
+        index: usize,
+        script: &str,
+        directory: &Path,
+    ) -> anyhow::Result<()> {
         let mut command = Command::new("unshare");
         command.args([
             "--mount",
@@ -21,7 +37,7 @@ impl Cluster {
             "private",
             "sh",
             "-c",
-            &format!("{HIDE} && shift && exec \"$@\""),
+            &format!("{script} && shift && exec \"$@\""),
             "sh",
         ]);
         command.arg(directory).arg(&self.program);

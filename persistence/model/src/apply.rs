@@ -286,6 +286,7 @@ impl State {
                 self, &mut fx, option, *on,
             )),
             Command::ClusterKeyCreate(key) => Ok(command::cluster_key::create(self, *key)),
+            Command::Volume(share, change) => command::volume::apply(self, &mut fx, *share, change),
             // One consent goes with one command.
             Command::Consented { .. } => reject(Rejection::Changed),
             Command::LogonFailed { name } => command::user::logon_failed(self, &mut fx, name),

@@ -80,6 +80,8 @@ pub enum Kind {
     NodeMounts = 31,
     /// `CachedWrites`. Written from format level 7 on.
     CachedWrites = 32,
+    /// `ShareVolume`. Written from format level 7 on.
+    ShareVolume = 33,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -88,7 +90,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 27] = [
+    pub const RECORDS: [Self; 28] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -116,6 +118,7 @@ impl Kind {
         Self::ClusterOptions,
         Self::NodeMounts,
         Self::CachedWrites,
+        Self::ShareVolume,
     ];
 }
 

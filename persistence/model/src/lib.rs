@@ -25,6 +25,7 @@ pub mod state;
 
 pub use class::Class;
 pub use command::cached_writes::WritesReport;
+pub use command::volume::VolumeCommand;
 pub use command::{
     AddressCommand, Barrier, BreakTarget, Command, DisconnectReason, FenceCommand, Flush,
     Footprint, IoKind, OpenRequest, ReclaimKind, ReclaimLease, ReclaimRequest, Releases,
@@ -40,6 +41,7 @@ pub use id::{
 pub use outcome::{Applied, DurableGrant, Grant, LeaseGrant, Outcome, Rejection};
 pub use record::block::client_ip;
 pub use record::cached_writes::{CachedWrites, WriteCache, WriteState};
+pub use record::share_volume::{ShareVolume, VOLUME_OWNER_LEVEL, VolumeOwnership, VolumeRefusal};
 pub use record::{
     AddressFinding, AddressHolder, AdminRole, AdminToken, AppInstance, Audited, Away,
     ByteRangeLock, CEPH_FENCE, CEPHFS_SNAPSHOTS_KEPT, CephSession, ClientBlock, Cluster,

@@ -12,7 +12,7 @@ use crate::arbiter::close;
 use crate::command::{Command, node::end_part};
 use crate::effects::Effects;
 use crate::id::{LogTime, OpenId};
-use crate::record::{Cluster, Node, Open, OpenState, SmallList};
+use crate::record::{Cluster, Node, Open, OpenState, ShareVolume, SmallList, VolumeOwnership};
 use crate::state::State;
 
 /// Incarnations, shares and accounts that the old cluster may have begun after the backup. What a
@@ -91,6 +91,7 @@ impl State {
         self.index.ended_delegations.clear();
         self.flush_marks.clear();
         self.free_addresses(options.renamed.is_some());
+        self.inherit_volumes(options.renamed.is_some());
         self.pending_deletes.clear();
         self.blocks.values_mut().for_each(|block| block.since = now);
         let cluster = self
@@ -160,6 +161,21 @@ impl State {
         for record in self.public_addresses.values_mut() {
             (record.holder, record.next, record.pinned) = (None, None, None);
             record.findings.clear();
+        }
+    }
+
+    /// A restore takes the volumes from the old cluster. A copy with another name leaves them to
+    /// that cluster, and so does the restore of such a copy.
+    fn inherit_volumes(&mut self, is_copy: bool) {
+        for share in self.shares.keys().copied().collect::<Vec<_>>() {
+            let was_copy = self.share_volume(share).ownership == VolumeOwnership::NotAdopted;
+            let mut volume = ShareVolume::new(share);
+            volume.ownership = if is_copy || was_copy {
+                VolumeOwnership::NotAdopted
+            } else {
+                VolumeOwnership::TakingOver
+            };
+            self.share_volumes.insert(share, volume);
         }
     }
 

@@ -34,3 +34,4 @@ mod restore;
 mod share_placement;
 mod snapshots;
 mod troubles;
+mod volumes;

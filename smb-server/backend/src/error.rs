@@ -109,8 +109,8 @@ pub enum BackendError {
         /// Which directory.
         path: String,
     },
-    /// The share's root has the marker of another share.
-    #[error("{path}: has the marker of another share")]
+    /// The share's root has the marker of another share or cluster, or is a copy.
+    #[error("{path}: is not the directory of this share")]
     MarkerMismatch {
         /// Which directory.
         path: String,

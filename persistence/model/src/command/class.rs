@@ -64,7 +64,7 @@ impl Command {
             }
             // Forgotten, the old timeouts would end the handles too early.
             Self::ReclaimWaits(..) => Class::Persistent,
-            Self::Snapshot(..) | Self::Shadow(..) => Class::Persistent,
+            Self::Snapshot(..) | Self::Shadow(..) | Self::Volume(..) => Class::Persistent,
             // It is needed after the next time without a leader.
             Self::DateNote(_) => Class::Persistent,
             // It speaks of the node's present incarnation only, and the node says it again.

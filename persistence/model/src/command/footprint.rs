@@ -197,6 +197,7 @@ impl Command {
             | Self::ShareOptionSet(..)
             | Self::ClusterOptionSet(..)
             | Self::ClusterKeyCreate(_)
+            | Self::Volume(..)
             | Self::ShareMove { .. }
             | Self::UserAdd { .. }
             | Self::UserMap { .. }

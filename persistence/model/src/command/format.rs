@@ -25,6 +25,7 @@ impl Command {
             | Self::ClusterKeyCreate(_)
             | Self::StreamRenamed { .. } => 6,
             Self::ReportWrites(_) => super::cached_writes::CACHED_WRITES_LEVEL,
+            Self::Volume(..) => crate::record::VOLUME_OWNER_LEVEL,
             _ => FORMAT_VERSION,
         }
     }

@@ -42,6 +42,7 @@ pub(crate) mod snapshot;
 pub(crate) mod stream_rename;
 pub(crate) mod token;
 pub(crate) mod user;
+pub mod volume;
 
 use std::net::SocketAddr;
 
@@ -589,4 +590,6 @@ pub enum Command {
     ClusterOptionSet(crate::record::ClusterOption, bool),
     /// Records whether the writes of durable opens are on stable storage. → Done | Refused
     ReportWrites(Vec<cached_writes::WritesReport>),
+    /// A change that concerns the ownership of a share's volume. → Done | Rejected
+    Volume(ShareId, volume::VolumeCommand),
 }

@@ -8,6 +8,7 @@ use crate::id::{Incarnation, NodeId, ShareId};
 use crate::outcome::{Outcome, Rejection};
 use crate::record::{
     DeleteId, NodeState, PendingDelete, Share, SharePlacement, ShareSettings, ShareTrouble,
+    ShareVolume,
 };
 use crate::state::{RecordKey, State};
 
@@ -155,6 +156,7 @@ pub(crate) fn change(
         return Ok(Outcome::Done);
     }
     share.settings = settings.clone();
+    super::volume::follow_change(state, id, instead_of, settings);
     state.touch(RecordKey::Share(id));
     fx.event(Event::ShareChanged { share: id });
     Ok(Outcome::Done)
@@ -255,6 +257,7 @@ pub(super) fn discard(state: &mut State, fx: &mut Effects, id: ShareId) {
         return;
     };
     state.remember_share(share);
+    super::volume::put(state, ShareVolume::new(id));
     state.touch(RecordKey::Share(id));
     for open in state.opens_of_share(id) {
         close::take(state, fx, open);

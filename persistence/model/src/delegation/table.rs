@@ -173,6 +173,7 @@ impl Command {
             | Self::ShareMove { .. }
             | Self::NodeListen { .. }
             | Self::ShareReport { .. }
+            | Self::Volume(..)
             | Self::AdminTokenAdd(..)
             | Self::AdminTokenRemove { .. }
             | Self::SessionClose { .. }

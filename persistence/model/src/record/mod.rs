@@ -25,6 +25,7 @@ pub mod session;
 pub mod shadow_set;
 pub mod share;
 pub mod share_options;
+pub mod share_volume;
 pub mod small_list;
 pub mod snapshots;
 pub mod token;
@@ -59,6 +60,7 @@ pub use share::{
     Coherence, Network, OnBreakTimeout, Share, SharePlacement, ShareSettings, ShareTrouble, Volume,
 };
 pub use share_options::{Audited, OfflineCaching, ShareOption, ShareOptions};
+pub use share_volume::{ShareVolume, VOLUME_OWNER_LEVEL, VolumeOwnership, VolumeRefusal};
 pub use small_list::SmallList;
 pub use snapshots::{
     CEPHFS_SNAPSHOTS_KEPT, Retention, ShareSnapshots, Snapshot, SnapshotContent, SnapshotMethod,

@@ -27,7 +27,8 @@ pub enum ShareTrouble {
     NoDirectory,
     /// The directory has no marker: the file system that belongs there is not mounted.
     NoMarker,
-    /// The directory has the marker of another share.
+    /// The directory has the marker of another share, belongs to another cluster, or is a copy:
+    /// see [`crate::State::volume_refusal`].
     OtherVolume,
     /// The file system answers with errors.
     Failing,
@@ -78,7 +79,7 @@ impl fmt::Display for ShareTrouble {
             Self::NoDirectory => "the directory does not exist",
             Self::NoMarker => "the directory has no marker: is its file system mounted?",
             Self::OtherVolume => {
-                "the directory has the marker of another share: is the right file system mounted?"
+                "the directory belongs to another share or cluster, or is a copy: is the right file system mounted?"
             }
             Self::Failing => "the file system answers with errors",
             Self::Hung => "the file system does not answer",

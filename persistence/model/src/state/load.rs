@@ -52,6 +52,7 @@ enum Record {
     CachedWrites(CachedWrites),
     ClusterKey(ClusterKey),
     ClusterOptions(ClusterOptions),
+    ShareVolume(crate::record::ShareVolume),
 }
 
 /// A state in the making.
@@ -74,7 +75,15 @@ impl StoredRecord {
 
 impl Record {
     fn decode(key: &[u8], value: &[u8]) -> Result<Self, DecodeError> {
-        let kind = *key.first().ok_or(DecodeError::Key)?;
+        let record = Self::of_kind(*key.first().ok_or(DecodeError::Key)?, value)?;
+        if record.key().to_bytes() == key {
+            Ok(record)
+        } else {
+            Err(DecodeError::Key)
+        }
+    }
+
+    fn of_kind(kind: u8, value: &[u8]) -> Result<Self, DecodeError> {
         let record = if kind == Kind::Cluster as u8 {
             Self::Cluster(codec::decode(Kind::Cluster, value)?)
         } else if kind == Kind::Node as u8 {
@@ -133,14 +142,12 @@ impl Record {
             Self::ClusterKey(codec::decode(Kind::ClusterKey, value)?)
         } else if kind == Kind::ClusterOptions as u8 {
             Self::ClusterOptions(codec::decode(Kind::ClusterOptions, value)?)
+        } else if kind == Kind::ShareVolume as u8 {
+            Self::ShareVolume(codec::decode(Kind::ShareVolume, value)?)
         } else {
             return Err(DecodeError::Key);
         };
-        if record.key().to_bytes() == key {
-            Ok(record)
-        } else {
-            Err(DecodeError::Key)
-        }
+        Ok(record)
     }
 
     fn key(&self) -> RecordKey {
@@ -170,6 +177,7 @@ impl Record {
             Self::NodeMounts(r) => RecordKey::NodeMounts(r.node),
             Self::NodeFence(r) => RecordKey::NodeFence(r.node),
             Self::ShareOptions(r) => RecordKey::ShareOptions(r.share),
+            Self::ShareVolume(r) => RecordKey::ShareVolume(r.share),
             Self::FlushMark(r) => RecordKey::FlushMark(r.node),
             Self::CachedWrites(r) => RecordKey::CachedWrites(r.open),
         }
@@ -230,6 +238,7 @@ impl Loader {
             Record::NodeMounts(r) => state.node_mounts.insert(r.node, r).is_none(),
             Record::NodeFence(r) => state.node_fences.insert(r.node, r).is_none(),
             Record::ShareOptions(r) => state.share_options.insert(r.share, r).is_none(),
+            Record::ShareVolume(r) => state.share_volumes.insert(r.share, r).is_none(),
             Record::FlushMark(r) => state.flush_marks.insert(r.node, r).is_none(),
             Record::CachedWrites(r) => state.cached_writes.insert(r.open, r).is_none(),
         };

@@ -72,6 +72,7 @@ pub(crate) enum RecordKey {
     ClusterOptions,
     NodeMounts(NodeId),
     CachedWrites(OpenId),
+    ShareVolume(ShareId),
 }
 
 /// The replicated state. Changed by `apply` only.
@@ -105,6 +106,7 @@ pub struct State {
     pub(crate) node_fences: BTreeMap<NodeId, NodeFence>,
     pub(crate) node_mounts: BTreeMap<NodeId, NodeMounts>,
     pub(crate) share_options: BTreeMap<ShareId, ShareOptions>,
+    pub(crate) share_volumes: BTreeMap<ShareId, crate::record::ShareVolume>,
     pub(crate) flush_marks: BTreeMap<NodeId, FlushMark>,
     pub(crate) cached_writes: BTreeMap<OpenId, CachedWrites>,
     /// Locks that do not fit into the records of their opens: see `locks.rs`.
@@ -166,6 +168,7 @@ impl PartialEq for State {
             && self.node_fences == o.node_fences
             && self.node_mounts == o.node_mounts
             && self.share_options == o.share_options
+            && self.share_volumes == o.share_volumes
             && self.flush_marks == o.flush_marks
             && self.cached_writes == o.cached_writes
             && self.lock_pages == o.lock_pages
@@ -261,6 +264,11 @@ impl State {
                 self.cached_writes
                     .keys()
                     .map(|k| RecordKey::CachedWrites(*k)),
+            )
+            .chain(
+                self.share_volumes
+                    .keys()
+                    .map(|k| RecordKey::ShareVolume(*k)),
             );
         keys.filter_map(|k| self.encode_record(&k).map(|v| (k.to_bytes(), v)))
             .collect()
@@ -349,6 +357,10 @@ impl State {
                 .shadow_sets
                 .get(k)
                 .map(|r| codec::encode(Kind::ShadowSet, r)),
+            RecordKey::ShareVolume(k) => self
+                .share_volumes
+                .get(k)
+                .map(|r| codec::encode(Kind::ShareVolume, r)),
             RecordKey::ClusterKey => self
                 .cluster_key
                 .map(|r| codec::encode(Kind::ClusterKey, &r)),
@@ -427,6 +439,7 @@ impl RecordKey {
             Self::NodeMounts(k) => with(Kind::NodeMounts, &k.0.to_be_bytes()),
             Self::NodeFence(k) => with(Kind::NodeFence, &k.0.to_be_bytes()),
             Self::ShareOptions(k) => with(Kind::ShareOptions, &k.0.to_be_bytes()),
+            Self::ShareVolume(k) => with(Kind::ShareVolume, &k.0.to_be_bytes()),
             Self::FlushMark(k) => with(Kind::FlushMark, &k.0.to_be_bytes()),
             Self::CachedWrites(k) => with(Kind::CachedWrites, &k.0.to_be_bytes()),
             // IPv4 before IPv6, as addresses sort.

@@ -6,6 +6,7 @@
 
 use std::io::Read as _;
 use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -15,6 +16,7 @@ use rustix::io::Errno;
 use smb_types::Guid;
 
 use super::errno::error;
+use super::marker_owner::VolumeOwner;
 use super::node::STATX;
 use super::volumes::{self, UNIQUE_MOUNT};
 use super::{ceph, mounts};
@@ -24,8 +26,10 @@ use crate::{BackendError, Result};
 
 /// Start of the first line, before the UUID.
 const WORD: &str = "holdfast-volume ";
+/// Start of the first line after a takeover. Versions before 0.4.0 know no owners, and refuse it.
+const TAKEN_OVER_WORD: &str = "holdfast-volume-2 ";
 /// Size limit when reading a marker.
-const BYTES_MAX: u64 = 4096;
+pub(super) const BYTES_MAX: u64 = 4096;
 /// Timeout for another node to finish writing a marker that it has created.
 const FILL_MAX: Duration = Duration::from_secs(5);
 const FILL_PAUSE: Duration = Duration::from_millis(20);
@@ -79,11 +83,45 @@ pub struct RootStatus {
     pub path: Option<PathBuf>,
 }
 
+/// The contents of a marker.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Marker {
+    /// Its UUID; zero for a marker that cannot be parsed.
+    pub uuid: Guid,
+    /// The cluster that owns the volume.
+    pub owner: Option<VolumeOwner>,
+    /// The owner has taken the volume from another cluster.
+    pub is_taken_over: bool,
+    /// The inode number of the file.
+    pub inode: u64,
+}
+
+/// State of the directory at a share's path, with its whole marker.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct VolumeStatus {
+    /// The directory.
+    pub root: RootStatus,
+    /// Its marker.
+    pub marker: Option<Marker>,
+    /// Nothing can be written through this mount, below the root either.
+    pub is_mounted_read_only: bool,
+}
+
 /// Inspects the directory at a share's path.
 ///
 /// # Errors
 /// `NotFound` or `NotADirectory` if there is no directory.
 pub fn inspect_root(directory: &Path) -> Result<RootStatus> {
+    inspect_volume(directory).map(|volume| volume.root)
+}
+
+/// Inspects the directory at a share's path, and its whole marker.
+///
+/// # Errors
+/// `NotFound` or `NotADirectory` if there is no directory.
+pub fn inspect_volume(directory: &Path) -> Result<VolumeStatus> {
     let root = open(directory).map_err(|failure| {
         if ceph::is_evicted(directory) {
             return error("open", &directory.display().to_string(), Errno::NOTCONN);
@@ -95,15 +133,22 @@ pub fn inspect_root(directory: &Path) -> Result<RootStatus> {
     let free_bytes = status
         .f_bavail
         .saturating_mul(status.f_frsize.unsigned_abs());
-    Ok(RootStatus {
+    let marker = read_whole(&root)?;
+    let is_mounted_read_only = flags.contains(fs::StatVfsMountFlags::RDONLY);
+    let root = RootStatus {
         root: RootId::of(&root)?,
-        marker: read(&root)?,
+        marker: marker.as_ref().map(|marker| marker.uuid),
         volume: volumes::known(&stat(&root)?),
-        is_read_only: flags.contains(fs::StatVfsMountFlags::RDONLY) || !may_write(&root),
+        is_read_only: is_mounted_read_only || !may_write(&root),
         // Some file systems report 0 blocks in total.
         is_full: free_bytes < FULL_BYTES && status.f_blocks > 0,
         is_shared: mounts::is_shared(&status),
         path: std::fs::read_link(format!("/proc/self/fd/{}", root.as_raw_fd())).ok(),
+    };
+    Ok(VolumeStatus {
+        root,
+        marker,
+        is_mounted_read_only,
     })
 }
 
@@ -131,7 +176,7 @@ pub fn ensure_marker(directory: &Path, wanted: Guid) -> Result<Guid> {
         if let Some(there) = read(&root)? {
             return Ok(there);
         }
-        match make(&root, wanted, false) {
+        match make(&root, &text(wanted, false), false) {
             Err(BackendError::Exists { .. }) if Instant::now() < until => {
                 std::thread::sleep(FILL_PAUSE)
             }
@@ -146,7 +191,7 @@ pub fn ensure_marker(directory: &Path, wanted: Guid) -> Result<Guid> {
 /// # Errors
 /// The directory is not writable.
 pub fn replace_marker(directory: &Path, wanted: Guid) -> Result<()> {
-    make(&open(directory)?, wanted, true)
+    make(&open(directory)?, &text(wanted, false), true)
 }
 
 /// Whether two directories are on the same file system and subvolume.
@@ -194,6 +239,10 @@ pub(super) fn stat(root: &OwnedFd) -> Result<Statx> {
 
 /// Reads the marker of an open root; a zero UUID stands for a marker that cannot be parsed.
 pub(super) fn read(root: &OwnedFd) -> Result<Option<Guid>> {
+    Ok(read_whole(root)?.map(|marker| marker.uuid))
+}
+
+pub(super) fn read_whole(root: &OwnedFd) -> Result<Option<Marker>> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = match fs::openat(root, MARKER, flags, Mode::empty()) {
         Ok(file) => std::fs::File::from(file),
@@ -206,18 +255,25 @@ pub(super) fn read(root: &OwnedFd) -> Result<Option<Guid>> {
         path: MARKER.to_owned(),
         source,
     };
+    let inode = file.metadata().map_err(io)?.ino();
     file.take(BYTES_MAX).read_to_end(&mut bytes).map_err(io)?;
     // Another node is still writing it.
     if !bytes.contains(&b'\n') {
         return Ok(None);
     }
-    Ok(Some(parse(&bytes).unwrap_or(Guid::ZERO)))
+    Ok(Some(Marker {
+        uuid: parse(&bytes).unwrap_or(Guid::ZERO),
+        owner: VolumeOwner::parse(&String::from_utf8_lossy(&bytes)),
+        is_taken_over: bytes.starts_with(TAKEN_OVER_WORD.as_bytes()),
+        inode,
+    }))
 }
 
 fn parse(bytes: &[u8]) -> Option<Guid> {
     let line = std::str::from_utf8(bytes).ok()?.lines().next()?;
     let digits: String = line
-        .strip_prefix(WORD)?
+        .strip_prefix(WORD)
+        .or_else(|| line.strip_prefix(TAKEN_OVER_WORD))?
         .trim()
         .chars()
         .filter(|c| *c != '-')
@@ -240,9 +296,10 @@ fn parse(bytes: &[u8]) -> Option<Guid> {
     ))
 }
 
-fn text(marker: Guid) -> String {
+pub(super) fn text(marker: Guid, is_taken_over: bool) -> String {
+    let word = if is_taken_over { TAKEN_OVER_WORD } else { WORD };
     format!(
-        "{WORD}{marker}\n\
+        "{word}{marker}\n\
          The nodes of a Holdfast cluster serve this directory only if this file is in it.\n\
          Include it in backups. Do not delete it, and do not copy it to other directories.\n"
     )
@@ -272,14 +329,14 @@ pub(super) fn unnamed_file(root: &OwnedFd) -> Result<OwnedFd, Errno> {
 }
 
 /// Writes a temporary file and links it to its final name, so that no node reads half a marker.
-fn make(root: &OwnedFd, marker: Guid, replace: bool) -> Result<()> {
+pub(super) fn make(root: &OwnedFd, text: &str, replace: bool) -> Result<()> {
     let failed = |op| move |e| error(op, MARKER, e);
     let name = temporary();
     let write = |name: &str| -> Result<()> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let file =
             fs::openat(root, name, flags, Mode::from_raw_mode(0o444)).map_err(failed("create"))?;
-        rustix::io::write(&file, text(marker).as_bytes()).map_err(failed("write"))?;
+        rustix::io::write(&file, text.as_bytes()).map_err(failed("write"))?;
         fs::fsync(&file).map_err(failed("fsync"))
     };
     write(&name)?;

@@ -21,6 +21,7 @@ mod lease;
 mod leftovers;
 pub(crate) mod mapped_names;
 mod marker;
+mod marker_owner;
 mod mounts;
 mod name_changes;
 mod names;
@@ -40,6 +41,7 @@ mod stale_handles;
 mod stream;
 mod tree;
 mod update_lock;
+mod visibility;
 mod volumes;
 mod way;
 
@@ -79,15 +81,17 @@ pub use kernel_lease::KernelLease;
 pub use large::{LargeValues, check_large_values, has_retired_values};
 pub use lease::waits_for_program;
 pub use marker::{
-    RootId, RootStatus, ensure_marker, inspect_root, is_same_directory, is_same_volume,
-    replace_marker, volume_of_marker,
+    Marker, RootId, RootStatus, VolumeStatus, ensure_marker, inspect_root, inspect_volume,
+    is_same_directory, is_same_volume, replace_marker, volume_of_marker,
 };
+pub use marker_owner::VolumeOwner;
 pub use mounts::MountPoints;
 pub use name_changes::{NameChange, NamePeers, recent_name_changes};
 pub use node_file::{JournalFlusher, is_out_of_space, probe_storage_at, wait_for_mount_of};
 pub use observer::{Observed, Observer, OutsideChange, OutsideKind};
 pub use reserved_names::reserved_name_above;
 pub use snapshot::{LAYER_ENTRIES_MAX, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
+pub use visibility::VisibilityFile;
 pub use volumes::{forget_unmounted, set_share_roots};
 /// The posix backend.
 #[derive(Clone, Debug)]

@@ -43,7 +43,7 @@ fn name_of(node: u64) -> String {
     format!("{}/probe", directory_of(node))
 }
 
-fn directory_of(node: u64) -> String {
+pub(super) fn directory_of(node: u64) -> String {
     format!("{MARKER}.node.{node}")
 }
 

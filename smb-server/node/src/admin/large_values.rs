@@ -20,11 +20,22 @@ pub(super) async fn check(
     State(admin): State<Arc<Admin>>,
     Json(body): Json<CheckRequest>,
 ) -> Answer<CheckView> {
-    let check = check::begin(
-        &admin.store,
-        named(&admin, &body.name)?.settings.volume.id,
-        body.repair,
-    );
+    let volume = named(&admin, &body.name)?.settings.volume.id;
+    // A check changes the stores of all shares on the volume.
+    let refused = admin.store.with_state(|state| {
+        let mut shares = state.shares().filter(|s| s.settings.volume.id == volume);
+        shares.find_map(|share| {
+            let refusal = state.volume_refusal(admin.store.node(), share.id)?;
+            Some(format!(
+                "share {} is not served at this node: {refusal}",
+                share.name
+            ))
+        })
+    });
+    if let Some(because) = refused {
+        return Err(Problem::new(StatusCode::CONFLICT, because));
+    }
+    let check = check::begin(&admin.store, volume, body.repair);
     if body.repair && !check.repair {
         return Err(Problem::new(
             StatusCode::CONFLICT,

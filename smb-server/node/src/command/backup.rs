@@ -334,7 +334,7 @@ pub async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     if args.json {
         return say_json(&restored);
     }
-    tell_restored(&restored);
+    tell_restored(&restored, args.net_name.is_some());
     Ok(())
 }
 
@@ -404,7 +404,7 @@ async fn restore_into(config: &Config, args: &RestoreArgs) -> Result<Restored, F
     })
 }
 
-fn tell_restored(restored: &Restored) {
+fn tell_restored(restored: &Restored, is_copy: bool) {
     say(&format!(
         "cluster {} ({}) starts from log entry {} of cluster {}",
         restored.net_name, restored.cluster, restored.from_index, restored.from_cluster
@@ -429,6 +429,11 @@ fn tell_restored(restored: &Restored) {
             "  attention: {path} of a share does not exist on this machine; create or mount it before clients connect"
         ));
     }
+    say(if is_copy {
+        "  this copy serves no share until you run `holdfast share adopt NAME`, which takes the share's directory from the old cluster"
+    } else {
+        "  when this node starts, it takes over the shares' directories, and the old cluster stops serving them"
+    });
     say(
         "start this node with `holdfast serve`, then add the others with `holdfast token`; nodes of the old cluster cannot rejoin",
     );

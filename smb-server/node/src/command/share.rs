@@ -78,7 +78,8 @@ pub enum ShareCommand {
     /// Show and change share permissions
     #[command(subcommand)]
     Acl(AclCommand),
-    /// Mark the directory at a share's path as that share, after a restore or a new file system
+    /// Make the directory at a share's path that share's: create a missing marker, accept a copy,
+    /// or take the volume from another cluster, which then stops serving it
     Adopt(NameArgs),
     /// Remove a share and close its handles; its files stay
     Remove(NameArgs),
@@ -224,7 +225,7 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
         }
         ShareCommand::Acl(command) => acl(command),
         ShareCommand::Adopt(args) => {
-            let added: Added = AdminClient::of(&args.at)?.post(
+            let added: Added = AdminClient::patient(&args.at)?.post(
                 "/api/v1/shares/adopt",
                 &Named {
                     name: args.name.clone(),

@@ -12,6 +12,7 @@ use tokio::process::{Child, Command};
 
 use super::layout::NodePlan;
 use crate::exit::{Failure, UNAVAILABLE};
+use crate::share_storage::admission::ownership::TEMPORARY_VARIABLE;
 
 /// How long a node may take to stop before it is killed.
 const STOP_MAX: Duration = Duration::from_secs(10);
@@ -31,14 +32,17 @@ pub(crate) struct Children {
     dir: PathBuf,
     /// Gets the command of a node and becomes it.
     start_with: Option<PathBuf>,
+    /// The cluster is deleted at the end.
+    is_temporary: bool,
     all: Vec<Running>,
 }
 
 impl Children {
-    pub(crate) fn new(dir: &Path, start_with: Option<PathBuf>) -> Self {
+    pub(crate) fn new(dir: &Path, start_with: Option<PathBuf>, is_temporary: bool) -> Self {
         Self {
             dir: dir.to_owned(),
             start_with,
+            is_temporary,
             all: Vec::new(),
         }
     }
@@ -67,6 +71,7 @@ impl Children {
         let child = command
             .args(["serve", "--exit-with-stdin", "--config"])
             .arg(&plan.file)
+            .envs(self.is_temporary.then_some((TEMPORARY_VARIABLE, "1")))
             .current_dir(&self.dir)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())

@@ -84,7 +84,7 @@ pub async fn run(args: &DemoArgs) -> Result<(), Failure> {
     } else if has_own_users || !args.shares.is_empty() {
         progress.step("the directory already contains a cluster: its users and shares are kept");
     }
-    let mut children = Children::new(dir, args.start_with.clone());
+    let mut children = Children::new(dir, args.start_with.clone(), args.dir.is_none());
     let result = tokio::select! {
         started = start(&plans, &mut children, &mut progress) => started,
         () = stop.wait() => Err(Failure::new(0, "stopped before the cluster was ready")),

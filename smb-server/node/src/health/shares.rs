@@ -7,7 +7,9 @@ use admin_api::{
     nodes::NodeCondition,
     size::bytes,
 };
-use persistence_model::{Node, SNAPSHOTS_MAX, ShareId, ShareSnapshots, ShareTrouble};
+use persistence_model::{
+    Node, SNAPSHOTS_MAX, ShareId, ShareSnapshots, ShareTrouble, VolumeRefusal,
+};
 
 use super::{Facts, SHARE_FULL_PERCENT, WAIT_LONG_S};
 
@@ -55,6 +57,11 @@ fn trouble(facts: &Facts<'_>, node: &Node, id: ShareId, trouble: ShareTrouble) -
     } else {
         (Code::ShareUnavailable, "is not served")
     };
+    if let Some(refusal) = facts.records.volume_refusal(node.id, id) {
+        let message = format!("share {share} {state} at {at}: {refusal}");
+        let hint = remedy(refusal, share);
+        return Some(Finding::new(code, message, hint).at(node.id.0).of(share));
+    }
     let storage = facts.records.last_node_storage(node.id);
     let mut sessions = storage.into_iter().flat_map(|storage| &storage.ceph);
     let lost = sessions.find(|session| session.share == id && trouble == ShareTrouble::Failing);
@@ -67,6 +74,31 @@ fn trouble(facts: &Facts<'_>, node: &Node, id: ShareId, trouble: ShareTrouble) -
     };
     let message = format!("share {share} {state} at {at}: {trouble}");
     Some(Finding::new(code, message, hint).at(node.id.0).of(share))
+}
+
+fn remedy(refusal: &VolumeRefusal, share: &str) -> String {
+    let adopt = format!("`holdfast share adopt {share}`");
+    match refusal {
+        VolumeRefusal::OtherCluster(_) => format!(
+            "if that cluster has replaced this one, stop this node; otherwise {adopt} takes the volume from that cluster"
+        ),
+        VolumeRefusal::NotAdopted => format!(
+            "mount a copy of the files at the share's path, then run {adopt}; on the original volume, that command stops the original cluster's share"
+        ),
+        VolumeRefusal::TakingOver => {
+            "wait a few seconds, while the nodes of that cluster stop serving it".to_owned()
+        }
+        VolumeRefusal::TakeoverFailed(_) => {
+            "let the node's user create files in the share's directory, and check the disk space"
+                .to_owned()
+        }
+        VolumeRefusal::NotCompared(_) => {
+            "check that the file system responds and is writable on both nodes".to_owned()
+        }
+        _ => format!(
+            "mount the shared file system on that node; if its directory is the right one, stop the nodes that have another and run {adopt} there"
+        ),
+    }
 }
 
 fn incoherent(facts: &Facts<'_>) -> Vec<Finding> {

@@ -18,7 +18,7 @@ use crate::{
     network::smb_listeners::{self, SmbListeners},
     observer::Observer,
     service::registrations::{self, Registrations},
-    share_storage::{coherence, directories, share_monitor},
+    share_storage::{admission::exchange, coherence, directories, share_monitor},
     storage::name_peers,
 };
 
@@ -37,6 +37,8 @@ pub(crate) enum Request {
     Directory { path: String },
     /// A step of a check whether nodes see each other's changes.
     Coherence(coherence::CoherenceStep),
+    /// A step of the check that two nodes have the same directory of a share.
+    ShareDirectory(persistence_model::ShareId, exchange::Question),
     /// Asks the domain's controllers.
     Domain(DomainRequest),
     /// Looks for what keeps the node from serving well.
@@ -126,6 +128,7 @@ pub fn answer(
                 (Request::CheckEviction, ..) => encode(&fencer.check_eviction().await),
                 (Request::NameChanges { inode, within }, ..) => encode(&name_peers::answer(inode, within).await),
                 (Request::Coherence(step), ..) => encode(&coherence::answer(step).await),
+                (Request::ShareDirectory(share, question), ..) => encode(&exchange::answer(share, question).await),
                 (Request::Condition, ..) => match observer {
                     Some(own) => encode(&own.condition().await),
                     None => Vec::new(),

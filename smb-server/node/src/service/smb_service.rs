@@ -20,7 +20,7 @@ use crate::{
     network::{links::SystemLinks, smb_listeners::SmbListeners},
     process::{descriptors, service_manager},
     service::{daemon::Rpc, store_adapter::IncarnationStore},
-    share_storage::share_monitor::ShareMonitor,
+    share_storage::{admission::Admission, share_monitor::ShareMonitor},
     storage::{self, Storage},
 };
 
@@ -188,6 +188,7 @@ async fn serve_incarnation(
         .unwrap_or_else(|| ("HOLDFAST".to_owned(), Guid::ZERO));
     let sessions = StorageSessions::new(shares.fencer(), incarnation);
     let storage = Arc::new(Storage {
+        admission: Admission::begin(store.clone(), incarnation, ended.clone()),
         sessions: Arc::clone(&sessions),
         runtime: tokio::runtime::Handle::current(),
         programs: config.programs.clone(),
@@ -201,6 +202,7 @@ async fn serve_incarnation(
         Arc::new(SystemClock),
         storage.clone(),
     );
+    storage.admission.attach(&server);
     server.secure_pipes(rpc.security(config, store));
     server.map_endpoints(Arc::clone(&rpc.endpoints));
     server.note_changes(Arc::new(rpc.audit.clone()));

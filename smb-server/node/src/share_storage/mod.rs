@@ -1,5 +1,6 @@
 //! The shares' directories: markers, mounts and cache coherence.
 
+pub(crate) mod admission;
 pub mod coherence;
 pub mod directories;
 pub mod share_monitor;

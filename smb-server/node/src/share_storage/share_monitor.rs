@@ -31,12 +31,14 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::isolation::answer_probe;
+pub(super) use self::schedule::check_interval;
 use self::{
     check::{Check, CheckState, Running, calls_hang},
     places::Places,
     schedule::{Due, Schedule},
     threads::Threads,
 };
+use super::admission;
 use crate::{
     fence::Fencer,
     hooks::{HookEvent, Hooks, KnownNodes},
@@ -338,10 +340,12 @@ impl ShareMonitor {
         &'a self,
         server: &'a Arc<Server>,
         share: Share,
-        check: Check,
+        mut check: Check,
     ) -> BoxFuture<'a, Progress> {
         let finish = async move {
+            check.trouble = admission::judge(&share, check.volume.as_deref(), check.trouble).await;
             self.apply(server, &share, &check).await;
+            admission::record(share.id).await;
             Progress::Done(share.id)
         };
         finish.boxed()

@@ -17,7 +17,9 @@ use smb_server::{
     snapshots::{SnapshotMaker, SnapshotOrder},
 };
 
-use crate::{config::Programs, fence::sessions::StorageSessions};
+use crate::{
+    config::Programs, fence::sessions::StorageSessions, share_storage::admission::Admission,
+};
 
 /// The format level from which all nodes read large values.
 const LARGE_LEVEL: u16 = 5;
@@ -29,6 +31,7 @@ pub(crate) const NO_PROGRAM: &str =
     "the method `program` needs programs.snapshot in the configuration of every node";
 
 pub(crate) struct Storage {
+    pub(crate) admission: Arc<Admission>,
     pub(crate) programs: Programs,
     pub(crate) store: persistence::Store,
     pub(crate) sessions: Arc<StorageSessions>,
@@ -52,7 +55,10 @@ impl BackendFactory for Storage {
             store: store.clone(),
             runtime: self.runtime.clone(),
         });
-        let backend = open(share)?.for_node(store.node().0).with_name_peers(peers);
+        let backend = self
+            .open(share)?
+            .for_node(store.node().0)
+            .with_name_peers(peers);
         let recorded = self.sessions.opened(share.id, backend.ceph_mount());
         recorded.map_err(|error| BackendError::Io {
             op: "recording the CephFS session",
@@ -79,6 +85,30 @@ impl BackendFactory for Storage {
 impl Storage {
     fn has_lazy_layers(&self) -> bool {
         self.store.with_state(|state| state.level()) >= LAZY_LAYER_LEVEL
+    }
+
+    /// Opens a share's directory if this node may serve it. Nothing is written there before.
+    fn open(&self, share: &Share) -> Result<PosixBackend, BackendError> {
+        let path = &share.settings.path;
+        let refused = |because: &str| BackendError::MarkerMismatch {
+            path: format!("{path} ({because})"),
+        };
+        let volume = smb_backend::inspect_volume(Path::new(path))?;
+        match volume.root.marker {
+            None => return Err(BackendError::MarkerMissing { path: path.clone() }),
+            Some(marker) if marker != share.settings.volume.marker => {
+                return Err(BackendError::MarkerMismatch { path: path.clone() });
+            }
+            Some(_) => {}
+        }
+        let root = volume.root.root;
+        let admitted = self.admission.admit_blocking(share, volume);
+        admitted.map_err(|because| refused(&because))?;
+        let backend = open(share)?;
+        if backend.volume()?.root != Some(root) {
+            return Err(refused("mounted again while it was opened"));
+        }
+        Ok(backend)
     }
 
     fn job(&self, order: &SnapshotOrder) -> Result<SnapshotJob, String> {
@@ -111,7 +141,7 @@ impl Storage {
 
 impl SnapshotMaker for Storage {
     fn best_method(&self, share: &Share) -> Result<SnapshotMethod, String> {
-        Ok(match open(share).map_err(text)?.snapshot_tool() {
+        Ok(match self.open(share).map_err(text)?.snapshot_tool() {
             SnapshotTool::Btrfs => SnapshotMethod::Btrfs,
             SnapshotTool::Zfs => SnapshotMethod::Zfs,
             SnapshotTool::Ceph => SnapshotMethod::Cephfs,
@@ -125,7 +155,7 @@ impl SnapshotMaker for Storage {
         order: &SnapshotOrder,
         progress: &SnapshotProgress,
     ) -> Result<SnapshotContent, String> {
-        let (backend, job) = (open(&order.share).map_err(text)?, self.job(order)?);
+        let (backend, job) = (self.open(&order.share).map_err(text)?, self.job(order)?);
         let made = if self.has_lazy_layers() {
             backend.make_snapshot_lazily(&job, progress)
         } else {
@@ -144,7 +174,7 @@ impl SnapshotMaker for Storage {
     }
 
     fn check_complete(&self, order: &SnapshotOrder) -> Result<(), String> {
-        let (backend, job) = (open(&order.share).map_err(text)?, self.job(order)?);
+        let (backend, job) = (self.open(&order.share).map_err(text)?, self.job(order)?);
         if !self.has_lazy_layers() && !backend.is_small_enough(&job).map_err(text)? {
             return Err(format!(
                 "the backup asks for auto-recovery, which on CephFS is limited to {} files and directories until every node runs this version: finish the upgrade",
@@ -159,7 +189,7 @@ impl SnapshotMaker for Storage {
     }
 
     fn remove(&self, order: &SnapshotOrder) -> Result<(), String> {
-        open(&order.share)
+        self.open(&order.share)
             .map_err(text)?
             .remove_snapshot(&self.job(order)?)
             .map_err(text)

@@ -5,6 +5,7 @@ mod features;
 mod options;
 mod remote;
 mod view;
+mod volume;
 
 pub(in crate::admin) use options::on_disk as user_on_disk;
 pub use remote::RemoteShares;
@@ -35,6 +36,7 @@ use super::{
     change::{Answer, carry_out},
 };
 use crate::share_storage::{
+    admission::exchange::compare_everywhere,
     coherence::{self, verify},
     directories,
 };
@@ -188,6 +190,7 @@ pub(super) async fn add(
     _ = carry_out(&admin, command).await?;
     let mut warnings = set_added_later(&admin, &share.name, &options).await?;
     warnings.extend(directory::missing_at(&admin, &path, marker).await);
+    warnings.extend(volume::owner_warning(&admin, &share.name, &path).await);
     if is_ca {
         warnings.extend(admin.fencer.adopt_cephfs().await);
     }
@@ -220,7 +223,7 @@ async fn set_added_later(
 }
 
 /// Creates the marker for the directory at a share's path, after a restore or a change of the file
-/// system.
+/// system, and takes the volume from any other cluster.
 pub(super) async fn adopt(
     State(admin): State<Arc<Admin>>,
     Json(body): Json<Named>,
@@ -229,6 +232,7 @@ pub(super) async fn adopt(
         .store
         .with_state(|state| state.share_by_name(&body.name).cloned());
     let share = found.ok_or_else(|| no_such_share(&body.name))?;
+    volume::check_not_a_copy(&admin, &share)?;
     let ShareSettings { path, volume, .. } = &share.settings;
     let others = directories::ask_peers(&admin.store, path).await;
     if directories::inspect(path.clone()).await.marker != Some(volume.marker) {
@@ -265,13 +269,11 @@ pub(super) async fn adopt(
         })
         .await?;
     }
-    let server = admin.current.read().clone();
-    server
-        .into_iter()
-        .for_each(|server| server.share_health.request_check_of(share.id));
+    let mut warnings = volume::adopt(&admin, &share).await?;
+    warnings.extend(directory::missing_at(&admin, path, new.marker).await);
     Ok(Json(Added {
         done: true,
-        warnings: directory::missing_at(&admin, path, new.marker).await,
+        warnings,
     }))
 }
 
@@ -280,15 +282,13 @@ pub(super) async fn check(
     State(admin): State<Arc<Admin>>,
     Json(share): Json<Named>,
 ) -> Answer<CoherenceView> {
-    let path = admin.store.with_state(|state| {
-        state
-            .share_by_name(&share.name)
-            .map(|share| share.settings.path.clone())
-    });
-    let path = path.ok_or_else(|| no_such_share(&share.name))?;
-    let found = verify(&admin.store, path.into())
-        .await
-        .map_err(|because| Problem::new(StatusCode::CONFLICT, because))?;
+    let Share { id, settings, .. } = named(&admin, &share.name)?;
+    let found = verify(&admin.store, settings.path.into()).await;
+    if !found.as_ref().is_ok_and(|found| found.is_good()) {
+        // A node that has another directory stops serving it.
+        compare_everywhere(&admin.store, id).await;
+    }
+    let found = found.map_err(|because| Problem::new(StatusCode::CONFLICT, because))?;
     let view = coherence::view(&found);
     let keep = |_: &Records, before: &ShareSettings| {
         Ok(ShareSettings {
@@ -351,6 +351,8 @@ pub(super) async fn set(
     let mut warnings = set_added_later(&admin, &request.name, &request.options).await?;
     if let Some(new) = moved {
         warnings.extend(new.missing(&admin).await);
+        let path = named(&admin, &request.name)?.settings.path;
+        warnings.extend(volume::owner_warning(&admin, &request.name, &path).await);
     }
     if request.options.ca == Some(true) || request.options.path.is_some() {
         warnings.extend(admin.fencer.adopt_cephfs().await);

@@ -25,7 +25,9 @@ pub(in crate::admin) fn troubles(records: &Records, only: Option<ShareId>) -> Ve
             node: node.id.0,
             served: trouble.is_served(),
             trouble: trouble.word().to_owned(),
-            text: trouble.to_string(),
+            text: records
+                .volume_refusal(node.id, *share)
+                .map_or_else(|| trouble.to_string(), ToString::to_string),
         };
         wanted.map(view).collect::<Vec<_>>()
     };

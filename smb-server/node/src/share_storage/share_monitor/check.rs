@@ -8,7 +8,7 @@ use std::{
 };
 
 use persistence_model::{Share, ShareId, ShareTrouble};
-use smb_backend::{RootId, StorageProbe};
+use smb_backend::{RootId, StorageProbe, VolumeStatus};
 use smb_server::{Server, state::share_health::diagnose};
 use tokio::{
     sync::oneshot::{self, Receiver},
@@ -25,6 +25,8 @@ const SLOW_AFTER: Duration = Duration::from_secs(2);
 pub(super) struct Check {
     pub(super) trouble: Option<ShareTrouble>,
     pub(super) root: Option<RootId>,
+    /// The directory with its marker.
+    pub(super) volume: Option<Box<VolumeStatus>>,
     /// Where the directory is, without links.
     pub(super) path: Option<PathBuf>,
     /// The file system is of a kind that several machines mount.
@@ -152,7 +154,9 @@ pub(super) fn probe_of(
 }
 
 fn inspect(share: &Share, probed: Option<StorageProbe>, calls_hang: bool) -> Check {
-    let root = smb_backend::inspect_root(Path::new(&share.settings.path));
+    let found = smb_backend::inspect_volume(Path::new(&share.settings.path));
+    let volume = found.as_ref().ok().cloned().map(Box::new);
+    let root = found.map(|volume| volume.root);
     let trouble = diagnose(share, &root);
     let root = root.ok();
     let id = root.as_ref().map(|root| root.root);
@@ -168,6 +172,7 @@ fn inspect(share: &Share, probed: Option<StorageProbe>, calls_hang: bool) -> Che
             trouble
         },
         root: id,
+        volume,
         is_shared: root.as_ref().is_some_and(|root| root.is_shared),
         path: root.and_then(|root| root.path),
         has_lost_descriptors: probed == Some(StorageProbe::DescriptorsLost),

@@ -31,6 +31,11 @@ const SILENT_PER_MOUNT: usize = 4;
 /// A file system that has not answered a look after this time hangs.
 pub(super) const HUNG_AFTER: Duration = Duration::from_secs(8);
 
+/// Time between two periodic checks of a share, in a cluster with so many shares.
+pub(crate) fn check_interval(shares: usize) -> Duration {
+    INTERVAL + INTERVAL_PER_SHARE.saturating_mul(u32::try_from(shares).unwrap_or(u32::MAX))
+}
+
 /// What is to be done about a share.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Due {
@@ -150,8 +155,7 @@ impl Schedule {
         let Some(look) = self.under_way.remove(&share) else {
             return;
         };
-        let count = u32::try_from(self.shares.len()).unwrap_or(u32::MAX);
-        let interval = INTERVAL + INTERVAL_PER_SHARE.saturating_mul(count);
+        let interval = check_interval(self.shares.len());
         let Some(entry) = self.shares.get(&share) else {
             return;
         };

@@ -1,0 +1,130 @@
+//! Volume: who owns a share's volume, and which nodes refuse their directory.
+
+use serde::{Deserialize, Serialize};
+
+use crate::effects::{CommandResult, Effects, live, reject};
+use crate::event::Event;
+use crate::id::{Incarnation, NodeId, ShareId};
+use crate::outcome::{Outcome, Rejection};
+use crate::record::{ShareSettings, ShareTrouble, ShareVolume, VolumeOwnership, VolumeRefusal};
+use crate::state::{RecordKey, State};
+
+/// A change of a share's [`ShareVolume`]. The position is part of the format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum VolumeCommand {
+    /// The operator takes the volume from another cluster.
+    TakeOver,
+    /// The marker was replaced, and the previous owner has had time to stop.
+    TakenOver,
+    /// The operator declares that a node has the right directory.
+    Confirm {
+        /// The node.
+        node: NodeId,
+        /// The inode number of the marker there.
+        marker_inode: u64,
+    },
+    /// A node reports whether it serves its directory.
+    Report {
+        /// The node.
+        node: NodeId,
+        /// Its incarnation.
+        by: Incarnation,
+        /// Why it does not serve the directory.
+        refusal: Option<VolumeRefusal>,
+        /// The inode number of the marker that it serves; None keeps the recorded number.
+        marker_inode: Option<u64>,
+    },
+}
+
+pub(crate) fn apply(
+    state: &mut State,
+    fx: &mut Effects,
+    share: ShareId,
+    command: &VolumeCommand,
+) -> CommandResult {
+    if let VolumeCommand::Report { node, by, .. } = command {
+        live(state, fx, *node, *by)?;
+    }
+    if state.share(share).is_none() {
+        return reject(Rejection::NoSuchShare);
+    }
+    let mut volume = state.share_volume(share);
+    match command {
+        VolumeCommand::TakeOver => volume.ownership = VolumeOwnership::TakingOver,
+        // The new marker is a new file.
+        VolumeCommand::TakenOver if volume.ownership == VolumeOwnership::TakingOver => {
+            volume = ShareVolume::new(share);
+        }
+        VolumeCommand::TakenOver => {}
+        VolumeCommand::Confirm { node, marker_inode } => {
+            volume.refusals.remove(node);
+            volume.marker_inode = Some(*marker_inode);
+        }
+        VolumeCommand::Report {
+            node,
+            refusal,
+            marker_inode,
+            ..
+        } => {
+            let stays = |other: &NodeId| other != node && state.node(*other).is_some();
+            volume.refusals.retain(|other, _| stays(other));
+            volume.refusals.extend(refusal.clone().map(|r| (*node, r)));
+            volume.marker_inode = marker_inode.or(volume.marker_inode);
+        }
+    }
+    if put(state, volume) && !matches!(command, VolumeCommand::Report { .. }) {
+        fx.event(Event::ShareChanged { share });
+    }
+    Ok(Outcome::Done)
+}
+
+/// Stores the record, and tells whether it has changed.
+pub(crate) fn put(state: &mut State, volume: ShareVolume) -> bool {
+    let share = volume.share;
+    if state.share_volume(share) == volume {
+        return false;
+    }
+    if volume == ShareVolume::new(share) {
+        state.share_volumes.remove(&share);
+    } else {
+        state.share_volumes.insert(share, volume);
+    }
+    state.touch(RecordKey::ShareVolume(share));
+    true
+}
+
+/// A share gets new settings. Findings are about one path, and ownership is about one marker.
+pub(super) fn follow_change(
+    state: &mut State,
+    share: ShareId,
+    old: &ShareSettings,
+    new: &ShareSettings,
+) {
+    let mut volume = ShareVolume::new(share);
+    if old.volume.marker == new.volume.marker {
+        if old.path == new.path {
+            return;
+        }
+        volume.ownership = state.share_volume(share).ownership;
+    }
+    put(state, volume);
+}
+
+impl State {
+    /// The state of a share's volume.
+    #[must_use]
+    pub fn share_volume(&self, share: ShareId) -> ShareVolume {
+        let stored = self.share_volumes.get(&share).cloned();
+        stored.unwrap_or(ShareVolume::new(share))
+    }
+
+    /// The cause of a node's present [`ShareTrouble::OtherVolume`], unless the marker is that of
+    /// another share.
+    #[must_use]
+    pub fn volume_refusal(&self, node: NodeId, share: ShareId) -> Option<&VolumeRefusal> {
+        let trouble = self.node(node)?.troubles.get(&share);
+        let refusal = self.share_volumes.get(&share)?.refusals.get(&node);
+        refusal.filter(|_| trouble == Some(&ShareTrouble::OtherVolume))
+    }
+}

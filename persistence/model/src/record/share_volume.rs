@@ -1,0 +1,101 @@
+//! Whether a share's volume belongs to this cluster, and which nodes have the right directory.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{NodeId, ShareId};
+
+/// The format level from which markers name their cluster, and this record is written.
+pub const VOLUME_OWNER_LEVEL: u16 = 7;
+
+/// What the cluster may do with a share's marker. The position is part of the format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum VolumeOwnership {
+    /// The marker decides. A marker that names no cluster gets the name of this cluster.
+    #[default]
+    ByMarker,
+    /// The cluster takes the volume from any other, after a restore or `share adopt`.
+    TakingOver,
+    /// The cluster is a copy of another one, and leaves the volume alone.
+    NotAdopted,
+}
+
+/// Why a node does not serve a directory that has the share's marker. The position is part of the
+/// format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum VolumeRefusal {
+    /// The marker names this other cluster.
+    OtherCluster(String),
+    /// See [`VolumeOwnership::NotAdopted`].
+    NotAdopted,
+    /// The nodes of the previous owner get time to stop.
+    TakingOver,
+    /// The marker could not be replaced, for this reason.
+    TakeoverFailed(String),
+    /// The node and another one do not see each other's writes.
+    OtherDirectory {
+        /// The other node.
+        node: NodeId,
+        /// The inode number of the marker in the refused directory.
+        marker_inode: u64,
+    },
+    /// The comparison with this node has not finished.
+    NotCompared(NodeId),
+    /// The marker is not the file that the cluster last served, and no node can confirm it.
+    UnknownDirectory,
+}
+
+impl fmt::Display for VolumeRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OtherCluster(owner) => write!(f, "the volume belongs to cluster {owner}"),
+            Self::NotAdopted => {
+                f.write_str("this cluster is a restored copy, and has not adopted the volume")
+            }
+            Self::TakingOver => f.write_str("the volume is being taken over from another cluster"),
+            Self::TakeoverFailed(because) => {
+                write!(f, "the volume cannot be taken over: {because}")
+            }
+            Self::OtherDirectory { node, .. } => write!(
+                f,
+                "this node and node {node} do not see each other's writes, so one of them has a copy of the directory"
+            ),
+            Self::NotCompared(node) => write!(
+                f,
+                "the check that this node sees the writes of node {node} has not finished"
+            ),
+            Self::UnknownDirectory => f.write_str(
+                "the directory is a copy of the one that the cluster last served, and no other node serves the share",
+            ),
+        }
+    }
+}
+
+/// The state of one share's volume; there is no record while all fields have their defaults.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ShareVolume {
+    /// The share.
+    pub share: ShareId,
+    /// What the cluster may do with the marker.
+    pub ownership: VolumeOwnership,
+    /// The inode number of the marker in the directory that was last served. A copy has another.
+    pub marker_inode: Option<u64>,
+    /// The last refusal of each node. It outlasts the node's incarnation.
+    pub refusals: BTreeMap<NodeId, VolumeRefusal>,
+}
+
+impl ShareVolume {
+    pub(crate) const fn new(share: ShareId) -> Self {
+        Self {
+            share,
+            ownership: VolumeOwnership::ByMarker,
+            marker_inode: None,
+            refusals: BTreeMap::new(),
+        }
+    }
+}
