@@ -192,7 +192,7 @@ impl Fencer {
         Monitors::default().ask(MonitorCommand::Fsid).await.is_ok()
     }
 
-    /// Tells whether Ceph reports none of the problems that make I/O hang.
+    /// Tells whether Ceph reports none of the problems that make I/O hang, and no OSD stands still.
     pub(crate) async fn ceph_reports_no_stall(&self) -> bool {
         #[derive(serde::Deserialize)]
         struct Health {
@@ -204,8 +204,16 @@ impl Fencer {
                 .iter()
                 .any(|c| health.checks.contains_key(*c))
         };
-        ceph::within(PREPARE_MAX, health)
-            .await
-            .is_ok_and(|health| !stalls(&health))
+        let health = ceph::within(PREPARE_MAX, health).await;
+        if !health.is_ok_and(|health| !stalls(&health)) {
+            return false;
+        }
+        let osds = self
+            .monitors
+            .read::<super::osds::OsdMap>(MonitorCommand::OsdDump);
+        match ceph::within(PREPARE_MAX, osds).await {
+            Ok(osds) => !osds.has_stalled_osd().await,
+            Err(_) => false,
+        }
     }
 }

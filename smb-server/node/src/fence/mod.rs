@@ -12,6 +12,7 @@ mod journal;
 pub mod librados;
 mod mds;
 mod monitors;
+mod osds;
 mod programs;
 mod remount;
 pub(crate) mod sessions;

@@ -24,6 +24,7 @@ pub(super) enum MonitorCommand<'a> {
     Fsid,
     Health,
     FsDump,
+    OsdDump,
     ProposeInterval,
     BlocklistList,
     BlocklistAdd { address: &'a str, seconds: u32 },
@@ -38,6 +39,7 @@ impl MonitorCommand<'_> {
             Self::Fsid => ("fsid", Vec::new()),
             Self::Health => ("health", Vec::new()),
             Self::FsDump => ("fs dump", Vec::new()),
+            Self::OsdDump => ("osd dump", Vec::new()),
             Self::ProposeInterval => {
                 let key = json!("paxos_propose_interval");
                 ("config get", vec![("who", json!("mon")), ("key", key)])

@@ -43,30 +43,8 @@ const CONTACT_MAX: Duration = Duration::from_millis(2500);
 /// A new connection to the monitors is opened when the mount has not reached them in this time.
 const MOUNT_CONTACT_MAX: Duration = Duration::from_millis(500);
 /// A node that reaches the monitors may still have lost an OSD or the MDS. By this time Ceph reports
-/// a slow or dead OSD, if that is the cause.
+/// a slow or dead OSD (`osd_op_complaint_time` is 30 s), if that is the cause.
 const UNEXPLAINED_MAX: Duration = Duration::from_secs(45);
-
-/// Whether this node reaches Ceph, while its writes hang and those of another node do not.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Contact {
-    /// No monitor answers.
-    None,
-    /// The monitors answer, and report no cause.
-    Healthy,
-    /// The monitors answer. Ceph may be the cause: the other node's write may have gone to another
-    /// OSD.
-    Doubtful,
-}
-
-impl Contact {
-    fn justifies_eviction(self, hangs_for: Duration) -> bool {
-        match self {
-            Self::None => true,
-            Self::Healthy => hangs_for >= UNEXPLAINED_MAX,
-            Self::Doubtful => false,
-        }
-    }
-}
 
 impl ShareMonitor {
     /// Watches the CephFS mounts of one incarnation.
@@ -119,10 +97,7 @@ impl ShareMonitor {
             loop {
                 sleep(OWN_PROBE_MAX).await;
                 if let Some(other) = self.serves_elsewhere(&share, true).await
-                    && self
-                        .contact(&share, &mut statfs)
-                        .await
-                        .justifies_eviction(began.elapsed())
+                    && self.is_alone(&share, &mut statfs, began).await
                 {
                     return other;
                 }
@@ -151,8 +126,19 @@ impl ShareMonitor {
         }
     }
 
+    /// Tells whether the writes that hang `since` do so through a fault of this node.
+    async fn is_alone(
+        &self,
+        share: &Share,
+        statfs: &mut Option<Receiver<()>>,
+        since: Instant,
+    ) -> bool {
+        !self.reaches_monitors(share, statfs).await
+            || (since.elapsed() >= UNEXPLAINED_MAX && self.fencer.ceph_reports_no_stall().await)
+    }
+
     /// `statfs`: a question to the monitors through the mount that has not returned yet.
-    async fn contact(&self, share: &Share, statfs: &mut Option<Receiver<()>>) -> Contact {
+    async fn reaches_monitors(&self, share: &Share, statfs: &mut Option<Receiver<()>>) -> bool {
         let path = share.settings.path.clone();
         let ask = move || _ = rustix::fs::statfs(Path::new(&path));
         let asked = statfs.get_or_insert_with(|| on_own_thread(ask));
@@ -166,13 +152,9 @@ impl ShareMonitor {
         tokio::select! {
             _ = asked => *statfs = None,
             () = by_new_connection => {}
-            () = sleep(CONTACT_MAX) => return Contact::None,
+            () = sleep(CONTACT_MAX) => return false,
         }
-        if self.fencer.ceph_reports_no_stall().await {
-            Contact::Healthy
-        } else {
-            Contact::Doubtful
-        }
+        true
     }
 
     /// No write of this node can arrive any more, so other nodes may take its handles over.
@@ -246,19 +228,4 @@ fn on_own_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
     // The receiver may have given up.
     drop(thread.spawn(move || _ = sender.send(work())));
     result
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_that_reaches_ceph_is_evicted_only_if_ceph_is_not_the_cause() {
-        let (short, hour) = (Duration::from_secs(4), Duration::from_hours(1));
-        assert!(Contact::None.justifies_eviction(short));
-        assert!(!Contact::Doubtful.justifies_eviction(hour));
-        // Ceph reports slow operations after `osd_op_complaint_time`, 30 s.
-        assert!(!Contact::Healthy.justifies_eviction(Duration::from_secs(40)));
-        assert!(Contact::Healthy.justifies_eviction(hour));
-    }
 }
