@@ -18,6 +18,7 @@ pub mod connection_loss;
 pub mod deletion;
 pub mod error;
 pub mod events;
+pub mod exclusive_open;
 pub mod executor;
 pub mod failed_logons;
 pub mod file_audit;

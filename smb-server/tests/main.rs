@@ -9,6 +9,7 @@ mod compression;
 mod create;
 mod data_loss;
 mod direct;
+mod exclusive_open;
 mod files;
 mod hung_share;
 mod kerberos;

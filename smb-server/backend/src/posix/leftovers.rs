@@ -1,5 +1,6 @@
-//! Entries that no listing shows and that hold no data: pipes, sockets, devices, and links that
-//! lead nowhere or out of the share. They go with their directory, which clients see empty.
+//! Entries that no listing shows and that hold no data of their own: pipes, sockets, devices, links
+//! that lead nowhere or out of the share, and the copy of an interrupted rewrite. They go with their
+//! directory, which clients see empty.
 
 use std::os::fd::{AsFd, OwnedFd};
 
@@ -9,7 +10,7 @@ use rustix::io::Errno;
 use super::mapped_names::shown;
 use super::node::Node;
 use super::resolve::{for_each_raw, open_beneath};
-use super::{PosixBackend, tree};
+use super::{PosixBackend, rewrite, tree};
 use crate::Result;
 
 impl PosixBackend {
@@ -18,7 +19,8 @@ impl PosixBackend {
         let fd = directory.reopen(OFlags::RDONLY | OFlags::DIRECTORY)?;
         let (mut names, mut are_all) = (Vec::new(), true);
         for_each_raw(fd.as_fd(), &directory.path, |name, kind| {
-            are_all = !matches!(kind, FileType::RegularFile | FileType::Directory)
+            are_all = (!matches!(kind, FileType::RegularFile | FileType::Directory)
+                || rewrite::is_copy(name))
                 && self.is_leftover(&fd, &directory.path, name);
             names.push(name.to_vec());
             are_all
@@ -49,7 +51,8 @@ impl PosixBackend {
                     Err(Errno::NOENT | Errno::XDEV | Errno::LOOP | Errno::NOTDIR | Errno::ACCESS)
                 )
             }
-            Ok(FileType::RegularFile | FileType::Directory | FileType::Unknown) | Err(_) => false,
+            Ok(FileType::RegularFile) => rewrite::is_copy(name),
+            Ok(FileType::Directory | FileType::Unknown) | Err(_) => false,
             Ok(_) => true,
         }
     }

@@ -260,7 +260,7 @@ impl PosixBackend {
     }
 
     /// Frees the large values of a file that has lost its last name in `parent`.
-    fn free_values(&self, parent: &OwnedFd, annex: Option<String>) {
+    pub(super) fn free_values(&self, parent: &OwnedFd, annex: Option<String>) {
         let Some(annex) = annex else { return };
         // After a loss of power the file must not come back without them.
         let freed = self.shared.sync_directory(parent, "").and_then(|()| {

@@ -5,6 +5,7 @@ mod large_values;
 mod leftovers;
 mod links;
 mod mapped_names;
+mod rewrite;
 mod snapshots;
 
 use std::sync::Arc;

@@ -80,6 +80,7 @@ codes! {
     NodeNameTaken "node_name_taken" Warning "A node's configured name belongs to another node.";
     ShareDegraded "share_degraded" Warning "A share's file system is full or read-only.";
     ShareNearlyFull "share_nearly_full" Warning "Less than 5 % of a share's file system is free.";
+    SlowFailover "slow_failover" Warning "The CephFS layout of an open file would delay its failover by 5 s or more.";
     SnapshotsFailing "snapshots_failing" Warning "A snapshot schedule fails.";
     ClientWaiting "client_waiting" Warning "A client has waited 10 s or longer for another client.";
     DiskLow "disk_low" Warning "Less than 2 GiB is free for a node's data directory.";
@@ -216,4 +217,22 @@ pub struct MachineFacts {
     pub settings: BTreeMap<String, String>,
     /// Its 20 fullest shares, the fullest first.
     pub fullest_shares: Vec<ShareSpace>,
+    /// Up to 10 files that are open there and would fail over slowly, the slowest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slow_files: Vec<SlowFile>,
+}
+
+/// A file on CephFS that is open for writing, and that the MDS would take long to recover.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SlowFile {
+    /// The share.
+    pub share: String,
+    /// The path in the share.
+    pub path: String,
+    /// Its size, holes included.
+    pub size_bytes: u64,
+    /// The estimated time of the recovery.
+    pub estimate_s: u64,
+    /// The same with the layout that new continuously available shares get.
+    pub restriped_s: u64,
 }

@@ -30,6 +30,7 @@ pub mod policy;
 pub mod printable;
 pub mod quic;
 pub mod quotas;
+pub mod restripe;
 pub mod routes;
 mod secret;
 pub mod settings;

@@ -41,6 +41,12 @@ pub fn printable_html(html: &str) -> String {
     shown
 }
 
+/// Quotes text as one word of a shell command.
+#[must_use]
+pub fn shell_word(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "'\\''"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -24,6 +24,7 @@ use crate::{
     nodes::{NodeCondition, NodeWord, Remove, Replace, Token},
     quic::{QuicSet, QuicView},
     quotas::{QuotaSet, QuotasView},
+    restripe::{RestripeRequest, RestripeView},
     settings::{SettingsChange, SettingsView},
     shares::{AclChange, Added, CoherenceView, EntryView, ShareSet, ShareView},
     snapshots::{
@@ -200,6 +201,8 @@ pub const ROUTES: &[Route] = routes! {
     operator post "/api/v1/shares/remove" "Removes a share" [body Named] => (json Done);
     operator post "/api/v1/shares/check" "Begins a check of large streams and attributes" [body CheckRequest] => (json CheckView);
     operator get "/api/v1/shares/check" "The node's last check of them" [query Named] => (json CheckView);
+    operator post "/api/v1/shares/restripe" "Begins to rewrite a closed file on CephFS" [body RestripeRequest] => (json RestripeView);
+    operator get "/api/v1/shares/restripe" "The node's last rewrite of that file" [query RestripeRequest] => (json RestripeView);
     viewer get "/api/v1/shares/snapshots" "Snapshots of shares" [query OfSnapshots] => (json Vec<ShareSnapshotsView>);
     operator post "/api/v1/shares/snapshots" "Starts a snapshot; a slow one continues after the response" [body SnapshotCreate] => (json SnapshotView);
     operator post "/api/v1/shares/snapshots/add" "Registers a snapshot that another tool has created" [body SnapshotAdd] => (json SnapshotView);

@@ -21,7 +21,7 @@ use crate::{
     exit::{CANNOT_CREATE, CONFIG, DATA, Failure, UNAVAILABLE},
     input::{secret::Account, typed_path, user_list::UserList},
     service::daemon,
-    share_storage::directories,
+    share_storage::{directories, layout},
 };
 
 /// Longest wait for an outcome.
@@ -168,6 +168,9 @@ async fn fill(
         );
         settings.volume =
             volume.map_err(|because| Failure::new(DATA, format!("share {name:?}: {because}")))?;
+        if let Some(note) = layout::set_default(&settings).await {
+            warn(&format!("share {name:?}: {note}"));
+        }
         marked.push(settings);
         names.push(name);
     }

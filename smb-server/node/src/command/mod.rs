@@ -26,6 +26,7 @@ pub mod quic;
 pub mod setup;
 pub mod share;
 pub mod share_check;
+pub mod share_restripe;
 pub mod snapshot;
 pub mod status;
 pub mod store;

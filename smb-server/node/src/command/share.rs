@@ -90,6 +90,9 @@ pub enum ShareCommand {
     /// Check the store of large streams, attributes and ACLs on a share's file system. Exit code 65
     /// if some are lost
     Check(super::share_check::CheckArgs),
+    /// Rewrite a closed file on CephFS with a striped layout, so that it fails over quickly. Holes,
+    /// ACLs and streams are kept; the file's data needs its disk space twice meanwhile
+    Restripe(super::share_restripe::RestripeArgs),
 }
 
 /// A new share.
@@ -247,6 +250,7 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
         }
         ShareCommand::Verify(args) => verify(args),
         ShareCommand::Check(args) => super::share_check::run(args),
+        ShareCommand::Restripe(args) => super::share_restripe::run(args),
         ShareCommand::List(args) => {
             let shares: Vec<ShareView> = AdminClient::of(&args.at)?.get("/api/v1/shares")?;
             if args.json {

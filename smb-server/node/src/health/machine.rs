@@ -6,7 +6,7 @@ use std::{
     os::unix::fs::PermissionsExt as _,
 };
 
-use admin_api::health::{MachineFacts, ShareSpace};
+use admin_api::health::{MachineFacts, ShareSpace, SlowFile};
 use persistence::Store;
 use rustix::process::{Resource, getrlimit};
 
@@ -23,6 +23,7 @@ pub(crate) fn facts(
     config: &Config,
     server: Option<&smb_server::Server>,
     mut shares: Vec<ShareSpace>,
+    slow_files: Vec<SlowFile>,
 ) -> MachineFacts {
     let status = store.status();
     let refusals = status.refusals.iter();
@@ -61,6 +62,7 @@ pub(crate) fn facts(
         descriptors_max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
         settings: settings(config),
         fullest_shares: shares,
+        slow_files,
     }
 }
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use admin_api::{
-    health::{Code, Finding, ShareSpace},
+    health::{Code, Finding, ShareSpace, SlowFile},
     nodes::NodeCondition,
+    printable::shell_word,
     size::bytes,
 };
 use persistence_model::{
@@ -35,6 +36,9 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             .filter_map(|all| snapshots(facts, all)),
     );
     found.extend(facts.nodes.iter().flat_map(waits));
+    for (node, machine) in facts.machines() {
+        found.extend(machine.slow_files.iter().map(|file| slow(file).at(node)));
+    }
     found
 }
 
@@ -65,9 +69,9 @@ fn trouble(facts: &Facts<'_>, node: &Node, id: ShareId, trouble: ShareTrouble) -
     let storage = facts.records.last_node_storage(node.id);
     let mut sessions = storage.into_iter().flat_map(|storage| &storage.ceph);
     let lost = sessions.find(|session| session.share == id && trouble == ShareTrouble::Failing);
-    let hint = match lost.map(|session| session.mount_point.replace('\'', "'\\''")) {
+    let hint = match lost.map(|session| shell_word(&session.mount_point)) {
         Some(quoted) => format!(
-            "node {} has lost its CephFS session, probably by eviction, and has not mounted it again yet; its log has the reason. On {}, run: umount -l '{quoted}' && mount '{quoted}'",
+            "node {} has lost its CephFS session, probably by eviction, and has not mounted it again yet; its log has the reason. On {}, run: umount -l {quoted} && mount {quoted}",
             node.id, node.name
         ),
         None => "check its mount there; docs/operations/shares.md explains each problem".to_owned(),
@@ -126,6 +130,28 @@ fn nearly_full(space: &ShareSpace) -> Option<Finding> {
     let hint = "delete files or snapshots, or enlarge its file system";
     (used >= SHARE_FULL_PERCENT)
         .then(|| Finding::new(Code::ShareNearlyFull, message, hint).of(share))
+}
+
+fn slow(file: &SlowFile) -> Finding {
+    let SlowFile { share, path, .. } = file;
+    let message = format!(
+        "a failover of {path} ({}) on share {share} would take about {} s longer because of its CephFS layout",
+        bytes(file.size_bytes),
+        file.estimate_s
+    );
+    let command = format!(
+        "holdfast share restripe -- {} {}",
+        shell_word(share),
+        shell_word(path)
+    );
+    let hint = if file.restriped_s < file.estimate_s {
+        format!("close the file, then run: {command}")
+    } else {
+        format!(
+            "raise stripe_count and object_size in the ceph.dir.layout of its directory, close the file, then run: {command}"
+        )
+    };
+    Finding::new(Code::SlowFailover, message, hint).of(share)
 }
 
 fn snapshots(facts: &Facts<'_>, all: &ShareSnapshots) -> Option<Finding> {

@@ -6,6 +6,7 @@ mod failover;
 mod journal;
 mod load;
 mod outage;
+mod slow_files;
 mod space;
 
 use std::{
@@ -30,7 +31,7 @@ use witness::WitnessService;
 pub(crate) use failover::{count_from_outage, merge};
 pub use journal::Journal;
 
-use crate::{config::Config, service::smb_service::Current};
+use crate::{config::Config, health::machine, service::smb_service::Current};
 use load::Load;
 
 /// Waiting requests that are told.
@@ -47,6 +48,7 @@ pub struct Observer {
     share_ios: Arc<ShareIos>,
     load: Load,
     space: space::Space,
+    slow_files: slow_files::SlowFiles,
     journal: Arc<Journal>,
 }
 
@@ -86,6 +88,7 @@ impl Observer {
             share_ios,
             load: Load::default(),
             space: space::Space::default(),
+            slow_files: slow_files::SlowFiles::default(),
             journal,
         })
     }
@@ -159,8 +162,9 @@ impl Observer {
     pub(crate) async fn condition(&self) -> NodeCondition {
         let shares = self.space().await.into_values().collect();
         let server = self.server();
-        let machine =
-            crate::health::machine::facts(&self.store, &self.config, server.as_deref(), shares);
+        let slow_files = self.slow_files.of(server.clone()).await;
+        let (store, config) = (&self.store, &self.config);
+        let machine = machine::facts(store, config, server.as_deref(), shares, slow_files);
         let certificate = self.store.certificate().ok();
         let rates = self.load.rates();
         let waits = server

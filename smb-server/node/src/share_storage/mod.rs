@@ -3,4 +3,5 @@
 pub(crate) mod admission;
 pub mod coherence;
 pub mod directories;
+pub(crate) mod layout;
 pub mod share_monitor;

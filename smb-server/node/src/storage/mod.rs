@@ -2,6 +2,7 @@
 
 pub(crate) mod check;
 pub(crate) mod name_peers;
+pub(crate) mod restripe;
 
 use std::{path::Path, sync::Arc, time::Duration};
 

@@ -70,7 +70,7 @@ impl Node {
     }
 
     /// The annex, to be changed. A copy of a file gets a copy of the annex first.
-    pub(super) fn own_annex(&self) -> Result<OwnedFd> {
+    pub(in crate::posix) fn own_annex(&self) -> Result<OwnedFd> {
         let stat = self.statx()?;
         let prefix = owner_prefix(&stat);
         let is_own = self

@@ -4,11 +4,13 @@ mod directory;
 mod features;
 mod options;
 mod remote;
+mod restripe;
 mod view;
 mod volume;
 
 pub(in crate::admin) use options::on_disk as user_on_disk;
 pub use remote::RemoteShares;
+pub(in crate::admin) use restripe::{last_restripe, restripe};
 pub(in crate::admin) use view::troubles;
 use view::view;
 
@@ -38,7 +40,7 @@ use super::{
 use crate::share_storage::{
     admission::exchange::compare_everywhere,
     coherence::{self, verify},
-    directories,
+    directories, layout,
 };
 
 /// How often a change is made anew because another command changed the same share.
@@ -177,6 +179,8 @@ pub(super) async fn add(
     .map_err(bad)?;
     let marker = settings.volume.marker;
     let (name, is_ca) = (share.name.clone(), settings.ca);
+    // Before a client can create a file.
+    let layout = layout::set_default(&settings).await;
     let placement = if is_owned {
         SharePlacement::Owner(share.owner.map(NodeId))
     } else {
@@ -191,6 +195,7 @@ pub(super) async fn add(
     let mut warnings = set_added_later(&admin, &share.name, &options).await?;
     warnings.extend(directory::missing_at(&admin, &path, marker).await);
     warnings.extend(volume::owner_warning(&admin, &share.name, &path).await);
+    warnings.extend(layout);
     if is_ca {
         warnings.extend(admin.fencer.adopt_cephfs().await);
     }
@@ -355,6 +360,8 @@ pub(super) async fn set(
         warnings.extend(volume::owner_warning(&admin, &request.name, &path).await);
     }
     if request.options.ca == Some(true) || request.options.path.is_some() {
+        let settings = named(&admin, &request.name)?.settings;
+        warnings.extend(layout::set_default(&settings).await);
         warnings.extend(admin.fencer.adopt_cephfs().await);
     }
     Ok(Json(Added {

@@ -1,0 +1,37 @@
+//! The CephFS layout of a new continuously available share.
+
+use std::path::PathBuf;
+
+use admin_api::printable::shell_word;
+use persistence_model::ShareSettings;
+use smb_backend::{DirectoryStriping, Striping};
+
+use super::directories::on_thread;
+
+/// Sets the layout of a share that becomes continuously available; returns a note about it.
+pub(crate) async fn set_default(settings: &ShareSettings) -> Option<String> {
+    let path = &settings.path;
+    if !settings.ca || settings.read_only {
+        return None;
+    }
+    let directory = PathBuf::from(path);
+    let found = on_thread(move || smb_backend::stripe_directory(&directory)).await;
+    let layout = Striping::FOR_DISKS;
+    let because = match found {
+        Some(Ok(DirectoryStriping::Set)) => {
+            return Some(format!(
+                "new files get the CephFS layout {layout}, so that large ones fail over quickly"
+            ));
+        }
+        Some(Ok(DirectoryStriping::Kept(Striping::DEFAULT))) => {
+            "the directory keeps its CephFS layout, which has no striping".to_owned()
+        }
+        Some(Ok(_)) => return None,
+        Some(Err(error)) => format!("the CephFS layout could not be set ({error})"),
+        None => "the file system has not answered, so no CephFS layout was set".to_owned(),
+    };
+    Some(format!(
+        "{because}; large files will fail over slowly unless you run: setfattr -n ceph.dir.layout -v '{layout}' {}",
+        shell_word(path)
+    ))
+}
