@@ -28,7 +28,7 @@ pub enum CephClient {
 }
 
 impl CephClient {
-    fn of(kind: &str) -> Option<Self> {
+    pub(super) fn of(kind: &str) -> Option<Self> {
         match kind {
             "ceph" => Some(Self::Kernel),
             "fuse.ceph-fuse" => Some(Self::Fuse),

@@ -29,6 +29,7 @@ mod node;
 mod node_file;
 mod observer;
 mod open;
+mod page_cache;
 mod program;
 mod quota;
 mod rename;
@@ -153,6 +154,7 @@ impl PosixBackend {
             condition: Default::default(),
         };
         let attributes = AttributeCache::new(ceph::is_cephfs(&capabilities.kind));
+        let page_cache = page_cache::PageCache::below(&root);
         let shared = Shared {
             root,
             _claim: claim,
@@ -167,6 +169,7 @@ impl PosixBackend {
                 attribute_bytes,
                 large,
                 attributes,
+                page_cache,
                 snapshot: None,
                 layer: None,
             }),

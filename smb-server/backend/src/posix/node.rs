@@ -62,6 +62,7 @@ pub(super) struct Home {
     pub(super) attribute_bytes: u64,
     pub(super) large: LargeStore,
     pub(super) attributes: AttributeCache,
+    pub(super) page_cache: super::page_cache::PageCache,
     /// The volume id of a snapshot: its files may have device and inode of their origins.
     pub(super) snapshot: Option<u64>,
     /// Of a snapshot that is a writable layer over another one.
@@ -118,7 +119,7 @@ impl Node {
     /// Of a large file in a writable layer: where its data are.
     pub(super) fn layered(&self, stat: &Statx) -> Result<Option<LayeredFile>> {
         let layer = self.home.layer.as_ref();
-        let found = layer.map_or(Ok(None), |layer| layer.file(stat));
+        let found = layer.map_or(Ok(None), |layer| layer.file(stat, self.home.page_cache));
         found.map_err(|e| self.error("opening a block map", e))
     }
 

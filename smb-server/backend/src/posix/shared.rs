@@ -140,6 +140,9 @@ pub(super) fn attribute_bytes(root: &OwnedFd, descriptors: Descriptors) -> u64 {
 impl Shared {
     /// A descriptor of a file below the root. `path`: for messages.
     pub(super) fn node(&self, fd: OwnedFd, path: &str, readable: bool, writable: bool) -> Node {
+        if readable {
+            self.home.page_cache.bypass_if_needed(&fd);
+        }
         Node {
             fd: Arc::new(fd),
             is_path_only: !readable && !writable,

@@ -204,7 +204,11 @@ impl Node {
         xattr: &str,
         to_change: bool,
     ) -> Result<Option<OwnedFd>> {
-        let open = |annex, flags| self.in_store(tree::found(tree::open(annex, xattr, flags)));
+        let open = |annex, flags| {
+            let value = tree::open(annex, xattr, flags);
+            let value = value.inspect(|value| self.home.page_cache.bypass_if_needed(value));
+            self.in_store(tree::found(value))
+        };
         let Some(annex) = self.annex()?.filter(|_| may_move(xattr)) else {
             return Ok(None);
         };

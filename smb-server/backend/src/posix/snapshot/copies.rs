@@ -18,6 +18,7 @@ use super::super::{
     large::STORE,
     lease,
     node::{STATX, read_growing},
+    page_cache::PageCache,
     sparse_copy, tree,
 };
 use super::{Layer, SnapshotJob, SnapshotMade, SnapshotProgress};
@@ -41,6 +42,7 @@ struct Copier<'a> {
     layer: Option<&'a Layer>,
     /// `syncfs` does not reach a file system in user space.
     syncs_each: bool,
+    page_cache: PageCache,
 }
 
 /// One directory in the share, in the new copy, and in the one before.
@@ -86,6 +88,7 @@ pub(super) fn copy_tree(
         flaws: &mut made.flaws,
         path: Vec::new(),
         layer,
+        page_cache: PageCache::below(level.from),
         syncs_each: nix::sys::statfs::fstatfs(level.to)?.filesystem_type()
             == nix::sys::statfs::FUSE_SUPER_MAGIC,
     };
@@ -185,6 +188,7 @@ impl Copier<'_> {
         let from = File::from(lease::until_broken(|| {
             tree::open(level.from, name, OFlags::RDONLY)
         })?);
+        self.page_cache.bypass_if_needed(&from);
         let mut stat = stat_of(&from)?;
         let is_unchanged = |before: &&OwnedFd| {
             let read = |copy: OwnedFd| read_growing(|buffer| fs::fgetxattr(&copy, ORIGIN, buffer));

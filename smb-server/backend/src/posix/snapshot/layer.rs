@@ -14,6 +14,7 @@ use std::os::fd::OwnedFd;
 use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, Statx};
 use rustix::io::Errno;
 
+use super::super::page_cache::PageCache;
 use super::super::{node::key_of, tree};
 use super::{SNAPSHOTS, SnapshotJob, SnapshotMade, SnapshotProgress, copies};
 use crate::name::MARKER;
@@ -77,9 +78,14 @@ impl Layer {
     }
 
     /// The data of a file in the layer; None if the file holds them itself.
-    pub(in crate::posix) fn file(&self, stat: &Statx) -> Result<Option<LayeredFile>, Errno> {
+    pub(in crate::posix) fn file(
+        &self,
+        stat: &Statx,
+        page_cache: PageCache,
+    ) -> Result<Option<LayeredFile>, Errno> {
         let map = tree::found(tree::open(&self.maps, map_name(stat), OFlags::RDWR))?;
-        map.map(|map| LayeredFile::open(map, &self.base))
+        map.inspect(|map| page_cache.bypass_if_needed(map))
+            .map(|map| LayeredFile::open(map, &self.base))
             .transpose()
     }
 

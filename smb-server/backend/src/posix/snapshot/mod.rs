@@ -371,6 +371,7 @@ impl PosixBackend {
             home: Arc::new(Home {
                 attribute_bytes: share.home.attribute_bytes,
                 attributes: Default::default(),
+                page_cache: share.home.page_cache,
                 large,
                 snapshot: Some(volume),
                 layer,
