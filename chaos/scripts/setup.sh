@@ -52,6 +52,8 @@ if [ "${1:-}" = machines ]; then
   [ -e /usr/sbin/debootstrap ] || need+=(debootstrap)
   command -v systemd-nspawn >/dev/null || need+=(systemd-container)
   command -v expect >/dev/null || need+=(expect)
+  command -v fio >/dev/null || need+=(fio)
+  command -v setfattr >/dev/null || need+=(attr)
 fi
 if [[ ${1:-} =~ ^(clusterfs|machines)$ ]]; then
   PATH=$PATH:/usr/sbin:/sbin

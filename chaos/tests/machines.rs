@@ -1,4 +1,5 @@
-//! The short form of `make machines`: three machines on a real CephFS, and one loses power.
+//! The short form of `make machines`: three machines on a real CephFS, one loses power,
+//! a disk is rewritten with another layout, and a file is open at two nodes.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::process::Command;
@@ -14,13 +15,21 @@ fn a_machine_on_cephfs_loses_power_and_its_session_is_evicted() {
         return;
     }
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
-        .args(["machines", "--json", "--fault", "power-loss"])
+        .args(["machines", "--json", "--disks", "1"])
+        .args([
+            "--fault",
+            "power-loss",
+            "--fault",
+            "restripe",
+            "--fault",
+            "two-nodes",
+        ])
         .output()
         .unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}{errors}");
-    let row: Value = serde_json::from_str(&said).unwrap();
+    let row: Value = serde_json::from_str(said.lines().next().unwrap()).unwrap();
     // `share add` has chosen the fence by itself.
     assert_eq!(row["fenced"], 1, "{row}");
 }

@@ -1,4 +1,5 @@
-# Sourced by lab.sh: the smallest real CephFS, with one monitor, manager, OSD and MDS, and a key for each machine.
+# Sourced by lab.sh: the smallest real CephFS, with one monitor and manager, two OSDs, an MDS and its standby.
+# Metadata is on osd.0 alone, so a stopped osd.1 delays half of the data and nothing else.
 
 C=$LAB/ceph
 ceph() { timeout 120 /usr/bin/ceph -c "$C/ceph.conf" "$@"; }
@@ -9,11 +10,25 @@ daemon() { # NAME PROGRAM ARGUMENTS...
 }
 # The Nth block of commands in the manual's page.
 page_commands() { awk -v n="$1" '/^ *```/ {fences++; next} fences == 2 * n - 1 {sub(/^ +/, ""); print}' "$here/../../../docs/operations/cephfs.md"; }
-mds_is_active() { ceph daemon "$C/run/mds.a.asok" status | grep -q '"state": "up:active"'; }
+# From the daemons' logs, which costs no start of Python: when the last MDS became active, in seconds since 1970, and its name.
+last_active_mds() {
+  local name time
+  read -r time name < <(grep -H ' active_start$' "$C"/log/mds.?.log | sed -E 's/^.*(mds\..)\.log:([^ ]*) .*/\2 \1/' | sort | tail -n 1)
+  echo "$(date -d "$time" +%s.%N) $name"
+}
+mds_is_active() { ceph mds stat | grep -q 'up:active}'; }
+kill_mds() {
+  local name
+  read -r _ name < <(last_active_mds)
+  kill -9 "$(cat "$C/run/$name.pid")" && rm "$C/run/$name.pid"
+}
+start_mds() { local id; for id in a b; do [ -e "$C/run/mds.$id.pid" ] || daemon "mds.$id" ceph-mds -i "$id"; done; }
+signal_osd() { kill "-$1" "$(cat "$C/run/osd.1.pid")"; }
+. "$here/ceph_checks.sh"
 
 start_server() {
-  local osd
-  mkdir -p "$C"/{admin,run,log,mon,osd,mds,mgr/no-modules}
+  local osd n
+  mkdir -p "$C"/{admin,run,log,mon,osd.0,osd.1,mds,mgr/no-modules}
   cat >"$C/ceph.conf" <<END
 [global]
 fsid = $(cat /proc/sys/kernel/random/uuid)
@@ -26,7 +41,8 @@ log_file = $C/log/\$name.log
 mon_cluster_log_file = $C/log/cluster.log
 crash_dir = $C/log
 mon_data = $C/mon
-osd_data = $C/osd
+osd_data = $C/\$name
+osd_class_update_on_start = false
 mds_data = $C/mds
 mgr_data = $C/mgr
 mgr_module_path = $C/mgr/no-modules
@@ -38,26 +54,32 @@ osd_pool_default_pg_autoscale_mode = off
 osd_crush_chooseleaf_type = 0
 mon_allow_pool_size_one = true
 mon_data_avail_crit = 1
+# The entries that Ceph makes by itself expire while a machine is away, as they would after an hour.
+mon_osd_blocklist_default_expire = 20
 auth_allow_insecure_global_id_reclaim = false
 END
   ceph-authtool --create-keyring "$C/keyring" --gen-key -n mon. --cap mon 'allow *'
   key() { ceph-authtool "$C/keyring" --gen-key -n "$1" --cap mon "$2" --cap osd 'allow *' --cap mds "$3"; }
   key client.admin 'allow *' 'allow *'
-  key osd.0 'allow profile osd' 'allow'
-  key mds.a 'allow profile mds' 'allow'
+  for n in 0 1; do key "osd.$n" 'allow profile osd' 'allow'; done
+  for n in a b; do key "mds.$n" 'allow profile mds' 'allow'; done
   key mgr.a 'allow profile mgr' 'allow *'
   ceph-mon -c "$C/ceph.conf" --mkfs -i a --keyring "$C/keyring"
   cp "$C/keyring" "$C/mon/keyring"
   daemon mon.a ceph-mon -i a
-  osd=$(cat /proc/sys/kernel/random/uuid)
-  ceph osd create "$osd"
-  ceph-osd -c "$C/ceph.conf" -i 0 --mkfs --osd-uuid "$osd" >"$C/log/mkfs.out" 2>&1
-  daemon osd.0 ceph-osd -i 0
+  for n in 0 1; do
+    osd=$(cat /proc/sys/kernel/random/uuid)
+    ceph osd create "$osd"
+    { ceph-osd -c "$C/ceph.conf" -i "$n" --mkfs --osd-uuid "$osd" >"$C/log/mkfs.$n.out" 2>&1 && daemon "osd.$n" ceph-osd -i "$n"; } &
+  done
+  wait
   # Without a manager the file system has a size of 0.
   daemon mgr.a ceph-mgr -i a
-  daemon mds.a ceph-mds -i a
-  ceph osd pool create meta 4
-  ceph osd pool create data 4
+  start_mds
+  await "OSD" ceph osd crush set-device-class metadata osd.0
+  ceph osd crush rule create-replicated metadata default osd metadata
+  ceph osd pool create meta 4 4 replicated metadata
+  ceph osd pool create data 16
   ceph fs new cephfs meta data
   await "active MDS" mds_is_active
   (cd "$C/admin" && eval "$(page_commands 1)")
@@ -70,8 +92,11 @@ install_client() { # N ETC
 }
 
 restart_server() {
-  kill -9 "$(cat "$C/run/mds.a.pid")"
+  local before
+  before=$(last_active_mds)
+  kill_mds
   sleep 1
-  daemon mds.a ceph-mds -i a
-  await "active MDS" mds_is_active
+  start_mds
+  is_new() { [ "$(last_active_mds)" != "$before" ]; }
+  await "active MDS" is_new
 }

@@ -9,7 +9,7 @@ if [ ! -e "$root/.complete" ]; then
   echo "debian: installing $VERSION_CODENAME in $root, once" >&2
   mirror=$(apt-get indextargets --format '$(REPO_URI)' "Codename: $VERSION_CODENAME" 'Origin: Debian' | sed -n 1p)
   rm -rf "$root"
-  debootstrap --variant=minbase --include=systemd-sysv,dbus,iproute2 "$VERSION_CODENAME" "$root" "$mirror" >/dev/null
+  debootstrap --variant=minbase --include=systemd-sysv,dbus,iproute2,attr "$VERSION_CODENAME" "$root" "$mirror" >/dev/null
   chroot "$root" sh -c 'apt-get update -qq && apt-get install -y -qq --download-only ceph-common ceph-fuse libgssapi-krb5-2 adcli' >&2
   # Each machine makes its own at its first start.
   : >"$root/etc/machine-id"

@@ -5,13 +5,21 @@
 #   at N COMMAND             runs a shell command on machine N
 #   crash N | crash-mount N  kills the node's process; with it the process behind its mount
 #   power-off N | freeze N | thaw N
-#   cut NET N... | switch-off | plug   takes machines off a network (clients, raft, storage), all off all, all back
+#   start N                  switches the machine on, or starts its dead node as systemd would
+#   cut NET N... | isolate N | switch-off | plug [N]   takes machines off a network (clients, raft, storage), one off all
+#                            while it writes, all off all; and back
+#   kill-mds | start-mds | mds-active-at | pause | unpause | stop-osd | continue-osd   the faults of Ceph
+#   check full_pool | check layouts   see ceph_checks.sh
+#   add-plain-share NAME     a share without `ca`, unless it exists
+#   all-serve                waits until all nodes serve, with no operator
+#   sessions                 the CephFS session of each machine
 #   restart-server           kills and starts the MDS, the NFS server or a brick
 #   recover N                does what an operator would do, until all nodes serve; prints what `status` asked for
 #   fenced | log N           how often a node was fenced; a node's last log messages
 #
 # LAB: an empty directory. STORAGE: ceph-fuse, glusterfs, ceph-kernel or nfs. HOLDFAST: the program.
 # FENCE: the cluster's setting, or `auto` for what `share add` chooses. LEASE_MS: of the nodes.
+# LOG_LINES: how many `log` prints. LAYOUT: if set, the CephFS layout of the share.
 # PACKAGE: if set, the machines install it and run systemd (installed.sh).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -22,10 +30,10 @@ SERVER=${NETWORK[storage]}.1
 MOUNT=/srv/shared
 
 await() { # WHAT COMMAND...
-  local what=$1 end=$((SECONDS + 300))
+  local what=$1 end=$((SECONDS + 300)) said=$LAB/await.$BASHPID
   shift
-  until "$@" >"$LAB/await.out" 2>&1; do
-    ((SECONDS < end)) || { echo "lab: no $what after five minutes: $(tail -n 5 "$LAB/await.out")" >&2; return 1; }
+  until "$@" >"$said" 2>&1; do
+    ((SECONDS < end)) || { echo "lab: no $what after five minutes: $(tail -n 5 "$said")" >&2; return 1; }
     sleep 0.2
   done
 }
@@ -95,7 +103,9 @@ crash_with_mount() { at "$1" 'kill -9 -1'; }
 node_log() { at "$1" 'cat /var/lib/node.log'; }
 
 restart_if_dead() {
-  runs "$1" || at "$1" "stat -f $MOUNT >/dev/null 2>&1 || { umount -l $MOUNT && mount $MOUNT; }; $LAB/start-node"
+  # A node mounts CephFS again by itself.
+  [[ $STORAGE == ceph-* ]] || runs "$1" || at "$1" "stat -f $MOUNT >/dev/null 2>&1 || { umount -l $MOUNT && mount $MOUNT; }"
+  runs "$1" || at "$1" "$LAB/start-node"
 }
 
 form_cluster() {
@@ -127,6 +137,7 @@ up() {
   for n in 1 2 3; do wait -n; done
   form_cluster
   [ "$FENCE" = auto ] || at 1 "holdfast cluster set fence=$FENCE fence-timeout-ms=$FENCE_TIMEOUT_MS"
+  [ -z "${LAYOUT:-}" ] || at 1 "setfattr -n ceph.dir.layout -v '$LAYOUT' $MOUNT/share"
   at 1 "holdfast share add share=$MOUNT/share,ca"
   for n in 1 2 3; do await "share at node $n" at "$n" "test -e $MOUNT/share/.holdfast-volume.node.$n/probe"; done
 }
@@ -140,12 +151,22 @@ follow_advice() {
   serves "$1" && at "$1" "timeout 10 ls $MOUNT/share"
 }
 
+start() {
+  is_on "$1" || boot "$1" >&2
+  restart_if_dead "$1"
+}
+
+add_plain_share() {
+  local n
+  at 1 "test -e $MOUNT/$1 || { mkdir -m 777 $MOUNT/$1 && holdfast share add $1=$MOUNT/$1; }"
+  for n in 1 2 3; do await "share at node $n" serves "$n"; done
+}
+
 recover() {
   local n operator_at
   : >"$LAB/advice"
   plug 1 2 3
-  is_on "$1" || boot "$1" >&2
-  restart_if_dead "$1"
+  start "$1"
   operator_at=$((SECONDS + 25))
   for n in "$1" 1 2 3; do await "recovery of node $n" follow_advice "$n"; done
   cat "$LAB/advice"
@@ -165,10 +186,23 @@ case $verb in
   thaw) thaw "$1" && plug "$1" ;;
   cut) disconnect "$@" ;;
   switch-off) for n in 1 2 3; do unplug "$n"; done ;;
-  plug) plug 1 2 3 ;;
+  plug) plug ${1:-1 2 3} ;;
+  # The pause lets a write get stuck on its way to the storage.
+  isolate) disconnect storage "$1" && sleep 0.5 && unplug "$1" ;;
+  start) start "$1" ;;
+  kill-mds) kill_mds ;;
+  start-mds) start_mds ;;
+  mds-active-at) last_active_mds | cut -d' ' -f1 ;;
+  pause | unpause) ceph osd "$verb" ;;
+  stop-osd) signal_osd STOP ;;
+  continue-osd) signal_osd CONT ;;
+  check) "check_$1" ;;
+  add-plain-share) add_plain_share "$1" ;;
+  all-serve) for n in 1 2 3; do await "service at node $n" serves "$n"; done ;;
+  sessions) for n in 1 2 3; do at "$n" "getfattr --absolute-names --only-values -n ceph.client_id $MOUNT 2>&1; echo"; done ;;
   restart-server) restart_server ;;
   recover) recover "$1" ;;
   fenced) for n in 1 2 3; do node_log "$n"; done | grep -cE 'node fenced|CephFS sessions? evicted' || true ;;
-  log) node_log "$1" | tail -n 25 ;;
-  *) sed -n '2,15s/^# \?//p' "$0" >&2 && exit 64 ;;
+  log) node_log "$1" | tail -n "${LOG_LINES:-25}" ;;
+  *) sed -n '2,/^set /s/^# \?//p' "$0" >&2 && exit 64 ;;
 esac

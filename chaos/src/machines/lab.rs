@@ -38,6 +38,10 @@ pub enum Storage {
 }
 
 impl Storage {
+    pub(super) const fn is_ceph(self) -> bool {
+        matches!(self, Self::CephFuse | Self::CephKernel)
+    }
+
     /// Tells whether its machines are guests of QEMU.
     pub(super) const fn is_emulated(self) -> bool {
         matches!(self, Self::CephKernel | Self::Nfs)
@@ -50,6 +54,11 @@ pub(super) struct Lab {
     pub(super) storage: Storage,
     /// The cluster's fence evicts CephFS sessions.
     pub(super) evicts: bool,
+    /// How many virtual disks are written, and their size.
+    pub(super) disks: u32,
+    pub(super) disk_bytes: u64,
+    /// How long a machine is away that returns late.
+    pub(super) absence: Duration,
     /// How its clients connect.
     dialer: Dialer,
 }
@@ -72,11 +81,15 @@ impl Lab {
                 ("PACKAGE", package.unwrap_or_default().into()),
                 ("FENCE", args.fence.clone().into()),
                 ("LEASE_MS", lease_ms.to_string().into()),
+                ("LAYOUT", args.layout.clone().unwrap_or_default().into()),
                 ("USER_NAME", USER.into()),
                 ("PASSWORD", PASSWORD.into()),
             ],
             storage: args.on,
             evicts: false,
+            disks: args.disks,
+            disk_bytes: args.disk_gib << 30,
+            absence: Duration::from_secs(args.absence_s),
             dialer: Dialer::default(),
         };
         if let Err(error) = lab.run(&["up"]).await {
@@ -162,6 +175,15 @@ impl Lab {
     /// How often a node was fenced so far.
     pub(super) async fn fenced(&self) -> anyhow::Result<u64> {
         Ok(self.run(&["fenced"]).await?.trim().parse()?)
+    }
+
+    /// The CephFS session of each machine; none on other storage.
+    pub(super) async fn sessions(&self) -> anyhow::Result<Vec<String>> {
+        if !self.storage.is_ceph() {
+            return Ok(Vec::new());
+        }
+        let listed = self.run(&["sessions"]).await?;
+        Ok(listed.lines().map(str::to_owned).collect())
     }
 
     /// The last lines of the nodes that can be asked.

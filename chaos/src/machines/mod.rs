@@ -2,11 +2,16 @@
 //! a client writes through a persistent handle.
 //!
 //! `lab` makes the machines and their faults, `run` is one fault under its clients, `bystander` the
-//! client of another node that must not notice.
+//! client of another node that must not notice, `disk` a virtual disk. `durable` is the case of a
+//! share without `ca`, and `random` makes faults that overlap.
 
 mod bystander;
+mod disk;
+mod durable;
 mod lab;
+mod random;
 mod run;
+mod two_nodes;
 mod workload;
 
 use std::fmt;
@@ -28,7 +33,7 @@ pub enum Fault {
     CrashWithMount,
     /// The machine loses power
     PowerLoss,
-    /// The machine stands still until its client writes elsewhere, then goes on
+    /// The machine stands still for 6 s, and until its client writes elsewhere
     Freeze,
     /// The machine loses the storage network alone
     StorageNetwork,
@@ -38,12 +43,50 @@ pub enum Fault {
     Switch,
     /// The MDS, the NFS server or a brick is killed and started again
     ServerRestart,
+    /// The machine loses all networks during a write, and returns when that block is overwritten
+    LateReturn,
+    /// The machine loses power, and the active MDS dies with it
+    PowerLossWithMds,
+    /// The machine loses power during an `osd pause` of 45 s
+    PowerLossInPause,
+    /// One of two OSDs stands still for a minute
+    SlowOsd,
+    /// The machine of a durable handle with unflushed writes loses power, on a share without `ca`
+    DurablePowerLoss,
+    /// The same, but only the node's process is killed
+    DurableCrash,
+    /// The data pool is full for a while
+    FullPool,
+    /// No fault: a disk with Ceph's default layout is reported, and one is rewritten
+    Restripe,
+    /// No fault: a file is written at one node and read at another
+    TwoNodes,
 }
 
 impl Fault {
     /// Tells whether no node is spared.
     const fn hits_all(self) -> bool {
-        matches!(self, Self::Switch | Self::ServerRestart)
+        matches!(self, Self::Switch | Self::ServerRestart | Self::SlowOsd)
+    }
+
+    /// Tells whether the nodes that are not hit can go on all the time.
+    const fn spares_others(self) -> bool {
+        !self.hits_all() && !matches!(self, Self::PowerLossWithMds | Self::PowerLossInPause)
+    }
+
+    /// Tells whether this lab can make it.
+    fn is_possible(self, args: &MachinesArgs) -> bool {
+        match self {
+            Self::Crash | Self::PowerLoss | Self::Freeze | Self::Switch | Self::ServerRestart => {
+                true
+            }
+            Self::TwoNodes => true,
+            Self::CrashWithMount => !args.on.is_emulated(),
+            Self::StorageNetwork | Self::RaftNetwork => args.package.is_none(),
+            Self::LateReturn if args.package.is_some() => false,
+            Self::Restripe if args.layout.is_some() => false,
+            _ => args.on.is_ceph() && args.fence != "none",
+        }
     }
 }
 
@@ -81,6 +124,24 @@ pub struct MachinesArgs {
     /// How often each fault is made; it hits the machines in turn
     #[arg(long, default_value_t = 1)]
     pub runs: usize,
+    /// Virtual disks that are written beside the small file; the slowest one counts
+    #[arg(long, default_value_t = 0)]
+    pub disks: u32,
+    /// The size of each; they are sparse
+    #[arg(long, default_value_t = 127, value_parser = clap::value_parser!(u64).range(1..=1023))]
+    pub disk_gib: u64,
+    /// The CephFS layout of the share, as setfattr takes it; default: what `share add` chooses
+    #[arg(long)]
+    pub layout: Option<String>,
+    /// How long the machine is away in late-return; Ceph's own blocklist entries last 20 s here
+    #[arg(long, default_value_t = 30)]
+    pub absence_s: u64,
+    /// Make random, overlapping faults for this long instead, with no operator; on CephFS
+    #[arg(long, value_name = "SECONDS", conflicts_with_all = ["fault", "exec", "workload", "package"])]
+    pub random: Option<u64>,
+    /// The seed of these faults
+    #[arg(long, default_value_t = 1, requires = "random")]
+    pub seed: u64,
     /// Run this many seeds of `chaos workload` instead; in every second one a machine loses power
     #[arg(long, value_name = "SEEDS", conflicts_with_all = ["fault", "exec"])]
     pub workload: Option<u64>,
@@ -111,20 +172,40 @@ pub struct Row {
     pub bystander_s: f64,
     /// In how many runs a node was fenced, or its sessions evicted.
     pub fenced: u64,
+    /// The longest time from the end of a fault until all nodes served; seconds.
+    pub back_s: f64,
+    /// What else was seen, such as the time that Ceph itself needed.
+    pub notes: Vec<String>,
     /// What `holdfast status` told the operator to run.
     pub advice: Vec<String>,
     /// Lost handles and blocks, errors of bystanders, successes of the intruder, needless fences.
     pub failures: Vec<String>,
 }
 
+impl Row {
+    const fn new(fault: Fault) -> Self {
+        Self {
+            fault,
+            first_write_s: Vec::new(),
+            blocks: 0,
+            bystander_s: 0.0,
+            fenced: 0,
+            back_s: 0.0,
+            notes: Vec::new(),
+            advice: Vec::new(),
+            failures: Vec::new(),
+        }
+    }
+}
+
 impl fmt::Display for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut times = self.first_write_s.clone();
         times.sort_by(f64::total_cmp);
-        let at = |index: usize| times.get(index).copied().unwrap_or(f64::NAN);
+        let at = |index: usize| times.get(index).copied().unwrap_or_default();
         write!(
             f,
-            "{:<17} {:<6} {:>2} runs  first write: median {:>5.2} s, worst {:>5.2} s  bystander {:>5.2} s  {:>5} blocks  fenced {}",
+            "{:<17} {:<6} {:>2} runs  first write: median {:>5.2} s, worst {:>5.2} s  bystander {:>5.2} s  {:>5} blocks  fenced {}  back {:>5.2} s",
             word(&self.fault),
             if self.failures.is_empty() {
                 "ok"
@@ -137,12 +218,13 @@ impl fmt::Display for Row {
             self.bystander_s,
             self.blocks,
             self.fenced,
+            self.back_s,
         )?;
         if let Some(command) = self.advice.first() {
             write!(f, "  then: {command}")?;
         }
-        let mut failures = self.failures.iter();
-        failures.try_for_each(|failure| write!(f, "\n    {failure}"))
+        let mut lines = self.notes.iter().chain(&self.failures);
+        lines.try_for_each(|line| write!(f, "\n    {line}"))
     }
 }
 
@@ -156,6 +238,10 @@ pub async fn machines(
     directory: &Path,
     mut tell: impl FnMut(&Row),
 ) -> anyhow::Result<bool> {
+    anyhow::ensure!(
+        args.random.is_none() || args.on.is_ceph(),
+        "--random makes the faults of Ceph: choose ceph-fuse or ceph-kernel"
+    );
     let lab = Lab::start(args, directory).await?;
     if let Some(command) = &args.exec {
         return lab.exec(command).await;
@@ -163,26 +249,26 @@ pub async fn machines(
     if let Some(seeds) = args.workload {
         return workload::run(&lab, seeds, &args.feature, args.json).await;
     }
+    if let Some(seconds) = args.random {
+        let report = random::run(&lab, seconds, args.seed).await?;
+        if args.json {
+            println!("{}", serde_json::json!(report));
+        } else {
+            println!("{report}");
+        }
+        if !report.failures.is_empty() {
+            eprintln!("{}", lab.log_ends().await);
+        }
+        return Ok(report.failures.is_empty());
+    }
     let mut faults = args.fault.clone();
     if faults.is_empty() {
         faults = Fault::value_variants().to_vec();
-        faults.retain(|fault| match fault {
-            Fault::CrashWithMount => !args.on.is_emulated(),
-            Fault::StorageNetwork | Fault::RaftNetwork => args.package.is_none(),
-            _ => true,
-        });
+        faults.retain(|fault| fault.is_possible(args));
     }
     let mut is_good = true;
     for fault in faults {
-        let mut row = Row {
-            fault,
-            first_write_s: Vec::new(),
-            blocks: 0,
-            bystander_s: 0.0,
-            fenced: 0,
-            advice: Vec::new(),
-            failures: Vec::new(),
-        };
+        let mut row = Row::new(fault);
         let done = async {
             for number in 0..args.runs {
                 run::run(&lab, number, &mut row).await?;

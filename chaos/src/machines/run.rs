@@ -1,7 +1,7 @@
 //! One fault: a writer at the machine that it hits, an intruder and a bystander at each other one.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use smb_types::NtStatus;
@@ -10,8 +10,9 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::bystander::{self, Seen};
+use super::disk::Disks;
 use super::lab::{self, Lab, NODES, PATIENCE};
-use super::{Fault, Row, word};
+use super::{Fault, Row, durable, two_nodes, word};
 use crate::checker::intruder::Attempt;
 use crate::client::{Mount, Timeline};
 use crate::cluster::CA_SHARE;
@@ -27,10 +28,16 @@ const OUTAGES_MS: [u64; 10] = [4000, 500, 2300, 900, 7000, 1500, 3100, 700, 5000
 const STORAGE_OUTAGE: Duration = Duration::from_secs(40);
 /// How long a fence could still follow from an outage that has ended: longer than a lease.
 const AFTERMATH: Duration = Duration::from_secs(3);
+const FREEZE: Duration = Duration::from_secs(6);
+/// How long `osd pause` lasts before and after the loss of power.
+const PAUSE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(40));
+/// Longer than a node waits for hung writes before it thinks of its own eviction.
+const SLOW_OSD: Duration = Duration::from_secs(60);
 
 /// The clients of a run.
 struct Clients {
     writer: Arc<Writer>,
+    disks: Disks,
     history: History,
     tasks: Vec<JoinHandle<()>>,
     bystanders: Vec<JoinHandle<Seen>>,
@@ -41,6 +48,8 @@ impl Clients {
     async fn start(lab: &Lab, fault: Fault, victim: usize, path: &str) -> anyhow::Result<Self> {
         let mount = Mount::connect(lab.mount_options(), victim, Timeline::default()).await?;
         let writer = Writer::open(&mount, path, victim as u64, 0).await?;
+        let count = lab.disks.max(u32::from(fault == Fault::LateReturn));
+        let disks = Disks::start(lab, &[mount], path, count).await?;
         // One machine carries storage, nodes and clients: the pace leaves them room.
         let slowness = if lab.storage.is_emulated() { 10 } else { 1 };
         writer.spread_over(Duration::from_secs(200) * slowness);
@@ -65,11 +74,12 @@ impl Clients {
             )));
             let name = format!("{path}-beside-{}", node.id);
             let client = (node, lab.identity());
-            let work = bystander::run(client, name, !fault.hits_all(), pause, stop.clone());
+            let work = bystander::run(client, name, fault.spares_others(), pause, stop.clone());
             bystanders.push(tokio::spawn(work));
         }
         Ok(Self {
             writer,
+            disks,
             history,
             tasks,
             bystanders,
@@ -81,7 +91,18 @@ impl Clients {
     async fn written(&self) -> anyhow::Result<()> {
         let (writer, before) = (&self.writer, self.writer.count());
         let is_done = || writer.count() >= before + BLOCKS || !writer.errors().is_empty();
-        wait(PATIENCE, is_done).await.context("the writer")
+        wait(PATIENCE, is_done).await.context("the writer")?;
+        wait(PATIENCE, self.disks.overwritten(1))
+            .await
+            .context("the disks")
+    }
+
+    /// From the fault until the slowest file was written again.
+    fn first_write(&self, fault: Instant) -> Duration {
+        let small = self.writer.acknowledged().values().map(|a| a.at).collect();
+        let disks = self.disks.all.iter().map(|disk| disk.acknowledged());
+        let waits = disks.chain([small]).map(|times| first_write(times, fault));
+        waits.max().unwrap_or_default()
     }
 
     /// Waits until another node has acknowledged a write, or the writer has failed.
@@ -125,12 +146,40 @@ impl Clients {
 
 /// Makes the row's fault once, and adds what came of it. The cluster is whole again afterwards.
 pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Result<()> {
+    let (fenced, sessions) = (lab.fenced().await?, lab.sessions().await?);
+    match row.fault {
+        Fault::DurablePowerLoss | Fault::DurableCrash => durable::run(lab, number, row).await?,
+        Fault::FullPool => drop(lab.run(&["check", "full_pool"]).await?),
+        Fault::TwoNodes => two_nodes::run(lab, number, row).await?,
+        Fault::Restripe if number > 0 => {}
+        Fault::Restripe => drop(lab.run(&["check", "layouts"]).await?),
+        _ => under_clients(lab, number, row).await?,
+    }
+    let is_fenced = lab.fenced().await? > fenced;
+    row.fenced += u64::from(is_fenced);
+    let is_harmless = row.fault.hits_all()
+        || matches!(
+            row.fault,
+            Fault::Crash | Fault::DurableCrash | Fault::FullPool | Fault::Restripe
+        );
+    let now = lab.sessions().await?;
+    let mut evicted = (0..now.len()).filter(|node| now.get(*node) != sessions.get(*node));
+    if (is_fenced && is_harmless) || evicted.any(|node| is_harmless || node != number % NODES) {
+        row.failures
+            .push(format!("run {number}: a healthy machine was fenced"));
+    }
+    if lab.evicts && !row.advice.is_empty() {
+        row.failures.push("a node needed its operator".to_owned());
+    }
+    Ok(())
+}
+
+async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Result<()> {
     let (fault, victim) = (row.fault, number % NODES);
     let (path, machine) = (
         format!("{}-{number}", word(&fault)),
         (victim + 1).to_string(),
     );
-    let fenced_before = lab.fenced().await?;
     let mut clients = Clients::start(lab, fault, victim, &path).await?;
     let (writer, stop_writer) = (Arc::clone(&clients.writer), CancellationToken::new());
     let writing = tokio::spawn(Arc::clone(&writer).run(stop_writer.clone()));
@@ -139,8 +188,7 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
         .await
         .context("the intruders")?;
 
-    let began = Instant::now();
-    make(lab, fault, &machine, number).await?;
+    let began = make(lab, row, &machine, number).await?;
     if fault.hits_all() {
         sleep(AFTERMATH).await;
     } else if fault != Fault::StorageNetwork || lab.evicts {
@@ -148,16 +196,16 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
     }
     clients.written().await?;
     row.first_write_s
-        .push(first_write(&writer, began).as_secs_f64());
-    if fault == Fault::Freeze {
-        lab.run(&["thaw", &machine]).await?;
-    }
-    let advice = lab.run(&["recover", &machine]).await?;
-    row.advice.extend(advice.lines().map(str::to_owned));
-    clients.written().await?;
+        .push(clients.first_write(began).as_secs_f64());
+    end(lab, row, &machine, (&mut clients, began)).await?;
+    let more = writer.count() + BLOCKS;
+    let is_done = || writer.count() >= more || writing.is_finished();
+    wait(PATIENCE, is_done).await.context("the writer")?;
     clients.stop_others(row).await?;
     stop_writer.cancel();
     writing.await?;
+    row.blocks += clients.disks.writes();
+    row.failures.extend(clients.disks.finish(lab).await?);
 
     row.failures.extend(writer.errors().into_iter().take(1));
     // An unlock of exactly what was locked proves that handle and lock lasted to the end.
@@ -168,12 +216,6 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
         row.failures
             .extend(step.err().map(|error| format!("handle lost: {error}")));
     }
-    let is_fenced = lab.fenced().await? > fenced_before;
-    row.fenced += u64::from(is_fenced);
-    if is_fenced && (fault.hits_all() || fault == Fault::Crash) {
-        row.failures
-            .push(format!("run {number}: a healthy machine was fenced"));
-    }
     row.blocks += writer.count();
     // Through the machine that was hit: it has to serve again, and to see what the others wrote.
     let lost = check_blocks_through(lab.mount_options(), victim, &path, &[writer]).await?;
@@ -181,31 +223,83 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
     Ok(())
 }
 
-/// Makes a fault. One that ends by itself has ended when this returns.
-async fn make(lab: &Lab, fault: Fault, machine: &str, number: usize) -> anyhow::Result<()> {
-    let verb: &[&str] = match fault {
+/// Makes a fault, and returns when it began. One that ends by itself has ended by then.
+async fn make(lab: &Lab, row: &mut Row, machine: &str, number: usize) -> anyhow::Result<Instant> {
+    let verb: &[&str] = match row.fault {
         Fault::Crash => &["crash", machine],
         Fault::CrashWithMount => &["crash-mount", machine],
-        Fault::PowerLoss => &["power-off", machine],
         Fault::Freeze => &["freeze", machine],
         Fault::StorageNetwork => &["cut", "storage", machine],
         Fault::RaftNetwork => &["cut", "raft", machine],
+        Fault::LateReturn => &["isolate", machine],
         Fault::Switch => &["switch-off"],
         Fault::ServerRestart => &["restart-server"],
+        Fault::SlowOsd => &["stop-osd"],
+        _ => &["power-off", machine],
     };
+    if row.fault == Fault::PowerLossInPause {
+        lab.run(&["pause"]).await?;
+        sleep(PAUSE.0).await;
+    }
+    let began = Instant::now();
     lab.run(verb).await?;
-    let lasts = match fault {
-        Fault::Switch => Duration::from_millis(OUTAGES_MS[number % OUTAGES_MS.len()]),
-        Fault::StorageNetwork if !lab.evicts => STORAGE_OUTAGE,
-        _ => return Ok(()),
+    let (lasts, verb) = match row.fault {
+        Fault::Switch => (
+            Duration::from_millis(OUTAGES_MS[number % OUTAGES_MS.len()]),
+            "plug",
+        ),
+        Fault::StorageNetwork if !lab.evicts => (STORAGE_OUTAGE, "plug"),
+        Fault::PowerLossWithMds => (Duration::ZERO, "kill-mds"),
+        Fault::PowerLossInPause => (PAUSE.1, "unpause"),
+        Fault::SlowOsd => (SLOW_OSD, "continue-osd"),
+        _ => return Ok(began),
     };
     sleep(lasts).await;
-    lab.run(&["plug"]).await.map(drop)
+    lab.run(&[verb]).await?;
+    if matches!(row.fault, Fault::PowerLossInPause | Fault::SlowOsd) {
+        let back = began.elapsed().as_secs_f64();
+        row.notes.push(format!("Ceph was back after {back:.2} s"));
+    }
+    Ok(began)
 }
 
-/// From the fault to the end of the writer's longest wait after it.
-fn first_write(writer: &Writer, fault: Instant) -> Duration {
-    let mut times: Vec<Instant> = writer.acknowledged().values().map(|a| a.at).collect();
+/// Ends a fault that has lasted until the clients wrote elsewhere, and waits until all nodes serve.
+async fn end(
+    lab: &Lab,
+    row: &mut Row,
+    machine: &str,
+    (clients, began): (&mut Clients, Instant),
+) -> anyhow::Result<()> {
+    match row.fault {
+        Fault::Freeze => {
+            sleep(FREEZE.saturating_sub(began.elapsed())).await;
+            lab.run(&["thaw", machine]).await?;
+        }
+        Fault::LateReturn => {
+            // The stuck write is now out of date, and nothing overwrites it if it arrives.
+            clients.written().await?;
+            clients.disks.stop().await;
+            sleep(lab.absence.saturating_sub(began.elapsed())).await;
+        }
+        Fault::PowerLossWithMds => {
+            let active: f64 = lab.run(&["mds-active-at"]).await?.trim().parse()?;
+            let fault = SystemTime::now().duration_since(UNIX_EPOCH)? - began.elapsed();
+            let takeover = active - fault.as_secs_f64();
+            row.notes
+                .push(format!("the standby MDS was active after {takeover:.2} s"));
+            lab.run(&["start-mds"]).await?;
+        }
+        _ => {}
+    }
+    let ended = Instant::now();
+    let advice = lab.run(&["recover", machine]).await?;
+    row.back_s = row.back_s.max(ended.elapsed().as_secs_f64());
+    row.advice.extend(advice.lines().map(str::to_owned));
+    Ok(())
+}
+
+/// From the fault to the end of the longest wait between these acknowledgments.
+fn first_write(mut times: Vec<Instant>, fault: Instant) -> Duration {
     times.retain(|at| *at > fault);
     times.push(fault);
     times.sort();

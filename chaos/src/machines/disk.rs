@@ -1,0 +1,243 @@
+//! A virtual disk: a large sparse file whose blocks are overwritten again and again through a
+//! persistent handle. Each block is read and compared before it is overwritten, so an old write that
+//! arrives late is found, too.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::lab::{Lab, NODES};
+use crate::checker::blocks::{self, BLOCK_BYTES, BlockId};
+use crate::client::{ClientError, Mount, OpenPlan, PersistentFile, Timeline};
+use crate::failover::writer::region;
+
+/// Blocks of a disk that are used, spread over its whole size.
+pub(super) const BLOCKS: usize = 16;
+/// Writes of one disk that are under way at once.
+const DEPTH: usize = 2;
+/// Older versions that a wrong block is compared with, for the message.
+const VERSIONS_MAX: usize = 100;
+/// The pause after a write, for each disk of the lab: one machine carries storage and clients.
+const PAUSE_PER_DISK: Duration = Duration::from_millis(40);
+
+#[derive(Debug, Default)]
+struct History {
+    /// How often each block was written.
+    versions: [u64; BLOCKS],
+    /// The node that acknowledged each block's last write, and when.
+    last: [Option<(u64, Instant)>; BLOCKS],
+    /// When each write was acknowledged.
+    acknowledged: Vec<Instant>,
+    errors: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct Disk {
+    path: String,
+    size: u64,
+    file: PersistentFile,
+    history: Mutex<History>,
+}
+
+impl Disk {
+    /// Creates it, locks its first bytes, and writes its last block.
+    async fn create(mount: &Arc<Mount>, path: String, size: u64) -> anyhow::Result<Self> {
+        let file = PersistentFile::open(mount, OpenPlan::read_write(&path)).await?;
+        file.lock(region(0)).await?;
+        let disk = Self {
+            path,
+            size,
+            file,
+            history: Mutex::default(),
+        };
+        disk.overwrite(BLOCKS - 1).await?;
+        Ok(disk)
+    }
+
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn acknowledged(&self) -> Vec<Instant> {
+        self.history().acknowledged.clone()
+    }
+
+    fn offset(&self, block: usize) -> u64 {
+        self.size / BLOCKS as u64 * (block as u64 + 1) - BLOCK_BYTES as u64
+    }
+
+    fn id(&self, block: usize, version: u64) -> BlockId {
+        BlockId {
+            seed: crc32fast::hash(self.path.as_bytes()).into(),
+            writer: u32::try_from(block).unwrap_or(u32::MAX),
+            number: version,
+        }
+    }
+
+    /// Compares a block with its last acknowledged write.
+    async fn compare(&self, file: &PersistentFile, block: usize) -> Result<(), ClientError> {
+        let version = self.history().versions[block];
+        if version > 0 {
+            let length = u32::try_from(BLOCK_BYTES).unwrap_or(u32::MAX);
+            let data = file.read(self.offset(block), length).await?;
+            if let Err(fault) = blocks::check(self.id(block, version), &data) {
+                let is_it = |found: &u64| blocks::check(self.id(block, *found), &data).is_ok();
+                let found = (1..version).rev().take(VERSIONS_MAX).find(is_it);
+                let found = found.map_or(fault.to_string(), |found| format!("write {found}"));
+                let reader = file.mount().current().map_or(0, |channel| channel.node_id);
+                let mut history = self.history();
+                let last = history.last[block].map(|(node, at)| (node, at.elapsed()));
+                let (writer, age) = last.unwrap_or_default();
+                let wrong = format!(
+                    "{}, block {block}: node {writer} acknowledged write {version} {age:.1?} ago, and node {reader} returned {found}",
+                    self.path
+                );
+                eprintln!("{wrong}");
+                history.errors.push(wrong);
+            }
+        }
+        Ok(())
+    }
+
+    async fn overwrite(&self, block: usize) -> Result<(), ClientError> {
+        let version = self.history().versions[block] + 1;
+        let data = Bytes::from(blocks::build(self.id(block, version)));
+        let by = self.file.write(self.offset(block), data).await?;
+        let mut history = self.history();
+        history.last[block] = Some((by.node_id, Instant::now()));
+        history.versions[block] = version;
+        history.acknowledged.push(Instant::now());
+        Ok(())
+    }
+
+    async fn work(self: Arc<Self>, lane: usize, pause: Duration, stop: CancellationToken) {
+        for block in (lane..BLOCKS).step_by(DEPTH).cycle() {
+            let step = async {
+                self.compare(&self.file, block).await?;
+                self.overwrite(block).await
+            };
+            if let Err(error) = step.await {
+                let lost = format!("{}: handle lost: {error}", self.path);
+                return self.history().errors.push(lost);
+            }
+            let paused = stop.run_until_cancelled(tokio::time::sleep(pause));
+            if paused.await.is_none() {
+                return;
+            }
+        }
+    }
+
+    /// Closes it, compares all blocks through each mount, and deletes it.
+    async fn finish(&self, readers: &[Arc<Mount>]) -> Result<(), ClientError> {
+        // An unlock of exactly what was locked proves that handle and lock lasted to the end.
+        self.file.unlock(region(0)).await?;
+        self.file.close().await?;
+        for reader in readers {
+            let file = PersistentFile::open(reader, OpenPlan::read_write(&self.path)).await?;
+            for block in 0..BLOCKS {
+                self.compare(&file, block).await?;
+            }
+            file.close().await?;
+        }
+        let doomed = PersistentFile::open(self.file.mount(), OpenPlan::deleting(&self.path));
+        doomed.await?.close().await
+    }
+}
+
+/// Disks that are being written.
+pub(super) struct Disks {
+    pub(super) all: Vec<Arc<Disk>>,
+    workers: JoinSet<()>,
+    stop: CancellationToken,
+}
+
+impl Disks {
+    /// Creates the lab's disks on these hosts in turn, and begins to write.
+    pub(super) async fn start(
+        lab: &Lab,
+        hosts: &[Arc<Mount>],
+        name: &str,
+        count: u32,
+    ) -> anyhow::Result<Self> {
+        let mut disks = Self {
+            all: Vec::new(),
+            workers: JoinSet::new(),
+            stop: CancellationToken::new(),
+        };
+        for (number, host) in (0..count).zip(hosts.iter().cycle()) {
+            let disk = Disk::create(host, format!("{name}-disk-{number}"), lab.disk_bytes).await;
+            let disk = Arc::new(disk.context("creating a disk")?);
+            for lane in 0..DEPTH {
+                let (pause, stop) = (PAUSE_PER_DISK * count, disks.stop.clone());
+                disks
+                    .workers
+                    .spawn(Arc::clone(&disk).work(lane, pause, stop));
+            }
+            disks.all.push(disk);
+        }
+        Ok(disks)
+    }
+
+    /// The writes so far, of all disks.
+    pub(super) fn writes(&self) -> usize {
+        self.all
+            .iter()
+            .map(|disk| disk.history().acknowledged.len())
+            .sum()
+    }
+
+    /// Wrong blocks and lost handles so far.
+    pub(super) fn errors(&self) -> Vec<String> {
+        self.all
+            .iter()
+            .flat_map(|disk| disk.history().errors.clone())
+            .collect()
+    }
+
+    /// Returns a test of whether each block has been written `times` more, or a disk has failed.
+    pub(super) fn overwritten(&self, times: u64) -> impl Fn() -> bool {
+        let before: Vec<_> = self
+            .all
+            .iter()
+            .map(|disk| disk.history().versions)
+            .collect();
+        move || {
+            self.all.iter().zip(&before).all(|(disk, before)| {
+                let now = disk.history();
+                let mut blocks = now.versions.iter().zip(before);
+                !now.errors.is_empty() || blocks.all(|(now, before)| *now >= before + times)
+            })
+        }
+    }
+
+    /// Stops writing; the handles stay open.
+    pub(super) async fn stop(&mut self) {
+        self.stop.cancel();
+        while self.workers.join_next().await.is_some() {}
+    }
+
+    /// Closes the disks, reads them back through every node, and returns what is wrong.
+    pub(super) async fn finish(&mut self, lab: &Lab) -> anyhow::Result<Vec<String>> {
+        self.stop().await;
+        let mut readers = Vec::new();
+        for node in (0..NODES).filter(|_| !self.all.is_empty()) {
+            let mut options = lab.mount_options();
+            options.nodes = vec![options.nodes[node]];
+            readers.push(Mount::connect(options, 0, Timeline::default()).await?);
+        }
+        for disk in &self.all {
+            if let Err(error) = disk.finish(&readers).await {
+                let lost = format!("{}: at the end: {error}", disk.path);
+                disk.history().errors.push(lost);
+            }
+        }
+        for reader in readers {
+            reader.unmount().await?;
+        }
+        Ok(self.errors())
+    }
+}
