@@ -144,6 +144,7 @@ async fn run_conformance(args: ConformanceArgs) -> anyhow::Result<bool> {
         let options = ConformanceOptions {
             cluster: args.cluster.options(nodes),
             only: args.only.clone(),
+            part: args.part,
             list: list.clone(),
             smbtorture: args.smbtorture.clone(),
         };

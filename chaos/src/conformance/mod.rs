@@ -4,6 +4,7 @@
 //! The wire is judged here, because our own client shares the server's codec.
 
 mod extensions;
+mod part;
 mod versions;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail};
 use tokio::process::Command;
 
+pub use self::part::Part;
 use crate::cluster::{Cluster, ClusterOptions, PASSWORD, USER};
 
 /// Longest time of one test. `notify.mask` spends 80 s in its own pauses.
@@ -118,6 +120,8 @@ pub struct ConformanceOptions {
     pub cluster: ClusterOptions,
     /// Only tests whose names contain one of these words; empty means all.
     pub only: Vec<String>,
+    /// Only the tests of the list, and of those only this part.
+    pub part: Option<Part>,
     /// The list of tests that pass.
     pub list: PathBuf,
     /// The suite's program.
@@ -176,12 +180,15 @@ pub async fn conformance(
     mut say: impl FnMut(&str),
 ) -> anyhow::Result<ConformanceReport> {
     let wanted = read_list(&options.list)?;
-    let tests: Vec<String> = list_tests(&options.smbtorture)
+    let mut tests: Vec<String> = list_tests(&options.smbtorture)
         .await?
         .into_iter()
         .filter(|t| is_wanted(t, &options.only))
         .filter(|t| !(options.cluster.quic && extensions::needs_tcp(t)))
         .collect();
+    if let Some(part) = options.part {
+        tests = part.of(tests, &wanted);
+    }
     if tests.is_empty() {
         bail!("smbtorture has no such test");
     }
