@@ -218,7 +218,12 @@ impl Watched {
             run("umount", &forced).await?;
         }
         (self.is_unmounted, self.look) = (true, None);
-        run("mount", &[&point]).await?;
+        let said = run("mount", &[&point]).await?;
+        // The helper of ceph-fuse exits with 0 even if ceph-fuse has failed, as without an MDS.
+        if CephClient::mounted_on(Path::new(&point)).is_none() {
+            let last = said.lines().rfind(|line| !line.trim().is_empty());
+            return Err(format!("nothing was mounted: {}", last.unwrap_or_default()));
+        }
         (self.is_unmounted, self.is_replaced, self.failing_since) = (false, true, None);
         Ok(())
     }
