@@ -16,6 +16,16 @@ check_full_pool() {
   at 1 "rm $MOUNT/share/filler"
 }
 
+# A node whose first attempt to mount again fails, because no MDS is up, tries until it serves.
+check_remount() {
+  ceph fs fail cephfs
+  crash_with_mount 2
+  start 2
+  await "failed mount" expect_text 'was not mounted again' node_log 2
+  ceph fs set cephfs joinable true
+  await "service at node 2" serves 2
+}
+
 smb() { smbclient "//${NETWORK[clients]}.1$1/$2" -U "$USER_NAME%$PASSWORD" -c "$3"; }
 
 # A new share is striped, an operator's layout stays, and an old disk is reported and rewritten.

@@ -9,7 +9,7 @@
 #   cut NET N... | isolate N | switch-off | plug [N]   takes machines off a network (clients, raft, storage), one off all
 #                            while it writes, all off all; and back
 #   kill-mds | start-mds | mds-active-at | pause | unpause | stop-osd | continue-osd   the faults of Ceph
-#   check full_pool | check layouts   see ceph_checks.sh
+#   check full_pool | check layouts | check remount   see ceph_checks.sh
 #   add-plain-share NAME     a share without `ca`, unless it exists
 #   all-serve                waits until all nodes serve, with no operator
 #   sessions                 the CephFS session of each machine
