@@ -51,6 +51,8 @@ bluestore_block_size = $((20 << 30))
 osd_op_queue = wpq
 osd_pool_default_size = 1
 osd_pool_default_pg_autoscale_mode = off
+# In Ceph 16, a placement group with one replica can stay "laggy" for ever once its read lease has run out. This one outlasts a stopped OSD.
+osd_pool_default_read_lease_ratio = 10
 osd_crush_chooseleaf_type = 0
 mon_allow_pool_size_one = true
 mon_data_avail_crit = 1
