@@ -17,7 +17,7 @@ run --on ceph-fuse --fault power-loss --runs 10 --lease-ms 1000
 run --on ceph-fuse --fault freeze --runs 3
 for size in 127 900; do run --on ceph-fuse --fault power-loss --runs 3 --disks 1 --disk-gib $size; done
 run --on ceph-fuse --fault power-loss --runs 3 --disks 20
-run --on ceph-fuse --exec '$LAB_SH check remount'
+for check in remount interrupted_restripe shadow_copy; do run --on ceph-fuse --exec "\$LAB_SH check $check"; done
 run --on ceph-fuse --random 3600 --disks 20
 run --on ceph-fuse --fault switch --runs 50
 run --on ceph-fuse --workload 12

@@ -54,3 +54,46 @@ check_layouts() {
   expect_text 'already has the layout' at 2 "holdfast share restripe old $old/disk"
   at 1 "holdfast share remove old && rm $old/large"
 }
+
+# A machine loses power while it rewrites a disk. The disk is unchanged, and another node rewrites it.
+check_interrupted_restripe() {
+  local share=$MOUNT/share before
+  copies() { at 3 "ls -A $share | grep -cF .rewrite. || true"; }
+  at 3 "touch $share/old && chmod 666 $share/old &&
+    setfattr -n ceph.file.layout -v 'stripe_unit=4194304 stripe_count=1 object_size=4194304' $share/old &&
+    for mib in 0 1000 2000; do dd if=/dev/urandom of=$share/old bs=1M count=48 seek=\$mib conv=notrunc,fsync status=none; done"
+  before=$(at 3 "cksum <$share/old")
+  at 2 "holdfast share restripe share old" >/dev/null 2>&1 &
+  await "partial copy" at 3 "find $share -maxdepth 1 -name '*.rewrite.*' -size +0 | grep ."
+  unplug 2 && power_off 2
+  expect_text stripe_count=1\  at 3 "getfattr -n ceph.file.layout $share/old"
+  [ "$(copies)" = 1 ] || { echo "lab: the copy had ended before the power loss" >&2; return 1; }
+  await "rewrite at node 1" expect_text 'now has the layout' at 1 "holdfast share restripe share old"
+  [ "$(at 3 "cksum <$share/old")" = "$before" ] || { echo "lab: the rewritten disk has other data" >&2; return 1; }
+  [ "$(copies)" = 0 ] || { echo "lab: the partial copy is still there" >&2; return 1; }
+  recover 2
+  at 1 "rm $share/old"
+}
+
+# A writable shadow copy of a share with ENTRIES files, written at two nodes in turn. Prints how long it took to create.
+check_shadow_copy() {
+  local entries=${ENTRIES:-50000} share=$MOUNT/share began said shadow turn
+  rpc() { rpcclient "${NETWORK[clients]}.1$1" -U "$USER_NAME%$PASSWORD" -c "$2"; }
+  at 1 "mkdir -m 777 $share/many && cd $share/many && seq $entries | xargs -P 4 -n 1000 touch"
+  head -c 200000 /dev/urandom >"$LAB/frozen"
+  smb 1 share "put $LAB/frozen disk"
+  began=$(date +%s%3N)
+  said=$(rpc 2 'fss_create_expose backup rw share' 2>&1) || true
+  echo "shadow copy of $entries entries: $(($(date +%s%3N) - began)) ms from rpcclient's start to its end"
+  expect_text 'exposed as a snapshot' echo "$said"
+  shadow=$(grep -om1 'share@{[^}]*}' <<<"$said")
+  holds() { smb "$1" "$2" "get disk $LAB/read" && cmp "$LAB/read" "$LAB/$3"; }
+  holds 3 "$shadow" frozen
+  smb 3 "$shadow" "get many/$entries $LAB/read"
+  for turn in 1 2 3 1 2 3; do
+    head -c 200000 /dev/urandom >"$LAB/recovered"
+    smb "$turn" "$shadow" "put $LAB/recovered disk"
+    holds $((turn % 3 + 1)) "$shadow" recovered
+  done
+  holds 2 share frozen
+}

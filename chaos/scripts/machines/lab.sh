@@ -9,7 +9,7 @@
 #   cut NET N... | isolate N | switch-off | plug [N]   takes machines off a network (clients, raft, storage), one off all
 #                            while it writes, all off all; and back
 #   kill-mds | start-mds | mds-active-at | pause | unpause | stop-osd | continue-osd   the faults of Ceph
-#   check full_pool | check layouts | check remount   see ceph_checks.sh
+#   check full_pool | layouts | remount | interrupted_restripe | shadow_copy   see ceph_checks.sh
 #   add-plain-share NAME     a share without `ca`, unless it exists
 #   all-serve                waits until all nodes serve, with no operator
 #   sessions                 the CephFS session of each machine
@@ -61,6 +61,8 @@ write_starter() {
 #!/bin/sh
 [ -n "\${1:-}" ] || exec setsid -f "\$0" inside </dev/null >>/var/lib/node.log 2>&1
 echo \$\$ >/run/holdfast.pid
+# As systemd does, wait for a killed node whose threads hang in its mount: it still has the ports.
+while ps -o stat= -C holdfast 2>/dev/null | grep -q '^Z.*l'; do sleep 0.2; done
 exec holdfast serve
 END
   chmod +x "$LAB/start-node"
