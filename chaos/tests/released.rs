@@ -303,8 +303,8 @@ async fn a_cluster_of_format_6_opens_whole_with_its_options_and_certificates() {
     opens_whole_with_files(THIRD, |released| {
         let mut lost = Vec::new();
         let (was, is) = (released.expected("quic"), released.ask(&["quic", "show"]));
-        // The nodes have only just started.
-        differences("quic", &was, &is, &["nodes"], &mut lost);
+        // The nodes have only just started. `days` counts down to the compared `until_unix_s`.
+        differences("quic", &was, &is, &["nodes", "days"], &mut lost);
         assert!(lost.is_empty(), "{lost:#?}");
     })
     .await;
