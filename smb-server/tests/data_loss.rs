@@ -183,6 +183,28 @@ async fn a_close_tells_of_data_that_the_file_system_could_not_keep() {
     assert_eq!(disk.waiting(), 1);
 }
 
+#[tokio::test]
+async fn only_cached_writes_of_a_disconnected_client_can_be_reported_as_lost() {
+    let (rig, disk) = faulty();
+    let (tell, mut asked) = tokio::sync::mpsc::unbounded_channel();
+    disk.inject(Fault::hook(Op::Finish, move |_, path| {
+        _ = tell.send(path.to_owned());
+    }));
+    for (name, options) in [
+        ("stable", CreateOptions::WRITE_THROUGH),
+        ("cached", CreateOptions::NONE),
+    ] {
+        let mut client = rig.ready("plain").await;
+        let file = open(&mut client, name, options).await;
+        write(&mut client, file, 0, b"data").await;
+        drop(client);
+        while rig.store.with_state(|state| state.open_count()) > 0 {
+            tokio::task::yield_now().await;
+        }
+    }
+    assert_eq!(asked.recv().await.unwrap(), "cached");
+}
+
 // MS-SMB2 3.3.5.11
 #[tokio::test]
 async fn a_flush_tells_of_lost_data_until_they_were_written_anew() {

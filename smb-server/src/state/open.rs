@@ -513,7 +513,7 @@ impl Drop for Open {
             .flatten()
         {
             Some(_slot) => blocking(|| drop(file)),
-            None => io.close(file),
+            None => io.close(file, self.write_through),
         }
     }
 }

@@ -154,7 +154,7 @@ pub struct ShareIo {
     waiting: AtomicUsize,
     hung_since: watch::Sender<Option<Instant>>,
     /// To the thread that closes files, if there is one.
-    closer: Mutex<Option<mpsc::Sender<Arc<dyn BackendFile>>>>,
+    closer: Mutex<Option<mpsc::Sender<Closing>>>,
     /// It had calls under way when they were last looked at, or never was.
     was_busy: AtomicBool,
     /// How often requests sleep there.
@@ -363,23 +363,26 @@ impl ShareIo {
     }
 
     /// Closes a file on a thread of its own: the last close may write, and hang.
-    pub(crate) fn close(&self, file: Arc<dyn BackendFile>) {
+    pub(crate) fn close(&self, file: Arc<dyn BackendFile>, write_through: bool) {
         let mut closer = self.closer.lock();
-        let mut file = file;
+        let mut file = Closing {
+            file,
+            write_through,
+        };
         if let Some(sender) = &*closer {
             match sender.send(file) {
                 Ok(()) => return,
                 Err(mpsc::SendError(returned)) => file = returned,
             }
         }
-        let (sender, files) = mpsc::channel::<Arc<dyn BackendFile>>();
+        let (sender, files) = mpsc::channel::<Closing>();
         // Without a thread the file is closed here, with the channel's other end.
         let _ = sender.send(file);
         let thread = std::thread::Builder::new().name("closer".to_owned());
         // What comes at the last moment is closed with the channel.
         let close = move || {
             while let Ok(file) = files.recv_timeout(CLOSER_IDLE) {
-                close_unheard(&*file);
+                close_unheard(&file);
             }
         };
         *closer = thread.spawn(close).ok().map(|_| sender);
@@ -425,9 +428,18 @@ impl ShareIo {
     }
 }
 
+/// A file that waits for the thread that closes it.
+struct Closing {
+    file: Arc<dyn BackendFile>,
+    /// All acknowledged writes are on stable storage, so a failed close loses nothing.
+    write_through: bool,
+}
+
 /// Closes a file whose client is gone: who cannot be told that data were lost is the operator.
-fn close_unheard(file: &dyn BackendFile) {
-    if let Err(error) = file.finish() {
+fn close_unheard(closing: &Closing) {
+    if !closing.write_through
+        && let Err(error) = closing.file.finish()
+    {
         tracing::warn!(%error, "a disconnected client's data was lost when its file was closed: check the quotas and free space of the share's file system");
     }
 }
