@@ -6,7 +6,7 @@ use persistence_model::{NodeId, VolumeRefusal};
 use serde::{Deserialize, Serialize};
 
 /// How far a node is with its directory.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub(crate) enum Phase {
     /// It does not serve, and will ask the others before it does.
     #[default]
@@ -26,7 +26,7 @@ impl Phase {
 }
 
 /// The result of comparing the directories of two nodes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Comparison {
     /// A write of one node was seen by the other, and none was missed.
     Same,
@@ -108,7 +108,7 @@ impl Facts {
         {
             return Decision::Refuse(refusal.clone());
         }
-        // A comparison may wait for a dead machine. Then equal inode numbers suffice for now.
+        // A comparison may wait for a dead machine. Until it ends, equal inode numbers suffice.
         let may_differ = |peer: &&Peer| match peer.comparison {
             Comparison::Same | Comparison::ReadOnly => false,
             Comparison::Different => true,

@@ -6,6 +6,8 @@
 
 mod decision;
 pub(crate) mod exchange;
+#[cfg(test)]
+mod interleavings;
 pub(crate) mod ownership;
 
 use std::{
