@@ -70,6 +70,11 @@ enum Action {
     Reclaim {
         which: usize,
     },
+    ReportWrites {
+        which: usize,
+        number: u64,
+        state: WriteState,
+    },
     Delete {
         which: usize,
         on: bool,
@@ -99,6 +104,11 @@ fn step() -> impl Strategy<Value = Action> {
         prop::bool::weighted(0.1),
         0..4u8,
     );
+    let report = (
+        any::<usize>(),
+        prop::sample::select(&[1, 2, WritesReport::FINAL]),
+        prop::sample::select(&[WriteState::Synced, WriteState::Unsynced, WriteState::Lost]),
+    );
     prop_oneof![
         8 => open.prop_map(|(client, inode, access, share, lease, durability, overwrites, delete, replay, key)| Action::Open {
             client, inode, access, share, lease, durability, overwrites, delete, replay, key
@@ -116,6 +126,7 @@ fn step() -> impl Strategy<Value = Action> {
         1 => (1..4u64).prop_map(|node| Action::Kill { node }),
         3 => (0..4u8, 1..4u64).prop_map(|(client, node)| Action::Return { client, node }),
         2 => any::<usize>().prop_map(|which| Action::Reclaim { which }),
+        2 => report.prop_map(|(which, number, state)| Action::ReportWrites { which, number, state }),
         1 => (any::<usize>(), any::<bool>()).prop_map(|(which, on)| Action::Delete { which, on }),
         1 => (any::<usize>(), 0..4u8).prop_map(|(which, to)| Action::Rename { which, to }),
         1 => (0..200_000u64).prop_map(|ms| Action::Wait { ms }),
@@ -554,6 +565,24 @@ impl Driver {
                 });
             }
             Action::Return { client, node } => self.come_back(client, node),
+            Action::ReportWrites {
+                which,
+                number,
+                state,
+            } => {
+                let Some(o) = self.pick(which, OpenState::Open) else {
+                    return;
+                };
+                let writer = self.w.state.cached_writes(o.id).map(|writes| writes.writer);
+                if let Some(writer) = writer.or(o.owner) {
+                    self.run(Command::ReportWrites(vec![WritesReport {
+                        open: o.id,
+                        session: writer.session,
+                        number,
+                        state,
+                    }]));
+                }
+            }
             Action::Reclaim { which } => {
                 let Some(o) = self.pick(which, OpenState::Open) else {
                     return;
