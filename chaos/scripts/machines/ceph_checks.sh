@@ -97,3 +97,19 @@ check_shadow_copy() {
   done
   holds 2 share frozen
 }
+
+# Two clients at each node write and read as fast as they can for LOAD_S seconds. No node may be taken for dead.
+check_full_load() {
+  local began=$SECONDS n client
+  deaths() { for n in 1 2 3; do node_log "$n"; done | grep -E 'node unresponsive|node declared dead|sessions? evicted'; }
+  head -c 64M /dev/urandom >"$LAB/load"
+  for client in 1 2 3 4 5 6; do
+    while [ ! -e "$LAB/stop" ]; do
+      smb $((client % 3 + 1)) share "put $LAB/load load$client; get load$client /dev/null" >/dev/null 2>&1 && echo >>"$LAB/rounds"
+    done &
+  done
+  while ((SECONDS - began < ${LOAD_S:-3600})) && ! deaths; do sleep 5; done
+  touch "$LAB/stop" && wait
+  echo "full load: $(($(wc -l <"$LAB/rounds") / 16)) GiB written and read in $((SECONDS - began)) s"
+  ! deaths >/dev/null || { echo "lab: a healthy node was taken for dead" >&2; return 1; }
+}

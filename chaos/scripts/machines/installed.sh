@@ -90,7 +90,7 @@ form_cluster() {
 }
 
 crash() { at "$1" 'systemctl kill --kill-whom=main --signal=KILL holdfast'; }
-crash_with_mount() { at "$1" 'systemctl kill --signal=KILL holdfast; kill -9 $(pidof ceph-fuse)'; }
+crash_with_mount() { at "$1" 'kill -9 $(systemctl show --property MainPID --value holdfast) $(pidof ceph-fuse)'; }
 # systemd does that.
 restart_if_dead() { :; }
 node_log() { at "$1" 'journalctl --unit holdfast --output cat'; }

@@ -9,9 +9,10 @@
 #   cut NET N... | isolate N | switch-off | plug [N]   takes machines off a network (clients, raft, storage), one off all
 #                            while it writes, all off all; and back
 #   kill-mds | start-mds | mds-active-at | pause | unpause | stop-osd | continue-osd   the faults of Ceph
-#   check full_pool | layouts | remount | interrupted_restripe | shadow_copy   see ceph_checks.sh
+#   check full_pool | layouts | remount | interrupted_restripe | shadow_copy | full_load   see ceph_checks.sh
 #   add-plain-share NAME     a share without `ca`, unless it exists
 #   all-serve                waits until all nodes serve, with no operator
+#   is-leader N              prints true or false
 #   sessions                 the CephFS session of each machine
 #   restart-server           kills and starts the MDS, the NFS server or a brick
 #   recover N                does what an operator would do, until all nodes serve; prints what `status` asked for
@@ -201,6 +202,7 @@ case $verb in
   check) "check_$1" ;;
   add-plain-share) add_plain_share "$1" ;;
   all-serve) for n in 1 2 3; do await "service at node $n" serves "$n"; done ;;
+  is-leader) status "$1" | jq ".leader == $1" ;;
   sessions) for n in 1 2 3; do at "$n" "getfattr --absolute-names --only-values -n ceph.client_id $MOUNT 2>&1; echo"; done ;;
   restart-server) restart_server ;;
   recover) recover "$1" ;;

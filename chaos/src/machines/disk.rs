@@ -28,6 +28,8 @@ const PAUSE_PER_DISK: Duration = Duration::from_millis(40);
 struct History {
     /// How often each block was written.
     versions: [u64; BLOCKS],
+    /// The last write that was sent. If it failed, it may have been stored or not.
+    sent: [u64; BLOCKS],
     /// The node that acknowledged each block's last write, and when.
     last: [Option<(u64, Instant)>; BLOCKS],
     /// When each write was acknowledged.
@@ -78,14 +80,17 @@ impl Disk {
         }
     }
 
-    /// Compares a block with its last acknowledged write.
+    /// Compares a block with its last acknowledged write, or with a later one that failed.
     async fn compare(&self, file: &PersistentFile, block: usize) -> Result<(), ClientError> {
         let version = self.history().versions[block];
         if version > 0 {
             let length = u32::try_from(BLOCK_BYTES).unwrap_or(u32::MAX);
             let data = file.read(self.offset(block), length).await?;
-            if let Err(fault) = blocks::check(self.id(block, version), &data) {
-                let is_it = |found: &u64| blocks::check(self.id(block, *found), &data).is_ok();
+            let is_it = |found: &u64| blocks::check(self.id(block, *found), &data).is_ok();
+            let sent = self.history().sent[block];
+            if let Err(fault) = blocks::check(self.id(block, version), &data)
+                && !is_it(&sent)
+            {
                 let found = (1..version).rev().take(VERSIONS_MAX).find(is_it);
                 let found = found.map_or(fault.to_string(), |found| format!("write {found}"));
                 let reader = file.mount().current().map_or(0, |channel| channel.node_id);
@@ -105,6 +110,7 @@ impl Disk {
 
     async fn overwrite(&self, block: usize) -> Result<(), ClientError> {
         let version = self.history().versions[block] + 1;
+        self.history().sent[block] = version;
         let data = Bytes::from(blocks::build(self.id(block, version)));
         let by = self.file.write(self.offset(block), data).await?;
         let mut history = self.history();

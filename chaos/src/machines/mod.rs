@@ -166,6 +166,8 @@ pub struct Row {
     pub fault: Fault,
     /// From the fault until the writer's next acknowledged write, for each run; seconds.
     pub first_write_s: Vec<f64>,
+    /// Whether the machine that was hit was the Raft leader, for each run under a writer.
+    pub hit_leader: Vec<bool>,
     /// Blocks that were acknowledged, and read back through another node.
     pub blocks: usize,
     /// The longest round of a bystander; seconds.
@@ -187,6 +189,7 @@ impl Row {
         Self {
             fault,
             first_write_s: Vec::new(),
+            hit_leader: Vec::new(),
             blocks: 0,
             bystander_s: 0.0,
             fenced: 0,
@@ -222,6 +225,16 @@ impl fmt::Display for Row {
         )?;
         if let Some(command) = self.advice.first() {
             write!(f, "  then: {command}")?;
+        }
+        if self.hit_leader.len() > 1 && !self.fault.hits_all() {
+            for (role, is_leader) in [("a follower", false), ("the leader", true)] {
+                let runs = self.first_write_s.iter().zip(&self.hit_leader);
+                let runs = runs.filter(|(_, hit_leader)| **hit_leader == is_leader);
+                let times: Vec<String> = runs.map(|(time, _)| format!("{time:.2} s")).collect();
+                if !times.is_empty() {
+                    write!(f, "\n    it hit {role}: {}", times.join(", "))?;
+                }
+            }
         }
         let mut lines = self.notes.iter().chain(&self.failures);
         lines.try_for_each(|line| write!(f, "\n    {line}"))

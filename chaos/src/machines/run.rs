@@ -188,6 +188,7 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
         .await
         .context("the intruders")?;
 
+    let is_leader = lab.run(&["is-leader", &machine]).await?.trim() == "true";
     let began = make(lab, row, &machine, number).await?;
     if fault.hits_all() {
         sleep(AFTERMATH).await;
@@ -197,6 +198,7 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
     clients.written().await?;
     row.first_write_s
         .push(clients.first_write(began).as_secs_f64());
+    row.hit_leader.push(is_leader);
     end(lab, row, &machine, (&mut clients, began)).await?;
     let more = writer.count() + BLOCKS;
     let is_done = || writer.count() >= more || writing.is_finished();
@@ -279,6 +281,10 @@ async fn end(
             // The stuck write is now out of date, and nothing overwrites it if it arrives.
             clients.written().await?;
             clients.disks.stop().await;
+            if lab.absence > PATIENCE {
+                // An hour of their requests would only load the host.
+                clients.stop_others(row).await?;
+            }
             sleep(lab.absence.saturating_sub(began.elapsed())).await;
         }
         Fault::PowerLossWithMds => {
