@@ -86,17 +86,20 @@ pub enum Bug {
     Address,
     /// The cache of a machine that has lost power counts as written back
     Cache,
+    /// A file is rewritten without an exclusive open
+    Rewrite,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Barrier,
         Self::Break,
         Self::Reclaim,
         Self::Consent,
         Self::Address,
         Self::Cache,
+        Self::Rewrite,
     ];
 }
 

@@ -2,6 +2,7 @@
 //! an intruder has neither, disturbs the owners, and loses its connection now and then.
 
 mod appender;
+mod counter;
 mod watcher;
 
 use std::net::SocketAddr;
@@ -54,6 +55,8 @@ pub(super) async fn run(service: Service, number: u64) -> turmoil::Result {
         client.own().await;
     } else if number > OWNERS + INTRUDERS && service.has_appender() {
         client.append().await;
+    } else if number > OWNERS + INTRUDERS && service.has_rewrites() {
+        client.count().await;
     } else if number > OWNERS + INTRUDERS {
         client.watch().await;
     } else {
@@ -254,16 +257,20 @@ struct Owned {
 }
 
 impl Client {
-    async fn own(mut self) {
+    async fn mount(&self) -> Option<Arc<Mount>> {
         let options = MountOptions {
             witness: false,
             ..MountOptions::new(self.nodes.clone(), "HOLDFAST", SHARE, self.identity.clone())
         };
         let spread = usize::try_from(self.number).unwrap_or(0) % self.nodes.len();
         let first = self.favourite().unwrap_or(spread);
-        let mount = match Mount::connect(options, first, Timeline::default()).await {
-            Ok(mount) => mount,
-            Err(error) => return self.broke("mount", &error),
+        let mount = Mount::connect(options, first, Timeline::default()).await;
+        mount.map_err(|error| self.broke("mount", &error)).ok()
+    }
+
+    async fn own(mut self) {
+        let Some(mount) = self.mount().await else {
+            return;
         };
         while self.goes_on() {
             self.use_file(&mount).await;

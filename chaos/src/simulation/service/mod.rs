@@ -12,6 +12,7 @@ mod client;
 mod direct;
 mod fence;
 mod node;
+mod rewrite;
 mod store;
 mod verdict;
 mod wire;
@@ -27,6 +28,7 @@ use persistence_model::Command;
 use smb_backend::MemoryBackend;
 use smb_types::FileTime;
 use tokio::sync::watch;
+use tokio_util::task::TaskTracker;
 use turmoil::Sim;
 
 use super::world::Shared;
@@ -62,6 +64,8 @@ pub(super) struct Service {
     tokens: watch::Sender<BTreeMap<u64, JoinToken>>,
     /// The cluster has its share and its user.
     is_founded: watch::Sender<bool>,
+    /// The rewrites that are under way.
+    rewrites: TaskTracker,
     state: Arc<Mutex<State>>,
 }
 
@@ -104,6 +108,7 @@ impl Service {
             wires: wire::Wires::default(),
             tokens: watch::Sender::default(),
             is_founded: watch::Sender::default(),
+            rewrites: TaskTracker::new(),
             state: Arc::default(),
             authority,
         };
@@ -126,19 +131,25 @@ impl Service {
         node::run(self, node).await
     }
 
-    /// True when all clients have closed everything.
+    /// True when all clients have closed everything, and no rewrite runs.
     pub(super) fn has_ended(&self) -> bool {
-        self.with(|state| state.ended == self.clients())
+        self.with(|state| state.ended == self.clients()) && self.rewrites.is_empty()
     }
 
     /// Every fourth seed has a watcher, too. Without it a node is more often alone with clients.
     fn clients(&self) -> u64 {
-        OWNERS + INTRUDERS + u64::from(self.shared.seed.is_multiple_of(4) || self.has_appender())
+        let has_watcher = self.shared.seed.is_multiple_of(4);
+        OWNERS + INTRUDERS + u64::from(has_watcher || self.has_appender() || self.has_rewrites())
     }
 
     /// Another fourth of the seeds has a client with a durable handle in the watcher's place.
     fn has_appender(&self) -> bool {
         self.workload.is_none() && self.shared.seed % 4 == 2
+    }
+
+    /// In a third fourth, that client writes to a file which the nodes rewrite.
+    fn has_rewrites(&self) -> bool {
+        self.workload.is_none() && self.shared.seed % 4 == 1
     }
 
     /// Returns when the cluster has its share and its user.

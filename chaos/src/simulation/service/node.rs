@@ -71,6 +71,10 @@ pub(super) async fn run(service: Service, node: u64) -> turmoil::Result {
                 *current.write() = Some(server.clone());
                 let tasks = TaskTracker::new();
                 tasks.spawn(events::run(server.clone(), ended.clone()));
+                if service.has_rewrites() {
+                    let (service, server) = (service.clone(), server.clone());
+                    tasks.spawn(super::rewrite::run(service, server, node, ended.clone()));
+                }
                 let peers = IncarnationStore::new(records, incarnation);
                 let limits =
                     smb_server::share_limits::run(server.clone(), peers.clone(), ended.clone());
