@@ -13,7 +13,7 @@ PROGRAM := $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && exec $$C
 OPTIMISED := $(ENV) && CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo build -p holdfast -p chaos && \
   install -D -t $$CARGO_TARGET_DIR/optimised $$CARGO_TARGET_DIR/debug/{holdfast,chaos}
 
-.PHONY: help demo check test package upgrade clusterfs machines systemd failover linux quic rdma conformance garbage soak chaos bench logons lint deny
+.PHONY: help demo check test package upgrade clusterfs machines systemd failover linux quic rdma conformance garbage soak chaos bench logons lint deny semver
 .DEFAULT_GOAL := demo
 
 help: ## this list
@@ -89,3 +89,6 @@ lint: ## format and clippy
 
 deny: ## licences, sources and known vulnerabilities of everything that the program is made of
 	@$(ENV) && chaos/scripts/deny.sh advisories $(ARGS)
+
+semver: ## compare the libraries' interfaces with those of the last release (or FROM=COMMIT)
+	@$(ENV) && exec chaos/scripts/semver.sh $(or $(FROM),$(lastword $(RELEASES)))

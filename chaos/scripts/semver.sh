@@ -1,0 +1,63 @@
+#!/bin/bash
+# `semver.sh COMMIT`: compares the libraries' interfaces with those of a released version, and fails if today's break code that was
+# written against it. Installs cargo-semver-checks beside the builds where it is missing.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+# The libraries that have examples, and those that the examples import.
+LIBRARIES=(raftstore persistence persistence-model smb-types smb-server smb-auth smb-backend witness dcerpc-rs)
+# A new format level cannot do without new variants in these enums of the replicated log. They are listed, and are no failure.
+GROWING='Command|FenceCommand|Event|Kind'
+
+commit=$(git rev-parse --verify --quiet "${1:?name the commit of a release}^{commit}") || {
+  echo "semver: the history has no $1: clone the project whole (git fetch --unshallow), or name another commit" >&2
+  exit 66
+}
+PATH=$PATH:$CARGO_TARGET_DIR/tools/bin
+command -v cargo-semver-checks >/dev/null || {
+  echo "semver: compiling cargo-semver-checks, once" >&2
+  CARGO_TARGET_DIR=$CARGO_TARGET_DIR/tools/target CARGO_PROFILE_DEV_DEBUG=false \
+    cargo install --quiet --debug --locked --root "$CARGO_TARGET_DIR/tools" cargo-semver-checks@0.51.0
+  rm -rf "$CARGO_TARGET_DIR/tools/target"
+}
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+# rustdoc's JSON is unstable. Only rustdoc gets the variable that allows it: build scripts watch it, and all would be compiled again.
+printf '#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc "$@"\n' >"$work/rustdoc"
+chmod +x "$work/rustdoc"
+
+# Describes the libraries of the current directory. Left to itself, the tool would compile the dependencies twice for each library.
+describe() { # DIRECTORY
+  local library
+  for library in "${LIBRARIES[@]}"; do rm -f "$CARGO_TARGET_DIR/doc/${library//-/_}.json"; done
+  RUSTDOC=$work/rustdoc \
+    RUSTDOCFLAGS='-Z unstable-options --output-format json --document-private-items --document-hidden-items --cap-lints allow' \
+    cargo doc --quiet --locked --no-deps --lib "${LIBRARIES[@]/#/--package=}"
+  mkdir -p "$1"
+  for library in "${LIBRARIES[@]}"; do mv "$CARGO_TARGET_DIR/doc/${library//-/_}.json" "$1/$library.json"; done
+}
+
+echo "semver: describing today's libraries" >&2
+describe "$work/today"
+echo "semver: describing those of $(git log -1 --format='%h of %as' "$commit")" >&2
+mkdir "$work/source"
+git archive "$commit" | tar -x --touch -C "$work/source"
+# Another profile keeps its crates apart from today's, even if they have the same version.
+(cd "$work/source" && CARGO_PROFILE_DEV_CODEGEN_UNITS=255 describe "$work/released")
+
+broken=0
+for library in "${LIBRARIES[@]}"; do
+  # As a minor release: from 0.3 to 0.4, Cargo's own rule would allow any break.
+  if cargo semver-checks --release-type minor --color never \
+    --baseline-rustdoc "$work/released/$library.json" --current-rustdoc "$work/today/$library.json" >"$work/said" 2>&1; then
+    echo "$library: ok ($(grep -o '[0-9]* checks: .*' "$work/said"))"
+    continue
+  fi
+  awk '/^--- / {fails = $2 == "failure"} /^Failed in:/ {listing = fails; next} !/^  [^ ]/ {listing = 0} listing' "$work/said" >"$work/found"
+  if [ "$library" = persistence-model ] && [ -s "$work/found" ] && ! grep -qvE "^  variant ($GROWING):\w+ in " "$work/found"; then
+    echo "$library: ok, with new variants: $(awk '{print $2}' "$work/found" | sort -u | xargs)"
+  else
+    echo "$library: FAILED" && cat "$work/said"
+    broken=1
+  fi
+done
+exit "$broken"
