@@ -20,6 +20,10 @@ use crate::peer::rpc::Answer;
 
 /// Longest wait for the entry that takes authority.
 const TAKE_MAX: Duration = Duration::from_secs(2);
+/// Below this format level, nodes of releases with a longer default lease may be members.
+const SHORT_LEASE_LEVEL: u16 = 7;
+/// The default lease of those releases.
+const EARLIER_LEASE_MS: u64 = 2000;
 
 fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
@@ -84,7 +88,13 @@ impl LeaseGrantor {
                     "this node now grants the node leases"
                 );
                 let (lease_ms, margin_ms) = (ms(node.config.lease), ms(node.config.margin));
-                let table = LeaseTable::new(index, lease_ms, margin_ms, node.now_ms());
+                let mut table = LeaseTable::new(index, lease_ms, margin_ms, node.now_ms());
+                let may_have_old_nodes = node.with_state(|state| {
+                    state.cluster().is_some() && state.level() < SHORT_LEASE_LEVEL
+                });
+                if may_have_old_nodes {
+                    table.respect_earlier_leases(node.now_ms().saturating_add(EARLIER_LEASE_MS));
+                }
                 *self.table.lock() = Some(table);
                 *self.leadership.lock() = leadership;
                 self.own_authority().is_some()

@@ -22,6 +22,8 @@ pub(crate) struct LeaseTable {
     margin_ms: u64,
     /// When a quorum last confirmed this authority.
     confirmed_ms: u64,
+    /// Until then a lease of an earlier authority may last, if that was longer than these.
+    earlier_lease_end_ms: u64,
     /// How many verdicts were made.
     verdicts: u64,
     nodes: BTreeMap<NodeId, Given>,
@@ -97,9 +99,21 @@ impl LeaseTable {
             lease_ms,
             margin_ms,
             confirmed_ms: now_ms,
+            earlier_lease_end_ms: 0,
             verdicts: 0,
             nodes: BTreeMap::new(),
         }
+    }
+
+    /// A node may hold a lease of an earlier authority until this time.
+    pub(crate) fn respect_earlier_leases(&mut self, until_ms: u64) {
+        self.earlier_lease_end_ms = until_ms;
+    }
+
+    /// When a node's lease has certainly ended, unless it renews it.
+    fn silent_after_ms(&self, given: &Given) -> u64 {
+        let end_ms = given.renewed_ms.saturating_add(self.lease_ms);
+        (end_ms.max(self.earlier_lease_end_ms)).saturating_add(self.margin_ms)
     }
 
     pub(crate) fn authority(&self) -> u64 {
@@ -207,17 +221,16 @@ impl LeaseTable {
         if !self.has_quorum(now_ms) {
             return Vec::new();
         }
-        let patience_ms = self.lease_ms.saturating_add(self.margin_ms);
-        let mut silent = Vec::new();
-        for (node, given) in &mut self.nodes {
-            if *node != own
+        let is_silent = |(node, given): &(&NodeId, &Given)| {
+            **node != own
                 && given.standing == Standing::Alive
-                && now_ms.saturating_sub(given.renewed_ms) > patience_ms
-            {
-                self.verdicts += 1;
-                (given.standing, given.is_well) = (Standing::Silent(self.verdicts), false);
-                silent.push(*node);
-            }
+                && now_ms > self.silent_after_ms(given)
+        };
+        let silent = self.nodes.iter().filter(is_silent);
+        let silent: Vec<NodeId> = silent.map(|(node, _)| *node).collect();
+        for (_, given) in (self.nodes.iter_mut()).filter(|(node, _)| silent.contains(node)) {
+            self.verdicts += 1;
+            (given.standing, given.is_well) = (Standing::Silent(self.verdicts), false);
         }
         let verdict = |node| self.verdict_on(node);
         silent.into_iter().filter_map(verdict).collect()
@@ -271,14 +284,10 @@ impl LeaseTable {
         if !self.has_quorum(now_ms) {
             return regular;
         }
-        let patience_ms = self
-            .lease_ms
-            .saturating_add(self.margin_ms)
-            .saturating_add(1);
         let others = || self.nodes.iter().filter(|(node, _)| **node != own);
         let ends = others()
             .filter(|(_, given)| given.standing == Standing::Alive)
-            .map(|(_, given)| given.renewed_ms.saturating_add(patience_ms));
+            .map(|(_, given)| self.silent_after_ms(given).saturating_add(1));
         // Early enough to ask a quorum before its last answer is too old.
         let confirmation = others()
             .next()
@@ -323,6 +332,18 @@ mod tests {
         let mut table = table();
         assert_eq!(look_until(&mut table, 1000, 3200), []);
         assert_eq!(look_until(&mut table, 3200, 3201), [A, B]);
+    }
+
+    #[test]
+    fn a_longer_lease_of_an_earlier_authority_is_waited_for_once() {
+        let mut table = table();
+        table.respect_earlier_leases(5000);
+        assert_eq!(look_until(&mut table, 1000, 4000), []);
+        assert_eq!(table.renew(A.0, A.1, None, 4000), Renewal::Granted);
+        assert_eq!(look_until(&mut table, 4000, 5200), []);
+        assert_eq!(look_until(&mut table, 5200, 5201), [B]);
+        assert_eq!(look_until(&mut table, 5201, 6200), []);
+        assert_eq!(look_until(&mut table, 6200, 6201), [A]);
     }
 
     #[test]
