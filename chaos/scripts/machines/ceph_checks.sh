@@ -20,6 +20,8 @@ check_full_pool() {
 check_remount() {
   ceph fs fail cephfs
   crash_with_mount 2
+  has_ended() { ! runs 2; }
+  await "end of node 2" has_ended
   start 2
   await "failed mount" expect_text 'was not mounted again' node_log 2
   ceph fs set cephfs joinable true

@@ -20,10 +20,11 @@ pub(super) async fn prepare(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
         b"data\0",
         flags,
     )?;
-    let (_, said) = cluster.command(0, &["snapshot", "create", SHARE]).await?;
+    let (code, said) = cluster.command(0, &["snapshot", "create", SHARE]).await?;
     let name = said
         .split_whitespace()
         .find(|word| word.starts_with("@GMT-"));
+    let name = name.filter(|_| code == Some(0));
     let name = name.with_context(|| format!("no snapshot was made: {said}"))?;
     let options = [
         "file=file",
