@@ -109,7 +109,10 @@ impl Machine {
         }
         std::fs::create_dir(&machine.home)?;
         let (name, data) = (format!("node-{number}"), machine.home.join("data"));
-        Config::on_address(name, data, IpAddr::V4(address), PORTS)
+        let mut config = Config::on_address(name, data, IpAddr::V4(address), PORTS);
+        // As in a demo: unoptimised nodes share two cores with other tests.
+        config.takeover.lease_ms = 2000;
+        config
             .write(&machine.config())
             .map_err(|failure| anyhow::anyhow!("{failure}"))?;
         Ok(machine)

@@ -15,7 +15,8 @@ fn a_machine_on_cephfs_loses_power_and_its_session_is_evicted() {
         return;
     }
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
-        .args(["machines", "--json", "--disks", "1"])
+        // A longer lease, because unoptimised nodes share two cores with other tests.
+        .args(["machines", "--json", "--disks", "1", "--lease-ms", "2000"])
         .args([
             "--fault",
             "power-loss",

@@ -12,12 +12,14 @@ case "$*" in '' | *--package*) chaos/scripts/machines/debian.sh >/dev/null ;; es
 failed=0
 run() { echo "== $*" && "$chaos" machines "$@" || failed=1; }
 run --on ceph-fuse
-run --on ceph-fuse --fault power-loss --runs 10
-run --on ceph-fuse --fault power-loss --runs 10 --lease-ms 1000
+for lease in 1000 2000; do
+  power_loss=(--on ceph-fuse --fault power-loss --lease-ms $lease)
+  run "${power_loss[@]}" --runs 9
+  for size in 127 900; do run "${power_loss[@]}" --runs 6 --disks 1 --disk-gib $size; done
+  run "${power_loss[@]}" --runs 3 --disks 20
+done
 run --on ceph-fuse --fault freeze --runs 3
-for size in 127 900; do run --on ceph-fuse --fault power-loss --runs 3 --disks 1 --disk-gib $size; done
-run --on ceph-fuse --fault power-loss --runs 3 --disks 20
-for check in remount interrupted_restripe shadow_copy; do run --on ceph-fuse --exec "\$LAB_SH check $check"; done
+for check in remount interrupted_restripe shadow_copy full_load; do run --on ceph-fuse --exec "\$LAB_SH check $check"; done
 run --on ceph-fuse --random 3600 --disks 20
 run --on ceph-fuse --fault switch --runs 50
 run --on ceph-fuse --workload 12

@@ -69,7 +69,7 @@ impl Lab {
             Some(program) => std::path::absolute(program)?,
             None => program_beside_us()?,
         };
-        let usual_lease_ms = if args.on.is_emulated() { 10_000 } else { 2000 };
+        let usual_lease_ms = if args.on.is_emulated() { 10_000 } else { 1000 };
         let lease_ms = args.lease_ms.unwrap_or(usual_lease_ms);
         let package = args.package.as_ref().map(std::path::absolute).transpose()?;
         let mut lab = Self {

@@ -108,7 +108,7 @@ pub struct MachinesArgs {
     /// The cluster's fence; auto: what `share add` chooses
     #[arg(long, default_value = "auto")]
     pub fence: String,
-    /// The nodes' lease; default: 2000, and 10000 in emulated guests
+    /// The nodes' lease; default: 1000, and 10000 in emulated guests
     #[arg(long)]
     pub lease_ms: Option<u64>,
     /// Machines with systemd install this Debian package, as docs/operations/cephfs.md describes;

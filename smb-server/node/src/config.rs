@@ -273,7 +273,7 @@ pub struct Takeover {
 impl Default for Takeover {
     fn default() -> Self {
         Self {
-            lease_ms: 2000,
+            lease_ms: 1000,
             fence: FenceConfig::None,
         }
     }
