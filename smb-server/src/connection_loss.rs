@@ -7,8 +7,9 @@ use persistence_model::{Command, DisconnectReason, OpenId, Outcome, ShareId};
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    Disconnect, cached_writes, deletion, metrics as names,
-    receive::spare_room,
+    Disconnect, cached_writes,
+    fs::{deletion, preallocation},
+    metrics as names,
     state::{Connection, Open, Server, Session, TreeConnect},
 };
 
@@ -76,7 +77,7 @@ async fn end_session_without(
     for open in session.opens() {
         // A handle that its client may come back for keeps its room.
         if !open.is_durable && !is_on(&open, hung) {
-            spare_room::give_back(server, &open);
+            preallocation::give_back(server, &open);
         }
         server.forget_open(session, &open);
     }
@@ -185,7 +186,7 @@ async fn end_tree_until(
     let mut open_ids: Vec<OpenId> = Vec::new();
     for open in &opens {
         if is_idle {
-            spare_room::give_back(server, open);
+            preallocation::give_back(server, open);
         }
         server.forget_open(session, open);
         if open.pipe().is_none() {

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use persistence_model::Outcome;
 use smb_types::NtStatus;
 
 use crate::rate_limit::PerMinute;
@@ -68,6 +69,21 @@ impl Refusal {
 impl From<NtStatus> for Refusal {
     fn from(status: NtStatus) -> Self {
         Self::new(status, "")
+    }
+}
+
+/// What the records say to a command that has no grant.
+///
+/// # Errors
+/// The status of a refusal; FILE_NOT_AVAILABLE for a rejection, which only a stale node gets.
+pub(crate) fn check_outcome(outcome: &Outcome) -> Result<(), Refusal> {
+    match outcome {
+        Outcome::Refused(status) => Err(Refusal::new(*status, "the records refuse")),
+        Outcome::Rejected(_) => Err(Refusal::new(
+            NtStatus::FILE_NOT_AVAILABLE,
+            "the records reject this node's command",
+        )),
+        _ => Ok(()),
     }
 }
 

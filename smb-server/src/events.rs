@@ -10,7 +10,9 @@ use persistence_model::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    cached_writes, connection_loss, deletion, metrics as names, notify,
+    cached_writes, connection_loss,
+    fs::deletion,
+    metrics as names, notify,
     send::{breaks, second_break},
     state::{Open, Server},
     store::{EventStream, StoreExt as _},
@@ -275,7 +277,7 @@ fn end_share(server: &Arc<Server>, share: persistence_model::ShareId) {
         open.revoke();
         server.remove_open(&open);
         let server = Arc::clone(server);
-        tokio::spawn(async move { crate::receive::create::close(&server, open.open_id).await });
+        tokio::spawn(async move { crate::fs::create::close(&server, open.open_id).await });
     }
 }
 

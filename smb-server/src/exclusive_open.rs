@@ -15,8 +15,8 @@ use smb_types::{AccessMask, CreateOptions, FileAttributes, Guid, NtStatus, Share
 use crate::{
     connection_loss::propose_until_taken,
     error::Refusal,
+    fs::parent_lease,
     notify,
-    receive::parent_lease,
     state::{Server, Share},
     store::{IoGuard, StoreExt as _},
 };

@@ -1,20 +1,10 @@
 //! The SMB3 POSIX extensions: what a POSIX open sees of a file, and its appends.
 
-use std::sync::atomic::Ordering;
-
 use smb_backend::{BackendError, BackendFile, Metadata};
-use smb_proto::{
-    message::create::CreateRequest,
-    posix::{FileType, PosixInformation, requested_mode},
-};
-use smb_types::{CreateOptions, FileAttributes, NtStatus};
+use smb_proto::posix::{FileType, PosixInformation};
+use smb_types::FileAttributes;
 
-use crate::{
-    blocking::blocking,
-    error::Refusal,
-    receive::{RequestContext, ioctl::reparse_tag},
-    state::Open,
-};
+use crate::{blocking::blocking, error::Refusal, state::Open};
 
 /// How far before the end of a file a repeated append is looked for.
 const APPEND_WINDOW_BYTES: u64 = 8 << 20;
@@ -31,36 +21,11 @@ pub(crate) const fn settable(mode: u32, is_directory: bool) -> u32 {
     }
 }
 
-/// The permission bits of a CREATE with the POSIX context; None for other opens.
-///
-/// # Errors
-/// NOT_SUPPORTED on a share without the extensions; INVALID_PARAMETER.
-pub(crate) fn mode_of_create(
-    ctx: &RequestContext,
-    request: &CreateRequest,
-) -> Result<Option<u32>, Refusal> {
-    if !ctx.connection.has_posix.load(Ordering::Acquire) {
-        return Ok(None);
-    }
-    let Some(mode) = requested_mode(&request.contexts)? else {
-        return Ok(None);
-    };
-    if !ctx.tree()?.share.features().posix {
-        return Err(Refusal::new(
-            NtStatus::NOT_SUPPORTED,
-            "the share has posix=off",
-        ));
-    }
-    let is_directory = request
-        .create_options
-        .contains(CreateOptions::DIRECTORY_FILE);
-    // Linux sends all ones where it has no mode to give.
-    let usual = if is_directory { 0o755 } else { 0o644 };
-    Ok(Some(if mode == u32::MAX {
-        usual
-    } else {
-        settable(mode, is_directory)
-    }))
+/// The tag of a reparse point; 0 for none.
+pub(crate) fn reparse_tag(buffer: Option<Vec<u8>>) -> u32 {
+    buffer
+        .and_then(|buffer| buffer.first_chunk().copied())
+        .map_or(0, u32::from_le_bytes)
 }
 
 /// What stat(2) reports of a file with this reparse point.

@@ -10,9 +10,8 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     access::Recycling,
     blocking::blocking,
-    deletion::backend_key,
+    fs::{deletion::backend_key, parent_lease},
     notify,
-    receive::parent_lease,
     state::{Server, Share},
     store::StoreExt as _,
 };

@@ -12,7 +12,10 @@ use smb_types::{AccessMask, FileAttributes, NtStatus, Sid};
 
 use super::{
     Accounts, Allowed, MayCreate, MayLink, MayRename, MayRenameStream, Names, Privileges, Reached,
-    ShareRules, Token, Unproven, descriptor, identity::Identities as _, inherit, names::Parent,
+    ShareRules, Token, Unproven, descriptor,
+    identity::Identities as _,
+    inherit,
+    names::{Checked, Parent},
     posix,
 };
 use crate::{blocking::blocking, error::Refusal, state::features::Features};
@@ -278,6 +281,7 @@ impl Asker {
         let is_inherited = by_mode.is_none();
         let is_stored = by_mode.is_none_or(|new| new.is_stored);
         Ok(MayCreate {
+            _checked: Checked,
             path: at.path.clone(),
             stream: new.stream.map(str::to_owned),
             kind: new.kind,
@@ -378,6 +382,7 @@ impl Asker {
         // moment is replaced: some file systems need two steps to rename without replacing.
         let removes_any = |parent: &Parent| parent.rights.contains(AccessMask::DELETE_CHILD);
         Ok(MayRename {
+            _checked: Checked,
             from: from.clone(),
             to: to.path.clone(),
             replace: match occupant {
@@ -408,6 +413,7 @@ impl Asker {
         }
         self.check_new_name(to, false, occupant)?;
         Ok(MayLink {
+            _checked: Checked,
             from: from.clone(),
             to: to.path.clone(),
             replace: matches!(occupant, Occupant::Itself | Occupant::Other),
@@ -466,6 +472,7 @@ impl Asker {
             ));
         }
         Ok(MayRenameStream {
+            _checked: Checked,
             path: file.path.clone(),
             from: from.to_owned(),
             to: to.to_owned(),

@@ -28,7 +28,6 @@ mod share;
 pub mod share_acl;
 pub mod token;
 mod unix_change;
-mod unnamed_stream;
 mod versions;
 mod veto;
 
@@ -43,6 +42,7 @@ pub(crate) use names::{
 pub(crate) use notify_rights::NotifyRight;
 pub(crate) use reach::UNFINISHED_ON_THE_WAY;
 pub(crate) use recycle_bin::Recycling;
+pub(crate) use set_aside::MaySetAside;
 pub(crate) use share::ShareRules;
 pub use token::{Privileges, Token};
 pub(crate) use unix_change::{UnixChange, add_nfs_entries};

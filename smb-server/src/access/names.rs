@@ -6,14 +6,14 @@
 
 use std::sync::{Arc, atomic::AtomicBool};
 
-use persistence_model::{Open as OpenRecord, PendingDelete};
+use persistence_model::Open as OpenRecord;
 use smb_backend::{
     Backend, BackendError, BackendFile, Capabilities, CreateArgs, DescriptorStore, Entry, FileKey,
-    FileKind, Metadata, MustBe, OpenHow, Opened, RelPath, Security, Stability, StreamInfo,
-    UnixOwner, VolumeInfo, Walk, Want,
+    FileKind, Metadata, MustBe, OpenHow, Opened, RelPath, Security, StreamInfo, UnixOwner,
+    VolumeInfo, Walk, Want,
 };
 use smb_proto::security::SecurityDescriptor;
-use smb_types::{AccessMask, CreateAction, CreateDisposition};
+use smb_types::AccessMask;
 
 use super::{
     notify_rights::RecentAnswers,
@@ -23,14 +23,14 @@ use super::{
 /// The file system under a share, without a way to touch a name that was not asked for.
 #[derive(Debug)]
 pub(crate) struct Names {
-    pub(super) backend: Arc<dyn Backend>,
+    pub(crate) backend: Arc<dyn Backend>,
     pub(super) versions: Versions,
     /// As the file system was found when the share was opened.
     capabilities: Capabilities,
     /// For those who watch directories.
     pub(super) lately: RecentAnswers,
     /// This node has looked for what was set aside and forgotten.
-    pub(super) is_swept: AtomicBool,
+    pub(crate) is_swept: AtomicBool,
 }
 
 /// A path that a client may speak of: nothing on the way to it is closed to that client. Says
@@ -99,6 +99,11 @@ impl Unproven {
     pub(crate) fn key(&self) -> FileKey {
         self.file.key()
     }
+
+    /// Its path as it is spelled on disk.
+    pub(crate) fn path(&self) -> &RelPath {
+        &self.path
+    }
 }
 
 /// What a walk has seen that did not come to a file.
@@ -150,17 +155,22 @@ pub(crate) struct Allowed {
     pub(crate) maximal: AccessMask,
 }
 
+/// Only `access` can make one, and so only `access` can make a value that holds one.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Checked;
+
 /// The right to make a file, directory or stream, with what it gets.
 #[derive(Debug, Clone)]
 pub(crate) struct MayCreate {
-    pub(super) path: RelPath,
-    pub(super) stream: Option<String>,
-    pub(super) kind: FileKind,
-    pub(super) descriptor: Option<Vec<u8>>,
-    pub(super) owner: Option<UnixOwner>,
-    pub(super) mode: Option<u32>,
-    pub(super) granted: AccessMask,
-    pub(super) maximal: AccessMask,
+    pub(crate) path: RelPath,
+    pub(crate) stream: Option<String>,
+    pub(crate) kind: FileKind,
+    pub(crate) descriptor: Option<Vec<u8>>,
+    pub(crate) owner: Option<UnixOwner>,
+    pub(crate) mode: Option<u32>,
+    pub(crate) granted: AccessMask,
+    pub(crate) maximal: AccessMask,
+    pub(super) _checked: Checked,
 }
 
 impl MayCreate {
@@ -180,7 +190,7 @@ impl MayCreate {
     }
 
     /// All that it gets: `args`, and whom it belongs to and who may do what with it.
-    pub(super) fn args(&self, args: &CreateArgs) -> CreateArgs {
+    pub(crate) fn args(&self, args: &CreateArgs) -> CreateArgs {
         CreateArgs {
             kind: self.kind,
             security_descriptor: self.descriptor.clone(),
@@ -194,26 +204,29 @@ impl MayCreate {
 /// The right to give a file another name, and to replace what has it.
 #[derive(Debug)]
 pub(crate) struct MayRename {
-    pub(super) from: RelPath,
-    pub(super) to: RelPath,
-    pub(super) replace: bool,
+    pub(crate) from: RelPath,
+    pub(crate) to: RelPath,
+    pub(crate) replace: bool,
+    pub(super) _checked: Checked,
 }
 
 /// The right to give a file one more name, and to replace what has it.
 #[derive(Debug)]
 pub(crate) struct MayLink {
-    pub(super) from: RelPath,
-    pub(super) to: RelPath,
-    pub(super) replace: bool,
+    pub(crate) from: RelPath,
+    pub(crate) to: RelPath,
+    pub(crate) replace: bool,
+    pub(super) _checked: Checked,
 }
 
 /// The right to give a stream another name, and to replace what has it.
 #[derive(Debug)]
 pub(crate) struct MayRenameStream {
-    pub(super) path: RelPath,
-    pub(super) from: String,
-    pub(super) to: String,
-    pub(super) replace: bool,
+    pub(crate) path: RelPath,
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) replace: bool,
+    pub(super) _checked: Checked,
 }
 
 impl Names {
@@ -399,81 +412,6 @@ impl Names {
         })
     }
 
-    /// Makes a file, directory or stream. `args` says what it gets besides whom it belongs to and
-    /// who may do what with it.
-    pub(crate) fn create(
-        &self,
-        may: &MayCreate,
-        args: &CreateArgs,
-        stability: Stability,
-    ) -> Result<Allowed, BackendError> {
-        let is_directory = may.kind == FileKind::Directory;
-        let how = OpenHow {
-            disposition: CreateDisposition::Create,
-            must_be: if is_directory {
-                MustBe::Directory
-            } else {
-                MustBe::File
-            },
-            want: if is_directory {
-                Want::READ
-            } else {
-                Want::READ_WRITE
-            },
-            create: may.args(args),
-            stability,
-        };
-        if is_directory {
-            self.lately.forget();
-        }
-        let allowed = |file, path| Allowed {
-            file,
-            path,
-            granted: may.granted,
-            maximal: may.maximal,
-        };
-        let Some(stream) = &may.stream else {
-            let opened = self.backend.open(&may.path, &how)?;
-            return Ok(allowed(opened.file, opened.path));
-        };
-        let base = OpenHow {
-            disposition: CreateDisposition::OpenIf,
-            must_be: MustBe::Either,
-            want: Want::PATH_ONLY,
-            ..how.clone()
-        };
-        let base = self.backend.open(&may.path, &base)?;
-        match self.backend.open_stream(&base.path, stream, &how) {
-            Ok(opened) => Ok(allowed(opened.file, base.path)),
-            Err(refused) => {
-                // A file that was made for the stream goes with it.
-                if base.action == CreateAction::Created {
-                    self.backend
-                        .unlink(&base.path, Some(base.metadata.key), stability)?;
-                }
-                Err(refused)
-            }
-        }
-    }
-
-    /// Gives a file that a CREATE had begun to make what that CREATE would have given it.
-    pub(crate) fn finish_creation(
-        &self,
-        may: &MayCreate,
-        file: &Unproven,
-        args: &CreateArgs,
-    ) -> Result<(), BackendError> {
-        self.backend
-            .finish_creation(&file.path, file.key(), &may.args(args))
-    }
-
-    /// Puts a new file and its name on disk.
-    pub(crate) fn sync_new(&self, new: &Allowed) -> Result<(), BackendError> {
-        new.file.flush()?;
-        self.backend
-            .sync_dir(&new.path.parent().unwrap_or_default())
-    }
-
     /// Tells whether what has a name is being made, or was when its maker died.
     pub(crate) fn is_unfinished(&self, at: &Reached) -> Result<bool, BackendError> {
         Ok(self
@@ -481,76 +419,9 @@ impl Names {
             .is_unfinished())
     }
 
-    /// Renames.
-    pub(crate) fn rename(&self, may: &MayRename, stability: Stability) -> Result<(), BackendError> {
-        let done = self
-            .backend
-            .rename(&may.from, &may.to, may.replace, stability);
-        self.lately.forget();
-        done
-    }
-
     /// The descriptor of something has changed.
     pub(crate) fn rights_changed(&self) {
         self.lately.forget();
-    }
-
-    /// A rename whose node did not live to see its end may have left the old name beside the new
-    /// one, as two links of one file: the old one goes.
-    pub(crate) fn end_rename(
-        &self,
-        from: &RelPath,
-        to: &RelPath,
-        stability: Stability,
-    ) -> Result<(), BackendError> {
-        let old = match self.backend.lookup(from) {
-            Err(BackendError::NotFound { .. } | BackendError::ParentNotFound { .. }) => {
-                return Ok(());
-            }
-            found => found?,
-        };
-        let new = self.backend.lookup(to)?;
-        let are_two =
-            old.path != new.path && old.metadata.key == new.metadata.key && old.metadata.links > 1;
-        if are_two {
-            self.backend
-                .unlink(&old.path, Some(old.metadata.key), stability)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Links.
-    pub(crate) fn link(&self, may: &MayLink, stability: Stability) -> Result<(), BackendError> {
-        self.backend
-            .link(&may.from, &may.to, may.replace, stability)
-    }
-
-    /// Renames a stream. An empty name is that of the unnamed stream.
-    pub(crate) fn rename_stream(&self, may: &MayRenameStream) -> Result<(), BackendError> {
-        if may.from.is_empty() || may.to.is_empty() {
-            return super::unnamed_stream::move_data(&*self.backend, may);
-        }
-        self.backend
-            .rename_stream(&may.path, &may.from, &may.to, may.replace)
-    }
-
-    /// Removes what the records say is to be removed: that was asked for when the file was marked.
-    pub(crate) fn remove(
-        &self,
-        delete: &PendingDelete,
-        path: &RelPath,
-        stream: Option<&str>,
-        expected: FileKey,
-        stability: Stability,
-    ) -> Result<(), BackendError> {
-        match stream {
-            Some(stream) => self
-                .backend
-                .remove_stream(path, stream, Some(expected), stability),
-            None if delete.is_directory => self.backend.remove_dir(path, Some(expected), stability),
-            None => self.backend.unlink(path, Some(expected), stability),
-        }
     }
 
     /// For decisions: what is kept about the rights to a name.

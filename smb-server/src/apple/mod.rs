@@ -18,12 +18,12 @@ use crate::{
     access::{Asker, Reached},
     blocking::blocking,
     error::Refusal,
-    notify,
-    receive::{
-        RequestContext,
-        data_change::{change_data, note_resized},
-        io,
+    fs::{
+        Caller, conflicts,
+        data_change::{self, change_data, note_resized},
     },
+    notify,
+    receive::RequestContext,
     state::{Open, Server, Share, TreeConnect},
     store::StoreExt as _,
 };
@@ -112,7 +112,7 @@ pub(crate) fn afp_info_of(finder_info: &[u8; 32]) -> [u8; AFP_INFO_BYTES] {
 }
 
 /// Tells whether a request comes from a Mac, on a share with Apple's rules.
-pub(crate) fn is_mac(ctx: &RequestContext) -> bool {
+pub(crate) fn is_mac(ctx: &dyn Caller) -> bool {
     let has_negotiated = ctx
         .session()
         .is_ok_and(|session| session.has_apple(AppleCapabilities::UNIX));
@@ -120,7 +120,7 @@ pub(crate) fn is_mac(ctx: &RequestContext) -> bool {
 }
 
 /// Tells whether a stream counts as missing: Macs know no empty streams.
-pub(crate) fn is_absent(ctx: &RequestContext, stream: &str, size: u64) -> bool {
+pub(crate) fn is_absent(ctx: &dyn Caller, stream: &str, size: u64) -> bool {
     let is_info = stream.eq_ignore_ascii_case(AFP_INFO);
     let is_void = if is_info {
         size != AFP_INFO_BYTES as u64
@@ -198,7 +198,7 @@ pub(crate) async fn write_afp_info(
     let mut info = data[..data.len().min(AFP_INFO_BYTES)].to_vec();
     info.resize(AFP_INFO_BYTES, 0);
     let file = open.file_with(AccessMask::WRITE_DATA | AccessMask::APPEND_DATA)?;
-    let guard = io::check_conflicts(ctx, open, IoKind::Write, None).await?;
+    let guard = conflicts::check_conflicts(ctx, open, IoKind::Write, None).await?;
     blocking(|| {
         change_data(&ctx.server, open, file, || {
             let is_deleted = info[FINDER_INFO].iter().all(|byte| *byte == 0);
@@ -207,7 +207,7 @@ pub(crate) async fn write_afp_info(
             }
             file.set_len(if is_deleted { 0 } else { AFP_INFO_BYTES as u64 })?;
             note_resized(open);
-            io::flush_if_write_through(open, file)
+            data_change::flush_if_write_through(open, file)
         })
     })?;
     drop(guard);
@@ -217,7 +217,7 @@ pub(crate) async fn write_afp_info(
         open,
         CompletionFilter::SIZE | CompletionFilter::LAST_WRITE,
     );
-    io::check_still_owned(ctx, open)
+    conflicts::check_still_owned(ctx, open)
 }
 
 /// The volume as a share with `time-machine-size` shows it: Time Machine fills whatever size it is

@@ -9,12 +9,11 @@ use smb_types::AccessMask;
 use tokio::sync::oneshot;
 use tokio_util::task::TaskTracker;
 
-use super::{REPORTS_AT_ONCE, report_of};
+use super::{REPORTS_AT_ONCE, report_of, sync_now};
 use crate::{
     StoreError,
     blocking::waiting,
     executor,
-    receive::flush::sync_now,
     state::{Open, Server},
     store::StoreExt as _,
 };

@@ -19,8 +19,7 @@ pub(crate) use leave::leave;
 pub(crate) use quiet::report_when_quiet;
 
 use crate::{
-    error::Refusal,
-    receive::io,
+    error::{Refusal, check_outcome},
     state::{Open, Server},
 };
 
@@ -69,7 +68,7 @@ pub(crate) async fn report_unsynced(server: &Server, open: &Arc<Open>) -> Result
         number
     };
     let command = Command::ReportWrites(vec![report_of(open, number, WriteState::Unsynced)]);
-    io::done(&server.propose(command).await?)?;
+    check_outcome(&server.propose(command).await?)?;
     open.write_reports.lock().confirm_unsynced(number);
     Ok(())
 }
@@ -81,4 +80,19 @@ fn report_of(open: &Open, number: u64, state: WriteState) -> WritesReport {
         number,
         state,
     }
+}
+
+/// Syncs the file of an open, and notes the result in the open. Blocks.
+pub(crate) fn sync_now(
+    open: &Open,
+    file: &Arc<dyn smb_backend::BackendFile>,
+) -> Result<(), smb_types::NtStatus> {
+    open.unsynced.lock().begin_sync();
+    let synced = file.flush();
+    if let Err(error) = &synced {
+        tracing::warn!(%error, "a client's data did not reach the disk, and the client got an error: check the share's file system");
+    }
+    open.unsynced
+        .lock()
+        .end_sync(synced.map_err(|error| error.status()))
 }

@@ -25,14 +25,11 @@ use crate::{
     access::map_generic,
     blocking::blocking,
     error::Refusal,
-    receive::{
-        RequestContext,
-        create::{
-            self,
-            target::{Target, record_path},
-        },
-        io, ioctl,
+    fs::{
+        location,
+        target::{Target, record_path},
     },
+    receive::{RequestContext, create, ioctl},
     send::Response,
     snapshots::token,
     state::{Open, features::Features},
@@ -169,8 +166,8 @@ fn step(
     }
     Some(Step {
         operation,
-        path: io::current_path(&ctx.server, &open),
-        stream: io::current_stream(&ctx.server, &open),
+        path: location::current_path(&ctx.server, &open),
+        stream: location::current_stream(&ctx.server, &open),
         open: Some(open),
         new_path: None,
         rights,

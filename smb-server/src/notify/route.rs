@@ -12,10 +12,7 @@ use super::{
     recent_names::{Sighting, exists_after},
     registry::Tables,
 };
-use crate::{
-    receive::io::current_path,
-    state::{Open, Server},
-};
+use crate::state::{Open, Server, open_path::current_path};
 
 /// Where a change was made; by default through SMB at this node.
 #[derive(Debug, Clone, Copy, Default)]

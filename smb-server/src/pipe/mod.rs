@@ -30,7 +30,7 @@ use smb_types::NtStatus;
 
 use crate::{
     error::Refusal,
-    receive::RequestContext,
+    fs::Caller,
     state::{Pipe, Server},
     store::StoreExt as _,
 };
@@ -87,35 +87,35 @@ fn principal(server: &Server) -> String {
 }
 
 /// What is behind the pipe; made at its first use.
-pub(crate) fn association<'a>(ctx: &RequestContext, pipe: &'a Pipe) -> &'a PipeAssociation {
+pub(crate) fn association<'a>(caller: &dyn Caller, pipe: &'a Pipe) -> &'a PipeAssociation {
     pipe.association.get_or_init(|| {
-        let opener = Arc::new(Opener::new(ctx));
-        let provider = Arc::new(Provider::new(&ctx.server, Arc::clone(&opener)));
-        let services = match (pipe.name.as_str(), ctx.server.endpoints.get()) {
+        let opener = Arc::new(Opener::new(caller));
+        let provider = Arc::new(Provider::new(caller.server(), Arc::clone(&opener)));
+        let services = match (pipe.name.as_str(), caller.server().endpoints.get()) {
             (MAPPER, Some(map)) => EndpointMapper::new(Arc::clone(map)).into(),
             ("lsarpc", _) => InterfaceSet::new().with(Arc::new(lsarpc::interface(Arc::new(
-                Accounts::new(&ctx.server, opener.clone()),
+                Accounts::new(caller.server(), opener.clone()),
             )))),
             ("samr", _) => InterfaceSet::new().with(Arc::new(samr::interface(Arc::new(
-                Accounts::new(&ctx.server, opener.clone()),
+                Accounts::new(caller.server(), opener.clone()),
             )))),
             ("fssagentrpc", _) => {
-                let agent = shadow_copies::Agent::new(&ctx.server, opener.clone(), pipe);
+                let agent = shadow_copies::Agent::new(caller.server(), opener.clone(), pipe);
                 InterfaceSet::new().with(Arc::new(FsrvpStub(Arc::new(agent))))
             }
             ("wkssvc", _) => InterfaceSet::new().with(Arc::new(wkssvc::interface(provider))),
             _ => InterfaceSet::new().with(Arc::new(srvsvc::interface_with_uses(
                 provider,
-                Arc::new(InUse::new(&ctx.server, Arc::clone(&opener))),
+                Arc::new(InUse::new(caller.server(), Arc::clone(&opener))),
             ))),
         };
         PipeAssociation::new(PipeConfig {
             identity: opener.identity().cloned(),
-            peer: Some(ctx.connection.peer),
-            local: Some(ctx.connection.local),
-            security: ctx.server.pipe_security.get().cloned(),
-            groups: Arc::clone(&ctx.server.pipe_groups),
-            ..PipeConfig::new(&pipe.name, managed_as(services, principal(&ctx.server)))
+            peer: Some(caller.connection().peer),
+            local: Some(caller.connection().local),
+            security: caller.server().pipe_security.get().cloned(),
+            groups: Arc::clone(&caller.server().pipe_groups),
+            ..PipeConfig::new(&pipe.name, managed_as(services, principal(caller.server())))
         })
     })
 }
@@ -124,11 +124,11 @@ pub(crate) fn association<'a>(ctx: &RequestContext, pipe: &'a Pipe) -> &'a PipeA
 ///
 /// # Errors
 /// PIPE_DISCONNECTED after a violation of the RPC protocol, or when the client reads nothing.
-pub(crate) fn write(ctx: &RequestContext, pipe: &Pipe, bytes: &[u8]) -> Result<(), Refusal> {
-    if !ctx.signed && !ctx.is_encrypted() {
+pub(crate) fn write(caller: &dyn Caller, pipe: &Pipe, bytes: &[u8]) -> Result<(), Refusal> {
+    if !caller.is_signed() && !caller.is_encrypted() {
         pipe.has_unsigned_input.store(true, Ordering::Release);
     }
-    association(ctx, pipe).write(bytes).map_err(|_| closed())
+    association(caller, pipe).write(bytes).map_err(|_| closed())
 }
 
 /// Takes what the service has answered; waits for it if need be.
@@ -136,19 +136,19 @@ pub(crate) fn write(ctx: &RequestContext, pipe: &Pipe, bytes: &[u8]) -> Result<(
 /// # Errors
 /// PIPE_DISCONNECTED, CANCELLED, FILE_CLOSED.
 pub(crate) async fn read(
-    ctx: &mut RequestContext,
+    caller: &mut dyn Caller,
     open: &crate::state::Open,
     pipe: &Pipe,
     count_max: usize,
 ) -> Result<PipeRead, Refusal> {
-    let association = association(ctx, pipe);
+    let association = association(caller, pipe);
     if tokio::time::timeout(PATIENCE, association.readable())
         .await
         .is_err()
     {
-        ctx.go_async().await?;
+        caller.begin_wait().await?;
     }
-    let cancelled = ctx.cancelled();
+    let cancelled = caller.cancelled();
     tokio::select! {
         biased;
         () = cancelled.cancelled() => Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),

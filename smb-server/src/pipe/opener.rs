@@ -10,7 +10,7 @@ use dcerpc_rs::Identity;
 
 use crate::{
     audit::{ChangeResult, RemoteChange},
-    receive::RequestContext,
+    fs::Caller,
     state::{Server, Session},
 };
 
@@ -24,12 +24,15 @@ pub(super) struct Opener {
 
 impl Opener {
     /// Who uses the pipe with this request.
-    pub(super) fn new(ctx: &RequestContext) -> Self {
-        let user = ctx.session.as_ref().and_then(|session| session.user());
+    pub(super) fn new(caller: &dyn Caller) -> Self {
+        let user = caller.session().ok().and_then(|session| session.user());
         let identity = user.map(|user| {
             let (domain, name) = match user.name.split_once('\\') {
                 Some(of_domain) if user.domain.is_some() => of_domain,
-                _ => (ctx.server.config.domain_name.as_str(), user.name.as_str()),
+                _ => (
+                    caller.server().config.domain_name.as_str(),
+                    user.name.as_str(),
+                ),
             };
             Arc::new(Identity {
                 user: name.to_owned(),
@@ -38,9 +41,9 @@ impl Opener {
             })
         });
         Self {
-            server: Arc::downgrade(&ctx.server),
-            session: ctx.session.as_ref().map_or_else(Weak::new, Arc::downgrade),
-            address: ctx.connection.peer,
+            server: Arc::downgrade(caller.server()),
+            session: caller.session().ok().map_or_else(Weak::new, Arc::downgrade),
+            address: caller.connection().peer,
             identity,
         }
     }

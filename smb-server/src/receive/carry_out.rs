@@ -6,11 +6,12 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use smb_proto::{Command, HEADER_SIZE};
 use smb_types::NtStatus;
 
-use super::{RequestContext, create, dispatch, handle_timeouts, storage_error};
+use super::{RequestContext, create, dispatch, storage_error};
 use crate::{
     cached_writes,
     error::Refusal,
     executor, file_audit,
+    fs::handle_timeouts,
     limits::Limit,
     send::Response,
     share_limits,

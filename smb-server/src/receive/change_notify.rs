@@ -79,7 +79,7 @@ fn start_watch(
     };
     if is_first {
         // The directory may have been renamed at another node.
-        super::io::current_path(&ctx.server, open);
+        crate::fs::location::current_path(&ctx.server, open);
         ctx.server.notify.add(open, request.watches_tree(), place);
         // A CLOSE beside this request may have found no watch to end.
         if ctx.server.open(open.open_id).is_none() {

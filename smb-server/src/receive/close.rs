@@ -1,38 +1,12 @@
-//! CLOSE: the end of an open (MS-SMB2 3.3.5.10). Final even for persistent opens; what it was to
-//! delete is deleted before the answer.
+//! CLOSE (MS-SMB2 3.3.5.10).
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
-
-use persistence_model::{Command, LeaseId, OpenId, Outcome};
 use smb_proto::message::close::{CLOSE_FLAG_POSTQUERY_ATTRIB, CloseRequest, CloseResponse};
 use smb_types::{AccessMask, NtStatus};
 
-use super::{
-    RequestContext, parent_lease,
-    set_info::disposition::{mark_deleted, unlink_before_close},
-    spare_room,
-};
-use crate::{
-    blocking::blocking,
-    cached_writes, deletion,
-    error::Refusal,
-    local_programs,
-    send::Response,
-    state::{Open, Server},
-    store::StoreExt as _,
-};
-
-/// Pause between two tries to tell the records of a close.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+use super::RequestContext;
+use crate::{blocking::blocking, error::Refusal, fs, send::Response, state::Open};
 
 /// Answers the request.
-// MS-SMB2 3.3.5.10
-// A CLOSE does not fail because the record is gone already, nor because the store cannot take it
-// now. It fails when the file system says that data were lost; the open is gone all the same. A
-// handle that would outlive this node is not said to be closed before the records have heard of it.
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
     let request = CloseRequest::decode(&ctx.message)?;
     let open = ctx.open(request.file_id)?;
@@ -48,187 +22,14 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     } else {
         CloseResponse::default()
     };
-    if open.is_posix() && open.deletes_on_close() {
-        Box::pin(unlink_before_close(ctx, &open)).await;
-    }
-    // Requests that wait on it end, new ones do not find it.
-    open.end();
-    ctx.server.remove_open(&open);
-    let mut finished = Ok(());
-    if open.pipe().is_none() {
-        free_spare_room(ctx, &open).await;
-        finished = finish(&ctx.server, &open).await;
-        super::change_time::at_close(&open, ctx.server.config.share_wait).await;
-        if open.deletes_on_close() && open.deleted_under.lock().is_none() {
-            mark_deleted(&ctx.server, &open, Some(open.parent_lease_key));
-        }
-        local_programs::release(&open, ctx.server.config.share_wait).await;
-        let is_kept =
-            open.is_persistent || open.is_durable || open.is_resilient.load(Ordering::Acquire);
-        if !close_record(&ctx.server, &open).await && is_kept {
-            // Its client comes back for it, here or at another node, and closes it again.
-            cached_writes::leave(&ctx.server, std::slice::from_ref(&open));
-            return Err(crate::StoreError::Unknown.into());
-        }
-    }
-    finished?;
+    fs::close::close(ctx, &open).await?;
     Ok(Response::success(|out| response.encode(out)))
-}
-
-/// Gives back room that was reserved and not used, when nothing goes through the open any more.
-async fn free_spare_room(ctx: &mut RequestContext, open: &Arc<Open>) {
-    if !open.reserves_room.load(Ordering::Acquire) {
-        return;
-    }
-    // This request is not to be waited for.
-    ctx.counted = None;
-    let idle = async {
-        open.idle().await;
-        // Nor does anything begin that had found the open before.
-        open.revoke();
-        open.idle().await;
-    };
-    if tokio::time::timeout(ctx.server.config.propose_timeout, idle)
-        .await
-        .is_ok()
-    {
-        spare_room::give_back(&ctx.server, open);
-    }
-}
-
-/// Has the file system write what it may write at a close only, and hears what becomes of it.
-///
-/// # Errors
-/// What the file system says; IO_TIMEOUT when it says nothing: others must not wait for it.
-async fn finish(server: &Server, open: &Arc<Open>) -> Result<(), Refusal> {
-    let is_written = open.modified.load(Ordering::Acquire) && !open.write_through;
-    let share = &open.tree.share;
-    let may_tell = share
-        .names()
-        .is_some_and(|names| !names.capabilities().silent_close);
-    let (true, Some(io)) = (is_written && may_tell, share.io.clone()) else {
-        return Ok(());
-    };
-    let file = Arc::clone(open.file_with(AccessMask::WRITE_DATA | AccessMask::APPEND_DATA)?);
-    let finished = tokio::spawn(async move {
-        let _slot = io.slot().await;
-        blocking(|| file.finish())
-    });
-    let error = match tokio::time::timeout(server.config.share_wait, finished).await {
-        Ok(Ok(Ok(()))) => return Ok(()),
-        Ok(Ok(Err(error))) => error,
-        Ok(Err(_)) | Err(_) => {
-            return Err(Refusal::new(
-                NtStatus::IO_TIMEOUT,
-                "the file system does not say what became of the written data",
-            ));
-        }
-    };
-    tracing::warn!(%error, "a client's data was lost when its file was closed, and the client got an error: check the quotas and free space of the share's file system");
-    Err(error.into())
-}
-
-/// The directory lease under which a file was marked and goes. Its holder need not be told.
-// MS-FSA 2.1.4.12 A client that marks a file under one directory lease and deletes it under another
-// knows the whole under neither.
-fn deleter(open: &Open) -> Option<LeaseId> {
-    let marked = open
-        .deleted_under
-        .lock()
-        .or(open.deletes_on_close().then_some(open.parent_lease_key));
-    open.parent_lease()
-        .filter(|lease| marked == Some(Some(lease.key)))
-}
-
-/// Removes a file that goes with this open, if only this node knows that it is open: the records
-/// hear of neither.
-async fn remove_alone(server: &Arc<Server>, open: &Open) -> bool {
-    if !open.deletes_on_close() && open.deleted_under.lock().is_none() {
-        return false;
-    }
-    let id = open.open_id;
-    let known = server
-        .store
-        .with_state(|state| state.removal_before_close(id));
-    let Some(delete) = known else { return false };
-    deletion::perform_before_close(server, &delete, deleter(open)).await
-        && server.store.note_removed(id)
-}
-
-/// Tells the records, and deletes what is to be deleted now. False: they are told later, if this
-/// node lives.
-async fn close_record(server: &Arc<Server>, open: &Arc<Open>) -> bool {
-    if remove_alone(server, open).await && propose_close(server, open.open_id).await.is_ok() {
-        return true;
-    }
-    match propose_close(server, open.open_id).await {
-        Ok(outcome) => {
-            delete_if_last(server, open, outcome).await;
-            true
-        }
-        Err(_) => {
-            // Others would meet the share modes of an open without an owner: it is told as soon as
-            // there is a leader.
-            let (server, open) = (Arc::clone(server), Arc::clone(open));
-            tokio::spawn(async move {
-                loop {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                    match server
-                        .store
-                        .propose(close_command(&server, open.open_id))
-                        .await
-                    {
-                        Ok(outcome) => return delete_if_last(&server, &open, outcome).await,
-                        Err(crate::StoreError::Stopping) => return,
-                        Err(crate::StoreError::NoLeader | crate::StoreError::Unknown) => {}
-                    }
-                }
-            });
-            false
-        }
-    }
-}
-
-fn close_command(server: &Server, open: OpenId) -> Command {
-    Command::CloseOpen {
-        open,
-        by: server.store.incarnation(),
-    }
-}
-
-async fn propose_close(server: &Server, open: OpenId) -> Result<Outcome, Refusal> {
-    server.propose(close_command(server, open)).await
-}
-
-async fn delete_if_last(server: &Arc<Server>, open: &Open, outcome: Outcome) {
-    if !matches!(outcome, Outcome::Closed { .. }) {
-        // An earlier try may have closed it, and its answer with the deletion was lost.
-        let file = open.file.unnamed();
-        crate::events::start_due_deletions_of(server, |due| due.unnamed() == file);
-    }
-    if let Outcome::Closed {
-        delete: Some(delete),
-    } = outcome
-    {
-        deletion::perform_for_close(server, &delete, deleter(open)).await;
-        return;
-    }
-    if open.modified.load(Ordering::Acquire) {
-        // windows: size and times in a cached listing may be stale until the writer has closed.
-        let path = open.path.read().clone();
-        parent_lease::entry_changed(server, &open.tree.share, &path, open.parent_lease());
-    }
-    if open.deletes_on_close() {
-        // MS-FSA 2.1.5.5
-        // Others have it open: the mark takes H from them.
-        server.pending_breaks.told(open.file).await;
-    }
 }
 
 /// What POSTQUERY_ATTRIB asks for; zeros when the open may not see it, or the file cannot tell (any
 /// more, or in time).
 async fn attributes(ctx: &RequestContext, open: &Open) -> CloseResponse {
-    let Ok(file) = open.file_with(AccessMask::READ_ATTRIBUTES) else {
+    let (Ok(()), Ok(file)) = (open.require_any(AccessMask::READ_ATTRIBUTES), open.view()) else {
         return CloseResponse::default();
     };
     let Some(io) = &open.tree.share.io else {

@@ -9,10 +9,10 @@ use smb_types::{Dialect, FileId, NtStatus};
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::parent_lease;
 use crate::{
     access::Asker,
     error::{Disconnect, Refusal},
+    fs::parent_lease,
     limits::Limit,
     send::{
         interim::interim,
@@ -343,17 +343,6 @@ impl RequestContext {
                 NtStatus::INTERNAL_ERROR,
                 "would keep those that follow it in the compound waiting for ever",
             )),
-        }
-    }
-
-    /// Returns when a wait has been silent for too long; never, if the client knows of it.
-    pub(crate) fn silence(&self) -> impl Future<Output = ()> + Send + use<> {
-        let until = self.silent_until;
-        async move {
-            match until {
-                Some(until) => tokio::time::sleep_until(until).await,
-                None => std::future::pending().await,
-            }
         }
     }
 

@@ -5,10 +5,16 @@ use std::sync::Arc;
 use persistence_model::IoKind;
 use smb_backend::BackendFile;
 use smb_proto::message::flush::{FlushRequest, FlushResponse};
-use smb_types::{AccessMask, NtStatus};
+use smb_types::AccessMask;
 
-use super::{RequestContext, io, long_work::long_call};
-use crate::{cached_writes, error::Refusal, send::Response, state::Open};
+use super::RequestContext;
+use crate::{
+    cached_writes,
+    error::Refusal,
+    fs::{conflicts, long_work::long_call},
+    send::Response,
+    state::Open,
+};
 
 /// Answers the request.
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
@@ -20,13 +26,13 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     }
     let file = open.file_with(AccessMask::WRITE_DATA | AccessMask::APPEND_DATA)?;
     // It changes nothing that a client could see: no request has to wait until it is done.
-    drop(io::check_conflicts(ctx, &open, IoKind::Read, None).await?);
+    drop(conflicts::check_conflicts(ctx, &open, IoKind::Read, None).await?);
     // Whatever went through a write-through open is on disk already.
     if !open.write_through {
         sync(ctx, &open, file).await?;
         cached_writes::report_when_quiet(&ctx.server, &open);
     }
-    io::check_still_owned(ctx, &open)?;
+    conflicts::check_still_owned(ctx, &open)?;
     done()
 }
 
@@ -38,20 +44,8 @@ async fn sync(
     file: &Arc<dyn BackendFile>,
 ) -> Result<(), Refusal> {
     let (file, open_to_sync) = (Arc::clone(file), Arc::clone(open));
-    let synced = move || sync_now(&open_to_sync, &file);
+    let synced = move || cached_writes::sync_now(&open_to_sync, &file);
     long_call(ctx, open, synced)
         .await?
         .map_err(|status| Refusal::new(status, "written data did not reach the disk"))
-}
-
-/// The call itself, which blocks.
-pub(crate) fn sync_now(open: &Open, file: &Arc<dyn BackendFile>) -> Result<(), NtStatus> {
-    open.unsynced.lock().begin_sync();
-    let synced = file.flush();
-    if let Err(error) = &synced {
-        tracing::warn!(%error, "a client's data did not reach the disk, and the client got an error: check the share's file system");
-    }
-    open.unsynced
-        .lock()
-        .end_sync(synced.map_err(|error| error.status()))
 }

@@ -13,9 +13,10 @@ use smb_proto::message::{
 };
 use smb_types::{AccessMask, Dialect, NtStatus};
 
-use super::{RequestContext, wait::propose_and_wait};
+use super::RequestContext;
 use crate::{
     error::Refusal,
+    fs::wait::propose_and_wait,
     local_programs::KernelLocks,
     send::Response,
     state::{Open, SessionState},

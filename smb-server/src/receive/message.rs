@@ -13,9 +13,10 @@ use smb_types::{Dialect, NtStatus};
 use tokio::sync::OwnedSemaphorePermit;
 use tracing::Instrument as _;
 
-use super::{RequestContext, carry_out::carry_out, context::Chain, parent_lease};
+use super::{RequestContext, carry_out::carry_out, context::Chain};
 use crate::{
     error::{Disconnect, Refusal},
+    fs::parent_lease,
     metrics as names,
     send::{
         Response,

@@ -2,23 +2,19 @@
 //! message through the checks of 3.3.5.2.
 
 pub(crate) mod arrival;
+mod caller;
 pub mod cancel;
 mod carry_out;
 pub mod change_notify;
-mod change_time;
 pub mod close;
 pub mod context;
 pub mod create;
-pub(crate) mod data_change;
 pub mod echo;
 pub mod flush;
-mod handle_timeouts;
-pub(crate) mod io;
 pub mod ioctl;
 pub mod lock;
 pub mod logoff;
 mod logon;
-mod long_work;
 pub mod message;
 pub mod negotiate;
 pub mod oplock_break;
@@ -30,7 +26,6 @@ mod rdma;
 pub mod read;
 pub mod session_setup;
 pub mod set_info;
-pub(crate) mod spare_room;
 mod storage_error;
 pub mod tree_connect;
 pub mod tree_disconnect;

@@ -18,7 +18,7 @@ use smb_proto::{
 use smb_types::{AccessMask, FileAttributes, NtStatus};
 
 use super::{
-    RequestContext, io,
+    RequestContext,
     query_info::{ea_size, file_id_128},
 };
 use crate::{
@@ -26,6 +26,7 @@ use crate::{
     apple,
     blocking::blocking,
     error::Refusal,
+    fs::location,
     send::Response,
     state::{Enumeration, Open, Server, enumeration::Source},
 };
@@ -64,7 +65,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         ));
     }
     let asker = ctx.asker()?;
-    let path = io::current_path(&ctx.server, &open).exact(open.is_posix());
+    let path = location::current_path(&ctx.server, &open).exact(open.is_posix());
     let session = ctx.session()?;
     let layout = match class {
         _ if is_posix => Layout::Posix,
@@ -216,7 +217,7 @@ impl Listing<'_> {
         }
         // Single names and permissions are looked up by path, which may be another directory's.
         if !pattern.has_wildcards() || self.asker.hides_unreadable() {
-            io::check_path(self.open, self.path, self.open.file)?;
+            location::check_path(self.open, self.path, self.open.file)?;
         }
         let source = if pattern.has_wildcards() {
             Source::All(DirCursor::new(self.directory.as_ref())?)
@@ -408,7 +409,7 @@ impl Listing<'_> {
             allocation_size: metadata.allocation,
             file_attributes: metadata.attributes,
             ea_size: ea_size(&ea_lengths),
-            reparse_tag: super::ioctl::reparse_tag(reparse_point),
+            reparse_tag: crate::posix::reparse_tag(reparse_point),
             short_name,
             file_id: metadata.key.file_id(),
             file_id_128: file_id_128(metadata),

@@ -7,15 +7,14 @@ use smb_backend::{AtHand, BackendFile};
 use smb_proto::message::read::{ReadFlags, ReadRequest, ReadResponse};
 use smb_types::{AccessMask, NtStatus};
 
-use super::{
-    RequestContext,
-    io::{self, Touch},
-};
+use super::RequestContext;
 use crate::{
     apple,
     blocking::{blocking, waiting},
     error::Refusal,
-    executor, pipe,
+    executor,
+    fs::conflicts::{self, Touch},
+    pipe,
     send::Response,
     state::{Open, Pipe},
 };
@@ -53,7 +52,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     let Some(end) = end else {
         return Err(Refusal::invalid("beyond the largest offset"));
     };
-    let guard = io::check_conflicts(
+    let guard = conflicts::check_conflicts(
         ctx,
         &open,
         IoKind::Read,
@@ -69,7 +68,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         copied(&**file, request.offset, length)?
     };
     drop(guard);
-    io::check_still_owned(ctx, &open)?;
+    conflicts::check_still_owned(ctx, &open)?;
     // MS-SMB2 3.3.5.12
     // Nothing, or less than the client insists on, is the end of the file.
     if (count == 0 && length > 0)

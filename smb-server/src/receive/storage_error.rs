@@ -9,8 +9,10 @@ use std::sync::Arc;
 use smb_backend::StorageProbe;
 use smb_types::NtStatus;
 
-use super::{RequestContext, create::is_still_there};
-use crate::{blocking::waiting, connection_loss, error::Refusal, state::Share};
+use super::RequestContext;
+use crate::{
+    blocking::waiting, connection_loss, error::Refusal, fs::create::is_still_there, state::Share,
+};
 
 const RECONNECT: Refusal = Refusal::new(
     NtStatus::CONNECTION_DISCONNECTED,

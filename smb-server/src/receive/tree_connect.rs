@@ -18,11 +18,12 @@ use smb_proto::message::{
 };
 use smb_types::{AccessMask, Dialect, NtStatus, upcase::eq_ignore_case};
 
-use super::{RequestContext, handle_timeouts};
+use super::RequestContext;
 use crate::{
     blocking::blocking,
     error::Refusal,
     file_audit,
+    fs::handle_timeouts,
     limits::Limit,
     send::Response,
     state::{Negotiated, Server, Session, Share, TreeConnect, features::Features},

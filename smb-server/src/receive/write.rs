@@ -10,15 +10,15 @@ use smb_proto::message::{
 };
 use smb_types::{AccessMask, Dialect, NtStatus};
 
-use super::{
-    RequestContext,
-    data_change::{change_data, note_written},
-    io::{self, Touch},
-};
+use super::RequestContext;
 use crate::{
     apple,
     blocking::{blocking, waiting},
     error::Refusal,
+    fs::{
+        conflicts::{self, Touch},
+        data_change::{change_data, note_written},
+    },
     notify, pipe, posix,
     send::Response,
     state::Open,
@@ -75,7 +75,8 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         request.offset
     };
     let guard =
-        io::check_conflicts(ctx, &open, IoKind::Write, Some(Touch { offset, length })).await?;
+        conflicts::check_conflicts(ctx, &open, IoKind::Write, Some(Touch { offset, length }))
+            .await?;
     if length == 0 {
         return Ok(written(0));
     }
@@ -107,7 +108,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         Stability::Cached => blocking(write)?,
     };
     drop(guard);
-    io::check_still_owned(ctx, &open)?;
+    conflicts::check_still_owned(ctx, &open)?;
     open.position.store(at + length, Ordering::Relaxed);
     open.modified.store(true, Ordering::Release);
     open.first_write.get_or_init(|| ctx.server.clock.instant());

@@ -10,8 +10,12 @@ use persistence_model::{Command, IoKind, Open as Record, ShareId, State};
 use smb_types::{AccessMask, LeaseState, OplockLevel};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::peers::{self, Reply, Request};
-use crate::{Peers, Server, StoreExt as _, receive::flush::sync_now, state::Open};
+use crate::{
+    Peers, Server, StoreExt as _,
+    cached_writes::sync_now,
+    peers::{self, Reply, Request},
+    state::Open,
+};
 
 const WRITES: AccessMask = AccessMask(AccessMask::WRITE_DATA.0 | AccessMask::APPEND_DATA.0);
 /// Shorter than a break lasts, after which a silent client looks like one that has answered.

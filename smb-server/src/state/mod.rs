@@ -11,6 +11,7 @@ pub(crate) mod features;
 pub mod file_view;
 pub mod notify;
 pub mod open;
+pub(crate) mod open_path;
 pub(crate) mod outgoing;
 pub mod pending_breaks;
 pub mod pipe;

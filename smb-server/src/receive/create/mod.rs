@@ -1,42 +1,23 @@
-//! CREATE (MS-SMB2 3.3.5.9): opens, creates, overwrites, reconnects.
-//!
-//! Reads a request (`params`, `target`), decides what is to be done with the name (`plan`), gets
-//! the records' consent (`open`, `reconnect`), changes the file system (`target_file`), and answers
-//! (`reply`). Which clients may have a file together is the records' business.
+//! CREATE (MS-SMB2 3.3.5.9): decodes the request, opens a file or a pipe, and encodes the response.
 
-mod backend_handle;
-mod obstacles;
-mod open;
-mod params;
 mod pipe;
-mod plan;
-mod reconnect;
-pub(super) mod reparse;
 mod reply;
-mod survival;
-pub(crate) mod target;
-mod target_file;
-mod version;
 
-pub(crate) use backend_handle::{is_renamed, is_still_there, reopen_as};
-
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use bytes::{Bytes, BytesMut};
-use smb_proto::{HEADER_SIZE, HeaderFlags, message::create::CreateRequest};
-use smb_types::CreateOptions;
-use smb_types::{ClientGuid, CreateDisposition, CreateGuid, NtStatus};
+use smb_proto::{HEADER_SIZE, HeaderFlags, message::create::CreateRequest, posix::requested_mode};
+use smb_types::{CreateDisposition, CreateOptions, NtStatus};
 
 use super::RequestContext;
 use crate::{
     apple,
     error::Refusal,
+    fs::{self, create::CreateParams},
     posix,
     send::Response,
-    state::{Server, TreeConnect},
+    state::TreeConnect,
 };
-pub(crate) use backend_handle::close;
-use params::CreateParams;
 
 /// Place of CreateDisposition in the body.
 const DISPOSITION_OFFSET: usize = 36;
@@ -68,32 +49,42 @@ async fn file(
         request,
         ctx.negotiated(),
         tree,
-        posix::mode_of_create(ctx, request)?,
+        mode_of_create(ctx, request)?,
     )?;
     params.apple = apple::negotiate(ctx, request)?;
     params.options.set(CreateOptions::APPLE, apple::is_mac(ctx));
-    version::choose(ctx, &mut params)?;
     *ctx.request.create_guid.lock() = params.create_guid;
-    let _under_way = match params.create_guid {
-        Some(create_guid) => Some(UnderWay::enter(
-            &ctx.server,
-            ctx.connection.client_guid(),
-            create_guid,
-        )?),
-        None => None,
-    };
-    for _ in 0..=reparse::JUNCTIONS_MAX {
-        let answer = match params.reconnect {
-            Some(reconnect) => reconnect::reconnect(ctx, &params, reconnect).await,
-            None => open::open(ctx, &params).await,
-        };
-        let Err(refusal) = answer else { return answer };
-        params.target.path = reparse::follow(ctx, &request.name, &params, refusal)?;
+    let opened = fs::create::create(ctx, &request.name, &mut params).await?;
+    reply::created(&params, &opened)
+}
+
+/// The permission bits of a CREATE with the POSIX context; None for other opens.
+///
+/// # Errors
+/// NOT_SUPPORTED on a share without the extensions; INVALID_PARAMETER.
+fn mode_of_create(ctx: &RequestContext, request: &CreateRequest) -> Result<Option<u32>, Refusal> {
+    if !ctx.connection.has_posix.load(Ordering::Acquire) {
+        return Ok(None);
     }
-    Err(Refusal::new(
-        NtStatus::REPARSE_POINT_NOT_RESOLVED,
-        "junctions lead in a circle",
-    ))
+    let Some(mode) = requested_mode(&request.contexts)? else {
+        return Ok(None);
+    };
+    if !ctx.tree()?.share.features().posix {
+        return Err(Refusal::new(
+            NtStatus::NOT_SUPPORTED,
+            "the share has posix=off",
+        ));
+    }
+    let is_directory = request
+        .create_options
+        .contains(CreateOptions::DIRECTORY_FILE);
+    // Linux sends all ones where it has no mode to give.
+    let usual = if is_directory { 0o755 } else { 0o644 };
+    Ok(Some(if mode == u32::MAX {
+        usual
+    } else {
+        posix::settable(mode, is_directory)
+    }))
 }
 
 /// The request, with a name that begins at the root of the tree.
@@ -129,40 +120,4 @@ fn decode(message: &Bytes) -> Result<CreateRequest, Refusal> {
 pub(crate) fn is_reconnect(request: &CreateRequest) -> bool {
     let contexts = request.sorted_contexts();
     contexts.durable_reconnect.is_some() || contexts.durable_reconnect_v2.is_some()
-}
-
-/// A CREATE with a CreateGuid, from its arrival to its answer.
-struct UnderWay {
-    server: Arc<Server>,
-    name: (ClientGuid, CreateGuid),
-}
-
-impl UnderWay {
-    /// Begins; a second one of the same name has to wait for the first.
-    // MS-SMB2 3.3.5.9
-    // deviation: the specification does not say what meets an elder that still waits for a break.
-    // "Try again" loses nothing.
-    fn enter(
-        server: &Arc<Server>,
-        client: ClientGuid,
-        create_guid: CreateGuid,
-    ) -> Result<Self, Refusal> {
-        let name = (client, create_guid);
-        if !server.creates_under_way.lock().insert(name) {
-            return Err(Refusal::new(
-                NtStatus::FILE_NOT_AVAILABLE,
-                "the same CREATE is still under way",
-            ));
-        }
-        Ok(Self {
-            server: Arc::clone(server),
-            name,
-        })
-    }
-}
-
-impl Drop for UnderWay {
-    fn drop(&mut self) {
-        self.server.creates_under_way.lock().remove(&self.name);
-    }
 }

@@ -1,7 +1,6 @@
 //! The CREATE response and its contexts (MS-SMB2 2.2.14).
 
 use persistence_model::{Durability, Grant, RequestedOplock};
-use smb_backend::Metadata;
 use smb_proto::{
     context::{
         CreateContextResponse, DurableResponse, DurableResponseV2, LeaseContext, LeaseFlags,
@@ -11,29 +10,24 @@ use smb_proto::{
 };
 use smb_types::{AccessMask, NtStatus, OplockLevel};
 
-use super::params::CreateParams;
-use crate::{error::Refusal, posix, send::Response, state::Open};
-
-/// What the response tells.
-pub(super) struct Reply<'a> {
-    pub(super) grant: &'a Grant,
-    pub(super) open: &'a Open,
-    pub(super) metadata: &'a Metadata,
-    /// What the user may do at most with the file; asked for by MxAc.
-    pub(super) maximal_access: AccessMask,
-}
+use crate::{
+    error::Refusal,
+    fs::create::{CreateParams, Opened},
+    posix,
+    send::Response,
+};
 
 /// Makes the response. A reconnect's has no contexts but the lease.
 ///
 /// # Errors
 /// What the file system says of a POSIX open's reparse point.
-pub(super) fn created(params: &CreateParams, reply: &Reply<'_>) -> Result<Response, Refusal> {
-    let (grant, file_id, mut metadata) = (reply.grant, reply.open.file_id, reply.metadata.clone());
+pub(super) fn created(params: &CreateParams, reply: &Opened) -> Result<Response, Refusal> {
+    let (grant, file_id, mut metadata) = (&reply.grant, reply.open.file_id, reply.metadata.clone());
     reply.open.mark_hidden(&mut metadata);
     let mut contexts = contexts(params, reply);
     contexts.extend(params.apple.clone());
     if params.posix_mode.is_some() {
-        contexts.push(posix::information_of(reply.open, &metadata)?.context());
+        contexts.push(posix::information_of(&reply.open, &metadata)?.context());
     }
     let response = CreateResponse {
         oplock_level: oplock_level(params, grant),
@@ -62,7 +56,7 @@ fn oplock_level(params: &CreateParams, grant: &Grant) -> u8 {
     }
 }
 
-fn contexts(params: &CreateParams, reply: &Reply<'_>) -> Vec<CreateContextResponse> {
+fn contexts(params: &CreateParams, reply: &Opened) -> Vec<CreateContextResponse> {
     let mut contexts = Vec::new();
     if params.reconnect.is_none() {
         if let Some(request) = &params.maximal_access {
@@ -70,9 +64,9 @@ fn contexts(params: &CreateParams, reply: &Reply<'_>) -> Vec<CreateContextRespon
                 request, reply,
             )));
         }
-        contexts.extend(durable(reply.grant));
+        contexts.extend(durable(&reply.grant));
     }
-    contexts.extend(lease(params, reply.grant));
+    contexts.extend(lease(params, &reply.grant));
     if params.on_disk_id {
         let id = OnDiskIdResponse {
             disk_file_id: reply.metadata.key.file_id(),
@@ -85,7 +79,7 @@ fn contexts(params: &CreateParams, reply: &Reply<'_>) -> Vec<CreateContextRespon
 
 // MS-SMB2 3.3.5.9.5
 // A client that has seen the file as it is now needs no answer.
-fn maximal_access(request: &MaximalAccessRequest, reply: &Reply<'_>) -> MaximalAccessResponse {
+fn maximal_access(request: &MaximalAccessRequest, reply: &Opened) -> MaximalAccessResponse {
     if request
         .timestamp
         .is_some_and(|seen| seen.0 != 0 && seen == reply.metadata.change)

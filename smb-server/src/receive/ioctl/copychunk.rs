@@ -19,13 +19,15 @@ use super::{Output, resume_key};
 use crate::{
     blocking::blocking,
     error::Refusal,
-    notify,
-    receive::{
-        RequestContext,
-        data_change::{change_data, note_written},
-        io::{self, Touch},
+    fs::{
+        conflicts::{self, Touch},
+        data_change::{self, change_data, note_written},
+        location,
         long_work::LongWork,
+        metadata,
     },
+    notify,
+    receive::RequestContext,
     state::Open,
 };
 
@@ -72,7 +74,7 @@ pub(super) async fn copy(
     }
     if total > 0 {
         let file = open.file_with(AccessMask::WRITE_DATA)?;
-        blocking(|| io::flush_if_write_through(open, file))?;
+        blocking(|| data_change::flush_if_write_through(open, file))?;
         open.modified
             .store(true, std::sync::atomic::Ordering::Release);
         notify::changed(
@@ -81,7 +83,7 @@ pub(super) async fn copy(
             CompletionFilter::SIZE | CompletionFilter::LAST_WRITE,
         );
     }
-    io::check_still_owned(ctx, open)?;
+    conflicts::check_still_owned(ctx, open)?;
     let output = CopychunkResponse {
         chunks_written: count,
         chunk_bytes_written: 0,
@@ -96,7 +98,7 @@ async fn whole_file(
     open: &Arc<Open>,
     source: &Arc<Open>,
 ) -> Result<u32, Refusal> {
-    let (size, mut work) = (io::metadata(source)?.size, LongWork::begin(ctx));
+    let (size, mut work) = (metadata::of(source)?.size, LongWork::begin(ctx));
     for offset in (0..size).step_by(CHUNK_BYTES_MAX as usize) {
         let chunk = CopychunkChunk {
             source_offset: offset,
@@ -114,8 +116,8 @@ async fn whole_file(
         &open.stream,
     ) {
         let paths = (
-            io::own_path(&ctx.server, source)?,
-            io::own_path(&ctx.server, open)?,
+            location::own_path(&ctx.server, source)?,
+            location::own_path(&ctx.server, open)?,
         );
         blocking(|| to.copy_streams((from, &paths.0), &paths.1, open.stability()))?;
     }
@@ -217,7 +219,7 @@ async fn one(
     }
     // Both ends answer for their locks, and the target for the caches of others. The target first:
     // that may take proposals.
-    let _to = io::check_conflicts(
+    let _to = conflicts::check_conflicts(
         ctx,
         open,
         IoKind::Write,
@@ -227,7 +229,7 @@ async fn one(
         }),
     )
     .await?;
-    let _from = io::clear_source(
+    let _from = conflicts::clear_source(
         ctx,
         source,
         Touch {

@@ -14,13 +14,13 @@ use smb_types::{AccessMask, FileAttributes, NtStatus};
 use crate::{
     blocking::blocking,
     error::Refusal,
-    notify,
-    receive::{
-        RequestContext,
-        data_change::{change_data, note_written},
-        io,
+    fs::{
+        conflicts,
+        data_change::{self, change_data, note_written},
         long_work::{LongWork, STEP_BYTES},
     },
+    notify,
+    receive::RequestContext,
     state::Open,
 };
 
@@ -104,7 +104,7 @@ pub(super) async fn duplicate(
         ..input
     };
     copy_in_steps(ctx, open, &source, &extents).await?;
-    blocking(|| io::flush_if_write_through(open, to))?;
+    blocking(|| data_change::flush_if_write_through(open, to))?;
     open.modified
         .store(true, std::sync::atomic::Ordering::Release);
     notify::changed(
@@ -112,7 +112,7 @@ pub(super) async fn duplicate(
         open,
         CompletionFilter::SIZE | CompletionFilter::LAST_WRITE,
     );
-    io::check_still_owned(ctx, open)
+    conflicts::check_still_owned(ctx, open)
 }
 
 async fn copy_in_steps(
@@ -129,7 +129,7 @@ async fn copy_in_steps(
     let mut done = 0;
     while done < extents.byte_count {
         // windows: byte-range locks do not stand in the way of this.
-        let guard = io::check_conflicts(ctx, open, IoKind::Write, None).await?;
+        let guard = conflicts::check_conflicts(ctx, open, IoKind::Write, None).await?;
         let offset = extents.target_file_offset + done;
         let length = STEP_BYTES.min(extents.byte_count - done);
         let copied = blocking(|| {

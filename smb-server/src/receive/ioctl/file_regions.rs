@@ -7,7 +7,7 @@ use smb_proto::message::ioctl::IoctlRequest;
 use smb_types::NtStatus;
 
 use super::{Output, whole};
-use crate::{error::Refusal, receive::io, state::Open};
+use crate::{error::Refusal, fs::metadata, state::Open};
 
 pub(super) fn query(open: &Open, request: &IoctlRequest) -> Result<Output, Refusal> {
     let asked = if request.input.is_empty() {
@@ -26,7 +26,7 @@ pub(super) fn query(open: &Open, request: &IoctlRequest) -> Result<Output, Refus
     if open.is_directory || usage == 0 || !is_range {
         return Err(Refusal::invalid("no region of a file"));
     }
-    let length = io::metadata(open)?
+    let length = metadata::of(open)?
         .size
         .saturating_sub(asked.file_offset)
         .min(asked.length);

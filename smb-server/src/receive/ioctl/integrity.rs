@@ -12,7 +12,8 @@ use super::{Output, unknown, whole};
 use crate::{
     blocking::blocking,
     error::Refusal,
-    receive::{RequestContext, io},
+    fs::{conflicts, data_change},
+    receive::RequestContext,
     state::Open,
 };
 
@@ -54,10 +55,10 @@ pub(super) fn set(
     }
     blocking(
         || match file.extras().ok_or_else(unknown)?.set_checksums(on) {
-            Ok(()) => io::flush_if_write_through(open, file),
+            Ok(()) => data_change::flush_if_write_through(open, file),
             Err(BackendError::NotSupported { .. }) => Err(unknown()),
             Err(error) => Err(error.into()),
         },
     )?;
-    io::check_still_owned(ctx, open)
+    conflicts::check_still_owned(ctx, open)
 }

@@ -29,7 +29,6 @@ use smb_proto::{
 };
 use smb_types::{FileId, NtStatus};
 
-pub(crate) use reparse_point::tag_of as reparse_tag;
 pub(crate) use resume_key::find as open_by_resume_key;
 
 use super::RequestContext;

@@ -9,9 +9,18 @@ use smb_proto::message::{change_notify::CompletionFilter, ioctl::IoctlRequest};
 use smb_types::{AccessMask, NtStatus};
 
 use super::{Output, unknown};
-use crate::receive::{RequestContext, data_change::mark_for_backup, io};
 use crate::{
-    access::Privileges, blocking::blocking, error::Refusal, notify, state::Open,
+    access::Privileges,
+    blocking::blocking,
+    error::Refusal,
+    fs::{
+        conflicts,
+        data_change::{self, mark_for_backup},
+        location, metadata, parent_lease,
+    },
+    notify,
+    receive::RequestContext,
+    state::Open,
     store::StoreExt as _,
 };
 
@@ -24,13 +33,6 @@ const INVALID: Refusal = Refusal::new(
     NtStatus::IO_REPARSE_DATA_INVALID,
     "the reparse data make no sense here",
 );
-
-/// The tag of a buffer; 0 for none.
-pub(crate) fn tag_of(buffer: Option<Vec<u8>>) -> u32 {
-    buffer
-        .and_then(|buffer| buffer.first_chunk().copied())
-        .map_or(0, u32::from_le_bytes)
-}
 
 pub(super) fn get(open: &Open, request: &IoctlRequest) -> Result<Output, Refusal> {
     let file = open.view()?;
@@ -56,7 +58,7 @@ pub(super) async fn set(
             ));
         }
         TAG_MOUNT_POINT => new.junction().is_some(),
-        TAG_SYMLINK => ReparseData::decode(&request.input).is_ok() && io::metadata(open)?.size == 0,
+        TAG_SYMLINK => ReparseData::decode(&request.input).is_ok() && metadata::of(open)?.size == 0,
         _ => true,
     };
     if !is_valid || open.stream.is_some() {
@@ -68,7 +70,7 @@ pub(super) async fn set(
     }
     if open.is_directory {
         let asker = ctx.asker()?;
-        let at = asker.reach(&io::own_path(&ctx.server, open)?)?;
+        let at = asker.reach(&location::own_path(&ctx.server, open)?)?;
         if at.path().is_root() || !blocking(|| asker.names().is_dir_empty(&at))? {
             return Err(Refusal::new(
                 NtStatus::DIRECTORY_NOT_EMPTY,
@@ -133,7 +135,7 @@ async fn swap(
     new: Option<&[u8]>,
 ) -> Result<(), Refusal> {
     let file = open.file_with(RIGHTS)?;
-    let guard = io::check_conflicts(ctx, open, IoKind::Write, None).await?;
+    let guard = conflicts::check_conflicts(ctx, open, IoKind::Write, None).await?;
     blocking(|| {
         let extras = file.extras().ok_or_else(unknown)?;
         let present = extras.reparse_point()?;
@@ -162,10 +164,14 @@ async fn swap(
         if !open.is_directory {
             mark_for_backup(&ctx.server, open, file);
         }
-        io::flush_if_write_through(open, file)
+        data_change::flush_if_write_through(open, file)
     })?;
     drop(guard);
     notify::changed(&ctx.server, open, CompletionFilter::ATTRIBUTES);
-    io::entry_changed(&ctx.server, open, &io::current_path(&ctx.server, open));
-    io::check_still_owned(ctx, open)
+    parent_lease::changed_through(
+        &ctx.server,
+        open,
+        &location::current_path(&ctx.server, open),
+    );
+    conflicts::check_still_owned(ctx, open)
 }

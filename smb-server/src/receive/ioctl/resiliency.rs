@@ -8,8 +8,8 @@ use smb_types::{Dialect, NtStatus};
 
 use crate::{
     cached_writes,
-    error::Refusal,
-    receive::{RequestContext, io},
+    error::{Refusal, check_outcome},
+    receive::RequestContext,
     state::Open,
 };
 
@@ -32,7 +32,7 @@ pub(super) async fn request(
         timeout_ms: input.timeout_ms,
         by: ctx.server.store.incarnation(),
     };
-    io::done(&ctx.server.propose(command).await?)?;
+    check_outcome(&ctx.server.propose(command).await?)?;
     open.is_resilient.store(true, Ordering::Release);
     cached_writes::report_when_quiet(&ctx.server, open);
     Ok(())

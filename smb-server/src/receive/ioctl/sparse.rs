@@ -11,8 +11,9 @@ use smb_types::AccessMask;
 use crate::{
     blocking::blocking,
     error::Refusal,
+    fs::{conflicts, data_change},
     notify,
-    receive::{RequestContext, io},
+    receive::RequestContext,
     state::Open,
 };
 
@@ -31,8 +32,8 @@ pub(super) fn set(
     let input = SetSparse::decode(&request.input);
     blocking(|| -> Result<(), Refusal> {
         file.set_sparse(input.set)?;
-        io::flush_if_write_through(open, file)
+        data_change::flush_if_write_through(open, file)
     })?;
     notify::changed(&ctx.server, open, CompletionFilter::ATTRIBUTES);
-    io::check_still_owned(ctx, open)
+    conflicts::check_still_owned(ctx, open)
 }

@@ -15,11 +15,11 @@ use super::Output;
 use crate::{
     blocking::blocking,
     error::Refusal,
-    receive::{
-        RequestContext,
+    fs::{
+        conflicts::{self, Touch},
         data_change::{change_data, note_written},
-        io::{self, Touch},
     },
+    receive::RequestContext,
     state::Open,
     store::StoreExt as _,
 };
@@ -60,7 +60,7 @@ pub(super) async fn trim(
         if range.offset.checked_add(range.length).is_none() {
             return Err(Refusal::invalid("not a range"));
         }
-        let _guard = io::check_conflicts(
+        let _guard = conflicts::check_conflicts(
             ctx,
             open,
             IoKind::ZeroData,
@@ -83,7 +83,7 @@ pub(super) async fn trim(
         }
         done += 1;
     }
-    io::check_still_owned(ctx, open)?;
+    conflicts::check_still_owned(ctx, open)?;
     let output = TrimResponse {
         ranges_processed: done,
     }

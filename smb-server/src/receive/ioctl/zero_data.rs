@@ -13,13 +13,13 @@ use smb_types::{AccessMask, FileAttributes};
 use crate::{
     blocking::blocking,
     error::Refusal,
-    notify,
-    receive::{
-        RequestContext,
-        data_change::{change_data, note_written},
-        io::{self, Touch},
+    fs::{
+        conflicts::{self, Touch},
+        data_change::{self, change_data, note_written},
         long_work::{LongWork, STEP_BYTES},
     },
+    notify,
+    receive::RequestContext,
     state::Open,
 };
 
@@ -65,7 +65,7 @@ pub(super) async fn zero_range(
     let mut offset = start;
     while offset < end {
         let left = end - offset;
-        let guard = io::check_conflicts(
+        let guard = conflicts::check_conflicts(
             ctx,
             open,
             IoKind::ZeroData,
@@ -85,11 +85,11 @@ pub(super) async fn zero_range(
         offset += done;
         work.pause(ctx, open).await?;
     }
-    blocking(|| io::flush_if_write_through(open, file))?;
+    blocking(|| data_change::flush_if_write_through(open, file))?;
     open.modified
         .store(true, std::sync::atomic::Ordering::Release);
     notify::changed(&ctx.server, open, CompletionFilter::LAST_WRITE);
-    io::check_still_owned(ctx, open)
+    conflicts::check_still_owned(ctx, open)
 }
 
 /// Zeroes `length` bytes, or fewer where the file ends; tells how many.

@@ -19,7 +19,8 @@ use super::{Reply, ea, fit, name, stream, whole};
 use crate::{
     blocking::blocking,
     error::Refusal,
-    receive::{RequestContext, io},
+    fs::metadata,
+    receive::RequestContext,
     state::{FileView, Open},
     store::StoreExt as _,
 };
@@ -42,7 +43,7 @@ pub(super) fn query(
         open.require_any(AccessMask::READ_ATTRIBUTES)?;
     }
     let file = open.view()?;
-    let metadata = || io::metadata(open);
+    let metadata = || metadata::of(open);
     match class {
         FileClass::Basic => whole(basic(&metadata()?).to_bytes(), request),
         FileClass::Standard => whole(standard(ctx, open, &metadata()?).to_bytes(), request),
@@ -69,7 +70,7 @@ pub(super) fn query(
         FileClass::AttributeTag => {
             let reply = FileAttributeTagInformation {
                 file_attributes: metadata()?.attributes,
-                reparse_tag: crate::receive::ioctl::reparse_tag(blocking(|| file.reparse_point())?),
+                reparse_tag: crate::posix::reparse_tag(blocking(|| file.reparse_point())?),
             };
             whole(reply.to_bytes(), request)
         }

@@ -18,8 +18,8 @@ use smb_types::{AccessMask, NtStatus};
 pub(super) use ea::size_of as ea_size;
 pub(super) use file::file_id_128;
 
-use super::{RequestContext, io};
-use crate::{error::Refusal, send::Response};
+use super::RequestContext;
+use crate::{error::Refusal, fs::metadata, send::Response};
 
 /// A reply and its status: SUCCESS, or BUFFER_OVERFLOW when it was cut.
 type Reply = (Vec<u8>, NtStatus);
@@ -41,7 +41,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         InfoType::File if request.information_class == posix::CLASS && open.is_posix() => {
             open.require_any(AccessMask::READ_ATTRIBUTES)?;
             let mut reply = Vec::new();
-            crate::posix::information_of(&open, &io::metadata(&open)?)?.encode(&mut reply);
+            crate::posix::information_of(&open, &metadata::of(&open)?)?.encode(&mut reply);
             whole(reply, &request)?
         }
         InfoType::File => {

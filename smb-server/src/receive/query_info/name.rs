@@ -6,7 +6,8 @@ use smb_types::NtStatus;
 use super::{Reply, fit};
 use crate::{
     error::Refusal,
-    receive::{RequestContext, create::target::record_path, io},
+    fs::{location, target::record_path},
+    receive::RequestContext,
     state::Open,
 };
 
@@ -19,10 +20,10 @@ pub(super) fn rooted(ctx: &RequestContext, open: &Open) -> String {
 }
 
 fn relative(ctx: &RequestContext, open: &Open) -> String {
-    let path = io::current_path(&ctx.server, open).without_snapshot();
+    let path = location::current_path(&ctx.server, open).without_snapshot();
     record_path(
         &path.within(&open.tree.root).unwrap_or(path),
-        io::current_stream(&ctx.server, open).as_deref(),
+        location::current_stream(&ctx.server, open).as_deref(),
     )
 }
 
@@ -57,7 +58,7 @@ pub(super) fn short(
     open: &Open,
     request: &QueryInfoRequest,
 ) -> Result<Reply, Refusal> {
-    let path = io::current_path(&ctx.server, open).without_snapshot();
+    let path = location::current_path(&ctx.server, open).without_snapshot();
     let name = path
         .file_name()
         .ok_or_else(|| Refusal::new(NtStatus::OBJECT_NAME_NOT_FOUND, "the root has no name"))?;

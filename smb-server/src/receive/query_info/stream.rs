@@ -12,7 +12,8 @@ use crate::{
     apple,
     blocking::blocking,
     error::Refusal,
-    receive::{RequestContext, io},
+    fs::location,
+    receive::RequestContext,
     state::{FileView, Open},
 };
 
@@ -37,7 +38,7 @@ pub(super) fn query(
     let mut owner = metadata.clone();
     if open.stream.is_some() {
         let asker = ctx.asker()?;
-        let at = asker.reach(&io::own_path(&ctx.server, open)?)?;
+        let at = asker.reach(&location::own_path(&ctx.server, open)?)?;
         owner = blocking(|| asker.names().lookup(&at))?.metadata;
     }
     if !owner.is_directory() {

@@ -12,8 +12,13 @@ use smb_types::{AccessMask, FileAttributes, FileTime, NtStatus};
 use crate::{
     blocking::blocking,
     error::Refusal,
+    fs::{
+        change_time, conflicts,
+        data_change::{self, frozen},
+        metadata, parent_lease,
+    },
     notify,
-    receive::{RequestContext, change_time, data_change::frozen, io},
+    receive::RequestContext,
     state::Open,
 };
 
@@ -57,11 +62,11 @@ pub(super) async fn set(
         time(info.change_time, frozen::CHANGE)?,
         TimeChange::of(info.change_time),
     ) {
-        (None, TimeChange::Freeze) => Some(io::metadata(open)?.change),
+        (None, TimeChange::Freeze) => Some(metadata::of(open)?.change),
         (None, _) => change_time::to_keep(open)?,
         (time, _) => time,
     };
-    io::check_still_owned(ctx, open)?;
+    conflicts::check_still_owned(ctx, open)?;
     let set = SetBasic {
         creation,
         last_access,
@@ -80,11 +85,11 @@ pub(super) async fn set(
         change_time::set(open, time)?;
     }
     if is_changed {
-        blocking(|| io::flush_if_write_through(open, file))?;
+        blocking(|| data_change::flush_if_write_through(open, file))?;
     }
     open.frozen_times.fetch_and(!thaw, Ordering::AcqRel);
     open.frozen_times.fetch_or(freeze, Ordering::AcqRel);
-    io::check_still_owned(ctx, open)?;
+    conflicts::check_still_owned(ctx, open)?;
     report(
         ctx,
         open,
@@ -111,7 +116,7 @@ fn report(ctx: &RequestContext, open: &Open, set: &SetBasic, sets_change_time: b
         return;
     }
     let path = open.path.read().clone();
-    io::entry_changed(&ctx.server, open, &path);
+    parent_lease::changed_through(&ctx.server, open, &path);
 }
 
 // MS-FSA 2.1.5.15.2

@@ -9,8 +9,12 @@ use smb_types::{AccessMask, NtStatus};
 use crate::{
     blocking::blocking,
     error::Refusal,
+    fs::{
+        conflicts,
+        data_change::{self, mark_for_backup},
+    },
     notify,
-    receive::{RequestContext, data_change::mark_for_backup, io},
+    receive::RequestContext,
     state::Open,
 };
 
@@ -24,13 +28,13 @@ pub(super) fn set(ctx: &RequestContext, open: &Arc<Open>, buffer: &[u8]) -> Resu
         .into_iter()
         .map(backend_ea)
         .collect::<Result<Vec<_>, _>>()?;
-    io::check_still_owned(ctx, open)?;
+    conflicts::check_still_owned(ctx, open)?;
     blocking(|| -> Result<(), Refusal> {
         file.set_eas(&eas)?;
         mark_for_backup(&ctx.server, open, file);
-        io::flush_if_write_through(open, file)
+        data_change::flush_if_write_through(open, file)
     })?;
-    io::check_still_owned(ctx, open)?;
+    conflicts::check_still_owned(ctx, open)?;
     notify::changed(&ctx.server, open, CompletionFilter::EA);
     Ok(())
 }

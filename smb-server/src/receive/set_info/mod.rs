@@ -1,16 +1,9 @@
 //! SET_INFO (MS-SMB2 3.3.5.21): dispatches to files and security.
 
 mod basic;
-pub(crate) mod disposition;
 mod ea;
-mod link;
-mod name_change;
-mod new_name;
-mod rename;
 mod security;
-mod set_aside;
 mod size;
-mod stream_rename;
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -23,9 +16,10 @@ use smb_proto::{
 };
 use smb_types::{CreateOptions, NtStatus};
 
-use super::{RequestContext, change_time};
+use super::RequestContext;
 use crate::{
     error::Refusal,
+    fs::{change_time, names},
     send::Response,
     state::{Open, open::MODE_OPTIONS},
 };
@@ -80,7 +74,7 @@ async fn set_file(
         | FileClass::RenameEx
         | FileClass::Link
         | FileClass::Disposition
-        | FileClass::DispositionEx => change_name(ctx, open, class, buffer).await,
+        | FileClass::DispositionEx => names::change_name(ctx, open, class, buffer).await,
         FileClass::EndOfFile => size::set_end_of_file(ctx, open, buffer).await,
         FileClass::Allocation => size::set_allocation(ctx, open, buffer).await,
         FileClass::ValidDataLength => size::set_valid_data_length(open, buffer),
@@ -123,26 +117,6 @@ async fn set_file(
             "not a class to set on a file",
         )),
     }
-}
-
-async fn change_name(
-    ctx: &mut RequestContext,
-    open: &Arc<Open>,
-    class: FileClass,
-    buffer: &[u8],
-) -> Result<(), Refusal> {
-    let _turn = name_change::begin(ctx, open).await?;
-    let time = change_time::to_keep(open)?;
-    let changed = match class {
-        FileClass::Rename | FileClass::RenameEx => rename::set(ctx, open, class, buffer).await,
-        FileClass::Link => link::set(ctx, open, buffer).await,
-        _ => disposition::set(ctx, open, class, buffer).await,
-    };
-    match &changed {
-        Ok(()) => change_time::keep(open, time),
-        Err(refusal) => name_change::failed(&ctx.server, open, refusal).await,
-    }
-    changed
 }
 
 // MS-FSA 2.1.5.15.9

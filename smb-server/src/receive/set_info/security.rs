@@ -15,8 +15,9 @@ use crate::{
     access::{Asker, UnixChange, merge, needed_to_change},
     blocking::blocking,
     error::Refusal,
+    fs::{conflicts, data_change, parent_lease},
     notify,
-    receive::{RequestContext, io},
+    receive::RequestContext,
     state::Open,
 };
 
@@ -45,7 +46,7 @@ pub(super) async fn set(
         unix = UnixChange::take(&mut change, &mut which);
     }
     let asker = ctx.asker()?;
-    let guard = io::check_conflicts(ctx, open, IoKind::Security, None).await?;
+    let guard = conflicts::check_conflicts(ctx, open, IoKind::Security, None).await?;
     blocking(|| -> Result<(), Refusal> {
         // Parts that others set meanwhile would be lost.
         let held = file.hold()?;
@@ -61,13 +62,13 @@ pub(super) async fn set(
         asker.change_unix(&**file, &unix)?;
         asker.names().rights_changed();
         drop(held);
-        io::flush_if_write_through(open, file)
+        data_change::flush_if_write_through(open, file)
     })?;
     drop(guard);
-    io::check_still_owned(ctx, open)?;
+    conflicts::check_still_owned(ctx, open)?;
     notify::changed(&ctx.server, open, CompletionFilter::SECURITY);
     let path = open.path.read().clone();
-    io::entry_changed(&ctx.server, open, &path);
+    parent_lease::changed_through(&ctx.server, open, &path);
     Ok(())
 }
 

@@ -14,12 +14,13 @@ use crate::{
     apple,
     blocking::blocking,
     error::Refusal,
-    notify,
-    receive::{
-        RequestContext,
-        data_change::{change_data, note_resized},
-        io,
+    fs::{
+        conflicts,
+        data_change::{self, change_data, note_resized},
+        parent_lease,
     },
+    notify,
+    receive::RequestContext,
     state::Open,
     store::IoGuard,
 };
@@ -41,7 +42,7 @@ pub(super) async fn set_end_of_file(
             file.set_len(end).map_err(beyond_limit)?;
             open.unsynced.lock().cut(end);
             note_resized(open);
-            io::flush_if_write_through(open, file)
+            data_change::flush_if_write_through(open, file)
         })
     })?;
     drop(guard);
@@ -63,7 +64,7 @@ pub(super) async fn set_allocation(
         change_data(&ctx.server, open, file, || {
             file.allocate(bytes)?;
             note_resized(open);
-            io::flush_if_write_through(open, file)
+            data_change::flush_if_write_through(open, file)
         })
     })?;
     drop(guard);
@@ -102,17 +103,17 @@ async fn changeable(ctx: &mut RequestContext, open: &Open, size: u64) -> Result<
     if i64::try_from(size).is_err() {
         return Err(Refusal::invalid("a negative size"));
     }
-    io::check_conflicts(ctx, open, IoKind::SetSize, None).await
+    conflicts::check_conflicts(ctx, open, IoKind::SetSize, None).await
 }
 
 fn check_and_notify(ctx: &RequestContext, open: &Arc<Open>) -> Result<(), Refusal> {
-    io::check_still_owned(ctx, open)?;
+    conflicts::check_still_owned(ctx, open)?;
     notify::changed(
         &ctx.server,
         open,
         CompletionFilter::SIZE | CompletionFilter::LAST_WRITE,
     );
     let path = open.path.read().clone();
-    io::entry_changed(&ctx.server, open, &path);
+    parent_lease::changed_through(&ctx.server, open, &path);
     Ok(())
 }

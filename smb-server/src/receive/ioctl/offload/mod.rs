@@ -14,11 +14,17 @@ use smb_proto::{message::ioctl::IoctlRequest, wire::len_u32};
 use smb_types::{AccessMask, NtStatus};
 
 use super::{Output, whole};
-use crate::receive::{
-    RequestContext,
-    io::{self, Touch},
+use crate::{
+    clock::random,
+    error::{Refusal, check_outcome},
+    fs::{
+        conflicts::{self, Touch},
+        metadata,
+    },
+    receive::RequestContext,
+    state::Open,
+    store::StoreExt as _,
 };
-use crate::{clock::random, error::Refusal, state::Open, store::StoreExt as _};
 use token::{Token, version_of};
 pub(super) use write::write;
 
@@ -55,14 +61,16 @@ pub(super) async fn read(
         by_open: Some(open.open_id),
         kind: IoKind::Read,
     };
-    io::done(&ctx.server.propose(command).await?)?;
-    let (mut file, view) = (io::metadata(open)?, open.view()?);
+    check_outcome(&ctx.server.propose(command).await?)?;
+    let (mut file, view) = (metadata::of(open)?, open.view()?);
     file.change = crate::blocking(|| view.last_change())?;
     let (offset, length) = (
         input.file_offset,
         within(file.size, input.file_offset, input.copy_length)?,
     );
-    drop(io::check_conflicts(ctx, open, IoKind::Read, Some(Touch { offset, length })).await?);
+    drop(
+        conflicts::check_conflicts(ctx, open, IoKind::Read, Some(Touch { offset, length })).await?,
+    );
     if Duration::from_micros(ctx.server.clock.now().0.saturating_sub(file.change.0) / 10)
         < STAMP_STEP
     {
@@ -99,7 +107,7 @@ async fn cluster_key(ctx: &RequestContext) -> Result<ClusterKey, Refusal> {
     let store = &ctx.server.store;
     let create = Command::ClusterKeyCreate(ClusterKey(random()));
     if store.with_state(|state| state.cluster_key().is_none() && state.level() >= create.format()) {
-        io::done(&ctx.server.propose(create).await?)?;
+        check_outcome(&ctx.server.propose(create).await?)?;
     }
     store.with_state(State::cluster_key).ok_or(Refusal::new(
         NtStatus::OFFLOAD_READ_FILE_NOT_SUPPORTED,

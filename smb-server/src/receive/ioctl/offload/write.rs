@@ -11,16 +11,25 @@ use smb_proto::{
 };
 use smb_types::{AccessMask, NtStatus};
 
-use super::super::{Output, zero_data::zero_range};
 use super::{SECTOR_BYTES, TOO_SMALL, Token, version_of, within};
-use crate::receive::{
-    RequestContext,
-    create::target::Target,
-    data_change::{change_data, note_written},
-    io::{self, Touch},
-    long_work::{LongWork, STEP_BYTES, long_call},
+use crate::{
+    blocking::blocking,
+    error::Refusal,
+    fs::{
+        conflicts::{self, Touch},
+        data_change::{self, change_data, note_written},
+        long_work::{LongWork, STEP_BYTES, long_call},
+        metadata,
+        target::Target,
+    },
+    notify,
+    receive::{
+        RequestContext,
+        ioctl::{Output, zero_data::zero_range},
+    },
+    state::Open,
+    store::StoreExt as _,
 };
-use crate::{blocking::blocking, error::Refusal, notify, state::Open, store::StoreExt as _};
 
 const INVALID: Refusal = Refusal::new(
     NtStatus::INVALID_TOKEN,
@@ -50,7 +59,7 @@ pub(in super::super) async fn write(
     }
     open.require_any(AccessMask::WRITE_DATA)?;
     let offset = input.file_offset;
-    let mut length = within(io::metadata(open)?.size, offset, input.copy_length)?;
+    let mut length = within(metadata::of(open)?.size, offset, input.copy_length)?;
     if input.token.is_zeros() {
         zero_range(ctx, open, offset, offset + length).await?;
     } else {
@@ -168,9 +177,13 @@ impl Source {
         let (mut work, mut done) = (LongWork::begin(ctx), 0);
         while done < to.length {
             let (offset, length) = (to.offset + done, STEP_BYTES.min(to.length - done));
-            let guard =
-                io::check_conflicts(ctx, open, IoKind::Write, Some(Touch { offset, length }))
-                    .await?;
+            let guard = conflicts::check_conflicts(
+                ctx,
+                open,
+                IoKind::Write,
+                Some(Touch { offset, length }),
+            )
+            .await?;
             let copied = blocking(|| {
                 change_data(&ctx.server, open, file, || {
                     self.step(ctx, from + done, &**file, Range { offset, length })
@@ -189,10 +202,10 @@ impl Source {
         }
         let (target, file) = (Arc::clone(open), Arc::clone(file));
         long_call(ctx, open, move || {
-            io::flush_if_write_through(&target, &file)
+            data_change::flush_if_write_through(&target, &file)
         })
         .await??;
-        io::check_still_owned(ctx, open)
+        conflicts::check_still_owned(ctx, open)
     }
 
     fn step(

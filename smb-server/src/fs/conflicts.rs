@@ -1,0 +1,142 @@
+//! Conflicts of an operation with other clients: their byte-range locks and caches, and whether this
+//! node still owns the open.
+
+use persistence_model::{Command, IoKind, State};
+use smb_types::NtStatus;
+
+use super::{Caller, wait::propose_and_wait};
+use crate::{
+    error::{Refusal, check_outcome},
+    state::Open,
+    store::{IoGuard, StoreExt as _},
+};
+
+/// Bytes that an operation is about to touch.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Touch {
+    pub(crate) offset: u64,
+    pub(crate) length: u64,
+}
+
+/// Rounds of telling others to give up their caches; in each of them another open began to cache.
+const BREAK_ROUNDS_MAX: u32 = 100;
+
+/// Makes sure that an operation may go on: no byte-range lock in its way, no other open caching
+/// what it makes untrue. One look at the local replica; the log is asked only when a client must be
+/// told.
+///
+/// Keep the result until the file system has answered, and propose nothing before: what takes
+/// rights to the file waits for it, on every node.
+///
+/// # Errors
+/// FILE_LOCK_CONFLICT; FILE_CLOSED when the open is gone; what waiting can end with;
+/// FILE_NOT_AVAILABLE when others begin to cache faster than they can be told.
+// MS-SMB2 3.3.5.12, 3.3.5.13; MS-FSA 2.1.4.10, 2.1.4.12
+pub(crate) async fn check_conflicts(
+    caller: &mut dyn Caller,
+    open: &Open,
+    kind: IoKind,
+    touch: Option<Touch>,
+) -> Result<IoGuard, Refusal> {
+    let write = !matches!(kind, IoKind::Read);
+    for _ in 0..BREAK_ROUNDS_MAX {
+        let (guard, cached) = begin_unlocked(caller, open, |state| {
+            let is_locked = touch.is_some_and(|touch| is_locked(state, open, touch, write));
+            (!is_locked).then(|| state.must_break_for(&open.file, open.open_id, kind))
+        })
+        .await?;
+        if !cached {
+            check_still_owned(caller, open)?;
+            return Ok(guard);
+        }
+        drop(guard);
+        let (file, by_open) = (open.file, Some(open.open_id));
+        let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
+        let outcome = propose_and_wait(
+            caller,
+            || Command::BreakForIo {
+                file,
+                by_open,
+                kind,
+            },
+            ended,
+        )
+        .await?;
+        check_outcome(&outcome)?;
+        // Before the answer says that what others have cached is no longer so.
+        caller.server().pending_breaks.told(open.file).await;
+    }
+    Err(Refusal::new(
+        NtStatus::FILE_NOT_AVAILABLE,
+        "others begin to cache the file faster than they can be told not to",
+    ))
+}
+
+const LOCK_CONFLICT: Refusal = Refusal::new(
+    NtStatus::FILE_LOCK_CONFLICT,
+    "a byte-range lock is in the way",
+);
+
+fn is_locked(state: &State, open: &Open, touch: Touch, write: bool) -> bool {
+    state.lock_conflict(&open.file, open.open_id, touch.offset, touch.length, write)
+}
+
+/// Announces an access and looks at the local replica; `look` returns `None` for a lock in the way.
+/// That lock may be gone by the answer of another node: it counts only when the replica has caught
+/// up. The access is not announced meanwhile, since a node that has lost the log must be able to
+/// say that it touches no file any more.
+///
+/// # Errors
+/// FILE_LOCK_CONFLICT; FILE_NOT_AVAILABLE when the replica cannot catch up.
+async fn begin_unlocked<R>(
+    caller: &dyn Caller,
+    open: &Open,
+    look: impl Fn(&State) -> Option<R>,
+) -> Result<(IoGuard, R), Refusal> {
+    let store = &caller.server().store;
+    let begin = || {
+        // Before the records are looked at, or what they say could change unnoticed before the file
+        // system is asked.
+        let guard = store.begin_io(open.file, open.open_id);
+        store.with_state(&look).map(|seen| (guard, seen))
+    };
+    if let Some(begun) = begin() {
+        return Ok(begun);
+    }
+    store.catch_up().await?;
+    begin().ok_or(LOCK_CONFLICT)
+}
+
+/// Announces that a file is read for an operation on another one, and makes sure that no byte-range
+/// lock is in the way. No cache is broken: it is for what is not a READ.
+///
+/// # Errors
+/// FILE_LOCK_CONFLICT; FILE_NOT_AVAILABLE.
+pub(crate) async fn clear_source(
+    caller: &dyn Caller,
+    source: &Open,
+    touch: Touch,
+) -> Result<IoGuard, Refusal> {
+    let look = |state: &State| (!is_locked(state, source, touch, false)).then_some(());
+    Ok(begin_unlocked(caller, source, look).await?.0)
+}
+
+/// Makes sure that no other node may speak for this open by now.
+///
+/// # Errors
+/// FILE_CLOSED; FILE_NOT_AVAILABLE while this node has lost its right to answer.
+pub(crate) fn check_still_owned(caller: &dyn Caller, open: &Open) -> Result<(), Refusal> {
+    if open.is_revoked() {
+        return Err(Refusal::new(
+            NtStatus::FILE_CLOSED,
+            "the open was taken away",
+        ));
+    }
+    if !caller.server().store.lease_valid() {
+        return Err(Refusal::new(
+            NtStatus::FILE_NOT_AVAILABLE,
+            "this node may not answer clients now",
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,334 @@
+//! Makes the local side of an open that the records have granted, replayed or given back.
+
+use std::sync::Arc;
+
+use persistence_model::{Command, Durability, FileKey, Grant, OpenId, RequestedOplock, WriteState};
+use smb_backend::{BackendError, BackendFile, RelPath, Stability};
+use smb_types::{AccessMask, LeaseState, NtStatus};
+
+use super::{params::CreateParams, plan};
+use crate::{
+    access::{Allowed, Names},
+    blocking::blocking,
+    cached_writes,
+    error::Refusal,
+    fs::{Caller, target::Target},
+    local_programs::{self, Watch},
+    state::{Open, OpenKind, Server, Share, open::OpenParts},
+    store::StoreExt as _,
+};
+
+/// The file below an open.
+pub(super) struct BackendHandle {
+    pub(super) file: Arc<dyn BackendFile>,
+    pub(super) path: RelPath,
+    pub(super) stream: Option<String>,
+    /// The rights of the open.
+    pub(super) granted: AccessMask,
+    /// The most that the client could have had.
+    pub(super) maximal: AccessMask,
+    /// The kernel lease behind what its client may cache, on a share with `shared-use`.
+    pub(super) watch: Option<Watch>,
+}
+
+impl BackendHandle {
+    /// The file that may be opened, or its stream.
+    pub(super) fn new(allowed: Allowed, stream: Option<String>) -> Self {
+        let Allowed {
+            file,
+            path,
+            granted,
+            maximal,
+        } = allowed;
+        Self {
+            file,
+            path,
+            stream,
+            granted,
+            maximal,
+            watch: None,
+        }
+    }
+
+    /// On a share with `shared-use`: takes a kernel lease, and gives what may be cached under it.
+    pub(super) fn take_kernel_lease(
+        &mut self,
+        share: &Share,
+        params: &CreateParams,
+    ) -> Option<LeaseState> {
+        if !share.features().shared_use {
+            return None;
+        }
+        if self.stream.is_none() && params.oplock != RequestedOplock::None {
+            let writes = local_programs::limited(params.oplock, params.durability, LeaseState::RWH);
+            self.watch = Watch::take(&*self.file, local_programs::caches_writes(writes));
+        }
+        Some(self.watch.as_ref().map_or(LeaseState::NONE, Watch::caching))
+    }
+}
+
+/// Enters a granted open in the tables of its session and of the node, so that requests find it.
+///
+/// # Errors
+/// When session or tree ended meanwhile.
+pub(super) async fn attach(
+    caller: &mut dyn Caller,
+    grant: &Grant,
+    below: BackendHandle,
+) -> Result<Arc<Open>, Refusal> {
+    let session = Arc::clone(caller.session()?);
+    let tree = Arc::clone(caller.tree()?);
+    if let Some(open) = session.open_by_id(grant.open) {
+        // A replay of what this session has already.
+        caller.opened(open.file_id);
+        return Ok(open);
+    }
+    let (record, parent_lease_key, has_moved, is_synced) =
+        caller.server().store.with_state(|state| {
+            let share = state.share(tree.share.share_id);
+            let has_moved = share.is_some_and(|share| share.settings.path != tree.share.directory);
+            let record = state.open(grant.open).cloned();
+            let lease = record
+                .as_ref()
+                .and_then(|record| state.lease(&record.file?, record.lease?));
+            let writes = state.cached_writes(grant.open);
+            let is_synced = writes.is_some_and(|writes| writes.state == WriteState::Synced);
+            (
+                record,
+                lease.and_then(|lease| lease.parent_key),
+                has_moved,
+                is_synced,
+            )
+        });
+    if has_moved {
+        // The tree leads to the directory that the share had before, and is ended soon.
+        close(caller.server(), grant.open).await;
+        return Err(Refusal::new(
+            NtStatus::NETWORK_NAME_DELETED,
+            "the share has another directory now",
+        ));
+    }
+    let Some(record) = record else {
+        return Err(Refusal::new(
+            NtStatus::FILE_NOT_AVAILABLE,
+            "the open was closed by force before it was answered",
+        ));
+    };
+    let durability = record.durability;
+    let write_through = record
+        .create_options
+        .contains(smb_types::CreateOptions::WRITE_THROUGH)
+        || record.is_persistent();
+    let open = Arc::new(Open::new(OpenParts {
+        open_id: grant.open,
+        volatile_id: session.next_volatile_id(),
+        session_id: session.session_id,
+        tree: Arc::clone(&tree),
+        connection: Arc::downgrade(caller.connection()),
+        client_guid: record.client_guid,
+        kind: OpenKind::File(below.file),
+        file: grant.file,
+        path: below.path,
+        stream: below.stream,
+        granted_access: record.granted_access,
+        desired_access: record.desired_access,
+        share_access: record.share_access,
+        create_options: record.create_options,
+        is_directory: record.is_directory,
+        create_guid: record.create_guid,
+        lease_key: record.lease.map(|lease| lease.key),
+        parent_lease_key,
+        oplock_level: grant.oplock,
+        is_persistent: durability == Durability::Persistent,
+        is_durable: matches!(
+            durability,
+            Durability::V1 | Durability::V2 | Durability::Persistent
+        ),
+        write_through,
+        channel_sequence: caller.channel_sequence(),
+    }));
+    open.position.store(
+        caller.server().take_position(grant.open),
+        std::sync::atomic::Ordering::Relaxed,
+    );
+    open.replay_eligible
+        .store(record.replay_eligible, std::sync::atomic::Ordering::Release);
+    open.is_resilient.store(
+        durability == Durability::Resilient,
+        std::sync::atomic::Ordering::Release,
+    );
+    if is_synced {
+        cached_writes::begin_as_synced(caller.server(), &open);
+    }
+    if !caller.server().take_over_open(&session, &open) {
+        return Err(Refusal::new(
+            NtStatus::FILE_NOT_AVAILABLE,
+            "a later session has the handle",
+        ));
+    }
+    // The end of a tree or a session marks it first and looks for opens afterwards: one of both
+    // sees the other.
+    if caller.server().session(session.session_id).is_none() {
+        // What becomes of the record is decided with the session: a replay may come for it.
+        open.revoke();
+        caller.server().forget_open(&session, &open);
+        return Err(Refusal::new(
+            NtStatus::USER_SESSION_DELETED,
+            "the session ended meanwhile",
+        ));
+    }
+    if tree.is_disconnected() {
+        open.revoke();
+        caller.server().forget_open(&session, &open);
+        close(caller.server(), grant.open).await;
+        return Err(Refusal::new(
+            NtStatus::NETWORK_NAME_DELETED,
+            "the tree ended meanwhile",
+        ));
+    }
+    cached_writes::report_when_quiet(caller.server(), &open);
+    local_programs::guard(caller.server(), &open, grant, below.watch);
+    caller.opened(open.file_id);
+    Ok(open)
+}
+
+/// Gives an open back that its client will never hear of. What it would delete is deleted.
+pub(crate) async fn close(server: &Arc<Server>, open: OpenId) {
+    let command = Command::CloseOpen {
+        open,
+        by: server.store.incarnation(),
+    };
+    if let Ok(persistence_model::Outcome::Closed {
+        delete: Some(delete),
+    }) = server.propose(command).await
+    {
+        crate::fs::deletion::perform(server, &delete).await;
+    }
+}
+
+/// Opens the file of a record again. Tells whether a rename that was announced and never reported
+/// has happened.
+///
+/// # Errors
+/// FILE_NOT_AVAILABLE, also if the file does not exist: this node may not see it yet, and a handle
+/// ends only by its timeout.
+pub(super) fn open_recorded(
+    share: &Share,
+    record: &persistence_model::Open,
+) -> Result<(BackendHandle, bool), Refusal> {
+    find_recorded(share, record)?.ok_or(NOT_VISIBLE)
+}
+
+/// Tells whether the file of an open can be opened again.
+pub(crate) fn is_still_there(server: &Server, open: &Open) -> bool {
+    let record = server
+        .store
+        .with_state(|state| state.open(open.open_id).cloned());
+    record.is_some_and(|record| matches!(find_recorded(&open.tree.share, &record), Ok(Some(_))))
+}
+
+/// Opens the stream that the record of an open names now.
+///
+/// # Errors
+/// As [`open_recorded`].
+pub(crate) fn reopen_as(server: &Server, open: &Open) -> Result<Arc<dyn BackendFile>, Refusal> {
+    let record = server
+        .store
+        .with_state(|state| state.open(open.open_id).cloned());
+    Ok(
+        open_recorded(&open.tree.share, &record.ok_or(NOT_VISIBLE)?)?
+            .0
+            .file,
+    )
+}
+
+/// Tells whether the rename that a record announces has happened.
+///
+/// # Errors
+/// FILE_NOT_AVAILABLE when the file system does not say.
+pub(crate) fn is_renamed(share: &Share, record: &persistence_model::Open) -> Result<bool, Refusal> {
+    Ok(find_recorded(share, record)?.is_some_and(|(_, renamed)| renamed))
+}
+
+const NOT_VISIBLE: Refusal = Refusal::new(
+    NtStatus::FILE_NOT_AVAILABLE,
+    "the file of the open is not visible at this node now",
+);
+
+/// The same; None when the file is neither at the record's path nor at the other end of a rename.
+///
+/// # Errors
+/// FILE_NOT_AVAILABLE when the file system does not say.
+pub(super) fn find_recorded(
+    share: &Share,
+    record: &persistence_model::Open,
+) -> Result<Option<(BackendHandle, bool)>, Refusal> {
+    let names = share.names().ok_or(Refusal::invalid("no disk share"))?;
+    let file = record.file.ok_or(Refusal::new(
+        NtStatus::FILE_NOT_AVAILABLE,
+        "the open is not confirmed yet",
+    ))?;
+    let want = plan::want(record.granted_access, record.is_directory, false);
+    let want = plan::readable_if(want, record.is_posix() || share.features().shared_use);
+    let mut failed = false;
+    for (path, renamed) in [
+        (record.pending_path.as_ref(), true),
+        (Some(&record.path), false),
+    ] {
+        let Some(target) = path.and_then(|path| Target::of_record(path)) else {
+            continue;
+        };
+        match blocking(|| open_if_same(names, share, record, &target, file, want)) {
+            Ok(Some(below)) => {
+                if renamed && below.stream.is_none() {
+                    end_rename(share, names, record, &target);
+                }
+                return Ok(Some((below, renamed)));
+            }
+            Ok(None) => {}
+            Err(error) => {
+                failed = true;
+                tracing::warn!(%error, "file of a disconnected handle not opened, its client tries again: check the share's file system")
+            }
+        }
+    }
+    if failed { Err(NOT_VISIBLE) } else { Ok(None) }
+}
+
+/// Removes the old name that a rename has left beside the new one when its node died.
+fn end_rename(share: &Share, names: &Names, record: &persistence_model::Open, new: &Target) {
+    let stability = if share.is_ca {
+        Stability::Stable
+    } else {
+        Stability::Cached
+    };
+    let Some(old) = Target::of_record(&record.path) else {
+        return;
+    };
+    if let Err(error) = blocking(|| names.end_rename(&old.path, &new.path, stability)) {
+        tracing::warn!(%error, "a file that was being renamed when its node died keeps its old \
+            name in addition to the new one");
+    }
+}
+
+fn open_if_same(
+    names: &Names,
+    share: &Share,
+    record: &persistence_model::Open,
+    target: &Target,
+    file: FileKey,
+    want: smb_backend::Want,
+) -> Result<Option<BackendHandle>, BackendError> {
+    match names.reopen(record, &target.path, target.stream.as_deref(), want) {
+        Ok(allowed) if share.file_key(allowed.file.key()) == file => {
+            Ok(Some(BackendHandle::new(allowed, target.stream.clone())))
+        }
+        Ok(_)
+        | Err(
+            BackendError::NotFound { .. }
+            | BackendError::ParentNotFound { .. }
+            | BackendError::NotADirectory { .. },
+        ) => Ok(None),
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,105 @@
+//! Opens, creates, overwrites and reclaims files (MS-FSA 2.1.5.1).
+//!
+//! Decides what to do with the name (`plan`), gets the consent of the records (`open`,
+//! `reconnect`), and changes the file system (`target_file`). The records decide which clients may
+//! have a file open together.
+
+mod backend_handle;
+mod obstacles;
+mod open;
+mod params;
+mod plan;
+mod reconnect;
+pub(super) mod reparse;
+mod survival;
+mod target_file;
+mod version;
+
+use std::sync::Arc;
+
+pub(crate) use backend_handle::{close, is_renamed, is_still_there, reopen_as};
+pub(crate) use params::CreateParams;
+use persistence_model::Grant;
+use smb_backend::Metadata;
+use smb_types::{AccessMask, ClientGuid, CreateGuid, NtStatus};
+
+use super::Caller;
+use crate::{
+    error::Refusal,
+    state::{Open, Server},
+};
+
+/// The result of a CREATE.
+pub(crate) struct Opened {
+    pub(crate) grant: Grant,
+    pub(crate) open: Arc<Open>,
+    pub(crate) metadata: Metadata,
+    /// The most that the user may do with the file.
+    pub(crate) maximal_access: AccessMask,
+}
+
+/// Opens, creates, overwrites or reclaims a file. `name` is the path as the client sent it. The
+/// path in `params` follows junctions and previous versions.
+pub(crate) async fn create(
+    caller: &mut dyn Caller,
+    name: &str,
+    params: &mut CreateParams,
+) -> Result<Opened, Refusal> {
+    version::choose(caller, params)?;
+    let _under_way = match params.create_guid {
+        Some(create_guid) => Some(UnderWay::enter(
+            caller.server(),
+            caller.connection().client_guid(),
+            create_guid,
+        )?),
+        None => None,
+    };
+    for _ in 0..=reparse::JUNCTIONS_MAX {
+        let answer = match params.reconnect {
+            Some(reconnect) => reconnect::reconnect(caller, params, reconnect).await,
+            None => open::open(caller, params).await,
+        };
+        let Err(refusal) = answer else { return answer };
+        params.target.path = reparse::follow(caller, name, params, refusal)?;
+    }
+    Err(Refusal::new(
+        NtStatus::REPARSE_POINT_NOT_RESOLVED,
+        "junctions lead in a circle",
+    ))
+}
+
+/// A CREATE with a CreateGuid, from its arrival to its answer.
+struct UnderWay {
+    server: Arc<Server>,
+    name: (ClientGuid, CreateGuid),
+}
+
+impl UnderWay {
+    /// Begins; a second one of the same name has to wait for the first.
+    // MS-SMB2 3.3.5.9
+    // deviation: the specification does not say what meets an elder that still waits for a break.
+    // "Try again" loses nothing.
+    fn enter(
+        server: &Arc<Server>,
+        client: ClientGuid,
+        create_guid: CreateGuid,
+    ) -> Result<Self, Refusal> {
+        let name = (client, create_guid);
+        if !server.creates_under_way.lock().insert(name) {
+            return Err(Refusal::new(
+                NtStatus::FILE_NOT_AVAILABLE,
+                "the same CREATE is still under way",
+            ));
+        }
+        Ok(Self {
+            server: Arc::clone(server),
+            name,
+        })
+    }
+}
+
+impl Drop for UnderWay {
+    fn drop(&mut self) {
+        self.server.creates_under_way.lock().remove(&self.name);
+    }
+}

@@ -1,0 +1,173 @@
+//! What stands in the way of a CREATE for a moment: a file that is being made or removed, or that a
+//! local program keeps for itself; opens of its streams.
+
+use std::time::Duration;
+
+use persistence_model::{FileKey, Link, PendingDelete, ShareId, State};
+use smb_backend::BackendError;
+use smb_types::{NtStatus, ShareAccess};
+
+use super::target_file::TargetFile;
+use crate::{
+    access::Unproven,
+    error::Refusal,
+    fs::{Caller, target::Found},
+    store::StoreExt as _,
+};
+
+/// How long a CREATE waits for the removal of a file that has no open any more.
+const REMOVAL_WAIT: Duration = Duration::from_secs(1);
+
+/// How long a CREATE waits for a file that another CREATE, here or on another node, is making; and
+/// how often it looks.
+const MAKING_WAIT: Duration = Duration::from_secs(1);
+const MAKING_LOOK: Duration = Duration::from_millis(5);
+
+/// How long a CREATE waits for a program of this machine that caches the file, as an NFS server
+/// does for its clients. The kernel takes the file from it after 45 s
+/// (/proc/sys/fs/lease-break-time).
+const PROGRAM_WAIT: Duration = Duration::from_secs(50);
+/// After this time the client hears that its CREATE is pending.
+const PROGRAM_WAIT_SHORT: Duration = Duration::from_millis(500);
+/// First and longest pause between two tries.
+const PROGRAM_PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(250));
+
+/// A file that is being made lets no one in before it has its descriptor: waits for that. False
+/// when its maker seems to have died.
+pub(super) async fn is_finished_soon(
+    caller: &dyn Caller,
+    target: &TargetFile<'_>,
+) -> Result<bool, Refusal> {
+    let cancelled = caller.cancelled();
+    let until = tokio::time::Instant::now() + MAKING_WAIT;
+    loop {
+        match target.is_unfinished() {
+            Ok(true) if tokio::time::Instant::now() >= until => return Ok(false),
+            Ok(true) => {}
+            Ok(false)
+            | Err(BackendError::NotFound { .. } | BackendError::ParentNotFound { .. }) => {
+                return Ok(true);
+            }
+            Err(error) => return Err(error.into()),
+        }
+        tokio::select! {
+            () = cancelled.cancelled() => return Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),
+            () = tokio::time::sleep(MAKING_LOOK) => {}
+        }
+    }
+}
+
+/// Opens what was found, as soon as every program of this machine has let go of it.
+///
+/// # Errors
+/// What the file system says; CANCELLED; SHARING_VIOLATION when the program does not let go.
+pub(super) async fn open_when_free(
+    caller: &mut dyn Caller,
+    target: &TargetFile<'_>,
+    found: &Found,
+    overwrites: bool,
+) -> Result<Option<Unproven>, Refusal> {
+    let mut since = None;
+    let (mut pause, longest) = PROGRAM_PAUSES;
+    loop {
+        let error = match target.open(found, overwrites) {
+            Err(error) if error.is_in_use() => error,
+            done => return Ok(done?),
+        };
+        let waited = since
+            .get_or_insert_with(tokio::time::Instant::now)
+            .elapsed();
+        if waited >= PROGRAM_WAIT {
+            return Err(error.into());
+        }
+        if waited >= PROGRAM_WAIT_SHORT {
+            caller.begin_wait().await?;
+        }
+        let cancelled = caller.cancelled();
+        tokio::select! {
+            () = cancelled.cancelled() => return Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),
+            () = tokio::time::sleep(pause) => pause = (2 * pause).min(longest),
+        }
+    }
+}
+
+/// Who may delete a file may delete its streams: every open of one must share that. From format
+/// level 6 on the records check this.
+// MS-FSA 2.1.5.1.2.2
+pub(super) fn check_streams_share_delete(
+    caller: &dyn Caller,
+    file: FileKey,
+) -> Result<(), Refusal> {
+    let in_the_way = caller.server().store.with_state(|state| {
+        let mut opens = state
+            .named_streams(&file)
+            .flat_map(|stream| stream.opens.iter())
+            .filter_map(|id| state.open(*id));
+        opens.any(|open| !open.is_stat() && !open.share_access.contains(ShareAccess::DELETE))
+    });
+    if in_the_way {
+        Err(Refusal::new(
+            NtStatus::SHARING_VIOLATION,
+            "an open of a stream does not share deleting",
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+/// A file and the name by which it was to be opened.
+#[derive(Clone, Copy)]
+pub(super) struct Named<'a> {
+    pub(super) file: FileKey,
+    pub(super) share: ShareId,
+    pub(super) path: &'a str,
+}
+
+impl Named<'_> {
+    /// Tells whether a removal takes it away.
+    fn goes_with(self, delete: &PendingDelete) -> bool {
+        delete.file.unnamed() == self.file.unnamed()
+            && delete
+                .link()
+                .is_same(delete.file, &Link::new(delete.file, self.share, self.path))
+    }
+}
+
+/// A file whose last open has gone is there only until its node has removed it: waits for that.
+/// False when it is still open somewhere, or its removal takes too long.
+pub(super) async fn removal_under_way(
+    caller: &dyn Caller,
+    named: Option<Named<'_>>,
+) -> Result<bool, Refusal> {
+    let Some(named) = named else { return Ok(false) };
+    let of_file = |state: &State| {
+        state
+            .due_deletes()
+            .find(|delete| named.goes_with(delete))
+            .map(PendingDelete::id)
+    };
+    let due = || caller.server().store.with_state(of_file);
+    let cancelled = caller.cancelled();
+    let until = tokio::time::Instant::now() + REMOVAL_WAIT;
+    loop {
+        let (deleted, in_use) = caller.server().store.with_state(|state| {
+            (
+                of_file(state),
+                state.is_delete_pending(&named.file, named.share, named.path),
+            )
+        });
+        let Some(deleted) = deleted else {
+            return Ok(!in_use);
+        };
+        let mut watch = caller.server().file_watches.watch(deleted.file);
+        // It may have gone before the watch was there.
+        if due() != Some(deleted) {
+            continue;
+        }
+        tokio::select! {
+            () = cancelled.cancelled() => return Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),
+            () = tokio::time::sleep_until(until) => return Ok(false),
+            () = watch.changed() => {}
+        }
+    }
+}

@@ -1,0 +1,602 @@
+//! Opening, creating and overwriting by name: look, decide, ask the records, change the file
+//! system, confirm (MS-SMB2 3.3.5.9).
+//!
+//! Names may change between any two steps, by other nodes too: an attempt that finds another file
+//! than it looked at begins anew. What changes the file system is reserved before and confirmed
+//! after; a node that dies in between leaves a reservation which the replay takes up.
+
+mod abandoned;
+mod completion;
+mod new_stream;
+
+use std::sync::Arc;
+
+use persistence_model::{
+    Command, FileKey, LeaseId, NameClaim, OpenId, OpenRequest, OpenState, Outcome,
+    RequestedDurability, RequestedOplock, State,
+};
+use smb_backend::{BackendError, FileKind};
+use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
+use smb_types::{AccessMask, CreateAction, CreateDisposition, LeaseState, NtStatus};
+
+use super::{
+    Opened,
+    backend_handle::{self, BackendHandle},
+    obstacles::{Named, check_streams_share_delete, is_finished_soon, open_when_free},
+    params::CreateParams,
+    plan::{self, Plan},
+    target_file::TargetFile,
+};
+use crate::{
+    access::{self, Unproven},
+    apple,
+    error::Refusal,
+    fs::{
+        Caller,
+        target::{Found, record_path},
+        wait::propose_and_wait,
+    },
+    local_programs,
+    store::StoreExt as _,
+};
+
+/// How often a CREATE begins anew because the name changed under it.
+const ATTEMPTS_MAX: usize = 32;
+
+/// Where an attempt ends.
+enum AttemptEnd {
+    /// The client has its open.
+    Done(Box<Opened>),
+    /// The name has changed meanwhile, or a handle was let go: begin anew.
+    Again,
+    /// The records do not know this CREATE, so it is no replay: begin anew without that thought.
+    NoReplay,
+}
+
+/// What an attempt wants of the records, beside what the client has asked for.
+#[derive(Default)]
+struct Wanted {
+    /// The file, if it exists.
+    file: Option<FileKey>,
+    /// Its path as it is spelled on disk; the client's if it does not exist.
+    path: Option<String>,
+    /// Its name in its directory.
+    claim: Option<NameClaim>,
+    is_directory: bool,
+    granted: AccessMask,
+    /// The most that the client could have had.
+    maximal: AccessMask,
+    overwrites: bool,
+    /// On a share with `shared-use`: the most that may be cached. None: no limit.
+    caching: Option<LeaseState>,
+}
+
+/// What became of a reserved CREATE in the file system.
+enum FileChange {
+    /// The file is there as the client wants it.
+    Made {
+        handle: BackendHandle,
+        action: CreateAction,
+        is_directory: bool,
+    },
+    /// The name is another file's by now.
+    NameChanged,
+}
+
+/// Why the file system was not changed.
+struct Failure {
+    refusal: Refusal,
+    /// The reservation stays for the next replay.
+    is_kept: bool,
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        Self {
+            refusal,
+            is_kept: false,
+        }
+    }
+}
+
+impl From<BackendError> for Failure {
+    fn from(error: BackendError) -> Self {
+        Refusal::from(error).into()
+    }
+}
+
+impl Failure {
+    fn kept(error: impl Into<Refusal>) -> Self {
+        Self {
+            refusal: error.into(),
+            is_kept: true,
+        }
+    }
+}
+
+/// Answers a CREATE by name.
+pub(super) async fn open(
+    caller: &mut dyn Caller,
+    params: &CreateParams,
+) -> Result<Opened, Refusal> {
+    refuse_second(caller, params)?;
+    let is_known = is_known_replay(caller, params);
+    let mut attempt = OpenAttempt {
+        caller,
+        params,
+        is_known,
+        checked: None,
+        reserving: None,
+    };
+    for _ in 0..ATTEMPTS_MAX {
+        match attempt.run().await? {
+            AttemptEnd::Done(opened) => return Ok(*opened),
+            AttemptEnd::Again => {}
+            AttemptEnd::NoReplay => attempt.is_known = false,
+        }
+    }
+    Err(Refusal::new(
+        NtStatus::FILE_NOT_AVAILABLE,
+        "the name keeps changing",
+    ))
+}
+
+/// The name of a CREATE that has been answered cannot be used for another one; that comes before
+/// whatever the second one would meet.
+// MS-SMB2 3.3.5.9.10
+fn refuse_second(caller: &dyn Caller, params: &CreateParams) -> Result<(), Refusal> {
+    let Some(create_guid) = params.create_guid.filter(|_| !caller.is_replay()) else {
+        return Ok(());
+    };
+    let client_guid = caller.connection().client_guid();
+    let taken = caller.server().store.with_state(|state| {
+        let mut known = state
+            .opens_by_create_guid(create_guid)
+            .filter(|open| open.client_guid == client_guid);
+        known.any(|open| {
+            open.replay_eligible || open.is_persistent() || open.state == OpenState::Reserved
+        })
+    });
+    if taken {
+        Err(Refusal::new(
+            NtStatus::DUPLICATE_OBJECTID,
+            "the CreateGuid names another CREATE",
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+/// Tells whether the records have this CREATE already, so that what it finds may be its own work.
+// MS-SMB2 3.3.5.9.10
+// A replay is known by its CreateGuid. Whether it gets the open is the records' decision.
+fn is_known_replay(caller: &dyn Caller, params: &CreateParams) -> bool {
+    let Some(create_guid) = params.create_guid.filter(|_| caller.is_replay()) else {
+        return false;
+    };
+    caller
+        .server()
+        .store
+        .with_state(|state| state.opens_by_create_guid(create_guid).next().is_some())
+}
+
+/// A CREATE that is tried, until it is answered.
+struct OpenAttempt<'a> {
+    caller: &'a mut dyn Caller,
+    params: &'a CreateParams,
+    /// The records have this CREATE already: what it finds may be its own work.
+    is_known: bool,
+    /// The unfinished file that it has looked for last; `Some(None)`: there was none.
+    checked: Option<Option<smb_backend::FileKey>>,
+    /// Held from its first reservation on.
+    reserving: Option<Arc<()>>,
+}
+
+impl OpenAttempt<'_> {
+    async fn run(&mut self) -> Result<AttemptEnd, Refusal> {
+        let params = self.params;
+        let (target, found, file) = match TargetFile::reach_and_find(self.caller, params) {
+            Ok((target, found, file)) => (Some(target), found, file),
+            Err(_) if self.is_known => (None, None, None),
+            Err(refusal) => {
+                let is_again = refusal == access::UNFINISHED_ON_THE_WAY
+                    && Box::pin(self.finish_path()).await?;
+                return is_again.then_some(AttemptEnd::Again).ok_or(refusal);
+            }
+        };
+        if let Some(target) = target.as_ref().filter(|_| !self.is_known) {
+            target.check_reparse_points(found.as_ref())?;
+            let is_unfinished = found.as_ref().is_some_and(|f| f.metadata.is_unfinished());
+            if is_unfinished && Box::pin(self.finish_path()).await? {
+                return Ok(AttemptEnd::Again);
+            }
+        }
+        let plan = match self.plan(found.as_ref()) {
+            Ok(plan) => plan,
+            Err(refusal) if self.may_be_answered(&refusal, found.as_ref()) => {
+                return self.ask_for_replay(refusal).await;
+            }
+            Err(refusal) => return Err(refusal),
+        };
+        let Some(target) = target else {
+            let missing = Refusal::new(
+                NtStatus::OBJECT_PATH_NOT_FOUND,
+                "a directory on the way is missing",
+            );
+            return self.ask_for_replay(missing).await;
+        };
+        let end = match (plan, found) {
+            (Plan::Create(kind), _) => self.create(&target, kind).await,
+            (Plan::Open, Some(found)) => self.open_found(&target, &found, file, false).await,
+            (Plan::Overwrite, Some(found)) => self.open_found(&target, &found, file, true).await,
+            (Plan::Open | Plan::Overwrite, None) => Err(Refusal::new(
+                NtStatus::INTERNAL_ERROR,
+                "a plan for a file that is not there",
+            )),
+        }?;
+        if matches!(end, AttemptEnd::Done(_)) {
+            target.convert_from_fruit(self.caller);
+        }
+        Ok(end)
+    }
+
+    fn plan(&self, found: Option<&Found>) -> Result<Plan, Refusal> {
+        let is_absent = |found: &Found| {
+            let stream = found.stream.as_deref();
+            stream.is_some_and(|stream| apple::is_absent(self.caller, stream, found.metadata.size))
+        };
+        if !self.is_known && found.is_some_and(is_absent) {
+            // It is on disk, so what would create it opens it.
+            return plan::decide(self.params, None, false).map(|_| Plan::Open);
+        }
+        plan::decide(self.params, found, self.is_known)
+    }
+
+    /// Tells whether a refusal may come from what the first try of this CREATE has done.
+    fn may_be_answered(&self, refusal: &Refusal, found: Option<&Found>) -> bool {
+        let is_repeated = self.caller.is_replay() && self.params.create_guid.is_some();
+        (self.is_known && found.is_none())
+            || (is_repeated && refusal.status == NtStatus::OBJECT_NAME_COLLISION)
+    }
+
+    /// What looks like a refusal may be the second try of what has succeeded, on a node that has
+    /// not heard of it: a reservation asks everybody.
+    async fn ask_for_replay(&mut self, otherwise: Refusal) -> Result<AttemptEnd, Refusal> {
+        let params = self.params;
+        let request = self.request(Wanted {
+            is_directory: params.is_directory(),
+            granted: params.access.without(AccessMask::MAXIMUM_ALLOWED),
+            ..Wanted::default()
+        })?;
+        match self.reserve(&request).await? {
+            Outcome::Replayed(grant) => self.replayed(grant).await,
+            Outcome::Reserved {
+                open,
+                resumed: true,
+            } => {
+                let target = TargetFile::reach(self.caller, params)?;
+                let change = self.take_up(&target, open);
+                self.complete(&target, open, change).await
+            }
+            Outcome::Reserved { open, .. } => {
+                self.abort(open).await;
+                Err(otherwise)
+            }
+            other => self.unexpected(None, other).await,
+        }
+    }
+
+    /// The request to the records.
+    ///
+    /// # Errors
+    /// INVALID_PARAMETER for a lease key of another file; what the session and tree can end with.
+    fn request(&self, wanted: Wanted) -> Result<OpenRequest, Refusal> {
+        let (caller, params) = (&*self.caller, self.params);
+        let session = caller.session()?;
+        let user = session.user().ok_or(Refusal::new(
+            NtStatus::USER_SESSION_DELETED,
+            "the session is not set up",
+        ))?;
+        // MS-SMB2 3.3.5.9.6
+        // Durable handles of the first version are for files; persistent ones may be directories.
+        let durability = match params.durability {
+            RequestedDurability::V1 | RequestedDurability::V2 { .. } if wanted.is_directory => {
+                RequestedDurability::None
+            }
+            other => other,
+        };
+        let oplock = params.oplock_for(wanted.is_directory);
+        let oplock = wanted.caching.map_or(oplock, |most| {
+            local_programs::limited(oplock, durability, most)
+        });
+        if let (RequestedOplock::Lease(lease), RequestedOplock::None) = (params.oplock, oplock) {
+            // MS-SMB2 3.3.5.9.8
+            // Also where no lease can be granted, a key that belongs to another file is a mistake.
+            let id = LeaseId {
+                client_guid: caller.connection().client_guid(),
+                key: lease.key,
+            };
+            let elsewhere = caller.server().store.with_state(|state| {
+                state
+                    .files_of_lease(id)
+                    .any(|other| Some(other.key) != wanted.file && !other.is_marked_for(id))
+            });
+            if elsewhere {
+                return Err(Refusal::invalid("the lease key belongs to another file"));
+            }
+        }
+        Ok(OpenRequest {
+            node: caller.server().store.node(),
+            incarnation: caller.server().store.incarnation(),
+            session: session.session_id,
+            share: caller.tree()?.share.share_id,
+            client_guid: caller.connection().client_guid(),
+            create_guid: params.create_guid,
+            user: user.sid.clone(),
+            file: wanted.file,
+            path: wanted.path.unwrap_or_else(|| {
+                record_path(&params.target.path, params.target.stream.as_deref())
+            }),
+            claim: wanted.claim,
+            is_directory: wanted.is_directory,
+            desired_access: params.desired_access,
+            granted_access: wanted.granted,
+            share_access: params.share_access,
+            create_options: params.options,
+            file_attributes: params.attributes,
+            overwrites: wanted.overwrites,
+            oplock,
+            durability,
+            // MS-SMB2 3.3.5.9.13
+            // Only who may read the file closes the open that the application had elsewhere.
+            app_instance: params
+                .app_instance
+                .filter(|_| wanted.maximal.contains(access::FILE_GENERIC_READ)),
+            replay: caller.is_replay(),
+            dialect_3x: caller.dialect().is_3x(),
+        })
+    }
+
+    async fn reserve(&mut self, request: &OpenRequest) -> Result<Outcome, Refusal> {
+        self.reserving = Some(Arc::clone(&self.caller.session()?.reserving));
+        if let Some(open) = self.own_reservation(request).await? {
+            return Ok(Outcome::Reserved {
+                open,
+                resumed: true,
+            });
+        }
+        let command = || Command::ReserveOpen(Box::new(request.clone()));
+        propose_and_wait(self.caller, command, None).await
+    }
+
+    /// Opens or overwrites a file that exists. `file`: as it was opened to look at it.
+    async fn open_found(
+        &mut self,
+        target: &TargetFile<'_>,
+        found: &Found,
+        file: Option<Unproven>,
+        overwrites: bool,
+    ) -> Result<AttemptEnd, Refusal> {
+        let unproven = match file.filter(|_| target.needs_no_data(found, overwrites)) {
+            None => open_when_free(self.caller, target, found, overwrites).await?,
+            looked_at => looked_at,
+        };
+        let Some(unproven) = unproven else {
+            return Ok(AttemptEnd::Again);
+        };
+        let mut handle = match target.prove(unproven, found, overwrites) {
+            Ok(handle) => handle,
+            // What the first try had made, and given a descriptor that lets its creator do less
+            // than the CREATE itself.
+            Err(refusal) if self.is_known => return self.ask_for_replay(refusal).await,
+            // The file was looked at before its descriptor was.
+            Err(_)
+                if found.metadata.is_unfinished()
+                    && is_finished_soon(self.caller, target).await? =>
+            {
+                return Ok(AttemptEnd::Again);
+            }
+            Err(refusal) => return Err(refusal),
+        };
+        let share = &target.tree.share;
+        let key = share.file_key(found.metadata.key);
+        let holds_names = self.caller.server().store.with_state(State::holds_names);
+        if !holds_names && handle.stream.is_none() && handle.granted.contains(AccessMask::DELETE) {
+            check_streams_share_delete(self.caller, key)?;
+        }
+        let request = self.request(Wanted {
+            file: Some(key),
+            path: Some(record_path(&found.path, handle.stream.as_deref())),
+            claim: target.claim_of(found).filter(|_| holds_names),
+            is_directory: found.metadata.is_directory(),
+            granted: handle.granted,
+            maximal: handle.maximal,
+            overwrites,
+            caching: handle.take_kernel_lease(share, self.params),
+        })?;
+        // A supposed replay may be none. Others wait for its reservation; an open that is taken
+        // back would have refused them.
+        let outcome = if overwrites || self.is_known {
+            self.reserve(&request).await?
+        } else {
+            let command = || Command::OpenFile(Box::new(request.clone()));
+            propose_and_wait(self.caller, command, None).await?
+        };
+        match outcome {
+            Outcome::Opened(grant) => {
+                let metadata = match target.look_again(found, &handle)? {
+                    None if self.was_renamed(grant.open, &request) => {
+                        Some(target.metadata(&handle)?)
+                    }
+                    seen => seen,
+                };
+                let Some(metadata) = metadata else {
+                    backend_handle::close(self.caller.server(), grant.open).await;
+                    return Ok(AttemptEnd::Again);
+                };
+                self.done(&grant, handle, &metadata).await
+            }
+            // An open of a file that has lost the name is not in the way of this one.
+            Outcome::Refused(NtStatus::SHARING_VIOLATION | NtStatus::DELETE_PENDING)
+                if target.look_again(found, &handle)?.is_none() =>
+            {
+                Ok(AttemptEnd::Again)
+            }
+            Outcome::Replayed(grant) => self.replayed(grant).await,
+            Outcome::Reserved {
+                open,
+                resumed: true,
+            } => {
+                let change = self.take_up(target, open);
+                self.complete(target, open, change).await
+            }
+            Outcome::Reserved { open, .. } if self.is_known => {
+                self.abort(open).await;
+                Ok(AttemptEnd::NoReplay)
+            }
+            Outcome::Reserved { open, .. } if overwrites => {
+                let change = self.overwrite(target, open, found, handle);
+                self.complete(target, open, change).await
+            }
+            other => {
+                let named = Named {
+                    file: key,
+                    share: share.share_id,
+                    path: &request.path,
+                };
+                self.unexpected(Some(named), other).await
+            }
+        }
+    }
+
+    /// Creates a file, directory or stream.
+    async fn create(
+        &mut self,
+        target: &TargetFile<'_>,
+        kind: FileKind,
+    ) -> Result<AttemptEnd, Refusal> {
+        let may = target.may_create(kind)?;
+        if self.parent_is_going(target) {
+            return Err(Refusal::new(
+                NtStatus::DELETE_PENDING,
+                "the directory is being deleted",
+            ));
+        }
+        let is_directory = kind == FileKind::Directory;
+        let request = self.request(Wanted {
+            is_directory,
+            claim: target.claim(),
+            granted: may.granted(),
+            maximal: may.maximal(),
+            caching: local_programs::caching_of_new(
+                &target.tree.share,
+                is_directory || self.params.target.stream.is_some(),
+            ),
+            ..Wanted::default()
+        })?;
+        match self.reserve(&request).await? {
+            Outcome::Reserved { open, resumed } => {
+                if let Err(refusal) = self.check_new_stream(target, &request).await {
+                    return self.complete(target, open, Err(refusal.into())).await;
+                }
+                self.check_reserved(open)?;
+                let change = match target.make(&may) {
+                    Ok(handle) => Ok(self.created(target, handle, is_directory)),
+                    // The first try of this CREATE has come as far as the file system.
+                    Err(BackendError::Exists { .. }) if resumed => self.take_up(target, open),
+                    Err(BackendError::Exists { .. }) => Ok(FileChange::NameChanged),
+                    Err(error) => Err(error.into()),
+                };
+                self.complete(target, open, change).await
+            }
+            Outcome::Replayed(grant) => self.replayed(grant).await,
+            other => self.unexpected(None, other).await,
+        }
+    }
+
+    /// Tells of a new name.
+    fn created(
+        &self,
+        target: &TargetFile<'_>,
+        mut handle: BackendHandle,
+        is_directory: bool,
+    ) -> FileChange {
+        let is_file = !is_directory && handle.stream.is_none();
+        handle.watch = is_file
+            .then(|| local_programs::watch_new(&target.tree.share, &*handle.file))
+            .flatten();
+        let (action, filter) = match handle.stream {
+            Some(_) => (NotifyAction::AddedStream, CompletionFilter::STREAM_NAME),
+            None if is_directory => (NotifyAction::Added, CompletionFilter::DIR_NAME),
+            None => (NotifyAction::Added, CompletionFilter::FILE_NAME),
+        };
+        self.report(target, &handle, action, filter);
+        FileChange::Made {
+            handle,
+            action: CreateAction::Created,
+            is_directory,
+        }
+    }
+
+    /// Throws the data of a reserved file away.
+    fn overwrite(
+        &self,
+        target: &TargetFile<'_>,
+        reservation: OpenId,
+        found: &Found,
+        handle: BackendHandle,
+    ) -> Result<FileChange, Failure> {
+        let file = target.tree.share.file_key(found.metadata.key);
+        let _guard = self.caller.server().store.begin_io(file, reservation);
+        self.check_reserved(reservation).map_err(Failure::kept)?;
+        if target.look_again(found, &handle)?.is_none() {
+            return Ok(FileChange::NameChanged);
+        }
+        target.overwrite(&handle)?;
+        let filter =
+            CompletionFilter::ATTRIBUTES | CompletionFilter::SIZE | CompletionFilter::LAST_WRITE;
+        self.report(target, &handle, NotifyAction::Modified, filter);
+        let action = if self.params.disposition == CreateDisposition::Supersede {
+            CreateAction::Superseded
+        } else {
+            CreateAction::Overwritten
+        };
+        Ok(FileChange::Made {
+            handle,
+            action,
+            is_directory: false,
+        })
+    }
+
+    /// Takes up a reservation whose first owner died before it confirmed. What was to be created is
+    /// made, or is there already and is its own; what was to be overwritten is overwritten again.
+    fn take_up(&self, target: &TargetFile<'_>, reservation: OpenId) -> Result<FileChange, Failure> {
+        let store = &self.caller.server().store;
+        let Some(record) = store.with_state(|state| state.open(reservation).cloned()) else {
+            return Ok(FileChange::NameChanged);
+        };
+        self.check_reserved(reservation).map_err(Failure::kept)?;
+        // A file system that fails now may work at the next replay.
+        let Some(found) = target.find().map_err(Failure::kept)? else {
+            let handle = target.make(&target.may_create(self.params.kind())?)?;
+            return Ok(self.created(target, handle, self.params.is_directory()));
+        };
+        let Some(handle) = target.open_left(&found, &record)? else {
+            return Err(Failure::kept(Refusal::new(
+                NtStatus::FILE_NOT_AVAILABLE,
+                "the name changes while a CREATE is taken up",
+            )));
+        };
+        match record.file {
+            Some(key) if key == target.tree.share.file_key(found.metadata.key) => {
+                self.overwrite(target, reservation, &found, handle)
+            }
+            Some(_) => Ok(FileChange::NameChanged),
+            None => Ok(FileChange::Made {
+                handle,
+                action: CreateAction::Created,
+                is_directory: found.metadata.is_directory(),
+            }),
+        }
+    }
+}

@@ -1,0 +1,329 @@
+//! DHnC and DH2C: a client comes back for a handle (MS-SMB2 3.3.5.9.7, 3.3.5.9.12).
+//!
+//! The record says whether it may have it; this opens the file again and never lets a file system
+//! error cost the record.
+
+use std::sync::Arc;
+
+use persistence_model::{
+    Command, DurableGrant, Grant, LeaseGrant, Open as Record, OpenId, Outcome, ReclaimKind,
+    ReclaimLease, ReclaimRequest, State,
+};
+use smb_types::{CreateAction, NtStatus};
+use tokio::sync::SemaphorePermit;
+
+use super::{
+    Opened,
+    backend_handle::{self, BackendHandle},
+    params::{CreateParams, Reconnect},
+    survival,
+};
+use crate::{
+    blocking::blocking,
+    error::Refusal,
+    fs::{
+        Caller, handle_timeouts,
+        target::record_path,
+        wait::{Freed, Holder, wait_for_holder},
+    },
+    local_programs,
+    state::Share,
+    store::StoreExt as _,
+};
+
+/// Answers a reconnect.
+// MS-SMB2 3.3.5.9.12
+// While the handle's former node may still be alive the client is made to wait, and then told to
+// come again; never that the handle is unknown.
+pub(super) async fn reconnect(
+    caller: &mut dyn Caller,
+    params: &CreateParams,
+    reconnect: Reconnect,
+) -> Result<Opened, Refusal> {
+    let share = Arc::clone(&caller.tree()?.share);
+    let _held = handle_timeouts::hold(caller, share.share_id, Some(OpenId(reconnect.persistent)));
+    loop {
+        let turn = take_turn(caller, &share, reconnect).await?;
+        // The file is opened first: an error of the file system then leaves the record as it is,
+        // for the next try.
+        let prepared = prepare(caller, reconnect)?;
+        drop(turn);
+        let command = Command::ReclaimOpen(Box::new(request(caller, params, reconnect)?));
+        tracing::trace!(?command, "reconnect");
+        match caller.server().propose(command).await? {
+            Outcome::Reclaimed(grant) => {
+                let below = match prepared {
+                    Some(below)
+                        if caller.tree()?.share.file_key(below.file.key()) == grant.file =>
+                    {
+                        below
+                    }
+                    _ => reopen(caller, grant.open)?,
+                };
+                return answer(caller, grant, below).await;
+            }
+            Outcome::OwnerAlive {
+                open,
+                node,
+                incarnation,
+                session,
+            } => {
+                let own_session = caller.session()?.session_id;
+                if session == own_session && caller.server().open(open).is_none() {
+                    // An earlier try got the record but not the file.
+                    let grant = caller.server().store.with_state(|state| {
+                        state.open(open).and_then(|record| grant_of(state, record))
+                    });
+                    let grant = grant.ok_or(Refusal::new(
+                        NtStatus::FILE_NOT_AVAILABLE,
+                        "the open is not confirmed yet",
+                    ))?;
+                    let below = reopen(caller, open)?;
+                    return answer(caller, grant, below).await;
+                }
+                if session == own_session {
+                    return Err(Refusal::new(
+                        NtStatus::OBJECT_NAME_NOT_FOUND,
+                        "the handle is in use in this very session",
+                    ));
+                }
+                let freed = wait_for_holder(
+                    caller,
+                    Holder {
+                        open,
+                        node,
+                        incarnation,
+                    },
+                )
+                .await?;
+                if freed == Freed::No {
+                    return Err(still_held(caller, node));
+                }
+            }
+            Outcome::Refused(NtStatus::FILE_NOT_AVAILABLE)
+                if has_cached_writes(caller, reconnect) =>
+            {
+                drop(prepared);
+                survival::settle(caller, OpenId(reconnect.persistent)).await?;
+            }
+            Outcome::Refused(status) => {
+                return Err(Refusal::new(status, "the records refuse the reconnect"));
+            }
+            _ => {
+                return Err(Refusal::new(
+                    NtStatus::INTERNAL_ERROR,
+                    "an outcome that does not belong to a reconnect",
+                ));
+            }
+        }
+    }
+}
+
+fn has_cached_writes(caller: &dyn Caller, reconnect: Reconnect) -> bool {
+    let open = OpenId(reconnect.persistent);
+    (caller.server().store).with_state(|state| state.cached_writes(open).is_some())
+}
+
+/// On shared storage the file of a dead node's handle may not open for a minute or more. The client
+/// hears that its request is pending, and only some reclaims wait in the file system at once.
+async fn take_turn<'a>(
+    caller: &mut dyn Caller,
+    share: &'a Share,
+    reconnect: Reconnect,
+) -> Result<Option<SemaphorePermit<'a>>, Refusal> {
+    let Some(io) = share.io.as_ref().filter(|_| share.is_on_shared_storage()) else {
+        return Ok(None);
+    };
+    let own = caller.server().store.node();
+    let was_elsewhere = caller.server().store.with_state(|state| {
+        let away = state.open(OpenId(reconnect.persistent))?.away.as_ref()?;
+        Some(away.node != own)
+    });
+    if was_elsewhere == Some(true) {
+        caller.begin_wait().await?;
+    }
+    let cancelled = caller.cancelled();
+    match cancelled.run_until_cancelled(io.reclaims.acquire()).await {
+        Some(turn) => Ok(turn.ok()),
+        None => Err(Refusal::new(
+            NtStatus::CANCELLED,
+            "cancelled while it waited",
+        )),
+    }
+}
+
+/// A handle whose session is alive on this node is not lost, and the client that says so is wrong;
+/// one on another node may be free soon.
+fn still_held(caller: &dyn Caller, node: persistence_model::NodeId) -> Refusal {
+    if node == caller.server().store.node() {
+        Refusal::new(
+            NtStatus::OBJECT_NAME_NOT_FOUND,
+            "the handle's session is alive",
+        )
+    } else {
+        Refusal::new(
+            NtStatus::FILE_NOT_AVAILABLE,
+            "the handle's node has not been declared dead yet",
+        )
+    }
+}
+
+fn request(
+    caller: &dyn Caller,
+    params: &CreateParams,
+    reconnect: Reconnect,
+) -> Result<ReclaimRequest, Refusal> {
+    let session = caller.session()?;
+    let user = session.user().ok_or(Refusal::new(
+        NtStatus::USER_SESSION_DELETED,
+        "the session is not set up",
+    ))?;
+    Ok(ReclaimRequest {
+        node: caller.server().store.node(),
+        incarnation: caller.server().store.incarnation(),
+        session: session.session_id,
+        share: caller.tree()?.share.share_id,
+        client_guid: caller.connection().client_guid(),
+        user: user.sid.clone(),
+        open: OpenId(reconnect.persistent),
+        kind: reconnect.kind,
+        lease: params.lease.as_ref().map(|lease| ReclaimLease {
+            key: lease.key,
+            version: lease.version(),
+            epoch: lease.v2.map_or(0, |v2| v2.epoch),
+        }),
+        path: record_path(&params.target.path, params.target.stream.as_deref()),
+    })
+}
+
+/// Opens the file of the handle, if this node's replica knows it already.
+fn prepare(caller: &dyn Caller, reconnect: Reconnect) -> Result<Option<BackendHandle>, Refusal> {
+    let record = caller.server().store.with_state(|state| {
+        let by_id = state.open(OpenId(reconnect.persistent));
+        let by_guid = match reconnect.kind {
+            ReclaimKind::V2 {
+                create_guid,
+                by_create_guid: true,
+                ..
+            } => state.opens_by_create_guid(create_guid).next(),
+            ReclaimKind::V1 | ReclaimKind::V2 { .. } => None,
+        };
+        by_id
+            .or(by_guid)
+            .filter(|record| record.is_detached())
+            .cloned()
+    });
+    let Some(record) = record else {
+        return Ok(None);
+    };
+    match backend_handle::open_recorded(&caller.tree()?.share, &record) {
+        Ok((below, _)) if record.client_guid == caller.connection().client_guid() => {
+            with_locks(caller, record.id, below).map(Some)
+        }
+        Ok((below, _)) => Ok(Some(below)),
+        // Another client's handle: the records give the reason for the refusal.
+        Err(_)
+            if record.client_guid != caller.connection().client_guid()
+                || record.share != caller.tree()?.share.share_id =>
+        {
+            Ok(None)
+        }
+        // The record stays detached and its timeout runs on: the client retries here or elsewhere.
+        Err(refusal) => Err(refusal),
+    }
+}
+
+/// Opens the file of a record that is this session's now.
+fn reopen(caller: &dyn Caller, open: OpenId) -> Result<BackendHandle, Refusal> {
+    let record = caller
+        .server()
+        .store
+        .with_state(|state| state.open(open).cloned());
+    let record = record.ok_or(Refusal::new(
+        NtStatus::FILE_NOT_AVAILABLE,
+        "the open was closed by force before it was answered",
+    ))?;
+    with_locks(
+        caller,
+        open,
+        backend_handle::open_recorded(&caller.tree()?.share, &record)?.0,
+    )
+}
+
+/// The kernel's copies of a handle's locks have gone with its old descriptor.
+fn with_locks(
+    caller: &dyn Caller,
+    open: OpenId,
+    below: BackendHandle,
+) -> Result<BackendHandle, Refusal> {
+    if below.stream.is_none() && caller.tree()?.share.features().shared_use {
+        local_programs::restore_locks(caller.server(), open, &*below.file)?;
+    }
+    Ok(below)
+}
+
+async fn answer(
+    caller: &mut dyn Caller,
+    grant: Grant,
+    below: BackendHandle,
+) -> Result<Opened, Refusal> {
+    settle_rename(caller, &grant, &below).await;
+    let metadata = blocking(|| below.file.metadata())?;
+    let open = backend_handle::attach(caller, &grant, below).await?;
+    // A watch of the directory has seen nothing while its client was away.
+    open.notify.lock().forget_names();
+    Ok(Opened {
+        maximal_access: open.granted_access,
+        grant,
+        open,
+        metadata,
+    })
+}
+
+/// Reports what became of a rename whose node died in the middle of it.
+pub(super) async fn settle_rename(caller: &dyn Caller, grant: &Grant, below: &BackendHandle) {
+    let Some(pending) = &grant.pending_path else {
+        return;
+    };
+    let now = record_path(&below.path, below.stream.as_deref());
+    let done = persistence_model::fold_path(&now) == persistence_model::fold_path(pending);
+    let command = Command::RenameDone {
+        open: grant.open,
+        done,
+        by: caller.server().store.incarnation(),
+    };
+    if let Err(refusal) = caller.server().propose(command).await {
+        tracing::warn!(
+            because = refusal.because,
+            "interrupted rename not settled: the next open of the file settles it"
+        );
+    }
+}
+
+/// The grant that a record stands for.
+fn grant_of(state: &State, record: &Record) -> Option<Grant> {
+    let file = record.file?;
+    let lease = record.lease.and_then(|id| {
+        state.lease(&file, id).map(|lease| LeaseGrant {
+            id,
+            state: lease.state,
+            epoch: lease.epoch,
+            break_in_progress: lease.breaking,
+            version: lease.version,
+        })
+    });
+    Some(Grant {
+        open: record.id,
+        file,
+        path: record.path.to_string(),
+        pending_path: record.pending_path.as_ref().map(ToString::to_string),
+        is_directory: record.is_directory,
+        create_action: CreateAction::Opened,
+        oplock: record.oplock.level,
+        lease,
+        durable: Some(DurableGrant {
+            kind: record.durability,
+            timeout_ms: u32::try_from(record.timeout_ms).unwrap_or(u32::MAX),
+        }),
+    })
+}

@@ -1,0 +1,161 @@
+//! Reparse points in the way of a CREATE (MS-FSA 2.1.5.1): the client follows a symbolic link, the
+//! server a junction.
+//!
+//! A reparse point has no entries. So it is looked for only where a name is missing.
+
+use smb_backend::{RelPath, name::eq_ignore_case};
+use smb_proto::fsctl::reparse_point::{ReparseBuffer, ReparseData};
+use smb_proto::message::error_response::SymlinkError;
+use smb_types::NtStatus;
+
+use super::params::CreateParams;
+use crate::{blocking::blocking, error::Refusal, fs::Caller};
+
+/// Most junctions on one path, as on Windows.
+pub(super) const JUNCTIONS_MAX: usize = 63;
+pub(super) const IN_THE_WAY: Refusal = Refusal::new(
+    NtStatus::IO_REPARSE_TAG_NOT_HANDLED,
+    "a reparse point is in the way",
+);
+
+/// The path with which a refused CREATE goes on behind a junction.
+///
+/// # Errors
+/// STOPPED_ON_SYMLINK; IO_REPARSE_TAG_NOT_HANDLED; the refusal itself without a reparse point.
+pub(super) fn follow(
+    caller: &dyn Caller,
+    name: &str,
+    params: &CreateParams,
+    refusal: Refusal,
+) -> Result<RelPath, Refusal> {
+    // The record of a handle has the path behind its junctions.
+    let is_other_path = params.reconnect.is_some() && refusal.status == NtStatus::INVALID_PARAMETER;
+    if refusal != IN_THE_WAY && refusal.status != NtStatus::OBJECT_PATH_NOT_FOUND && !is_other_path
+    {
+        return Err(refusal);
+    }
+    let path = &params.target.path;
+    let Some((depth, bytes)) = find(caller, path) else {
+        return Err(refusal);
+    };
+    // MS-SMB2 2.2.2.2.1
+    if let Ok(ReparseData::Symlink {
+        substitute_name,
+        print_name,
+        relative,
+    }) = ReparseData::decode(&bytes)
+    {
+        let unparsed_path_length = unparsed_bytes(name, path.components().count() - depth);
+        let link = SymlinkError {
+            unparsed_path_length,
+            substitute_name,
+            print_name,
+            relative,
+        };
+        return Err(Refusal::with_data(
+            NtStatus::STOPPED_ON_SYMLINK,
+            "a symbolic link is in the way",
+            link.to_bytes(),
+        ));
+    }
+    if params.posix_mode.is_some() {
+        return Err(IN_THE_WAY);
+    }
+    behind_junction(caller, path, depth, &bytes)
+}
+
+/// The place of a new name in a rename or link of the file at `from`.
+///
+/// # Errors
+/// OBJECT_PATH_NOT_FOUND below any other reparse point.
+pub(crate) fn through_junctions(
+    caller: &dyn Caller,
+    from: &RelPath,
+    mut path: RelPath,
+) -> Result<RelPath, Refusal> {
+    let names = caller.tree()?.share.names();
+    // Most names stay in their directory, which has an entry and need not be asked.
+    let own = from.parent();
+    let is_plain = |directory: &RelPath| {
+        directory.is_root()
+            || own.as_ref() == Some(directory)
+            || names.is_some_and(|names| blocking(|| names.is_plain(directory)))
+    };
+    for _ in 0..=JUNCTIONS_MAX {
+        let parent = path.parent().filter(|parent| !is_plain(parent));
+        let Some((depth, bytes)) = parent.and_then(|parent| find(caller, &parent)) else {
+            return Ok(path);
+        };
+        let Ok(behind) = behind_junction(caller, &path, depth, &bytes) else {
+            break;
+        };
+        path = behind;
+    }
+    Err(Refusal::new(
+        NtStatus::OBJECT_PATH_NOT_FOUND,
+        "the new directory is a reparse point",
+    ))
+}
+
+fn behind_junction(
+    caller: &dyn Caller,
+    path: &RelPath,
+    depth: usize,
+    bytes: &[u8],
+) -> Result<RelPath, Refusal> {
+    let rest: String = path
+        .components()
+        .skip(depth)
+        .flat_map(|name| ["\\", name])
+        .collect();
+    let target = ReparseBuffer::decode(bytes)
+        .ok()
+        .and_then(|buffer| buffer.junction())
+        .ok_or(IN_THE_WAY)?;
+    let outside = Refusal::new(NtStatus::ACCESS_DENIED, "a junction leaves the share");
+    let tree = caller.tree()?;
+    let behind = in_share(&tree.share.name, &format!("{target}{rest}"));
+    let behind = behind
+        .and_then(|path| path.below(&tree.root).ok())
+        .ok_or(outside)?;
+    Ok(path
+        .snapshot()
+        .map_or_else(|| behind.clone(), |(time_s, _)| behind.in_snapshot(time_s)))
+}
+
+/// The last part of a path that exists, if it is a reparse point: its depth and its buffer.
+fn find(caller: &dyn Caller, path: &RelPath) -> Option<(usize, Vec<u8>)> {
+    let asker = caller.asker().ok()?;
+    let read = |path: &RelPath| {
+        let at = asker.reach(path).ok()?;
+        blocking(|| asker.names().reparse_point(&at)).ok()
+    };
+    let upwards: Vec<RelPath> =
+        std::iter::successors(Some(path.clone()), RelPath::parent).collect();
+    let last = upwards.get(upwards.partition_point(|path| read(path).is_none()))?;
+    Some((last.components().count(), read(last)??))
+}
+
+/// Bytes of the name, as it was sent, behind a link that has so many components after it.
+fn unparsed_bytes(name: &str, components: usize) -> u16 {
+    let separators = smb_proto::name::SEPARATORS;
+    let mut parsed = name
+        .split(':')
+        .next()
+        .unwrap_or(name)
+        .trim_end_matches(separators);
+    for _ in 0..components {
+        parsed = parsed
+            .rsplit_once(separators)
+            .map_or("", |(above, _)| above.trim_end_matches(separators));
+    }
+    u16::try_from(2 * name[parsed.len()..].encode_utf16().count()).unwrap_or(u16::MAX)
+}
+
+/// Clients see the directory of a share as `C:\NAME`.
+fn in_share(share: &str, target: &str) -> Option<RelPath> {
+    let (drive, below) = target.strip_prefix(r"\??\")?.split_once(":\\")?;
+    let mut names = below.split('\\').filter(|name| !name.is_empty());
+    let is_ours = drive.eq_ignore_ascii_case("C") && eq_ignore_case(names.next()?, share);
+    RelPath::from_components(names).ok().filter(|_| is_ours)
+}

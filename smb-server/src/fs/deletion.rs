@@ -1,0 +1,320 @@
+//! Removes from the file system what the records say is to be deleted, then tells them
+//! (delete-on-close, delete disposition).
+//!
+//! Whether a file is to be deleted is the records' decision; paths of streams are written
+//! `directory\file:stream`.
+
+use std::{sync::Arc, time::Duration};
+
+use persistence_model::{Command, DeleteId, FileKey, LeaseId, PendingDelete};
+use smb_backend::{BackendError, FileKind, RelPath, Stability};
+use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
+use smb_types::NtStatus;
+
+use super::parent_lease;
+use crate::{
+    access::Names,
+    apple::AFP_RESOURCE,
+    blocking::blocking,
+    notify::{self, NamedChange},
+    recycle_bin,
+    state::{Server, Share},
+    store::StoreExt as _,
+};
+
+/// Pause before a failed removal is tried again; it grows.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The longest pause.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// The backend's name of a file that the records know.
+#[must_use]
+pub fn backend_key(file: FileKey) -> smb_backend::FileKey {
+    smb_backend::FileKey {
+        volume: file.volume,
+        inode: file.inode,
+        generation: file.generation,
+        stream: file.stream,
+    }
+}
+
+/// What became of a removal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Removal {
+    /// The file is gone, or stays for good.
+    Over,
+    /// The share is not served here, or does not answer: the file's state is unknown.
+    NotServed,
+    /// This node has no lease. It may get one again, or be declared dead.
+    NoLease,
+    /// The file system fails. That may pass.
+    Failed,
+}
+
+/// Removes the file, if it is still the one that was meant, and reports. What may not be removed is
+/// reported too: the name stays, the record goes. If the share is not served here, or its file
+/// system fails, the deletion stays due: another node is assigned, and this one tries again.
+pub async fn perform(server: &Arc<Server>, delete: &PendingDelete) {
+    if is_over(server, delete, None).await {
+        conclude(server, delete).await;
+    }
+}
+
+/// Tells the records. If they do not answer, it goes on behind the caller's back.
+async fn conclude(server: &Arc<Server>, delete: &PendingDelete) {
+    if !done(server, delete.id()).await {
+        let (server, delete) = (Arc::clone(server), delete.clone());
+        tokio::spawn(async move { try_again(&server, &delete).await });
+    }
+}
+
+/// The same for a client that waits for its CLOSE, which is answered when the file is gone: the
+/// records are told behind the answer, and requests that want the name meanwhile wait for that.
+/// Only one party knows of the deletion: the holder of the directory lease `by` need not be told.
+pub async fn perform_for_close(server: &Arc<Server>, delete: &PendingDelete, by: Option<LeaseId>) {
+    if !is_over(server, delete, by).await {
+        return;
+    }
+    let (server, delete) = (Arc::clone(server), delete.clone());
+    tokio::spawn(async move { conclude(&server, &delete).await });
+}
+
+/// Removes a file that no other client has open, at any node, before the records hear of it. False:
+/// it is there still, and they have to remember that it goes.
+pub async fn perform_before_close(
+    server: &Arc<Server>,
+    delete: &PendingDelete,
+    by: Option<LeaseId>,
+) -> bool {
+    remove_and_tell(server, delete, by).await == Removal::Over
+}
+
+/// Tries once, and goes on behind the caller's back while the file system fails.
+async fn is_over(server: &Arc<Server>, delete: &PendingDelete, by: Option<LeaseId>) -> bool {
+    let removal = remove_and_tell(server, delete, by).await;
+    if removal == Removal::Failed {
+        tracing::warn!(
+            share = delete.share.0,
+            "a file marked for deletion could not be removed: this or another node retries when \
+             the file system is available"
+        );
+    }
+    if matches!(removal, Removal::Failed | Removal::NoLease) {
+        let (server, delete) = (Arc::clone(server), delete.clone());
+        tokio::spawn(async move { try_again(&server, &delete).await });
+    }
+    removal == Removal::Over
+}
+
+/// Tries until the file system and the records answer, or the deletion is not this node's any more.
+async fn try_again(server: &Arc<Server>, delete: &PendingDelete) {
+    let mut pause = server.config.share_wait.min(RETRY_PAUSE);
+    loop {
+        tokio::time::sleep(pause).await;
+        let is_ours = server.store.with_state(|state| {
+            let mut due = state.due_deletes();
+            due.any(|due| due.id() == delete.id() && due.node == server.store.node())
+        });
+        if !is_ours {
+            return;
+        }
+        match remove_and_tell(server, delete, None).await {
+            Removal::Over if done(server, delete.id()).await => return,
+            // Who serves the share next does what is due.
+            Removal::NotServed => return,
+            Removal::Failed => pause = (pause * 2).min(RETRY_PAUSE_MAX),
+            // No backoff while the quorum is missing: the name stays blocked until it is back.
+            Removal::Over | Removal::NoLease => {}
+        }
+    }
+}
+
+async fn remove_and_tell(
+    server: &Arc<Server>,
+    delete: &PendingDelete,
+    by: Option<LeaseId>,
+) -> Removal {
+    // Without a record the share was removed, and nothing is deleted.
+    let Some(record) = server
+        .store
+        .with_state(|state| state.share(delete.share).cloned())
+    else {
+        return Removal::Over;
+    };
+    let io = server.share_io(&record);
+    let mut hung = io.watch();
+    let slot = tokio::select! {
+        slot = io.slot() => Some(slot),
+        _ = hung.wait_for(Option::is_some) => None,
+    };
+    let Some((_slot, share)) =
+        slot.and_then(|slot| Some((slot, server.share_by_id(delete.share)?)))
+    else {
+        server.share_health.request_handover(delete.share);
+        return Removal::NotServed;
+    };
+    // Another node may have taken the deletion over while this one waited. A stream or hard link
+    // that was made again since has the same key.
+    if !server.store.lease_valid() {
+        return Removal::NoLease;
+    }
+    let Some(names) = share.names() else {
+        return Removal::Over;
+    };
+    let stability = if share.is_ca {
+        Stability::Stable
+    } else {
+        Stability::Cached
+    };
+    let Err(error) = blocking(|| remove(server, &share, names, delete, stability)) else {
+        report(server, &share, delete, by);
+        return Removal::Over;
+    };
+    // MS-FSA 2.1.5.5: a directory that holds something stays, without a word.
+    let is_usual = matches!(
+        error.status(),
+        NtStatus::OBJECT_NAME_NOT_FOUND
+            | NtStatus::OBJECT_PATH_NOT_FOUND
+            | NtStatus::DIRECTORY_NOT_EMPTY
+    );
+    if error.is_failure_of_storage() {
+        tracing::debug!(%error, "a file marked for deletion is not deleted yet");
+        server.share_health.request_handover(delete.share);
+        return Removal::Failed;
+    }
+    if is_usual {
+        tracing::debug!(%error, "a file to be deleted is gone already, or a directory not empty");
+    } else {
+        tracing::warn!(%error, "file marked for deletion not deleted: delete it manually");
+    }
+    Removal::Over
+}
+
+/// False: the record may have stayed. The next try finds nothing to remove and reports again.
+async fn done(server: &Server, delete: DeleteId) -> bool {
+    let reported = server.propose(Command::DeleteDone { delete }).await;
+    if let Err(refusal) = &reported {
+        tracing::debug!(because = refusal.because, "a deletion is not reported yet");
+    }
+    reported.is_ok()
+}
+
+/// Tells those who watch the directory, and those who cache it.
+fn report(server: &Arc<Server>, share: &Share, delete: &PendingDelete, by: Option<LeaseId>) {
+    let (path, stream) = split_stream(&delete.path);
+    // What was set aside has lost its name before.
+    let path = RelPath::parse_recorded(&path.replace('/', "\\"));
+    let Some(path) = path.ok().filter(|path| !path.is_set_aside()) else {
+        return;
+    };
+    let (action, filter) = match stream {
+        Some(_) => (NotifyAction::RemovedStream, CompletionFilter::STREAM_NAME),
+        None if delete.is_directory => (NotifyAction::Removed, CompletionFilter::DIR_NAME),
+        None => (NotifyAction::Removed, CompletionFilter::FILE_NAME),
+    };
+    notify::report_all(
+        server,
+        delete.share,
+        &[NamedChange {
+            path: &path,
+            stream,
+            action,
+            filter,
+        }],
+    );
+    if stream.is_none() {
+        parent_lease::entry_changed(server, share, &path, by);
+    }
+}
+
+fn remove(
+    server: &Arc<Server>,
+    share: &Share,
+    names: &Names,
+    delete: &PendingDelete,
+    stability: Stability,
+) -> Result<(), BackendError> {
+    let (path, stream) = split_stream(&delete.path);
+    let folded = path.replace('/', "\\");
+    let path =
+        RelPath::parse_recorded(&folded).map_err(|error| BackendError::from_path(error, path))?;
+    if stream.is_none() && recycle_bin::keep(server, share, delete, &path, stability)? {
+        return Ok(());
+    }
+    // macOS deletes a resource fork only by truncating it.
+    if share.features().apple && stream.is_some_and(|name| name.eq_ignore_ascii_case(AFP_RESOURCE))
+    {
+        return Ok(());
+    }
+    names.remove(delete, &path, stream, backend_key(delete.file), stability)
+}
+
+/// Looks once at each file system that this node serves for files that were set aside and that no
+/// client has open any more: all nodes had lost their records at once, or one died before it had
+/// marked the file.
+pub(crate) fn sweep_set_aside(server: &Arc<Server>) {
+    for share in server.shares_in_use() {
+        if share.names().is_some_and(|names| names.begin_sweep()) {
+            let server = Arc::clone(server);
+            tokio::spawn(async move { sweep(&server, &share).await });
+        }
+    }
+}
+
+async fn sweep(server: &Server, share: &Share) {
+    let (Some(names), Some(io)) = (share.names(), &share.io) else {
+        return;
+    };
+    let _slot = io.slot().await;
+    let files = blocking(|| names.files_set_aside()).unwrap_or_default();
+    // The records know of a file before it is set aside; this node may hear of that later.
+    if files.is_empty() || server.store.catch_up().await.is_err() {
+        return;
+    }
+    for (path, key, kind) in files {
+        let removal = PendingDelete {
+            file: share.file_key(key),
+            share: share.share_id,
+            path: path.to_smb(),
+            is_directory: kind == FileKind::Directory,
+            node: server.store.node(),
+        };
+        let is_known = server.store.with_state(|state| {
+            state.file(&removal.file).is_some()
+                || !state.is_due(&removal)
+                || state
+                    .pending_deletes()
+                    .any(|delete| delete.file == removal.file)
+        });
+        if is_known {
+            continue;
+        }
+        if let Err(error) = blocking(|| names.remove_set_aside(&path, key, kind)) {
+            tracing::debug!(%error, "a deleted file that nobody has open any more stays");
+        }
+    }
+}
+
+/// Splits `directory\file:stream` (a trailing `:$DATA` is dropped).
+fn split_stream(path: &str) -> (&str, Option<&str>) {
+    match path.split_once(':') {
+        Some((path, stream)) => {
+            let stream = stream.split_once(':').map_or(stream, |(name, _)| name);
+            (path, Some(stream).filter(|name| !name.is_empty()))
+        }
+        None => (path, None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn streams_are_told_from_files() {
+        assert_eq!(split_stream("a\\b"), ("a\\b", None));
+        assert_eq!(split_stream("a\\b:s"), ("a\\b", Some("s")));
+        assert_eq!(split_stream("b:s:$DATA"), ("b", Some("s")));
+        assert_eq!(split_stream("b::$DATA"), ("b", None));
+    }
+}

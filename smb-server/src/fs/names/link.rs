@@ -1,0 +1,135 @@
+//! FileLinkInformation: gives a file one more name (MS-FSA 2.1.5.15.6).
+
+use std::sync::Arc;
+
+use persistence_model::{Command, IoKind};
+use smb_backend::RelPath;
+use smb_proto::{
+    info::{FileLinkInformation, NotifyAction},
+    message::change_notify::CompletionFilter,
+};
+use smb_types::{FileAttributes, NtStatus};
+
+use super::new_name::{self, NewName};
+use crate::{
+    access::Asker,
+    blocking::blocking,
+    error::{Refusal, check_outcome},
+    fs::{Caller, conflicts, deletion::backend_key, location, parent_lease},
+    notify,
+    state::Open,
+    store::StoreExt as _,
+};
+
+/// Links the open's file.
+pub(super) async fn set(
+    caller: &mut dyn Caller,
+    open: &Arc<Open>,
+    buffer: &[u8],
+) -> Result<(), Refusal> {
+    let info = FileLinkInformation::decode(buffer)?;
+    if open.is_directory {
+        return Err(Refusal::new(
+            NtStatus::FILE_IS_A_DIRECTORY,
+            "directories have one name",
+        ));
+    }
+    if open.stream.is_some() || info.file_name.is_empty() {
+        return Err(Refusal::invalid("a stream has no links"));
+    }
+    let target = new_name::parse(caller, open, &info.file_name)?;
+    if target.stream.is_some() {
+        return Err(Refusal::new(
+            NtStatus::OBJECT_NAME_INVALID,
+            "a link is not a stream",
+        ));
+    }
+    let asker = caller.asker()?;
+    // A name that another request is about to give is looked at when that is over.
+    new_name::claim(caller, open, &asker.reach(&target.path)?).await?;
+    let linked = link(caller, open, &asker, &target.path, info.replace_if_exists).await;
+    let by = caller.server().store.incarnation();
+    let given_back = caller
+        .server()
+        .propose(Command::ClaimName {
+            open: open.open_id,
+            claim: None,
+            by,
+        })
+        .await;
+    let Some(new_name) = linked? else {
+        return Ok(());
+    };
+    check_outcome(&given_back?)?;
+    conflicts::check_still_owned(caller, open)?;
+    notify::report(
+        caller.server(),
+        open.tree.share.share_id,
+        new_name.at.path(),
+        NotifyAction::Added,
+        CompletionFilter::FILE_NAME,
+    );
+    let changes = parent_lease::Changes::find(
+        caller.server(),
+        &open.tree.share,
+        &[new_name.at.path()],
+        open.parent_lease(),
+    );
+    caller.directories_changed(changes);
+    Ok(())
+}
+
+/// Makes the link. None: the file has that name already.
+async fn link(
+    caller: &mut dyn Caller,
+    open: &Arc<Open>,
+    asker: &Asker,
+    to: &RelPath,
+    replace: bool,
+) -> Result<Option<NewName>, Refusal> {
+    let new_name = new_name::find_new_name(asker, to)?;
+    let occupant = new_name.replaced(backend_key(open.file), replace);
+    let from = location::current_path(caller.server(), open);
+    if from.is_set_aside() {
+        return Err(Refusal::new(
+            NtStatus::ACCESS_DENIED,
+            "the file has been deleted",
+        ));
+    }
+    let may = asker.may_link(&from, &new_name.at, occupant)?;
+    if let Some(occupant) = &new_name.occupant {
+        if occupant.key == backend_key(open.file) && replace {
+            return location::check_own_path(caller.server(), open).map(|()| None);
+        }
+        if !replace {
+            return Err(Refusal::new(
+                NtStatus::OBJECT_NAME_COLLISION,
+                "the new name is taken",
+            ));
+        }
+        let key = open.tree.share.file_key(occupant.key);
+        if occupant.is_directory()
+            || occupant.attributes.contains(FileAttributes::READONLY)
+            || new_name::is_open(caller, open, key).await?
+        {
+            return Err(Refusal::new(
+                NtStatus::ACCESS_DENIED,
+                "what has the new name cannot be replaced",
+            ));
+        }
+    }
+    // The file was moved outside SMB: its mark would delete the new link.
+    let (store, share) = (&caller.server().store, open.tree.share.share_id);
+    if store.with_state(|state| state.is_delete_pending(&open.file, share, &to.to_smb())) {
+        return Err(Refusal::new(
+            NtStatus::DELETE_PENDING,
+            "this name of the file is marked for deletion",
+        ));
+    }
+    let guard = conflicts::check_conflicts(caller, open, IoKind::Link, None).await?;
+    conflicts::check_still_owned(caller, open)?;
+    location::check_path(open, &from, open.file)?;
+    blocking(|| asker.names().link(&may, open.stability()))?;
+    drop(guard);
+    Ok(Some(new_name))
+}

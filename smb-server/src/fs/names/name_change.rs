@@ -1,0 +1,77 @@
+//! Requests that change names take turns on their open, and leave no name held when they fail.
+//! Other clients wait for a held name, so the announcement of a failed request is withdrawn even if
+//! its client never asks again.
+
+use std::{sync::Arc, time::Duration};
+
+use persistence_model::Command;
+use smb_types::NtStatus;
+use tokio::sync::MutexGuard;
+
+use crate::{
+    error::Refusal,
+    fs::{Caller, create},
+    state::{Open, Server},
+    store::StoreExt as _,
+};
+
+/// Pause between two tries to reach the records.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// Waits for earlier name changes through an open.
+///
+/// # Errors
+/// The request cannot go asynchronous.
+pub(super) async fn begin<'a>(
+    caller: &mut dyn Caller,
+    open: &'a Open,
+) -> Result<MutexGuard<'a, ()>, Refusal> {
+    if let Ok(turn) = open.name_change.try_lock() {
+        return Ok(turn);
+    }
+    caller.begin_wait().await?;
+    Ok(open.name_change.lock().await)
+}
+
+/// Releases the names that a failed request holds: at once, or as soon as the records answer.
+pub(super) async fn failed(server: &Arc<Server>, open: &Arc<Open>, refusal: &Refusal) {
+    let is_outcome_unknown = refusal.status == NtStatus::FILE_NOT_AVAILABLE;
+    if !is_outcome_unknown && release(server, open).await.is_ok() {
+        return;
+    }
+    let (server, open) = (Arc::clone(server), Arc::clone(open));
+    tokio::spawn(async move {
+        // The close of the open releases them, too.
+        while !open.ended.is_cancelled() {
+            tokio::time::sleep(RETRY_PAUSE).await;
+            let _turn = open.name_change.lock().await;
+            match server.store.catch_up().await {
+                Ok(()) if release(&server, &open).await.is_ok() => return,
+                Err(crate::StoreError::Stopping) => return,
+                _ => {}
+            }
+        }
+    });
+}
+
+async fn release(server: &Server, open: &Open) -> Result<(), Refusal> {
+    let record = server.store.with_state(|state| {
+        let record = state.open(open.open_id)?;
+        (record.pending_path.is_some() || record.claim.is_some()).then(|| record.clone())
+    });
+    let Some(record) = record else { return Ok(()) };
+    let (id, by) = (open.open_id, server.store.incarnation());
+    let command = match (&record.pending_path, &open.tree.share.io) {
+        (Some(_), Some(io)) => {
+            let _slot = io.slot().await;
+            let done = create::is_renamed(&open.tree.share, &record)?;
+            Command::RenameDone { open: id, done, by }
+        }
+        _ => Command::ClaimName {
+            open: id,
+            claim: None,
+            by,
+        },
+    };
+    server.propose(command).await.map(drop)
+}

@@ -1,0 +1,359 @@
+//! FileRenameInformation(Ex): announces the new name to the records, renames, tells the records
+//! (MS-FSA 2.1.5.15.12).
+//!
+//! The announcement outlives this node: the next node that serves the open looks which of the two
+//! names exists.
+
+use std::sync::Arc;
+
+use persistence_model::{Command, IoKind, ShareId};
+use smb_backend::{FileKey, RelPath};
+use smb_proto::{
+    info::{FileClass, FileRenameInformation, NotifyAction, RenameFlags},
+    message::change_notify::CompletionFilter,
+};
+use smb_types::{AccessMask, FileAttributes, NtStatus};
+
+use super::{
+    new_name::{self, NewName},
+    set_aside::{self, Way},
+    stream_rename,
+};
+use crate::{
+    access::Asker,
+    blocking::blocking,
+    error::{Refusal, check_outcome},
+    fs::{
+        Caller, conflicts, data_change::mark_for_backup, deletion::backend_key, location,
+        parent_lease, target::Target, wait::propose_and_wait,
+    },
+    notify::{self, NamedChange},
+    state::{Open, Server},
+    store::StoreExt as _,
+};
+
+/// How often a rename begins anew because another request has taken the name.
+const ATTEMPTS_MAX: usize = 8;
+
+/// Renames the open's file.
+pub(super) async fn set(
+    caller: &mut dyn Caller,
+    open: &Arc<Open>,
+    class: FileClass,
+    buffer: &[u8],
+) -> Result<(), Refusal> {
+    if open.path.read().snapshot().is_some() {
+        return Err(Refusal::new(
+            NtStatus::NOT_SAME_DEVICE,
+            "a previous version is copied, not moved",
+        ));
+    }
+    open.require_any(AccessMask::DELETE)?;
+    let mut info = match class {
+        FileClass::RenameEx => FileRenameInformation::decode_ex(buffer)?,
+        _ => FileRenameInformation::decode(buffer)?,
+    };
+    if info.file_name.is_empty() {
+        return Err(Refusal::invalid("no new name"));
+    }
+    if open.is_posix() {
+        info.flags |= RenameFlags::POSIX_SEMANTICS | RenameFlags::IGNORE_READONLY_ATTRIBUTE;
+    } else if open.stream.is_some() || info.file_name.starts_with(':') {
+        return stream_rename::rename(caller, open, &info).await;
+    }
+    let target = new_name::parse(caller, open, &info.file_name)?;
+    if target.stream.is_some() {
+        return Err(Refusal::new(
+            NtStatus::OBJECT_NAME_INVALID,
+            "a file does not become a stream",
+        ));
+    }
+    let asker = caller.asker()?;
+    if finish_earlier(caller, open, &asker, &target.path).await? {
+        return Ok(());
+    }
+    let is_steady = !is_being_renamed(caller, open);
+    let from = location::current_path(caller.server(), open);
+    if from == open.tree.root {
+        return Err(Refusal::invalid("the root of a share keeps its name"));
+    }
+    if from == target.path && is_steady {
+        location::check_own_path(caller.server(), open)?;
+        // windows: who keeps the file open in case is asked all the same.
+        return conflicts::check_conflicts(caller, open, IoKind::Rename, None)
+            .await
+            .map(drop);
+    }
+    if open.is_directory && is_below(&target.path, &from) {
+        return Err(Refusal::invalid("a directory cannot move into itself"));
+    }
+    for _ in 0..ATTEMPTS_MAX {
+        if try_rename(caller, open, &asker, &target.path, &info).await? {
+            return Ok(());
+        }
+    }
+    Err(Refusal::new(
+        NtStatus::FILE_NOT_AVAILABLE,
+        "what has the new name keeps changing",
+    ))
+}
+
+/// The recorded name may be stale while another open renames the file.
+fn is_being_renamed(caller: &dyn Caller, open: &Open) -> bool {
+    caller.server().store.with_state(|state| {
+        let file = state.file(&open.file);
+        let opens = file.into_iter().flat_map(|file| &file.opens);
+        let mut opens = opens.filter_map(|id| state.open(*id));
+        opens.any(|other| other.pending_path.is_some())
+    })
+}
+
+fn is_below(path: &RelPath, directory: &RelPath) -> bool {
+    let is_spelled_alike = || {
+        path.components()
+            .zip(directory.components())
+            .all(|(a, b)| a == b)
+    };
+    path.starts_with(directory)
+        && !path.eq_ignore_case(directory)
+        && (!path.is_exact() || is_spelled_alike())
+}
+
+/// False: another request changed one of the two names before the announcement.
+async fn try_rename(
+    caller: &mut dyn Caller,
+    open: &Arc<Open>,
+    asker: &Asker,
+    to: &RelPath,
+    info: &FileRenameInformation,
+) -> Result<bool, Refusal> {
+    let from = location::current_path(caller.server(), open);
+    let new_name = new_name::find_new_name(asker, to)?;
+    let occupant = new_name.replaced(backend_key(open.file), info.replaces());
+    let may = asker.may_rename(
+        open.granted_access,
+        &from,
+        &new_name.at,
+        open.is_directory,
+        occupant,
+    )?;
+    let replaced = check_occupant(open, &new_name, info.flags)?;
+    new_name::check_directory_sharing(caller, open, to).await?;
+    let is_unchanged = |caller: &dyn Caller| {
+        conflicts::check_still_owned(caller, open)?;
+        Ok(new_name::is_as_seen(asker, &new_name)?
+            && location::own_path(caller.server(), open)? == from)
+    };
+    // MS-FSCC 2.4.43
+    let way = match replaced.filter(|_| info.flags.contains(RenameFlags::POSIX_SEMANTICS)) {
+        Some(occupant) => {
+            set_aside::make_way(caller, open, &new_name, occupant, &is_unchanged).await?
+        }
+        None => Way::NotMade,
+    };
+    match way {
+        Way::Made => {}
+        Way::NotMade => announce(caller, open, &new_name, info.replaces(), replaced).await?,
+        Way::NamesChanged => return Ok(false),
+    }
+    let rename = || {
+        if !is_unchanged(caller)? {
+            return Ok(false);
+        }
+        blocking(|| asker.names().rename(&may, open.stability()))?;
+        Ok::<_, Refusal>(true)
+    };
+    let result = rename();
+    conclude(caller, open, matches!(result, Ok(true))).await?;
+    if !result? {
+        return Ok(false);
+    }
+    if !open.is_directory {
+        let file = open.file_with(AccessMask::DELETE)?;
+        blocking(|| mark_for_backup(caller.server(), open, file));
+    }
+    renamed(caller, open, &from, to);
+    Ok(true)
+}
+
+/// What is at the new name must be replaceable; tells its key.
+// MS-FSA 2.1.5.15.12
+fn check_occupant(
+    open: &Open,
+    new_name: &NewName,
+    flags: RenameFlags,
+) -> Result<Option<persistence_model::FileKey>, Refusal> {
+    let Some(occupant) = &new_name.occupant else {
+        return Ok(None);
+    };
+    // The same file in another spelling, or another name of it.
+    if occupant.key == backend_key(open.file) {
+        return Ok(None);
+    }
+    if !flags.contains(RenameFlags::REPLACE_IF_EXISTS) {
+        return Err(Refusal::new(
+            NtStatus::OBJECT_NAME_COLLISION,
+            "the new name is taken",
+        ));
+    }
+    if occupant.is_directory() {
+        return Err(Refusal::new(
+            NtStatus::ACCESS_DENIED,
+            "a directory is not replaced",
+        ));
+    }
+    let ignore_readonly = flags.contains(RenameFlags::IGNORE_READONLY_ATTRIBUTE);
+    if open.is_directory
+        || (occupant.attributes.contains(FileAttributes::READONLY) && !ignore_readonly)
+    {
+        return Err(Refusal::new(
+            NtStatus::ACCESS_DENIED,
+            "what has the new name cannot be replaced",
+        ));
+    }
+    Ok(Some(open.tree.share.file_key(occupant.key)))
+}
+
+/// Asks everybody who is in the way; the record carries both names afterwards.
+pub(super) async fn announce(
+    caller: &mut dyn Caller,
+    open: &Open,
+    to: &NewName,
+    replace: bool,
+    target: Option<persistence_model::FileKey>,
+) -> Result<(), Refusal> {
+    let (id, by, new_path) = (
+        open.open_id,
+        caller.server().store.incarnation(),
+        to.at.path().to_smb(),
+    );
+    let claim = open.tree.share.claim(&to.at);
+    let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
+    let intent = || Command::RenameIntent {
+        open: id,
+        new_path: new_path.clone(),
+        replace,
+        target,
+        claim,
+        by,
+    };
+    let outcome = propose_and_wait(caller, intent, ended).await?;
+    check_outcome(&outcome)
+}
+
+/// Ends the announcement.
+pub(super) async fn conclude(caller: &dyn Caller, open: &Open, done: bool) -> Result<(), Refusal> {
+    let by = caller.server().store.incarnation();
+    let outcome = caller
+        .server()
+        .propose(Command::RenameDone {
+            open: open.open_id,
+            done,
+            by,
+        })
+        .await?;
+    check_outcome(&outcome)
+}
+
+/// A rename that was announced and never concluded (its store or its node failed in between) is
+/// concluded first. True if it was this one, and it had been done: the request is a replay.
+async fn finish_earlier(
+    caller: &dyn Caller,
+    open: &Open,
+    asker: &Asker,
+    wanted: &RelPath,
+) -> Result<bool, Refusal> {
+    let pending = caller.server().store.with_state(|state| {
+        state
+            .open(open.open_id)
+            .and_then(|record| record.pending_path.clone())
+    });
+    let Some(pending) = pending.and_then(|path| Target::of_record(&path)) else {
+        return Ok(false);
+    };
+    let is_there = |key: FileKey| {
+        let entry = asker
+            .reach(&pending.path)
+            .ok()
+            .and_then(|at| blocking(|| asker.names().lookup(&at)).ok());
+        entry.is_some_and(|entry| entry.metadata.key == key)
+    };
+    let done = is_there(backend_key(open.file));
+    if done {
+        let from = location::current_path(caller.server(), open);
+        blocking(|| {
+            asker
+                .names()
+                .end_rename(&from, &pending.path, open.stability())
+        })?;
+    }
+    conclude(caller, open, done).await?;
+    if done {
+        *open.path.write() = pending.path.clone();
+    }
+    Ok(done && pending.path == *wanted)
+}
+
+/// Lets the opens of this node that have followed a file know where it is.
+pub(super) fn opens_moved(
+    server: &Server,
+    share: ShareId,
+    file: persistence_model::FileKey,
+    to: &RelPath,
+) {
+    let moved = server
+        .store
+        .with_state(|state| state.opens_moved_to(share, file, &to.to_smb()));
+    moved
+        .into_iter()
+        .filter_map(|id| server.open(id))
+        .for_each(|other| drop(location::current_path(server, &other)));
+}
+
+/// Tells everybody on this node.
+fn renamed(caller: &mut dyn Caller, open: &Open, from: &RelPath, to: &RelPath) {
+    let server = caller.server();
+    let share = open.tree.share.share_id;
+    opens_moved(server, share, open.file, to);
+    *open.path.write() = to.clone();
+    let filter = if open.is_directory {
+        CompletionFilter::DIR_NAME
+    } else {
+        CompletionFilter::FILE_NAME
+    };
+    let same_directory = match (from.parent(), to.parent()) {
+        (Some(from), Some(to)) => from.eq_ignore_case(&to),
+        _ => false,
+    };
+    // MS-FSA 2.1.5.15.12
+    // Within a directory a file changes its name; to another one it goes, and comes there.
+    let (old, new) = if same_directory {
+        (NotifyAction::RenamedOldName, NotifyAction::RenamedNewName)
+    } else {
+        (NotifyAction::Removed, NotifyAction::Added)
+    };
+    let change = |path, action, filter| NamedChange {
+        path,
+        stream: None,
+        action,
+        filter,
+    };
+    notify::report_all(
+        server,
+        share,
+        &[change(from, old, filter), change(to, new, filter)],
+    );
+    if !open.is_directory {
+        // windows: a file that gets a new name also counts as modified.
+        notify::report(
+            server,
+            share,
+            to,
+            NotifyAction::Modified,
+            CompletionFilter::ATTRIBUTES | CompletionFilter::CREATION,
+        );
+    }
+    let changes =
+        parent_lease::Changes::find(server, &open.tree.share, &[from, to], open.parent_lease());
+    caller.directories_changed(changes);
+}

@@ -1,0 +1,317 @@
+//! POSIX semantics of deleting and replacing (MS-FSCC 2.4.12, 2.4.43): the name is free at once,
+//! and who has the file open goes on with it.
+//!
+//! The file moves to a place that no client can name, and its opens with it, in the records too: on
+//! every node, and after the death of one, they find it there. It goes with the last of them, as
+//! any file that is marked.
+
+use persistence_model::{
+    Command, FileKey, Link, OpenId, OpenRequest, Outcome, PendingDelete, RequestedDurability,
+    RequestedOplock, State,
+};
+use smb_backend::RelPath;
+use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
+use smb_types::{AccessMask, CreateOptions, FileAttributes, NtStatus, ShareAccess};
+
+use super::{
+    disposition::mark,
+    new_name::{self, NewName},
+    rename::{self, opens_moved},
+};
+use crate::{
+    blocking::blocking,
+    error::{Refusal, check_outcome},
+    fs::{
+        Caller, conflicts, create, location, parent_lease, target::Target, wait::propose_and_wait,
+    },
+    notify,
+    state::Open,
+    store::StoreExt as _,
+};
+
+/// Format level from which all nodes know where files are that were set aside.
+const LEVEL: u16 = 2;
+
+/// Who makes way, and through which open of it.
+struct Leaving {
+    open: OpenId,
+    file: FileKey,
+    granted: AccessMask,
+    path: RelPath,
+    /// The name stays until what replaces the file takes it, in one step.
+    keeps_name: bool,
+}
+
+/// Deletes the open's file: its name is free when this returns, or goes with this very open.
+pub(super) async fn delete(caller: &mut dyn Caller, open: &Open) -> Result<(), Refusal> {
+    if !is_shared(caller, open) {
+        mark(caller, open.open_id, &open.ended, true).await?;
+        // It cannot be opened by this name any more: who has come in between is all there is.
+        if !is_shared(caller, open) {
+            return Ok(());
+        }
+        mark(caller, open.open_id, &open.ended, false).await?;
+    }
+    let from = location::current_path(caller.server(), open);
+    let leaving = Leaving {
+        open: open.open_id,
+        file: open.file,
+        granted: open.granted_access,
+        path: from.clone(),
+        keeps_name: false,
+    };
+    if !set_aside(caller, open, &leaving).await? {
+        // The name stays until the last of its opens is closed.
+        return mark(caller, open.open_id, &open.ended, true).await;
+    }
+    let filter = if open.is_directory {
+        CompletionFilter::DIR_NAME
+    } else {
+        CompletionFilter::FILE_NAME
+    };
+    let share = &open.tree.share;
+    notify::report(
+        caller.server(),
+        share.share_id,
+        &from,
+        NotifyAction::Removed,
+        filter,
+    );
+    let changes =
+        parent_lease::Changes::find(caller.server(), share, &[&from], open.parent_lease());
+    caller.directories_changed(changes);
+    Ok(())
+}
+
+/// What came of making way for a replacement.
+pub(super) enum Way {
+    /// The rename is announced, and the file that has the new name is set aside.
+    Made,
+    /// Nothing was done: no client has that file open, or it cannot be set aside.
+    NotMade,
+    /// Nothing was done: another request changed one of the two names.
+    NamesChanged,
+}
+
+/// Makes room for a file that is to replace another one, which others may have open.
+/// `is_unchanged` checks both names once nothing else can change them.
+///
+/// # Errors
+/// ACCESS_DENIED when one of them does not share deleting; what refuses the rename.
+pub(super) async fn make_way(
+    caller: &mut dyn Caller,
+    open: &Open,
+    new_name: &NewName,
+    occupant: FileKey,
+    is_unchanged: impl Fn(&dyn Caller) -> Result<bool, Refusal>,
+) -> Result<Way, Refusal> {
+    let (node, store) = (caller.server().store.node(), &caller.server().store);
+    let may_be_open = |state: &State| {
+        state.level() >= LEVEL
+            && (state.has_record_of(occupant) || state.may_be_open_elsewhere(occupant, node))
+    };
+    if !store.with_state(may_be_open) {
+        return Ok(Way::NotMade);
+    }
+    // An open that came between this one and the rename would have a file without a name.
+    new_name::claim(caller, open, &new_name.at).await?;
+    let path = new_name.at.path().clone();
+    let request = opening(caller, open, &path, occupant)?;
+    let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
+    let command = || Command::OpenFile(Box::new(request.clone()));
+    let opened = match propose_and_wait(caller, command, ended).await? {
+        Outcome::Opened(grant) => grant.open,
+        // MS-FSA 2.1.5.15.12
+        Outcome::Refused(NtStatus::SHARING_VIOLATION) => {
+            return Err(Refusal::new(
+                NtStatus::ACCESS_DENIED,
+                "who has the new name open does not let it be deleted",
+            ));
+        }
+        other => return check_outcome(&other).map(|()| Way::NotMade),
+    };
+    let leaving = Leaving {
+        open: opened,
+        file: occupant,
+        granted: AccessMask::DELETE,
+        path,
+        keeps_name: true,
+    };
+    let result = announce_and_move(caller, open, new_name, &leaving, is_unchanged).await;
+    create::close(caller.server(), opened).await;
+    result
+}
+
+/// Setting aside cannot be undone, so both renames are announced before it. They are announced in
+/// the order of their files: two requests that replace each other's file would else wait for ever.
+async fn announce_and_move(
+    caller: &mut dyn Caller,
+    open: &Open,
+    new_name: &NewName,
+    leaving: &Leaving,
+    is_unchanged: impl Fn(&dyn Caller) -> Result<bool, Refusal>,
+) -> Result<Way, Refusal> {
+    let is_own_first = open.file < leaving.file;
+    if is_own_first {
+        rename::announce(caller, open, new_name, true, None).await?;
+    }
+    let may_leave = announce(caller, open, leaving).await?;
+    if !is_own_first {
+        rename::announce(caller, open, new_name, true, None).await?;
+    }
+    let way = if !is_unchanged(caller)? {
+        Way::NamesChanged
+    } else if may_leave && move_aside(caller, open, leaving).await? {
+        return Ok(Way::Made);
+    } else {
+        Way::NotMade
+    };
+    rename::conclude(caller, open, false).await?;
+    Ok(way)
+}
+
+/// The open through which a file is asked to make way: others that do not share deleting are in
+/// its way.
+fn opening(
+    caller: &dyn Caller,
+    open: &Open,
+    path: &RelPath,
+    file: FileKey,
+) -> Result<OpenRequest, Refusal> {
+    let session = caller.session()?;
+    let user = session.user().ok_or(Refusal::new(
+        NtStatus::USER_SESSION_DELETED,
+        "the session is not set up",
+    ))?;
+    Ok(OpenRequest {
+        node: caller.server().store.node(),
+        incarnation: caller.server().store.incarnation(),
+        session: session.session_id,
+        share: open.tree.share.share_id,
+        client_guid: caller.connection().client_guid(),
+        create_guid: None,
+        user: user.sid.clone(),
+        file: Some(file),
+        path: path.to_smb(),
+        claim: None,
+        is_directory: false,
+        desired_access: AccessMask::DELETE,
+        granted_access: AccessMask::DELETE,
+        share_access: ShareAccess::ALL,
+        create_options: CreateOptions::NONE,
+        file_attributes: FileAttributes::NONE,
+        overwrites: false,
+        oplock: RequestedOplock::None,
+        durability: RequestedDurability::None,
+        app_instance: None,
+        replay: false,
+        dialect_3x: caller.dialect().is_3x(),
+    })
+}
+
+/// Tells whether others keep the name from going with this open, and all nodes know what to do
+/// about it.
+pub(super) fn is_shared(caller: &dyn Caller, open: &Open) -> bool {
+    caller.server().store.with_state(|state| {
+        let (Some(own), Some(file)) = (state.open(open.open_id), state.file(&open.file)) else {
+            return false;
+        };
+        let link = Link::of(open.file, own);
+        let mut others = file
+            .opens
+            .iter()
+            .filter(|id| **id != own.id)
+            .filter_map(|id| state.open(*id));
+        let removal = PendingDelete {
+            file: open.file,
+            share: own.share,
+            path: own.path.to_string(),
+            is_directory: open.is_directory,
+            node: caller.server().store.node(),
+        };
+        state.level() >= LEVEL
+            && (others.any(|other| link.is_same(open.file, &Link::of(open.file, other)))
+                || !state.is_due(&removal))
+    })
+}
+
+/// Moves a file and its opens to where no client can name it, and marks it there. False: it stays
+/// where it is, for it is being deleted already, or its file system does not let it go there.
+async fn set_aside(
+    caller: &mut dyn Caller,
+    open: &Open,
+    leaving: &Leaving,
+) -> Result<bool, Refusal> {
+    Ok(announce(caller, open, leaving).await? && move_aside(caller, open, leaving).await?)
+}
+
+/// Announces the move. False: the records refuse it.
+async fn announce(
+    caller: &mut dyn Caller,
+    open: &Open,
+    leaving: &Leaving,
+) -> Result<bool, Refusal> {
+    let by = caller.server().store.incarnation();
+    let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
+    let announcement = || Command::RenameIntent {
+        open: leaving.open,
+        new_path: RelPath::set_aside(leaving.open.0).to_smb(),
+        replace: false,
+        target: None,
+        claim: None,
+        by,
+    };
+    match propose_and_wait(caller, announcement, ended).await? {
+        // ACCESS_DENIED: it is open through a share that does not contain the new place.
+        Outcome::Refused(NtStatus::DELETE_PENDING | NtStatus::ACCESS_DENIED) => Ok(false),
+        outcome => check_outcome(&outcome).map(|()| true),
+    }
+}
+
+/// Carries out an announced move. False: the file system refuses it.
+async fn move_aside(
+    caller: &mut dyn Caller,
+    open: &Open,
+    leaving: &Leaving,
+) -> Result<bool, Refusal> {
+    let aside = RelPath::set_aside(leaving.open.0);
+    let asker = caller.asker()?;
+    let by = caller.server().store.incarnation();
+    // The file may have been renamed while the announcement waited, by a client or outside SMB.
+    let recorded = caller
+        .server()
+        .store
+        .with_state(|state| Target::of_record(&state.open(leaving.open)?.path));
+    let from = recorded
+        .filter(|_| !leaving.keeps_name)
+        .map_or_else(|| leaving.path.clone(), |target| target.path);
+    let moved = conflicts::check_still_owned(caller, open).and_then(|()| {
+        let may = asker.may_set_aside(leaving.granted, &from, &aside, leaving.keeps_name)?;
+        location::check_path(open, &from, leaving.file)?;
+        Ok(blocking(|| {
+            asker.names().set_aside(&may, open.stability())
+        })?)
+    });
+    let done = moved.is_ok();
+    let conclusion = Command::RenameDone {
+        open: leaving.open,
+        done,
+        by,
+    };
+    check_outcome(&caller.server().propose(conclusion).await?)?;
+    if let Err(refusal) = moved {
+        tracing::debug!(
+            status = %refusal.status,
+            "a file that others have open keeps its name until they have closed it"
+        );
+        return Ok(false);
+    }
+    opens_moved(
+        caller.server(),
+        open.tree.share.share_id,
+        leaving.file,
+        &aside,
+    );
+    mark(caller, leaving.open, &open.ended, true).await?;
+    Ok(true)
+}

@@ -1,0 +1,272 @@
+//! Renames a stream within its file (MS-FSA 2.1.5.15.12.1). The new name is `:stream`,
+//! `:stream:$DATA`, or `::$DATA` for the unnamed stream.
+//!
+//! The file system cannot rename the unnamed stream: its data are copied, and then removed.
+
+use std::sync::Arc;
+
+use persistence_model::{Command, FileKey, State};
+use smb_backend::{RelPath, name::eq_ignore_case};
+use smb_proto::{
+    info::{FileRenameInformation, NotifyAction},
+    message::change_notify::CompletionFilter,
+};
+use smb_types::{AccessMask, NtStatus};
+
+use super::new_name;
+use crate::{
+    access::{Asker, MayRenameStream, Reached},
+    blocking::blocking,
+    error::{Refusal, check_outcome},
+    fs::{
+        Caller, conflicts,
+        create::reopen_as,
+        data_change::{self, mark_for_backup},
+        deletion::backend_key,
+        location, parent_lease,
+        target::record_path,
+        wait::propose_and_wait,
+    },
+    notify::{self, NamedChange},
+    state::Open,
+    store::StoreExt as _,
+};
+
+/// A rename that the client may make. None is the unnamed stream.
+struct Rename {
+    at: Reached,
+    from: Option<String>,
+    to: Option<String>,
+    /// The key of the new name.
+    key: FileKey,
+    replaces: bool,
+    may: MayRenameStream,
+}
+
+/// Renames the open's stream.
+pub(super) async fn rename(
+    caller: &mut dyn Caller,
+    open: &Arc<Open>,
+    info: &FileRenameInformation,
+) -> Result<(), Refusal> {
+    let asker = caller.asker()?;
+    let rename = Rename::of(caller, open, &asker, info)?;
+    if rename.from == rename.to {
+        return Ok(());
+    }
+    let (id, by) = (open.open_id, caller.server().store.incarnation());
+    let target = rename.replaced(&asker)?;
+    let new_path = record_path(rename.at.path(), rename.to.as_deref());
+    let intent = || Command::RenameIntent {
+        open: id,
+        new_path: new_path.clone(),
+        replace: rename.replaces,
+        // The unnamed stream would stand for all streams of the file.
+        target: target.filter(|key| *key != key.unnamed()),
+        claim: open.tree.share.claim(&rename.at),
+        by,
+    };
+    let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
+    check_outcome(&propose_and_wait(caller, intent, ended).await?)?;
+    let result = rename.carry_out(caller, open, &asker).await;
+    let end = match &result {
+        Ok(true) => Command::StreamRenamed {
+            open: id,
+            file: rename.key,
+            by,
+        },
+        _ => Command::RenameDone {
+            open: id,
+            done: result.is_ok(),
+            by,
+        },
+    };
+    let recorded = caller
+        .server()
+        .propose(end)
+        .await
+        .and_then(|outcome| check_outcome(&outcome));
+    if result? {
+        // Without its new key the handle would write to a stream that others may have.
+        let followed = recorded.and_then(|()| rename.follow(caller, open));
+        followed.inspect_err(|_| {
+            caller.connection().disconnect(crate::Disconnect::because(
+                "the outcome of a stream's rename is unknown",
+            ))
+        })?;
+    } else {
+        recorded?;
+    }
+    rename.report(caller, open);
+    Ok(())
+}
+
+impl Rename {
+    fn of(
+        caller: &dyn Caller,
+        open: &Open,
+        asker: &Asker,
+        info: &FileRenameInformation,
+    ) -> Result<Self, Refusal> {
+        if !info.file_name.starts_with(':') {
+            return Err(Refusal::invalid("a stream stays with its file"));
+        }
+        let target = new_name::parse(caller, open, &info.file_name)?;
+        if !target.path.is_root() || target.directory_type || open.is_directory {
+            return Err(Refusal::new(
+                NtStatus::OBJECT_NAME_INVALID,
+                "no name of a stream",
+            ));
+        }
+        let (from, to) = (
+            location::current_stream(caller.server(), open),
+            target.stream,
+        );
+        let at = asker.reach(&location::own_path(caller.server(), open)?)?;
+        let names = [&from, &to].map(|name| name.as_deref().unwrap_or_default());
+        let may = asker.may_rename_stream(
+            open.granted_access,
+            &at,
+            names[0],
+            names[1],
+            info.replaces(),
+        )?;
+        let stream = to
+            .as_ref()
+            .map(|to| backend_key(open.file).with_stream(to).stream);
+        Ok(Self {
+            key: FileKey {
+                stream: stream.unwrap_or(0),
+                ..open.file
+            },
+            replaces: info.replaces(),
+            at,
+            from,
+            to,
+            may,
+        })
+    }
+
+    const fn moves_data(&self) -> bool {
+        self.from.is_none() || self.to.is_none()
+    }
+
+    /// The key of the stream that has the new name now.
+    fn replaced(&self, asker: &Asker) -> Result<Option<FileKey>, Refusal> {
+        let size = match (&self.from, &self.to) {
+            (Some(from), Some(to)) if eq_ignore_case(from, to) => None,
+            (_, Some(to)) => {
+                let mut streams = blocking(|| asker.names().streams(&self.at))?.into_iter();
+                streams
+                    .find(|stream| eq_ignore_case(&stream.name, to))
+                    .map(|stream| stream.size)
+            }
+            (_, None) => {
+                let file = blocking(|| asker.names().lookup(&self.at))?.metadata;
+                if file.is_directory() {
+                    return Err(Refusal::invalid("a directory has no unnamed stream"));
+                }
+                Some(file.size)
+            }
+        };
+        match size {
+            Some(_) if !self.replaces => Err(Refusal::new(
+                NtStatus::OBJECT_NAME_COLLISION,
+                "the file has such a stream",
+            )),
+            // So a rename that is repeated after a failover destroys nothing.
+            Some(1..) if self.moves_data() => {
+                Err(Refusal::invalid("the replaced stream is not empty"))
+            }
+            size => Ok(size.map(|_| self.key)),
+        }
+    }
+
+    /// Changes the file, while the records keep new opens away. Tells whether the open moves to the
+    /// new key: the only open of its stream does.
+    async fn carry_out(
+        &self,
+        caller: &mut dyn Caller,
+        open: &Open,
+        asker: &Asker,
+    ) -> Result<bool, Refusal> {
+        let is_taken = self.key != open.file && is_open(caller, open, self.key).await?;
+        let is_alone = |state: &State| {
+            state.holds_names()
+                && state
+                    .file(&open.file)
+                    .is_some_and(|file| file.opens.len() == 1)
+        };
+        let moves =
+            self.key != open.file && !is_taken && caller.server().store.with_state(is_alone);
+        if self.moves_data() && !moves {
+            return Err(Refusal::new(
+                NtStatus::SHARING_VIOLATION,
+                "another open has one of the two streams",
+            ));
+        }
+        self.replaced(asker)?;
+        let _io = caller.server().store.begin_io(open.file, open.open_id);
+        conflicts::check_still_owned(caller, open)?;
+        location::check_path(open, self.path(), open.file)?;
+        let file = open.file_with(AccessMask::DELETE)?;
+        blocking(|| {
+            asker.names().rename_stream(&self.may)?;
+            if self.moves_data() {
+                mark_for_backup(caller.server(), open, file);
+                return Ok(moves);
+            }
+            data_change::flush_if_write_through(open, file).map(|()| moves)
+        })
+    }
+
+    fn path(&self) -> &RelPath {
+        self.at.path()
+    }
+
+    /// Points the handle at the stream under its new key.
+    fn follow(&self, caller: &dyn Caller, open: &Arc<Open>) -> Result<(), Refusal> {
+        let below = reopen_as(caller.server(), open)?;
+        let renamed = open.renamed(below, self.key, self.to.clone());
+        caller
+            .server()
+            .replace_open(caller.session()?, open, renamed);
+        Ok(())
+    }
+
+    fn report(&self, caller: &dyn Caller, open: &Open) {
+        let change = |stream: &'_ Option<String>, action| match stream {
+            Some(_) => (action, CompletionFilter::STREAM_NAME),
+            None => (
+                NotifyAction::Modified,
+                CompletionFilter::SIZE | CompletionFilter::LAST_WRITE,
+            ),
+        };
+        let changes = [
+            (&self.from, NotifyAction::RemovedStream),
+            (&self.to, NotifyAction::AddedStream),
+        ];
+        let changes = changes.map(|(stream, action)| {
+            let (action, filter) = change(stream, action);
+            NamedChange {
+                path: self.path(),
+                stream: stream.as_deref(),
+                action,
+                filter,
+            }
+        });
+        notify::report_all(caller.server(), open.tree.share.share_id, &changes);
+        if self.moves_data() {
+            parent_lease::changed_through(caller.server(), open, self.path());
+        }
+    }
+}
+
+/// Tells whether one stream of the open's file is open at any node.
+async fn is_open(caller: &mut dyn Caller, open: &Open, stream: FileKey) -> Result<bool, Refusal> {
+    Ok(new_name::is_open(caller, open, stream).await?
+        && caller
+            .server()
+            .store
+            .with_state(|state| state.file(&stream).is_some()))
+}

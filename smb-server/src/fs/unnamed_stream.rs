@@ -1,0 +1,59 @@
+//! Renames the unnamed stream, or another one to it, by moving the data. They are on disk under the
+//! new name before the old one loses them.
+
+use smb_backend::{Backend, BackendError, OpenHow, Range, Stability, Want};
+use smb_types::CreateDisposition;
+
+use crate::access::MayRenameStream;
+
+/// Stretches of data that are looked up at once.
+const RANGES_AT_ONCE: usize = 1024;
+
+/// The target is empty or missing, and stays so after a failure.
+pub(super) fn move_data(backend: &dyn Backend, may: &MayRenameStream) -> Result<(), BackendError> {
+    let open = |stream: &str, disposition| {
+        let how = OpenHow {
+            disposition,
+            stability: Stability::Stable,
+            ..OpenHow::existing(Want::READ_WRITE)
+        };
+        match stream {
+            "" => backend.open(&may.path, &OpenHow::existing(Want::READ_WRITE)),
+            stream => backend.open_stream(&may.path, stream, &how),
+        }
+    };
+    let remove = |stream: &str| backend.remove_stream(&may.path, stream, None, Stability::Stable);
+    let source = open(&may.from, CreateDisposition::Open)?;
+    let (target, size) = (
+        open(&may.to, CreateDisposition::OpenIf)?,
+        source.metadata.size,
+    );
+    let copy = || {
+        let mut offset = 0;
+        while offset < size {
+            let length = size - offset;
+            let ranges = source
+                .file
+                .allocated_ranges(Range { offset, length }, RANGES_AT_ONCE)?;
+            for range in &ranges {
+                (target.file).copy_from(range.offset, &*source.file, range.offset, range.length)?;
+            }
+            offset = ranges.last().map_or(size, |last| last.offset + last.length);
+        }
+        target.file.set_len(size)?;
+        target.file.flush()
+    };
+    if let Err(error) = copy() {
+        let undone = match target.action {
+            smb_types::CreateAction::Created => remove(&may.to),
+            _ => target.file.set_len(0),
+        };
+        return undone.and(Err(error));
+    }
+    if may.from.is_empty() {
+        source.file.set_len(0)?;
+        source.file.flush()
+    } else {
+        remove(&may.from)
+    }
+}
