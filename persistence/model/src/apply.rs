@@ -287,6 +287,7 @@ impl State {
             )),
             Command::ClusterKeyCreate(key) => Ok(command::cluster_key::create(self, *key)),
             Command::Volume(share, change) => command::volume::apply(self, &mut fx, *share, change),
+            Command::ShareDefine(share) => command::share_definition::apply(self, &mut fx, share),
             // One consent goes with one command.
             Command::Consented { .. } => reject(Rejection::Changed),
             Command::LogonFailed { name } => command::user::logon_failed(self, &mut fx, name),

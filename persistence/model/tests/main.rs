@@ -31,6 +31,7 @@ mod posix_locks;
 mod random;
 mod reclaim;
 mod restore;
+mod share_definition;
 mod share_placement;
 mod snapshots;
 mod troubles;

@@ -187,6 +187,7 @@ impl Command {
             | Self::ReclaimWaits(..) => plain(Subject::AllOpens),
             // They end sessions, and close what is open.
             Self::ShareRemove { .. }
+            | Self::ShareDefine(_)
             | Self::Snapshot(..)
             | Self::Shadow(..)
             | Self::UserSetPassword { .. }

@@ -37,6 +37,7 @@ pub mod request;
 pub(crate) mod session;
 pub(crate) mod shadow;
 pub(crate) mod share;
+pub mod share_definition;
 pub(crate) mod share_option;
 pub(crate) mod snapshot;
 pub(crate) mod stream_rename;
@@ -592,4 +593,6 @@ pub enum Command {
     ReportWrites(Vec<cached_writes::WritesReport>),
     /// A change that concerns the ownership of a share's volume. → Done | Rejected
     Volume(ShareId, volume::VolumeCommand),
+    /// Adds or changes a share with all its options. → ShareAdded | Done | Rejected
+    ShareDefine(Box<share_definition::ShareDefinition>),
 }

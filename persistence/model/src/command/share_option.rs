@@ -36,6 +36,26 @@ pub(crate) fn set(
     Ok(Outcome::Done)
 }
 
+/// Replaces all options of a share, and tells whether they have changed.
+pub(super) fn replace(state: &mut State, share: ShareId, options: &BTreeSet<ShareOption>) -> bool {
+    let mut on = BTreeSet::new();
+    for option in options {
+        switch(&mut on, option, true);
+    }
+    if state.options_of(share).eq(&on) {
+        return false;
+    }
+    if on.is_empty() {
+        state.share_options.remove(&share);
+    } else {
+        state
+            .share_options
+            .insert(share, ShareOptions { share, on });
+    }
+    state.touch(RecordKey::ShareOptions(share));
+    true
+}
+
 pub(crate) fn set_of_cluster(
     state: &mut State,
     fx: &mut Effects,

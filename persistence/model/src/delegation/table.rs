@@ -158,6 +158,7 @@ impl Command {
             | Self::SetOpenClass { .. }
             | Self::ShareAdd { .. }
             | Self::ShareChange { .. }
+            | Self::ShareDefine(_)
             | Self::ShareRemove { .. }
             | Self::UserAdd { .. }
             | Self::UserMap { .. }
