@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use crate::{KernelLease, Range, Result};
+use crate::{BackendError, KernelLease, Range, Result};
 
 /// Of an open file or directory.
 pub trait FileExtras {
@@ -24,6 +24,19 @@ pub trait FileExtras {
     /// All and available bytes as seen from here: within the quota of a project.
     fn room(&self) -> Result<(u64, u64)>;
 
+    /// Reads a label. None: the file has none, or the file system stores none.
+    fn label(&self, _label: Label) -> Result<Option<Vec<u8>>> {
+        Ok(None)
+    }
+
+    /// Sets or removes a label. `NotSupported` where the file system stores none.
+    fn set_label(&self, _label: Label, _value: Option<&[u8]>) -> Result<()> {
+        Err(BackendError::NotSupported {
+            op: "a label",
+            path: String::new(),
+        })
+    }
+
     /// Gives a range this mode for local programs, without waiting. False: a lock of another open
     /// file description is in the way, and nothing has changed.
     fn lock_range(&self, _range: Range, _mode: RangeMode) -> Result<bool> {
@@ -41,6 +54,17 @@ pub trait FileExtras {
     ) -> Option<KernelLease> {
         None
     }
+}
+
+/// A small value that the server stores with a file. Clients can neither read nor change it, and it
+/// is protected from local users as security descriptors are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Label {
+    /// The account that a home folder belongs to.
+    HomeOwner,
+    /// Who has deleted a file that is still open, and under which path.
+    Deletion,
 }
 
 /// What local programs find in a range of a file.

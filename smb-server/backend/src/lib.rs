@@ -35,7 +35,7 @@ pub use api::{
 };
 pub use dir_cursor::DirCursor;
 pub use error::{BackendError, Result};
-pub use extras::{FileExtras, Quota, Quotas, RangeMode};
+pub use extras::{FileExtras, Label, Quota, Quotas, RangeMode};
 pub use faulty::{Fault, FaultyBackend, Op, When};
 pub use gate::Gate;
 pub use key::FileKey;

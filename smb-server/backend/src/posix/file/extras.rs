@@ -7,9 +7,10 @@ use rustix::fs::{self, IFlags, OFlags};
 use smb_types::FileAttributes;
 
 use super::super::node::Node;
+use super::super::shared::Descriptors;
 use super::PosixFile;
 use crate::xname::REPARSE_POINT;
-use crate::{BackendError, FileExtras, FileKind, KernelLease, Range, RangeMode, Result};
+use crate::{BackendError, FileExtras, FileKind, KernelLease, Label, Range, RangeMode, Result};
 
 /// File systems with checksums of all data.
 const WITH_CHECKSUMS: [&str; 2] = ["bcachefs", "zfs"];
@@ -21,6 +22,20 @@ fn reparse_point(node: &Node) -> Result<Option<Vec<u8>>> {
     } else {
         Ok(None)
     }
+}
+
+/// The extended attribute of a label, in the namespace of the security descriptors.
+fn xattr_of(label: Label, descriptors: Descriptors) -> Option<String> {
+    let namespace = match descriptors {
+        Descriptors::Protected => "security",
+        Descriptors::Unprotected => "user",
+        Descriptors::Unsupported => return None,
+    };
+    let name = match label {
+        Label::HomeOwner => "home",
+        Label::Deletion => "deletion",
+    };
+    Some(format!("{namespace}.holdfast.{name}"))
 }
 
 impl FileExtras for PosixFile {
@@ -83,6 +98,24 @@ impl FileExtras for PosixFile {
         fs::ioctl_getflags(&file)
             .and_then(switch)
             .map_err(|e| self.node.error("setflags", e))
+    }
+
+    fn label(&self, label: Label) -> Result<Option<Vec<u8>>> {
+        match xattr_of(label, self.shared.descriptors).map(|xattr| self.node.xattr(&xattr)) {
+            None | Some(Err(BackendError::NotSupported { .. })) => Ok(None),
+            Some(value) => value,
+        }
+    }
+
+    fn set_label(&self, label: Label, value: Option<&[u8]>) -> Result<()> {
+        match (xattr_of(label, self.shared.descriptors), value) {
+            (Some(xattr), Some(value)) => self.node.set_xattr(&xattr, value),
+            (Some(xattr), None) => self.node.remove_xattr(&xattr).map(drop),
+            (None, _) => Err(BackendError::NotSupported {
+                op: "a label",
+                path: self.node.path.clone(),
+            }),
+        }
     }
 
     fn lock_range(&self, range: Range, mode: RangeMode) -> Result<bool> {
