@@ -144,7 +144,7 @@ pub struct Walk {
     /// What `security_on_the_way` gives.
     pub on_the_way: Vec<Security>,
     /// What the path leads to, opened for [`Want::PATH_ONLY`], if the backend has come across it.
-    /// None says nothing.
+    /// None says nothing, except that a [`RelPath::no_follow`] path does not end at a link.
     pub end: Option<Opened>,
     /// The backend has seen that the name is not there, in any spelling. False says nothing.
     pub is_missing: bool,
@@ -291,7 +291,8 @@ pub trait Backend: Send + Sync + Debug {
     fn link(&self, from: &RelPath, to: &RelPath, replace: bool, stability: Stability)
     -> Result<()>;
 
-    /// Removes the name of a file. With `expected` only if it is that file (`KeyMismatch`).
+    /// Removes the name of a file. With `expected` only if it is that file (`KeyMismatch`); a
+    /// symbolic link matches both its own key and its target's.
     fn unlink(&self, path: &RelPath, expected: Option<FileKey>, stability: Stability)
     -> Result<()>;
 
@@ -312,7 +313,7 @@ pub trait Backend: Send + Sync + Debug {
     }
 
     /// The path of a file or directory after every symbolic link on it is followed. `path` is
-    /// spelled as on disk.
+    /// spelled as on disk. The root of resolution of a [`RelPath::confined`] path keeps its name.
     fn resolve_links(&self, path: &RelPath) -> Result<RelPath> {
         Ok(path.clone())
     }
@@ -472,6 +473,16 @@ pub trait BackendFile: Send + Sync + Debug + Any {
     /// attributes and creation need not be true.
     fn entry_by_name(&self, name: &str) -> Result<Option<DirEntry>> {
         self.entry(name)
+    }
+
+    /// Looks at one entry of a directory by its exact name. A symbolic link is not followed, and is
+    /// shown wherever it leads. Without `with_attributes`, as [`BackendFile::entry_by_name`].
+    fn entry_no_follow(&self, name: &str, with_attributes: bool) -> Result<Option<DirEntry>> {
+        if with_attributes {
+            self.entry(name)
+        } else {
+            self.entry_by_name(name)
+        }
     }
 
     /// For each extended attribute of an entry of a directory the bytes of its name and its value.

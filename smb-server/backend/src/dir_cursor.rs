@@ -83,6 +83,20 @@ impl DirCursor {
         directory: &dyn BackendFile,
         mut wanted: impl FnMut(&str) -> bool,
     ) -> Option<Result<DirEntry>> {
+        self.next_with(|name| {
+            if wanted(name) {
+                directory.entry(name)
+            } else {
+                Ok(None)
+            }
+        })
+    }
+
+    /// The next entry that `look` returns for a name; None at the end.
+    pub fn next_with(
+        &mut self,
+        mut look: impl FnMut(&str) -> Result<Option<DirEntry>>,
+    ) -> Option<Result<DirEntry>> {
         if let Some((index, entry)) = self.ahead.pop_front() {
             self.next = index + 1;
             return Some(Ok(entry));
@@ -90,10 +104,7 @@ impl DirCursor {
         self.next = self.next.max(self.ahead_until);
         while let Some(name) = self.names.get(self.next) {
             self.next += 1;
-            if !wanted(name) {
-                continue;
-            }
-            match directory.entry(name) {
+            match look(name) {
                 Ok(Some(entry)) => return Some(Ok(entry)),
                 Ok(None) => {}
                 Err(e) => return Some(Err(e)),

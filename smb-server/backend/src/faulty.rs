@@ -6,6 +6,7 @@ mod file;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -164,9 +165,16 @@ impl Fault {
 #[derive(Default)]
 struct Script {
     faults: Mutex<VecDeque<Fault>>,
+    syncs: AtomicU64,
 }
 
 impl Script {
+    /// Counts a call that syncs.
+    fn note(&self, stability: Stability) {
+        let syncs = u64::from(stability == Stability::Stable);
+        self.syncs.fetch_add(syncs, Ordering::Relaxed);
+    }
+
     /// Tells whether a fault waits for this operation, on any path.
     fn has(&self, op: Op) -> bool {
         self.faults.lock().iter().any(|fault| fault.op == op)
@@ -231,6 +239,7 @@ pub struct FaultyBackend {
     inner: Arc<dyn Backend>,
     script: Arc<Script>,
     is_shared: bool,
+    shares_blocks: bool,
 }
 
 impl fmt::Debug for FaultyBackend {
@@ -249,6 +258,7 @@ impl FaultyBackend {
             inner,
             script: Arc::default(),
             is_shared: false,
+            shares_blocks: false,
         }
     }
 
@@ -259,6 +269,21 @@ impl FaultyBackend {
             is_shared: true,
             ..self
         }
+    }
+
+    /// Passes for a file system whose files can share blocks.
+    #[must_use]
+    pub fn sharing_blocks(self) -> Self {
+        Self {
+            shares_blocks: true,
+            ..self
+        }
+    }
+
+    /// The number of syncs and synchronous changes so far.
+    #[must_use]
+    pub fn syncs(&self) -> u64 {
+        self.script.syncs.load(Ordering::Relaxed)
     }
 
     /// Adds a fault behind those that wait.
@@ -293,7 +318,7 @@ impl FaultyBackend {
     }
 }
 
-#[warn(clippy::missing_trait_methods)]
+#[deny(clippy::missing_trait_methods)]
 impl Backend for FaultyBackend {
     fn volume(&self) -> Result<VolumeInfo> {
         self.script.run(Op::Volume, "", || self.inner.volume())
@@ -306,6 +331,7 @@ impl Backend for FaultyBackend {
     fn capabilities(&self) -> Capabilities {
         let mut can = self.inner.capabilities();
         can.shared |= self.is_shared;
+        can.shared_blocks |= self.shares_blocks;
         can
     }
 
@@ -355,6 +381,7 @@ impl Backend for FaultyBackend {
     }
 
     fn open(&self, path: &RelPath, how: &OpenHow) -> Result<Opened> {
+        self.script.note(how.stability);
         let opened = self
             .script
             .run(Op::Open, path.as_str(), || self.inner.open(path, how))?;
@@ -368,6 +395,7 @@ impl Backend for FaultyBackend {
     }
 
     fn open_stream(&self, path: &RelPath, stream: &str, how: &OpenHow) -> Result<Opened> {
+        self.script.note(how.stability);
         let shown = format!("{}:{stream}", path.as_str());
         let opened = self.script.run(Op::Open, &shown, || {
             self.inner.open_stream(path, stream, how)
@@ -387,6 +415,7 @@ impl Backend for FaultyBackend {
         expected: Option<FileKey>,
         stability: Stability,
     ) -> Result<()> {
+        self.script.note(stability);
         self.script.run(Op::Stream, path.as_str(), || {
             self.inner.remove_stream(path, stream, expected, stability)
         })
@@ -405,6 +434,7 @@ impl Backend for FaultyBackend {
         replace: bool,
         stability: Stability,
     ) -> Result<()> {
+        self.script.note(stability);
         self.script.run(Op::Rename, from.as_str(), || {
             self.inner.rename(from, to, replace, stability)
         })
@@ -417,6 +447,7 @@ impl Backend for FaultyBackend {
         replace: bool,
         stability: Stability,
     ) -> Result<()> {
+        self.script.note(stability);
         self.script.run(Op::Link, from.as_str(), || {
             self.inner.link(from, to, replace, stability)
         })
@@ -428,6 +459,7 @@ impl Backend for FaultyBackend {
         expected: Option<FileKey>,
         stability: Stability,
     ) -> Result<()> {
+        self.script.note(stability);
         self.script.run(Op::Remove, path.as_str(), || {
             self.inner.unlink(path, expected, stability)
         })
@@ -439,6 +471,7 @@ impl Backend for FaultyBackend {
         expected: Option<FileKey>,
         stability: Stability,
     ) -> Result<()> {
+        self.script.note(stability);
         self.script.run(Op::Remove, path.as_str(), || {
             self.inner.remove_dir(path, expected, stability)
         })
@@ -479,6 +512,7 @@ impl Backend for FaultyBackend {
     }
 
     fn sync_dir(&self, path: &RelPath) -> Result<()> {
+        self.script.note(Stability::Stable);
         self.script
             .run(Op::SyncDir, path.as_str(), || self.inner.sync_dir(path))
     }

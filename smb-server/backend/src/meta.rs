@@ -42,11 +42,21 @@ pub struct Metadata {
     pub uid: u32,
     /// POSIX group.
     pub gid: u32,
-    /// POSIX permission bits (07777).
+    /// POSIX permission bits (07777). A symbolic link that was not followed also has `S_IFLNK`.
     pub mode: u32,
 }
 
+/// `S_IFLNK`.
+pub(crate) const SYMLINK_MODE: u32 = 0o120_000;
+
 impl Metadata {
+    /// Tells whether it is a symbolic link of the file system. Such a link is a file with a reparse
+    /// point, and is seen only where links are not followed ([`crate::RelPath::no_follow`]).
+    #[must_use]
+    pub fn is_symlink(&self) -> bool {
+        self.mode & !0o7777 == SYMLINK_MODE
+    }
+
     /// Tells whether it is a directory.
     #[must_use]
     pub fn is_directory(&self) -> bool {

@@ -33,33 +33,45 @@ pub enum PathError {
 
 /// A path below the share root: checked components joined by `/`; empty is the root itself.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct RelPath(String, Exact);
+pub struct RelPath(String, Lookup);
 
-/// Whether a path is looked up in its own spelling only. No part of its identity.
+/// How a path is looked up. No part of its identity.
 #[derive(Clone, Copy, Default)]
-struct Exact(bool);
+struct Lookup {
+    exact: bool,
+    no_follow: bool,
+    root_depth: u8,
+}
 
-impl PartialEq for Exact {
+impl Lookup {
+    const PLAIN: Self = Self {
+        exact: false,
+        no_follow: false,
+        root_depth: 0,
+    };
+}
+
+impl PartialEq for Lookup {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Exact {}
+impl Eq for Lookup {}
 
-impl PartialOrd for Exact {
+impl PartialOrd for Lookup {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Exact {
+impl Ord for Lookup {
     fn cmp(&self, _: &Self) -> Ordering {
         Ordering::Equal
     }
 }
 
-impl Hash for Exact {
+impl Hash for Lookup {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
@@ -67,20 +79,72 @@ impl RelPath {
     /// The share root.
     #[must_use]
     pub const fn root() -> Self {
-        Self(String::new(), Exact(false))
+        Self(String::new(), Lookup::PLAIN)
     }
 
     /// With `true`: a path that backends compare case-sensitively, as POSIX clients expect. Paths
     /// that are made from it are the same in that.
     #[must_use]
-    pub fn exact(self, on: bool) -> Self {
-        Self(self.0, Exact(on))
+    pub fn exact(mut self, on: bool) -> Self {
+        self.1.exact = on;
+        self
     }
 
     /// Tells whether only this very spelling is meant.
     #[must_use]
     pub const fn is_exact(&self) -> bool {
-        self.1.0
+        self.1.exact
+    }
+
+    /// With `true`: a path on which backends follow no symbolic link. A link before the last
+    /// component is an error (`Escapes`), and a link at the end is the file that the path names
+    /// ([`crate::Metadata::is_symlink`]). Paths that are made from this path inherit the setting.
+    #[must_use]
+    pub fn no_follow(mut self, on: bool) -> Self {
+        self.1.no_follow = on;
+        self
+    }
+
+    /// Tells whether symbolic links on this path are not followed.
+    #[must_use]
+    pub const fn is_no_follow(&self) -> bool {
+        self.1.no_follow
+    }
+
+    /// Makes the first `depth` components the root of resolution: a symbolic link below that
+    /// directory cannot leave it (`Escapes`). Links among those components are always followed.
+    /// Paths that are made from this path inherit the setting.
+    #[must_use]
+    pub fn confined(mut self, depth: u8) -> Self {
+        self.1.root_depth = depth;
+        self
+    }
+
+    /// The number of components that are the root of resolution.
+    pub(crate) fn root_depth(&self) -> usize {
+        self.1.root_depth.into()
+    }
+
+    /// The root of resolution, and the rest of the path below it.
+    pub(crate) fn split_at_root(&self) -> (&str, &str) {
+        let Some(last) = self.root_depth().checked_sub(1) else {
+            return ("", &self.0);
+        };
+        match self.0.match_indices('/').nth(last) {
+            Some((at, _)) => (&self.0[..at], &self.0[at + 1..]),
+            None => (&self.0, ""),
+        }
+    }
+
+    /// Tells whether a symbolic link at the end of this path is the file that the path names.
+    pub(crate) fn names_link_itself(&self) -> bool {
+        self.is_no_follow() && !self.split_at_root().1.is_empty()
+    }
+
+    /// This path, looked up in the same way as `other`.
+    #[must_use]
+    pub fn looked_up_like(self, other: &Self) -> Self {
+        Self(self.0, other.1)
     }
 
     /// This path below a directory. The snapshot of a previous version stays in front.
@@ -88,7 +152,7 @@ impl RelPath {
         if let Some((time_s, path)) = self.snapshot() {
             return Ok(path.below(directory)?.in_snapshot(time_s));
         }
-        let start = directory.clone().exact(self.is_exact());
+        let start = directory.clone().looked_up_like(self);
         self.components()
             .try_fold(start, |path, name| path.join_checked(name))
     }
@@ -131,13 +195,13 @@ impl RelPath {
     /// clients can name. `id` tells it from all others, now and later.
     #[must_use]
     pub fn set_aside(id: u64) -> Self {
-        Self(format!("{SET_ASIDE}/{id:016x}"), Exact(false))
+        Self(format!("{SET_ASIDE}/{id:016x}"), Lookup::PLAIN).no_follow(true)
     }
 
-    /// The directory of the files that were set aside.
+    /// The directory of the files that were set aside. No symbolic link is followed there.
     #[must_use]
     pub fn of_set_aside() -> Self {
-        Self(SET_ASIDE.to_owned(), Exact(false))
+        Self(SET_ASIDE.to_owned(), Lookup::PLAIN).no_follow(true)
     }
 
     /// Tells whether this is a file that was set aside.
@@ -191,7 +255,7 @@ impl RelPath {
     /// The same for a component of a path that there is already.
     pub(crate) fn join_again(&self, component: &str) -> Result<Self, PathError> {
         if self.is_root() && component == SET_ASIDE {
-            return Ok(Self::of_set_aside());
+            return Ok(Self::of_set_aside().looked_up_like(self));
         }
         self.join(component)
     }

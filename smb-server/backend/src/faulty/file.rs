@@ -39,7 +39,7 @@ impl FaultyFile {
     }
 }
 
-#[warn(clippy::missing_trait_methods)]
+#[deny(clippy::missing_trait_methods)]
 impl BackendFile for FaultyFile {
     fn key(&self) -> FileKey {
         self.inner.key()
@@ -70,14 +70,17 @@ impl BackendFile for FaultyFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8], stability: Stability) -> Result<()> {
+        self.script.note(stability);
         self.run(Op::Write, || self.inner.write_at(offset, data, stability))
     }
 
     fn append(&self, data: &[u8], stability: Stability) -> Result<u64> {
+        self.script.note(stability);
         self.run(Op::Write, || self.inner.append(data, stability))
     }
 
     fn flush(&self) -> Result<()> {
+        self.script.note(Stability::Stable);
         self.run(Op::Flush, || self.inner.flush())
     }
 
@@ -98,6 +101,7 @@ impl BackendFile for FaultyFile {
     }
 
     fn overwrite(&self, with: &Overwrite, stability: Stability) -> Result<()> {
+        self.script.note(stability);
         self.run(Op::Overwrite, || self.inner.overwrite(with, stability))
     }
 
@@ -131,6 +135,12 @@ impl BackendFile for FaultyFile {
 
     fn entry_by_name(&self, name: &str) -> Result<Option<DirEntry>> {
         self.run(Op::List, || self.inner.entry_by_name(name))
+    }
+
+    fn entry_no_follow(&self, name: &str, with_attributes: bool) -> Result<Option<DirEntry>> {
+        self.run(Op::List, || {
+            self.inner.entry_no_follow(name, with_attributes)
+        })
     }
 
     fn ea_lengths_of(&self, name: &str) -> Result<Vec<(usize, usize)>> {

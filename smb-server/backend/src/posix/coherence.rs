@@ -4,15 +4,17 @@
 //! One node makes a directory for the check and keeps a lock in it; in each round one of them
 //! changes everything that can be changed, and the others say what they see. Compares nothing.
 
-use std::fs;
-use std::io;
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use rustix::fs::{self, AtFlags, Mode, OFlags};
 use serde::{Deserialize, Serialize};
+use xattr::FileExt as _;
 
-use super::update_lock;
+use super::{tree, update_lock};
 use crate::name::MARKER;
 
 const ATTRIBUTE: &str = "user.holdfast.round";
@@ -37,12 +39,18 @@ pub struct Sight {
 /// The directory of a check, as the node that began it has it. Dropped, it is removed.
 #[derive(Debug)]
 pub struct CoherenceCheck {
-    place: PathBuf,
+    root: OwnedFd,
+    name: String,
     _lock: Option<OwnedFd>,
 }
 
-fn place(root: &Path, id: u64) -> PathBuf {
-    root.join(format!("{MARKER}.check.{id:016x}"))
+fn name_of(id: u64) -> String {
+    format!("{MARKER}.check.{id:016x}")
+}
+
+/// Opens the directory of a check. A user may have put a symbolic link in its place.
+fn place(root: &Path, id: u64) -> io::Result<OwnedFd> {
+    Ok(tree::directory(File::open(root)?, name_of(id))?)
 }
 
 fn of_round(round: u32) -> String {
@@ -55,12 +63,21 @@ impl CoherenceCheck {
     /// # Errors
     /// The root is missing or cannot be written.
     pub fn begin(root: &Path, id: u64) -> io::Result<Self> {
-        let place = place(root, id);
-        fs::create_dir(&place)?;
-        let mut check = Self { place, _lock: None };
-        fs::write(check.place.join("data"), of_round(0))?;
-        fs::write(check.place.join(of_round(0)), b"")?;
-        let lock = OwnedFd::from(fs::File::create(check.place.join("lock"))?);
+        let (root, name) = (OwnedFd::from(File::open(root)?), name_of(id));
+        fs::mkdirat(&root, &name, Mode::RWXU | Mode::RWXG | Mode::RWXO)?;
+        let mut check = Self {
+            root,
+            name,
+            _lock: None,
+        };
+        let create = |name: &str| {
+            let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+            let place = tree::directory(&check.root, &check.name)?;
+            fs::openat(place, name, flags, Mode::from_raw_mode(0o666))
+        };
+        File::from(create("data")?).write_all(of_round(0).as_bytes())?;
+        create(&of_round(0))?;
+        let lock = create("lock")?;
         // Without locks the others say that they got it.
         update_lock::can_lock_byte(&lock);
         check._lock = Some(lock);
@@ -70,8 +87,8 @@ impl CoherenceCheck {
 
 impl Drop for CoherenceCheck {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.place) {
-            tracing::warn!(%error, place = %self.place.display(), "coherence check directory not \
+        if let Err(error) = tree::remove(&self.root, &*self.name) {
+            tracing::warn!(%error, place = self.name, "coherence check directory not \
                 removed: remove it manually");
         }
     }
@@ -82,22 +99,17 @@ impl Drop for CoherenceCheck {
 /// # Errors
 /// This node does not see the check, or cannot write.
 pub fn change_for_check(root: &Path, id: u64, round: u32) -> io::Result<()> {
-    let place = place(root, id);
-    let data = place.join("data");
+    let place = place(root, id)?;
+    let mut data = File::from(tree::open(&place, "data", OFlags::WRONLY)?);
     // In place and of the same length: nothing but the data tells.
-    fs::OpenOptions::new()
-        .write(true)
-        .open(&data)
-        .and_then(|mut file| io::Write::write_all(&mut file, of_round(round).as_bytes()))?;
-    match xattr::set(&data, ATTRIBUTE, of_round(round).as_bytes()) {
+    data.write_all(of_round(round).as_bytes())?;
+    match data.set_xattr(ATTRIBUTE, of_round(round).as_bytes()) {
         Err(error) if error.kind() != io::ErrorKind::Unsupported => return Err(error),
         _ => {}
     }
     // Another node may have given the name that this one remembers.
-    fs::rename(
-        place.join(of_round(round.saturating_sub(1))),
-        place.join(of_round(round)),
-    )
+    let old = of_round(round.saturating_sub(1));
+    Ok(fs::renameat(&place, old, &place, of_round(round))?)
 }
 
 /// Looks at it as a client's request would: by its path.
@@ -105,29 +117,28 @@ pub fn change_for_check(root: &Path, id: u64, round: u32) -> io::Result<()> {
 /// # Errors
 /// This node does not see the check.
 pub fn look_for_check(root: &Path, id: u64, round: u32) -> io::Result<Sight> {
-    let place = place(root, id);
-    let data = place.join("data");
+    let place = place(root, id)?;
     let number = |bytes: &[u8]| {
         std::str::from_utf8(bytes)
             .ok()
             .and_then(|text| text.parse().ok())
     };
-    let stat = fs::metadata(&data)?;
+    let exists = |round| fs::statat(&place, of_round(round), AtFlags::SYMLINK_NOFOLLOW).is_ok();
+    let path_only = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let stat = File::from(fs::openat(&place, "data", path_only, Mode::empty())?).metadata()?;
     let old = round.saturating_sub(1);
-    let name = if fs::metadata(place.join(of_round(old))).is_ok() {
-        Some(old)
-    } else {
-        Some(round)
-    };
-    let lock = OwnedFd::from(
-        fs::OpenOptions::new()
-            .write(true)
-            .open(place.join("lock"))?,
+    let name = if exists(old) { Some(old) } else { Some(round) };
+    let lock = tree::open(&place, "lock", OFlags::WRONLY)?;
+    let (mut data, mut bytes) = (
+        File::from(tree::open(&place, "data", OFlags::RDONLY)?),
+        Vec::new(),
     );
+    data.read_to_end(&mut bytes)?;
     Ok(Sight {
-        data: number(&fs::read(&data)?),
-        name: name.filter(|name| fs::metadata(place.join(of_round(*name))).is_ok()),
-        attribute: xattr::get(&data, ATTRIBUTE)
+        data: number(&bytes),
+        name: name.filter(|name| exists(*name)),
+        attribute: data
+            .get_xattr(ATTRIBUTE)
             .ok()
             .flatten()
             .and_then(|value| number(&value)),
@@ -160,6 +171,6 @@ mod tests {
                 "a node with another directory"
             );
         }
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

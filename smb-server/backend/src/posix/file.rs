@@ -22,6 +22,7 @@ use smb_types::{FileAttributes, FileTime};
 use super::node::{Node, kind_of};
 use super::shared::{Shared, change_dosattrib};
 use super::snapshot::LayeredFile;
+use super::symlink::{Symlink, is_symlink};
 use crate::meta::STORED_ATTRIBUTES;
 use crate::{
     AtHand, BackendError, BackendFile, DirEntry, Ea, FileKey, FileKind, Metadata, Overwrite, Range,
@@ -39,6 +40,7 @@ pub(super) struct PosixFile {
     pub(super) node: Node,
     key: FileKey,
     kind: FileKind,
+    link: Option<Box<Symlink>>,
     /// The allocation size that was set through this open, where space cannot be reserved.
     unreserved: AtomicU64,
     /// In a writable layer: where its data are.
@@ -89,6 +91,7 @@ impl PosixFile {
         Self {
             shared,
             key: node.key_of(stat),
+            link: is_symlink(stat).then(|| Box::new(Symlink(node.clone()))),
             node,
             kind: kind_of(stat),
             unreserved: AtomicU64::new(0),
@@ -442,6 +445,7 @@ impl BackendFile for PosixFile {
         let _held = self.shared.hold(&self.node)?;
         match super::change_time::store(&self.node, time) {
             Err(BackendError::NotSupported { .. }) => Ok(()),
+            Err(_) if self.link.is_some() => Ok(()),
             stored => stored,
         }
     }
@@ -468,17 +472,15 @@ impl BackendFile for PosixFile {
     }
 
     fn entry(&self, name: &str) -> Result<Option<DirEntry>> {
-        if self.shared.is_reserved(name) {
-            return Ok(None);
-        }
-        self.look_at_entry(name, true)
+        self.followed_entry(name, true)
     }
 
     fn entry_by_name(&self, name: &str) -> Result<Option<DirEntry>> {
-        if self.shared.is_reserved(name) {
-            return Ok(None);
-        }
-        self.look_at_entry(name, false)
+        self.followed_entry(name, false)
+    }
+
+    fn entry_no_follow(&self, name: &str, with_attributes: bool) -> Result<Option<DirEntry>> {
+        self.look_at_entry(name, with_attributes)
     }
 
     fn ea_lengths_of(&self, name: &str) -> Result<Vec<(usize, usize)>> {
@@ -548,7 +550,7 @@ impl BackendFile for PosixFile {
     }
 
     fn extras(&self) -> Option<&dyn crate::FileExtras> {
-        Some(self)
+        Some(self.link.as_deref().map_or(self, |link| link))
     }
 
     fn as_any(&self) -> &dyn Any {

@@ -42,6 +42,7 @@ mod sparse_copy;
 mod stale_handles;
 mod stream;
 mod striping;
+mod symlink;
 mod tree;
 mod update_lock;
 mod visibility;
@@ -98,6 +99,10 @@ pub use snapshot::{LAYER_ENTRIES_MAX, SnapshotJob, SnapshotMade, SnapshotProgres
 pub use striping::{DirectoryStriping, Striping, stripe_directory};
 pub use visibility::VisibilityFile;
 pub use volumes::{forget_unmounted, set_share_roots};
+
+/// How often a lookup starts again because another node has changed the spelling of the name.
+const SPELLING_TRIES: usize = 64;
+
 /// The posix backend.
 #[derive(Clone, Debug)]
 pub struct PosixBackend {
@@ -223,12 +228,7 @@ impl PosixBackend {
     }
 
     fn open_path(&self, path: &RelPath, flags: OFlags) -> Result<OwnedFd, Errno> {
-        open_beneath(
-            self.shared.root.as_fd(),
-            path.as_str(),
-            flags,
-            Mode::empty(),
-        )
+        resolve::open_path(self.shared.root.as_fd(), path, flags)
     }
 
     /// The path as spelled on disk; `NotFound` when the last component is missing.
@@ -241,21 +241,23 @@ impl PosixBackend {
         if path.is_root() {
             return Ok((self.shared.root_node(false), path.clone()));
         }
-        let (fd, path) = match self.open_path(path, OFlags::PATH) {
-            Ok(fd) => (fd, path.clone()),
-            Err(Errno::NOENT) => {
-                let found = respell(self.shared.root.as_fd(), &self.shared.names, path)?;
-                let found = found.found(path)?;
-                (
-                    self.open_path(&found, OFlags::PATH)
-                        .map_err(|e| walk_error("openat2", path.as_str(), e))?,
-                    found,
-                )
+        let mut spelled = path.clone();
+        for tries in 0..SPELLING_TRIES {
+            match self.open_path(&spelled, OFlags::PATH) {
+                Ok(fd) => {
+                    return Ok((
+                        self.shared.node(fd, spelled.as_str(), false, false),
+                        spelled,
+                    ));
+                }
+                // A dangling link.
+                Err(Errno::NOENT) if tries > 0 && Attempt(self).has_symlink(&spelled) => break,
+                Err(Errno::NOENT) => {}
+                Err(e) => return Err(walk_error("openat2", path.as_str(), e)),
             }
-            Err(e) => return Err(walk_error("openat2", path.as_str(), e)),
-        };
-        let node = self.shared.node(fd, path.as_str(), false, false);
-        Ok((node, path))
+            spelled = respell(self.shared.root.as_fd(), &self.shared.names, path)?.found(path)?;
+        }
+        Err(walk_error("openat2", path.as_str(), Errno::NOENT))
     }
 
     /// The parent's descriptor and the last component as spelled on disk.
@@ -493,13 +495,13 @@ impl Backend for Attempt<'_> {
     }
 
     fn is_dir_empty(&self, path: &RelPath) -> Result<bool> {
-        let (node, _) = self.node(path)?;
+        let (node, path) = self.node(path)?;
         if kind_of(&node.statx()?) != FileKind::Directory {
             return Err(BackendError::NotADirectory {
                 path: path.as_str().to_owned(),
             });
         }
-        Ok(self.leftovers(&node)?.is_some())
+        Ok(self.leftovers(&node, &path)?.is_some())
     }
 
     fn has_symlink(&self, path: &RelPath) -> bool {
@@ -511,10 +513,7 @@ impl Backend for Attempt<'_> {
         if !self.has_symlink(path) {
             return Ok(path.clone());
         }
-        let real = self.path_of(&self.node(path)?.0);
-        real.ok_or_else(|| BackendError::NameInvalid {
-            path: path.as_str().to_owned(),
-        })
+        self.path_behind_links(path)
     }
 
     fn remove_without_following(&self, path: &RelPath) -> Result<()> {

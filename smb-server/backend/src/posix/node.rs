@@ -20,9 +20,10 @@ use super::errno::error;
 use super::large::LargeStore;
 use super::lease;
 use super::snapshot::{Layer, LayeredFile};
+use super::symlink::is_symlink;
 use super::volumes::{self, SUBVOLUME};
 use crate::dosattrib::{self, DosAttrib};
-use crate::meta::{cluster_of, shown_allocation, visible_attributes};
+use crate::meta::{SYMLINK_MODE, cluster_of, shown_allocation, visible_attributes};
 use crate::security::decode_posix_acl;
 use crate::xname::{self, VALUE_BYTES_MAX};
 use crate::{
@@ -94,8 +95,9 @@ impl Node {
     pub(super) fn reopen(&self, flags: OFlags) -> Result<OwnedFd> {
         let path = self.proc_path();
         let flags = flags | OFlags::CLOEXEC | OFlags::NONBLOCK;
-        lease::until_broken(|| fs::open(&path, flags, Mode::empty()))
-            .map_err(|e| self.error("open", e))
+        let opened = lease::until_broken(|| fs::open(&path, flags, Mode::empty()));
+        // ELOOP: it is a symbolic link, which has no data.
+        opened.map_err(|e| self.error("open", if e == Errno::LOOP { Errno::ACCESS } else { e }))
     }
 
     pub(super) fn statx(&self) -> Result<Statx> {
@@ -137,7 +139,11 @@ impl Node {
         let is_file = kind == FileKind::File;
         // windows: a dot file is nothing special; files that were never touched through SMB have no
         // attribute at all.
-        let stored = dos.attributes.unwrap_or(FileAttributes::NONE);
+        let (stored, type_bits) = if is_symlink(stat) {
+            (FileAttributes::REPARSE_POINT, SYMLINK_MODE)
+        } else {
+            (dos.attributes.unwrap_or(FileAttributes::NONE), 0)
+        };
         let size = if is_file { self.size_of(stat)? } else { 0 };
         Ok(Metadata {
             key: self.key_of(stat),
@@ -157,7 +163,7 @@ impl Node {
             links: if is_file { stat.stx_nlink } else { 1 },
             uid: stat.stx_uid,
             gid: stat.stx_gid,
-            mode: u32::from(stat.stx_mode) & 0o7777,
+            mode: u32::from(stat.stx_mode) & 0o7777 | type_bits,
         })
     }
 
@@ -268,7 +274,8 @@ impl Node {
             stored,
             uid: stat.stx_uid,
             gid: stat.stx_gid,
-            mode: u32::from(stat.stx_mode) & 0o7777,
+            // The bits of a symbolic link allow everything, but only its owner changes it.
+            mode: u32::from(stat.stx_mode) & if is_symlink(stat) { 0o755 } else { 0o7777 },
             acl,
             default_acl,
         })

@@ -81,7 +81,7 @@ impl PosixBackend {
         let decision = when_found(kind_of(&stat), path.is_root(), how, path.as_str())?;
         let special = !matches!(
             FileType::from_raw_mode(stat.stx_mode.into()),
-            FileType::RegularFile | FileType::Directory
+            FileType::RegularFile | FileType::Directory | FileType::Symlink
         );
         if special && how.want != Want::PATH_ONLY {
             return Err(BackendError::NotSupported {
@@ -148,6 +148,11 @@ impl PosixBackend {
                         Err(e) => Err(walk_error("openat2", path.as_str(), e).into()),
                     }
                 }
+                Err(e) => Err(walk_error("openat2", path.as_str(), e).into()),
+            },
+            // A symbolic link has no data.
+            Errno::LOOP if path.is_no_follow() => match self.open_path(path, OFlags::PATH) {
+                Ok(fd) => Ok((fd, false, false)),
                 Err(e) => Err(walk_error("openat2", path.as_str(), e).into()),
             },
             // A socket or a device without driver.

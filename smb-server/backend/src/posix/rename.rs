@@ -10,8 +10,8 @@ use super::give_name::{self, rename_to_free};
 use super::mapped_names::{on_disk, shown_path};
 use super::node::{Node, STATX, key_of, kind_of};
 use super::resolve::{Resolved, open_straight, spell};
-use super::{PosixBackend, volumes};
-use crate::{BackendError, FileKey, FileKind, RelPath, Result, Stability};
+use super::{Attempt, PosixBackend, large, rewrite, volumes};
+use crate::{Backend as _, BackendError, FileKey, FileKind, RelPath, Result, Stability};
 
 /// Who has a name: the name as spelled on disk, the file, its kind.
 type Taken = (String, Statx, FileKind);
@@ -135,6 +135,11 @@ impl PosixBackend {
         let (new_parent, new_name, taken) = self.target(to)?;
         let replaced = self.annex_of(&new_parent, taken.as_ref());
         let change = self.shared.names.changing(&new_parent);
+        let old_name = on_disk(&old_parent, &old_name);
+        let link = |name: &[u8]| {
+            let linked = fs::linkat(&old_parent, &*old_name, &new_parent, name, AtFlags::empty());
+            pair(linked, to)
+        };
         match taken {
             Some(_) if !replace => {
                 return Err(BackendError::Exists {
@@ -148,26 +153,20 @@ impl PosixBackend {
                 });
             }
             Some((spelled, _, FileKind::File)) => {
-                fs::unlinkat(
-                    &new_parent,
-                    &*on_disk(&new_parent, &spelled),
-                    AtFlags::empty(),
-                )
-                .map_err(|e| error("unlink", to.as_str(), e))?;
+                // A link cannot replace a file. A rename can, and never leaves the name missing.
+                let hidden = format!("{}link.{}", rewrite::copy_prefix(), large::random_name());
+                link(hidden.as_bytes())?;
+                let taken = on_disk(&new_parent, &spelled);
+                let renamed = fs::renameat(&new_parent, &hidden, &new_parent, &*taken);
+                let undo = |_: &_| _ = fs::unlinkat(&new_parent, &hidden, AtFlags::empty());
+                pair(renamed.inspect_err(undo), to)?;
                 self.free_values(&new_parent, replaced);
+                if spelled != new_name {
+                    self.rename_to_free((&new_parent, &spelled), (&new_parent, &new_name), to)?;
+                }
             }
-            None => {}
+            None => link(&on_disk(&new_parent, &new_name))?,
         }
-        pair(
-            fs::linkat(
-                &old_parent,
-                &*on_disk(&old_parent, &old_name),
-                &new_parent,
-                &*on_disk(&new_parent, &new_name),
-                AtFlags::empty(),
-            ),
-            to,
-        )?;
         if let Some(change) = change {
             change.made(&new_parent, Some(&new_name));
         }
@@ -179,6 +178,38 @@ impl PosixBackend {
 
     /// Removes a name after checking who has it.
     pub(super) fn remove(
+        &self,
+        path: &RelPath,
+        expected: Option<FileKey>,
+        kind: FileKind,
+        stability: Stability,
+    ) -> Result<()> {
+        match self.remove_if_same(path, expected, kind, stability) {
+            Err(
+                refused @ (BackendError::KeyMismatch { .. }
+                | BackendError::IsADirectory { .. }
+                | BackendError::NotFound { .. }
+                | BackendError::ParentNotFound { .. }
+                | BackendError::AccessDenied { .. }
+                | BackendError::Escapes { .. }),
+            ) => {
+                // The expected file may be a symbolic link, and not its target.
+                let link = path.clone().no_follow(true);
+                let is_link = |key| {
+                    Attempt(self)
+                        .lookup(&link)
+                        .is_ok_and(|found| found.metadata.is_symlink() && found.metadata.key == key)
+                };
+                if path.is_no_follow() || !expected.is_some_and(is_link) {
+                    return Err(refused);
+                }
+                self.remove_if_same(&link, expected, kind, stability)
+            }
+            done => done,
+        }
+    }
+
+    fn remove_if_same(
         &self,
         path: &RelPath,
         expected: Option<FileKey>,
@@ -245,7 +276,7 @@ impl PosixBackend {
         let unlink = || fs::unlinkat(parent, &*on_disk(parent, name), flags);
         let mut removed = unlink();
         if matches!(removed, Err(Errno::NOTEMPTY | Errno::EXIST)) {
-            self.remove_leftovers(node)?;
+            self.remove_leftovers(node, path)?;
             removed = unlink();
         }
         removed.map_err(|e| error("unlink", path.as_str(), e))?;

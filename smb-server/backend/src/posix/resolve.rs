@@ -1,11 +1,12 @@
 //! From a path as a client spells it to the path on disk, never leaving the share root.
 //!
 //! The kernel enforces the fence: every open goes through `openat2` with RESOLVE_BENEATH from the
-//! root descriptor. Links inside the share are followed as long as they stay inside.
+//! root descriptor. A path says whether its links are followed, and which directory they cannot
+//! leave; by default that is the share.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, RawDir, ResolveFlags};
+use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, RawDir, ResolveFlags, SeekFrom, Statx};
 use rustix::io::Errno;
 
 use super::errno::{error, walk_error};
@@ -21,6 +22,43 @@ const RESOLVE_TRIES: usize = 64;
 const LIST_BUFFER_BYTES: usize = 32 * 1024;
 /// Most entries a directory may have to be listed: a snapshot holds all names in memory.
 pub(super) const DIRECTORY_NAMES_MAX: usize = 4_000_000;
+
+/// A directory with more names may take several calls to read, and may change in between.
+const NAMES_OF_ONE_READ: usize = 64;
+
+/// Opens a path in its own spelling, under its rules for symbolic links. A link that is not
+/// followed can only be opened with O_PATH: ELOOP else.
+pub(super) fn open_path(
+    root: BorrowedFd<'_>,
+    path: &RelPath,
+    mut flags: OFlags,
+) -> Result<OwnedFd, Errno> {
+    let ((top, rest), mode) = (path.split_at_root(), Mode::empty());
+    if rest.is_empty() || (top.is_empty() && !path.is_no_follow()) {
+        return open_beneath(root, path.as_str(), flags, mode);
+    }
+    if path.is_no_follow() && !flags.contains(OFlags::DIRECTORY) {
+        flags |= OFlags::NOFOLLOW;
+    }
+    // Most paths have no link, and take one call.
+    match open_resolved(root, path.as_str(), flags, mode, STRAIGHT) {
+        Err(Errno::LOOP) if !top.is_empty() => {}
+        done => return done,
+    }
+    let top = open_beneath(root, top, OFlags::PATH | OFlags::DIRECTORY, mode)?;
+    let resolve = if path.is_no_follow() {
+        STRAIGHT
+    } else {
+        RESOLVE
+    };
+    open_resolved(top.as_fd(), rest, flags, mode, resolve)
+}
+
+/// Opens an entry of a directory for names and attributes, even a symbolic link.
+pub(super) fn open_entry(directory: BorrowedFd<'_>, name: &str) -> Result<OwnedFd, Errno> {
+    let flags = OFlags::PATH | OFlags::NOFOLLOW;
+    open_resolved(directory, name, flags, Mode::empty(), STRAIGHT)
+}
 
 /// Opens below the root with the path exactly as given.
 pub(super) fn open_beneath(
@@ -79,7 +117,7 @@ impl Resolved {
 
 /// Finds the spelling on disk.
 pub(super) fn spell(root: BorrowedFd<'_>, known: &KnownNames, path: &RelPath) -> Result<Resolved> {
-    match open_beneath(root, path.as_str(), OFlags::PATH, Mode::empty()) {
+    match open_path(root, path, OFlags::PATH) {
         Ok(_) => Ok(Resolved::Found(path.clone())),
         Err(Errno::NOENT) => respell(root, known, path),
         Err(_) => spell_each(root, known, path),
@@ -109,7 +147,7 @@ pub(super) fn respell(
 
 /// Opens a directory for [`find_in`].
 fn open_listable(root: BorrowedFd<'_>, directory: &RelPath) -> Result<OwnedFd, Errno> {
-    open_beneath(root, directory.as_str(), LISTABLE, Mode::empty())
+    open_path(root, directory, LISTABLE)
 }
 
 /// The same where no link is on the way: ELOOP else.
@@ -123,12 +161,12 @@ pub(super) fn open_listable_straight(
 /// Finds the spelling of one component after the other.
 fn spell_each(root: BorrowedFd<'_>, known: &KnownNames, path: &RelPath) -> Result<Resolved> {
     let mut components = path.components().peekable();
-    let mut found = RelPath::root().exact(path.is_exact());
+    let mut found = RelPath::root().looked_up_like(path);
     while let Some(component) = components.next() {
         let exact = found
             .join_again(component)
             .map_err(|e| BackendError::from_path(e, path.as_str()))?;
-        match open_beneath(root, exact.as_str(), OFlags::PATH, Mode::empty()) {
+        match open_path(root, &exact, OFlags::PATH) {
             Ok(_) => {
                 found = exact;
                 continue;
@@ -166,16 +204,53 @@ pub(super) fn find_in(
     if directory.is_exact() {
         return Ok(None);
     }
-    let look = || {
-        fs::statx(fd, "", AtFlags::EMPTY_PATH, STAMP)
-            .map_err(|e| error("statx", directory.as_str(), e))
+    let before = match search(fd, known, directory, wanted)? {
+        Search::Found(name) => return Ok(Some(name)),
+        Search::Missing => return Ok(None),
+        Search::Unseen(before) => before,
     };
+    // Another node may have changed the spelling, and moved the entry to a part that was read.
+    let now = stamp_of(fd, directory)?;
+    if is_unchanged(&before, &now) {
+        return Ok(None);
+    }
+    fs::seek(fd, SeekFrom::Start(0)).map_err(|e| error("lseek", directory.as_str(), e))?;
+    Ok(match search(fd, known, directory, wanted)? {
+        Search::Found(name) => Some(name),
+        Search::Missing | Search::Unseen(_) => None,
+    })
+}
+
+/// The result of one search of a directory.
+enum Search {
+    Found(String),
+    Missing,
+    /// Missing, unless the directory has changed since it had these times.
+    Unseen(Box<Statx>),
+}
+
+fn stamp_of(fd: BorrowedFd<'_>, directory: &RelPath) -> Result<Statx> {
+    fs::statx(fd, "", AtFlags::EMPTY_PATH, STAMP).map_err(|e| error("statx", directory.as_str(), e))
+}
+
+fn is_unchanged(before: &Statx, now: &Statx) -> bool {
+    let changed = |stat: &Statx| (stat.stx_ctime.tv_sec, stat.stx_ctime.tv_nsec);
+    changed(before) == changed(now)
+}
+
+fn search(
+    fd: BorrowedFd<'_>,
+    known: &KnownNames,
+    directory: &RelPath,
+    wanted: &str,
+) -> Result<Search> {
+    let look = || stamp_of(fd, directory);
     let by_short_name = name::may_be_short(wanted);
     let may_be_mapped = by_short_name || has_stand_ins(wanted);
     let mut names = Names::begin();
     let mut stat = look()?;
     if !may_be_mapped && known.lacks(&stat, wanted) {
-        return Ok(None);
+        return Ok(Search::Missing);
     }
     // One thread reads it, and no other of this process changes it meanwhile: the others know what
     // it found.
@@ -187,14 +262,16 @@ pub(super) fn find_in(
         names = Names::begin();
         stat = look()?;
         if !may_be_mapped && known.is_known_to_lack(&stat, wanted) {
-            return Ok(None);
+            return Ok(Search::Missing);
         }
         alone
     };
     let mut best: Option<String> = None;
     let mut short: Option<String> = None;
-    for_each_raw(fd, directory.as_str(), |raw, _| {
+    let (mut count, mut has_appeared) = (0, false);
+    for_each_raw(fd, directory.as_str(), |raw, kind| {
         names.add(raw);
+        count += 1;
         let mapped = may_be_mapped.then(|| shown(raw));
         let raw = mapped.as_deref().map_or(raw, str::as_bytes);
         if by_short_name
@@ -215,7 +292,8 @@ pub(super) fn find_in(
         let Ok(n) = std::str::from_utf8(raw) else {
             return true;
         };
-        // A dangling link was already tried under its exact name.
+        // The exact name was tried before: it is new since then, or a dangling link.
+        has_appeared |= n == wanted && (kind != FileType::Symlink || directory.is_no_follow());
         if n != wanted && name::eq_ignore_case(n, wanted) && best.as_deref().is_none_or(|b| n < b) {
             best = Some(n.to_owned());
         }
@@ -223,7 +301,12 @@ pub(super) fn find_in(
     })?;
     known.learn(&stat, names);
     // The file that really has this name comes first.
-    Ok(best.or(short))
+    let exact = has_appeared.then(|| wanted.to_owned());
+    Ok(match exact.or(best).or(short) {
+        Some(name) => Search::Found(name),
+        None if count > NAMES_OF_ONE_READ => Search::Unseen(Box::new(stat)),
+        None => Search::Missing,
+    })
 }
 
 /// Calls `each` with the names a client can speak until it returns false. `fd` must be open for

@@ -30,7 +30,7 @@ const HOLE_BYTES: usize = 64 << 10;
 static ZEROS: [u8; HOLE_BYTES] = [0; HOLE_BYTES];
 
 /// The start of the name of a copy that is being made.
-fn copy_prefix() -> String {
+pub(super) fn copy_prefix() -> String {
     format!("{MARKER}.rewrite.")
 }
 

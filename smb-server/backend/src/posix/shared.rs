@@ -18,6 +18,7 @@ use super::node::{Home, Node, STATX, creation_of, kind_of};
 use super::node_file::NodeFile;
 use super::snapshot::OverlayState;
 use super::stream::OpenStreams;
+use super::symlink::is_symlink;
 use super::update_lock::{UpdateLock, UpdateLocks};
 use super::volumes::Claim;
 use crate::dosattrib::DosAttrib;
@@ -193,7 +194,11 @@ impl Shared {
         if !self.capabilities.directory_sync && kind_of(&node.statx()?) == FileKind::Directory {
             return self.node_file.sync(&self.root);
         }
-        fs::fsync(node.reopen(OFlags::RDONLY)?).map_err(|e| node.error("fsync", e))
+        match node.reopen(OFlags::RDONLY) {
+            // A symbolic link cannot be opened to be synced.
+            Err(_) if is_symlink(&node.statx()?) => self.node_file.sync(&self.root),
+            file => fs::fsync(file?).map_err(|e| node.error("fsync", e)),
+        }
     }
 }
 
@@ -205,6 +210,10 @@ pub(super) fn change_dosattrib(
 ) -> Result<()> {
     let _held = shared.hold(node)?;
     let stat = node.statx()?;
+    // Linux keeps no user attributes on a symbolic link.
+    if is_symlink(&stat) {
+        return Ok(());
+    }
     let stored = node.dosattrib();
     let mut attributes = stored.attributes.unwrap_or_default();
     let mut creation = stored.creation.unwrap_or_else(|| creation_of(&stat));

@@ -72,7 +72,7 @@ impl PosixBackend {
     }
 }
 
-#[warn(clippy::missing_trait_methods)]
+#[deny(clippy::missing_trait_methods)]
 impl Backend for PosixBackend {
     fn observer(&self) -> Option<crate::Observer> {
         crate::Observer::new(self, true)

@@ -11,7 +11,8 @@ use super::PosixBackend;
 use super::file::PosixFile;
 use super::mapped_names::shown_path;
 use super::node::{Node, STATX};
-use super::resolve::{Resolved, find_in, open_listable_straight, open_straight};
+use super::resolve::{Resolved, find_in, open_entry, open_listable_straight, open_straight};
+use super::symlink::is_symlink;
 use crate::{BackendError, BackendFile, FileKind, Metadata, RelPath, Result, Security, Walk};
 
 /// The directories on the way to a path, the root first.
@@ -19,6 +20,13 @@ fn above(path: &RelPath) -> Vec<RelPath> {
     let mut directories: Vec<_> = std::iter::successors(path.parent(), RelPath::parent).collect();
     directories.reverse();
     directories
+}
+
+/// The directory that no symbolic link on a path can leave.
+fn root_of_resolution(path: &RelPath) -> Result<RelPath> {
+    let mut names = path.components().take(path.root_depth());
+    let top = names.try_fold(RelPath::root(), |above, name| above.join_again(name));
+    top.map_err(|error| BackendError::from_path(error, path.as_str()))
 }
 
 impl PosixBackend {
@@ -44,14 +52,60 @@ impl PosixBackend {
                     .filter(|directory| !path.starts_with(directory)),
             );
         }
-        self.walk_through(path, &directories)
+        self.walk_through(path, path.parent().as_ref(), &directories)
+    }
+
+    /// The walk along a path that is spelled otherwise than on disk, or has a link.
+    fn walk_slowly(&self, path: &RelPath) -> Result<Walk> {
+        if !path.is_no_follow() {
+            return self.walk_with_links(path);
+        }
+        let (end, spelled) = match (self.node(path), path.parent()) {
+            (Err(BackendError::NotFound { .. }), Some(parent)) => (None, self.spelled(&parent)?),
+            (found, _) => found.map(|(node, spelled)| (Some(node), spelled))?,
+        };
+        self.shared.check_not_reserved(&spelled)?;
+        let mut directories = above(&spelled);
+        directories.extend(end.is_none().then(|| spelled.clone()));
+        let parent = directories.last().cloned();
+        directories.extend(self.above_linked_root(&spelled)?);
+        let mut walk = self.walk_through(path, parent.as_ref(), &directories)?;
+        walk.is_missing = end.is_none();
+        if let Some(node) = end {
+            let stat = node.statx()?;
+            (walk.end, walk.directory) = (Some(self.opened(node, &stat, &spelled)?), None);
+        }
+        Ok(walk)
+    }
+
+    /// If the root of resolution of a path is a link: the directories above its target.
+    fn above_linked_root(&self, path: &RelPath) -> Result<Vec<RelPath>> {
+        let top = root_of_resolution(path)?;
+        let real = self.real_path(&top)?.filter(|real| *real != top);
+        let Some(real) = real else {
+            return Ok(Vec::new());
+        };
+        self.shared.check_not_reserved(&real)?;
+        Ok(above(&real))
+    }
+
+    /// The path of a file after every link below the root of resolution is followed.
+    pub(super) fn path_behind_links(&self, path: &RelPath) -> Result<RelPath> {
+        let top = root_of_resolution(path)?;
+        let real = self.path_of(&self.node(&path.clone().no_follow(false))?.0);
+        let real_top = self.real_path(&top)?;
+        let below = real.zip(real_top).and_then(|(real, top)| real.within(&top));
+        let real = below.and_then(|below| below.looked_up_like(path).below(&top).ok());
+        real.ok_or_else(|| BackendError::NameInvalid {
+            path: path.as_str().to_owned(),
+        })
     }
 
     /// The same with what is there. The usual path has no link and is spelled as on disk: then each
     /// of its names is looked up once, which is a round trip on network file systems.
     pub(super) fn walk_straight(&self, path: &RelPath) -> Result<Walk> {
         let Some((on_the_way, directory, stat)) = self.descend(path) else {
-            return self.walk_with_links(path);
+            return self.walk_slowly(path);
         };
         let mut walk = Walk {
             on_the_way,
@@ -63,11 +117,16 @@ impl PosixBackend {
             walk.end = Some(self.opened(directory, &stat, path)?);
             return Ok(walk);
         };
-        match open_straight(directory.fd.as_fd(), name) {
+        let open = if path.names_link_itself() {
+            open_entry
+        } else {
+            open_straight
+        };
+        match open(directory.fd.as_fd(), name) {
             Ok(fd) => {
                 let node = self.shared.node(fd, path.as_str(), false, false);
                 let Ok(stat) = node.statx() else {
-                    return self.walk_with_links(path);
+                    return self.walk_slowly(path);
                 };
                 walk.end = Some(self.opened(node, &stat, path)?);
             }
@@ -81,10 +140,10 @@ impl PosixBackend {
                     )));
                 }
                 // In this spelling its directory need not be read again.
-                Some(Resolved::Found(found)) => return self.walk_with_links(&found),
-                None => return self.walk_with_links(path),
+                Some(Resolved::Found(found)) => return self.walk_slowly(&found),
+                None => return self.walk_slowly(path),
             },
-            Err(_) => return self.walk_with_links(path),
+            Err(_) => return self.walk_slowly(path),
         }
         Ok(walk)
     }
@@ -129,11 +188,15 @@ impl PosixBackend {
     }
 
     /// Reads the rights to directories that lead to a path, its own ones first.
-    fn walk_through(&self, path: &RelPath, directories: &[RelPath]) -> Result<Walk> {
+    fn walk_through(
+        &self,
+        path: &RelPath,
+        parent: Option<&RelPath>,
+        directories: &[RelPath],
+    ) -> Result<Walk> {
         let missing = || BackendError::ParentNotFound {
             path: path.as_str().to_owned(),
         };
-        let parent = path.parent();
         let mut walk = Walk {
             on_the_way: Vec::with_capacity(directories.len()),
             end: None,
@@ -146,12 +209,16 @@ impl PosixBackend {
                 node => node?,
             };
             let stat = node.statx()?;
+            if is_symlink(&stat) {
+                let path = path.as_str().to_owned();
+                return Err(BackendError::Escapes { path });
+            }
             let security = node.security_of(&stat, self.shared.descriptors.xattr())?;
             if security.kind != FileKind::Directory {
                 return Err(missing());
             }
             walk.on_the_way.push(security);
-            if parent.as_ref() == Some(directory) {
+            if parent == Some(directory) {
                 walk.directory = Some(Arc::new(PosixFile::new(self.shared.clone(), node, &stat)));
             }
         }
@@ -176,6 +243,8 @@ impl PosixBackend {
         // A link may lead out of the share by now, where nothing is this file.
         let flags = if path.is_root() {
             AtFlags::EMPTY_PATH
+        } else if path.names_link_itself() {
+            AtFlags::NO_AUTOMOUNT | AtFlags::SYMLINK_NOFOLLOW
         } else {
             AtFlags::NO_AUTOMOUNT
         };

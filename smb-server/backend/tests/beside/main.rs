@@ -5,6 +5,7 @@ mod large_values;
 mod leftovers;
 mod links;
 mod mapped_names;
+mod replacing;
 mod rewrite;
 mod snapshots;
 

@@ -50,11 +50,22 @@ impl PosixFile {
         Ok(names)
     }
 
+    /// One entry, or the target of a symbolic link under the link's name.
+    pub(super) fn followed_entry(&self, name: &str, everything: bool) -> Result<Option<DirEntry>> {
+        match self.look_at_entry(name, everything)? {
+            Some(entry) if entry.metadata.is_symlink() => {
+                let metadata = self.follow(name)?.map(|node| node.metadata()).transpose()?;
+                Ok(metadata.map(|metadata| DirEntry { metadata, ..entry }))
+            }
+            other => Ok(other),
+        }
+    }
+
     /// One entry. `everything`: also what its file keeps of attributes and creation, which is one
     /// more question to the file system.
     pub(super) fn look_at_entry(&self, name: &str, everything: bool) -> Result<Option<DirEntry>> {
         self.check_directory()?;
-        if !crate::name::is_speakable(name) {
+        if !crate::name::is_speakable(name) || self.shared.is_reserved(name) {
             return Ok(None);
         }
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -80,16 +91,6 @@ impl PosixFile {
             Err(Errno::NOENT | Errno::STALE) => return Ok(None),
             Err(e) => return Err(self.node.error("statx", e)),
         };
-        if FileType::from_raw_mode(stat.stx_mode.into()) == FileType::Symlink {
-            let Some(node) = self.follow(name)? else {
-                return Ok(None);
-            };
-            return Ok(Some(DirEntry {
-                name: name.to_owned(),
-                metadata: node.metadata()?,
-                ea_lengths: None,
-            }));
-        }
         let entry = self.shared.node(fd, name, false, false);
         let dosattrib = if everything {
             entry.dosattrib()

@@ -15,13 +15,14 @@ use parking_lot::Mutex;
 use smb_types::{CreateAction, CreateDisposition};
 
 use self::file::OverlayFile;
+use crate::api::still_there;
 use crate::disposition::{Decision, when_found, when_missing};
 use crate::posix::{PosixBackend, update_lock::UpdateLocks};
 use crate::security::is_unfinished;
 use crate::{
-    Backend, BackendError, BackendFile as _, Capabilities, CreateArgs, DescriptorStore, Entry,
-    FileKey, FileKind, MustBe, OpenHow, Opened, Overwrite, Quotas, RelPath, Result, Security,
-    Stability, StorageProbe, StreamInfo, VolumeInfo,
+    Backend, BackendError, BackendFile, Capabilities, CreateArgs, DescriptorStore, Entry, FileKey,
+    FileKind, Metadata, MustBe, Observer, OpenHow, Opened, Overwrite, Quotas, RelPath, Result,
+    Security, Stability, StorageProbe, StreamInfo, VolumeInfo, Walk, Want,
 };
 
 /// In the layer's directory: a directory for each changed entry of the snapshot.
@@ -78,7 +79,21 @@ impl Overlay {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl Backend for Overlay {
+    /// A layer has no snapshots of its own.
+    fn snapshot(&self, location: &str, _volume: u64) -> Result<Arc<dyn Backend>> {
+        Err(BackendError::NotSupported {
+            op: "a snapshot",
+            path: location.to_owned(),
+        })
+    }
+
+    /// Local programs cannot change the merged tree.
+    fn observer(&self) -> Option<Observer> {
+        None
+    }
+
     fn volume(&self) -> Result<VolumeInfo> {
         self.upper.volume()
     }
@@ -119,6 +134,30 @@ impl Backend for Overlay {
         }
         let directories = directories.iter();
         directories.map(|item| self.security_of(item)).collect()
+    }
+
+    fn walk(&self, path: &RelPath) -> Result<Walk> {
+        let on_the_way = self.security_on_the_way(path)?;
+        let open = || self.open(path, &OpenHow::existing(Want::PATH_ONLY));
+        let end = match path.is_no_follow().then(open).transpose() {
+            Err(BackendError::NotFound { .. }) => None,
+            end => end?,
+        };
+        Ok(Walk {
+            on_the_way,
+            is_missing: path.is_no_follow() && end.is_none(),
+            end,
+            directory: None,
+        })
+    }
+
+    fn look_again(&self, path: &RelPath, file: &dyn BackendFile) -> Result<Option<Metadata>> {
+        still_there(self.lookup(path), file)
+    }
+
+    fn remove_without_following(&self, path: &RelPath) -> Result<()> {
+        let path = path.clone().confined(0).no_follow(true);
+        self.remove(&path, None, self.find(&path)?.0.kind(), Stability::Cached)
     }
 
     fn lookup(&self, path: &RelPath) -> Result<Entry> {
@@ -260,6 +299,14 @@ impl Backend for Overlay {
         expected: Option<FileKey>,
         stability: Stability,
     ) -> Result<()> {
+        // The expected file may be a symbolic link, and not its target.
+        let link = path.clone().no_follow(true);
+        let is_itself = |key| self.key_at(&link).is_ok_and(|found| found == key);
+        let path = if expected.is_some_and(is_itself) {
+            &link
+        } else {
+            path
+        };
         self.remove(path, expected, FileKind::File, stability)
     }
 
@@ -277,13 +324,22 @@ impl Backend for Overlay {
     }
 
     fn has_symlink(&self, path: &RelPath) -> bool {
-        self.locate(path).is_ok_and(|place| place.has_link)
+        let path = path.clone().confined(0).no_follow(false);
+        self.locate(&path).is_ok_and(|place| place.has_link)
     }
 
     fn resolve_links(&self, path: &RelPath) -> Result<RelPath> {
-        let chain = self.chain_to(path)?;
-        let mut names = chain.iter().skip(1).map(|step| &step.name);
-        let real = names.try_fold(RelPath::root(), |above, name| above.join_again(name));
+        let place = self.locate(&path.clone().no_follow(false))?;
+        let chain = self
+            .follow(&place)?
+            .ok_or_else(|| lookup::not_found(path))?;
+        if path.split_at_root().1.is_empty() {
+            return Ok(path.clone());
+        }
+        let below = chain.iter().skip(place.floor).map(|step| &*step.name);
+        let mut names = path.components().take(path.root_depth()).chain(below);
+        let root = RelPath::root().looked_up_like(path);
+        let real = names.try_fold(root, |above, name| above.join_again(name));
         real.map_err(|error| BackendError::from_path(error, path.as_str()))
     }
 

@@ -49,6 +49,7 @@ impl Overlay {
     fn open_item(&self, item: &Item, want: Want) -> Result<Arc<dyn BackendFile>> {
         let (read, write) = match item.kind() {
             FileKind::Directory => (want.read || want.write, false),
+            FileKind::File if item.is_link() => (false, false),
             FileKind::File => (want.read, want.write && item.at.is_some()),
         };
         let shared = self.shared_of(item);
@@ -231,7 +232,7 @@ macro_rules! forward {
     )* };
 }
 
-#[warn(clippy::missing_trait_methods)]
+#[deny(clippy::missing_trait_methods)]
 impl BackendFile for OverlayFile {
     forward! { current:
         fn read_at(offset: u64, buffer: &mut [u8]) -> usize;
@@ -330,6 +331,23 @@ impl BackendFile for OverlayFile {
 
     fn entry_by_name(&self, name: &str) -> Result<Option<DirEntry>> {
         self.entry(name)
+    }
+
+    fn entry_no_follow(&self, name: &str, _with_attributes: bool) -> Result<Option<DirEntry>> {
+        self.check_directory()?;
+        let is_speakable = crate::name::is_speakable(name);
+        let Some(step) = self
+            .overlay
+            .look(&self.item, name)?
+            .filter(|_| is_speakable)
+        else {
+            return Ok(None);
+        };
+        Ok(Some(DirEntry {
+            name: step.name,
+            metadata: step.item.metadata()?,
+            ea_lengths: None,
+        }))
     }
 
     fn ea_lengths_of(&self, name: &str) -> Result<Vec<(usize, usize)>> {

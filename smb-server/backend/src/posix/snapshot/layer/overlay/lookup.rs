@@ -55,6 +55,8 @@ pub(super) struct Place {
     pub(super) parents: Vec<Step>,
     pub(super) entry: Option<Step>,
     pub(super) has_link: bool,
+    /// How many of `parents` no link can leave: they end at the root of resolution.
+    pub(super) floor: usize,
 }
 
 impl Item {
@@ -328,8 +330,14 @@ impl Overlay {
     }
 
     /// Goes from the last directory of `chain` to an entry of it, or to the target of that link.
-    /// False: the link leads nowhere.
-    fn enter(&self, chain: &mut Vec<Step>, step: Step, links: &mut usize) -> Result<bool> {
+    /// False: the link leads nowhere. The first `floor` directories of `chain` cannot be left.
+    fn enter(
+        &self,
+        chain: &mut Vec<Step>,
+        floor: usize,
+        step: Step,
+        links: &mut usize,
+    ) -> Result<bool> {
         if !step.item.is_link() {
             chain.push(step);
             return Ok(true);
@@ -352,13 +360,13 @@ impl Overlay {
                     return Ok(false);
                 }
                 "" | "." => {}
-                ".." if chain.len() == 1 => return Err(escapes()),
+                ".." if chain.len() <= floor => return Err(escapes()),
                 ".." => drop(chain.pop()),
                 name => {
                     let Some(next) = self.look(&here, name)? else {
                         return Ok(false);
                     };
-                    if !self.enter(chain, next, links)? {
+                    if !self.enter(chain, floor, next, links)? {
                         return Ok(false);
                     }
                 }
@@ -374,7 +382,7 @@ impl Overlay {
             path: path.as_str().to_owned(),
         };
         let mut place = Place {
-            path: RelPath::root().exact(path.is_exact()),
+            path: RelPath::root().looked_up_like(path),
             directories: Vec::new(),
             parents: Vec::new(),
             entry: Some(Step {
@@ -383,11 +391,19 @@ impl Overlay {
                 is_inherited: false,
             }),
             has_link: false,
+            floor: 1,
         };
         let mut links = 0;
-        for name in path.components() {
+        for (depth, name) in path.components().enumerate() {
             let step = place.entry.take().ok_or_else(missing)?;
-            let is_there = self.enter(&mut place.parents, step, &mut links)?;
+            if step.item.is_link() && place.path.names_link_itself() {
+                let path = path.as_str().to_owned();
+                return Err(BackendError::Escapes { path });
+            }
+            let is_there = self.enter(&mut place.parents, place.floor, step, &mut links)?;
+            if depth == path.root_depth() {
+                place.floor = place.parents.len();
+            }
             let directory = place.parents.last().map(|step| Arc::clone(&step.item));
             let directory = directory.filter(|item| is_there && item.kind() == FileKind::Directory);
             let directory = directory.ok_or_else(missing)?;
@@ -410,7 +426,13 @@ impl Overlay {
             return Ok(None);
         };
         let mut chain = place.parents.clone();
-        Ok(self.enter(&mut chain, step, &mut 0)?.then_some(chain))
+        if place.path.names_link_itself() {
+            chain.push(step);
+            return Ok(Some(chain));
+        }
+        Ok(self
+            .enter(&mut chain, place.floor, step, &mut 0)?
+            .then_some(chain))
     }
 
     /// The file or directory at a place, or behind the link there.
@@ -435,7 +457,7 @@ impl Overlay {
     /// What a listing shows for an entry of the last directory of `chain`: links to nowhere or out
     /// of the share do not exist for clients.
     pub(super) fn listed(&self, mut chain: Vec<Step>, step: Step) -> Result<Option<Arc<Item>>> {
-        match self.enter(&mut chain, step, &mut 0) {
+        match self.enter(&mut chain, 1, step, &mut 0) {
             Ok(true) => Ok(chain.pop().map(|step| step.item)),
             Ok(false) | Err(BackendError::Escapes { .. }) => Ok(None),
             Err(error) => Err(error),

@@ -44,7 +44,11 @@ impl Overlay {
             self.move_name(&step.item, &parent)?;
         }
         let name = place.path.file_name().unwrap_or_default();
-        let at = parent.in_layer().0.join(name);
+        let at = parent
+            .in_layer()
+            .0
+            .no_follow(place.path.is_no_follow())
+            .join(name);
         at.map_err(|error| BackendError::from_path(error, place.path.as_str()))
     }
 
@@ -110,7 +114,11 @@ impl Overlay {
         }
         let (from, taken) = (self.take_over(&old)?, self.take_over(&new)?);
         // The new name is spelled as the client asks, not as the replaced file was.
-        let directory = taken.parent().unwrap_or_default().exact(to.is_exact());
+        let directory = taken
+            .parent()
+            .unwrap_or_default()
+            .looked_up_like(to)
+            .confined(0);
         let to = directory.join_again(to.file_name().unwrap_or_default());
         Ok((
             from,
@@ -166,7 +174,7 @@ impl Overlay {
         let mut leftovers = Vec::new();
         for name in self.names_of(directory)? {
             if let Some(step) = self.look(directory, &name)? {
-                if self.listed(chain.clone(), step.clone())?.is_some() {
+                if path.is_no_follow() || self.listed(chain.clone(), step.clone())?.is_some() {
                     return Ok(None);
                 }
                 leftovers.push(step);

@@ -388,3 +388,26 @@ fn the_format_stays_and_an_older_version_cannot_open_it() {
     super::super::remove(&share.live().shared.root, "s").unwrap();
     assert!(!share.0.path().join(LAYER).exists());
 }
+
+#[test]
+fn links_obey_the_rules_of_their_path() {
+    let share = Share::new();
+    for (target, link) in [("e", "d/in"), ("../a", "d/out"), ("d", "home")] {
+        std::os::unix::fs::symlink(target, share.snapshot().join(link)).unwrap();
+    }
+    let fs = share.node();
+    let escapes = |at: &RelPath| matches!(fs.lookup(at), Err(BackendError::Escapes { .. }));
+    for home in ["d", "home"] {
+        let at = |name: &str| path(&format!(r"{home}\{name}")).confined(1);
+        assert_eq!(fs.resolve_links(&at(r"in\a")).unwrap(), at(r"e\a"));
+        assert!(escapes(&at("out")) && !escapes(&at("out").confined(0)));
+        assert!(escapes(&at(r"in\a").no_follow(true)));
+        let link = fs.walk(&at("out").no_follow(true)).unwrap().end.unwrap();
+        assert!(link.metadata.is_symlink());
+    }
+    let (old, new) = (path(r"d\in").no_follow(true), path("moved").no_follow(true));
+    fs.rename(&old, &new, false, Cached).unwrap();
+    let key = fs.key_at(&new).unwrap();
+    fs.unlink(&path("moved"), Some(key), Cached).unwrap();
+    assert!(fs.lookup(&new).is_err() && fs.lookup(&path(r"d\e\a")).is_ok());
+}
