@@ -279,6 +279,21 @@ pub fn drop_share(server: &Arc<Server>, share: ShareId) -> BTreeSet<IpAddr> {
     users
 }
 
+/// Ends the tree connects whose share has given its clients another root or identity.
+pub(crate) fn end_outdated_trees(server: &Arc<Server>) {
+    for session in server.sessions() {
+        for tree in session
+            .trees()
+            .into_iter()
+            .filter(|tree| tree.is_outdated())
+        {
+            session.remove_tree(tree.tree_id);
+            let (server, session) = (Arc::clone(server), Arc::clone(&session));
+            tokio::spawn(async move { end_tree(&server, &session, &tree).await });
+        }
+    }
+}
+
 /// A connection ends with its last request, and only then its session: ends a disconnected session
 /// that is still there.
 async fn end_if_hung(server: Arc<Server>, session: Arc<Session>, share: ShareId) {

@@ -139,6 +139,7 @@ fn handle(server: &Arc<Server>, event: &Event) {
         Event::ShareChanged { share } => {
             let is_gone = server.store.with_state(|state| state.share(*share).is_none());
             if is_gone { end_share(server, *share) } else { server.share_changed(*share) }
+            crate::connection_loss::end_outdated_trees(server);
         }
         Event::ClientsBlocked { network } => clients_blocked(server, network),
         Event::UserChanged { .. } => {
@@ -334,6 +335,7 @@ fn resynchronise(server: &Arc<Server>) {
     metrics::counter!(names::EVENTS_MISSED).increment(1);
     server.accounts_changed();
     server.shares_changed();
+    crate::connection_loss::end_outdated_trees(server);
     server.notify.cluster_changed();
     cut_off(server, |peer| {
         server

@@ -10,7 +10,7 @@ use smb_types::{AccessMask, Sid};
 use super::{Token, descriptor, mask};
 
 /// The rules of a share as its record has them now.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ShareRules {
     descriptor: ShareDescriptor,
     read_only: bool,
@@ -32,7 +32,7 @@ pub(crate) struct ShareRules {
     pub(super) directory_mode: Option<u32>,
 }
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 enum ShareDescriptor {
     /// Every user may do everything that the files allow.
     #[default]

@@ -1,7 +1,7 @@
 //! Changes that administrators make from Windows: shares, their descriptions and who may use them,
 //! and the comment on the server.
 
-use std::sync::Arc;
+use std::{error::Error, sync::Arc};
 
 use dcerpc_rs::interface::srvsvc::{
     NotChanged, SHARE_FLAG_ACCESS_BASED_ENUMERATION, SHARE_FLAG_ENCRYPT_DATA, ShareChange,
@@ -32,6 +32,20 @@ pub trait ShareMaker: Send + Sync {
         path: String,
         comment: String,
     ) -> BoxFuture<'static, Result<(), String>>;
+
+    /// Adds a share that has this security descriptor before any client can connect. The default
+    /// fails with [`std::io::ErrorKind::Unsupported`]: the server then calls [`Self::add`], and sets
+    /// the descriptor afterwards.
+    fn add_with_permissions(
+        &self,
+        _name: String,
+        _path: String,
+        _comment: String,
+        _security: Vec<u8>,
+    ) -> BoxFuture<'static, Result<(), Box<dyn Error + Send + Sync>>> {
+        let unsupported = std::io::Error::from(std::io::ErrorKind::Unsupported);
+        Box::pin(std::future::ready(Err(unsupported.into())))
+    }
 }
 
 /// Carries a change out.
@@ -58,27 +72,7 @@ pub(super) async fn change(
             None,
         ) => {
             let server = server.ok_or(NotChanged::Unavailable)?;
-            let Some(directory) = on_disk(&server, &path).await else {
-                let because = r"clients share directories below a share that is there, named as they see it: C:\SHARE\folder; any other one is shared with `holdfast share add` at a node";
-                tracing::warn!(
-                    share = name,
-                    path,
-                    because,
-                    "a request over RPC to add a share was refused"
-                );
-                return Err(NotChanged::NoDirectory);
-            };
-            let maker = server.share_maker.get().ok_or(NotChanged::Unavailable)?;
-            if let Err(because) = maker.add(name.clone(), directory, remark).await {
-                tracing::warn!(
-                    share = name,
-                    path,
-                    because,
-                    "a request over RPC to add a share was refused"
-                );
-                return Err(NotChanged::NoDirectory);
-            }
-            set(&store, &name, None, None, descriptor).await
+            add(&server, &name, &path, remark, descriptor).await
         }
         (
             ShareChange::Set {
@@ -89,6 +83,44 @@ pub(super) async fn change(
             Some(_),
         ) => set(&store, &name, remark, flags, descriptor).await,
     }
+}
+
+async fn add(
+    server: &Server,
+    name: &str,
+    path: &str,
+    remark: String,
+    descriptor: Option<Vec<u8>>,
+) -> Result<(), NotChanged> {
+    let refused = |because: &str| {
+        tracing::warn!(
+            share = name,
+            path,
+            because,
+            "a request over RPC to add a share was refused"
+        );
+        NotChanged::NoDirectory
+    };
+    let acl = ShareAcl::decode(descriptor.as_deref()).map_err(|_| NotChanged::Invalid)?;
+    let directory = on_disk(server, path).await.ok_or_else(|| {
+        refused(r"clients share directories below a share that is there, named as they see it: C:\SHARE\folder; any other one is shared with `holdfast share add` at a node")
+    })?;
+    let maker = server.share_maker.get().ok_or(NotChanged::Unavailable)?;
+    if let Some(security) = acl.encode() {
+        let (name, path, remark) = (name.to_owned(), directory.clone(), remark.clone());
+        let is_unsupported =
+            |error: &std::io::Error| error.kind() == std::io::ErrorKind::Unsupported;
+        match maker
+            .add_with_permissions(name, path, remark, security)
+            .await
+        {
+            Err(error) if error.downcast_ref().is_some_and(is_unsupported) => {}
+            added => return added.map_err(|error| refused(&error.to_string())),
+        }
+    }
+    let added = maker.add(name.to_owned(), directory, remark).await;
+    added.map_err(|because| refused(&because))?;
+    set(&server.store, name, None, None, descriptor).await
 }
 
 /// Another comment on the server, in place of any.

@@ -89,7 +89,13 @@ async fn answer(
         elements,
         decrypted_by,
     } = received;
-    let signatures = verify(connection, &mut bytes, &elements, decrypted_by.as_ref());
+    let signatures = verify(
+        server,
+        connection,
+        &mut bytes,
+        &elements,
+        decrypted_by.as_ref(),
+    );
     let bytes = bytes.freeze();
     let last = elements.len().saturating_sub(1);
     let mut ctx: Option<RequestContext> = None;
@@ -374,6 +380,7 @@ fn session_id_of(header: &Header, before: u64, is_first: bool) -> u64 {
 // MS-SMB2 3.3.5.2.4
 // An encrypted message is authentic by its tag. A signature is checked even where none is needed.
 fn verify(
+    server: &Server,
     connection: &Connection,
     bytes: &mut BytesMut,
     elements: &[Element],
@@ -386,13 +393,13 @@ fn verify(
         let signature = if decrypted_by.is_some() || !element.header.is_signed() {
             Signature::Absent
         } else {
-            let key = connection
-                .session(SessionId(session_id))
-                .and_then(|session| session.signing_key(connection.connection_id));
+            let session = connection.session(SessionId(session_id));
+            let key = (session.as_ref()).and_then(|it| it.signing_key(connection.connection_id));
             match key {
                 Some(key) if key.verify(&mut bytes[element.range.clone()], Role::Client) => {
                     Signature::Good
                 }
+                _ if session.is_some_and(|it| server.ignores_signatures(&it)) => Signature::Absent,
                 _ => Signature::Bad,
             }
         };
@@ -546,7 +553,7 @@ fn find_tree(ctx: &mut RequestContext, session: &Session) -> Result<(), Refusal>
     } else {
         session.tree(ctx.header.tree_id())
     };
-    let Some(tree) = tree else {
+    let Some(tree) = tree.filter(|tree| !tree.is_outdated()) else {
         if optional {
             return Ok(());
         }

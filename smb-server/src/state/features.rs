@@ -5,20 +5,21 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
-use parking_lot::RwLock;
-use persistence_model::{Audited, OfflineCaching, ShareId, ShareOption, State};
+use parking_lot::{Mutex, RwLock};
+use persistence_model::{Audited, OfflineCaching, ShareId, ShareOption, State, UnixUser};
 use smb_backend::{Metadata, RelPath};
 use smb_proto::wildcard::Pattern;
 use smb_types::FileAttributes;
 
 use super::throttle::Throttle;
+use crate::access::ShareRules;
 
 /// Wildcard patterns for names, compared without case.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Patterns(Vec<Pattern>);
 
 impl Patterns {
@@ -47,6 +48,9 @@ pub(crate) struct Recycle {
 /// See [`ShareOption`].
 #[derive(Debug, Default)]
 pub(crate) struct Features {
+    /// Read from the records together with the options, so that both are of one moment.
+    pub(crate) rules: Arc<ShareRules>,
+    pub(crate) encrypts: bool,
     pub(crate) guest: bool,
     pub(crate) home_folders: bool,
     pub(crate) hide: Patterns,
@@ -72,11 +76,15 @@ pub(crate) struct Features {
 impl Features {
     /// The share of a shadow copy has those of its origin.
     pub(crate) fn of(state: &State, share: ShareId) -> Self {
-        let origin = state.origin_of(share).map(|origin| origin.id);
+        let origin = state.origin_of(share);
+        let options = || state.options_of(origin.map_or(share, |origin| origin.id));
         let mut features = Self::default();
-        for option in state.options_of(origin.unwrap_or(share)) {
-            features.add(option);
+        if let Some(own) = state.share(share).map(|share| &share.settings) {
+            let origin = origin.map(|origin| &origin.settings);
+            features.rules = Arc::new(ShareRules::of(own).with(options()).within(origin));
+            features.encrypts = own.encrypt || origin.is_some_and(|origin| origin.encrypt);
         }
+        options().for_each(|option| features.add(option));
         features.recycle.is_on &= origin.is_none();
         features.apple |= features.time_machine;
         features
@@ -116,6 +124,18 @@ impl Features {
         }
     }
 
+    /// Tells whether both admit the same clients to the same names.
+    pub(super) fn admits_as(&self, other: &Self) -> bool {
+        let switches = |all: &Self| (all.guest, all.encrypts, all.home_folders);
+        switches(self) == switches(other) && self.rules == other.rules && self.veto == other.veto
+    }
+
+    /// Whether clients get home folders, and the user as whom they all work.
+    fn root_and_identity(&self) -> (bool, Option<UnixUser>) {
+        let forced = self.rules.force_user.filter(|_| self.rules.forces_identity);
+        (self.home_folders, forced)
+    }
+
     pub(crate) const fn has_limits(&self) -> bool {
         self.bytes_per_second > 0 || self.operations_per_second > 0
     }
@@ -142,6 +162,10 @@ pub(crate) struct LiveShare {
     pub(super) encrypts: AtomicBool,
     is_observed: AtomicBool,
     features: RwLock<Arc<Features>>,
+    /// The options that the open handles were last checked against.
+    pub(super) reviewed: Mutex<Option<Arc<Features>>>,
+    /// Counts the changes of the clients' root or identity. Each outdates all tree connects.
+    pub(super) generation: AtomicU64,
     pub(crate) throttle: Throttle,
     /// The last new file got no kernel lease: the file system seems to have none.
     pub(crate) lacks_kernel_leases: AtomicBool,
@@ -161,7 +185,13 @@ impl LiveShare {
         let is_observed = features.has_limits() || !features.audit.is_empty();
         self.throttle
             .set_limits(features.bytes_per_second, features.operations_per_second);
-        *self.features.write() = Arc::new(features);
+        let features = Arc::new(features);
+        (self.reviewed.lock()).get_or_insert_with(|| Arc::clone(&features));
+        let mut present = self.features.write();
+        if present.root_and_identity() != features.root_and_identity() {
+            self.generation.fetch_add(1, Ordering::AcqRel);
+        }
+        *present = features;
         self.is_observed.store(is_observed, Ordering::Release);
     }
 }

@@ -108,6 +108,8 @@ pub struct Open {
     pub ended: CancellationToken,
     /// Taken over by another node, or force-closed: every request gets FILE_CLOSED.
     revoked: AtomicBool,
+    /// The most that the share allows now, as an access mask.
+    allowed: AtomicU32,
     /// CLOSE has begun.
     closing: AtomicBool,
     /// Directory listing under way. One QUERY_DIRECTORY at a time holds it while it lists.
@@ -256,6 +258,7 @@ impl Open {
             idle: tokio::sync::Notify::new(),
             ended: CancellationToken::new(),
             revoked: AtomicBool::new(false),
+            allowed: AtomicU32::new(u32::MAX),
             closing: AtomicBool::new(false),
             enumeration: Mutex::new(None),
             notify: Mutex::new(NotifyState::default()),
@@ -301,6 +304,7 @@ impl Open {
             idle: tokio::sync::Notify::new(),
             ended: CancellationToken::new(),
             revoked: flag(&self.revoked),
+            allowed: AtomicU32::new(self.allowed.load(Ordering::Acquire)),
             closing: flag(&self.closing),
             enumeration: Mutex::new(None),
             notify: Mutex::default(),
@@ -372,12 +376,22 @@ impl Open {
         }
     }
 
+    /// The granted rights that the share still allows.
+    pub(crate) fn access(&self) -> AccessMask {
+        self.granted_access & AccessMask(self.allowed.load(Ordering::Acquire))
+    }
+
+    /// Replaces the limit of [`Self::access`].
+    pub(super) fn limit_access(&self, allowed: AccessMask) {
+        self.allowed.store(allowed.0, Ordering::Release);
+    }
+
     /// Refuses unless at least one right of `any_of` was granted.
     ///
     /// # Errors
     /// ACCESS_DENIED.
     pub fn require_any(&self, any_of: AccessMask) -> Result<(), Refusal> {
-        if self.granted_access.intersects(any_of) {
+        if self.access().intersects(any_of) {
             return Ok(());
         }
         if !any_of.intersects(crate::access::OF_SNAPSHOT) && self.path.read().snapshot().is_some() {

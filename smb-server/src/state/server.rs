@@ -1,6 +1,7 @@
 //! The node-wide tables (MS-SMB2 3.3.1.5): connections, sessions, local opens, shares, and the
 //! interfaces to store, clock and backends.
 
+mod connected;
 mod shares;
 mod users;
 
@@ -530,7 +531,7 @@ impl Server {
                     .or_insert_with(|| Arc::clone(open)),
             );
             if Arc::ptr_eq(&entered, open) {
-                session.add_open(entered);
+                self.add_limited(session, open);
                 return true;
             }
             // Asked after the look at the table, so that `entered` cannot be a successor.

@@ -28,6 +28,8 @@ pub struct TreeConnect {
     pub(crate) root: RelPath,
     /// The client was told that the share is a DFS root.
     pub(crate) is_dfs: bool,
+    /// The share's generation at the connect, read before `root` was chosen.
+    generation: u64,
     gone: AtomicBool,
 }
 
@@ -42,6 +44,7 @@ impl TreeConnect {
     ) -> Self {
         Self {
             tree_id,
+            generation: share.live.generation.load(Ordering::Acquire),
             share,
             maximal_access,
             connected_at,
@@ -57,9 +60,15 @@ impl TreeConnect {
         self.gone.store(true, Ordering::Release);
     }
 
+    /// Tells whether the share has given its clients another root or identity since the connect.
+    /// The client has to connect again.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.generation != self.share.live.generation.load(Ordering::Acquire)
+    }
+
     /// Tells whether the tree was disconnected.
     #[must_use]
     pub fn is_disconnected(&self) -> bool {
-        self.gone.load(Ordering::Acquire)
+        self.gone.load(Ordering::Acquire) || self.is_outdated()
     }
 }

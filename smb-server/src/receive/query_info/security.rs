@@ -23,7 +23,7 @@ pub(super) fn query(
     request: &QueryInfoRequest,
 ) -> Result<Reply, Refusal> {
     let which = SecurityInformation(request.additional_information);
-    if !open.granted_access.contains(needed_to_read(which)) {
+    if !open.access().contains(needed_to_read(which)) {
         return Err(Refusal::new(
             NtStatus::ACCESS_DENIED,
             "the open lacks the right to read this part of the descriptor",

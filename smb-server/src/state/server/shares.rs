@@ -16,7 +16,7 @@ use super::super::{
 };
 use super::Server;
 use crate::{
-    access::{Names, ShareRules, Versions, open_snapshot},
+    access::{Names, Versions, open_snapshot},
     blocking::blocking,
     error::Refusal,
     store::StoreExt,
@@ -38,6 +38,15 @@ impl Server {
     pub(crate) fn has_share_with(&self, option: &ShareOption) -> bool {
         self.store
             .with_state(|state| state.shares_with(option).next().is_some())
+    }
+
+    /// Tells whether a wrong signature counts as none. Linux signs every request if NEGOTIATE
+    /// requires signing, but an anonymous logon does not give the server its key. Such a session
+    /// may send unsigned requests in any case.
+    pub(crate) fn ignores_signatures(&self, session: &super::Session) -> bool {
+        session.is_anonymous()
+            && (session.security()).is_some_and(|security| !security.signing_required)
+            && self.has_share_with(&ShareOption::Guest)
     }
 
     /// Finds a share by name, without regard to case; opens its file system when it is used for the
@@ -105,23 +114,24 @@ impl Server {
     /// It may ask the file system: call it with a slot of the share.
     fn open_share(&self, record: &ShareRecord, changes: u64) -> Result<Arc<Share>, Refusal> {
         let volume = self.volume(record)?;
-        let rules = self.store.with_state(|state| {
-            let origin = state.origin_of(record.id);
-            let options = state.options_of(origin.map_or(record.id, |origin| origin.id));
-            let rules = ShareRules::of(&record.settings).with(options);
-            rules.within(origin.map(|origin| &origin.settings))
-        });
+        let live = self.refresh(record.id);
+        if self
+            .store
+            .with_state(|state| state.share(record.id).is_none())
+        {
+            return Err(Refusal::new(NtStatus::BAD_NETWORK_NAME, "no such share"));
+        }
         let share = Arc::new(Share {
             share_id: record.id,
             volume: volume.id,
             name: record.name.clone(),
             directory: record.settings.path.clone(),
-            kind: ShareKind::Disk(volume.names, Arc::new(rules)),
+            kind: ShareKind::Disk(volume.names, Arc::clone(&live.features().rules)),
             io: Some(self.share_io(record)),
             is_ca: record.settings.ca,
             is_scaleout: record.settings.scaleout,
             is_asymmetric: record.owner.is_some(),
-            live: self.refresh(record.id),
+            live,
         });
         let mut shares = self.shares.lock();
         if self.share_changes.load(Ordering::Acquire) == changes {
@@ -135,14 +145,9 @@ impl Server {
     fn refresh(&self, share_id: ShareId) -> Arc<LiveShare> {
         let mut known = self.live_shares.lock();
         let live = known.entry(share_id).or_default();
-        let (encrypt, features) = self.store.with_state(|state| {
-            let own = state.share(share_id);
-            let encrypt = own.is_none_or(|share| share.settings.encrypt)
-                || state
-                    .origin_of(share_id)
-                    .is_some_and(|origin| origin.settings.encrypt);
-            (encrypt, own.map(|_| Features::of(state, share_id)))
-        });
+        let features = (self.store)
+            .with_state(|state| state.share(share_id).map(|_| Features::of(state, share_id)));
+        let encrypt = features.as_ref().is_none_or(|features| features.encrypts);
         live.encrypts.store(encrypt, Ordering::Release);
         if let Some(features) = features {
             live.set(features);
@@ -272,15 +277,15 @@ impl Server {
         self.volumes.lock().remove(&share_id);
     }
 
-    /// A share's record changed or went: what is asked next reads it afresh. Handles and tree
-    /// connects stay.
+    /// A share's record changed or went: what is asked next reads it afresh. Open handles keep
+    /// only the rights that the share allows now.
     pub fn share_changed(&self, share_id: ShareId) {
         let mut shares = self.shares.lock();
         self.share_changes.fetch_add(1, Ordering::AcqRel);
         shares.remove(&share_id);
         drop(shares);
         if self.live_shares.lock().contains_key(&share_id) {
-            self.refresh(share_id);
+            self.review_handles(share_id, &self.refresh(share_id));
             self.opens_of_removed(share_id)
                 .iter()
                 .for_each(|open| open.revoke());
