@@ -51,7 +51,7 @@ pub use clock::{Clock, SystemClock};
 pub use config::{BackendFactory, ServerConfig};
 pub use error::{Disconnect, Refusal};
 pub use executor::Executor;
-pub use fs::deletion;
+pub use fs::{deletion, home_folders};
 pub use limits::{Limit, Limits};
 pub use peers::Peers;
 pub use pipe::ShareMaker;

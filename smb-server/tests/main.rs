@@ -2,6 +2,7 @@
 //! compiled again.
 
 mod access;
+mod accounts_on_disk;
 mod apple_double;
 mod cached_writes;
 mod compounds;
@@ -28,6 +29,8 @@ mod share_health;
 mod share_options;
 mod shared_storage;
 mod silent;
+#[path = "../../chaos/tests/skip.rs"]
+mod skip;
 mod statuses;
 mod streams;
 mod tree_connect;

@@ -36,7 +36,7 @@ impl Asker {
         let args = match &security.stored {
             StoredDescriptor::Bytes(bytes) => SecurityDescriptor::decode(bytes)
                 .ok()
-                .map(|stored| self.described(&stored, Some(bytes.clone()), kept)),
+                .map(|stored| self.described(at, &stored, Some(bytes.clone()), kept)),
             StoredDescriptor::Damaged => None,
             StoredDescriptor::None if has_its_owner(&security) => Some(private(&security, kept)),
             // Nothing tells who has created it, and nothing is disclosed.
@@ -58,6 +58,7 @@ impl Asker {
     /// What a new file with this security descriptor gets on this share.
     fn described(
         &self,
+        at: &Reached,
         descriptor: &SecurityDescriptor,
         bytes: Option<Vec<u8>>,
         kept: CreateArgs,
@@ -69,10 +70,13 @@ impl Asker {
         } else {
             self.rules.file_mode
         };
+        let on_disk = (owner, mode.or(of_share));
+        let (owner, mode) =
+            self.never_root((descriptor, is_directory), on_disk, at.inherits_group());
         CreateArgs {
             security_descriptor: bytes,
             owner,
-            mode: mode.or(of_share),
+            mode,
             ..kept
         }
     }
@@ -90,7 +94,7 @@ impl Asker {
         )
         .ok()?;
         let bytes = self.keeps_descriptors().then(|| made.to_bytes());
-        Some(self.described(&made, bytes, kept))
+        Some(self.described(at, &made, bytes, kept))
     }
 }
 

@@ -11,14 +11,18 @@ use smb_proto::security::{Ace, AceFlags, Acl, SecurityControl, SecurityDescripto
 use smb_types::{AccessMask, FileAttributes, NtStatus, Sid};
 
 use super::{
-    Accounts, Allowed, MayCreate, MayLink, MayRename, MayRenameStream, Names, Privileges, Reached,
-    ShareRules, Token, Unproven, descriptor,
+    Accounts, Allowed, Identity, MayCreate, MayLink, MayRename, MayRenameStream, Names, Privileges,
+    Reached, ShareRules, Token, Unproven, descriptor,
     identity::Identities as _,
     inherit,
     names::{Checked, Parent},
     posix,
 };
-use crate::{blocking::blocking, error::Refusal, state::features::Features};
+use crate::{
+    blocking::blocking,
+    error::Refusal,
+    state::{User, features::Features},
+};
 
 /// What a CREATE asks for.
 #[derive(Debug, Clone, Copy)]
@@ -71,6 +75,9 @@ pub(crate) enum Occupant {
 #[derive(Clone)]
 pub(crate) struct Asker {
     pub(super) names: Arc<Names>,
+    /// Who the client is.
+    user: Arc<User>,
+    /// What it may do.
     pub(super) token: Arc<Token>,
     pub(super) rules: Arc<ShareRules>,
     /// The most that the share allows.
@@ -100,7 +107,7 @@ impl Asker {
     /// A client, with the most that the share allows it.
     pub(crate) fn new(
         names: Arc<Names>,
-        token: Arc<Token>,
+        (user, token): (Arc<User>, Arc<Token>),
         rules: Arc<ShareRules>,
         through_share: AccessMask,
         accounts: Accounts,
@@ -108,6 +115,7 @@ impl Asker {
     ) -> Self {
         Self {
             names,
+            user,
             token,
             rules,
             through_share,
@@ -124,6 +132,11 @@ impl Asker {
     /// The options of the share.
     pub(crate) fn features(&self) -> &Features {
         &self.features
+    }
+
+    /// The client's account, also with `force-identity`.
+    pub(crate) fn identity(&self) -> Identity {
+        Identity::of(&self.user)
     }
 
     /// The client's token.
@@ -218,7 +231,7 @@ impl Asker {
         if security.stored == StoredDescriptor::Damaged {
             by_directory = by_directory.without(AccessMask::READ_ATTRIBUTES);
         }
-        (descriptor::maximal(&descriptor, &self.token, for_backup) | by_directory)
+        (descriptor::maximal(&descriptor, &self.token_for(security), for_backup) | by_directory)
             & self.through_share
     }
 
@@ -237,7 +250,7 @@ impl Asker {
         new: &New<'_>,
         intent: Intent,
     ) -> Result<MayCreate, Refusal> {
-        self.check_outside_bin(&at.path)?;
+        self.check_outside_bin(at)?;
         let may_audit = self.token.holds(Privileges::SECURITY);
         if intent.asked.contains(AccessMask::ACCESS_SYSTEM_SECURITY) && !may_audit {
             return Err(not_privileged());
@@ -273,12 +286,10 @@ impl Asker {
         } else {
             grant(intent.asked, self.through_share)?
         };
-        let (owner, mode) = match (&by_mode, &descriptor) {
-            (Some(new), _) => (new.owner, Some(new.mode)),
-            (None, Some(made)) => self.on_disk(made, new.kind == FileKind::Directory),
-            (None, None) => (None, None),
+        let (owner, mode) = match &descriptor {
+            Some(made) => self.owner_of_new((at, new), made, by_mode.as_ref())?,
+            None => (None, None),
         };
-        let is_inherited = by_mode.is_none();
         let is_stored = by_mode.is_none_or(|new| new.is_stored);
         Ok(MayCreate {
             _checked: Checked,
@@ -289,8 +300,7 @@ impl Asker {
                 .filter(|_| is_stored && self.keeps_descriptors())
                 .map(|made| made.to_bytes()),
             owner,
-            // An inherited ACL decides about access; the client still sees the bits that it chose.
-            mode: new.mode.filter(|_| is_inherited).or(mode),
+            mode,
             granted,
             maximal: maximal | granted,
         })
@@ -430,7 +440,7 @@ impl Asker {
             NtStatus::ACCESS_DENIED,
             "the root of a share has no other name",
         ))?;
-        self.check_outside_bin(&to.path)?;
+        self.check_outside_bin(to)?;
         self.check_adding(parent, is_directory, false)?;
         if occupant == Occupant::Other {
             let security = blocking(|| self.names.security(&to.path))?;
@@ -499,8 +509,13 @@ impl Asker {
             .ok()
             .and_then(|path| self.names.security(&path).ok())
             .map(as_finished);
-        let rights = security
-            .map(|security| descriptor::maximal(&self.descriptor(&security), &self.token, false));
+        let rights = security.map(|security| {
+            descriptor::maximal(
+                &self.descriptor(&security),
+                &self.token_for(&security),
+                false,
+            )
+        });
         rights.is_some_and(|rights| rights.contains(READS))
     }
 

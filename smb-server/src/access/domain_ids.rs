@@ -5,13 +5,23 @@
 //! A domain has a slice of 200,000 numbers, which its SID picks; accounts beyond that have further
 //! slices. Knows nothing of which domains there are.
 //!
-//! With `id-mapping=rfc2307` a table from the directory replaces the rule.
+//! With `id-mapping=rfc2307` a table from the directory replaces the rule. A logon whose account or
+//! groups are missing from the table asks the directory first.
 
-use std::{collections::BTreeMap, io::Cursor};
+use std::{
+    collections::BTreeMap,
+    fmt::Debug,
+    io::Cursor,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use persistence_model::{ClusterOption, State};
+use smb_auth::domain::DomainAccount;
 use smb_types::Sid;
+use tokio::time::Instant;
 
 /// ldap_idmap_range_min.
 const FIRST: u32 = 200_000;
@@ -23,6 +33,23 @@ const SLICES: u32 = 10_000;
 const SLICES_OF_DOMAIN: u32 = 11;
 /// What the hash begins with.
 const SEED: u32 = 0xDEAD_BEEF;
+
+/// How long a logon waits for the directory.
+const LOOKUP_WAIT: Duration = Duration::from_secs(10);
+/// How long after a lookup the directory is not asked for the same user again.
+const USER_PAUSE: Duration = Duration::from_secs(10);
+/// That pause for a group. Most groups never get a gid.
+const GROUP_PAUSE: Duration = Duration::from_secs(300);
+/// How long an account without an id is reported after its last use.
+const REPORTED_FOR: Duration = Duration::from_secs(86_400);
+/// Most accounts that are reported.
+const REPORTED_MAX: usize = 20;
+
+/// The directory that has the uids and gids of a domain.
+pub trait IdDirectory: Send + Sync + Debug {
+    /// Looks accounts up, and passes what it finds to [`DomainIds::set`] before it ends.
+    fn look_up(&self, sids: Vec<Sid>) -> BoxFuture<'static, ()>;
+}
 
 /// The ids of users, or of groups, in both directions.
 #[derive(Debug, Default)]
@@ -45,9 +72,88 @@ pub struct DomainIds {
     groups: RwLock<Table>,
     /// Why the last reading of the directory failed; for the operator.
     pub problem: Mutex<Option<String>>,
+    directory: OnceLock<Arc<dyn IdDirectory>>,
+    /// Until when a SID is not looked up again.
+    looked_up: Mutex<BTreeMap<Sid, Instant>>,
+    /// Accounts that were used while they lacked an id, and when.
+    unmapped: Mutex<BTreeMap<Sid, (Arc<DomainAccount>, Instant)>>,
 }
 
 impl DomainIds {
+    /// Names the directory that is asked for missing ids. Only the first call counts.
+    pub fn use_directory(&self, directory: Arc<dyn IdDirectory>) {
+        _ = self.directory.set(directory);
+    }
+
+    /// Asks the directory for the ids of an account and its groups that the table lacks.
+    pub(crate) async fn complete(&self, account: &DomainAccount) {
+        let (Some(directory), missing) = (self.directory.get(), self.to_look_up(account)) else {
+            return;
+        };
+        if missing.is_empty() {
+            return;
+        }
+        // In a task of its own: an answer that comes too late for this logon still counts.
+        let lookup = tokio::spawn(directory.look_up(missing.clone()));
+        _ = tokio::time::timeout(LOOKUP_WAIT, lookup).await;
+        // Only now: a second logon of the user must not overtake the lookup of the first.
+        let now = Instant::now();
+        self.looked_up.lock().extend(missing.into_iter().map(|sid| {
+            let is_user = sid == account.sid;
+            (sid, now + if is_user { USER_PAUSE } else { GROUP_PAUSE })
+        }));
+    }
+
+    fn to_look_up(&self, account: &DomainAccount) -> Vec<Sid> {
+        let (users, groups) = (self.users.read(), self.groups.read());
+        let user = Some(&account.sid).filter(|sid| !users.ids.contains_key(sid));
+        let of_groups = account.groups.iter().chain([&account.primary_group]);
+        let of_groups = of_groups.filter(|sid| !groups.ids.contains_key(sid));
+        let (mut looked_up, now) = (self.looked_up.lock(), Instant::now());
+        looked_up.retain(|_, until| *until > now);
+        let missing = user.into_iter().chain(of_groups);
+        missing
+            .filter(|sid| sid.is_of_domain() && !looked_up.contains_key(sid))
+            .cloned()
+            .collect()
+    }
+
+    /// Notes that an account is used, so that [`Self::unmapped`] can report it.
+    pub(crate) fn note_use(&self, account: &Arc<DomainAccount>) {
+        let mut unmapped = self.unmapped.lock();
+        self.forget_mapped(&mut unmapped);
+        let has_place = unmapped.len() < REPORTED_MAX || unmapped.contains_key(&account.sid);
+        if has_place && self.lacks(account).is_some() {
+            unmapped.insert(account.sid.clone(), (Arc::clone(account), Instant::now()));
+        }
+    }
+
+    /// Up to 20 accounts that were used here in the last day and lack an id in the directory, each
+    /// with the id that it lacks.
+    #[must_use]
+    pub fn unmapped(&self) -> Vec<String> {
+        let mut unmapped = self.unmapped.lock();
+        self.forget_mapped(&mut unmapped);
+        let describe = |(account, _): &(Arc<DomainAccount>, _)| {
+            Some(format!("{} ({})", account.name, self.lacks(account)?))
+        };
+        unmapped.values().filter_map(describe).collect()
+    }
+
+    fn forget_mapped(&self, unmapped: &mut BTreeMap<Sid, (Arc<DomainAccount>, Instant)>) {
+        unmapped.retain(|_, (account, used)| {
+            used.elapsed() < REPORTED_FOR && self.lacks(account).is_some()
+        });
+    }
+
+    fn lacks(&self, account: &DomainAccount) -> Option<&'static str> {
+        if !self.users.read().ids.contains_key(&account.sid) {
+            return Some("no uidNumber");
+        }
+        let has_gid = self.groups.read().ids.contains_key(&account.primary_group);
+        (!has_gid).then_some("primary group without gidNumber")
+    }
+
     /// Replaces what the directory says. Sessions follow after `Server::accounts_changed`.
     pub fn set(&self, users: BTreeMap<Sid, u32>, groups: BTreeMap<Sid, u32>) {
         *self.users.write() = Table::of(users);

@@ -31,6 +31,11 @@ impl Accounts {
         Self(store, domain_ids)
     }
 
+    /// Tells whether a SID is that of an account or group of a domain.
+    pub(super) fn is_of_a_domain(&self, sid: &Sid) -> bool {
+        sid.is_of_domain() && (self.0).with_state(|state| Token::may_come_from_a_domain(state, sid))
+    }
+
     /// The number on disk of a domain's account. The cluster's own have those of their records.
     fn id_in_domain(
         &self,

@@ -30,10 +30,12 @@ pub mod token;
 mod unix_change;
 mod versions;
 mod veto;
+mod who;
 
 pub(crate) use ask::{Asker, Intent, New, Occupant};
 pub(crate) use descriptor::{merge, needed_to_change, needed_to_read};
-pub use domain_ids::DomainIds;
+pub use domain_ids::{DomainIds, IdDirectory};
+pub(crate) use home_folder::{Evidence, HomeJudge, HomeName, home_names};
 pub(crate) use identity::{Accounts, Identities};
 pub(crate) use mask::{FILE_GENERIC_READ, OF_SNAPSHOT, map_generic, resolve};
 pub(crate) use names::{
@@ -41,9 +43,10 @@ pub(crate) use names::{
 };
 pub(crate) use notify_rights::NotifyRight;
 pub(crate) use reach::UNFINISHED_ON_THE_WAY;
-pub(crate) use recycle_bin::Recycling;
+pub(crate) use recycle_bin::{BIN, BinDirectory, is_in_main_bin, is_private_bin, is_servers};
 pub(crate) use set_aside::MaySetAside;
 pub(crate) use share::ShareRules;
 pub use token::{Privileges, Token};
 pub(crate) use unix_change::{UnixChange, add_nfs_entries};
 pub(crate) use versions::{Versions, open_snapshot};
+pub(crate) use who::Identity;

@@ -3,11 +3,14 @@
 
 use smb_backend::{FileKind, PosixWho, Security, StoredDescriptor, UnixOwner};
 use smb_proto::security::{AceFlags, SecurityDescriptor};
-use smb_types::Sid;
+use smb_types::{NtStatus, Sid};
 
 use super::{Asker, New, Reached, identity::Identities, inherit, posix};
+use crate::error::Refusal;
 
-const SET_GROUP_ID: u32 = 0o2000;
+pub(super) const SET_GROUP_ID: u32 = 0o2000;
+/// The uid of `nobody` and the gid of `nogroup`.
+const NOBODY: u32 = 65_534;
 
 /// What a directory without a stored descriptor means for the bits of new files.
 #[derive(Debug, Clone, Copy)]
@@ -100,6 +103,63 @@ impl Asker {
             Some(UnixOwner { uid, gid }),
             Some(inherit::mode_of(made, is_directory)),
         )
+    }
+
+    /// Tells whether a new file should belong on disk to its owner, a domain account, and would
+    /// belong to root where that account lacks an id.
+    fn could_fall_to_root(&self, made: &SecurityDescriptor) -> bool {
+        (self.rules.map || !self.keeps_descriptors())
+            && (made.owner.as_ref()).is_some_and(|owner| self.accounts.is_of_a_domain(owner))
+            && rustix::process::geteuid().is_root()
+    }
+
+    /// Completes the owner and the bits of a new file: a missing id of a domain account is
+    /// `nobody` or `nogroup`, never root. `inherits_group`: its directory gives it a group.
+    pub(crate) fn never_root(
+        &self,
+        (made, is_directory): (&SecurityDescriptor, bool),
+        (owner, mode): (Option<UnixOwner>, Option<u32>),
+        inherits_group: bool,
+    ) -> (Option<UnixOwner>, Option<u32>) {
+        if !self.could_fall_to_root(made) {
+            return (owner, mode);
+        }
+        let mut mode = mode.unwrap_or_else(|| inherit::mode_of(made, is_directory));
+        let uid = owner.map_or(NOBODY, |owner| owner.uid);
+        let mut gid = owner.and_then(|owner| owner.gid);
+        if gid.is_none() && !inherits_group {
+            // Guests are in this group, so it gets no more than all others.
+            (gid, mode) = (Some(NOBODY), mode & (!0o070 | mode << 3));
+        }
+        (Some(UnixOwner { uid, gid }), Some(mode))
+    }
+
+    /// The owner and the bits on disk of a file that a client creates.
+    ///
+    /// # Errors
+    /// ACCESS_DENIED for a domain account without a uid, where no ACL can name the owner.
+    pub(super) fn owner_of_new(
+        &self,
+        (at, new): (&Reached, &New<'_>),
+        made: &SecurityDescriptor,
+        by_mode: Option<&ByMode>,
+    ) -> Result<(Option<UnixOwner>, Option<u32>), Refusal> {
+        let is_directory = new.kind == FileKind::Directory;
+        let (owner, mode) = match by_mode {
+            Some(by_mode) => (by_mode.owner, Some(by_mode.mode)),
+            None => {
+                // An inherited ACL decides about access; the client still sees the bits it chose.
+                let (owner, mode) = self.on_disk(made, is_directory);
+                (owner, new.mode.or(mode))
+            }
+        };
+        if owner.is_none() && !self.keeps_descriptors() && self.could_fall_to_root(made) {
+            return Err(Refusal::new(
+                NtStatus::ACCESS_DENIED,
+                "the account has no uid, and the file system stores no ACL",
+            ));
+        }
+        Ok(self.never_root((made, is_directory), (owner, mode), at.inherits_group()))
     }
 
     /// None: the new file inherits, or gets the descriptor that its client sends.

@@ -49,6 +49,10 @@ pub(super) struct Parent {
     pub(super) rights: AccessMask,
     /// Names in it are removed by their owners only.
     pub(super) is_sticky: bool,
+    /// New entries get its group on disk.
+    pub(super) is_set_group_id: bool,
+    /// It is a private recycle bin, or lies in one.
+    pub(super) is_in_bin: bool,
     /// What it hands down.
     pub(super) descriptor: SecurityDescriptor,
     /// None: it has a stored descriptor.
@@ -64,6 +68,11 @@ impl Reached {
     /// The directory that holds it; None for the root of the share.
     pub(crate) fn directory(&self) -> Option<FileKey> {
         self.parent.as_ref().map(|parent| parent.key)
+    }
+
+    /// Tells whether a new file there gets its group on disk from its directory.
+    pub(super) fn inherits_group(&self) -> bool {
+        (self.parent.as_ref()).is_some_and(|parent| parent.is_set_group_id)
     }
 
     /// What the directory lets the client do with an object in it: remove its name, and see its

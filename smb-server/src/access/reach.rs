@@ -4,7 +4,7 @@ use smb_backend::{RelPath, Security, StoredDescriptor};
 use smb_types::{AccessMask, NtStatus};
 
 use super::{
-    Asker, Met, Reached, descriptor,
+    Asker, Met, Privileges, Reached, descriptor, is_private_bin,
     names::{Parent, Passed},
     posix,
 };
@@ -25,7 +25,7 @@ impl Asker {
     // MS-FSA 2.1.5.1
     // Every user has the privilege to pass through directories, as on Windows. Where rights are
     // derived from permission bits, passing through is one of them: who closes a directory on disk
-    // closes what is below it.
+    // closes what is below it. A private recycle bin is closed in the same way.
     pub(crate) fn reach(&self, path: &RelPath) -> Result<Reached, Refusal> {
         if path.is_set_aside() {
             return Ok(Reached::set_aside(path));
@@ -58,7 +58,7 @@ impl Asker {
 
     /// Passes through the directories on the way to a path.
     fn pass(&self, path: &RelPath, on_the_way: &[Security]) -> Result<Reached, Refusal> {
-        let mut parent = None;
+        let (mut parent, mut is_in_bin) = (None, false);
         let own = path.components().count() - usize::from(path.snapshot().is_some());
         for (depth, directory) in on_the_way.iter().enumerate() {
             // It lacks the ACL that it will pass on, and its creator has no answer yet.
@@ -67,13 +67,16 @@ impl Asker {
             }
             // Behind the path's own directories come those of a link.
             let is_parent = depth + 1 == own;
-            let is_open_to_all = matches!(directory.stored, StoredDescriptor::Bytes(_));
+            let is_bin = is_private_bin(directory);
+            is_in_bin |= is_bin;
+            let is_open_to_all = !is_bin && matches!(directory.stored, StoredDescriptor::Bytes(_));
             if is_open_to_all && !is_parent {
                 continue;
             }
             let descriptor = self.descriptor(directory);
-            let rights = descriptor::maximal(&descriptor, &self.token, false);
-            if !is_open_to_all && !rights.contains(AccessMask::EXECUTE) {
+            let rights = descriptor::maximal(&descriptor, &self.token_for(directory), false);
+            let may_back_up = is_bin && self.token_for(directory).holds(Privileges::BACKUP);
+            if !is_open_to_all && !may_back_up && !rights.contains(AccessMask::EXECUTE) {
                 return Err(Refusal::new(
                     NtStatus::ACCESS_DENIED,
                     "a directory on the way may not be passed through",
@@ -86,6 +89,8 @@ impl Asker {
                     key: directory.key,
                     rights,
                     is_sticky,
+                    is_set_group_id: directory.mode & super::modes::SET_GROUP_ID != 0,
+                    is_in_bin,
                     descriptor,
                     posix: super::modes::PosixParent::of(directory),
                 });

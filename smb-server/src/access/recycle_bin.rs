@@ -1,266 +1,101 @@
-//! The recycle bin on disk: `.recycle\DAY\PATH`, in the share's root or in each home folder.
+//! The permissions of the recycle bin: `.recycle\USER\DAY\PATH`.
 //!
-//! Each directory in the bin has the owner and the permissions of the one that it stands for, so a
-//! deleted file is open to nobody who could not reach it before. All calls block.
+//! A deleted file keeps its own ACL, but loses the protection of its folders. So `USER` is a
+//! *private bin*: the one kind of directory with an ACL that users cannot pass through without
+//! permission. It is recognised on disk, so the rule holds through every share, link and snapshot.
+
+use std::borrow::Cow;
 
 use smb_backend::{
-    BackendError, CreateArgs, FileKey, FileKind, OpenHow, RelPath, Security, Stability,
-    StoredDescriptor, UnixOwner, Want, name::eq_ignore_case,
+    CreateArgs, FileKind, RelPath, Security, StoredDescriptor, name::eq_ignore_case,
 };
-use smb_types::FileAttributes;
+use smb_proto::security::{Ace, AceFlags, Acl, SecurityControl, SecurityDescriptor};
+use smb_types::{AccessMask, FileAttributes, Sid};
 
-use super::{Accounts, Names, posix};
+use super::{Asker, Token, mask};
 use crate::state::features::Features;
 
-/// The name of the bin.
-const BIN: &str = ".recycle";
-/// Most names that are tried for one file or directory.
-const NAMES_MAX: u32 = 1000;
+/// The name of the directory that holds the private bins.
+pub(crate) const BIN: &str = ".recycle";
+/// The permission bits of a private bin.
+const PRIVATE_MODE: u32 = 0o1700;
+const LIST: AccessMask = AccessMask(mask::FILE_GENERIC_READ.0 | AccessMask::EXECUTE.0);
 
-/// The directory whose bin takes a path, and the path below it. None: the path is in a bin, or has
-/// none.
-pub(super) fn place_in_bin(features: &Features, path: &RelPath) -> Option<(RelPath, RelPath)> {
-    let home =
-        RelPath::from_components(path.components().take(features.home_folders.into())).ok()?;
-    let rest = path.within(&home)?;
-    let is_in_bin = rest
-        .components()
-        .next()
-        .is_some_and(|first| eq_ignore_case(first, BIN));
-    (!is_in_bin).then_some((home, rest))
+/// Tells whether a path is the `.recycle` of the share or of a home folder, or lies below it.
+pub(crate) fn is_in_main_bin(features: &Features, path: &RelPath) -> bool {
+    let first = path.components().nth(features.home_folders.into());
+    first.is_some_and(|name| eq_ignore_case(name, BIN))
 }
 
-/// `name`, then `name (2)` and so on; an extension stays last.
-fn numbered(name: &str) -> impl Iterator<Item = String> {
-    let (stem, extension) =
-        name.split_at(name.rfind('.').filter(|at| *at > 0).unwrap_or(name.len()));
-    let others = (2..=NAMES_MAX).map(move |number| format!("{stem} ({number}){extension}"));
-    std::iter::once(name.to_owned()).chain(others)
+/// Tells whether a directory belongs on disk to the server's user or to root.
+pub(crate) fn is_servers(directory: &Security) -> bool {
+    directory.uid == 0 || directory.uid == rustix::process::geteuid().as_raw()
 }
 
-/// A move to the bin.
-pub(crate) struct Recycling<'a> {
-    pub(crate) features: &'a Features,
-    pub(crate) accounts: &'a Accounts,
-    /// The name of today's directory.
-    pub(crate) day: &'a str,
-    pub(crate) stability: Stability,
+/// Tells whether a directory is a private bin.
+pub(crate) fn is_private_bin(directory: &Security) -> bool {
+    let is_systems = |bytes| {
+        SecurityDescriptor::decode(bytes).is_ok_and(|stored| stored.owner == Some(Sid::system()))
+    };
+    directory.mode & 0o1777 == PRIVATE_MODE
+        && directory.kind == FileKind::Directory
+        && is_servers(directory)
+        && match &directory.stored {
+            StoredDescriptor::Bytes(bytes) => is_systems(bytes),
+            StoredDescriptor::None | StoredDescriptor::Damaged => true,
+        }
 }
 
-impl Names {
-    /// Moves a file that is to be deleted into the bin. Gives the new directories and the new name;
-    /// nothing for a file that is not kept.
-    pub(crate) fn recycle(
-        &self,
-        path: &RelPath,
-        expected: FileKey,
-        how: &Recycling<'_>,
-    ) -> Result<Vec<RelPath>, BackendError> {
-        let Some((home, real)) = self.kept_as(path, expected, how.features)? else {
-            return Ok(Vec::new());
-        };
-        let join = |directory: &RelPath, name: &str| {
-            directory
-                .join(name)
-                .map_err(|error| BackendError::from_path(error, name))
-        };
-        // A link may lead out of the home folder: then every directory from the root on counts.
-        let is_in_home = home
-            .components()
-            .eq(real.components().take(home.components().count()));
-        let mut original = if is_in_home {
-            home.clone()
-        } else {
-            RelPath::root()
-        };
-        let rest = real.within(&original).unwrap_or_default();
-        let (mut made, args) = (Vec::new(), self.like(&home, how.accounts)?);
-        let mut directory = join(&home, BIN)?;
-        if self.make_directory(&directory, &args, how.stability)? {
-            made.push(directory.clone());
-        }
-        directory = self.backend.resolve_links(&directory)?;
-        directory = self.directory_like(&directory, how.day, &args, how.stability, &mut made)?;
-        for name in rest.parent().unwrap_or_default().components() {
-            original = join(&original, name)?;
-            let args = self.like(&original, how.accounts)?;
-            directory = self.directory_like(&directory, name, &args, how.stability, &mut made)?;
-        }
-        for name in numbered(real.file_name().unwrap_or_default()) {
-            let to = join(&directory, &name)?;
-            match self.backend.rename(path, &to, false, how.stability) {
-                Err(BackendError::Exists { .. }) => {}
-                moved => return moved.map(|()| made.into_iter().chain([to]).collect()),
-            }
-        }
-        Err(BackendError::Exists {
-            path: directory.to_string(),
-        })
-    }
+/// A directory of the bin. Each belongs to the server, and inherits nothing.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum BinDirectory<'a> {
+    /// `.recycle`, which all users may list.
+    Top,
+    /// The private bin of an account, which may list and empty it.
+    Private(&'a Sid),
+    /// A directory in a private bin. These accounts have full access, so that they can still use it
+    /// after they have moved it out of the bin.
+    Inner(&'a [Sid]),
+}
 
-    /// The directory whose bin takes a file, and the file's path, both without symbolic links.
-    /// None: the file is not kept.
-    fn kept_as(
-        &self,
-        path: &RelPath,
-        expected: FileKey,
-        features: &Features,
-    ) -> Result<Option<(RelPath, RelPath)>, BackendError> {
-        let place = place_in_bin(features, path).filter(|_| !path.is_set_aside());
-        let (Some((home, rest)), Some(parent), Some(name)) =
-            (place, path.parent(), path.file_name())
-        else {
-            return Ok(None);
+impl BinDirectory<'_> {
+    /// What it is created with. Without ACLs only administrators can enter a private bin.
+    pub(crate) fn args(self, stores_acls: bool) -> CreateArgs {
+        let inherited = AceFlags::OBJECT_INHERIT | AceFlags::CONTAINER_INHERIT;
+        let all = |sid: &Sid| Ace::allow(sid.clone(), AccessMask::FILE_ALL, inherited);
+        let only = |sid, rights| vec![Ace::allow(sid, rights, AceFlags::NONE)];
+        let (mode, mut entries) = match self {
+            Self::Top => (0o755, only(Sid::everyone(), LIST)),
+            Self::Private(user) => (
+                PRIVATE_MODE,
+                only(user.clone(), LIST | AccessMask::DELETE_CHILD),
+            ),
+            Self::Inner(users) => (0o700, users.iter().map(all).collect()),
         };
-        let metadata = self.backend.lookup(path)?.metadata;
-        if metadata.key != expected.base()
-            || metadata.size == 0
-            || rest
-                .components()
-                .any(|name| features.recycle.exclude.matches(name))
-        {
-            return Ok(None);
-        }
-        let real = self.backend.resolve_links(&parent)?.join(name);
-        let real = real.map_err(|error| BackendError::from_path(error, name))?;
-        // Only the last name can be a link now, and deleting a link loses no data.
-        if self.backend.has_symlink(&real) || place_in_bin(features, &real).is_none() {
-            return Ok(None);
-        }
-        Ok(Some((self.backend.resolve_links(&home)?, real)))
-    }
-
-    /// What a new directory needs to have the permissions of this one.
-    fn like(&self, directory: &RelPath, accounts: &Accounts) -> Result<CreateArgs, BackendError> {
-        let security = self.backend.security(directory)?;
-        let (descriptor, mode) = match &security.stored {
-            StoredDescriptor::Bytes(bytes) => (Some(bytes.clone()), security.mode),
-            StoredDescriptor::None if security.acl.is_empty() => (None, security.mode),
-            // With a POSIX ACL the bits of the group are its mask.
-            StoredDescriptor::None => (Some(posix::derive(&security, accounts).to_bytes()), 0o700),
-            StoredDescriptor::Damaged => (None, 0o700),
+        entries.extend([Sid::administrators(), Sid::system()].iter().map(all));
+        let descriptor = SecurityDescriptor {
+            control: SecurityControl::DACL_PRESENT | SecurityControl::DACL_PROTECTED,
+            owner: Some(Sid::system()),
+            group: Some(Sid::system()),
+            sacl: None,
+            dacl: Some(Acl::new(entries)),
         };
-        Ok(CreateArgs {
+        CreateArgs {
             kind: FileKind::Directory,
             attributes: FileAttributes::NONE,
-            security_descriptor: descriptor,
+            security_descriptor: stores_acls.then(|| descriptor.to_bytes()),
             mode: Some(mode),
-            owner: Some(UnixOwner {
-                uid: security.uid,
-                gid: Some(security.gid),
-            }),
             ..CreateArgs::default()
-        })
-    }
-
-    /// False: the name exists.
-    fn make_directory(
-        &self,
-        path: &RelPath,
-        args: &CreateArgs,
-        stability: Stability,
-    ) -> Result<bool, BackendError> {
-        let how = OpenHow {
-            create: args.clone(),
-            stability,
-            ..OpenHow::create_new(FileKind::Directory)
-        };
-        match self.backend.open(path, &how) {
-            Err(BackendError::Exists { .. }) => Ok(false),
-            made => made.map(|_| true),
         }
     }
+}
 
-    /// Finds or makes a directory with these permissions. One with other permissions is passed over:
-    /// those of the original have changed today.
-    fn directory_like(
-        &self,
-        parent: &RelPath,
-        name: &str,
-        args: &CreateArgs,
-        stability: Stability,
-        made: &mut Vec<RelPath>,
-    ) -> Result<RelPath, BackendError> {
-        let fits = |found: Security| {
-            let stored = args
-                .security_descriptor
-                .clone()
-                .map_or(StoredDescriptor::None, StoredDescriptor::Bytes);
-            found.kind == FileKind::Directory
-                && found.stored == stored
-                && args
-                    .mode
-                    .is_some_and(|mode| (mode ^ found.mode) & 0o1777 == 0)
-                && args.owner
-                    == Some(UnixOwner {
-                        uid: found.uid,
-                        gid: Some(found.gid),
-                    })
-        };
-        for name in numbered(name) {
-            let path = parent
-                .join(&name)
-                .map_err(|error| BackendError::from_path(error, &name))?;
-            if self.make_directory(&path, args, stability)? {
-                made.push(path.clone());
-                return Ok(path);
-            }
-            if fits(self.backend.security(&path)?) && !self.backend.has_symlink(&path) {
-                return Ok(path);
-            }
+impl Asker {
+    /// The token that counts for a file or directory. `force-identity` opens no private bin.
+    pub(super) fn token_for(&self, security: &Security) -> Cow<'_, Token> {
+        if self.rules.forces_identity && is_private_bin(security) {
+            return Cow::Owned(Token::of_class([self.identity().sid]));
         }
-        Err(BackendError::Exists {
-            path: parent.to_string(),
-        })
-    }
-
-    /// The entries of a directory; none for a symbolic link, which may lead to live data.
-    fn entries(&self, directory: &RelPath) -> Vec<RelPath> {
-        if self.backend.has_symlink(directory) {
-            return Vec::new();
-        }
-        let opened = self.backend.open(directory, &OpenHow::existing(Want::READ));
-        let names = opened
-            .and_then(|opened| opened.file.names())
-            .unwrap_or_default();
-        names
-            .iter()
-            .filter_map(|name| directory.join(name).ok())
-            .collect()
-    }
-
-    /// The directories of all days, in all bins of the share.
-    pub(crate) fn days_in_bins(&self, features: &Features) -> Vec<RelPath> {
-        let root = RelPath::root();
-        let homes = if features.home_folders {
-            self.entries(&root)
-        } else {
-            vec![root]
-        };
-        let bins = homes.iter().filter_map(|home| home.join(BIN).ok());
-        bins.flat_map(|bin| self.entries(&bin)).collect()
-    }
-
-    /// Removes a file, a symbolic link or an empty directory of a bin, unless it is in use. Gives
-    /// the entries of a directory that has some.
-    pub(crate) fn expire(
-        &self,
-        path: &RelPath,
-        is_in_use: impl Fn(FileKey) -> bool,
-    ) -> Result<Vec<RelPath>, BackendError> {
-        if !self.backend.has_symlink(path) {
-            let metadata = self.backend.lookup(path)?.metadata;
-            let entries = if metadata.is_directory() {
-                self.entries(path)
-            } else {
-                Vec::new()
-            };
-            if !entries.is_empty() || is_in_use(metadata.key) {
-                return Ok(entries);
-            }
-        }
-        // A directory on the way may have become a link since it was listed.
-        self.backend.remove_without_following(path)?;
-        Ok(Vec::new())
+        Cow::Borrowed(&self.token)
     }
 }

@@ -3,7 +3,7 @@
 use smb_backend::{RelPath, name::may_be_short};
 use smb_types::NtStatus;
 
-use super::{Asker, recycle_bin::place_in_bin};
+use super::{Asker, Reached, is_in_main_bin};
 use crate::{blocking::blocking, error::Refusal};
 
 impl Asker {
@@ -30,9 +30,13 @@ impl Asker {
     }
 
     /// Refuses a new name in the recycle bin: its expiry deletes with the server's own rights.
-    pub(super) fn check_outside_bin(&self, path: &RelPath) -> Result<(), Refusal> {
+    pub(super) fn check_outside_bin(&self, at: &Reached) -> Result<(), Refusal> {
         let features = &self.features;
-        if features.recycle.is_on && place_in_bin(features, &self.with_long_names(path)).is_none() {
+        let is_in_bin = || {
+            at.parent.as_ref().is_some_and(|parent| parent.is_in_bin)
+                || is_in_main_bin(features, &self.with_long_names(&at.path))
+        };
+        if features.recycle.is_on && is_in_bin() {
             return Err(Refusal::new(
                 NtStatus::ACCESS_DENIED,
                 "nothing is added to the recycle bin",

@@ -49,10 +49,14 @@ pub(crate) async fn close(caller: &mut dyn Caller, open: &Arc<Open>) -> Result<(
         local_programs::release(open, caller.server().config.share_wait).await;
         let is_kept =
             open.is_persistent || open.is_durable || open.is_resilient.load(Ordering::Acquire);
-        if !close_record(caller.server(), open).await && is_kept {
-            // Its client comes back for it, here or at another node, and closes it again.
-            cached_writes::leave(caller.server(), std::slice::from_ref(open));
-            return Err(crate::StoreError::Unknown.into());
+        match close_record(caller.server(), open).await {
+            Some(deleted) => finished = finished.and(deleted),
+            None if is_kept => {
+                // Its client comes back for it, here or at another node, and closes it again.
+                cached_writes::leave(caller.server(), std::slice::from_ref(open));
+                return Err(crate::StoreError::Unknown.into());
+            }
+            None => {}
         }
     }
     finished
@@ -138,17 +142,14 @@ async fn remove_alone(server: &Arc<Server>, open: &Open) -> bool {
         && server.store.note_removed(id)
 }
 
-/// Tells the records, and deletes what is to be deleted now. False: they are told later, if this
-/// node lives.
-async fn close_record(server: &Arc<Server>, open: &Arc<Open>) -> bool {
+/// Tells the records, and deletes what is to be deleted now. None: they are told later, if this
+/// node lives. An error: the open is closed, but the recycle bin has refused its file.
+async fn close_record(server: &Arc<Server>, open: &Arc<Open>) -> Option<Result<(), Refusal>> {
     if remove_alone(server, open).await && propose_close(server, open.open_id).await.is_ok() {
-        return true;
+        return Some(Ok(()));
     }
     match propose_close(server, open.open_id).await {
-        Ok(outcome) => {
-            delete_if_last(server, open, outcome).await;
-            true
-        }
+        Ok(outcome) => Some(delete_if_last(server, open, outcome).await),
         Err(_) => {
             // Others would meet the share modes of an open without an owner: it is told as soon as
             // there is a leader.
@@ -161,13 +162,13 @@ async fn close_record(server: &Arc<Server>, open: &Arc<Open>) -> bool {
                         .propose(close_command(&server, open.open_id))
                         .await
                     {
-                        Ok(outcome) => return delete_if_last(&server, &open, outcome).await,
+                        Ok(outcome) => return drop(delete_if_last(&server, &open, outcome).await),
                         Err(crate::StoreError::Stopping) => return,
                         Err(crate::StoreError::NoLeader | crate::StoreError::Unknown) => {}
                     }
                 }
             });
-            false
+            None
         }
     }
 }
@@ -183,7 +184,11 @@ async fn propose_close(server: &Server, open: OpenId) -> Result<Outcome, Refusal
     server.propose(close_command(server, open)).await
 }
 
-async fn delete_if_last(server: &Arc<Server>, open: &Open, outcome: Outcome) {
+async fn delete_if_last(
+    server: &Arc<Server>,
+    open: &Open,
+    outcome: Outcome,
+) -> Result<(), Refusal> {
     if !matches!(outcome, Outcome::Closed { .. }) {
         // An earlier try may have closed it, and its answer with the deletion was lost.
         let file = open.file.unnamed();
@@ -193,8 +198,7 @@ async fn delete_if_last(server: &Arc<Server>, open: &Open, outcome: Outcome) {
         delete: Some(delete),
     } = outcome
     {
-        deletion::perform_for_close(server, &delete, deleter(open)).await;
-        return;
+        return deletion::remove_for_close(server, &delete, deleter(open)).await;
     }
     if open.modified.load(Ordering::Acquire) {
         // windows: size and times in a cached listing may be stale until the writer has closed.
@@ -206,4 +210,5 @@ async fn delete_if_last(server: &Arc<Server>, open: &Open, outcome: Outcome) {
         // Others have it open: the mark takes H from them.
         server.pending_breaks.told(open.file).await;
     }
+    Ok(())
 }

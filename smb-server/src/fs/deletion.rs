@@ -11,13 +11,13 @@ use smb_backend::{BackendError, FileKind, RelPath, Stability};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::NtStatus;
 
-use super::parent_lease;
+use super::{parent_lease, recycle, vetoed_leftovers};
 use crate::{
     access::Names,
     apple::AFP_RESOURCE,
     blocking::blocking,
+    error::Refusal,
     notify::{self, NamedChange},
-    recycle_bin,
     state::{Server, Share},
     store::StoreExt as _,
 };
@@ -43,6 +43,8 @@ pub fn backend_key(file: FileKey) -> smb_backend::FileKey {
 enum Removal {
     /// The file is gone, or stays for good.
     Over,
+    /// The file stays, because the recycle bin does not take it.
+    Refused,
     /// The share is not served here, or does not answer: the file's state is unknown.
     NotServed,
     /// This node has no lease. It may get one again, or be declared dead.
@@ -51,11 +53,17 @@ enum Removal {
     Failed,
 }
 
+impl Removal {
+    fn is_final(self) -> bool {
+        matches!(self, Self::Over | Self::Refused)
+    }
+}
+
 /// Removes the file, if it is still the one that was meant, and reports. What may not be removed is
 /// reported too: the name stays, the record goes. If the share is not served here, or its file
 /// system fails, the deletion stays due: another node is assigned, and this one tries again.
 pub async fn perform(server: &Arc<Server>, delete: &PendingDelete) {
-    if is_over(server, delete, None).await {
+    if try_once(server, delete, None).await.is_final() {
         conclude(server, delete).await;
     }
 }
@@ -72,11 +80,27 @@ async fn conclude(server: &Arc<Server>, delete: &PendingDelete) {
 /// records are told behind the answer, and requests that want the name meanwhile wait for that.
 /// Only one party knows of the deletion: the holder of the directory lease `by` need not be told.
 pub async fn perform_for_close(server: &Arc<Server>, delete: &PendingDelete, by: Option<LeaseId>) {
-    if !is_over(server, delete, by).await {
-        return;
+    _ = remove_for_close(server, delete, by).await;
+}
+
+/// [`perform_for_close`], with the answer for the client.
+///
+/// # Errors
+/// CANNOT_DELETE if the file stays because the recycle bin does not take it.
+pub(crate) async fn remove_for_close(
+    server: &Arc<Server>,
+    delete: &PendingDelete,
+    by: Option<LeaseId>,
+) -> Result<(), Refusal> {
+    let removal = try_once(server, delete, by).await;
+    if removal.is_final() {
+        let (server, delete) = (Arc::clone(server), delete.clone());
+        tokio::spawn(async move { conclude(&server, &delete).await });
     }
-    let (server, delete) = (Arc::clone(server), delete.clone());
-    tokio::spawn(async move { conclude(&server, &delete).await });
+    if removal == Removal::Refused {
+        return Err(recycle::NOT_KEPT);
+    }
+    Ok(())
 }
 
 /// Removes a file that no other client has open, at any node, before the records hear of it. False:
@@ -90,7 +114,7 @@ pub async fn perform_before_close(
 }
 
 /// Tries once, and goes on behind the caller's back while the file system fails.
-async fn is_over(server: &Arc<Server>, delete: &PendingDelete, by: Option<LeaseId>) -> bool {
+async fn try_once(server: &Arc<Server>, delete: &PendingDelete, by: Option<LeaseId>) -> Removal {
     let removal = remove_and_tell(server, delete, by).await;
     if removal == Removal::Failed {
         tracing::warn!(
@@ -103,7 +127,7 @@ async fn is_over(server: &Arc<Server>, delete: &PendingDelete, by: Option<LeaseI
         let (server, delete) = (Arc::clone(server), delete.clone());
         tokio::spawn(async move { try_again(&server, &delete).await });
     }
-    removal == Removal::Over
+    removal
 }
 
 /// Tries until the file system and the records answer, or the deletion is not this node's any more.
@@ -119,12 +143,12 @@ async fn try_again(server: &Arc<Server>, delete: &PendingDelete) {
             return;
         }
         match remove_and_tell(server, delete, None).await {
-            Removal::Over if done(server, delete.id()).await => return,
+            Removal::Over | Removal::Refused if done(server, delete.id()).await => return,
             // Who serves the share next does what is due.
             Removal::NotServed => return,
             Removal::Failed => pause = (pause * 2).min(RETRY_PAUSE_MAX),
             // No backoff while the quorum is missing: the name stays blocked until it is back.
-            Removal::Over | Removal::NoLease => {}
+            Removal::Over | Removal::Refused | Removal::NoLease => {}
         }
     }
 }
@@ -166,9 +190,13 @@ async fn remove_and_tell(
     } else {
         Stability::Cached
     };
-    let Err(error) = blocking(|| remove(server, &share, names, delete, stability)) else {
-        report(server, &share, delete, by);
-        return Removal::Over;
+    let error = match blocking(|| remove(server, &share, names, delete, stability)) {
+        Ok(()) => {
+            report(server, &share, delete, by);
+            return Removal::Over;
+        }
+        Err(NotRemoved::ByBin(error)) if !error.is_failure_of_storage() => return Removal::Refused,
+        Err(NotRemoved::ByBin(error) | NotRemoved::ByBackend(error)) => error,
     };
     // MS-FSA 2.1.5.5: a directory that holds something stays, without a word.
     let is_usual = matches!(
@@ -227,18 +255,29 @@ fn report(server: &Arc<Server>, share: &Share, delete: &PendingDelete, by: Optio
     }
 }
 
+/// What has refused a removal.
+#[derive(Debug, thiserror::Error)]
+enum NotRemoved {
+    #[error(transparent)]
+    ByBin(BackendError),
+    #[error(transparent)]
+    ByBackend(#[from] BackendError),
+}
+
 fn remove(
     server: &Arc<Server>,
     share: &Share,
     names: &Names,
     delete: &PendingDelete,
     stability: Stability,
-) -> Result<(), BackendError> {
+) -> Result<(), NotRemoved> {
     let (path, stream) = split_stream(&delete.path);
     let folded = path.replace('/', "\\");
     let path =
         RelPath::parse_recorded(&folded).map_err(|error| BackendError::from_path(error, path))?;
-    if stream.is_none() && recycle_bin::keep(server, share, delete, &path, stability)? {
+    if stream.is_none()
+        && recycle::keep(server, share, delete, &path, stability).map_err(NotRemoved::ByBin)?
+    {
         return Ok(());
     }
     // macOS deletes a resource fork only by truncating it.
@@ -246,7 +285,25 @@ fn remove(
     {
         return Ok(());
     }
-    names.remove(delete, &path, stream, backend_key(delete.file), stability)
+    let unlink = || names.remove(delete, &path, stream, backend_key(delete.file), stability);
+    let not_empty = match unlink() {
+        Err(error @ BackendError::NotEmpty { .. }) => error,
+        removed => return Ok(removed?),
+    };
+    let leftovers = vetoed_leftovers::find(server, share, &*names.backend, &path)?;
+    if leftovers.is_empty() {
+        return Err(not_empty.into());
+    }
+    for (path, key) in leftovers {
+        let leftover = PendingDelete {
+            file: share.file_key(key),
+            path: path.to_smb(),
+            is_directory: false,
+            ..delete.clone()
+        };
+        remove(server, share, names, &leftover, stability)?;
+    }
+    Ok(unlink()?)
 }
 
 /// Looks once at each file system that this node serves for files that were set aside and that no
@@ -261,7 +318,7 @@ pub(crate) fn sweep_set_aside(server: &Arc<Server>) {
     }
 }
 
-async fn sweep(server: &Server, share: &Share) {
+async fn sweep(server: &Arc<Server>, share: &Share) {
     let (Some(names), Some(io)) = (share.names(), &share.io) else {
         return;
     };
@@ -289,7 +346,13 @@ async fn sweep(server: &Server, share: &Share) {
         if is_known {
             continue;
         }
-        if let Err(error) = blocking(|| names.remove_set_aside(&path, key, kind)) {
+        let remove = || {
+            if recycle::keep(server, share, &removal, &path, Stability::Cached)? {
+                return Ok(());
+            }
+            names.remove_set_aside(&path, key, kind)
+        };
+        if let Err(error) = blocking(remove) {
             tracing::debug!(%error, "a deleted file that nobody has open any more stays");
         }
     }

@@ -106,10 +106,17 @@ pub(super) async fn step(
             authenticator: None,
         }));
     }
-    match conversation {
-        Conversation::Ntlm(acceptor) => ntlm(ctx, acceptor, token).await,
-        Conversation::Kerberos(acceptor) => by_ticket(ctx, &mut **acceptor, token),
+    let leg = match conversation {
+        Conversation::Ntlm(acceptor) => ntlm(ctx, acceptor, token).await?,
+        Conversation::Kerberos(acceptor) => by_ticket(ctx, &mut **acceptor, token)?,
+    };
+    if let Leg::Done(proof) = &leg
+        && let Some(account) = &proof.user.domain
+        && ctx.server.has_option(&ClusterOption::DirectoryIds)
+    {
+        ctx.server.config.domain_ids.complete(account).await;
     }
+    Ok(leg)
 }
 
 /// A leg with a ticket. Tickets cannot be guessed: a failure delays no further try.

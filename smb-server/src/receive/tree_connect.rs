@@ -24,6 +24,7 @@ use crate::{
     error::Refusal,
     file_audit,
     fs::handle_timeouts,
+    fs::home_folders,
     limits::Limit,
     send::Response,
     state::{Negotiated, Server, Session, Share, TreeConnect, features::Features},
@@ -202,17 +203,6 @@ async fn root_of(
         NtStatus::ACCESS_DENIED,
         "guests have no home folder",
     ))?;
-    let (plain, qualified) = ctx.server.store.with_state(|state| {
-        let domain_user = user.name.split_once('\\').filter(|_| user.domain.is_some());
-        let Some((domain, name)) = domain_user else {
-            return (user.name.to_lowercase(), None);
-        };
-        let joined = state.domain().and_then(|joined| joined.name.as_ref());
-        let is_joined = joined.is_none_or(|(short, _)| eq_ignore_case(short, domain));
-        let qualified = format!("{}@{}", name.to_lowercase(), domain.to_uppercase());
-        let is_taken = !is_joined || state.user_by_name(name).is_some();
-        (name.to_lowercase(), is_taken.then_some(qualified))
-    });
     let slot = tokio::time::timeout(ctx.server.config.share_wait, io.slot()).await;
     let _slot = slot.map_err(|_| {
         Refusal::new(
@@ -221,14 +211,7 @@ async fn root_of(
         )
     })?;
     let asker = ctx.server.asker(session, share, ctx.connection.peer.ip())?;
-    // A user keeps their folder when a local user of the same name is added.
-    let name = qualified
-        .filter(|_| !blocking(|| asker.owns_folder(&plain)))
-        .unwrap_or(plain);
-    blocking(|| asker.home_folder(&name)).map_err(|error| {
-        tracing::warn!(share = share.name, folder = name, %error, "home folder not found and not created: check the share's directory");
-        Refusal::new(NtStatus::BAD_NETWORK_NAME, "the user has no home folder")
-    })
+    blocking(|| home_folders::find(&ctx.server, share, &asker, &user))
 }
 
 /// Finds the share. A client that its storage keeps out cannot reclaim its handles, so they do not

@@ -21,9 +21,9 @@ pub(crate) use backend_handle::{close, is_renamed, is_still_there, reopen_as};
 pub(crate) use params::CreateParams;
 use persistence_model::Grant;
 use smb_backend::Metadata;
-use smb_types::{AccessMask, ClientGuid, CreateGuid, NtStatus};
+use smb_types::{AccessMask, ClientGuid, CreateGuid, CreateOptions, NtStatus};
 
-use super::Caller;
+use super::{Caller, recycle};
 use crate::{
     error::Refusal,
     state::{Open, Server},
@@ -55,10 +55,18 @@ pub(crate) async fn create(
         None => None,
     };
     for _ in 0..=reparse::JUNCTIONS_MAX {
+        if params.options.contains(CreateOptions::DELETE_ON_CLOSE) && params.reconnect.is_none() {
+            recycle::prepare_if_allowed(caller, &params.target)?;
+        }
         let answer = match params.reconnect {
             Some(reconnect) => reconnect::reconnect(caller, params, reconnect).await,
             None => open::open(caller, params).await,
         };
+        if let Ok(Opened { open, .. }) = &answer
+            && open.deletes_on_close()
+        {
+            recycle::announce(caller, open);
+        }
         let Err(refusal) = answer else { return answer };
         params.target.path = reparse::follow(caller, name, params, refusal)?;
     }

@@ -14,7 +14,7 @@ use super::{name_change, set_aside};
 use crate::{
     blocking::blocking,
     error::{Refusal, check_outcome},
-    fs::{Caller, conflicts, location, wait::propose_and_wait},
+    fs::{Caller, conflicts, location, recycle, vetoed_leftovers, wait::propose_and_wait},
     state::{Open, Server},
     store::StoreExt as _,
 };
@@ -61,6 +61,9 @@ pub(super) async fn set(
         )?;
     }
     conflicts::check_still_owned(caller, open)?;
+    if on {
+        recycle::prepare_and_announce(caller, open)?;
+    }
     // MS-FSCC 2.4.12
     // A stream has no name that others could want.
     if on && flags.contains(DispositionFlags::POSIX_SEMANTICS) && open.stream.is_none() {
@@ -89,6 +92,7 @@ pub(crate) async fn unlink_before_close(caller: &mut dyn Caller, open: &Arc<Open
     let unlink = std::pin::pin!(async {
         let _turn = name_change::begin(caller, open).await?;
         check_deletable(caller, open, true)?;
+        recycle::announce(caller, open);
         let deleted = set_aside::delete(caller, open).await;
         if let Err(refusal) = &deleted {
             name_change::failed(caller.server(), open, refusal).await;
@@ -142,7 +146,9 @@ fn check_deletable(caller: &dyn Caller, open: &Open, ignore_readonly: bool) -> R
     if open.is_directory {
         let asker = caller.asker()?;
         let at = asker.reach(&path)?;
-        if !blocking(|| asker.names().is_dir_empty(&at))? {
+        let (server, share, names) = (caller.server(), &open.tree.share, asker.names());
+        let leftovers = || vetoed_leftovers::find(server, share, &*names.backend, &path);
+        if !blocking(|| names.is_dir_empty(&at))? && blocking(leftovers)?.is_empty() {
             return Err(Refusal::new(
                 NtStatus::DIRECTORY_NOT_EMPTY,
                 "the directory is not empty",

@@ -15,7 +15,7 @@ use crate::{
     access::Asker,
     blocking::blocking,
     error::{Refusal, check_outcome},
-    fs::{Caller, conflicts, deletion::backend_key, location, parent_lease},
+    fs::{Caller, conflicts, deletion::backend_key, location, parent_lease, recycle},
     notify,
     state::Open,
     store::StoreExt as _,
@@ -129,7 +129,9 @@ async fn link(
     let guard = conflicts::check_conflicts(caller, open, IoKind::Link, None).await?;
     conflicts::check_still_owned(caller, open)?;
     location::check_path(open, &from, open.file)?;
-    blocking(|| asker.names().link(&may, open.stability()))?;
+    let replaced = new_name.occupant.as_ref().map(|_| to);
+    let link = || asker.names().link(&may, open.stability());
+    blocking(|| recycle::replacing(caller, open, replaced, link))?;
     drop(guard);
     Ok(Some(new_name))
 }

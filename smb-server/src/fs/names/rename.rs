@@ -25,7 +25,7 @@ use crate::{
     error::{Refusal, check_outcome},
     fs::{
         Caller, conflicts, data_change::mark_for_backup, deletion::backend_key, location,
-        parent_lease, target::Target, wait::propose_and_wait,
+        parent_lease, recycle, target::Target, wait::propose_and_wait,
     },
     notify::{self, NamedChange},
     state::{Open, Server},
@@ -138,6 +138,9 @@ async fn try_rename(
         occupant,
     )?;
     let replaced = check_occupant(open, &new_name, info.flags)?;
+    if replaced.is_some() {
+        blocking(|| recycle::prepare(caller.server(), &open.tree.share, asker, to))?;
+    }
     new_name::check_directory_sharing(caller, open, to).await?;
     let is_unchanged = |caller: &dyn Caller| {
         conflicts::check_still_owned(caller, open)?;
@@ -160,7 +163,8 @@ async fn try_rename(
         if !is_unchanged(caller)? {
             return Ok(false);
         }
-        blocking(|| asker.names().rename(&may, open.stability()))?;
+        let rename = || asker.names().rename(&may, open.stability());
+        blocking(|| recycle::replacing(caller, open, replaced.map(|_| to), rename))?;
         Ok::<_, Refusal>(true)
     };
     let result = rename();

@@ -114,6 +114,11 @@ impl Server {
                 .store
                 .with_state(|state| Token::of_user(state, &user.sid)),
         };
+        if let Some(account) = &user.domain
+            && self.has_option(&ClusterOption::DirectoryIds)
+        {
+            self.config.domain_ids.note_use(account);
+        }
         let token = Arc::new(token.ok_or(gone)?);
         session.set_token(changes, Arc::clone(&token));
         Ok(token)
@@ -151,9 +156,13 @@ impl Server {
             Some(user) => Arc::new(self.store.with_state(|state| Token::of_unix(state, user))),
             None => token,
         };
+        let user = session.user().ok_or(Refusal::new(
+            NtStatus::USER_SESSION_DELETED,
+            "the session is not set up",
+        ))?;
         Ok(Asker::new(
             names,
-            token,
+            (user, token),
             rules,
             through_share,
             self.accounts(),
