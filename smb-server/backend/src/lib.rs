@@ -45,7 +45,7 @@ pub use path::{PATH_BYTES_MAX, PathError, RelPath};
 pub use posix::{
     CephClient, CephMount, CoherenceCheck, JournalFlusher, KernelLease, LAYER_ENTRIES_MAX,
     LargeValues, MountPoints, NameChange, NamePeers, Observed, Observer, OutsideChange,
-    OutsideKind, PosixBackend, RootId, RootStatus, Sight, SnapshotJob, SnapshotMade,
+    OutsideKind, PosixBackend, RemovedShares, RootId, RootStatus, Sight, SnapshotJob, SnapshotMade,
     SnapshotProgress, SnapshotTool, change_for_check, check_large_values, ensure_marker,
     forget_unmounted, has_retired_values, inspect_root, is_out_of_space, is_same_directory,
     is_same_volume, look_for_check, probe_storage_at, recent_name_changes, replace_marker,

@@ -82,7 +82,7 @@ use crate::{
 };
 pub use ceph::{CephClient, CephMount};
 pub use kernel_lease::KernelLease;
-pub use large::{LargeValues, check_large_values, has_retired_values};
+pub use large::{LargeValues, RemovedShares, check_large_values, has_retired_values};
 pub use lease::waits_for_program;
 pub use marker::{
     Marker, RootId, RootStatus, VolumeStatus, ensure_marker, inspect_root, inspect_volume,

@@ -252,7 +252,7 @@ impl Node {
                 let value = self
                     .home
                     .large
-                    .descriptor(value)
+                    .descriptor(value, &self.fd)
                     .map_err(|e| self.error("reading a large descriptor", e))?;
                 value
                     .as_deref()

@@ -48,6 +48,9 @@ struct Known {
 /// Paths of all shares with their volume ids.
 static SHARES: RwLock<Vec<(PathBuf, u64)>> = RwLock::new(Vec::new());
 
+/// Shares that this process has seen removed, and whether [`take_removed`] has returned each.
+static REMOVED: RwLock<BTreeMap<(PathBuf, u64), bool>> = RwLock::new(BTreeMap::new());
+
 static KNOWN: RwLock<BTreeMap<Device, Known>> = RwLock::new(BTreeMap::new());
 
 impl Device {
@@ -90,7 +93,30 @@ pub(super) fn is_same(a: &Statx, b: &Statx) -> bool {
 /// Sets paths and volume ids of all shares, so that files of a share that are reached through an
 /// outer share get the same key even before the inner share is opened.
 pub fn set_share_roots(shares: Vec<(PathBuf, u64)>) {
-    *SHARES.write() = shares;
+    let (mut all, mut removed) = (SHARES.write(), REMOVED.write());
+    removed.extend(all.drain(..).map(|share| (share, false)));
+    for share in &shares {
+        removed.remove(share);
+    }
+    *all = shares;
+}
+
+/// Paths of the shares on a volume that were removed while this process ran.
+pub(super) fn removed_roots(volume: u64) -> Vec<PathBuf> {
+    let removed = REMOVED.read();
+    let on_volume = removed.keys().filter(|(_, id)| *id == volume);
+    on_volume.map(|(path, _)| path.clone()).collect()
+}
+
+/// The shares that were removed since the last call.
+pub(super) fn take_removed() -> Vec<(PathBuf, u64)> {
+    let mut new = Vec::new();
+    for (share, is_taken) in REMOVED.write().iter_mut() {
+        if !std::mem::replace(is_taken, true) {
+            new.push(share.clone());
+        }
+    }
+    new
 }
 
 /// Paths of the shares on a volume.

@@ -1,6 +1,7 @@
 //! Things that the posix backend keeps beside a share's files, or shows in another way.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod former_shares;
 mod large_values;
 mod leftovers;
 mod links;

@@ -209,7 +209,7 @@ impl ShareMonitor {
                 state.shares().map(root).collect(),
             )
         });
-        smb_backend::set_share_roots(roots);
+        places::set_roots(roots);
         schedule.set_shares(&shares, Instant::now());
         shares
     }

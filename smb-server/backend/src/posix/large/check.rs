@@ -13,10 +13,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use rustix::fs::{self, AtFlags, OFlags, Statx};
 use rustix::io::Errno;
 
-use super::super::{PosixBackend, errno::error, marker, node::Node, shared::Shared, tree};
-use super::walk::{Visitor, walk};
+use super::super::{PosixBackend, errno::error, kind_of, marker, node::Node, shared::Shared, tree};
+use super::walk::{Visitor, walk, walk_below};
 use super::{ANNEXES, DESCRIPTORS, LargeStore, POINTER, STORE, Section, errno, owner_prefix};
-use crate::{Result, StoredDescriptor};
+use crate::{FileKind, Result, StoredDescriptor};
 
 /// An empty file in a store with descriptors, last modified when the last repair began.
 const CHECKED: &str = "checked";
@@ -79,6 +79,10 @@ pub fn check_large_values(
         let path = path.unwrap_or_default().display().to_string();
         walk(&share.shared, path, &mut check)?;
     }
+    let mut entries = annexes.keys().chain(descriptors.keys());
+    if entries.any(|name| !check.used.contains(name)) {
+        used_in_former_shares(shares, &mut check.used)?;
+    }
     check.sweep(ANNEXES, &annexes).map_err(failed)?;
     check.sweep(DESCRIPTORS, &descriptors).map_err(failed)?;
     for share in shares.iter().filter(|_| repair) {
@@ -86,6 +90,31 @@ pub fn check_large_values(
         _ = note_check(&share.shared.root, began);
     }
     Ok(check.found)
+}
+
+/// Adds the entries that files in the directories of removed shares point to: those may become
+/// shares again. Changes nothing there.
+fn used_in_former_shares(shares: &[PosixBackend], used: &mut BTreeSet<String>) -> Result<()> {
+    struct Pointers<'a>(&'a mut BTreeSet<String>);
+
+    impl Visitor for Pointers<'_> {
+        fn examine(&mut self, _: &Shared, node: &Node, _: &Statx) -> Result<()> {
+            self.0.extend(node.descriptor_names()?);
+            self.0.extend(node.pointer()?);
+            Ok(())
+        }
+    }
+
+    let mut walked = BTreeSet::new();
+    for share in shares.iter().map(|share| &share.shared) {
+        for (path, root) in share.home.large.former_shares_with_marker() {
+            let root = share.node(root, &path.display().to_string(), true, false);
+            if walked.insert(path) {
+                walk_below(share, &root, &mut Pointers(used))?;
+            }
+        }
+    }
+    Ok(())
 }
 
 fn entries(shares: &[PosixBackend], section: Section) -> Result<Entries<'_>, Errno> {
@@ -139,11 +168,18 @@ impl Visitor for Check<'_> {
     fn examine(&mut self, share: &Shared, node: &Node, stat: &Statx) -> Result<()> {
         self.files.fetch_add(1, Ordering::Relaxed);
         self.used.extend(node.descriptor_names()?);
+        if self.repair && kind_of(stat) == FileKind::Directory {
+            share.home.large.remember_if_store(&node.fd);
+        }
         let prefix = owner_prefix(stat);
         let mut is_damaged =
             node.security(share.descriptors.xattr())?.stored == StoredDescriptor::Damaged;
         match node.pointer()? {
-            Some(name) if node.in_store(share.home.large.annex(&name))?.is_none() => {
+            Some(name)
+                if node
+                    .in_store(share.home.large.annex(&name, &node.fd))?
+                    .is_none() =>
+            {
                 is_damaged = true
             }
             Some(name) => {

@@ -35,7 +35,13 @@ impl Gathering<'_> {
     }
 
     /// Copies an entry unless the snapshot has it. True: the copy is newer than the snapshot.
-    fn bring(&self, snapshot: &LargeStore, section: Section, name: &str) -> Result<bool, Errno> {
+    fn bring(
+        &self,
+        snapshot: &LargeStore,
+        section: Section,
+        name: &str,
+        file: &str,
+    ) -> Result<bool, Errno> {
         if snapshot.find(section, name, false)?.is_some() {
             return Ok(false);
         }
@@ -44,7 +50,9 @@ impl Gathering<'_> {
             .find_map(|root| section.open(root, name))
             .transpose()?;
         let is_frozen = frozen.is_some();
-        let found = frozen.map_or_else(|| self.today.find(section, name, true), |fd| Ok(Some(fd)));
+        let file = || Some(file.trim_start_matches('/').into());
+        let today = || self.today.find_for(section, name, true, file);
+        let found = frozen.map_or_else(today, |fd| Ok(Some(fd)));
         // Lost in the share too, as its check says.
         let Some(from) = found? else {
             return Ok(false);
@@ -73,7 +81,7 @@ impl Visitor for Gathering<'_> {
         let annex = node.pointer()?.map(|name| (ANNEXES, name));
         let descriptors = node.descriptor_names()?.into_iter();
         for (section, name) in descriptors.map(|name| (DESCRIPTORS, name)).chain(annex) {
-            if node.in_store(self.bring(&snapshot.home.large, section, &name))? {
+            if node.in_store(self.bring(&snapshot.home.large, section, &name, &node.path))? {
                 (self.note)("its large streams changed in the meantime", &node.path);
             }
         }

@@ -6,11 +6,13 @@
 
 mod check;
 mod gather;
+mod stores;
 mod values;
 mod walk;
 
 use std::io::{Read as _, Write as _};
 use std::os::fd::OwnedFd;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use aws_lc_rs::digest::{SHA256, digest};
@@ -19,9 +21,10 @@ use rustix::io::{Errno, Result};
 
 use super::node::key_of;
 use super::snapshot::Supplement;
-use super::{marker, tree, volumes};
+use super::tree;
 pub use check::{LargeValues, check_large_values, has_retired_values};
 pub(super) use gather::Gathering;
+pub use stores::RemovedShares;
 pub(super) use values::is_out_of_room;
 
 /// In the root of a share.
@@ -105,19 +108,29 @@ impl LargeStore {
             Ok(root) => section.open(&root, name),
             Err(errno) => Some(Err(errno)),
         };
-        let of_others = || {
-            let roots = volumes::share_roots(self.volume.filter(|_| elsewhere)?);
-            roots
-                .iter()
-                .find_map(|root| section.open(&marker::open(root).ok()?, name))
-        };
+        let of_others =
+            || elsewhere.then(|| self.in_other_stores(|root| section.open(root, name)))?;
         let own = section.open(&self.root, name);
         let own = own.or_else(|| section.open(self.below.as_ref()?, name));
         own.or_else(of_supplement).or_else(of_others).transpose()
     }
 
-    fn annex(&self, name: &str) -> Result<Option<OwnedFd>> {
-        self.find(ANNEXES, name, self.supplement.is_none())
+    /// As [`Self::find`], and last in the stores above the file that points to the entry.
+    fn find_for(
+        &self,
+        section: Section,
+        name: &str,
+        elsewhere: bool,
+        file: impl FnOnce() -> Option<PathBuf>,
+    ) -> Result<Option<OwnedFd>> {
+        let above = || self.in_stores_above(&file()?, |root| section.open(root, name));
+        let found = self.find(section, name, elsewhere).transpose();
+        found.or_else(above).transpose()
+    }
+
+    fn annex(&self, name: &str, file: &OwnedFd) -> Result<Option<OwnedFd>> {
+        let elsewhere = self.supplement.is_none();
+        self.find_for(ANNEXES, name, elsewhere, || self.place_of(file))
     }
 
     fn part(&self, name: &str) -> Result<OwnedFd> {
@@ -134,8 +147,23 @@ impl LargeStore {
 
     /// Frees the annex of a deleted file. It is retired first: a check removes what a crash leaves.
     pub(super) fn free(&self, name: &str) -> Result<()> {
-        self.shift(name, ANNEXES.live, ANNEXES.retired)?;
-        tree::remove(&self.part(ANNEXES.retired)?, name)
+        let free_in = |root: &OwnedFd| {
+            let store = tree::found(tree::directory(root, STORE)).transpose()?;
+            ANNEXES.open(root, name).map(|_| {
+                let store = store?;
+                let retired = tree::own_directory(&store, ANNEXES.retired)?;
+                let live = tree::own_directory(&store, ANNEXES.live)?;
+                tree::found(fs::renameat(live, name, &retired, name))?;
+                tree::remove(&retired, name)
+            })
+        };
+        // A writable layer frees nothing of its snapshot or its share.
+        let elsewhere = || {
+            self.supplement
+                .is_none()
+                .then(|| self.in_other_stores(free_in))?
+        };
+        free_in(&self.root).or_else(elsewhere).unwrap_or(Ok(()))
     }
 
     /// Keeps the value of a descriptor's attribute; gives the short one that stands for it. A new
@@ -154,11 +182,11 @@ impl LargeStore {
     }
 
     /// The value that a descriptor's attribute stands for; None: it is lost.
-    pub(super) fn descriptor(&self, value: Vec<u8>) -> Result<Option<Vec<u8>>> {
+    pub(super) fn descriptor(&self, value: Vec<u8>, file: &OwnedFd) -> Result<Option<Vec<u8>>> {
         let Some(name) = descriptor_name(&value) else {
             return Ok(Some(value));
         };
-        let kept = self.find(DESCRIPTORS, &name, true)?;
+        let kept = self.find_for(DESCRIPTORS, &name, true, || self.place_of(file))?;
         let kept = kept.map(read_small).transpose()?;
         Ok(kept.filter(|kept| hex::encode(digest(&SHA256, kept)) == name))
     }

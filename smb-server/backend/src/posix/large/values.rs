@@ -65,8 +65,9 @@ impl Node {
     }
 
     fn annex(&self) -> Result<Option<OwnedFd>> {
-        self.pointer()?
-            .map_or(Ok(None), |name| self.in_store(self.home.large.annex(&name)))
+        self.pointer()?.map_or(Ok(None), |name| {
+            self.in_store(self.home.large.annex(&name, &self.fd))
+        })
     }
 
     /// The annex, to be changed. A copy of a file gets a copy of the annex first.

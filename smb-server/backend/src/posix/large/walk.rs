@@ -21,6 +21,11 @@ pub(super) fn walk(share: &Shared, path: String, visitor: &mut dyn Visitor) -> R
     visit(share, &Node { path, ..root }, 0, visitor)
 }
 
+/// The same below another directory.
+pub(super) fn walk_below(share: &Shared, root: &Node, visitor: &mut dyn Visitor) -> Result<()> {
+    visit(share, root, 0, visitor)
+}
+
 fn visit(share: &Shared, node: &Node, depth: usize, visitor: &mut dyn Visitor) -> Result<()> {
     let stat = node.statx()?;
     let kind = FileType::from_raw_mode(stat.stx_mode.into());

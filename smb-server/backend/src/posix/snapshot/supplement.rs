@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use rustix::io::Result;
 
 use super::super::large::{Gathering, STORE};
-use super::super::{PosixBackend, marker, tree, volumes};
+use super::super::{PosixBackend, tree, volumes};
 use super::{SNAPSHOTS, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool, copies};
 use crate::key::fnv1a;
 
@@ -79,8 +79,12 @@ impl PosixBackend {
         let has_store = |root: &OwnedFd| tree::directory(root, STORE).is_ok();
         // A copy of the own store misses an entry that is retired just then.
         let is_copy = job.tool == SnapshotTool::Copies;
-        let mut roots = others.iter().filter_map(|root| marker::open(root).ok());
-        if !((is_copy && has_store(&today.root)) || roots.any(|root| has_store(&root))) {
+        let has_other_store = || {
+            today
+                .in_other_stores(|root| has_store(root).then_some(()))
+                .is_some()
+        };
+        if !((is_copy && has_store(&today.root)) || has_other_store()) {
             return Ok(());
         }
         let inner =

@@ -7,7 +7,7 @@ use std::{
 };
 
 use persistence_model::{Share, ShareId};
-use smb_backend::MountPoints;
+use smb_backend::{MountPoints, RemovedShares};
 use tokio::{
     io::{Interest, unix::AsyncFd},
     time::Instant,
@@ -15,6 +15,18 @@ use tokio::{
 
 /// Least time between two looks at the mount table. The first change is seen at once.
 const TABLE_PAUSE: Duration = Duration::from_millis(200);
+
+/// Gives the backend the paths and volume ids of all shares. Removed shares are recorded on their
+/// storage by a separate thread, because the storage may hang.
+pub(super) fn set_roots(roots: Vec<(PathBuf, u64)>) {
+    smb_backend::set_share_roots(roots);
+    if let Some(removed) = RemovedShares::take() {
+        let thread = std::thread::Builder::new().name("removed-shares".to_owned());
+        if let Err(error) = thread.spawn(move || removed.record()) {
+            tracing::warn!(%error, "removed share not recorded by this node");
+        }
+    }
+}
 
 /// The directory of a share.
 #[derive(Debug)]
