@@ -135,8 +135,27 @@ impl From<smb_proto::DecodeError> for Refusal {
     }
 }
 
+/// A status that no error of a file system stands for.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Status(NtStatus);
+
+/// The error with which a wrapper of a file gives its client this status.
+pub(crate) fn refused_by_file(status: NtStatus) -> smb_backend::BackendError {
+    smb_backend::BackendError::Io {
+        op: "a change",
+        path: String::new(),
+        source: std::io::Error::other(Status(status)),
+    }
+}
+
 impl From<smb_backend::BackendError> for Refusal {
     fn from(error: smb_backend::BackendError) -> Self {
+        if let smb_backend::BackendError::Io { source, .. } = &error
+            && let Some(Status(status)) = source.get_ref().and_then(|inner| inner.downcast_ref())
+        {
+            return Self::new(*status, "the file does not take this");
+        }
         if error.is_failure_of_storage() {
             tell_of_failure(&error);
         }

@@ -51,6 +51,9 @@ pub use clock::{Clock, SystemClock};
 pub use config::{BackendFactory, ServerConfig};
 pub use error::{Disconnect, Refusal};
 pub use executor::Executor;
+/// For tests that must cover every operation; not part of the stable interface.
+#[doc(hidden)]
+pub use fs::FileOp;
 pub use fs::{deletion, home_folders};
 pub use limits::{Limit, Limits};
 pub use peers::Peers;

@@ -23,6 +23,7 @@ mod programs;
 mod recycle_bin;
 mod reparse_points;
 mod rig;
+mod rules;
 mod sealing;
 mod session;
 mod share_health;

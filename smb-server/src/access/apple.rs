@@ -26,34 +26,6 @@ pub(super) fn start_of(file: &dyn BackendFile, bytes: usize) -> Result<Vec<u8>, 
 }
 
 impl Names {
-    /// Copies the named streams of a file that is open for reading to one that is open for writing.
-    pub(crate) fn copy_streams(
-        &self,
-        (names, from): (&Self, &RelPath),
-        to: &RelPath,
-        stability: Stability,
-    ) -> Result<(), BackendError> {
-        if names.key_at(from)? == self.key_at(to)? {
-            return Ok(());
-        }
-        for stream in names.read(from, |fs, path| fs.streams(path))? {
-            let reading = OpenHow::existing(Want::READ);
-            let source = names.read(from, |fs, path| {
-                fs.open_stream(path, &stream.name, &reading)
-            })?;
-            let target = self.backend.open_stream(
-                to,
-                &stream.name,
-                &for_writing(CreateDisposition::OverwriteIf, stability),
-            )?;
-            target.file.copy_from(0, &*source.file, 0, stream.size)?;
-            if stability == Stability::Stable {
-                target.file.flush()?;
-            }
-        }
-        Ok(())
-    }
-
     /// The size of the Time Machine backups in a directory: their bands times the size of one. To
     /// look at each band would take minutes.
     pub(crate) fn bytes_of_sparse_bundles(&self, directory: &RelPath) -> u64 {

@@ -139,6 +139,11 @@ impl Asker {
         Identity::of(&self.user)
     }
 
+    /// Tells whether the share allows the client these rights now.
+    pub(crate) fn share_allows(&self, rights: AccessMask) -> bool {
+        self.through_share.contains(rights)
+    }
+
     /// The client's token.
     pub(crate) fn token(&self) -> &Token {
         &self.token

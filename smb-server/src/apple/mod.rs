@@ -3,28 +3,21 @@
 
 pub(crate) mod apple_double;
 
-use std::sync::{Arc, atomic::Ordering};
-
-use persistence_model::{ClusterOption, IoKind, ShareOption};
-use smb_backend::{BackendFile, FileKey, RelPath, VolumeInfo};
+use persistence_model::{ClusterOption, ShareOption};
+use smb_backend::{FileKey, RelPath, VolumeInfo};
 use smb_proto::{
     apple::{AppleCapabilities, ServerQuery},
     context::CreateContextResponse,
-    message::{change_notify::CompletionFilter, create::CreateRequest, write::WriteRequest},
+    message::create::CreateRequest,
 };
-use smb_types::{AccessMask, NtStatus};
+use smb_types::AccessMask;
 
 use crate::{
     access::{Asker, Reached},
-    blocking::blocking,
     error::Refusal,
-    fs::{
-        Caller, conflicts,
-        data_change::{self, change_data, note_resized},
-    },
-    notify,
+    fs::Caller,
     receive::RequestContext,
-    state::{Open, Server, Share, TreeConnect},
+    state::{Server, Share, TreeConnect},
     store::StoreExt as _,
 };
 
@@ -35,7 +28,7 @@ pub(crate) const AFP_RESOURCE: &str = "AFP_Resource";
 /// The size of [`AFP_INFO`].
 pub(crate) const AFP_INFO_BYTES: usize = 60;
 /// Its signature and version.
-const AFP_INFO_START: &[u8] = b"AFP\0\0\0\x01\0";
+pub(crate) const AFP_INFO_START: &[u8] = b"AFP\0\0\0\x01\0";
 /// The place of the Finder info in it.
 pub(crate) const FINDER_INFO: std::ops::Range<usize> = 16..48;
 /// Finder chooses the server's icon by it.
@@ -130,94 +123,6 @@ pub(crate) fn is_absent(ctx: &dyn Caller, stream: &str, size: u64) -> bool {
     is_void
         && ctx.tree().is_ok_and(|tree| tree.share.features().apple)
         && (is_info || stream.eq_ignore_ascii_case(AFP_RESOURCE) || is_mac(ctx))
-}
-
-/// Tells whether an open is one of [`AFP_INFO`], under Apple's rules.
-pub(crate) fn is_afp_info(open: &Open) -> bool {
-    open.stream.as_ref().is_some_and(|stream| {
-        stream.eq_ignore_ascii_case(AFP_INFO) && open.tree.share.features().apple
-    })
-}
-
-/// Reads [`AFP_INFO`] as macOS does: from its start whatever the offset, and with empty Finder info
-/// while nothing is written.
-///
-/// # Errors
-/// What the file system says.
-pub(crate) fn read_afp_info(
-    file: &dyn BackendFile,
-    offset: u64,
-    length: usize,
-) -> Result<Vec<u8>, Refusal> {
-    let mut info = Vec::new();
-    if offset <= AFP_INFO_BYTES as u64 {
-        if blocking(|| file.read_onto(0, AFP_INFO_BYTES, &mut info))? < AFP_INFO_BYTES {
-            info = afp_info_of(&[0; 32]).into();
-        }
-        info.truncate(length);
-    }
-    Ok(info)
-}
-
-/// A new size for [`AFP_INFO`] changes nothing.
-///
-/// # Errors
-/// ALLOTTED_SPACE_EXCEEDED for more than it has.
-pub(crate) const fn check_afp_info_size(size: u64) -> Result<(), Refusal> {
-    if size > AFP_INFO_BYTES as u64 {
-        return Err(Refusal::new(
-            NtStatus::ALLOTTED_SPACE_EXCEEDED,
-            "AFP_AfpInfo has 60 bytes",
-        ));
-    }
-    Ok(())
-}
-
-/// Replaces [`AFP_INFO`] as macOS does: from its start whatever the offset, and all-zero Finder info
-/// deletes it.
-///
-/// # Errors
-/// INVALID_PARAMETER for data that are no AFP_AfpInfo; what the file system says.
-pub(crate) async fn write_afp_info(
-    ctx: &mut RequestContext,
-    open: &Arc<Open>,
-    request: &WriteRequest,
-) -> Result<(), Refusal> {
-    let (data, invalid) = (&request.data[..], Refusal::invalid("no AFP_AfpInfo"));
-    if !data.starts_with(&AFP_INFO_START[..3])
-        || (request.offset != 0 && data.len() < AFP_INFO_BYTES)
-    {
-        return Err(invalid);
-    }
-    if data.len() <= FINDER_INFO.start {
-        return Ok(());
-    }
-    if !data.starts_with(AFP_INFO_START) {
-        return Err(invalid);
-    }
-    let mut info = data[..data.len().min(AFP_INFO_BYTES)].to_vec();
-    info.resize(AFP_INFO_BYTES, 0);
-    let file = open.file_with(AccessMask::WRITE_DATA | AccessMask::APPEND_DATA)?;
-    let guard = conflicts::check_conflicts(ctx, open, IoKind::Write, None).await?;
-    blocking(|| {
-        change_data(&ctx.server, open, file, || {
-            let is_deleted = info[FINDER_INFO].iter().all(|byte| *byte == 0);
-            if !is_deleted {
-                file.write_at(0, &info, open.stability())?;
-            }
-            file.set_len(if is_deleted { 0 } else { AFP_INFO_BYTES as u64 })?;
-            note_resized(open);
-            data_change::flush_if_write_through(open, file)
-        })
-    })?;
-    drop(guard);
-    open.modified.store(true, Ordering::Release);
-    notify::changed(
-        &ctx.server,
-        open,
-        CompletionFilter::SIZE | CompletionFilter::LAST_WRITE,
-    );
-    conflicts::check_still_owned(ctx, open)
 }
 
 /// The volume as a share with `time-machine-size` shows it: Time Machine fills whatever size it is

@@ -50,7 +50,10 @@ pub(crate) async fn close(caller: &mut dyn Caller, open: &Arc<Open>) -> Result<(
         let is_kept =
             open.is_persistent || open.is_durable || open.is_resilient.load(Ordering::Acquire);
         match close_record(caller.server(), open).await {
-            Some(deleted) => finished = finished.and(deleted),
+            Some(deleted) => {
+                let synced = sync_deletion(caller.server(), open).await;
+                finished = finished.and(deleted).and(synced);
+            }
             None if is_kept => {
                 // Its client comes back for it, here or at another node, and closes it again.
                 cached_writes::leave(caller.server(), std::slice::from_ref(open));
@@ -113,6 +116,32 @@ async fn finish(server: &Server, open: &Arc<Open>) -> Result<(), Refusal> {
     };
     tracing::warn!(%error, "a client's data was lost when its file was closed, and the client got an error: check the quotas and free space of the share's file system");
     Err(error.into())
+}
+
+/// Puts a deletion through a write-through handle on stable storage. On a `ca` share every
+/// deletion is synchronous already.
+async fn sync_deletion(server: &Server, open: &Open) -> Result<(), Refusal> {
+    let share = &open.tree.share;
+    if !open.write_through || share.is_ca || open.deleted_under.lock().is_none() {
+        return Ok(());
+    }
+    let (Some(names), Some(io)) = (share.names().cloned(), share.io.clone()) else {
+        return Ok(());
+    };
+    let directory = open.path.read().parent().unwrap_or_default();
+    let synced = tokio::spawn(async move {
+        let _slot = io.slot().await;
+        blocking(|| names.backend.sync_dir(&directory))
+    });
+    match tokio::time::timeout(server.config.share_wait, synced).await {
+        Ok(Ok(Err(error))) if error.is_failure_of_storage() => Err(error.into()),
+        // Otherwise the directory is gone, too.
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(_)) | Err(_) => Err(Refusal::new(
+            NtStatus::IO_TIMEOUT,
+            "the file system does not sync the deletion",
+        )),
+    }
 }
 
 /// The directory lease under which a file was marked and goes. Its holder need not be told.

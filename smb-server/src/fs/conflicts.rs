@@ -2,6 +2,7 @@
 //! node still owns the open.
 
 use persistence_model::{Command, IoKind, State};
+use smb_backend::Range;
 use smb_types::NtStatus;
 
 use super::{Caller, wait::propose_and_wait};
@@ -10,13 +11,6 @@ use crate::{
     state::Open,
     store::{IoGuard, StoreExt as _},
 };
-
-/// Bytes that an operation is about to touch.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Touch {
-    pub(crate) offset: u64,
-    pub(crate) length: u64,
-}
 
 /// Rounds of telling others to give up their caches; in each of them another open began to cache.
 const BREAK_ROUNDS_MAX: u32 = 100;
@@ -36,12 +30,12 @@ pub(crate) async fn check_conflicts(
     caller: &mut dyn Caller,
     open: &Open,
     kind: IoKind,
-    touch: Option<Touch>,
+    range: Option<Range>,
 ) -> Result<IoGuard, Refusal> {
     let write = !matches!(kind, IoKind::Read);
     for _ in 0..BREAK_ROUNDS_MAX {
         let (guard, cached) = begin_unlocked(caller, open, |state| {
-            let is_locked = touch.is_some_and(|touch| is_locked(state, open, touch, write));
+            let is_locked = range.is_some_and(|range| is_locked(state, open, range, write));
             (!is_locked).then(|| state.must_break_for(&open.file, open.open_id, kind))
         })
         .await?;
@@ -77,8 +71,8 @@ const LOCK_CONFLICT: Refusal = Refusal::new(
     "a byte-range lock is in the way",
 );
 
-fn is_locked(state: &State, open: &Open, touch: Touch, write: bool) -> bool {
-    state.lock_conflict(&open.file, open.open_id, touch.offset, touch.length, write)
+fn is_locked(state: &State, open: &Open, range: Range, write: bool) -> bool {
+    state.lock_conflict(&open.file, open.open_id, range.offset, range.length, write)
 }
 
 /// Announces an access and looks at the local replica; `look` returns `None` for a lock in the way.
@@ -115,9 +109,9 @@ async fn begin_unlocked<R>(
 pub(crate) async fn clear_source(
     caller: &dyn Caller,
     source: &Open,
-    touch: Touch,
+    range: Range,
 ) -> Result<IoGuard, Refusal> {
-    let look = |state: &State| (!is_locked(state, source, touch, false)).then_some(());
+    let look = |state: &State| (!is_locked(state, source, range, false)).then_some(());
     Ok(begin_unlocked(caller, source, look).await?.0)
 }
 

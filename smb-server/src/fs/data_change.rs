@@ -121,17 +121,3 @@ fn keeping_times<R>(
     file.set_basic(&set)?;
     Ok(result)
 }
-
-/// Puts changes that take no stability of their own on disk, where the open promises that.
-///
-/// # Errors
-/// What the disk says.
-pub(crate) fn flush_if_write_through(
-    open: &Open,
-    file: &Arc<dyn BackendFile>,
-) -> Result<(), Refusal> {
-    if open.write_through {
-        file.flush()?;
-    }
-    Ok(())
-}

@@ -114,7 +114,7 @@ pub(crate) fn changed(server: &Server, open: &Open, filter: CompletionFilter) {
     if server.notify.is_idle() {
         return;
     }
-    let path = open.path.read().clone();
+    let path = crate::state::open_path::current_path(server, open);
     let (action, filter) = match open.stream {
         None => (NotifyAction::Modified, filter),
         Some(_) => (NotifyAction::ModifiedStream, of_stream(filter)),

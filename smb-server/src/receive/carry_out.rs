@@ -10,12 +10,11 @@ use super::{RequestContext, create, dispatch, storage_error};
 use crate::{
     cached_writes,
     error::Refusal,
-    executor, file_audit,
-    fs::handle_timeouts,
+    executor,
+    fs::{self, handle_timeouts},
     limits::Limit,
     send::Response,
-    share_limits,
-    state::{Open, Share, ShareIo, TreeConnect, share_io::Slot},
+    state::{Open, ShareIo, TreeConnect, share_io::Slot},
 };
 
 /// A request that moves no more than this is done in a moment.
@@ -50,36 +49,22 @@ fn data_bytes(ctx: &RequestContext) -> usize {
 
 /// Calls the handler; where it asks the file system of a share, only while that takes another call.
 pub(super) async fn carry_out(ctx: &mut RequestContext) -> Result<Response, Refusal> {
-    let is_observed = |tree: &&Arc<TreeConnect>| {
-        tree.share.live.is_observed() && asks_storage(ctx.header.command)
+    let is_limited = |tree: &&Arc<TreeConnect>| {
+        let share = &tree.share;
+        share.live.is_observed()
+            && asks_storage(ctx.header.command)
+            && share.features().operations_per_second > 0
     };
-    match ctx.tree.as_ref().filter(is_observed) {
-        Some(tree) => {
-            let share = Arc::clone(&tree.share);
-            Box::pin(with_limits_and_audit(ctx, &share)).await
+    if let Some(tree) = ctx.tree.as_ref().filter(is_limited) {
+        let share = Arc::clone(&tree.share);
+        // A handle that waits for its client times out.
+        let is_reclaim = ctx.header.command == Command::Create
+            && create::request_of(ctx).is_ok_and(|request| create::is_reconnect(&request));
+        if !is_reclaim {
+            Box::pin(fs::throttle::admit_request(ctx, &share)).await?;
         }
-        None => on_storage(ctx).await,
     }
-}
-
-async fn with_limits_and_audit(
-    ctx: &mut RequestContext,
-    share: &Share,
-) -> Result<Response, Refusal> {
-    let features = share.features();
-    // A handle that waits for its client times out.
-    let is_reclaim = ctx.header.command == Command::Create
-        && features.has_limits()
-        && create::request_of(ctx).is_ok_and(|request| create::is_reconnect(&request));
-    if features.has_limits() && !is_reclaim {
-        share_limits::admit(ctx, share, data_bytes(ctx) as u64).await?;
-    }
-    let access = file_audit::begin(ctx, &features)?;
-    let result = on_storage(ctx).await;
-    if let Some(access) = access {
-        access.finish(ctx, &features, &result).await;
-    }
-    result
+    on_storage(ctx).await
 }
 
 /// The others change records only, or take a slot where they need one: a CLOSE or the answer to a

@@ -262,11 +262,6 @@ impl RequestContext {
         Ok(open)
     }
 
-    /// The open that a request names, without counting the request in it.
-    pub(crate) fn peek_open(&self, file_id: FileId) -> Option<Arc<Open>> {
-        self.session.as_ref()?.open(self.resolve(file_id).ok()?)
-    }
-
     /// The client uses the handle, so it has the answer to its CREATE: a replay of that would be a
     /// mistake from now on.
     // MS-SMB2 3.3.5.2.10 and the messages' own sections

@@ -15,7 +15,7 @@ use smb_proto::{
     posix,
     wildcard::Pattern,
 };
-use smb_types::{AccessMask, FileAttributes, NtStatus};
+use smb_types::{FileAttributes, NtStatus};
 
 use super::{
     RequestContext,
@@ -26,7 +26,7 @@ use crate::{
     apple,
     blocking::blocking,
     error::Refusal,
-    fs::location,
+    fs::{self, FileOp, location},
     send::Response,
     state::{Enumeration, Open, Server, enumeration::Source},
 };
@@ -57,7 +57,20 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     if !open.is_directory {
         return Err(Refusal::invalid("not a directory"));
     }
-    let directory = open.file_with(AccessMask::READ_DATA)?;
+    let class = (class, is_posix);
+    fs::inspect(ctx, &open, FileOp::List, |directory| {
+        answer(ctx, &open, directory, &request, class)
+    })
+    .await
+}
+
+fn answer(
+    ctx: &RequestContext,
+    open: &Open,
+    directory: &Arc<dyn BackendFile>,
+    request: &QueryDirectoryRequest,
+    (class, is_posix): (DirectoryClass, bool),
+) -> Result<Response, Refusal> {
     if request.pattern.is_empty() || request.pattern.contains(['\\', '/']) {
         return Err(Refusal::new(
             NtStatus::OBJECT_NAME_INVALID,
@@ -65,7 +78,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         ));
     }
     let asker = ctx.asker()?;
-    let path = location::current_path(&ctx.server, &open).exact(open.is_posix());
+    let path = location::current_path(&ctx.server, open).exact(open.is_posix());
     let session = ctx.session()?;
     let layout = match class {
         _ if is_posix => Layout::Posix,
@@ -84,12 +97,12 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     let listing = Listing {
         server: &ctx.server,
         layout,
-        open: &open,
+        open,
         directory,
         asker: &asker,
         path: &path,
     };
-    let (output, status) = blocking(|| listing.list(&request, class))?;
+    let (output, status) = blocking(|| listing.list(request, class))?;
     let response = QueryDirectoryResponse::new(output);
     Ok(Response::encode(status, |out| response.encode(out)))
 }

@@ -1,9 +1,9 @@
 //! Quotas of users (MS-SMB2 3.3.5.20.4, 3.3.5.21.4): administrators see and set all, users see
 //! their own. The file system keeps and enforces them.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::atomic::Ordering;
 
-use smb_backend::{Quota, Quotas, VolumeInfo};
+use smb_backend::{Quota, VolumeInfo};
 use smb_proto::info::{
     EntryWriter, Pushed,
     fs::FileFsControlInformation,
@@ -13,17 +13,18 @@ use smb_proto::message::{create::CreateRequest, query_info::QueryInfoRequest};
 use smb_types::{AccessMask, CreateDisposition, NtStatus, ShareAccess, Sid};
 
 use super::RequestContext;
-use crate::access::Identities as _;
-use crate::audit::{ChangeResult, RemoteChange};
-use crate::{blocking::blocking, error::Refusal, state::Open};
+use crate::{
+    access::Identities as _,
+    blocking::blocking,
+    error::Refusal,
+    fs::quota::{DENIED, NO_QUOTAS, quotas_of},
+    state::Open,
+};
 
 /// The file of NTFS through which clients ask.
 const INDEX: &str = r"$Extend\$Quota:$Q:$INDEX_ALLOCATION";
 /// FILE_VC_QUOTA_ENFORCE.
 const ENFORCED: u32 = 2;
-const REMOVE: i64 = -2;
-const NO_QUOTAS: Refusal = Refusal::new(NtStatus::NOT_SUPPORTED, "the file system keeps no quotas");
-const DENIED: Refusal = Refusal::new(NtStatus::ACCESS_DENIED, "quotas are for administrators");
 
 /// A CREATE of that file opens the root of the share, for its attributes only.
 pub(super) fn open_index(request: CreateRequest) -> CreateRequest {
@@ -36,10 +37,6 @@ pub(super) fn open_index(request: CreateRequest) -> CreateRequest {
         create_disposition: CreateDisposition::Open,
         ..CreateRequest::default()
     }
-}
-
-pub(super) fn quotas_of(open: &Open) -> Option<Arc<dyn Quotas>> {
-    blocking(|| open.tree.share.names()?.quotas())
 }
 
 pub(super) fn query(
@@ -104,44 +101,6 @@ fn entry(sid: Sid, quota: Quota) -> QuotaEntry {
         limit: limit(quota.hard),
         sid,
     }
-}
-
-pub(super) async fn set(ctx: &RequestContext, open: &Open, buffer: &[u8]) -> Result<(), Refusal> {
-    let quotas = quotas_of(open).ok_or(NO_QUOTAS)?;
-    if !ctx.server.token(ctx.session()?)?.is_administrator()
-        || !open.tree.maximal_access.contains(AccessMask::WRITE_DATA)
-    {
-        return Err(DENIED);
-    }
-    let (entries, accounts) = (QuotaEntry::decode_list(buffer)?, ctx.server.accounts());
-    let uids: Option<Vec<u32>> = entries
-        .iter()
-        .map(|entry| accounts.uid(&entry.sid))
-        .collect();
-    let uids = uids.ok_or(Refusal::new(
-        NtStatus::NONE_MAPPED,
-        "a user has no number on disk",
-    ))?;
-    for (entry, uid) in entries.iter().zip(uids) {
-        let limit = |bytes: i64| u64::try_from(bytes).ok().filter(|_| entry.limit != REMOVE);
-        blocking(|| quotas.set(uid, limit(entry.threshold), limit(entry.limit)))?;
-        if let (Some(log), Some(user)) = (ctx.server.changes.get(), ctx.session()?.user()) {
-            let target = vec![
-                ("share", open.tree.share.name.clone()),
-                ("sid", entry.sid.to_string()),
-                ("limit", entry.limit.to_string()),
-            ];
-            log.note(RemoteChange {
-                user: user.name.clone(),
-                address: ctx.connection.peer,
-                method: "SetQuota",
-                target,
-                result: ChangeResult::Done,
-            })
-            .await;
-        }
-    }
-    Ok(())
 }
 
 /// Quotas are switched on at the file system, and have no default.

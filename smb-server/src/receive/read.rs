@@ -1,20 +1,15 @@
 //! READ (MS-SMB2 3.3.5.12): from the file straight into the outgoing buffer.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
-use persistence_model::IoKind;
-use smb_backend::{AtHand, BackendFile};
+use smb_backend::Range;
 use smb_proto::message::read::{ReadFlags, ReadRequest, ReadResponse};
 use smb_types::{AccessMask, NtStatus};
 
 use super::RequestContext;
 use crate::{
-    apple,
-    blocking::{blocking, waiting},
     error::Refusal,
-    executor,
-    fs::conflicts::{self, Touch},
-    pipe,
+    fs, pipe,
     send::Response,
     state::{Open, Pipe},
 };
@@ -43,44 +38,14 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     if request.channel != 0 {
         return Err(Refusal::invalid("RDMA without SMB Direct"));
     }
-    let file = open.file_with(AccessMask::READ_DATA | AccessMask::EXECUTE)?;
-    // MS-FSA 2.1.5.3
-    let end = request
-        .offset
-        .checked_add(u64::from(request.length))
-        .filter(|end| i64::try_from(*end).is_ok());
-    let Some(end) = end else {
-        return Err(Refusal::invalid("beyond the largest offset"));
+    let range = Range {
+        offset: request.offset,
+        length: request.length.into(),
     };
-    let guard = conflicts::check_conflicts(
-        ctx,
-        &open,
-        IoKind::Read,
-        Some(Touch {
-            offset: request.offset,
-            length: u64::from(request.length),
-        }),
-    )
-    .await?;
-    let (mut response, count) = if apple::is_afp_info(&open) {
-        holding(&apple::read_afp_info(&**file, request.offset, length)?)
-    } else {
-        copied(&**file, request.offset, length)?
-    };
-    drop(guard);
-    conflicts::check_still_owned(ctx, &open)?;
-    // MS-SMB2 3.3.5.12
-    // Nothing, or less than the client insists on, is the end of the file.
-    if (count == 0 && length > 0)
-        || count < usize::try_from(request.minimum_count).unwrap_or(usize::MAX)
-    {
-        return Err(Refusal::new(
-            NtStatus::END_OF_FILE,
-            "at or behind the end of the file",
-        ));
-    }
-    open.position
-        .store(end.min(request.offset + count as u64), Ordering::Relaxed);
+    let mut response = None;
+    let (slot, minimum) = (&mut response, request.minimum_count.into());
+    let count = fs::data::read(ctx, &open, (range, minimum), move || buffer(slot, length)).await?;
+    let mut response = response.expect("a read that succeeds has asked for its buffer");
     seal(&mut response, count);
     if request.flags.contains(ReadFlags::REQUEST_COMPRESSED) {
         response.compression = ctx.connection.compression.get().cloned();
@@ -88,44 +53,13 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     Ok(response)
 }
 
-/// A response with the data behind room for its fixed part, and the number of bytes.
-fn copied(
-    file: &dyn BackendFile,
-    offset: u64,
-    length: usize,
-) -> smb_backend::Result<(Response, usize)> {
-    let mut response = Response::with_room(FIXED + length);
-    let body = response.body_end();
+/// Makes the response, and gives the end of its body: the data follow the fixed part.
+fn buffer(response: &mut Option<Response>, length: usize) -> &mut Vec<u8> {
+    let body = response
+        .insert(Response::with_room(FIXED + length))
+        .body_end();
     body.extend_from_slice(&[0; FIXED]);
-    let count = read(file, offset, length, body)?;
-    Ok((response, count))
-}
-
-/// The same for data that are at hand.
-fn holding(data: &[u8]) -> (Response, usize) {
-    let mut response = Response::with_room(FIXED + data.len());
-    response.body_end().extend([0; FIXED].iter().chain(data));
-    (response, data.len())
-}
-
-/// Reads what is in memory at once; for the rest this thread gives way to another one.
-fn read(
-    file: &dyn BackendFile,
-    offset: u64,
-    length: usize,
-    body: &mut Vec<u8>,
-) -> smb_backend::Result<usize> {
-    if !executor::is_here() {
-        return blocking(|| file.read_onto(offset, length, body));
-    }
-    match file.read_at_hand(offset, length, body) {
-        AtHand::Whole(count) => Ok(count),
-        AtHand::InPart(count) => waiting(|| {
-            let rest = file.read_onto(offset + count as u64, length - count, body)?;
-            Ok(count + rest)
-        }),
-        AtHand::Unknown => blocking(|| file.read_onto(offset, length, body)),
-    }
+    body
 }
 
 /// Writes the fixed part in front of `count` bytes of data.

@@ -22,9 +22,7 @@ use super::RequestContext;
 use crate::{
     blocking::blocking,
     error::Refusal,
-    file_audit,
-    fs::handle_timeouts,
-    fs::home_folders,
+    fs::{self, handle_timeouts, home_folders},
     limits::Limit,
     send::Response,
     state::{Negotiated, Server, Session, Share, TreeConnect, features::Features},
@@ -177,7 +175,7 @@ async fn maximal_access(
         .token_at(session, (share, rules), ctx.connection.peer.ip())?;
     if !maximal.intersects(AccessMask::FILE_ALL) {
         tracing::info!(share = share.name, peer = %ctx.connection.peer, "client refused by the share's permissions, valid-users or hosts-allow");
-        file_audit::refused_connect(ctx, share).await;
+        fs::audit::refused_connect(ctx, share).await;
         return Err(Refusal::new(
             NtStatus::ACCESS_DENIED,
             "the share does not let this user, or this address, in",

@@ -71,16 +71,15 @@ impl Throttle {
         buckets.operations.set_limit(operations.into());
     }
 
-    /// The time until which a request has to wait; None: it may be served. Only requests that move
-    /// data wait for the limit on bytes.
+    /// The time until which data, or else a request, has to wait; None: it may be served.
     pub(crate) fn closed_until(&self, moves_data: bool, now: Instant) -> Option<Instant> {
         let buckets = self.buckets.lock();
-        let for_bytes = buckets.bytes.paid_at.filter(|_| moves_data);
-        buckets
-            .operations
-            .paid_at
-            .max(for_bytes)
-            .filter(|at| *at > now)
+        let bucket = if moves_data {
+            &buckets.bytes
+        } else {
+            &buckets.operations
+        };
+        bucket.paid_at.filter(|at| *at > now)
     }
 
     /// Counts what this node serves.

@@ -12,7 +12,7 @@ use crate::{
     blocking::blocking,
     cached_writes,
     error::Refusal,
-    fs::{Caller, target::Target},
+    fs::{Caller, semantics, target::Target},
     local_programs::{self, Watch},
     state::{Open, OpenKind, Server, Share, open::OpenParts},
     store::StoreExt as _,
@@ -126,7 +126,11 @@ pub(super) async fn attach(
         tree: Arc::clone(&tree),
         connection: Arc::downgrade(caller.connection()),
         client_guid: record.client_guid,
-        kind: OpenKind::File(below.file),
+        kind: OpenKind::File(semantics::wrap(
+            &tree.share,
+            below.stream.as_deref(),
+            below.file,
+        )),
         file: grant.file,
         path: below.path,
         stream: below.stream,
@@ -235,11 +239,12 @@ pub(crate) fn reopen_as(server: &Server, open: &Open) -> Result<Arc<dyn BackendF
     let record = server
         .store
         .with_state(|state| state.open(open.open_id).cloned());
-    Ok(
-        open_recorded(&open.tree.share, &record.ok_or(NOT_VISIBLE)?)?
-            .0
-            .file,
-    )
+    let (below, _) = open_recorded(&open.tree.share, &record.ok_or(NOT_VISIBLE)?)?;
+    Ok(semantics::wrap(
+        &open.tree.share,
+        below.stream.as_deref(),
+        below.file,
+    ))
 }
 
 /// Tells whether the rename that a record announces has happened.

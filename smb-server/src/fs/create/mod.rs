@@ -15,7 +15,7 @@ mod survival;
 mod target_file;
 mod version;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 pub(crate) use backend_handle::{close, is_renamed, is_still_there, reopen_as};
 pub(crate) use params::CreateParams;
@@ -23,7 +23,7 @@ use persistence_model::Grant;
 use smb_backend::Metadata;
 use smb_types::{AccessMask, ClientGuid, CreateGuid, CreateOptions, NtStatus};
 
-use super::{Caller, recycle};
+use super::{Caller, FileOp, audit::Audit, recycle};
 use crate::{
     error::Refusal,
     state::{Open, Server},
@@ -45,6 +45,21 @@ pub(crate) async fn create(
     name: &str,
     params: &mut CreateParams,
 ) -> Result<Opened, Refusal> {
+    let (audit, done) = (Audit::of_create(caller)?, OnceLock::new());
+    let result = follow_and_open(caller, name, params, &done).await;
+    if let Some(audit) = audit {
+        Box::pin(audit.finish_create(caller, params, &result, done.into_inner())).await;
+    }
+    result
+}
+
+/// `done` gets the operation as soon as the file system is changed.
+async fn follow_and_open(
+    caller: &mut dyn Caller,
+    name: &str,
+    params: &mut CreateParams,
+    done: &OnceLock<FileOp>,
+) -> Result<Opened, Refusal> {
     version::choose(caller, params)?;
     let _under_way = match params.create_guid {
         Some(create_guid) => Some(UnderWay::enter(
@@ -60,7 +75,7 @@ pub(crate) async fn create(
         }
         let answer = match params.reconnect {
             Some(reconnect) => reconnect::reconnect(caller, params, reconnect).await,
-            None => open::open(caller, params).await,
+            None => open::open(caller, params, done).await,
         };
         if let Ok(Opened { open, .. }) = &answer
             && open.deletes_on_close()

@@ -9,7 +9,7 @@ mod abandoned;
 mod completion;
 mod new_stream;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use persistence_model::{
     Command, FileKey, LeaseId, NameClaim, OpenId, OpenRequest, OpenState, Outcome,
@@ -32,7 +32,8 @@ use crate::{
     apple,
     error::Refusal,
     fs::{
-        Caller,
+        Caller, FileOp,
+        change::may_have_changed,
         target::{Found, record_path},
         wait::propose_and_wait,
     },
@@ -118,12 +119,14 @@ impl Failure {
 pub(super) async fn open(
     caller: &mut dyn Caller,
     params: &CreateParams,
+    done: &OnceLock<FileOp>,
 ) -> Result<Opened, Refusal> {
     refuse_second(caller, params)?;
     let is_known = is_known_replay(caller, params);
     let mut attempt = OpenAttempt {
         caller,
         params,
+        done,
         is_known,
         checked: None,
         reserving: None,
@@ -184,6 +187,8 @@ fn is_known_replay(caller: &dyn Caller, params: &CreateParams) -> bool {
 struct OpenAttempt<'a> {
     caller: &'a mut dyn Caller,
     params: &'a CreateParams,
+    /// What it has done to the file system.
+    done: &'a OnceLock<FileOp>,
     /// The records have this CREATE already: what it finds may be its own work.
     is_known: bool,
     /// The unfinished file that it has looked for last; `Some(None)`: there was none.
@@ -530,7 +535,7 @@ impl OpenAttempt<'_> {
             None if is_directory => (NotifyAction::Added, CompletionFilter::DIR_NAME),
             None => (NotifyAction::Added, CompletionFilter::FILE_NAME),
         };
-        self.report(target, &handle, action, filter);
+        self.report(target, &handle, FileOp::Create, (action, filter));
         FileChange::Made {
             handle,
             action: CreateAction::Created,
@@ -552,10 +557,12 @@ impl OpenAttempt<'_> {
         if target.look_again(found, &handle)?.is_none() {
             return Ok(FileChange::NameChanged);
         }
-        target.overwrite(&handle)?;
-        let filter =
-            CompletionFilter::ATTRIBUTES | CompletionFilter::SIZE | CompletionFilter::LAST_WRITE;
-        self.report(target, &handle, NotifyAction::Modified, filter);
+        let result = target.overwrite(&handle);
+        if (result.as_ref().err()).is_none_or(|error| may_have_changed(error.status())) {
+            let change = (NotifyAction::Modified, FileOp::Overwrite.duties().notify);
+            self.report(target, &handle, FileOp::Overwrite, change);
+        }
+        result?;
         let action = if self.params.disposition == CreateDisposition::Supersede {
             CreateAction::Superseded
         } else {

@@ -228,7 +228,7 @@ impl<'a> TargetFile<'a> {
     pub(super) fn needs_no_data(&self, found: &Found, overwrites: bool) -> bool {
         let is_directory = found.metadata.is_directory();
         plan::want(self.params.access, is_directory, overwrites) == Want::PATH_ONLY
-            && (is_directory || !self.params.access.contains(AccessMask::MAXIMUM_ALLOWED))
+            && !self.params.access.contains(AccessMask::MAXIMUM_ALLOWED)
     }
 
     /// Opens what was found; None when the name is another file's by now.
@@ -247,12 +247,12 @@ impl<'a> TargetFile<'a> {
             want,
             self.asker.features().shared_use || self.params.posix_mode.is_some(),
         );
-        let best = access.contains(AccessMask::MAXIMUM_ALLOWED) && !is_directory;
+        let most = [Want::READ_WRITE, Want { read: true, ..want }];
         let names = self.asker.names();
         let opened = blocking(|| {
             // MAXIMUM_ALLOWED: as much as the file system gives.
-            if best {
-                for more in [Want::READ_WRITE, Want { read: true, ..want }, want] {
+            if access.contains(AccessMask::MAXIMUM_ALLOWED) {
+                for more in most.into_iter().skip(usize::from(is_directory)) {
                     match names.open(&self.at, self.stream(), more) {
                         Err(BackendError::AccessDenied { .. } | BackendError::ReadOnly { .. }) => {}
                         other => return other,
@@ -454,7 +454,7 @@ impl<'a> TargetFile<'a> {
     }
 
     fn stability(&self) -> Stability {
-        if self.tree.share.is_ca {
+        if self.tree.share.is_ca || self.params.options.contains(CreateOptions::WRITE_THROUGH) {
             Stability::Stable
         } else {
             Stability::Cached

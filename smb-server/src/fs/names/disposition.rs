@@ -4,9 +4,7 @@
 use std::sync::Arc;
 
 use persistence_model::{Command, OpenId};
-use smb_proto::info::{
-    DispositionFlags, FileClass, FileDispositionInformation, FileDispositionInformationEx,
-};
+use smb_proto::info::DispositionFlags;
 use smb_types::{AccessMask, FileAttributes, LeaseKey, NtStatus};
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +12,10 @@ use super::{name_change, set_aside};
 use crate::{
     blocking::blocking,
     error::{Refusal, check_outcome},
-    fs::{Caller, conflicts, location, recycle, vetoed_leftovers, wait::propose_and_wait},
+    fs::{
+        Caller, FileOp, change::Change, conflicts, location, recycle, semantics, vetoed_leftovers,
+        wait::propose_and_wait,
+    },
     state::{Open, Server},
     store::StoreExt as _,
 };
@@ -22,19 +23,12 @@ use crate::{
 /// Sets or clears the mark.
 pub(super) async fn set(
     caller: &mut dyn Caller,
-    open: &Arc<Open>,
-    class: FileClass,
-    buffer: &[u8],
+    change: &mut Change<'_>,
+    mut flags: DispositionFlags,
 ) -> Result<(), Refusal> {
-    open.require_any(AccessMask::DELETE)?;
-    let mut flags = match class {
-        FileClass::DispositionEx => FileDispositionInformationEx::decode(buffer)?.flags,
-        _ if FileDispositionInformation::decode(buffer)?.delete_pending => DispositionFlags::DELETE,
-        _ => DispositionFlags::NONE,
-    };
-    if open.is_posix() {
-        flags |= DispositionFlags::POSIX_SEMANTICS | DispositionFlags::IGNORE_READONLY_ATTRIBUTE;
-    }
+    let open = change.open;
+    change.file()?;
+    flags |= semantics::disposition_flags(open);
     if flags.contains(DispositionFlags::ON_CLOSE) {
         return Err(Refusal::new(
             NtStatus::NOT_SUPPORTED,
@@ -67,10 +61,11 @@ pub(super) async fn set(
     // MS-FSCC 2.4.12
     // A stream has no name that others could want.
     if on && flags.contains(DispositionFlags::POSIX_SEMANTICS) && open.stream.is_none() {
-        set_aside::delete(caller, open).await?;
+        set_aside::delete(caller, change).await?;
     } else {
         mark(caller, open.open_id, &open.ended, on).await?;
     }
+    change.recorded();
     mark_deleted(caller.server(), open, on.then_some(open.parent_lease_key));
     Ok(())
 }
@@ -93,11 +88,12 @@ pub(crate) async fn unlink_before_close(caller: &mut dyn Caller, open: &Arc<Open
         let _turn = name_change::begin(caller, open).await?;
         check_deletable(caller, open, true)?;
         recycle::announce(caller, open);
-        let deleted = set_aside::delete(caller, open).await;
+        let mut change = Change::audited_before(open, FileOp::Delete)?;
+        let deleted = set_aside::delete(caller, &mut change).await;
         if let Err(refusal) = &deleted {
             name_change::failed(caller.server(), open, refusal).await;
         }
-        deleted
+        change.finish(caller, deleted).await
     });
     _ = io.run(slot, unlink).await;
 }

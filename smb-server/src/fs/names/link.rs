@@ -1,33 +1,30 @@
 //! FileLinkInformation: gives a file one more name (MS-FSA 2.1.5.15.6).
 
-use std::sync::Arc;
-
-use persistence_model::{Command, IoKind};
+use persistence_model::Command;
 use smb_backend::RelPath;
-use smb_proto::{
-    info::{FileLinkInformation, NotifyAction},
-    message::change_notify::CompletionFilter,
-};
+use smb_proto::info::{FileLinkInformation, NotifyAction};
 use smb_types::{FileAttributes, NtStatus};
 
-use super::new_name::{self, NewName};
+use super::new_name::{self};
 use crate::{
     access::Asker,
-    blocking::blocking,
     error::{Refusal, check_outcome},
-    fs::{Caller, conflicts, deletion::backend_key, location, parent_lease, recycle},
-    notify,
-    state::Open,
+    fs::{
+        Caller,
+        change::{Change, Name, Step},
+        deletion::backend_key,
+        location, recycle,
+    },
     store::StoreExt as _,
 };
 
 /// Links the open's file.
 pub(super) async fn set(
     caller: &mut dyn Caller,
-    open: &Arc<Open>,
-    buffer: &[u8],
+    change: &mut Change<'_>,
+    info: &FileLinkInformation,
 ) -> Result<(), Refusal> {
-    let info = FileLinkInformation::decode(buffer)?;
+    let open = change.open;
     if open.is_directory {
         return Err(Refusal::new(
             NtStatus::FILE_IS_A_DIRECTORY,
@@ -47,7 +44,7 @@ pub(super) async fn set(
     let asker = caller.asker()?;
     // A name that another request is about to give is looked at when that is over.
     new_name::claim(caller, open, &asker.reach(&target.path)?).await?;
-    let linked = link(caller, open, &asker, &target.path, info.replace_if_exists).await;
+    let linked = link(caller, change, &asker, &target.path, info.replace_if_exists).await;
     let by = caller.server().store.incarnation();
     let given_back = caller
         .server()
@@ -57,36 +54,19 @@ pub(super) async fn set(
             by,
         })
         .await;
-    let Some(new_name) = linked? else {
-        return Ok(());
-    };
-    check_outcome(&given_back?)?;
-    conflicts::check_still_owned(caller, open)?;
-    notify::report(
-        caller.server(),
-        open.tree.share.share_id,
-        new_name.at.path(),
-        NotifyAction::Added,
-        CompletionFilter::FILE_NAME,
-    );
-    let changes = parent_lease::Changes::find(
-        caller.server(),
-        &open.tree.share,
-        &[new_name.at.path()],
-        open.parent_lease(),
-    );
-    caller.directories_changed(changes);
-    Ok(())
+    linked?;
+    check_outcome(&given_back?)
 }
 
-/// Makes the link. None: the file has that name already.
+/// Makes the link, unless the file has that name already.
 async fn link(
     caller: &mut dyn Caller,
-    open: &Arc<Open>,
+    change: &mut Change<'_>,
     asker: &Asker,
     to: &RelPath,
     replace: bool,
-) -> Result<Option<NewName>, Refusal> {
+) -> Result<(), Refusal> {
+    let open = change.open;
     let new_name = new_name::find_new_name(asker, to)?;
     let occupant = new_name.replaced(backend_key(open.file), replace);
     let from = location::current_path(caller.server(), open);
@@ -99,7 +79,7 @@ async fn link(
     let may = asker.may_link(&from, &new_name.at, occupant)?;
     if let Some(occupant) = &new_name.occupant {
         if occupant.key == backend_key(open.file) && replace {
-            return location::check_own_path(caller.server(), open).map(|()| None);
+            return location::check_own_path(caller.server(), open);
         }
         if !replace {
             return Err(Refusal::new(
@@ -126,12 +106,16 @@ async fn link(
             "this name of the file is marked for deletion",
         ));
     }
-    let guard = conflicts::check_conflicts(caller, open, IoKind::Link, None).await?;
-    conflicts::check_still_owned(caller, open)?;
+    change.enter(caller, Step::default()).await?;
     location::check_path(open, &from, open.file)?;
     let replaced = new_name.occupant.as_ref().map(|_| to);
     let link = || asker.names().link(&may, open.stability());
-    blocking(|| recycle::replacing(caller, open, replaced, link))?;
-    drop(guard);
-    Ok(Some(new_name))
+    change.gives_name(caller, (to, None), replaced.is_some());
+    change.apply(caller, |_| recycle::replacing(caller, open, replaced, link))?;
+    change.names_changed(vec![Name::of(
+        open,
+        new_name.at.path(),
+        NotifyAction::Added,
+    )]);
+    Ok(())
 }

@@ -10,27 +10,55 @@ mod stream_rename;
 
 use std::sync::Arc;
 
-use smb_proto::info::FileClass;
+use smb_proto::info::{DispositionFlags, FileLinkInformation, FileRenameInformation};
 
-use super::{Caller, change_time};
+use super::{Caller, FileOp, change::Change};
 use crate::{error::Refusal, state::Open};
 
-pub(crate) async fn change_name(
+/// What a client wants done with a name of its open file.
+#[derive(Debug)]
+pub(crate) enum NameChange {
+    Rename(FileRenameInformation),
+    Link(FileLinkInformation),
+    Disposition(DispositionFlags),
+}
+
+impl NameChange {
+    /// The operation, and its new name as the client has sent it.
+    fn op(&self, open: &Open) -> (FileOp, Option<&str>) {
+        match self {
+            Self::Rename(info) if rename::is_of_stream(open, info) => {
+                (FileOp::RenameStream, Some(&info.file_name))
+            }
+            Self::Rename(info) => (FileOp::Rename, Some(&info.file_name)),
+            Self::Link(info) => (FileOp::Link, Some(&info.file_name)),
+            Self::Disposition(flags) if flags.contains(DispositionFlags::DELETE) => {
+                (FileOp::Delete, None)
+            }
+            Self::Disposition(_) => (FileOp::CancelDelete, None),
+        }
+    }
+}
+
+/// Renames, links or deletes. Such changes through one open take turns.
+pub(crate) async fn change(
     caller: &mut dyn Caller,
     open: &Arc<Open>,
-    class: FileClass,
-    buffer: &[u8],
+    request: NameChange,
 ) -> Result<(), Refusal> {
     let _turn = name_change::begin(caller, open).await?;
-    let time = change_time::to_keep(open)?;
-    let changed = match class {
-        FileClass::Rename | FileClass::RenameEx => rename::set(caller, open, class, buffer).await,
-        FileClass::Link => link::set(caller, open, buffer).await,
-        _ => disposition::set(caller, open, class, buffer).await,
-    };
-    match &changed {
-        Ok(()) => change_time::keep(open, time),
-        Err(refusal) => name_change::failed(caller.server(), open, refusal).await,
+    let (op, new_name) = request.op(open);
+    let mut change = Change::begin(caller, open, op)?;
+    if let (Some(audit), Some(name)) = (&mut change.audit, new_name) {
+        audit.wants_name(open, name);
     }
-    changed
+    let result = match request {
+        NameChange::Rename(info) => rename::set(caller, &mut change, info).await,
+        NameChange::Link(info) => link::set(caller, &mut change, &info).await,
+        NameChange::Disposition(flags) => disposition::set(caller, &mut change, flags).await,
+    };
+    if let Err(refusal) = &result {
+        name_change::failed(caller.server(), open, refusal).await;
+    }
+    change.finish(caller, result).await
 }

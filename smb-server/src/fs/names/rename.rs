@@ -4,15 +4,13 @@
 //! The announcement outlives this node: the next node that serves the open looks which of the two
 //! names exists.
 
-use std::sync::Arc;
-
-use persistence_model::{Command, IoKind, ShareId};
+use persistence_model::{Command, ShareId};
 use smb_backend::{FileKey, RelPath};
 use smb_proto::{
-    info::{FileClass, FileRenameInformation, NotifyAction, RenameFlags},
+    info::{FileRenameInformation, NotifyAction, RenameFlags},
     message::change_notify::CompletionFilter,
 };
-use smb_types::{AccessMask, FileAttributes, NtStatus};
+use smb_types::{FileAttributes, NtStatus};
 
 use super::{
     new_name::{self, NewName},
@@ -24,10 +22,15 @@ use crate::{
     blocking::blocking,
     error::{Refusal, check_outcome},
     fs::{
-        Caller, conflicts, data_change::mark_for_backup, deletion::backend_key, location,
-        parent_lease, recycle, target::Target, wait::propose_and_wait,
+        Caller,
+        change::{Change, Name, Step},
+        conflicts,
+        data_change::mark_for_backup,
+        deletion::backend_key,
+        location, recycle, semantics,
+        target::Target,
+        wait::propose_and_wait,
     },
-    notify::{self, NamedChange},
     state::{Open, Server},
     store::StoreExt as _,
 };
@@ -35,32 +38,32 @@ use crate::{
 /// How often a rename begins anew because another request has taken the name.
 const ATTEMPTS_MAX: usize = 8;
 
-/// Renames the open's file.
+/// Tells whether a rename is that of a stream. A POSIX name may have a colon.
+pub(super) fn is_of_stream(open: &Open, info: &FileRenameInformation) -> bool {
+    !open.is_posix() && (open.stream.is_some() || info.file_name.starts_with(':'))
+}
+
+/// Renames the open's file or stream.
 pub(super) async fn set(
     caller: &mut dyn Caller,
-    open: &Arc<Open>,
-    class: FileClass,
-    buffer: &[u8],
+    change: &mut Change<'_>,
+    mut info: FileRenameInformation,
 ) -> Result<(), Refusal> {
+    let open = change.open;
     if open.path.read().snapshot().is_some() {
         return Err(Refusal::new(
             NtStatus::NOT_SAME_DEVICE,
             "a previous version is copied, not moved",
         ));
     }
-    open.require_any(AccessMask::DELETE)?;
-    let mut info = match class {
-        FileClass::RenameEx => FileRenameInformation::decode_ex(buffer)?,
-        _ => FileRenameInformation::decode(buffer)?,
-    };
+    change.file()?;
     if info.file_name.is_empty() {
         return Err(Refusal::invalid("no new name"));
     }
-    if open.is_posix() {
-        info.flags |= RenameFlags::POSIX_SEMANTICS | RenameFlags::IGNORE_READONLY_ATTRIBUTE;
-    } else if open.stream.is_some() || info.file_name.starts_with(':') {
-        return stream_rename::rename(caller, open, &info).await;
+    if is_of_stream(open, &info) {
+        return stream_rename::rename(caller, change, &info).await;
     }
+    info.flags |= semantics::rename_flags(open);
     let target = new_name::parse(caller, open, &info.file_name)?;
     if target.stream.is_some() {
         return Err(Refusal::new(
@@ -80,15 +83,13 @@ pub(super) async fn set(
     if from == target.path && is_steady {
         location::check_own_path(caller.server(), open)?;
         // windows: who keeps the file open in case is asked all the same.
-        return conflicts::check_conflicts(caller, open, IoKind::Rename, None)
-            .await
-            .map(drop);
+        return change.enter(caller, Step::default()).await;
     }
     if open.is_directory && is_below(&target.path, &from) {
         return Err(Refusal::invalid("a directory cannot move into itself"));
     }
     for _ in 0..ATTEMPTS_MAX {
-        if try_rename(caller, open, &asker, &target.path, &info).await? {
+        if try_rename(caller, change, &asker, &target.path, &info).await? {
             return Ok(());
         }
     }
@@ -122,11 +123,12 @@ fn is_below(path: &RelPath, directory: &RelPath) -> bool {
 /// False: another request changed one of the two names before the announcement.
 async fn try_rename(
     caller: &mut dyn Caller,
-    open: &Arc<Open>,
+    change: &mut Change<'_>,
     asker: &Asker,
     to: &RelPath,
     info: &FileRenameInformation,
 ) -> Result<bool, Refusal> {
+    let open = change.open;
     let from = location::current_path(caller.server(), open);
     let new_name = new_name::find_new_name(asker, to)?;
     let occupant = new_name.replaced(backend_key(open.file), info.replaces());
@@ -159,12 +161,20 @@ async fn try_rename(
         Way::NotMade => announce(caller, open, &new_name, info.replaces(), replaced).await?,
         Way::NamesChanged => return Ok(false),
     }
-    let rename = || {
+    let mut rename = || {
         if !is_unchanged(caller)? {
             return Ok(false);
         }
         let rename = || asker.names().rename(&may, open.stability());
-        blocking(|| recycle::replacing(caller, open, replaced.map(|_| to), rename))?;
+        change.gives_name(caller, (to, None), replaced.is_some());
+        change.apply(caller, |file| {
+            recycle::replacing(caller, open, replaced.map(|_| to), rename)?;
+            if !open.is_directory {
+                mark_for_backup(caller.server(), open, file);
+            }
+            Ok(())
+        })?;
+        state_names(change, &from, to);
         Ok::<_, Refusal>(true)
     };
     let result = rename();
@@ -172,11 +182,8 @@ async fn try_rename(
     if !result? {
         return Ok(false);
     }
-    if !open.is_directory {
-        let file = open.file_with(AccessMask::DELETE)?;
-        blocking(|| mark_for_backup(caller.server(), open, file));
-    }
-    renamed(caller, open, &from, to);
+    opens_moved(caller.server(), open.tree.share.share_id, open.file, to);
+    *open.path.write() = to.clone();
     Ok(true)
 }
 
@@ -314,50 +321,22 @@ pub(super) fn opens_moved(
         .for_each(|other| drop(location::current_path(server, &other)));
 }
 
-/// Tells everybody on this node.
-fn renamed(caller: &mut dyn Caller, open: &Open, from: &RelPath, to: &RelPath) {
-    let server = caller.server();
-    let share = open.tree.share.share_id;
-    opens_moved(server, share, open.file, to);
-    *open.path.write() = to.clone();
-    let filter = if open.is_directory {
-        CompletionFilter::DIR_NAME
-    } else {
-        CompletionFilter::FILE_NAME
+/// Within a directory a file changes its name; to another one it is removed and added.
+// MS-FSA 2.1.5.15.12
+fn state_names(change: &mut Change<'_>, from: &RelPath, to: &RelPath) {
+    let open = change.open;
+    let (old, new) = match (from.parent(), to.parent()) {
+        (Some(from), Some(to)) if from.eq_ignore_case(&to) => {
+            (NotifyAction::RenamedOldName, NotifyAction::RenamedNewName)
+        }
+        _ => (NotifyAction::Removed, NotifyAction::Added),
     };
-    let same_directory = match (from.parent(), to.parent()) {
-        (Some(from), Some(to)) => from.eq_ignore_case(&to),
-        _ => false,
-    };
-    // MS-FSA 2.1.5.15.12
-    // Within a directory a file changes its name; to another one it goes, and comes there.
-    let (old, new) = if same_directory {
-        (NotifyAction::RenamedOldName, NotifyAction::RenamedNewName)
-    } else {
-        (NotifyAction::Removed, NotifyAction::Added)
-    };
-    let change = |path, action, filter| NamedChange {
-        path,
-        stream: None,
-        action,
-        filter,
-    };
-    notify::report_all(
-        server,
-        share,
-        &[change(from, old, filter), change(to, new, filter)],
-    );
+    change.names_changed(vec![Name::of(open, from, old), Name::of(open, to, new)]);
     if !open.is_directory {
         // windows: a file that gets a new name also counts as modified.
-        notify::report(
-            server,
-            share,
-            to,
-            NotifyAction::Modified,
-            CompletionFilter::ATTRIBUTES | CompletionFilter::CREATION,
-        );
+        change.names_changed(vec![Name {
+            filter: CompletionFilter::ATTRIBUTES | CompletionFilter::CREATION,
+            ..Name::of(open, to, NotifyAction::Modified)
+        }]);
     }
-    let changes =
-        parent_lease::Changes::find(server, &open.tree.share, &[from, to], open.parent_lease());
-    caller.directories_changed(changes);
 }

@@ -10,7 +10,7 @@ use persistence_model::{
     RequestedOplock, State,
 };
 use smb_backend::RelPath;
-use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
+use smb_proto::info::NotifyAction;
 use smb_types::{AccessMask, CreateOptions, FileAttributes, NtStatus, ShareAccess};
 
 use super::{
@@ -22,9 +22,12 @@ use crate::{
     blocking::blocking,
     error::{Refusal, check_outcome},
     fs::{
-        Caller, conflicts, create, location, parent_lease, target::Target, wait::propose_and_wait,
+        Caller,
+        change::{Change, Name},
+        conflicts, create, location,
+        target::Target,
+        wait::propose_and_wait,
     },
-    notify,
     state::Open,
     store::StoreExt as _,
 };
@@ -43,7 +46,11 @@ struct Leaving {
 }
 
 /// Deletes the open's file: its name is free when this returns, or goes with this very open.
-pub(super) async fn delete(caller: &mut dyn Caller, open: &Open) -> Result<(), Refusal> {
+pub(super) async fn delete(
+    caller: &mut dyn Caller,
+    change: &mut Change<'_>,
+) -> Result<(), Refusal> {
+    let open = change.open;
     if !is_shared(caller, open) {
         mark(caller, open.open_id, &open.ended, true).await?;
         // It cannot be opened by this name any more: who has come in between is all there is.
@@ -64,22 +71,7 @@ pub(super) async fn delete(caller: &mut dyn Caller, open: &Open) -> Result<(), R
         // The name stays until the last of its opens is closed.
         return mark(caller, open.open_id, &open.ended, true).await;
     }
-    let filter = if open.is_directory {
-        CompletionFilter::DIR_NAME
-    } else {
-        CompletionFilter::FILE_NAME
-    };
-    let share = &open.tree.share;
-    notify::report(
-        caller.server(),
-        share.share_id,
-        &from,
-        NotifyAction::Removed,
-        filter,
-    );
-    let changes =
-        parent_lease::Changes::find(caller.server(), share, &[&from], open.parent_lease());
-    caller.directories_changed(changes);
+    change.names_changed(vec![Name::of(open, &from, NotifyAction::Removed)]);
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use smb_proto::{
     info::{FileRenameInformation, NotifyAction},
     message::change_notify::CompletionFilter,
 };
-use smb_types::{AccessMask, NtStatus};
+use smb_types::NtStatus;
 
 use super::new_name;
 use crate::{
@@ -19,15 +19,15 @@ use crate::{
     blocking::blocking,
     error::{Refusal, check_outcome},
     fs::{
-        Caller, conflicts,
+        Caller,
+        change::{Change, Name},
         create::reopen_as,
-        data_change::{self, mark_for_backup},
+        data_change::mark_for_backup,
         deletion::backend_key,
-        location, parent_lease,
+        location,
         target::record_path,
         wait::propose_and_wait,
     },
-    notify::{self, NamedChange},
     state::Open,
     store::StoreExt as _,
 };
@@ -46,9 +46,10 @@ struct Rename {
 /// Renames the open's stream.
 pub(super) async fn rename(
     caller: &mut dyn Caller,
-    open: &Arc<Open>,
+    change: &mut Change<'_>,
     info: &FileRenameInformation,
 ) -> Result<(), Refusal> {
+    let open = change.open;
     let asker = caller.asker()?;
     let rename = Rename::of(caller, open, &asker, info)?;
     if rename.from == rename.to {
@@ -68,7 +69,7 @@ pub(super) async fn rename(
     };
     let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
     check_outcome(&propose_and_wait(caller, intent, ended).await?)?;
-    let result = rename.carry_out(caller, open, &asker).await;
+    let result = rename.carry_out(caller, change, &asker).await;
     let end = match &result {
         Ok(true) => Command::StreamRenamed {
             open: id,
@@ -97,7 +98,6 @@ pub(super) async fn rename(
     } else {
         recorded?;
     }
-    rename.report(caller, open);
     Ok(())
 }
 
@@ -112,7 +112,10 @@ impl Rename {
             return Err(Refusal::invalid("a stream stays with its file"));
         }
         let target = new_name::parse(caller, open, &info.file_name)?;
-        if !target.path.is_root() || target.directory_type || open.is_directory {
+        if target.path.as_str() != open.tree.root.as_str()
+            || target.directory_type
+            || open.is_directory
+        {
             return Err(Refusal::new(
                 NtStatus::OBJECT_NAME_INVALID,
                 "no name of a stream",
@@ -187,9 +190,10 @@ impl Rename {
     async fn carry_out(
         &self,
         caller: &mut dyn Caller,
-        open: &Open,
+        change: &mut Change<'_>,
         asker: &Asker,
     ) -> Result<bool, Refusal> {
+        let open = change.open;
         let is_taken = self.key != open.file && is_open(caller, open, self.key).await?;
         let is_alone = |state: &State| {
             state.holds_names()
@@ -205,18 +209,20 @@ impl Rename {
                 "another open has one of the two streams",
             ));
         }
-        self.replaced(asker)?;
+        let deletes = self.replaced(asker)?.is_some() && self.to.is_some();
         let _io = caller.server().store.begin_io(open.file, open.open_id);
-        conflicts::check_still_owned(caller, open)?;
         location::check_path(open, self.path(), open.file)?;
-        let file = open.file_with(AccessMask::DELETE)?;
-        blocking(|| {
-            asker.names().rename_stream(&self.may)?;
+        change.gives_name(caller, (self.path(), self.to.as_deref()), deletes);
+        change.apply(caller, |_| Ok(asker.names().rename_stream(&self.may)?))?;
+        change.names_changed(self.names());
+        // The records learn of the new name only when it is on stable storage.
+        change.apply(caller, |file| {
             if self.moves_data() {
                 mark_for_backup(caller.server(), open, file);
-                return Ok(moves);
+            } else if open.write_through {
+                file.flush()?;
             }
-            data_change::flush_if_write_through(open, file).map(|()| moves)
+            Ok(moves)
         })
     }
 
@@ -234,31 +240,26 @@ impl Rename {
         Ok(())
     }
 
-    fn report(&self, caller: &dyn Caller, open: &Open) {
-        let change = |stream: &'_ Option<String>, action| match stream {
-            Some(_) => (action, CompletionFilter::STREAM_NAME),
-            None => (
-                NotifyAction::Modified,
-                CompletionFilter::SIZE | CompletionFilter::LAST_WRITE,
-            ),
-        };
-        let changes = [
-            (&self.from, NotifyAction::RemovedStream),
-            (&self.to, NotifyAction::AddedStream),
-        ];
-        let changes = changes.map(|(stream, action)| {
-            let (action, filter) = change(stream, action);
-            NamedChange {
-                path: self.path(),
-                stream: stream.as_deref(),
+    fn names(&self) -> Vec<Name> {
+        let name = |stream: &Option<String>, action| {
+            let (action, filter) = match stream {
+                Some(_) => (action, CompletionFilter::STREAM_NAME),
+                None => (
+                    NotifyAction::Modified,
+                    CompletionFilter::SIZE | CompletionFilter::LAST_WRITE,
+                ),
+            };
+            Name {
+                path: self.path().clone(),
+                stream: stream.clone(),
                 action,
                 filter,
             }
-        });
-        notify::report_all(caller.server(), open.tree.share.share_id, &changes);
-        if self.moves_data() {
-            parent_lease::changed_through(caller.server(), open, self.path());
-        }
+        };
+        vec![
+            name(&self.from, NotifyAction::RemovedStream),
+            name(&self.to, NotifyAction::AddedStream),
+        ]
     }
 }
 

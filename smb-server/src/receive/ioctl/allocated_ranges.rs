@@ -2,10 +2,15 @@
 
 use smb_backend::Range;
 use smb_proto::{fsctl::AllocatedRange, message::ioctl::IoctlRequest};
-use smb_types::{AccessMask, FileAttributes, NtStatus};
+use smb_types::{FileAttributes, NtStatus};
 
 use super::Output;
-use crate::{blocking::blocking, error::Refusal, state::Open};
+use crate::{
+    blocking::blocking,
+    error::Refusal,
+    fs::{self, FileOp},
+    state::Open,
+};
 
 /// Most bytes of one answer, 65,536 ranges. The client hears that there are more, and asks on.
 const OUTPUT_BYTES_MAX: u32 = 1 << 20;
@@ -17,7 +22,7 @@ pub(super) fn query(open: &Open, request: &IoctlRequest) -> Result<Output, Refus
     if open.is_directory {
         return Err(Refusal::invalid("a directory has no data"));
     }
-    let file = open.file_with(AccessMask::READ_DATA)?;
+    let file = fs::file_for(open, FileOp::QueryRanges)?;
     let end = input
         .file_offset
         .checked_add(input.length)

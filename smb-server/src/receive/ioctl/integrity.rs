@@ -1,18 +1,18 @@
 //! FSCTL_GET and SET_INTEGRITY_INFORMATION (MS-FSA 2.1.5.10): the checksums of the file system.
 
-use smb_backend::BackendError;
+use std::sync::Arc;
+
 use smb_proto::fsctl::{
     code,
     integrity::{self, Integrity, SetIntegrity, SetIntegrityEx},
 };
 use smb_proto::message::ioctl::IoctlRequest;
-use smb_types::AccessMask;
 
 use super::{Output, unknown, whole};
 use crate::{
     blocking::blocking,
     error::Refusal,
-    fs::{conflicts, data_change},
+    fs::{self, FileOp},
     receive::RequestContext,
     state::Open,
 };
@@ -34,10 +34,9 @@ pub(super) fn get(open: &Open, request: &IoctlRequest) -> Result<Output, Refusal
     whole(output.to_bytes(), request).map_err(|_| Refusal::invalid("no room for the output"))
 }
 
-/// A change that the file system cannot make is answered as NTFS answers all of them.
-pub(super) fn set(
-    ctx: &RequestContext,
-    open: &Open,
+pub(super) async fn set(
+    ctx: &mut RequestContext,
+    open: &Arc<Open>,
     request: &IoctlRequest,
 ) -> Result<(), Refusal> {
     let (on, keep) = if request.ctl_code == code::SET_INTEGRITY_INFORMATION {
@@ -49,16 +48,8 @@ pub(super) fn set(
     } else {
         SetIntegrityEx::decode(&request.input).map(|input| (input.enable, input.keep))?
     };
-    let file = open.file_with(AccessMask::WRITE_DATA)?;
     if keep {
-        return Ok(());
+        return fs::check_rights(open, FileOp::SetIntegrity);
     }
-    blocking(
-        || match file.extras().ok_or_else(unknown)?.set_checksums(on) {
-            Ok(()) => data_change::flush_if_write_through(open, file),
-            Err(BackendError::NotSupported { .. }) => Err(unknown()),
-            Err(error) => Err(error.into()),
-        },
-    )?;
-    conflicts::check_still_owned(ctx, open)
+    fs::metadata::set_integrity(ctx, open, on).await
 }

@@ -29,10 +29,8 @@ use smb_proto::{
 };
 use smb_types::{FileId, NtStatus};
 
-pub(crate) use resume_key::find as open_by_resume_key;
-
 use super::RequestContext;
-use crate::{error::Refusal, send::Response, state::Open};
+use crate::{error::Refusal, fs, send::Response, state::Open};
 
 /// What a code answers: the output buffer and SUCCESS or BUFFER_OVERFLOW.
 type Output = (Vec<u8>, NtStatus);
@@ -110,19 +108,21 @@ async fn with_file(
     }
     let done = |result: Result<(), Refusal>| result.map(|()| (Vec::new(), NtStatus::SUCCESS));
     match request.ctl_code {
-        code::SRV_REQUEST_RESUME_KEY => resume_key::answer(open, request),
+        code::SRV_REQUEST_RESUME_KEY => resume_key::answer(ctx, open, request).await,
         code::SRV_COPYCHUNK | code::SRV_COPYCHUNK_WRITE => {
             copychunk::copy(ctx, open, request).await
         }
         code::SRV_ENUMERATE_SNAPSHOTS => snapshots::list(ctx, request),
         code::LMR_REQUEST_RESILIENCY => done(resiliency::request(ctx, open, request).await),
-        code::SET_SPARSE => done(sparse::set(ctx, open, request)),
+        code::SET_SPARSE => done(sparse::set(ctx, open, request).await),
         code::SET_ZERO_DATA => done(zero_data::zero(ctx, open, request).await),
         code::QUERY_ALLOCATED_RANGES => allocated_ranges::query(open, request),
         code::CREATE_OR_GET_OBJECT_ID | code::GET_OBJECT_ID => object_id::get(open, request),
         code::GET_REPARSE_POINT => reparse_point::get(open, request),
-        code::SET_REPARSE_POINT => done(reparse_point::set(ctx, open, request).await),
-        code::DELETE_REPARSE_POINT => done(reparse_point::delete(ctx, open, request).await),
+        code::SET_REPARSE_POINT => done(fs::reparse_point::set(ctx, open, &request.input).await),
+        code::DELETE_REPARSE_POINT => {
+            done(fs::reparse_point::delete(ctx, open, &request.input).await)
+        }
         code::GET_COMPRESSION => compression::get(request),
         code::SET_COMPRESSION => done(compression::set(open, request)),
         code::DUPLICATE_EXTENTS_TO_FILE | code::DUPLICATE_EXTENTS_TO_FILE_EX => {
@@ -135,7 +135,7 @@ async fn with_file(
         code::QUERY_FILE_REGIONS => file_regions::query(open, request),
         code::GET_INTEGRITY_INFORMATION => integrity::get(open, request),
         code::SET_INTEGRITY_INFORMATION | code::SET_INTEGRITY_INFORMATION_EX => {
-            done(integrity::set(ctx, open, request))
+            done(integrity::set(ctx, open, request).await)
         }
         other => {
             tracing::debug!(

@@ -5,27 +5,37 @@ use smb_proto::{fsctl::ResumeKeyResponse, message::ioctl::IoctlRequest};
 use smb_types::{FileId, NtStatus};
 
 use super::{Output, whole};
-use crate::{error::Refusal, receive::RequestContext, state::Open};
+use crate::{
+    error::Refusal,
+    fs::{self, FileOp},
+    receive::RequestContext,
+    state::Open,
+};
 
 use std::sync::Arc;
 
 /// Fills the rest of a key.
 const MARK: [u8; 8] = *b"holdfast";
 
-/// Gives the open's key.
-pub(super) fn answer(open: &Open, request: &IoctlRequest) -> Result<Output, Refusal> {
+/// Gives the open's key. With it the client can copy the data, also to a share without an audit.
+pub(super) async fn answer(
+    ctx: &RequestContext,
+    open: &Arc<Open>,
+    request: &IoctlRequest,
+) -> Result<Output, Refusal> {
     let mut resume_key = [0; 24];
     resume_key[..8].copy_from_slice(&open.file_id.persistent.to_le_bytes());
     resume_key[8..16].copy_from_slice(&open.file_id.volatile.to_le_bytes());
     resume_key[16..].copy_from_slice(&MARK);
-    whole(ResumeKeyResponse { resume_key }.to_bytes(), request)
+    let output = ResumeKeyResponse { resume_key }.to_bytes();
+    fs::inspect(ctx, open, FileOp::ResumeKey, |_| whole(output, request)).await
 }
 
 /// The open that a key names.
 ///
 /// # Errors
 /// OBJECT_NAME_NOT_FOUND.
-pub(crate) fn find(ctx: &RequestContext, key: &[u8; 24]) -> Result<Arc<Open>, Refusal> {
+pub(super) fn find(ctx: &RequestContext, key: &[u8; 24]) -> Result<Arc<Open>, Refusal> {
     let unknown = || {
         Refusal::new(
             NtStatus::OBJECT_NAME_NOT_FOUND,

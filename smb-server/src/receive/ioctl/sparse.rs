@@ -2,38 +2,18 @@
 
 use std::sync::Arc;
 
-use smb_proto::{
-    fsctl::SetSparse,
-    message::{change_notify::CompletionFilter, ioctl::IoctlRequest},
-};
-use smb_types::AccessMask;
+use smb_proto::{fsctl::SetSparse, message::ioctl::IoctlRequest};
 
-use crate::{
-    blocking::blocking,
-    error::Refusal,
-    fs::{conflicts, data_change},
-    notify,
-    receive::RequestContext,
-    state::Open,
-};
+use crate::{error::Refusal, fs, receive::RequestContext, state::Open};
 
 /// Marks the file, or takes the mark away.
-pub(super) fn set(
-    ctx: &RequestContext,
+pub(super) async fn set(
+    ctx: &mut RequestContext,
     open: &Arc<Open>,
     request: &IoctlRequest,
 ) -> Result<(), Refusal> {
     if open.is_directory {
         return Err(Refusal::invalid("a directory is not sparse"));
     }
-    let file = open.file_with(
-        AccessMask::WRITE_DATA | AccessMask::APPEND_DATA | AccessMask::WRITE_ATTRIBUTES,
-    )?;
-    let input = SetSparse::decode(&request.input);
-    blocking(|| -> Result<(), Refusal> {
-        file.set_sparse(input.set)?;
-        data_change::flush_if_write_through(open, file)
-    })?;
-    notify::changed(&ctx.server, open, CompletionFilter::ATTRIBUTES);
-    conflicts::check_still_owned(ctx, open)
+    fs::metadata::set_sparse(ctx, open, SetSparse::decode(&request.input).set).await
 }

@@ -3,37 +3,16 @@
 
 use std::sync::Arc;
 
-use persistence_model::{IoKind, ShareOption, State};
-use smb_backend::{Range, Stability};
+use smb_backend::Range;
 use smb_proto::{
-    fsctl::{TrimRequest, TrimResponse},
+    fsctl::{TrimRange, TrimRequest, TrimResponse},
     message::ioctl::IoctlRequest,
+    wire::len_u32,
 };
-use smb_types::{AccessMask, FileAttributes, NtStatus};
+use smb_types::NtStatus;
 
 use super::Output;
-use crate::{
-    blocking::blocking,
-    error::Refusal,
-    fs::{
-        conflicts::{self, Touch},
-        data_change::{change_data, note_written},
-    },
-    receive::RequestContext,
-    state::Open,
-    store::StoreExt as _,
-};
-
-/// Tells whether files that are not sparse give their disk space back, too.
-// deviation: where the file system reserves no space, a file has none to keep.
-fn frees_all_files(ctx: &RequestContext, open: &Open) -> bool {
-    let share = &open.tree.share;
-    let Some(can) = share.names().map(|names| names.capabilities()) else {
-        return false;
-    };
-    let is_chosen = |state: &State| state.share_has(share.share_id, &ShareOption::TrimAll);
-    can.holes && (!can.reserves_space || ctx.server.store.with_state(is_chosen))
-}
+use crate::{error::Refusal, fs, receive::RequestContext, state::Open};
 
 /// Frees the ranges of a file.
 pub(super) async fn trim(
@@ -48,44 +27,14 @@ pub(super) async fn trim(
     if open.is_directory {
         return Err(Refusal::invalid("a directory has no data"));
     }
-    let file = open.file_with(AccessMask::WRITE_DATA)?;
-    // MS-FSA 2.1.5.10.6
-    // A file that is not sparse keeps its room, as a virtual disk of fixed size must.
-    let frees = frees_all_files(ctx, open)
-        || blocking(|| file.metadata())?
-            .attributes
-            .contains(FileAttributes::SPARSE_FILE);
-    let mut done = 0;
-    for range in &input.ranges {
-        if range.offset.checked_add(range.length).is_none() {
-            return Err(Refusal::invalid("not a range"));
-        }
-        let _guard = conflicts::check_conflicts(
-            ctx,
-            open,
-            IoKind::ZeroData,
-            Some(Touch {
-                offset: range.offset,
-                length: range.length,
-            }),
-        )
-        .await?;
-        if frees {
-            blocking(|| {
-                change_data(&ctx.server, open, file, || {
-                    Ok(file.zero_range(Range {
-                        offset: range.offset,
-                        length: range.length,
-                    })?)
-                })
-            })?;
-            note_written(open, range.offset, range.length, Stability::Cached);
-        }
-        done += 1;
-    }
-    conflicts::check_still_owned(ctx, open)?;
+    let range = |range: &TrimRange| Range {
+        offset: range.offset,
+        length: range.length,
+    };
+    let ranges: Vec<_> = input.ranges.iter().map(range).collect();
+    fs::data::trim(ctx, open, &ranges).await?;
     let output = TrimResponse {
-        ranges_processed: done,
+        ranges_processed: len_u32(ranges.len()),
     }
     .to_bytes();
     if output.len() > usize::try_from(request.max_output_response).unwrap_or(usize::MAX) {

@@ -19,7 +19,7 @@ use super::{Reply, ea, fit, name, stream, whole};
 use crate::{
     blocking::blocking,
     error::Refusal,
-    fs::metadata,
+    fs::{self, FileOp, metadata},
     receive::RequestContext,
     state::{FileView, Open},
     store::StoreExt as _,
@@ -83,7 +83,7 @@ pub(super) fn query(
         }
         FileClass::Id => whole(id(&metadata()?).to_bytes(), request),
         FileClass::Stream => stream::query(ctx, open, file, &metadata()?, request),
-        FileClass::FullEa => ea::query(open.file_with(AccessMask::READ_EA)?, request),
+        FileClass::FullEa => ea::query(fs::file_for(open, FileOp::QueryEas)?, request),
         FileClass::Name => name::full(ctx, open, request),
         FileClass::NormalizedName => {
             if ctx.dialect() < Dialect::Smb311 {

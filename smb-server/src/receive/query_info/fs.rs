@@ -194,7 +194,7 @@ fn attributes(open: &Open, volume: &VolumeInfo, can: &Capabilities) -> FileFsAtt
             | if_it(has_attributes, FsAttributes::SUPPORTS_SPARSE_FILES)
             | FsAttributes::SUPPORTS_POSIX_UNLINK_RENAME
             | if_it(
-                quota::quotas_of(open).is_some(),
+                crate::fs::quota::quotas_of(open).is_some(),
                 FsAttributes::VOLUME_QUOTAS,
             )
             | if_it(

@@ -1,25 +1,28 @@
 //! SET_INFO (MS-SMB2 3.3.5.21): dispatches to files and security.
 
-mod basic;
 mod ea;
-mod security;
 mod size;
 
 use std::sync::{Arc, atomic::Ordering};
 
 use smb_proto::{
-    info::{FileClass, FileModeInformation, FilePipeInformation, FilePositionInformation},
+    info::{
+        DispositionFlags, FileBasicInformation, FileClass, FileDispositionInformation,
+        FileDispositionInformationEx, FileLinkInformation, FileModeInformation,
+        FilePipeInformation, FilePositionInformation, FileRenameInformation,
+    },
     message::{
         query_info::InfoType,
         set_info::{SetInfoRequest, SetInfoResponse},
     },
+    security::SecurityInformation,
 };
 use smb_types::{CreateOptions, NtStatus};
 
 use super::RequestContext;
 use crate::{
     error::Refusal,
-    fs::{change_time, names},
+    fs::{self, FileOp, names::NameChange},
     send::Response,
     state::{Open, open::MODE_OPTIONS},
 };
@@ -46,10 +49,15 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
                 set_file(ctx, &open, class, &request.buffer).await?;
             }
         }
+        InfoType::Security if open.pipe().is_some() => {
+            return Err(Refusal::new(
+                NtStatus::NOT_SUPPORTED,
+                "a pipe keeps its security",
+            ));
+        }
         InfoType::Security => {
-            let time = change_time::to_keep(&open)?;
-            security::set(ctx, &open, &request).await?;
-            change_time::keep(&open, time);
+            let which = SecurityInformation(request.additional_information);
+            fs::security::set(ctx, &open, which, &request.buffer).await?;
         }
         InfoType::FileSystem => {
             return Err(Refusal::new(
@@ -57,7 +65,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
                 "a volume is not changed by clients",
             ));
         }
-        InfoType::Quota => super::quota::set(ctx, &open, &request.buffer).await?,
+        InfoType::Quota => fs::quota::set(ctx, &open, &request.buffer).await?,
     }
     Ok(Response::success(|out| SetInfoResponse.encode(out)))
 }
@@ -69,18 +77,26 @@ async fn set_file(
     buffer: &[u8],
 ) -> Result<(), Refusal> {
     match class {
-        FileClass::Basic => basic::set(ctx, open, buffer).await,
+        FileClass::Basic => {
+            let info = decoded(open, FileOp::SetBasic, || {
+                Ok(FileBasicInformation::decode(buffer)?)
+            })?;
+            fs::metadata::set_basic(ctx, open, &info).await
+        }
         FileClass::Rename
         | FileClass::RenameEx
         | FileClass::Link
         | FileClass::Disposition
-        | FileClass::DispositionEx => names::change_name(ctx, open, class, buffer).await,
-        FileClass::EndOfFile => size::set_end_of_file(ctx, open, buffer).await,
-        FileClass::Allocation => size::set_allocation(ctx, open, buffer).await,
-        FileClass::ValidDataLength => size::set_valid_data_length(open, buffer),
+        | FileClass::DispositionEx => {
+            let request = name_change(open, class, buffer)?;
+            fs::names::change(ctx, open, request).await
+        }
+        FileClass::EndOfFile | FileClass::Allocation | FileClass::ValidDataLength => {
+            size::set(ctx, open, class, buffer).await
+        }
         FileClass::FullEa => {
-            let time = change_time::to_keep(open)?;
-            ea::set(ctx, open, buffer).inspect(|()| change_time::keep(open, time))
+            let eas = decoded(open, FileOp::SetEas, || ea::decode(buffer))?;
+            fs::metadata::set_eas(ctx, open, &eas).await
         }
         FileClass::Position => {
             let info = FilePositionInformation::decode(buffer)?;
@@ -117,6 +133,34 @@ async fn set_file(
             "not a class to set on a file",
         )),
     }
+}
+
+/// Decodes the buffer of an operation. A missing right is reported before a malformed buffer.
+fn decoded<T>(
+    open: &Open,
+    op: FileOp,
+    decode: impl FnOnce() -> Result<T, Refusal>,
+) -> Result<T, Refusal> {
+    decode().map_err(|malformed| fs::check_rights(open, op).err().unwrap_or(malformed))
+}
+
+fn name_change(open: &Open, class: FileClass, buffer: &[u8]) -> Result<NameChange, Refusal> {
+    if class == FileClass::Link {
+        return Ok(NameChange::Link(FileLinkInformation::decode(buffer)?));
+    }
+    decoded(open, FileOp::Delete, || {
+        Ok(match class {
+            FileClass::Rename => NameChange::Rename(FileRenameInformation::decode(buffer)?),
+            FileClass::RenameEx => NameChange::Rename(FileRenameInformation::decode_ex(buffer)?),
+            FileClass::DispositionEx => {
+                NameChange::Disposition(FileDispositionInformationEx::decode(buffer)?.flags)
+            }
+            _ if FileDispositionInformation::decode(buffer)?.delete_pending => {
+                NameChange::Disposition(DispositionFlags::DELETE)
+            }
+            _ => NameChange::Disposition(DispositionFlags::NONE),
+        })
+    })
 }
 
 // MS-FSA 2.1.5.15.9

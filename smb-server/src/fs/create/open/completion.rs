@@ -12,6 +12,7 @@ use crate::{
     blocking::blocking,
     error::Refusal,
     fs::{
+        FileOp,
         create::{
             Opened,
             backend_handle::{self, BackendHandle},
@@ -294,9 +295,10 @@ impl OpenAttempt<'_> {
         &self,
         target: &TargetFile<'_>,
         handle: &BackendHandle,
-        action: NotifyAction,
-        filter: CompletionFilter,
+        op: FileOp,
+        (action, filter): (NotifyAction, CompletionFilter),
     ) {
+        self.done.get_or_init(|| op);
         let (server, share) = (self.caller.server(), &target.tree.share);
         // The directory lease under which the client says that it creates or overwrites.
         let lease = self.params.lease.as_ref();

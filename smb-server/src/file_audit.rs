@@ -1,22 +1,15 @@
 //! The audit of file access: who opened, read, changed, renamed or deleted what, and who was
-//! refused. One typed event for each, taken around the handlers of shares that ask for it.
+//! refused. One typed event for each, made by `fs/audit.rs` on shares that ask for it.
 //!
 //! Knows no file format and no queue: the program's [`FileAuditLog`] has those.
-
-mod access;
 
 use std::{fmt::Debug, net::SocketAddr, sync::Arc};
 
 use futures::future::BoxFuture;
-use persistence_model::{Audited, ClusterOption};
+use persistence_model::Audited;
 use smb_types::{AccessMask, FileTime, NtStatus};
 
-pub(crate) use access::begin;
-
-use crate::{
-    receive::RequestContext,
-    state::{Share, User},
-};
+use crate::state::User;
 
 /// What a client did, or tried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,7 +81,7 @@ impl Operation {
     }
 
     /// The value of the share option that asks for it.
-    const fn kind(self) -> Audited {
+    pub(crate) const fn kind(self) -> Audited {
         match self {
             Self::Connect | Self::Open | Self::Reconnect => Audited::Open,
             Self::Read => Audited::Read,
@@ -136,44 +129,4 @@ pub trait FileAuditLog: Send + Sync + Debug {
 
     /// Records an event whatever the queue holds. The result is ready when the event is on disk.
     fn record_durably(&self, event: FileEvent) -> BoxFuture<'static, ()>;
-}
-
-/// An event of this request without its details; None without a user.
-fn event_of(
-    ctx: &RequestContext,
-    share: &Share,
-    operation: Operation,
-    status: NtStatus,
-) -> Option<FileEvent> {
-    Some(FileEvent {
-        time: ctx.server.clock.now(),
-        user: ctx.session.as_ref()?.user()?,
-        client: ctx.connection.peer,
-        share: share.name.clone(),
-        path: String::new(),
-        operation,
-        new_path: None,
-        access: None,
-        status,
-    })
-}
-
-/// Reports a tree connect that the share's own rules have refused.
-pub(crate) async fn refused_connect(ctx: &RequestContext, share: &Share) {
-    if let Some(log) = &ctx.server.config.file_audit
-        && share.features().audit.contains(&Audited::Denied)
-        && let Some(event) = event_of(ctx, share, Operation::Connect, NtStatus::ACCESS_DENIED)
-    {
-        report(ctx, &**log, event).await;
-    }
-}
-
-/// Records an event; with `audit-overflow=refuse` it is on disk afterwards.
-async fn report(ctx: &RequestContext, log: &dyn FileAuditLog, event: FileEvent) {
-    if ctx.server.has_option(&ClusterOption::AuditRequired) {
-        // The access has happened; a log that hangs refuses the next one.
-        _ = tokio::time::timeout(ctx.server.config.share_wait, log.record_durably(event)).await;
-    } else {
-        log.record(event);
-    }
 }

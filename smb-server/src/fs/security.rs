@@ -1,75 +1,65 @@
-//! Security descriptors (MS-SMB2 3.3.5.21.3, MS-FSA 2.1.5.17).
+//! Changes owner, ACL and mode (MS-FSA 2.1.5.17).
 
 use std::sync::Arc;
 
-use persistence_model::IoKind;
 use smb_backend::{BackendFile, Security};
 use smb_proto::{
     apple::AppleCapabilities,
-    message::{change_notify::CompletionFilter, set_info::SetInfoRequest},
     security::{SecurityDescriptor, SecurityInformation},
 };
 use smb_types::NtStatus;
 
+use super::{
+    Caller, FileOp,
+    change::{Change, Step},
+};
 use crate::{
     access::{Asker, UnixChange, merge, needed_to_change},
-    blocking::blocking,
     error::Refusal,
-    fs::{conflicts, data_change, parent_lease},
-    notify,
-    receive::RequestContext,
     state::Open,
 };
 
-/// Replaces the parts that the request names.
+/// Replaces parts of the security descriptor by those of a self-relative one.
 // MS-SMB2 3.3.5.21.3
-pub(super) async fn set(
-    ctx: &mut RequestContext,
+pub(crate) async fn set(
+    caller: &mut dyn Caller,
     open: &Arc<Open>,
-    request: &SetInfoRequest,
+    mut which: SecurityInformation,
+    descriptor: &[u8],
 ) -> Result<(), Refusal> {
-    if open.pipe().is_some() {
-        return Err(Refusal::new(
-            NtStatus::NOT_SUPPORTED,
-            "a pipe keeps its security",
-        ));
-    }
-    let mut which = SecurityInformation(request.additional_information);
     if needed_to_change(which).is_empty() {
         return Ok(());
     }
-    let file = open.file_with(needed_to_change(which))?;
-    check_rights(open, which)?;
-    let mut change = SecurityDescriptor::decode(&request.buffer)?;
-    let mut unix = UnixChange::default();
-    if open.is_posix() || ctx.session()?.has_apple(AppleCapabilities::NFS_ACES) {
-        unix = UnixChange::take(&mut change, &mut which);
+    let mut change = Change::begin(caller, open, FileOp::SetSecurity)?;
+    let result = async {
+        open.require_any(needed_to_change(which))?;
+        check_rights(open, which)?;
+        let mut new = SecurityDescriptor::decode(descriptor)?;
+        let mut unix = UnixChange::default();
+        if open.is_posix() || caller.session()?.has_apple(AppleCapabilities::NFS_ACES) {
+            unix = UnixChange::take(&mut new, &mut which);
+        }
+        let asker = caller.asker()?;
+        change.enter(caller, Step::default()).await?;
+        change.apply(caller, |file| {
+            // Parts that others set meanwhile would be lost.
+            let _held = file.hold()?;
+            let before = file.security()?;
+            if unix.is_chmod(&before, open.is_posix()) {
+                which.remove(SecurityInformation::DACL);
+            } else {
+                unix.forget_mode();
+            }
+            if !needed_to_change(which).is_empty() {
+                store(&asker, (open, &**file), &before, new, which)?;
+            }
+            asker.change_unix(&**file, &unix)?;
+            asker.names().rights_changed();
+            Ok(())
+        })
     }
-    let asker = ctx.asker()?;
-    let guard = conflicts::check_conflicts(ctx, open, IoKind::Security, None).await?;
-    blocking(|| -> Result<(), Refusal> {
-        // Parts that others set meanwhile would be lost.
-        let held = file.hold()?;
-        let before = file.security()?;
-        if unix.is_chmod(&before, open.is_posix()) {
-            which.remove(SecurityInformation::DACL);
-        } else {
-            unix.forget_mode();
-        }
-        if !needed_to_change(which).is_empty() {
-            store(&asker, (open, &**file), &before, change, which)?;
-        }
-        asker.change_unix(&**file, &unix)?;
-        asker.names().rights_changed();
-        drop(held);
-        data_change::flush_if_write_through(open, file)
-    })?;
-    drop(guard);
-    conflicts::check_still_owned(ctx, open)?;
-    notify::changed(&ctx.server, open, CompletionFilter::SECURITY);
-    let path = open.path.read().clone();
-    parent_lease::changed_through(&ctx.server, open, &path);
-    Ok(())
+    .await;
+    change.finish(caller, result).await
 }
 
 /// Stores the new descriptor, and what it means on disk.
@@ -107,7 +97,7 @@ fn store(
 // MS-FSA 2.1.5.17
 // Each part needs its own right.
 fn check_rights(open: &Open, which: SecurityInformation) -> Result<(), Refusal> {
-    if open.granted_access.contains(needed_to_change(which)) {
+    if open.access().contains(needed_to_change(which)) {
         return Ok(());
     }
     Err(Refusal::new(

@@ -1,0 +1,180 @@
+//! Cases that the table does not have: failures in the middle, odd requests, two files at once.
+
+use std::time::Duration;
+
+use persistence_model::{Audited, ShareOption};
+use smb_backend::{Fault, Op, When};
+use smb_proto::{
+    context::{CreateContextRequest, UnknownContext},
+    message::{create::CreateRequest, query_info::InfoType, set_info::SetInfoRequest},
+    security::{Ace, AceFlags, AceKind, Acl, SecurityDescriptor, SecurityInformation},
+};
+use smb_server::FileOp;
+use smb_types::{AccessMask, CreateDisposition, CreateOptions, NtStatus, Sid};
+use tokio::time::Instant;
+
+use super::{
+    Watcher,
+    requests::{self, Attempt},
+    scene::{SHARE, SIZE, Scene, contents, entry},
+    start,
+};
+
+#[tokio::test]
+async fn a_copy_that_fails_at_its_second_chunk_is_synced_notified_and_audited() {
+    let (scene, mut attempt) = start(FileOp::Copy).await;
+    let watcher = Watcher::new(&scene).await;
+    attempt.options = CreateOptions::WRITE_THROUGH;
+    attempt.prepare().await.unwrap();
+    scene.audit_all();
+    let syncs = scene.disk.syncs();
+    assert!(attempt.copy(&[(0, 10), (SIZE.into(), 10)]).await.is_err());
+    assert!(
+        std::fs::read(scene.path("d\\f"))
+            .unwrap()
+            .starts_with(b"sourcesourf")
+    );
+    assert!(scene.disk.syncs() > syncs);
+    assert_eq!(scene.trail.take(), ["read source", "write f"]);
+    assert_eq!(watcher.names().await, ["f"]);
+}
+
+#[tokio::test]
+async fn a_copy_that_fails_at_its_first_chunk_has_no_effect() {
+    let (scene, mut attempt) = start(FileOp::Copy).await;
+    let watcher = Watcher::new(&scene).await;
+    attempt.prepare().await.unwrap();
+    scene.audit_all();
+    assert!(attempt.copy(&[(SIZE.into(), 10)]).await.is_err());
+    assert_eq!(scene.trail.take(), ["read source"]);
+    assert_eq!(watcher.names().await, [""; 0]);
+}
+
+#[tokio::test]
+async fn a_change_whose_call_fails_afterwards_is_notified_and_audited() {
+    for (op, call, event) in [
+        (FileOp::Write, Op::Write, "write f"),
+        (FileOp::Zero, Op::Ranges, "write f"),
+        (FileOp::Trim, Op::Ranges, "write f"),
+        (FileOp::Clone, Op::Copy, "write f"),
+        (FileOp::OffloadWrite, Op::Copy, "write f"),
+        (FileOp::SetEndOfFile, Op::Resize, "write f"),
+        (FileOp::SetEas, Op::Ea, "set-attributes f"),
+        (FileOp::Overwrite, Op::Overwrite, "overwrite f"),
+    ] {
+        let (scene, mut attempt) = start(op).await;
+        let watcher = Watcher::new(&scene).await;
+        attempt.prepare().await.unwrap();
+        scene.audit_all();
+        scene.disk.inject(Fault::no_space(call).when(When::After));
+        assert_eq!(attempt.send().await, Err(NtStatus::DISK_FULL), "{op:?}");
+        let events = scene.trail.take();
+        assert!(
+            events.iter().any(|line| line == event),
+            "{op:?}: {events:?}"
+        );
+        assert_eq!(watcher.names().await, ["f"], "{op:?}");
+    }
+}
+
+/// A connection without the POSIX extensions ignores the context, whatever its length.
+#[tokio::test]
+async fn a_malformed_context_that_is_ignored_hides_nothing_from_the_audit() {
+    let scene = Scene::new(&["d"]).await;
+    let mut alice = crate::rig::machine::Machine::new(&scene.rig, 1, SHARE).await;
+    scene.audit_all();
+    let context = UnknownContext {
+        name: smb_proto::posix::TAG.to_vec(),
+        data: vec![0; 8],
+    };
+    let request = CreateRequest {
+        create_disposition: CreateDisposition::Overwrite,
+        create_options: CreateOptions::DELETE_ON_CLOSE,
+        contexts: vec![CreateContextRequest::Unknown(context)],
+        ..entry("d", "f", AccessMask::DELETE)
+    };
+    alice.open(&request).await;
+    assert_eq!(scene.trail.take(), ["delete f", "overwrite f"]);
+}
+
+#[tokio::test]
+async fn the_sacl_of_a_replaced_file_selects_its_deletion() {
+    for op in [FileOp::Rename, FileOp::Link] {
+        let scene = Scene::new(&["d"]).await;
+        scene.rig.add_alice_to("Administrators");
+        let mut attempt = Attempt::new(op, scene.alice().await);
+        let request = entry("d", "g", AccessMask::ACCESS_SYSTEM_SECURITY);
+        let file = attempt.client.open(&request).await;
+        let watched = Ace {
+            flags: AceFlags::SUCCESSFUL_ACCESS,
+            kind: AceKind::Audit {
+                mask: AccessMask::DELETE,
+                sid: Sid::everyone(),
+            },
+        };
+        let descriptor = SecurityDescriptor {
+            sacl: Some(Acl::new(vec![watched])),
+            ..SecurityDescriptor::default()
+        };
+        let request = SetInfoRequest {
+            info_type: InfoType::Security,
+            additional_information: SecurityInformation::SACL.0,
+            ..SetInfoRequest::file(0, file, descriptor.to_bytes())
+        };
+        attempt.client.set(&request).await.unwrap();
+        attempt.client.close(file).await;
+        (scene.rig).set_option(SHARE, ShareOption::Audit([Audited::Sacl].into()));
+        attempt.run().await.unwrap();
+        assert_eq!(scene.trail.take(), ["delete g"], "{op:?}");
+    }
+}
+
+/// The clock is paused: it advances only while everything waits.
+#[tokio::test(start_paused = true)]
+async fn a_large_copy_waits_for_its_bytes_and_lets_others_pass() {
+    const MIB: u32 = 1 << 20;
+    let (scene, mut attempt) = start(FileOp::Copy).await;
+    std::fs::write(scene.path("d\\source"), vec![7; 24 * MIB as usize]).unwrap();
+    attempt.prepare().await.unwrap();
+    let mut bob = scene.client("bob").await;
+    let other = bob.open(&entry("d", "g", AccessMask::READ_DATA)).await;
+    (scene.rig).set_option(SHARE, ShareOption::BytesPerSecond((2 * MIB).into()));
+    let began = Instant::now();
+    let copy = async {
+        let chunks: Vec<_> = (0..24).map(|at| (u64::from(at * MIB), MIB)).collect();
+        for request in chunks.chunks(12) {
+            attempt.copy(request).await.unwrap();
+        }
+        began.elapsed()
+    };
+    let reads = async {
+        let mut longest = Duration::ZERO;
+        while began.elapsed() < Duration::from_secs(13) {
+            let asked = Instant::now();
+            requests::read(&mut bob, other, 1).await.unwrap();
+            longest = longest.max(asked.elapsed());
+            tokio::time::sleep(Duration::from_millis(330)).await;
+        }
+        longest
+    };
+    let (copy, longest) = tokio::join!(copy, reads);
+    assert!((11_500..12_500).contains(&copy.as_millis()), "{copy:?}");
+    assert!(longest < Duration::from_millis(250), "{longest:?}");
+}
+
+#[tokio::test]
+async fn copyfile_copies_the_data_and_replaces_longer_streams() {
+    let (_scene, mut attempt) = start(FileOp::CopyFile).await;
+    let stream = entry("d", "f:s", AccessMask::READ_DATA | AccessMask::WRITE_DATA);
+    let file = attempt.client.open(&stream).await;
+    attempt.client.write(file, 100, b"more").await.unwrap();
+    attempt.client.close(file).await;
+    attempt.run().await.unwrap();
+    let file = attempt.client.open(&stream).await;
+    assert_eq!(attempt.client.read(file).await, contents("source:s")[..100]);
+    let file = attempt
+        .client
+        .open(&entry("d", "f", AccessMask::READ_DATA))
+        .await;
+    assert!(attempt.client.read(file).await == contents("source"));
+}
