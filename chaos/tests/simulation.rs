@@ -75,7 +75,7 @@ fn a_hundred_seeds_of_the_workload_answer_as_one_server() {
 const NOT_OF_CLIENTS: &str = "ClusterInit NodeJoin NodeEnd NodeDrain NodeRemove NodeListen Expire \
     DateNote Delegate BringOpens Flush Consented Address Snapshot Shadow Fence ShareAdd ShareChange \
     ShareRemove ShareMove ShareReport ShareOptionSet UserAdd UserMap UserSetPassword UserEnable \
-    Volume \
+    ShareDefine Volume \
     UserRemove UserUnlock GroupAdd GroupChange GroupRemove GroupMember TokenAdd TokenUse \
     AdminTokenAdd AdminTokenRemove SessionClose OpenClose ClientBlock ClientUnblock ClusterSet \
     DomainSet LogonFailed LogonSucceeded SetOpenClass ClusterKeyCreate ClusterOptionSet";
@@ -84,12 +84,12 @@ const NOT_OF_CLIENTS: &str = "ClusterInit NodeJoin NodeEnd NodeDrain NodeRemove 
 const NOT_SIMULATED: &str = "ReclaimWaits BreakUndeliverable";
 
 #[test]
-fn simulated_clients_cause_every_command() {
+fn simulated_clients_cause_every_command_and_file_operation() {
     let source = include_str!("../../persistence/model/src/command/mod.rs");
     let variants = source
         .lines()
         .skip_while(|line| *line != "pub enum Command {");
-    let mut missing: Vec<&str> = variants
+    let missing: Vec<&str> = variants
         .take_while(|line| *line != "}")
         .filter_map(|line| line.strip_prefix("    ")?.split([' ', '(']).next())
         .filter(|name| name.starts_with(char::is_uppercase))
@@ -104,6 +104,13 @@ fn simulated_clients_cause_every_command() {
         missing.contains(&"RenameIntent"),
         "the variants were not found"
     );
+    let commands = missing
+        .into_iter()
+        .map(|name| format!("first command {name}"));
+    let operations = smb_server::FileOp::ALL
+        .iter()
+        .map(|op| format!("first operation {op:?}"));
+    let mut missing: Vec<String> = commands.chain(operations).collect();
     for seed in 1..=40 {
         let program = if seed % 4 == 0 || seed % 8 == 2 {
             Program::Service
@@ -115,13 +122,7 @@ fn simulated_clients_cause_every_command() {
             keep_trace: true,
             ..run(3, seed)
         });
-        let is_caused = |name: &str| {
-            report
-                .lines
-                .iter()
-                .any(|line| line.ends_with(&format!("first command {name}")))
-        };
-        missing.retain(|name| !is_caused(name));
+        missing.retain(|first| !report.lines.iter().any(|line| line.ends_with(first)));
         if missing.is_empty() {
             return;
         }

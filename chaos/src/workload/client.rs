@@ -10,6 +10,7 @@ use smb_types::{FileId, LeaseState, OplockLevel};
 use tokio::time::{sleep, timeout};
 
 use super::draw::{Draw, Feature};
+use super::operations::{self, Drawn};
 use super::wire::{self, Cache};
 use super::{INNER, INNER_SHARE, SHARE, Site, Workload};
 use crate::checker::linear::Open;
@@ -111,6 +112,12 @@ impl<'a> Client<'a> {
             let arrival = format!("client {} logs on at {node}", self.number);
             self.site.note(arrival, false);
             self.end_lost_session();
+            if self.is_mac_now() {
+                self.work_as_mac(&session, &node.ip().to_string()).await;
+                // The next session ends this one, with whatever it has left open.
+                session.connection.sever();
+                continue;
+            }
             let is_done = self
                 .connect_trees(&session, &node.ip().to_string())
                 .await
@@ -129,6 +136,51 @@ impl<'a> Client<'a> {
             session.connection.sever();
             self.lose_handles();
             sleep(RECONNECT_PAUSE).await;
+        }
+    }
+
+    fn is_mac_now(&mut self) -> bool {
+        self.workload.has(Feature::ShareOptions)
+            && !self.draw.is_guest
+            && self.draw.sometimes(Feature::Operations, 3)
+    }
+
+    /// A session whose requests are no part of the history.
+    async fn work_as_mac(&self, session: &Session, server: &str) {
+        let name = format!("mac-{}", self.next_number());
+        let work = async {
+            let tree = Tree::connect(session, server, SHARE).await?;
+            operations::as_mac(&tree, &name).await
+        };
+        let result = timeout(self.workload.patience, work).await;
+        match result {
+            Ok(Ok(copied)) if copied == name.as_bytes() => {
+                for op in operations::all(Drawn::InPrivate) {
+                    let kind = format!("{op:?}");
+                    *self
+                        .workload
+                        .books
+                        .lock()
+                        .successes
+                        .entry(kind)
+                        .or_default() += 1;
+                    self.note_first(op);
+                }
+            }
+            Ok(Err(_)) | Err(_) if self.workload.model.has_faults => {}
+            result => self
+                .workload
+                .books
+                .lock()
+                .errors
+                .push(format!("the copy of {name}: {result:?}")),
+        }
+    }
+
+    /// Writes the first success of each operation into the trace.
+    fn note_first(&self, op: smb_server::FileOp) {
+        if self.workload.books.lock().operations.insert(op) {
+            self.site.note(format!("first operation {op:?}"), false);
         }
     }
 
@@ -313,7 +365,7 @@ impl<'a> Client<'a> {
                     self.handles.retain(|held| held.opening.handle != handle)
                 }
                 (Input::Through(handle, request), Ok(Some(_)))
-                    if !matches!(request, Request::Other(_)) =>
+                    if !matches!(request, Request::Other(_) | Request::Operation(_)) =>
                 {
                     let held = self
                         .handles
@@ -402,11 +454,13 @@ impl<'a> Client<'a> {
     fn returned(&self, call: &Open<()>, input: &Input, output: Output) {
         let mut books = self.workload.books.lock();
         books.history.returned(call, output);
-        if matches!(
+        let is_success = matches!(
             output,
             Output::Done | Output::Opened { .. } | Output::Value(_)
-        ) {
+        );
+        if is_success {
             let text = match input {
+                Input::Through(_, Request::Operation(op)) => format!("{op:?}"),
                 Input::Through(_, request) => format!("{request:?}"),
                 input => format!("{input:?}"),
             };
@@ -422,6 +476,9 @@ impl<'a> Client<'a> {
         }
         let at = books.history.now();
         drop(books);
+        if let Some(op) = wire::operation(input, output).filter(|_| is_success) {
+            self.note_first(op);
+        }
         self.site.note(
             format!("client {} at {at}: {input:?} -> {output:?}", self.number),
             true,

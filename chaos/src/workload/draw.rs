@@ -4,6 +4,7 @@
 use raftstore::environment::Random;
 
 use super::INNER;
+use super::operations::{self, Drawn};
 use crate::checker::linear::namespace::{
     DELETE, DIRECTORIES, Disposition, FILES, Handle, Input, Opening, Path, READ, Replace, Request,
     SLOTS, STREAM, WRITE,
@@ -48,6 +49,8 @@ pub enum Feature {
     PosixOpens,
     /// One client is a guest, who only reads
     Guests,
+    /// Zeroing, trim, server-side copies, clones, ODX, ACLs and reparse points
+    Operations,
 }
 
 /// The features of a run.
@@ -204,7 +207,7 @@ impl Draw<'_> {
         };
         loop {
             let slot = self.below(SLOTS);
-            return match self.below(16) {
+            return match self.below(18) {
                 // A deletion would not know which stream it has meant, if the outcome is unknown.
                 2 if deletes
                     && !is_directory
@@ -244,6 +247,11 @@ impl Draw<'_> {
                 },
                 14 if writes && self.sometimes(Feature::Others, 3) => Request::Truncate,
                 15 if has(Feature::Others) => Request::Other(self.below(super::wire::OTHERS)),
+                16 if writes && has(Feature::Operations) => Request::Zero(slot),
+                17 if has(Feature::Operations) => {
+                    let all: Vec<_> = operations::all(Drawn::OnHandle).collect();
+                    Request::Operation(self.one_of(&all))
+                }
                 _ => continue,
             };
         }

@@ -2,11 +2,12 @@
 //! delete files, directories and streams. The same clients run in the simulation and against real
 //! nodes; `checker::linear::namespace` judges their history.
 //!
-//! Reading order: `draw` (which request comes next), `wire` (its messages), `client` (sessions and
-//! the history), `real` (`chaos workload`).
+//! Reading order: `draw` (which request comes next), `wire` and `operations` (its messages),
+//! `client` (sessions and the history), `real` (`chaos workload`).
 
 mod client;
 mod draw;
+mod operations;
 pub mod real;
 mod wire;
 
@@ -68,6 +69,8 @@ struct Books {
     handles: u32,
     /// Successes by kind of request.
     successes: BTreeMap<String, u64>,
+    /// The operations of the server that have succeeded.
+    operations: BTreeSet<smb_server::FileOp>,
     /// Answers that no server may give.
     errors: Vec<String>,
 }

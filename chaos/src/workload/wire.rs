@@ -11,15 +11,16 @@ use smb_proto::info::{
 use smb_proto::message::lock::{LockElement, LockFlags};
 use smb_proto::message::oplock_break::{LeaseBreakAck, OplockBreakResponse};
 use smb_proto::message::set_info::SetInfoRequest;
+use smb_server::FileOp;
 use smb_types::{
     AccessMask, CreateAction, CreateDisposition, CreateOptions, FileId, Guid, LeaseState, NtStatus,
     OplockLevel, ShareAccess,
 };
 use tokio::sync::mpsc;
 
-use super::{DFS_LINK, SHARE};
+use super::{DFS_LINK, SHARE, operations};
 use crate::checker::linear::namespace::{
-    DELETE, DIRECTORIES, Disposition, Opening, Output, Replace, Request, WRITE,
+    DELETE, DIRECTORIES, Disposition, Input, Opening, Output, Replace, Request, WRITE,
 };
 use crate::client::{ClientError, OpenPlan, Tree, Try};
 
@@ -70,8 +71,45 @@ pub(super) fn refusal(error: &ClientError) -> Option<Output> {
     })
 }
 
+/// The operation of the server that a successful request has been.
+pub(super) fn operation(input: &Input, output: Output) -> Option<FileOp> {
+    let request = match (input, output) {
+        (_, Output::Opened { created: true, .. }) => return Some(FileOp::Create),
+        (Input::Open(opening), _) if opening.disposition == Disposition::OverwriteIf => {
+            return Some(FileOp::Overwrite);
+        }
+        (Input::Open(_), _) => return Some(FileOp::Open),
+        (Input::Through(_, request), _) => request,
+        (Input::MoveOutside(..) | Input::CreateOutside(..), _) => return None,
+    };
+    Some(match *request {
+        Request::Read(_) => FileOp::Read,
+        Request::Write(..) => FileOp::Write,
+        Request::Zero(_) => FileOp::Zero,
+        Request::Truncate => FileOp::SetEndOfFile,
+        Request::Rename(..) => FileOp::Rename,
+        Request::RenameStream { .. } => FileOp::RenameStream,
+        Request::Link(..) => FileOp::Link,
+        Request::Delete { .. } => FileOp::Delete,
+        Request::Undelete => FileOp::CancelDelete,
+        Request::Operation(op) => op,
+        Request::Other(kind) => match (
+            PLAIN_CLASSES.get(kind),
+            kind.checked_sub(PLAIN_CLASSES.len()),
+        ) {
+            (Some(FileClass::Basic), _) => FileOp::SetBasic,
+            (Some(FileClass::Allocation), _) => FileOp::SetAllocation,
+            (Some(FileClass::FullEa), _) => FileOp::SetEas,
+            (_, Some(0)) => FileOp::List,
+            (_, Some(1)) => FileOp::Flush,
+            _ => return None,
+        },
+        Request::Close | Request::Lose | Request::Lock { .. } | Request::Unlock(_) => return None,
+    })
+}
+
 fn access_mask(access: u8) -> AccessMask {
-    let mut mask = AccessMask::READ_DATA | AccessMask::READ_ATTRIBUTES;
+    let mut mask = AccessMask::READ_DATA | AccessMask::READ_ATTRIBUTES | AccessMask::READ_EA;
     let writes = AccessMask::WRITE_DATA | AccessMask::WRITE_ATTRIBUTES | AccessMask::WRITE_EA;
     mask.set(writes, access & WRITE != 0);
     mask.set(AccessMask::DELETE, access & DELETE != 0);
@@ -188,6 +226,11 @@ pub(super) async fn send(
             lock(slot, if waits { kind } else { at_once }).await?;
         }
         Request::Unlock(slot) => lock(slot, LockFlags::UNLOCK).await?,
+        Request::Zero(slot) => {
+            let range = [offset(slot), offset(slot + 1)].map(u64::to_le_bytes);
+            tree.fsctl(file, code::SET_ZERO_DATA, &range.concat(), once)
+                .await?;
+        }
         Request::Truncate => set(tree, file, FileClass::EndOfFile, None).await?,
         Request::Rename(_, how @ Replace::Posix) => {
             set(tree, file, FileClass::RenameEx, name(to, how)).await?;
@@ -204,6 +247,12 @@ pub(super) async fn send(
             tree.set_info(&request, once).await?;
         }
         Request::Other(kind) => other(tree, file, kind).await?,
+        Request::Operation(op) => match operations::on_handle(tree, file, op).await {
+            Err(error) if error.status().is_some_and(operations::is_usual) => {
+                return Ok(Output::Refused);
+            }
+            result => result?,
+        },
     }
     Ok(Output::Done)
 }

@@ -331,7 +331,7 @@ async fn watcher(op: FileOp, row: &Row) -> Verdict {
     let is_told = |name: &str| names.iter().any(|told| told == name);
     expect(
         "of the stream",
-        op != FileOp::CopyFile || is_told("f:s"),
+        op != FileOp::CopyFile || is_told("f:s:$DATA"),
         true,
     )
 }

@@ -92,6 +92,8 @@ pub enum Request {
     Read(usize),
     /// WRITE of a slot.
     Write(usize, u64),
+    /// FSCTL_SET_ZERO_DATA of a slot.
+    Zero(usize),
     /// Sets the end of the file to 0.
     Truncate,
     /// LOCK of a slot.
@@ -125,6 +127,8 @@ pub enum Request {
     Undelete,
     /// One of the requests that change nothing that the model knows, by number.
     Other(usize),
+    /// An operation of the server that leaves the slots alone.
+    Operation(smb_server::FileOp),
 }
 
 /// An operation.

@@ -33,11 +33,13 @@ impl Trail {
     /// The kinds of requests that have succeeded more often than the log shows.
     pub(super) fn gaps(&self, workload: &Workload) -> Vec<String> {
         let opens = [Operation::Open, Operation::Create, Operation::Overwrite];
-        let kinds: [(&str, &[Operation]); 4] = [
+        let kinds: [(&str, &[Operation]); 6] = [
             ("Open", &opens),
             ("Rename", &[Operation::Rename]),
             ("Link", &[Operation::Link]),
             ("Delete", &[Operation::Delete]),
+            ("SetSecurity", &[Operation::Permissions]),
+            ("SetSparse", &[Operation::SetAttributes]),
         ];
         let (events, successes) = (self.0.lock(), workload.successes());
         let gap = |(kind, operations): (&str, &[Operation])| {

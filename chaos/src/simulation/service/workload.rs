@@ -79,12 +79,14 @@ pub(super) fn share_options(workload: &Workload, state: &State) -> Vec<Command> 
         Audited::Write,
         Audited::Rename,
         Audited::Delete,
+        Audited::Permissions,
     ];
     let many = [
         ShareOption::Recycle,
         ShareOption::Apple,
         ShareOption::VetoFiles(vec!["*.exe".to_owned()]),
         ShareOption::OperationsPerSecond(2000),
+        ShareOption::BytesPerSecond(100_000),
         ShareOption::DfsRoot,
         ShareOption::DfsLinks([link].into()),
         ShareOption::Audit(audited.into()),

@@ -347,6 +347,10 @@ impl Volume {
                 ensure(!is_known || !self.is_locked(handle, slot, WRITE))?;
                 self.objects.get_mut(&open.object)?.values[slot] = value;
             }
+            Request::Zero(slot) => {
+                ensure(!is_known || !self.is_locked(handle, slot, WRITE))?;
+                self.objects.get_mut(&open.object)?.values[slot] = 0;
+            }
             Request::Truncate => self.objects.get_mut(&open.object)?.values = [0; SLOTS],
             Request::Lock {
                 slot, exclusive, ..
@@ -382,7 +386,8 @@ impl Volume {
             | Request::Read(_)
             | Request::Lock { .. }
             | Request::Undelete
-            | Request::Other(_) => {}
+            | Request::Other(_)
+            | Request::Operation(_) => {}
         }
         Some(())
     }
