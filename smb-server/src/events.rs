@@ -372,26 +372,7 @@ fn resynchronise(server: &Arc<Server>) {
 
 /// Does what the records want this node to delete.
 pub fn start_due_deletions(server: &Arc<Server>) {
-    start_due_deletions_of(server, |_| true);
-}
-
-/// The same for some files.
-pub(crate) fn start_due_deletions_of(
-    server: &Arc<Server>,
-    is_meant: impl Fn(persistence_model::FileKey) -> bool,
-) {
-    let node = server.store.node();
-    let due: Vec<_> = server.store.with_state(|state| {
-        state
-            .due_deletes()
-            .filter(|delete| delete.node == node && is_meant(delete.file))
-            .cloned()
-            .collect()
-    });
-    for delete in due {
-        let server = Arc::clone(server);
-        tokio::spawn(async move { deletion::perform(&server, &delete).await });
-    }
+    deletion::start_due(server, |_| true);
 }
 
 /// Closes opens that the records give to this node and that are unknown here, if they were like

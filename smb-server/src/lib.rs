@@ -40,6 +40,7 @@ pub mod recycle_bin;
 pub mod replay_cache;
 pub mod send;
 pub mod share_limits;
+mod share_maker;
 pub mod snapshots;
 pub mod state;
 pub mod store;

@@ -14,6 +14,7 @@ mod exclusive_open;
 mod files;
 mod hung_share;
 mod kerberos;
+mod layers;
 mod limits;
 mod logons;
 mod offload;

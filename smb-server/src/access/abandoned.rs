@@ -1,58 +1,39 @@
 //! The owner and mode for a file or directory that was left unfinished (docs/design/files.md, Files
 //! that are being made). The caller has made sure that its creator is gone.
 
-use smb_backend::{
-    BackendError, CreateArgs, FileKind, Metadata, OpenHow, Security, SetBasic, StoredDescriptor,
-    UnixOwner, Want,
-};
+use smb_backend::{CreateArgs, FileKind, Metadata, Security, StoredDescriptor, UnixOwner};
 use smb_proto::security::SecurityDescriptor;
 use smb_types::Sid;
 
 use super::{Asker, MayCreate, Reached, inherit};
 
 impl Asker {
-    /// Finishes a file or directory, and tells whether it has. Blocks.
+    /// What an unfinished file or directory is to get; None: this client cannot finish it.
     ///
-    /// `may`: this client could have created it. `is_in_use`: another client may have it open.
-    pub(crate) fn finish_abandoned(
+    /// `may`: this client could have created it. `is_unused`: it is empty, and no client has it open.
+    pub(crate) fn for_abandoned(
         &self,
         at: &Reached,
         metadata: &Metadata,
+        security: &Security,
         may: Option<&MayCreate>,
-        is_in_use: bool,
-    ) -> Result<bool, BackendError> {
-        let backend = &self.names.backend;
-        let opened = backend.open(&at.path, &OpenHow::existing(Want::PATH_ONLY))?;
-        let security = opened.file.security()?;
+        is_unused: bool,
+    ) -> Option<CreateArgs> {
         let kept = CreateArgs {
             kind: security.kind,
             attributes: metadata.attributes,
             ..CreateArgs::default()
         };
-        let is_empty = match security.kind {
-            FileKind::File => metadata.size == 0,
-            FileKind::Directory => backend.is_dir_empty(&opened.path)?,
-        };
-        let args = match &security.stored {
+        match &security.stored {
             StoredDescriptor::Bytes(bytes) => SecurityDescriptor::decode(bytes)
                 .ok()
                 .map(|stored| self.described(at, &stored, Some(bytes.clone()), kept)),
             StoredDescriptor::Damaged => None,
-            StoredDescriptor::None if has_its_owner(&security) => Some(private(&security, kept)),
+            StoredDescriptor::None if has_its_owner(security) => Some(private(security, kept)),
             // Nothing tells who has created it, and nothing is disclosed.
-            StoredDescriptor::None if is_empty && !is_in_use => may.map(|may| may.args(&kept)),
+            StoredDescriptor::None if is_unused => may.map(|may| may.args(&kept)),
             StoredDescriptor::None => self.inherited(at, kept),
-        };
-        let Some(args) = args else { return Ok(false) };
-        backend.finish_creation(&opened.path, metadata.key, &args)?;
-        self.names.rights_changed();
-        if opened.file.metadata()?.creation != metadata.creation {
-            opened.file.set_basic(&SetBasic {
-                creation: Some(metadata.creation),
-                ..SetBasic::default()
-            })?;
         }
-        Ok(true)
     }
 
     /// What a new file with this security descriptor gets on this share.

@@ -1,7 +1,7 @@
 //! chmod, chown and chgrp of POSIX clients and Macs. They travel in security descriptors, as SIDs
 //! below S-1-5-88, and are never stored as such.
 
-use smb_backend::{BackendFile, FileKind, Security, StoredDescriptor};
+use smb_backend::{FileKind, Security, StoredDescriptor};
 use smb_proto::security::{Ace, AceFlags, AceKind, SecurityDescriptor, SecurityInformation};
 use smb_types::{AccessMask, NtStatus, Sid};
 
@@ -120,21 +120,25 @@ impl Identities for Owners<'_> {
     }
 }
 
+/// What a permitted change stores; None keeps.
+#[derive(Debug)]
+pub(crate) struct MayChangeUnix {
+    pub(crate) descriptor: Option<Vec<u8>>,
+    pub(crate) uid: Option<u32>,
+    pub(crate) gid: Option<u32>,
+    pub(crate) mode: Option<u32>,
+}
+
 impl Asker {
-    /// Carries a change out on a file that the caller holds. A stored ACL is replaced by what the
-    /// new mode amounts to. Blocks.
+    /// Decides what a change stores. A stored ACL is replaced by what the new mode amounts to.
     ///
     /// # Errors
-    /// INVALID_OWNER for another's uid or gid without the privilege; what the file system says.
-    pub(crate) fn change_unix(
+    /// INVALID_OWNER for another's uid or gid without the privilege.
+    pub(crate) fn may_change_unix(
         &self,
-        file: &dyn BackendFile,
+        before: Security,
         change: &UnixChange,
-    ) -> Result<(), Refusal> {
-        if *change == UnixChange::default() {
-            return Ok(());
-        }
-        let before = file.security()?;
+    ) -> Result<MayChangeUnix, Refusal> {
         let uid = change.uid.filter(|uid| *uid != before.uid);
         let gid = change.gid.filter(|gid| *gid != before.gid);
         let (owner, group) = (
@@ -154,7 +158,7 @@ impl Asker {
         let mode = change
             .mode
             .map(|mode| crate::posix::settable(mode, before.kind == FileKind::Directory));
-        if before.stored != StoredDescriptor::None {
+        let descriptor = (before.stored != StoredDescriptor::None).then(|| {
             let mut descriptor = self.descriptor(&before);
             descriptor.owner = owner.or(descriptor.owner);
             descriptor.group = group.or(descriptor.group);
@@ -167,8 +171,13 @@ impl Asker {
                 };
                 descriptor.dacl = posix::derive(&bits, &Owners(&descriptor)).dacl;
             }
-            file.set_security_descriptor(&descriptor.to_bytes())?;
-        }
-        Ok(file.set_owner(uid, gid, mode)?)
+            descriptor.to_bytes()
+        });
+        Ok(MayChangeUnix {
+            descriptor,
+            uid,
+            gid,
+            mode,
+        })
     }
 }

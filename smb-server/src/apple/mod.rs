@@ -1,22 +1,13 @@
-//! Apple's SMB extensions: the AAPL context, the streams that hold Finder info and resource forks,
-//! and the size that Time Machine sees.
+//! Apple's SMB extensions: the streams that hold Finder info and resource forks, and the size that
+//! Time Machine sees.
 
 pub(crate) mod apple_double;
 
-use persistence_model::{ClusterOption, ShareOption};
 use smb_backend::{FileKey, RelPath, VolumeInfo};
-use smb_proto::{
-    apple::{AppleCapabilities, ServerQuery},
-    context::CreateContextResponse,
-    message::create::CreateRequest,
-};
 use smb_types::AccessMask;
 
 use crate::{
     access::{Asker, Reached},
-    error::Refusal,
-    fs::Caller,
-    receive::RequestContext,
     state::{Server, Share, TreeConnect},
     store::StoreExt as _,
 };
@@ -31,40 +22,6 @@ pub(crate) const AFP_INFO_BYTES: usize = 60;
 pub(crate) const AFP_INFO_START: &[u8] = b"AFP\0\0\0\x01\0";
 /// The place of the Finder info in it.
 pub(crate) const FINDER_INFO: std::ops::Range<usize> = 16..48;
-/// Finder chooses the server's icon by it.
-const MODEL: &str = "Holdfast";
-
-/// Answers the AAPL context. A Mac asks once for all shares, so any share with the option counts.
-///
-/// # Errors
-/// INVALID_PARAMETER.
-pub(crate) fn negotiate(
-    ctx: &RequestContext,
-    request: &CreateRequest,
-) -> Result<Option<CreateContextResponse>, Refusal> {
-    let (server, query) = (
-        &ctx.server,
-        ServerQuery::find(&request.contexts).transpose(),
-    );
-    let is_offered = || {
-        [ShareOption::Apple, ShareOption::TimeMachine]
-            .iter()
-            .any(|option| server.has_share_with(option))
-    };
-    let Some(query) = query.filter(|_| is_offered()).transpose()? else {
-        return Ok(None);
-    };
-    let mut offered = AppleCapabilities::UNIX
-        | AppleCapabilities::COPYFILE
-        | (query.client & AppleCapabilities::READDIR_ATTR);
-    offered.set(
-        AppleCapabilities::NFS_ACES,
-        server.has_option(&ClusterOption::AppleNfsAces),
-    );
-    *ctx.session()?.apple.lock() = offered;
-    let full_sync = server.has_share_with(&ShareOption::TimeMachine);
-    Ok(Some(query.answer(offered, full_sync, MODEL)))
-}
 
 /// Converts what Samba has stored for a file of a share with Apple's rules, as far as the client
 /// may: see [`Asker::convert_from_fruit`]. Blocks.
@@ -102,27 +59,6 @@ pub(crate) fn afp_info_of(finder_info: &[u8; 32]) -> [u8; AFP_INFO_BYTES] {
     info[12] = 0x80;
     info[FINDER_INFO].copy_from_slice(finder_info);
     info
-}
-
-/// Tells whether a request comes from a Mac, on a share with Apple's rules.
-pub(crate) fn is_mac(ctx: &dyn Caller) -> bool {
-    let has_negotiated = ctx
-        .session()
-        .is_ok_and(|session| session.has_apple(AppleCapabilities::UNIX));
-    has_negotiated && ctx.tree().is_ok_and(|tree| tree.share.features().apple)
-}
-
-/// Tells whether a stream counts as missing: Macs know no empty streams.
-pub(crate) fn is_absent(ctx: &dyn Caller, stream: &str, size: u64) -> bool {
-    let is_info = stream.eq_ignore_ascii_case(AFP_INFO);
-    let is_void = if is_info {
-        size != AFP_INFO_BYTES as u64
-    } else {
-        size == 0
-    };
-    is_void
-        && ctx.tree().is_ok_and(|tree| tree.share.features().apple)
-        && (is_info || stream.eq_ignore_ascii_case(AFP_RESOURCE) || is_mac(ctx))
 }
 
 /// The volume as a share with `time-machine-size` shows it: Time Machine fills whatever size it is

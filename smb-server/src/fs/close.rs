@@ -221,7 +221,7 @@ async fn delete_if_last(
     if !matches!(outcome, Outcome::Closed { .. }) {
         // An earlier try may have closed it, and its answer with the deletion was lost.
         let file = open.file.unnamed();
-        crate::events::start_due_deletions_of(server, |due| due.unnamed() == file);
+        deletion::start_due(server, |due| due.unnamed() == file);
     }
     if let Outcome::Closed {
         delete: Some(delete),

@@ -68,6 +68,22 @@ pub async fn perform(server: &Arc<Server>, delete: &PendingDelete) {
     }
 }
 
+/// Starts the deletions of some files that the records want from this node.
+pub(crate) fn start_due(server: &Arc<Server>, is_meant: impl Fn(FileKey) -> bool) {
+    let node = server.store.node();
+    let due: Vec<_> = server.store.with_state(|state| {
+        state
+            .due_deletes()
+            .filter(|delete| delete.node == node && is_meant(delete.file))
+            .cloned()
+            .collect()
+    });
+    for delete in due {
+        let server = Arc::clone(server);
+        tokio::spawn(async move { perform(&server, &delete).await });
+    }
+}
+
 /// Tells the records. If they do not answer, it goes on behind the caller's back.
 async fn conclude(server: &Arc<Server>, delete: &PendingDelete) {
     if !done(server, delete.id()).await {

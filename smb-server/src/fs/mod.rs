@@ -27,7 +27,7 @@ pub(crate) mod quota;
 pub(crate) mod recycle;
 pub(crate) mod reparse_point;
 pub(crate) mod security;
-mod semantics;
+pub(crate) mod semantics;
 mod share_fs;
 mod streams;
 pub(crate) mod target;

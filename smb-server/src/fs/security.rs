@@ -51,15 +51,28 @@ pub(crate) async fn set(
                 unix.forget_mode();
             }
             if !needed_to_change(which).is_empty() {
+                // The request is refused as a whole, or not at all.
+                asker.may_change_unix(before.clone(), &unix)?;
                 store(&asker, (open, &**file), &before, new, which)?;
             }
-            asker.change_unix(&**file, &unix)?;
+            if unix != UnixChange::default() {
+                change_unix(&asker, &**file, &unix)?;
+            }
             asker.names().rights_changed();
             Ok(())
         })
     }
     .await;
     change.finish(caller, result).await
+}
+
+/// Sets the owner, group and mode that a POSIX client or a Mac has sent.
+fn change_unix(asker: &Asker, file: &dyn BackendFile, unix: &UnixChange) -> Result<(), Refusal> {
+    let may = asker.may_change_unix(file.security()?, unix)?;
+    if let Some(descriptor) = &may.descriptor {
+        file.set_security_descriptor(descriptor)?;
+    }
+    Ok(file.set_owner(may.uid, may.gid, may.mode)?)
 }
 
 /// Stores the new descriptor, and what it means on disk.

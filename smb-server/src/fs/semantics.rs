@@ -4,12 +4,15 @@
 use std::sync::Arc;
 
 use smb_backend::BackendFile;
-use smb_proto::info::{DispositionFlags, RenameFlags};
+use smb_proto::{
+    apple::AppleCapabilities,
+    info::{DispositionFlags, RenameFlags},
+};
 use smb_types::AccessMask;
 
-use super::afp_info::AfpInfo;
+use super::{Caller, afp_info::AfpInfo};
 use crate::{
-    apple::AFP_INFO,
+    apple::{AFP_INFO, AFP_INFO_BYTES, AFP_RESOURCE},
     error::Refusal,
     state::{Open, Share},
 };
@@ -29,6 +32,27 @@ pub(super) fn wrap(
     } else {
         file
     }
+}
+
+/// Tells whether a request comes from a Mac, on a share with Apple's rules.
+pub(crate) fn is_mac(caller: &dyn Caller) -> bool {
+    let has_negotiated = caller
+        .session()
+        .is_ok_and(|session| session.has_apple(AppleCapabilities::UNIX));
+    has_negotiated && caller.tree().is_ok_and(|tree| tree.share.features().apple)
+}
+
+/// Tells whether a stream counts as missing: Macs know no empty streams.
+pub(crate) fn is_absent(caller: &dyn Caller, stream: &str, size: u64) -> bool {
+    let is_info = stream.eq_ignore_ascii_case(AFP_INFO);
+    let is_void = if is_info {
+        size != AFP_INFO_BYTES as u64
+    } else {
+        size == 0
+    };
+    is_void
+        && caller.tree().is_ok_and(|tree| tree.share.features().apple)
+        && (is_info || stream.eq_ignore_ascii_case(AFP_RESOURCE) || is_mac(caller))
 }
 
 /// Tells whether a write goes to the end of the file.

@@ -5,12 +5,13 @@ use std::sync::atomic::Ordering;
 
 use persistence_model::PendingDelete;
 use smb_backend::{
-    BackendError, CreateArgs, FileKey, FileKind, MustBe, OpenHow, RelPath, Stability, Want,
+    BackendError, CreateArgs, FileKey, FileKind, Metadata, MustBe, OpenHow, RelPath, Security,
+    SetBasic, Stability, Want,
 };
 use smb_types::{CreateAction, CreateDisposition};
 
 use crate::access::{
-    Allowed, MayCreate, MayLink, MayRename, MayRenameStream, MaySetAside, Names, Unproven,
+    Allowed, MayCreate, MayLink, MayRename, MayRenameStream, MaySetAside, Names, Reached, Unproven,
 };
 
 impl Names {
@@ -80,6 +81,37 @@ impl Names {
     ) -> Result<(), BackendError> {
         self.backend
             .finish_creation(file.path(), file.key(), &may.args(args))
+    }
+
+    /// Finishes a file or directory whose creator is gone, and tells whether it has. `decide` gets
+    /// its security and whether it is empty.
+    pub(crate) fn finish_abandoned(
+        &self,
+        at: &Reached,
+        metadata: &Metadata,
+        decide: impl FnOnce(&Security, bool) -> Option<CreateArgs>,
+    ) -> Result<bool, BackendError> {
+        let opened = self
+            .backend
+            .open(at.path(), &OpenHow::existing(Want::PATH_ONLY))?;
+        let security = opened.file.security()?;
+        let is_empty = match security.kind {
+            FileKind::File => metadata.size == 0,
+            FileKind::Directory => self.backend.is_dir_empty(&opened.path)?,
+        };
+        let Some(args) = decide(&security, is_empty) else {
+            return Ok(false);
+        };
+        self.backend
+            .finish_creation(&opened.path, metadata.key, &args)?;
+        self.rights_changed();
+        if opened.file.metadata()?.creation != metadata.creation {
+            opened.file.set_basic(&SetBasic {
+                creation: Some(metadata.creation),
+                ..SetBasic::default()
+            })?;
+        }
+        Ok(true)
     }
 
     /// Puts a new file and its name on disk.

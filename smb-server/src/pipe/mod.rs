@@ -38,7 +38,8 @@ use accounts::Accounts;
 use in_use::InUse;
 use opener::Opener;
 use provider::Provider;
-pub use share_changes::ShareMaker;
+
+pub use crate::share_maker::ShareMaker;
 
 /// A read that finds nothing for this long becomes asynchronous.
 // MS-SMB2 3.3.4.2
@@ -61,8 +62,18 @@ pub(crate) fn is_served(server: &Server, name: &str) -> bool {
     SERVICES.iter().any(|(pipe, ..)| is(pipe)) || (is(MAPPER) && server.endpoints.get().is_some())
 }
 
+impl Server {
+    /// Serves an endpoint mapper over a pipe, and tells it of the services behind the other pipes.
+    /// Counts once.
+    pub fn map_endpoints(&self, map: Arc<EndpointMap>) {
+        announce(self, &map);
+        // Set before: the first one stays.
+        let _ = self.endpoints.set(map);
+    }
+}
+
 /// Tells the endpoint mapper of the services behind this server's pipes.
-pub(crate) fn announce(server: &Server, map: &EndpointMap) {
+fn announce(server: &Server, map: &EndpointMap) {
     let host = format!(r"\\{}", server.config.server_name);
     for (pipe, interface, annotation) in SERVICES {
         let place = ServedAt::Pipe {

@@ -1,12 +1,11 @@
 //! Changes that administrators make from Windows: shares, their descriptions and who may use them,
 //! and the comment on the server.
 
-use std::{error::Error, sync::Arc};
+use std::sync::Arc;
 
 use dcerpc_rs::interface::srvsvc::{
     NotChanged, SHARE_FLAG_ACCESS_BASED_ENUMERATION, SHARE_FLAG_ENCRYPT_DATA, ShareChange,
 };
-use futures::future::BoxFuture;
 use persistence_model::{ClusterSettings, Command, Outcome, Rejection, ShareSettings};
 use smb_backend::RelPath;
 
@@ -21,32 +20,6 @@ use crate::{
 const TRIES: usize = 8;
 /// How clients see the directory of a share: `C:\NAME`.
 const DRIVE: &str = "C:\\";
-
-/// Makes shares: every node has to see the directory, which is no business of one that serves
-/// clients.
-pub trait ShareMaker: Send + Sync {
-    /// Adds a share with a directory of the nodes; the error is for the log.
-    fn add(
-        &self,
-        name: String,
-        path: String,
-        comment: String,
-    ) -> BoxFuture<'static, Result<(), String>>;
-
-    /// Adds a share that has this security descriptor before any client can connect. The default
-    /// fails with [`std::io::ErrorKind::Unsupported`]: the server then calls [`Self::add`], and sets
-    /// the descriptor afterwards.
-    fn add_with_permissions(
-        &self,
-        _name: String,
-        _path: String,
-        _comment: String,
-        _security: Vec<u8>,
-    ) -> BoxFuture<'static, Result<(), Box<dyn Error + Send + Sync>>> {
-        let unsupported = std::io::Error::from(std::io::ErrorKind::Unsupported);
-        Box::pin(std::future::ready(Err(unsupported.into())))
-    }
-}
 
 /// Carries a change out.
 pub(super) async fn change(

@@ -47,7 +47,7 @@ use crate::{
     limits::{Limit, Refusals},
     notify::NotifyRegistry,
     permits::{NoPermit, Permit, Permits},
-    pipe::ShareMaker,
+    share_maker::ShareMaker,
     state::pending_breaks::PendingBreaks,
     store::{Store, StoreError, StoreExt},
 };
@@ -221,14 +221,6 @@ impl Server {
             next_session: AtomicU64::new(1),
             next_pipe: AtomicU64::new(PIPE_ID_FIRST),
         })
-    }
-
-    /// Serves an endpoint mapper over a pipe, and tells it of the services behind the other pipes.
-    /// Counts once.
-    pub fn map_endpoints(&self, map: Arc<EndpointMap>) {
-        crate::pipe::announce(self, &map);
-        // Set before: the first one stays.
-        let _ = self.endpoints.set(map);
     }
 
     /// Lets RPC binds on pipes authenticate by themselves, beside the session that opened the pipe.

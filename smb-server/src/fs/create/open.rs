@@ -29,11 +29,11 @@ use super::{
 };
 use crate::{
     access::{self, Unproven},
-    apple,
     error::Refusal,
     fs::{
         Caller, FileOp,
         change::may_have_changed,
+        semantics,
         target::{Found, record_path},
         wait::propose_and_wait,
     },
@@ -248,7 +248,9 @@ impl OpenAttempt<'_> {
     fn plan(&self, found: Option<&Found>) -> Result<Plan, Refusal> {
         let is_absent = |found: &Found| {
             let stream = found.stream.as_deref();
-            stream.is_some_and(|stream| apple::is_absent(self.caller, stream, found.metadata.size))
+            stream.is_some_and(|stream| {
+                semantics::is_absent(self.caller, stream, found.metadata.size)
+            })
         };
         if !self.is_known && found.is_some_and(is_absent) {
             // It is on disk, so what would create it opens it.

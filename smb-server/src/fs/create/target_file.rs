@@ -6,7 +6,9 @@
 use std::sync::Arc;
 
 use persistence_model::{NameClaim, Open as OpenRecord};
-use smb_backend::{BackendError, CreateArgs, FileKind, Metadata, Overwrite, Stability, Want};
+use smb_backend::{
+    BackendError, CreateArgs, FileKind, Metadata, Overwrite, Security, Stability, Want,
+};
 use smb_types::{AccessMask, CreateDisposition, CreateOptions, FileAttributes, ShareAccess};
 
 use super::{backend_handle::BackendHandle, params::CreateParams, plan, reparse, version};
@@ -218,9 +220,11 @@ impl<'a> TargetFile<'a> {
             ..intent(self.params, false)
         };
         let may = self.asker.may_create(&self.at, &new, intent).ok();
-        blocking(|| {
-            (self.asker).finish_abandoned(&self.at, &found.metadata, may.as_ref(), is_in_use)
-        })
+        let (at, metadata) = (&self.at, &found.metadata);
+        let decide = |security: &Security, is_empty: bool| {
+            (self.asker).for_abandoned(at, metadata, security, may.as_ref(), is_empty && !is_in_use)
+        };
+        blocking(|| self.asker.names().finish_abandoned(at, metadata, decide))
     }
 
     /// Tells whether a file that was opened to look at it can be the client's: nothing is read or

@@ -1,5 +1,6 @@
 //! CREATE (MS-SMB2 3.3.5.9): decodes the request, opens a file or a pipe, and encodes the response.
 
+mod apple;
 mod pipe;
 mod reply;
 
@@ -11,7 +12,6 @@ use smb_types::{CreateDisposition, CreateOptions, NtStatus};
 
 use super::RequestContext;
 use crate::{
-    apple,
     error::Refusal,
     fs::{self, create::CreateParams},
     posix,
@@ -52,7 +52,9 @@ async fn file(
         mode_of_create(ctx, request)?,
     )?;
     params.apple = apple::negotiate(ctx, request)?;
-    params.options.set(CreateOptions::APPLE, apple::is_mac(ctx));
+    params
+        .options
+        .set(CreateOptions::APPLE, fs::semantics::is_mac(ctx));
     *ctx.request.create_guid.lock() = params.create_guid;
     let opened = fs::create::create(ctx, &request.name, &mut params).await?;
     reply::created(&params, &opened)

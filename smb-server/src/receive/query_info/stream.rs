@@ -9,10 +9,9 @@ use smb_types::NtStatus;
 
 use super::Reply;
 use crate::{
-    apple,
     blocking::blocking,
     error::Refusal,
-    fs::location,
+    fs::{location, semantics},
     receive::RequestContext,
     state::{FileView, Open},
 };
@@ -49,7 +48,7 @@ pub(super) fn query(
         });
     }
     let mut named = blocking(|| file.streams())?;
-    named.retain(|stream| !apple::is_absent(ctx, &stream.name, stream.size));
+    named.retain(|stream| !semantics::is_absent(ctx, &stream.name, stream.size));
     all.extend(named.into_iter().map(|stream| FileStreamInformation {
         stream_size: stream.size,
         stream_allocation_size: stream.allocation,
