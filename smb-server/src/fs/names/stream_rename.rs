@@ -213,17 +213,18 @@ impl Rename {
         let _io = caller.server().store.begin_io(open.file, open.open_id);
         location::check_path(open, self.path(), open.file)?;
         change.gives_name(caller, (self.path(), self.to.as_deref()), deletes);
-        change.apply(caller, |_| Ok(asker.names().rename_stream(&self.may)?))?;
+        let file = change.apply(caller, |file| {
+            asker.names().rename_stream(&self.may)?;
+            Ok(Arc::clone(file))
+        })?;
         change.names_changed(self.names());
         // The records learn of the new name only when it is on stable storage.
-        change.apply(caller, |file| {
-            if self.moves_data() {
-                mark_for_backup(caller.server(), open, file);
-            } else if open.write_through {
-                file.flush()?;
-            }
-            Ok(moves)
-        })
+        if self.moves_data() {
+            blocking(|| mark_for_backup(caller.server(), open, &file));
+        } else if open.write_through {
+            blocking(|| file.flush())?;
+        }
+        Ok(moves)
     }
 
     fn path(&self) -> &RelPath {
