@@ -3,21 +3,18 @@
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
-use persistence_model::{Command, DisconnectReason, OpenId, Outcome, ShareId};
+use persistence_model::{Command, DisconnectReason, OpenId, ShareId};
 use tokio_util::task::TaskTracker;
 
 use crate::{
     Disconnect, cached_writes,
-    fs::{deletion, preallocation},
+    fs::{disconnect::propose_until_taken, preallocation},
     metrics as names,
     state::{Connection, Open, Server, Session, TreeConnect},
 };
 
 /// Opens that one command closes: at most 36 KiB.
 const CLOSED_AT_ONCE: usize = 4096;
-
-/// Pause between two tries to tell the store that opens have lost their session.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Requests on a share that is dropped count as hung when they have not ended after this time.
 const HUNG_AFTER: Duration = Duration::from_secs(1);
@@ -302,41 +299,5 @@ async fn end_if_hung(server: Arc<Server>, session: Arc<Session>, share: ShareId)
         cached_writes::leave(&server, &session.opens());
         let why = DisconnectReason::ConnectionLost;
         end_session_without(&server, &session, why, Some(share)).await;
-    }
-}
-
-/// Proposes the command; while the store cannot take it, goes on trying behind the caller's back,
-/// as the opens are lost either way.
-pub(crate) async fn propose_until_taken(server: &Arc<Server>, command: Command) {
-    match server.propose(command.clone()).await {
-        Ok(outcome) => perform_deletes(server, outcome).await,
-        Err(_) => {
-            let server = Arc::clone(server);
-            tokio::spawn(async move {
-                // A node that is declared down has its opens taken by that; then there is nothing
-                // left to tell.
-                loop {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                    match server.store.propose(command.clone()).await {
-                        Ok(outcome) => {
-                            perform_deletes(&server, outcome).await;
-                            // An earlier try may have been applied, and its answer lost.
-                            return crate::events::start_due_deletions(&server);
-                        }
-                        Err(crate::StoreError::Stopping) => return,
-                        Err(_) => {}
-                    }
-                }
-            });
-        }
-    }
-}
-
-async fn perform_deletes(server: &Arc<Server>, outcome: Outcome) {
-    let Outcome::Disconnected { deletes, .. } = outcome else {
-        return;
-    };
-    for delete in deletes {
-        deletion::perform(server, &delete).await;
     }
 }

@@ -17,7 +17,6 @@ pub mod config;
 pub mod connection_loss;
 pub mod error;
 pub mod events;
-pub mod exclusive_open;
 pub mod executor;
 pub mod failed_logons;
 pub mod file_audit;
@@ -55,7 +54,7 @@ pub use executor::Executor;
 /// For tests that must cover every operation; not part of the stable interface.
 #[doc(hidden)]
 pub use fs::FileOp;
-pub use fs::{deletion, home_folders};
+pub use fs::{apple_double, deletion, exclusive_open, home_folders};
 pub use limits::{Limit, Limits};
 pub use peers::Peers;
 pub use pipe::ShareMaker;

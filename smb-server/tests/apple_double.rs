@@ -1,23 +1,43 @@
-//! The conversion of `._` files on a real file system: who causes it, and that it loses nothing.
+//! Samba's `._` files on a real file system: who sees their streams, that reading changes nothing,
+//! and that no change loses them or passes them to another file.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::os::unix::fs::PermissionsExt as _;
+mod changes;
+mod command;
+
+use std::{
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _},
+    path::PathBuf,
+};
 
 use persistence_model::ShareOption;
-use smb_backend::{Backend as _, PosixBackend, RelPath};
-use smb_proto::message::create::CreateRequest;
-use smb_types::{AccessMask, CreateDisposition, NtStatus, ShareAccess};
+use smb_backend::{Backend as _, Ea, OpenHow, PosixBackend, RelPath, Want};
+use smb_proto::{
+    Command,
+    context::{CreateContextRequest, UnknownContext},
+    info::FileStreamInformation,
+    message::{
+        create::CreateRequest,
+        query_directory::{QueryDirectoryFlags, QueryDirectoryRequest},
+        query_info::{InfoType, QueryInfoFlags, QueryInfoRequest, QueryInfoResponse},
+        read::ReadRequest,
+    },
+};
+use smb_types::{AccessMask, NtStatus, ShareAccess};
 
 use crate::rig::{
     Rig,
-    machine::{Machine, existing, plain},
+    machine::{Machine, body, existing, plain},
     requests::on_disk,
 };
 
 const FORK: &str = "f:AFP_Resource";
-/// The ids of two entries of AppleDouble.
+const INFO: &str = "f:AFP_AfpInfo";
+/// The ids of entries of AppleDouble.
 const RESOURCE_FORK: u32 = 2;
 const COMMENT: u32 = 4;
+const FINDER_INFO: u32 = 9;
+const TEXT: &str = "TEXTttxt........................";
 
 fn apple_double(entries: &[(u32, &str)]) -> Vec<u8> {
     let number = |count: usize| u32::try_from(count).unwrap().to_be_bytes();
@@ -32,7 +52,12 @@ fn apple_double(entries: &[(u32, &str)]) -> Vec<u8> {
     [head, data].concat()
 }
 
-/// A share with `f`, and `._f` with a resource fork. Alice owns neither.
+fn with_fork(fork: &str) -> Vec<u8> {
+    apple_double(&[(FINDER_INFO, TEXT), (RESOURCE_FORK, fork)])
+}
+
+/// A share with `f`, and `._f` with Finder info and a resource fork. Alice owns neither, and may
+/// write both.
 struct Share {
     directory: tempfile::TempDir,
     rig: Rig,
@@ -43,36 +68,63 @@ impl Share {
         let directory = tempfile::tempdir().unwrap();
         let rig = on_disk(directory.path());
         let share = Self { directory, rig };
+        share.put("._f", &with_fork("fork"));
         share.put("f", b"data");
-        share.put("._f", &apple_double(&[(RESOURCE_FORK, "fork")]));
         share.rig.set_option("plain", ShareOption::Apple);
         share
     }
 
+    fn at(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
     fn put(&self, name: &str, data: &[u8]) {
-        std::fs::write(self.directory.path().join(name), data).unwrap();
+        std::fs::write(self.at(name), data).unwrap();
         self.chmod(name, 0o666);
     }
 
     fn chmod(&self, name: &str, mode: u32) {
-        let mode = std::fs::Permissions::from_mode(mode);
-        std::fs::set_permissions(self.directory.path().join(name), mode).unwrap();
+        std::fs::set_permissions(self.at(name), std::fs::Permissions::from_mode(mode)).unwrap();
+    }
+
+    fn disk(&self) -> PosixBackend {
+        PosixBackend::open_root(self.directory.path()).unwrap()
+    }
+
+    fn on_disk(&self, name: &str) -> smb_backend::Opened {
+        let path = RelPath::parse_smb(name).unwrap();
+        let how = OpenHow::existing(Want::READ);
+        self.disk().open(&path, &how).unwrap()
+    }
+
+    fn put_netatalk(&self, name: &str) {
+        let attribute = Ea {
+            name: "org.netatalk.Metadata".to_owned(),
+            value: apple_double(&[(FINDER_INFO, TEXT)]),
+        };
+        self.on_disk(name).file.set_eas(&[attribute]).unwrap();
+    }
+
+    fn change_time(&self, name: &str) -> (i64, i64) {
+        let metadata = self.at(name).metadata().unwrap();
+        (metadata.ctime(), metadata.ctime_nsec())
     }
 
     async fn client(&self) -> Machine {
         Machine::new(&self.rig, 1, "plain").await
     }
 
-    /// Whether `._f` exists, and how many streams `f` has.
-    fn state(&self) -> (bool, usize) {
-        let disk = PosixBackend::open_root(self.directory.path()).unwrap();
-        let streams = disk.streams(&RelPath::parse_smb("f").unwrap()).unwrap();
-        (self.directory.path().join("._f").exists(), streams.len())
+    /// Whether the `._` file of a file exists, and how many streams the file has on disk.
+    fn state(&self, name: &str) -> (bool, usize) {
+        let path = self.at(name);
+        let companion = path.with_file_name(format!("._{}", path.file_name().unwrap().display()));
+        let streams = self.on_disk(&name.replace('/', "\\")).file.streams();
+        (companion.exists(), streams.unwrap().len())
     }
 }
 
 const UNTOUCHED: (bool, usize) = (true, 0);
-const CONVERTED: (bool, usize) = (false, 1);
+const CONVERTED: (bool, usize) = (false, 2);
 
 fn reading(name: &str) -> CreateRequest {
     CreateRequest {
@@ -81,106 +133,168 @@ fn reading(name: &str) -> CreateRequest {
     }
 }
 
+/// None: the stream is not found.
+async fn contents(client: &mut Machine, name: &str) -> Option<Vec<u8>> {
+    let opened = client.create(&reading(name)).await;
+    if opened == Err(NtStatus::OBJECT_NAME_NOT_FOUND) {
+        return None;
+    }
+    let data = client.read(opened.unwrap()).await;
+    client.close(opened.unwrap()).await;
+    Some(data)
+}
+
+/// The named streams, with their sizes.
+async fn streams(client: &mut Machine, name: &str) -> Vec<String> {
+    let file_id = client.open(&reading(name)).await;
+    let request = QueryInfoRequest {
+        info_type: InfoType::File,
+        information_class: 22,
+        output_buffer_length: 4096,
+        input: Vec::new(),
+        additional_information: 0,
+        flags: QueryInfoFlags::default(),
+        file_id,
+    };
+    let list = client.query(&request).await.unwrap();
+    client.close(file_id).await;
+    let list = FileStreamInformation::decode_list(&list).unwrap();
+    let mut named: Vec<_> = (list.iter().filter(|it| it.stream_name != "::$DATA"))
+        .map(|it| format!("{} {}", it.stream_name, it.stream_size))
+        .collect();
+    named.sort();
+    named
+}
+
+/// The size of the resource fork, and type and creator, in a Mac's listing.
+async fn listed(client: &mut Machine, name: &str) -> (u64, Vec<u8>) {
+    let query = UnknownContext {
+        name: b"AAPL".to_vec(),
+        data: [1_u64, 1, 1].map(u64::to_le_bytes).concat(),
+    };
+    let root = CreateRequest {
+        contexts: vec![CreateContextRequest::Unknown(query)],
+        ..reading("")
+    };
+    let request = QueryDirectoryRequest {
+        information_class: 37,
+        flags: QueryDirectoryFlags::default(),
+        file_index: 0,
+        file_id: client.open(&root).await,
+        pattern: name.to_owned(),
+        output_buffer_length: 4096,
+    };
+    let ask = body(|out| request.encode(out));
+    let (_, answer) = client.ask(Command::QueryDirectory, ask).await;
+    let entry = QueryInfoResponse::decode(&answer).unwrap().output;
+    let size = u64::from_le_bytes(entry[70..78].try_into().unwrap());
+    (size, entry[78..86].to_vec())
+}
+
+async fn assert_no_streams(client: &mut Machine, name: &str) {
+    let fork = format!("{name}:AFP_Resource");
+    assert_eq!(contents(client, &fork).await, None);
+    assert_eq!(streams(client, name).await, [""; 0]);
+    assert_eq!(listed(client, name).await, (0, vec![0; 8]));
+}
+
 #[tokio::test]
-async fn a_granted_open_of_the_file_or_its_fork_converts() {
-    for name in ["f", FORK] {
+async fn streams_are_read_in_place_also_on_a_read_only_share() {
+    for is_read_only in [false, true] {
         let share = Share::new();
+        (share.rig).set_share("plain", |share| share.read_only = is_read_only);
+        let before = share.change_time("f");
         let mut client = share.client().await;
-        client.open(&reading(name)).await;
-        assert_eq!(share.state(), CONVERTED, "{name}");
-        let fork = client.open(&reading(FORK)).await;
-        assert_eq!(client.read(fork).await, b"fork");
+        assert_eq!(
+            contents(&mut client, "F:afp_resource").await.unwrap(),
+            b"fork"
+        );
+        let info = contents(&mut client, INFO).await.unwrap();
+        assert_eq!((&info[..3], &info[16..48]), (&b"AFP"[..], TEXT.as_bytes()));
+        assert_eq!(
+            streams(&mut client, "f").await,
+            [":AFP_AfpInfo:$DATA 60", ":AFP_Resource:$DATA 4"]
+        );
+        assert_eq!(listed(&mut client, "f").await, (4, b"TEXTttxt".to_vec()));
+        assert_eq!(contents(&mut client, "f:other").await, None);
+        assert_eq!(client.create(&plain(FORK)).await.is_err(), is_read_only);
+        assert_eq!(
+            (share.state("f"), share.change_time("f")),
+            (UNTOUCHED, before)
+        );
     }
 }
 
 #[tokio::test]
-async fn a_refused_open_changes_nothing() {
+async fn the_attribute_of_netatalk_is_read_in_place() {
+    let share = Share::new();
+    share.put("g", b"data");
+    share.put_netatalk("g");
+    let mut client = share.client().await;
+    let info = contents(&mut client, "g:AFP_AfpInfo").await.unwrap();
+    assert_eq!(&info[16..48], TEXT.as_bytes());
+    assert_eq!(listed(&mut client, "g").await, (0, b"TEXTttxt".to_vec()));
+    assert_eq!(share.state("g"), (false, 0));
+    assert_eq!(share.on_disk("g").file.eas().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_reader_of_a_file_cannot_give_it_streams() {
+    let share = Share::new();
+    share.chmod("f", 0o644);
+    let mut client = share.client().await;
+    // She may write the owner's `._f`.
+    assert_no_streams(&mut client, "f").await;
+    share.chmod("._f", 0o644);
+    assert_eq!(contents(&mut client, FORK).await.unwrap(), b"fork");
+
+    share.put("g", b"data");
+    share.chmod("g", 0o644);
+    let own = client.open(&plain("._g")).await;
+    client.write(own, 0, &with_fork("mine")).await.unwrap();
+    client.close(own).await;
+    assert_no_streams(&mut client, "g").await;
+
+    for link in [std::fs::hard_link, std::os::unix::fs::symlink] {
+        std::fs::remove_file(share.at("._g")).unwrap();
+        link(share.at("._f"), share.at("._g")).unwrap();
+        assert_no_streams(&mut client, "g").await;
+    }
+}
+
+#[tokio::test]
+async fn a_new_file_does_not_reveal_a_private_apple_double_file() {
+    let share = Share::new();
+    share.put("._g", &with_fork("secret"));
+    share.chmod("._g", 0o600);
+    share.chmod("._f", 0o600);
+    let mut client = share.client().await;
+    client.open(&plain("g")).await;
+    for name in ["f", "g"] {
+        assert_no_streams(&mut client, name).await;
+        assert_eq!(share.state(name), UNTOUCHED);
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_uses_the_apple_double_file_keeps_readers_out() {
     let share = Share::new();
     let mut client = share.client().await;
-    for name in ["f", FORK] {
-        let request = CreateRequest {
-            desired_access: AccessMask::WRITE_OWNER,
-            ..existing(name)
-        };
-        assert!(client.create(&request).await.is_err(), "{name}");
-    }
-    assert!(client.create(&reading("f:other")).await.is_err());
-    let new = CreateRequest {
-        create_disposition: CreateDisposition::Create,
-        ..plain("f")
+    let request = ReadRequest {
+        file_id: client.open(&reading(FORK)).await,
+        length: 100,
+        ..ReadRequest::default()
     };
-    assert_eq!(
-        client.create(&new).await,
-        Err(NtStatus::OBJECT_NAME_COLLISION)
-    );
-    assert_eq!(share.state(), UNTOUCHED);
-
-    share.chmod("._f", 0o600);
     let unshared = CreateRequest {
         share_access: ShareAccess::NONE,
-        ..existing("f")
+        ..reading("._f")
     };
-    client.open(&unshared).await;
-    share.chmod("._f", 0o666);
-    assert_eq!(
-        client.create(&reading("f")).await,
-        Err(NtStatus::SHARING_VIOLATION)
-    );
-    assert_eq!(share.state(), UNTOUCHED);
-}
-
-#[tokio::test]
-async fn a_read_only_share_is_not_changed() {
-    let share = Share::new();
-    share.rig.set_share("plain", |share| share.read_only = true);
-    let mut client = share.client().await;
-    assert_eq!(
-        client.create(&plain("f")).await,
-        Err(NtStatus::ACCESS_DENIED)
-    );
-    assert!(client.create(&reading(FORK)).await.is_err());
-    client.open(&reading("f")).await;
-    assert_eq!(share.state(), UNTOUCHED);
-}
-
-#[tokio::test]
-async fn the_client_must_be_able_to_write_the_file_and_to_read_and_delete_the_source() {
-    for (name, mode) in [("f", 0o644), ("._f", 0o622), ("", 0o755)] {
-        let share = Share::new();
-        let mut client = share.client().await;
-        client.open(&reading("")).await;
-        share.chmod(name, mode);
-        assert!(client.create(&reading(FORK)).await.is_err(), "{name}");
-        client.open(&reading("f")).await;
-        assert_eq!(share.state(), UNTOUCHED, "{name}");
+    for other in [unshared, plain("._f")] {
+        let other = client.open(&other).await;
+        let (header, _) = (client.ask(Command::Read, body(|out| request.encode(out)))).await;
+        assert_eq!(header.status(), NtStatus::SHARING_VIOLATION);
+        client.close(other).await;
     }
-}
-
-#[tokio::test]
-async fn a_source_stays_unless_all_of_it_is_stored() {
-    let share = Share::new();
-    share.put(
-        "._f",
-        &apple_double(&[(RESOURCE_FORK, "fork"), (COMMENT, "a")]),
-    );
-    let mut client = share.client().await;
-    client.open(&reading("f")).await;
-    assert_eq!(share.state(), UNTOUCHED);
-
-    let fork = client.open(&plain(FORK)).await;
-    client.write(fork, 0, b"old fork").await.unwrap();
-    client.close(fork).await;
-    for newer in ["new", "old", "a new and longer fork"] {
-        share.put("._f", &apple_double(&[(RESOURCE_FORK, newer)]));
-        client.open(&reading("f")).await;
-        let fork = client.open(&reading(FORK)).await;
-        assert_eq!(client.read(fork).await, b"old fork");
-        client.close(fork).await;
-        assert_eq!(share.state(), (true, 1), "{newer}");
-    }
-    // This is what a crash in the middle of a conversion leaves.
-    share.put("._f", &apple_double(&[(RESOURCE_FORK, "old fork, whole")]));
-    let fork = client.open(&reading(FORK)).await;
-    assert_eq!(client.read(fork).await, b"old fork, whole");
-    assert_eq!(share.state(), CONVERTED);
+    share.put("._f", &apple_double(&[(RESOURCE_FORK, "saved again")]));
+    assert_eq!(client.read(request.file_id).await, b"saved again");
 }

@@ -1,25 +1,14 @@
-//! Apple's data on disk: the streams of a file, and the sparse bundles of Time Machine. All calls
-//! block.
+//! What Macs ask of a directory: the permissions for its entries, and the size of Time Machine's
+//! sparse bundles. All calls block.
 
-use smb_backend::{BackendError, BackendFile, MustBe, OpenHow, RelPath, Stability, Want};
-use smb_proto::apple::EntryAttributes;
-use smb_types::{AccessMask, CreateDisposition};
+use smb_backend::{BackendError, BackendFile, OpenHow, RelPath, Want};
+use smb_types::AccessMask;
 
 use super::{Asker, Names, Reached};
-use crate::apple::{AFP_INFO, AFP_INFO_BYTES, AFP_RESOURCE, FINDER_INFO};
 
 const PLIST_BYTES_MAX: usize = 64 << 10;
 
-pub(super) fn for_writing(disposition: CreateDisposition, stability: Stability) -> OpenHow {
-    OpenHow {
-        disposition,
-        must_be: MustBe::File,
-        stability,
-        ..OpenHow::existing(Want::READ_WRITE)
-    }
-}
-
-pub(super) fn start_of(file: &dyn BackendFile, bytes: usize) -> Result<Vec<u8>, BackendError> {
+fn start_of(file: &dyn BackendFile, bytes: usize) -> Result<Vec<u8>, BackendError> {
     let mut data = Vec::new();
     file.read_onto(0, bytes, &mut data)?;
     Ok(data)
@@ -58,35 +47,12 @@ impl Names {
 }
 
 impl Asker {
-    /// What a Mac is shown of an entry of a directory. `any_entry`: a path in that directory.
-    pub(crate) fn apple_attributes(&self, any_entry: &Reached, path: &RelPath) -> EntryAttributes {
-        let mut shown = EntryAttributes::default();
-        if let Ok(security) = self.names.security(path) {
-            shown.maximal_access = self.maximal(any_entry, &security, false) & AccessMask::FILE_ALL;
-        }
-        for stream in self
-            .names
-            .read(path, |fs, path| fs.streams(path))
-            .unwrap_or_default()
-        {
-            if stream.name.eq_ignore_ascii_case(AFP_RESOURCE) {
-                shown.resource_fork_bytes = stream.size;
-            } else if stream.name.eq_ignore_ascii_case(AFP_INFO)
-                && stream.size == AFP_INFO_BYTES as u64
-            {
-                let reading = OpenHow::existing(Want::READ);
-                let opened = self
-                    .names
-                    .read(path, |fs, path| fs.open_stream(path, AFP_INFO, &reading));
-                let info = opened
-                    .and_then(|opened| start_of(&*opened.file, AFP_INFO_BYTES))
-                    .unwrap_or_default();
-                shown.finder_info = info
-                    .get(FINDER_INFO)
-                    .and_then(|info| info.try_into().ok())
-                    .unwrap_or_default();
-            }
-        }
-        shown
+    /// The most that the client may do with an entry of a directory. `any_entry`: a path in that
+    /// directory.
+    pub(crate) fn maximal_of_entry(&self, any_entry: &Reached, path: &RelPath) -> AccessMask {
+        let security = self.names.security(path);
+        security.map_or(AccessMask::NONE, |security| {
+            self.maximal(any_entry, &security, false) & AccessMask::FILE_ALL
+        })
     }
 }

@@ -35,6 +35,7 @@ mod who;
 pub(crate) use ask::{Asker, Intent, New, Occupant};
 pub(crate) use descriptor::{merge, needed_to_change, needed_to_read};
 pub use domain_ids::{DomainIds, IdDirectory};
+pub(crate) use fruit::Verdict;
 pub(crate) use home_folder::{Evidence, HomeJudge, HomeName, home_names};
 pub(crate) use identity::{Accounts, Identities};
 pub(crate) use mask::{FILE_GENERIC_READ, OF_SNAPSHOT, map_generic, resolve};

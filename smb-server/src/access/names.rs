@@ -104,6 +104,11 @@ pub(crate) struct Unproven {
 }
 
 impl Unproven {
+    /// A stream that the backend does not know.
+    pub(crate) fn new(file: Arc<dyn BackendFile>, path: RelPath) -> Self {
+        Self { file, path }
+    }
+
     /// Who it is.
     pub(crate) fn key(&self) -> FileKey {
         self.file.key()

@@ -40,8 +40,13 @@ pub(crate) fn open_snapshot(
 }
 
 impl Names {
+    /// The records.
+    pub(crate) fn store(&self) -> &Arc<dyn Store> {
+        &self.versions.store
+    }
+
     /// Asks the file system that has a path.
-    pub(super) fn read<T>(
+    pub(crate) fn read<T>(
         &self,
         path: &RelPath,
         ask: impl FnOnce(&dyn Backend, &RelPath) -> Result<T, BackendError>,

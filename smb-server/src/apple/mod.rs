@@ -1,16 +1,9 @@
 //! Apple's SMB extensions: the streams that hold Finder info and resource forks, and the size that
 //! Time Machine sees.
 
-pub(crate) mod apple_double;
+use smb_backend::VolumeInfo;
 
-use smb_backend::{FileKey, RelPath, VolumeInfo};
-use smb_types::AccessMask;
-
-use crate::{
-    access::{Asker, Reached},
-    state::{Server, Share, TreeConnect},
-    store::StoreExt as _,
-};
+use crate::state::TreeConnect;
 
 /// The stream with the Finder info.
 pub(crate) const AFP_INFO: &str = "AFP_AfpInfo";
@@ -22,34 +15,6 @@ pub(crate) const AFP_INFO_BYTES: usize = 60;
 pub(crate) const AFP_INFO_START: &[u8] = b"AFP\0\0\0\x01\0";
 /// The place of the Finder info in it.
 pub(crate) const FINDER_INFO: std::ops::Range<usize> = 16..48;
-
-/// Converts what Samba has stored for a file of a share with Apple's rules, as far as the client
-/// may: see [`Asker::convert_from_fruit`]. Blocks.
-pub(crate) fn convert_from_fruit(
-    (server, share): (&Server, &Share),
-    asker: &Asker,
-    at: &Reached,
-    path: &RelPath,
-    for_stream: Option<(&str, AccessMask)>,
-) {
-    if !asker.features().apple {
-        return;
-    }
-    let is_open = |key: FileKey| {
-        let (file, node) = (share.file_key(key), server.store.node());
-        server.store.with_state(|state| {
-            let is_recorded = if key == key.base() {
-                state.has_record_of(file)
-            } else {
-                state.file(&file).is_some()
-            };
-            is_recorded || state.may_be_open_elsewhere(file, node)
-        })
-    };
-    if let Err(error) = asker.convert_from_fruit(at, path, for_stream, &is_open) {
-        tracing::debug!(%error, "Finder info and resource fork of Samba are not converted");
-    }
-}
 
 /// The contents of [`AFP_INFO`] with this Finder info.
 pub(crate) fn afp_info_of(finder_info: &[u8; 32]) -> [u8; AFP_INFO_BYTES] {

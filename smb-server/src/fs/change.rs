@@ -11,7 +11,7 @@ use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::{AccessMask, FileTime, NtStatus};
 
 use super::{
-    Caller, FileOp,
+    Caller, FileOp, apple_double,
     audit::{self, Audit},
     change_time, conflicts, data_change, location,
     long_work::{LongWork, STEP_BYTES, long_call},
@@ -245,8 +245,12 @@ impl<'a> Change<'a> {
         step: Step,
     ) -> Result<(), Refusal> {
         self.leave();
-        self.file()?;
-        let duties = self.duties();
+        let (file, duties) = (self.file()?, self.duties());
+        if matches!(duties.effect, Effect::Data | Effect::Size)
+            && apple_double::is_in_place(&**file)
+        {
+            Box::pin(apple_double::before_change_through(caller, self.open, None)).await?;
+        }
         if duties.effect == Effect::Data && duties.durability == Durability::BySync {
             let work = self.work.get_or_insert_with(|| LongWork::begin(caller));
             Box::pin(work.pause(caller, self.open)).await?;

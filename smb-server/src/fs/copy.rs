@@ -175,8 +175,8 @@ pub(crate) async fn whole_file(
         enter(caller, &mut change, (source, all), 0).await?;
         change.leave();
         if source.stream.is_none() && open.stream.is_none() && source.file != open.file {
-            for name in streams::names(source)? {
-                copy_stream(caller, open, source, &name).await?;
+            for stream in streams::list(caller, source)? {
+                copy_stream(caller, open, source, &stream.name).await?;
             }
         }
         copy_extent(caller, &mut change, source, all).await?;

@@ -11,14 +11,14 @@ use smb_backend::{BackendError, FileKind, RelPath, Stability};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::NtStatus;
 
-use super::{parent_lease, recycle, vetoed_leftovers};
+use super::{apple_double, parent_lease, recycle, vetoed_leftovers};
 use crate::{
     access::Names,
     apple::AFP_RESOURCE,
     blocking::blocking,
     error::Refusal,
     notify::{self, NamedChange},
-    state::{Server, Share},
+    state::{Server, Share, open_path::split_recorded},
     store::StoreExt as _,
 };
 
@@ -193,6 +193,13 @@ async fn remove_and_tell(
         server.share_health.request_handover(delete.share);
         return Removal::NotServed;
     };
+    if let (true, Some((path, None))) = (share.features().apple, split_recorded(&delete.path)) {
+        let (file, how) = (
+            (&path, backend_key(delete.file)),
+            apple_double::Removal::Delete,
+        );
+        apple_double::before_removal(server, &share, file, how).await;
+    }
     // Another node may have taken the deletion over while this one waited. A stream or hard link
     // that was made again since has the same key.
     if !server.store.lease_valid() {

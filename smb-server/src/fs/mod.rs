@@ -2,6 +2,7 @@
 //! result. Only this module changes the backend. It knows no SMB2 message.
 
 mod afp_info;
+pub mod apple_double;
 pub(crate) mod audit;
 mod caller;
 mod change;
@@ -13,6 +14,8 @@ pub(crate) mod create;
 pub(crate) mod data;
 mod data_change;
 pub mod deletion;
+pub(crate) mod disconnect;
+pub mod exclusive_open;
 pub(crate) mod handle_timeouts;
 pub mod home_folders;
 pub(crate) mod location;
@@ -29,7 +32,7 @@ pub(crate) mod reparse_point;
 pub(crate) mod security;
 pub(crate) mod semantics;
 mod share_fs;
-mod streams;
+pub(crate) mod streams;
 pub(crate) mod target;
 pub(crate) mod throttle;
 mod unnamed_stream;

@@ -10,7 +10,7 @@ use smb_proto::{
 use smb_types::NtStatus;
 
 use super::{
-    Caller, FileOp,
+    Caller, FileOp, apple_double,
     change::{Change, Step},
 };
 use crate::{
@@ -40,6 +40,8 @@ pub(crate) async fn set(
             unix = UnixChange::take(&mut new, &mut which);
         }
         let asker = caller.asker()?;
+        // New permissions could hide the streams of a `._` file. A failure loses nothing.
+        _ = Box::pin(apple_double::detach(caller, open)).await;
         change.enter(caller, Step::default()).await?;
         change.apply(caller, |file| {
             // Parts that others set meanwhile would be lost.

@@ -1,10 +1,11 @@
-//! Named streams that an operation opens for its caller. Such an open is a CREATE like any other,
-//! so permissions, share modes, leases, the audit and watchers apply to it.
+//! Lists named streams, and opens them for an operation. Such an open is a CREATE like any other, so
+//! permissions, share modes, leases, the audit and watchers apply to it.
 
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use smb_proto::message::create::CreateRequest;
+use smb_backend::{OpenHow, RelPath, StreamInfo, Want};
+use smb_proto::{apple::EntryAttributes, message::create::CreateRequest};
 use smb_types::{
     AccessMask, CreateDisposition, CreateOptions, Dialect, FileId, NtStatus, ShareAccess,
 };
@@ -12,22 +13,62 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Caller, close,
+    Caller,
+    apple_double::InPlace,
+    close,
     create::{self, CreateParams},
+    deletion::backend_key,
     location,
     parent_lease::Changes,
 };
 use crate::{
+    access::{Asker, Reached},
+    apple::{AFP_INFO, AFP_INFO_BYTES, AFP_RESOURCE, FINDER_INFO},
     blocking::blocking,
     error::Refusal,
     state::{Connection, Open, Server, Session, TreeConnect},
 };
 
-/// The names of the streams of an open's file.
-pub(super) fn names(open: &Open) -> Result<Vec<String>, Refusal> {
-    let file = open.view()?;
-    let streams = blocking(|| file.streams())?;
-    Ok(streams.into_iter().map(|stream| stream.name).collect())
+/// The named streams of an open's file, as the caller sees them.
+pub(crate) fn list(caller: &dyn Caller, open: &Open) -> Result<Vec<StreamInfo>, Refusal> {
+    let (file, share) = (open.view()?, &open.tree.share);
+    let mut in_place = InPlace::default();
+    if share.features().apple {
+        let address = caller.connection().peer.ip();
+        let asker = caller.server().asker(caller.session()?, share, address)?;
+        let path = location::current_path(caller.server(), open);
+        in_place = blocking(|| InPlace::of(&asker, &path))?.only_of(backend_key(open.file));
+    }
+    Ok(in_place.beside(blocking(|| file.streams())?))
+}
+
+/// What a Mac's listing shows of an entry. `any_entry`: a path in the same directory. Blocks.
+pub(crate) fn apple_attributes(
+    asker: &Asker,
+    any_entry: &Reached,
+    path: &RelPath,
+) -> EntryAttributes {
+    let (names, in_place) = (asker.names(), InPlace::of(asker, path).unwrap_or_default());
+    let own = names.read(path, |fs, path| fs.streams(path));
+    let mut shown = EntryAttributes {
+        maximal_access: asker.maximal_of_entry(any_entry, path),
+        ..EntryAttributes::default()
+    };
+    for stream in in_place.beside(own.unwrap_or_default()) {
+        if stream.name.eq_ignore_ascii_case(AFP_RESOURCE) {
+            shown.resource_fork_bytes = stream.size;
+        } else if stream.name.eq_ignore_ascii_case(AFP_INFO) && stream.size == AFP_INFO_BYTES as u64
+        {
+            let (how, mut info) = (OpenHow::existing(Want::READ), [0; AFP_INFO_BYTES]);
+            let own = names.read(path, |fs, path| fs.open_stream(path, AFP_INFO, &how));
+            let file = own.ok().map(|opened| opened.file);
+            let file = file.or_else(|| Some(Arc::new(in_place.open(names, AFP_INFO)?)));
+            if file.is_some_and(|file| file.read_at(0, &mut info).is_ok()) {
+                shown.finder_info.copy_from_slice(&info[FINDER_INFO]);
+            }
+        }
+    }
+    shown
 }
 
 /// An open stream that the client does not know of.

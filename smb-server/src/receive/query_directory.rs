@@ -23,12 +23,11 @@ use super::{
 };
 use crate::{
     access::{Asker, Reached},
-    apple,
     blocking::blocking,
     error::Refusal,
-    fs::{self, FileOp, location},
+    fs::{self, FileOp, location, streams},
     send::Response,
-    state::{Enumeration, Open, Server, enumeration::Source},
+    state::{Enumeration, Open, enumeration::Source},
 };
 
 /// "." and "..", in the order in which they come.
@@ -95,7 +94,6 @@ fn answer(
         _ => Layout::Plain,
     };
     let listing = Listing {
-        server: &ctx.server,
         layout,
         open,
         directory,
@@ -120,7 +118,6 @@ enum Layout {
 
 /// One call's view of the directory.
 struct Listing<'a> {
-    server: &'a Server,
     layout: Layout,
     open: &'a Open,
     directory: &'a Arc<dyn BackendFile>,
@@ -362,14 +359,8 @@ impl Listing<'_> {
                     .path
                     .join(&entry.name)
                     .unwrap_or_else(|_| self.path.clone());
-                let shown = any_entry.as_ref().map(|any| {
-                    let place = (self.server, &*self.open.tree.share);
-                    // The dot entries have no path of their own.
-                    if path != *self.path {
-                        apple::convert_from_fruit(place, self.asker, any, &path, None);
-                    }
-                    self.asker.apple_attributes(any, &path)
-                });
+                let shown = (any_entry.as_ref())
+                    .map(|any| streams::apple_attributes(self.asker, any, &path));
                 let mut shown = shown.unwrap_or_default();
                 if *has_modes {
                     let kind = if entry.metadata.is_directory() {

@@ -12,7 +12,7 @@ use crate::{
     blocking::blocking,
     cached_writes,
     error::Refusal,
-    fs::{Caller, semantics, target::Target},
+    fs::{Caller, apple_double::InPlace, semantics, target::Target},
     local_programs::{self, Watch},
     state::{Open, OpenKind, Server, Share, open::OpenParts},
     store::StoreExt as _,
@@ -317,14 +317,28 @@ fn end_rename(share: &Share, names: &Names, record: &persistence_model::Open, ne
 }
 
 fn open_if_same(
-    names: &Names,
+    names: &Arc<Names>,
     share: &Share,
     record: &persistence_model::Open,
     target: &Target,
     file: FileKey,
     want: smb_backend::Want,
 ) -> Result<Option<BackendHandle>, BackendError> {
-    match names.reopen(record, &target.path, target.stream.as_deref(), want) {
+    let stream = target.stream.as_deref();
+    let in_place = match stream.filter(|_| share.features().apple) {
+        Some(stream) => InPlace::of_record(names, &target.path)?.open(names, stream),
+        None => None,
+    };
+    let reopened = match (names.reopen(record, &target.path, stream, want), in_place) {
+        (Err(BackendError::NotFound { .. }), Some(stream)) => Ok(Allowed {
+            path: stream.path().clone(),
+            file: Arc::new(stream),
+            granted: record.granted_access,
+            maximal: record.granted_access,
+        }),
+        (reopened, _) => reopened,
+    };
+    match reopened {
         Ok(allowed) if share.file_key(allowed.file.key()) == file => {
             Ok(Some(BackendHandle::new(allowed, target.stream.clone())))
         }

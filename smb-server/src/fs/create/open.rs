@@ -230,7 +230,7 @@ impl OpenAttempt<'_> {
             );
             return self.ask_for_replay(missing).await;
         };
-        let end = match (plan, found) {
+        match (plan, found) {
             (Plan::Create(kind), _) => self.create(&target, kind).await,
             (Plan::Open, Some(found)) => self.open_found(&target, &found, file, false).await,
             (Plan::Overwrite, Some(found)) => self.open_found(&target, &found, file, true).await,
@@ -238,11 +238,7 @@ impl OpenAttempt<'_> {
                 NtStatus::INTERNAL_ERROR,
                 "a plan for a file that is not there",
             )),
-        }?;
-        if matches!(end, AttemptEnd::Done(_)) {
-            target.convert_from_fruit(self.caller);
         }
-        Ok(end)
     }
 
     fn plan(&self, found: Option<&Found>) -> Result<Plan, Refusal> {
@@ -405,6 +401,7 @@ impl OpenAttempt<'_> {
             }
             Err(refusal) => return Err(refusal),
         };
+        target.convert_stream(self.caller, found).await?;
         let share = &target.tree.share;
         let key = share.file_key(found.metadata.key);
         let holds_names = self.caller.server().store.with_state(State::holds_names);
@@ -462,6 +459,7 @@ impl OpenAttempt<'_> {
                 Ok(AttemptEnd::NoReplay)
             }
             Outcome::Reserved { open, .. } if overwrites => {
+                target.discard_apple_double(self.caller, found).await;
                 let change = self.overwrite(target, open, found, handle);
                 self.complete(target, open, change).await
             }

@@ -7,22 +7,22 @@ use std::sync::Arc;
 
 use persistence_model::{NameClaim, Open as OpenRecord};
 use smb_backend::{
-    BackendError, CreateArgs, FileKind, Metadata, Overwrite, Security, Stability, Want,
+    BackendError, BackendFile as _, CreateArgs, FileKind, Metadata, Overwrite, Security, Stability,
+    Want,
 };
-use smb_types::{AccessMask, CreateDisposition, CreateOptions, FileAttributes, ShareAccess};
+use smb_types::{AccessMask, CreateDisposition, CreateOptions, FileAttributes};
 
 use super::{backend_handle::BackendHandle, params::CreateParams, plan, reparse, version};
 use crate::{
     access::{Asker, Intent, MayCreate, Met, New, Reached, Unproven},
-    apple,
     blocking::blocking,
     error::Refusal,
     fs::{
         Caller,
+        apple_double::{self, InPlace, InPlaceStream},
         target::{self, Found},
     },
     state::TreeConnect,
-    store::StoreExt as _,
 };
 
 /// The name that a CREATE is about, and who asks.
@@ -57,9 +57,6 @@ impl<'a> TargetFile<'a> {
         let asker = caller.asker()?;
         let (at, met, passed) = asker.reach_and_meet(&params.target.path)?;
         let mut target = Self::new(caller, params, asker, at)?;
-        if target.asker.features().apple && !passed.is_missing {
-            target.convert_for_stream(caller);
-        }
         let file_of_stream = match met {
             Some(Met { entry, file }) if target.stream().is_none() => {
                 return Ok((target, Some(Found::of_file(entry)), Some(file)));
@@ -102,57 +99,60 @@ impl<'a> TargetFile<'a> {
         })
     }
 
-    /// Converts Samba's Apple data of the file, after its open was granted.
-    pub(super) fn convert_from_fruit(&self, caller: &dyn Caller) {
-        if self.asker.features().apple {
-            self.convert(caller, None);
-        }
-    }
-
-    /// Converts Samba's Apple data before the open, because the named stream may exist only there.
-    /// Changes nothing if the open would be refused.
-    fn convert_for_stream(&self, caller: &dyn Caller) {
-        let params = self.params;
-        let Some(stream) = self.stream() else { return };
-        let Ok(file) = blocking(|| self.asker.names().lookup(&self.at)) else {
-            return;
-        };
-        let found = Found::of_file(file);
-        let (share, path) = (&self.tree.share, target::record_path(&found.path, None));
-        let key = share.file_key(found.metadata.key);
-        let is_refused_by_opens = caller.server().store.with_state(|state| {
-            state.is_delete_pending(&key, share.share_id, &path)
-                || (state.file(&key).is_some()
-                    && !params.share_access.contains(ShareAccess::DELETE))
-        });
-        let metadata = Metadata {
-            kind: FileKind::File,
-            ..found.metadata
-        };
-        let found = Found { metadata, ..found };
-        if is_refused_by_opens
-            || self.stops_at(Some(&found.metadata))
-            || plan::decide(params, Some(&found), false).is_err()
-        {
-            return;
-        }
-        let Intent { asked, needed, .. } = intent(params, params.overwrites());
-        let rights = (asked | needed).without(AccessMask::MAXIMUM_ALLOWED);
-        self.convert(caller, Some((stream, rights)));
-    }
-
-    fn convert(&self, caller: &dyn Caller, for_stream: Option<(&str, AccessMask)>) {
-        let (place, at) = ((&**caller.server(), &*self.tree.share), &self.at);
-        blocking(|| apple::convert_from_fruit(place, &self.asker, at, at.path(), for_stream));
-    }
-
     fn stream(&self) -> Option<&str> {
         self.params.target.stream.as_deref()
     }
 
     /// Looks the name up; None when it, or its stream, is missing.
     pub(super) fn find(&self) -> Result<Option<Found>, BackendError> {
-        blocking(|| target::find(self.asker.names(), &self.at, self.stream()))
+        blocking(|| {
+            let in_place = self.in_place()?;
+            match (
+                target::find(self.asker.names(), &self.at, self.stream())?,
+                in_place,
+            ) {
+                (None, Some(stream)) => Ok(Some(Found {
+                    metadata: stream.metadata()?,
+                    path: stream.path().clone(),
+                    base: stream.key().base(),
+                    stream: Some(stream.name().to_owned()),
+                })),
+                (found, _) => Ok(found),
+            }
+        })
+    }
+
+    /// The named stream as Samba's `fruit` module has stored it. Blocks.
+    fn in_place(&self) -> Result<Option<InPlaceStream>, BackendError> {
+        let Some(stream) = self.stream() else {
+            return Ok(None);
+        };
+        Ok(InPlace::of(&self.asker, self.at.path())?.open(self.asker.names(), stream))
+    }
+
+    /// Converts such a stream if the CREATE overwrites or deletes it.
+    pub(super) async fn convert_stream(
+        &self,
+        caller: &dyn Caller,
+        found: &Found,
+    ) -> Result<(), Refusal> {
+        let deletes = self.params.options.contains(CreateOptions::DELETE_ON_CLOSE);
+        let Some(stream) = self
+            .stream()
+            .filter(|_| deletes || self.params.overwrites())
+        else {
+            return Ok(());
+        };
+        let file = (&found.path, found.base);
+        Box::pin(apple_double::before_stream_change(caller, file, &[stream])).await
+    }
+
+    /// Removes the `._` file of a file that the CREATE overwrites.
+    pub(super) async fn discard_apple_double(&self, caller: &dyn Caller, found: &Found) {
+        if self.stream().is_none() && self.asker.features().apple {
+            let (file, how) = ((&found.path, found.base), apple_double::Removal::Overwrite);
+            apple_double::before_removal(caller.server(), &self.tree.share, file, how).await;
+        }
     }
 
     /// Stops at a reparse point that the client does not want to open itself.
@@ -264,6 +264,15 @@ impl<'a> TargetFile<'a> {
                 }
             }
             names.open(&self.at, self.stream(), want)
+        });
+        let opened = opened.or_else(|error| {
+            let is_missing = matches!(error, BackendError::NotFound { .. });
+            let stream = is_missing
+                .then(|| blocking(|| self.in_place()))
+                .transpose()?;
+            let stream = stream.flatten().ok_or(error)?;
+            let path = stream.path().clone();
+            Ok(Unproven::new(Arc::new(stream), path))
         });
         match opened {
             Ok(unproven) if unproven.key() == found.metadata.key => Ok(Some(unproven)),

@@ -13,8 +13,8 @@ use crate::{
     blocking::blocking,
     error::{Refusal, check_outcome},
     fs::{
-        Caller, FileOp, change::Change, conflicts, location, recycle, semantics, vetoed_leftovers,
-        wait::propose_and_wait,
+        Caller, FileOp, apple_double, change::Change, conflicts, location, recycle, semantics,
+        vetoed_leftovers, wait::propose_and_wait,
     },
     state::{Open, Server},
     store::StoreExt as _,
@@ -53,6 +53,9 @@ pub(super) async fn set(
             open,
             flags.contains(DispositionFlags::IGNORE_READONLY_ATTRIBUTE),
         )?;
+    }
+    if on && open.stream.is_some() {
+        Box::pin(apple_double::before_change_through(caller, open, None)).await?;
     }
     conflicts::check_still_owned(caller, open)?;
     if on {

@@ -10,7 +10,7 @@ use crate::{
     access::Asker,
     error::{Refusal, check_outcome},
     fs::{
-        Caller,
+        Caller, apple_double,
         change::{Change, Name, Step},
         deletion::backend_key,
         location, recycle,
@@ -106,6 +106,8 @@ async fn link(
             "this name of the file is marked for deletion",
         ));
     }
+    let occupant = new_name.occupant.as_ref().map(|it| (to, it.key));
+    Box::pin(apple_double::before_new_name(caller, open, occupant)).await?;
     change.enter(caller, Step::default()).await?;
     location::check_path(open, &from, open.file)?;
     let replaced = new_name.occupant.as_ref().map(|_| to);

@@ -22,7 +22,7 @@ use crate::{
     blocking::blocking,
     error::{Refusal, check_outcome},
     fs::{
-        Caller,
+        Caller, apple_double,
         change::{Change, Name, Step},
         conflicts,
         data_change::mark_for_backup,
@@ -140,6 +140,8 @@ async fn try_rename(
         occupant,
     )?;
     let replaced = check_occupant(open, &new_name, info.flags)?;
+    let occupant = replaced.map(|key| (to, backend_key(key)));
+    Box::pin(apple_double::before_new_name(caller, open, occupant)).await?;
     if replaced.is_some() {
         blocking(|| recycle::prepare(caller.server(), &open.tree.share, asker, to))?;
     }

@@ -22,7 +22,7 @@ use crate::{
     blocking::blocking,
     error::{Refusal, check_outcome},
     fs::{
-        Caller,
+        Caller, apple_double,
         change::{Change, Name},
         conflicts, create, location,
         target::Target,
@@ -59,6 +59,8 @@ pub(super) async fn delete(
         }
         mark(caller, open.open_id, &open.ended, false).await?;
     }
+    // The other opens keep the streams. After a failure the `._` file stays.
+    _ = Box::pin(apple_double::detach(caller, open)).await;
     let from = location::current_path(caller.server(), open);
     let leaving = Leaving {
         open: open.open_id,

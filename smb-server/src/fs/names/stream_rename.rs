@@ -19,7 +19,7 @@ use crate::{
     blocking::blocking,
     error::{Refusal, check_outcome},
     fs::{
-        Caller,
+        Caller, apple_double,
         change::{Change, Name},
         create::reopen_as,
         data_change::mark_for_backup,
@@ -55,6 +55,12 @@ pub(super) async fn rename(
     if rename.from == rename.to {
         return Ok(());
     }
+    Box::pin(apple_double::before_change_through(
+        caller,
+        open,
+        rename.to.as_deref(),
+    ))
+    .await?;
     let (id, by) = (open.open_id, caller.server().store.incarnation());
     let target = rename.replaced(&asker)?;
     let new_path = record_path(rename.at.path(), rename.to.as_deref());

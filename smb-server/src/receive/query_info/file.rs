@@ -82,7 +82,7 @@ pub(super) fn query(
             whole(reply.to_bytes(), request)
         }
         FileClass::Id => whole(id(&metadata()?).to_bytes(), request),
-        FileClass::Stream => stream::query(ctx, open, file, &metadata()?, request),
+        FileClass::Stream => stream::query(ctx, open, &metadata()?, request),
         FileClass::FullEa => ea::query(fs::file_for(open, FileOp::QueryEas)?, request),
         FileClass::Name => name::full(ctx, open, request),
         FileClass::NormalizedName => {

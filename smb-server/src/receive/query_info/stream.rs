@@ -11,9 +11,9 @@ use super::Reply;
 use crate::{
     blocking::blocking,
     error::Refusal,
-    fs::{location, semantics},
+    fs::{location, semantics, streams},
     receive::RequestContext,
-    state::{FileView, Open},
+    state::Open,
 };
 
 /// Least buffer: one entry with one character and its padding.
@@ -23,7 +23,6 @@ const BYTES_MIN: u32 = 32;
 pub(super) fn query(
     ctx: &RequestContext,
     open: &Open,
-    file: FileView<'_>,
     metadata: &Metadata,
     request: &QueryInfoRequest,
 ) -> Result<Reply, Refusal> {
@@ -47,7 +46,7 @@ pub(super) fn query(
             stream_name: "::$DATA".to_owned(),
         });
     }
-    let mut named = blocking(|| file.streams())?;
+    let mut named = streams::list(ctx, open)?;
     named.retain(|stream| !semantics::is_absent(ctx, &stream.name, stream.size));
     all.extend(named.into_iter().map(|stream| FileStreamInformation {
         stream_size: stream.size,

@@ -64,7 +64,7 @@ async fn end(ctx: &RequestContext, session: &Arc<Session>) {
     } else {
         session.end();
         let session = session.session_id;
-        connection_loss::propose_until_taken(
+        crate::fs::disconnect::propose_until_taken(
             &ctx.server,
             Command::DisconnectOpens { session, why },
         )

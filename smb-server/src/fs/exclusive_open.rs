@@ -13,9 +13,8 @@ use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::{AccessMask, CreateOptions, FileAttributes, Guid, NtStatus, ShareAccess, Sid};
 
 use crate::{
-    connection_loss::propose_until_taken,
     error::Refusal,
-    fs::parent_lease,
+    fs::{disconnect::propose_until_taken, parent_lease},
     notify,
     state::{Server, Share},
     store::{IoGuard, StoreExt as _},
