@@ -1,6 +1,9 @@
 //! Share options whose effects smbclient does not show.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod changes;
+mod modes;
+
 use std::sync::Arc;
 
 use bytes::Bytes;

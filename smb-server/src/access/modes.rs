@@ -1,11 +1,12 @@
 //! The owner and the permission bits of new files on disk. With `file-mode`, `directory-mode` or a
-//! POSIX client they replace inherited permissions, as Samba's `create mask` does.
+//! POSIX client they replace inherited permissions, as Samba's `create mask` does. Below a stored ACL
+//! the ACL is inherited, and the options still choose the bits on disk.
 
-use smb_backend::{FileKind, PosixWho, Security, StoredDescriptor, UnixOwner};
+use smb_backend::{FileKey, FileKind, PosixWho, Security, StoredDescriptor, UnixOwner};
 use smb_proto::security::{AceFlags, SecurityDescriptor};
 use smb_types::{NtStatus, Sid};
 
-use super::{Asker, New, Reached, identity::Identities, inherit, posix};
+use super::{Asker, New, Privileges, Reached, identity::Identities, inherit, posix};
 use crate::error::Refusal;
 
 pub(super) const SET_GROUP_ID: u32 = 0o2000;
@@ -45,11 +46,29 @@ pub(super) struct ByMode {
     /// The creator is not the owner on disk, so the descriptor has to be stored.
     pub(super) is_stored: bool,
     pub(super) owner: Option<UnixOwner>,
-    pub(super) mode: u32,
+    /// None leaves the umask to choose.
+    pub(super) mode: Option<u32>,
 }
 
 /// The owner and the group of a new file, whatever their numbers are.
 struct Creator(Sid, Sid);
+
+impl Creator {
+    /// The descriptor that these bits amount to.
+    fn derive(&self, key: FileKey, kind: FileKind, mode: u32) -> SecurityDescriptor {
+        let security = Security {
+            key,
+            kind,
+            stored: StoredDescriptor::None,
+            uid: 0,
+            gid: 0,
+            mode,
+            acl: Vec::new(),
+            default_acl: Vec::new(),
+        };
+        posix::derive(&security, self)
+    }
+}
 
 impl Identities for Creator {
     fn of_uid(&self, _uid: u32) -> Sid {
@@ -146,7 +165,7 @@ impl Asker {
     ) -> Result<(Option<UnixOwner>, Option<u32>), Refusal> {
         let is_directory = new.kind == FileKind::Directory;
         let (owner, mode) = match by_mode {
-            Some(by_mode) => (by_mode.owner, Some(by_mode.mode)),
+            Some(by_mode) => (by_mode.owner, by_mode.mode),
             None => {
                 // An inherited ACL decides about access; the client still sees the bits it chose.
                 let (owner, mode) = self.on_disk(made, is_directory);
@@ -162,15 +181,69 @@ impl Asker {
         Ok(self.never_root((made, is_directory), (owner, mode), at.inherits_group()))
     }
 
-    /// None: the new file inherits, or gets the descriptor that its client sends.
+    /// None: neither the share nor the client chooses bits.
     pub(super) fn by_mode(&self, at: &Reached, new: &New<'_>) -> Option<ByMode> {
-        let (rules, is_directory) = (&self.rules, new.kind == FileKind::Directory);
-        let chosen = if is_directory {
-            rules.directory_mode
+        self.of_bits(at, new).or_else(|| self.with_acl(at, new))
+    }
+
+    /// The share's bits for this kind of file.
+    fn mode_of_share(&self, is_directory: bool) -> Option<u32> {
+        if is_directory {
+            self.rules.directory_mode
         } else {
-            rules.file_mode
+            self.rules.file_mode
+        }
+    }
+
+    /// A file that inherits its ACL, or gets its client's, on a share that chooses bits.
+    fn with_acl(&self, at: &Reached, new: &New<'_>) -> Option<ByMode> {
+        self.rules.file_mode.or(self.rules.directory_mode)?;
+        let (parent, is_directory) = (at.parent.as_ref()?, new.kind == FileKind::Directory);
+        let (above, token) = (&parent.descriptor, &self.token);
+        let inherits = new.descriptor.is_none();
+        let made = match above
+            .group
+            .clone()
+            .filter(|_| inherits && at.inherits_group())
+        {
+            Some(group) => {
+                let (owners, sent) = ((token.user().clone(), group), SecurityDescriptor::default());
+                inherit::of_new_for(owners, sent, above, false, is_directory)
+            }
+            None => {
+                let may_audit = token.holds(Privileges::SECURITY);
+                inherit::of_new(new.descriptor, above, token, may_audit, is_directory)
+            }
         };
-        let chosen = new.mode.or(chosen).filter(|_| new.descriptor.is_none())?;
+        let mut descriptor = made.ok()?;
+        let is_first_acl = is_directory && inherits && parent.posix.is_some();
+        if let Some(of_files) = self.rules.file_mode.filter(|_| is_first_acl) {
+            let creator = Creator(token.user().clone(), token.primary_group().clone());
+            hand_down(
+                &mut descriptor,
+                creator.derive(parent.key, new.kind, of_files),
+            );
+        }
+        let (owner, by_acl) = self.on_disk(&descriptor, is_directory);
+        // Where the owners on disk are the real ones, local users get no more than the ACL gives.
+        let limit = by_acl.map_or(u32::MAX, |bits| 0o7700 | bits | (bits & 0o044) >> 2);
+        let of_share = self.mode_of_share(is_directory).map(|bits| bits & limit);
+        Some(ByMode {
+            descriptor,
+            is_stored: true,
+            owner: owner.map(|owner| UnixOwner {
+                gid: owner.gid.filter(|_| !at.inherits_group()),
+                ..owner
+            }),
+            mode: new.mode.or(of_share).or(by_acl),
+        })
+    }
+
+    /// A file whose permissions are its bits. None: it inherits, or gets its client's descriptor.
+    fn of_bits(&self, at: &Reached, new: &New<'_>) -> Option<ByMode> {
+        let (rules, is_directory) = (&self.rules, new.kind == FileKind::Directory);
+        let chosen = new.mode.or(self.mode_of_share(is_directory));
+        let chosen = chosen.filter(|_| new.descriptor.is_none())?;
         let parent = at.parent.as_ref()?;
         let (posix, key) = (parent.posix?, parent.key);
         let group = match posix.gid {
@@ -178,19 +251,7 @@ impl Asker {
             None => self.token.primary_group().clone(),
         };
         let creator = Creator(self.token.user().clone(), group);
-        let derive = |mode| {
-            let security = Security {
-                key,
-                kind: new.kind,
-                stored: StoredDescriptor::None,
-                uid: 0,
-                gid: 0,
-                mode,
-                acl: Vec::new(),
-                default_acl: Vec::new(),
-            };
-            posix::derive(&security, &creator)
-        };
+        let derive = |mode| creator.derive(key, new.kind, mode);
         let mode = chosen & posix.allowed;
         let mut descriptor = derive(mode);
         if let Some(of_files) = rules.file_mode.filter(|_| is_directory) {
@@ -205,7 +266,7 @@ impl Asker {
                 uid: user.uid,
                 gid: posix.gid.or(user.gid),
             }),
-            mode,
+            mode: Some(mode),
         })
     }
 }

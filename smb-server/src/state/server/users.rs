@@ -149,9 +149,13 @@ impl Server {
             "the share is gone, or has no files",
         );
         let names = Arc::clone(share.names().ok_or(gone.clone())?);
-        let now = self.share_by_id(share.share_id).ok_or(gone.clone())?;
-        let rules = Arc::clone(now.rules().ok_or(gone)?);
-        let (token, through_share) = self.token_at(session, (share, &rules), from)?;
+        // One reading, so that no request meets a mix of two versions of the share.
+        let features = self.share_by_id(share.share_id).ok_or(gone)?.features();
+        let rules = Arc::clone(&features.rules);
+        let (token, mut through_share) = self.token_at(session, (share, &rules), from)?;
+        if session.is_anonymous() && !features.guest {
+            through_share = AccessMask::NONE;
+        }
         let token = match rules.force_user.filter(|_| rules.forces_identity) {
             Some(user) => Arc::new(self.store.with_state(|state| Token::of_unix(state, user))),
             None => token,
@@ -166,7 +170,7 @@ impl Server {
             rules,
             through_share,
             self.accounts(),
-            share.features(),
+            features,
         ))
     }
 }
