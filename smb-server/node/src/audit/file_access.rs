@@ -2,7 +2,6 @@
 //! `audit/files.log` and to syslog. No client waits for the disk unless the operator asks for that.
 
 use std::{
-    os::unix::net::UnixDatagram,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant, SystemTime},
@@ -14,7 +13,11 @@ use parking_lot::{Condvar, Mutex};
 use smb_server::file_audit::{FileAuditLog, FileEvent};
 use tokio::sync::oneshot;
 
-use super::{files::RotatedFiles, time_text};
+use super::{
+    files::RotatedFiles,
+    syslog::{LOSS_SHOWN, Syslog},
+    time_text,
+};
 
 /// Events that may wait for the disk.
 const QUEUE_MAX: usize = 32_768;
@@ -25,10 +28,6 @@ const WRITE_EVENTS_MAX: usize = 256;
 const GATHER: Duration = Duration::from_millis(20);
 /// The time between two syncs, and between two tries of a write that fails.
 const PAUSE: Duration = Duration::from_secs(1);
-/// A loss is reported for so long.
-const LOSS_SHOWN: Duration = Duration::from_secs(3600);
-/// RFC 5424: the facility "log audit", informational.
-const SYSLOG_PRIORITY: u8 = 13 * 8 + 6;
 
 /// What the operator has chosen.
 pub(crate) struct Choices {
@@ -71,11 +70,25 @@ struct Queue {
 pub(crate) struct FileAudit {
     queue: Mutex<Queue>,
     has_work: Condvar,
+    syslog: Syslog,
 }
 
 impl FileAudit {
     /// Writes until [`Self::close`], and then what is left. Blocks.
-    pub(crate) fn write(&self, data_dir: &Path, node: u64, choices: impl Fn() -> Choices) {
+    pub(crate) fn write(&self, data_dir: &Path, node: u64, choices: impl Fn() -> Choices + Sync) {
+        let gap = |lost| serde_json::to_string(&gap_of(lost, node)).unwrap_or_default();
+        std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().name("audit-syslog".to_owned());
+            let forward = || self.syslog.forward(|| choices().syslog, gap);
+            if let Err(error) = thread.spawn_scoped(scope, forward) {
+                tracing::error!(%error, "file audit events cannot be sent to syslog: no thread starts");
+            }
+            self.write_files(data_dir, node, &choices);
+            self.syslog.close();
+        });
+    }
+
+    fn write_files(&self, data_dir: &Path, node: u64, choices: impl Fn() -> Choices) {
         let (mut files, mut synced) = (files(data_dir, 0), Instant::now());
         let mut is_synced = true;
         loop {
@@ -94,13 +107,7 @@ impl FileAudit {
             };
             let choices = choices();
             files.keep(count_of(choices.bytes_max));
-            let gap = (dropped > 0).then(|| FileAccess {
-                time: time_text(SystemTime::now()),
-                node,
-                operation: "dropped".to_owned(),
-                dropped: Some(dropped),
-                ..FileAccess::default()
-            });
+            let gap = (dropped > 0).then(|| gap_of(dropped, node));
             let all = events
                 .into_iter()
                 .map(|event| line_of(event, node))
@@ -120,10 +127,8 @@ impl FileAudit {
             }
             waiters.into_iter().for_each(|waiter| _ = waiter.send(()));
             metrics::counter!("holdfast_file_audit_events_total").increment(lines.len() as u64);
-            if let Some(socket) = &choices.syslog {
-                let sent = to_syslog(socket, &lines);
-                metrics::counter!("holdfast_file_audit_syslog_lost_total")
-                    .increment((lines.len() - sent) as u64);
+            if choices.syslog.is_some() {
+                self.syslog.add(lines);
             }
         }
     }
@@ -182,7 +187,7 @@ impl FileAudit {
         self: &Arc<Self>,
         data_dir: PathBuf,
         node: u64,
-        choices: impl Fn() -> Choices + Send + 'static,
+        choices: impl Fn() -> Choices + Send + Sync + 'static,
     ) -> oneshot::Receiver<()> {
         let (log, (running, finished)) = (Arc::clone(self), oneshot::channel());
         let thread = std::thread::Builder::new().name("file-audit".to_owned());
@@ -210,6 +215,7 @@ impl FileAuditLog for FileAudit {
             .error
             .clone()
             .or_else(|| is_recent.then(|| "events were dropped in the last hour".to_owned()))
+            .or_else(|| self.syslog.problem())
     }
 
     fn record(&self, event: FileEvent) {
@@ -261,25 +267,21 @@ fn line_of(event: FileEvent, node: u64) -> FileAccess {
     }
 }
 
-/// Tells how many were taken; a syslog that is absent or stuck gets no more of this batch.
-fn to_syslog(path: &Path, lines: &[String]) -> usize {
-    let Ok(socket) = UnixDatagram::unbound() else {
-        return 0;
-    };
-    _ = socket.set_write_timeout(Some(PAUSE));
-    let send = |line: &&String| {
-        socket
-            .send_to(
-                format!("<{SYSLOG_PRIORITY}>holdfast-audit: {line}").as_bytes(),
-                path,
-            )
-            .is_ok()
-    };
-    lines.iter().take_while(send).count()
+/// The line that reports lost events.
+fn gap_of(dropped: u64, node: u64) -> FileAccess {
+    FileAccess {
+        time: time_text(SystemTime::now()),
+        node,
+        operation: "dropped".to_owned(),
+        dropped: Some(dropped),
+        ..FileAccess::default()
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::net::UnixDatagram;
+
     use admin_api::file_audit::FileSearch;
     use smb_server::{file_audit::Operation, state::User};
     use smb_types::{FileTime, NtStatus, Sid};
@@ -359,6 +361,45 @@ mod tests {
             .strip_prefix(b"<110>holdfast-audit: ")
             .unwrap();
         assert_eq!(&serde_json::from_slice::<FileAccess>(line).unwrap(), only);
+    }
+
+    #[tokio::test]
+    async fn a_stuck_syslog_delays_no_client_and_gets_every_event_later() {
+        let (log, directory) = (Arc::new(FileAudit::default()), tempfile::tempdir().unwrap());
+        let socket = directory.path().join("log");
+        let (syslog, filler) = (
+            UnixDatagram::bind(&socket).unwrap(),
+            UnixDatagram::unbound().unwrap(),
+        );
+        filler.set_nonblocking(true).unwrap();
+        let mut fillers = vec![filler];
+        // Each socket has a send buffer of its own; syslog is stuck when a new one cannot send.
+        while fillers.last().unwrap().send_to(b"other", &socket).is_ok() {
+            while fillers.last().unwrap().send_to(b"other", &socket).is_ok() {}
+            fillers.push(UnixDatagram::unbound().unwrap());
+            fillers.last().unwrap().set_nonblocking(true).unwrap();
+        }
+        let finished = log.start(directory.path().to_owned(), 3, move || Choices {
+            bytes_max: 0,
+            syslog: Some(socket.clone()),
+        });
+        let names = ["a", "b", "c"];
+        for name in names {
+            log.record_durably(event(name)).await;
+        }
+        assert!(log.is_accepting());
+        syslog
+            .set_read_timeout(Some(Duration::from_secs(60)))
+            .unwrap();
+        let received = std::iter::repeat_with(|| {
+            let mut message = [0; 1024];
+            let length = syslog.recv(&mut message).unwrap();
+            let line = message[..length].strip_prefix(b"<110>holdfast-audit: ")?;
+            Some(serde_json::from_slice::<FileAccess>(line).unwrap().path)
+        });
+        assert_eq!(received.flatten().take(3).collect::<Vec<_>>(), names);
+        log.close();
+        finished.await.unwrap();
     }
 
     #[test]

@@ -12,6 +12,7 @@ pub(crate) mod file_search;
 mod files;
 mod log;
 mod rpc;
+mod syslog;
 mod user;
 
 pub use admin_api::audit::{AuditResult, Entries, Entry, Origin};

@@ -263,7 +263,11 @@ fn of_services(name: &str, machine: &MachineFacts) -> Vec<Finding> {
         Finding::new(
             Code::AuditFailing,
             format!("the file audit log of {name} is incomplete: {problem}"),
-            "free disk space for its data directory, or audit fewer kinds of access",
+            if problem.starts_with("syslog") {
+                "repair its syslog daemon; `holdfast audit files` has the events"
+            } else {
+                "free disk space for its data directory, or audit fewer kinds of access"
+            },
         )
     });
     let ids = machine.id_mapping_problem.iter().map(|problem| {

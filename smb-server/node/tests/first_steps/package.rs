@@ -164,3 +164,11 @@ fn the_package_has_the_files_that_its_manual_links_to() {
         }
     }
 }
+
+#[test]
+fn the_journal_drops_no_audit_events_of_the_service() {
+    let unit = std::fs::read_to_string(here("package/deb/holdfast.service")).unwrap();
+    let (_, service) = unit.split_once("[Service]").unwrap();
+    let mut lines = service.lines().take_while(|line| !line.starts_with('['));
+    assert!(lines.any(|line| line == "LogRateLimitIntervalSec=0"));
+}
