@@ -1,7 +1,7 @@
 #!/bin/bash
 # `run.sh PROGRAM [CHECK...]`: the SMB client of the Linux kernel against three nodes, as root, in a network of its own.
-# Checks: trees, versions, links, watch, address, quotas, posix. The guest is emulated: only the rates of the limited
-# links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64.
+# Checks: trees, versions, links, watch, address, anonymous, quotas, posix. The guest is emulated: only the rates of the
+# limited links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/guest.sh"
@@ -191,6 +191,28 @@ check_posix() {
   guest "umount /run/mnt"
 }
 
+# Mounts the guest share with these options, and copies a file through the client.
+copy_as_guest() {
+  guest "mount -t cifs -o $1 //10.96.1.12/public /run/mnt && ls /run/mnt && cat /run/mnt/data >/run/mnt/copy && umount /run/mnt" &&
+    cmp "$work/public/data" "$work/public/copy" && rm "$work/public/copy"
+}
+
+# Guests mount as the manual says: with `signloosely` while the cluster requires signing, and without it otherwise.
+check_anonymous() {
+  mkdir -m 777 "$work/public" && head -c 3M /dev/urandom >"$work/public/data"
+  at 1 share add "public=$work/public" --set guest=on 2>&1 | grep 'signing=required.*signloosely' >/dev/null
+  copy_as_guest guest,signloosely
+  copy_as_guest guest,signloosely,vers=3.0
+  copy_as_guest guest,signloosely,vers=2.1
+  guest "! mount -t cifs -o guest,signloosely //10.96.1.12/files /run/mnt"
+  at 1 cluster set map-to-guest=on >/dev/null
+  copy_as_guest username=stranger,password=any,signloosely
+  at 1 cluster set map-to-guest=off signing=offered >/dev/null
+  copy_as_guest guest
+  at 1 cluster set signing=required >/dev/null && at 1 share remove public >/dev/null
+  echo "anonymous  guests read and write with signloosely or signing=offered; other shares refuse them"
+}
+
 # Not every kernel has quotas, Debian's has: here the node runs in the guest, on file systems of its own.
 check_quotas() {
   local samba="-s /dev/null -U" kind share
@@ -226,7 +248,7 @@ guest_start "$HOLDFAST_LINUX_IMAGE" "$work/guest.log"
 guest "mkdir /run/mnt /run/old && uname -r"
 echo "Linux $said against three nodes"
 if (($# == 0)); then
-  set -- trees versions links watch address quotas
+  set -- trees versions links watch address anonymous quotas
   # Linux 6.12 mounts with the extensions, but git finds changes in a fresh clone.
   if ((${said%%.*} >= 7)); then set -- "$@" posix; else echo "posix      NOT RUN: it needs Linux 7"; fi
 fi
