@@ -238,9 +238,25 @@ enum Outcome {
     assert_eq!(Vec::from_iter(lines), expected);
 }
 
+/// The fields that option tables declare, which the sources do not show.
+fn fields_of_options(lines: &mut BTreeSet<String>) {
+    let document = admin_api::openapi::document();
+    for name in [
+        "ShareView",
+        "ShareOptions",
+        "SettingsView",
+        "SettingsChange",
+    ] {
+        let fields = &document["components"]["schemas"][name]["properties"];
+        let fields = fields.as_object().unwrap().keys();
+        lines.extend(fields.map(|field| format!("field {name}.{field}")));
+    }
+}
+
 fn today() -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     commands(&Cli::command(), "holdfast", &mut lines);
+    fields_of_options(&mut lines);
     for config in whole_configurations() {
         settings(&config, "", &mut lines);
     }

@@ -1,6 +1,33 @@
 //! Declares a group of options once: its values, a change of them, and their names and texts.
 
-use crate::options::OptionValue;
+use crate::options::{OptionValue, Syntax};
+
+/// The type of an option: how help shows its values, and how their text is read.
+pub(crate) struct Kind<T> {
+    pub(crate) syntax: Syntax,
+    pub(crate) read: fn(&str) -> Result<T, String>,
+}
+
+impl<T> Kind<T> {
+    /// Values that help shows by a placeholder.
+    pub(crate) const fn form(form: &'static str, read: fn(&str) -> Result<T, String>) -> Self {
+        let syntax = Syntax::Form(form);
+        Self { syntax, read }
+    }
+
+    /// One of a few words.
+    pub(crate) const fn words(
+        words: &'static [&'static str],
+        read: fn(&str) -> Result<T, String>,
+    ) -> Self {
+        let syntax = Syntax::Words(words);
+        Self { syntax, read }
+    }
+}
+
+pub(crate) const SWITCH: Kind<bool> = Kind::words(&["on", "off"], switch);
+pub(crate) const NUMBER: Kind<u32> = Kind::form("NUMBER", number);
+pub(crate) const SIZE: Kind<u64> = Kind::form("SIZE", size);
 
 /// A type that an option can have.
 pub(crate) trait Shown {
@@ -50,10 +77,11 @@ impl Shown for Vec<String> {
     }
 }
 
-/// Each option has a field, a name, a type, a default, and a function that reads its text.
+/// Each row has the help as its doc comment, a field, a name, a Rust type, a default, a [`Kind`], a
+/// group and a label.
 macro_rules! option_table {
     ($(#[doc = $about:literal])* $values:ident, $(#[doc = $of_change:literal])* $change:ident {
-        $($(#[doc = $doc:literal])* $field:ident $name:literal: $kind:ty = $default:expr, $read:expr;)*
+        $($(#[doc = $doc:literal])* $field:ident $name:literal: $kind:ty = $default:expr, $read:expr, $group:ident, $label:literal;)*
     }) => {
         $(#[doc = $about])*
         #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
@@ -78,6 +106,11 @@ macro_rules! option_table {
         impl $values {
             /// The names of the options.
             pub const NAMES: &[&str] = &[$($name),*];
+
+            /// The descriptions of the options.
+            pub const INFO: &[$crate::options::OptionInfo] = &[$($crate::options::OptionInfo::new(
+                $name, $read.syntax, $crate::options::OptionGroup::$group, $label, concat!($($doc),*),
+            )),*];
 
             /// Every option with its value.
             #[must_use]
@@ -107,7 +140,7 @@ macro_rules! option_table {
             pub fn set(&mut self, name: &str, text: &str) -> Result<bool, String> {
                 let wrong = |because: String| format!("{name}={text}: {because}");
                 match name {
-                    $($name => self.$field = Some($read(text.trim()).map_err(wrong)?),)*
+                    $($name => self.$field = Some(($read.read)(text.trim()).map_err(wrong)?),)*
                     _ => return Ok(false),
                 }
                 Ok(true)
@@ -143,15 +176,15 @@ pub(crate) const fn joined<const N: usize>(
     all
 }
 
-pub(crate) fn switch(text: &str) -> Result<bool, String> {
-    match text.to_ascii_lowercase().as_str() {
+fn switch(text: &str) -> Result<bool, String> {
+    match text.trim().to_ascii_lowercase().as_str() {
         "on" | "yes" | "true" => Ok(true),
         "off" | "no" | "false" => Ok(false),
         _ => Err("write on or off".to_owned()),
     }
 }
 
-pub(crate) fn number(text: &str) -> Result<u32, String> {
+fn number(text: &str) -> Result<u32, String> {
     let text = if text.is_empty() { "0" } else { text };
     text.parse()
         .map_err(|_| "write a whole number, or 0 for none".to_owned())

@@ -5,10 +5,142 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    settings::SettingsView,
-    shares::{BreakTimeoutChoice, ShareFeatures, ShareOptions, ShareView},
-};
+use crate::settings::SettingsView;
+
+/// The width of help texts.
+const COLUMNS: usize = 100;
+/// The column at which the help of an option begins.
+const HELP_COLUMN: usize = 32;
+
+/// How the value of an option is written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Syntax {
+    /// One of these words.
+    Words(&'static [&'static str]),
+    /// A placeholder, such as `PATTERN,...`.
+    Form(&'static str),
+}
+
+/// A heading under which help and forms list options, in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum OptionGroup {
+    /// The options that most operators set.
+    General,
+    /// Who may connect, and how.
+    Access,
+    /// Unix owners and modes.
+    Unix,
+    /// Hidden files and the recycle bin.
+    Files,
+    /// The file audit log.
+    Audit,
+    /// Handles, leases and fencing.
+    Availability,
+    /// Limits, caching and transports.
+    Performance,
+    /// DFS.
+    Dfs,
+    /// Macs, Linux and local programs.
+    Clients,
+}
+
+impl OptionGroup {
+    /// The text of the heading.
+    #[must_use]
+    pub const fn title(self) -> &'static str {
+        match self {
+            Self::General => "General",
+            Self::Access => "Access",
+            Self::Unix => "Unix owners and modes",
+            Self::Files => "Hidden files and recycle bin",
+            Self::Audit => "File auditing",
+            Self::Availability => "Availability",
+            Self::Performance => "Performance and transports",
+            Self::Dfs => "DFS",
+            Self::Clients => "Macs, Linux and local programs",
+        }
+    }
+}
+
+/// The description of an option, for help, forms and the reference.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OptionInfo {
+    /// The name on the command line and in files.
+    pub name: &'static str,
+    /// How its value is written.
+    pub syntax: Syntax,
+    /// Its heading.
+    pub group: OptionGroup,
+    /// Its label in forms.
+    pub label: &'static str,
+    /// What it does, in sentences.
+    pub help: &'static str,
+}
+
+impl OptionInfo {
+    pub(crate) const fn new(
+        name: &'static str,
+        syntax: Syntax,
+        group: OptionGroup,
+        label: &'static str,
+        help: &'static str,
+    ) -> Self {
+        Self {
+            name,
+            syntax,
+            group,
+            label,
+            help: help.trim_ascii(),
+        }
+    }
+
+    /// Its lines in `--help`. A default that says nothing is not shown.
+    fn lines(&self, default: Option<&OptionValue>) -> String {
+        let mut text = match self.syntax {
+            Syntax::Words(words) => format!("  {}={} ", self.name, words.join("|")),
+            Syntax::Form(form) => format!("  {}={form} ", self.name),
+        };
+        let default = default.map(ToString::to_string);
+        let default = default.filter(|text| !["off", "0", "", "default"].contains(&text.as_str()));
+        let default = default.map_or_else(String::new, |text| format!(" Default: {text}."));
+        text = format!("{text:<0$}", HELP_COLUMN - 1);
+        let mut column = text.len();
+        for word in [self.help, &default].concat().split_whitespace() {
+            if column + 1 + word.len() > COLUMNS {
+                column = HELP_COLUMN - 1;
+                text += &format!("\n{:column$}", "");
+            }
+            text += &format!(" {word}");
+            column += 1 + word.len();
+        }
+        text
+    }
+}
+
+/// The descriptions of two tables, by group.
+pub(crate) fn by_group(first: &[OptionInfo], second: &[OptionInfo]) -> Vec<OptionInfo> {
+    let mut all = [first, second].concat();
+    all.sort_by_key(|info| info.group);
+    all
+}
+
+/// The text of `--help` for options, with a heading before each group.
+#[must_use]
+pub fn help(options: &[OptionInfo], defaults: &[(&str, OptionValue)]) -> String {
+    let lines = |info: &OptionInfo| {
+        let default = defaults.iter().find(|(name, _)| *name == info.name);
+        info.lines(default.map(|(_, value)| value))
+    };
+    let section = |group: &[OptionInfo]| {
+        let lines: Vec<String> = group.iter().map(lines).collect();
+        format!("{}:\n{}", group[0].group.title(), lines.join("\n"))
+    };
+    let groups = options.chunk_by(|one, next| one.group == next.group);
+    groups.map(section).collect::<Vec<_>>().join("\n\n")
+}
 
 /// The value of an option. Its text is what `share set` and `cluster set` take.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -38,66 +170,6 @@ impl fmt::Display for OptionValue {
     }
 }
 
-impl ShareView {
-    /// Every option with its value.
-    #[must_use]
-    pub fn options(&self) -> Vec<(&'static str, OptionValue)> {
-        use OptionValue::{List, Number, Switch, Text};
-        let text = |value: &Option<String>| Text(value.clone().unwrap_or_default());
-        let on_timeout = self.on_break_timeout.unwrap_or(BreakTimeoutChoice::Default);
-        let basic = vec![
-            ("path", Text(self.path.clone())),
-            ("comment", Text(self.comment.clone())),
-            ("ca", Switch(self.ca)),
-            ("scaleout", Switch(self.scaleout)),
-            ("encrypt", Switch(self.encrypt)),
-            ("read-only", Switch(self.read_only)),
-            ("valid-users", List(self.valid_users.clone())),
-            ("hosts-allow", List(self.hosts_allow.clone())),
-            (
-                "access-based-enumeration",
-                Switch(self.access_based_enumeration),
-            ),
-            ("map", Switch(self.map)),
-            ("force-user", text(&self.force_user)),
-            ("on-break-timeout", Text(on_timeout.word().to_owned())),
-            ("ca-timeout", Number(self.ca_timeout.unwrap_or(0))),
-            ("trim-all", Switch(self.trim_all)),
-            ("force-identity", Switch(self.force_identity)),
-            ("file-mode", text(&self.file_mode)),
-            ("directory-mode", text(&self.directory_mode)),
-        ];
-        [basic, self.features.options()].concat()
-    }
-
-    /// A new share with these options, and the defaults of the others.
-    #[must_use]
-    pub fn new(name: &str, options: ShareOptions) -> Self {
-        Self {
-            name: name.to_owned(),
-            path: options.path.unwrap_or_default(),
-            comment: options.comment.unwrap_or_default(),
-            ca: options.ca.unwrap_or_default(),
-            scaleout: options.scaleout.unwrap_or_default(),
-            encrypt: options.encrypt.unwrap_or_default(),
-            read_only: options.read_only.unwrap_or_default(),
-            valid_users: options.valid_users.unwrap_or_default(),
-            hosts_allow: options.hosts_allow.unwrap_or_default(),
-            access_based_enumeration: options.access_based_enumeration.unwrap_or_default(),
-            map: options.map.unwrap_or_default(),
-            force_user: options.force_user.filter(|user| !user.is_empty()),
-            on_break_timeout: options.on_break_timeout,
-            ca_timeout: options.ca_timeout,
-            trim_all: options.trim_all.unwrap_or_default(),
-            force_identity: options.force_identity.unwrap_or_default(),
-            file_mode: options.file_mode.filter(|mode| !mode.is_empty()),
-            directory_mode: options.directory_mode.filter(|mode| !mode.is_empty()),
-            features: ShareFeatures::default().with(options.features),
-            ..Self::default()
-        }
-    }
-}
-
 impl SettingsView {
     /// Every option with its value.
     #[must_use]
@@ -121,7 +193,7 @@ impl SettingsView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shares::OPTION_NAMES;
+    use crate::shares::{OPTION_NAMES, ShareOptions, ShareView};
 
     #[test]
     fn every_option_of_a_share_is_listed_and_read_back() {

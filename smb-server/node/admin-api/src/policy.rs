@@ -1,6 +1,6 @@
 //! The settings of a cluster for hardening, guests, Unix ids, the file audit log and transports.
 
-use crate::option_table::{list, option_table, size, switch, word};
+use crate::option_table::{Kind, SWITCH, list, option_table, size, word};
 
 /// The values of `min-dialect`.
 pub const DIALECTS: &[&str] = &["2.0.2", "2.1", "3.0", "3.0.2", "3.1.1"];
@@ -16,39 +16,60 @@ pub const QUIC_PORT: u16 = 443;
 pub const ISSUER: &str = "issuer:";
 const EXCEPTIONS_MAX: usize = 1000;
 
+const DIALECT: Kind<String> = Kind::words(DIALECTS, dialect);
+const CIPHER_LIST: Kind<Vec<String>> = Kind::form("NAME,...", |text| {
+    list(text, 16, |cipher| word(cipher, CIPHERS))
+});
+const EXCEPTIONS: Kind<Vec<String>> = Kind::form("NAME|ADDRESS/BITS,...", |text| {
+    list(text, EXCEPTIONS_MAX, |who| Ok(who.to_owned()))
+});
+const ID_MAPPING: Kind<String> = Kind::words(ID_MAPPINGS, |text| word(text, ID_MAPPINGS));
+const OVERFLOW: Kind<String> = Kind::words(OVERFLOWS, |text| word(text, OVERFLOWS));
+const AUDIT_SIZE: Kind<u64> = Kind::form("SIZE", audit_size);
+const PORT: Kind<u16> = Kind::form("NUMBER", |text| {
+    text.parse()
+        .map_err(|_| "write a port from 0 to 65535".to_owned())
+});
+const CERTIFICATES: Kind<Vec<String>> =
+    Kind::form("ENTRY,...", |text| list(text, EXCEPTIONS_MAX, certificate));
+
 option_table! {
     /// Further settings of a cluster.
     Policy,
     /// A change of [`Policy`]; what is left out stays as it is.
     PolicyChange {
-        /// The oldest dialect that is accepted.
-        min_dialect "min-dialect": String = "2.0.2", dialect;
-        /// The ciphers that are accepted, the preferred one first; empty: all.
-        ciphers "ciphers": Vec<String> = [], |text| list(text, 16, |cipher| word(cipher, CIPHERS));
-        /// NTLM logons are accepted.
-        ntlm "ntlm": bool = true, switch;
-        /// The users and networks that may use NTLM while it is off.
-        ntlm_exceptions "ntlm-exceptions": Vec<String> = [], |text| list(text, EXCEPTIONS_MAX, |who| Ok(who.to_owned()));
+        /// Refuse clients with only older SMB versions.
+        min_dialect "min-dialect": String = "2.0.2", DIALECT, Access, "Oldest SMB version";
+        /// Accept only these, the preferred one first: aes-128-gcm, aes-256-gcm, aes-128-ccm,
+        /// aes-256-ccm. Empty: all.
+        ciphers "ciphers": Vec<String> = [], CIPHER_LIST, Access, "Ciphers";
+        /// Accept NTLM logons, which local users need. Off: only Kerberos logons.
+        ntlm "ntlm": bool = true, SWITCH, Access, "Accept NTLM";
+        /// Users and networks that may use NTLM while it is off, separated by commas.
+        ntlm_exceptions "ntlm-exceptions": Vec<String> = [], EXCEPTIONS, Access, "NTLM exceptions";
         /// A logon with an unknown user name becomes a guest session.
-        map_to_guest "map-to-guest": bool = false, switch;
-        /// The uids and gids of domain accounts: sssd (computed from the SID) or rfc2307.
-        id_mapping "id-mapping": String = "sssd", |text| word(text, ID_MAPPINGS);
-        /// When the file audit log cannot keep up: drop events, or refuse access.
-        audit_overflow "audit-overflow": String = "drop", |text| word(text, OVERFLOWS);
-        /// File audit events go to syslog or the journal, too.
-        audit_syslog "audit-syslog": bool = false, switch;
-        /// Disk space of the file audit log on each node, in bytes.
-        audit_size "audit-size": u64 = 512_u64 << 20, audit_size;
-        /// Macs may read and change Unix permission bits.
-        apple_nfs_aces "apple-nfs-aces": bool = false, switch;
-        /// SMB compression is negotiated.
-        compression "compression": bool = true, switch;
-        /// The UDP port of SMB over QUIC; 0: the number of each node's SMB port.
-        quic_port "quic-port": u16 = QUIC_PORT, |text: &str| text.parse().map_err(|_| "write a port from 0 to 65535".to_owned());
-        /// The only QUIC client certificates that are accepted; empty: all of the client CA.
-        quic_allow "quic-allow": Vec<String> = [], |text| list(text, EXCEPTIONS_MAX, certificate);
-        /// The QUIC client certificates that are refused.
-        quic_deny "quic-deny": Vec<String> = [], |text| list(text, EXCEPTIONS_MAX, certificate);
+        map_to_guest "map-to-guest": bool = false, SWITCH, Access, "Unknown users become guests";
+        /// The uids and gids of domain accounts: computed from the SID as SSSD does, or uidNumber
+        /// and gidNumber from the directory (rfc2307).
+        id_mapping "id-mapping": String = "sssd", ID_MAPPING, Unix, "Unix ids of domain accounts";
+        /// When the file audit log cannot be written: drop and count events, or refuse audited
+        /// access.
+        audit_overflow "audit-overflow": String = "drop", OVERFLOW, Audit, "When the file audit log is full";
+        /// Send file audit events to syslog or the journal, too.
+        audit_syslog "audit-syslog": bool = false, SWITCH, Audit, "File audit to syslog";
+        /// Disk space of the file audit log on each node, in bytes, like 4G.
+        audit_size "audit-size": u64 = 512_u64 << 20, AUDIT_SIZE, Audit, "Size of the file audit log";
+        /// Let Macs read and change Unix modes.
+        apple_nfs_aces "apple-nfs-aces": bool = false, SWITCH, Unix, "Macs may change Unix modes";
+        /// Negotiate SMB compression. Off: refuse it on all shares.
+        compression "compression": bool = true, SWITCH, Performance, "Allow SMB compression";
+        /// The UDP port of SMB over QUIC. 0: the number of each node's SMB port.
+        quic_port "quic-port": u16 = QUIC_PORT, PORT, Performance, "UDP port of SMB over QUIC";
+        /// Accept only these QUIC client certificates: SHA-256 fingerprints, or issuer:COMMON NAME.
+        /// Empty: all that the client CA has issued.
+        quic_allow "quic-allow": Vec<String> = [], CERTIFICATES, Access, "Allowed QUIC client certificates";
+        /// Refuse these QUIC client certificates, and close their connections.
+        quic_deny "quic-deny": Vec<String> = [], CERTIFICATES, Access, "Denied QUIC client certificates";
     }
 }
 

@@ -26,7 +26,7 @@ use crate::{
     quotas::{QuotaSet, QuotasView},
     restripe::{RestripeRequest, RestripeView},
     settings::{SettingsChange, SettingsView},
-    shares::{AclChange, Added, CoherenceView, EntryView, ShareSet, ShareView},
+    shares::{AclChange, Added, CoherenceView, EntryView, ShareUpdate, ShareView},
     snapshots::{
         OfSnapshots, ShareSnapshotsView, SnapshotAdd, SnapshotCreate, SnapshotRemove,
         SnapshotSchedule, SnapshotView,
@@ -194,7 +194,7 @@ pub const ROUTES: &[Route] = routes! {
     operator post "/api/v1/shares/validate" "Checks whether a share could be added" [body ShareView] => (json Done);
     viewer get "/api/v1/shares/quotas" "The quotas of a share's users" [query Named] => (json QuotasView);
     operator post "/api/v1/shares/quotas" "Sets a user's quota" [body QuotaSet] => (json Done);
-    operator post "/api/v1/shares/set" "Changes a share" [body ShareSet] => (json Added);
+    operator post "/api/v1/shares/set" "Changes a share" [body ShareUpdate] => (json Added);
     operator post "/api/v1/shares/verify" "Checks whether nodes see each other's changes" [body Named] => (json CoherenceView);
     operator post "/api/v1/shares/acl" "Changes the permissions of a share" [body AclChange] => (json Done);
     operator post "/api/v1/shares/adopt" "Makes the directory there the share's" [body Named] => (json Added);

@@ -5,7 +5,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    option_table::joined,
+    option_table::{NUMBER, SWITCH, joined},
+    options::{OptionGroup, OptionInfo, Syntax, by_group},
     policy::{Policy, PolicyChange},
 };
 
@@ -109,18 +110,47 @@ pub struct SettingsChange {
 }
 
 /// Names of the options, as `cluster set` knows them.
-pub const OPTION_NAMES: [&str; 23] = joined(&BASIC_NAMES, Policy::NAMES);
-const BASIC_NAMES: [&str; 9] = [
-    "signing",
-    "encryption",
-    "lockout-threshold",
-    "lockout-minutes",
-    "list-anonymously",
-    "break-timeout-ms",
-    "comment",
-    "fence",
-    "fence-timeout-ms",
+pub const OPTION_NAMES: [&str; BASIC.len() + Policy::NAMES.len()] = {
+    let (mut names, mut index) = ([""; BASIC.len()], 0);
+    while index < names.len() {
+        names[index] = BASIC[index].name;
+        index += 1;
+    }
+    joined(&names, Policy::NAMES)
+};
+
+const DEMAND: Syntax = Syntax::Words(&["required", "offered"]);
+
+/// The settings that are fields of [`SettingsChange`] itself. New ones go to [`Policy`].
+#[rustfmt::skip]
+const BASIC: &[OptionInfo] = &[
+    OptionInfo::new("signing", DEMAND, OptionGroup::Access, "SMB signing",
+        "Required: refuse unsigned sessions, which stops NTLM relays. Default: required."),
+    OptionInfo::new("encryption", DEMAND, OptionGroup::Access, "SMB encryption",
+        "Required: refuse unencrypted sessions. Default: offered."),
+    OptionInfo::new("lockout-threshold", NUMBER.syntax, OptionGroup::Access, "Account lockout threshold",
+        "Consecutive failed logons that lock an account. 0: never."),
+    OptionInfo::new("lockout-minutes", NUMBER.syntax, OptionGroup::Access, "Account lockout duration (min)",
+        "The duration of a lockout, and of the memory of failures. Default: 15."),
+    OptionInfo::new("list-anonymously", SWITCH.syntax, OptionGroup::Access, "List shares without a logon",
+        "Let anonymous clients list shares."),
+    OptionInfo::new("break-timeout-ms", NUMBER.syntax, OptionGroup::Availability, "Lease break timeout (ms)",
+        "Time for a client to answer a lease or oplock break. 0: 35 s, and for persistent handles \
+         180 s (leases) and 60 s (oplocks)."),
+    OptionInfo::new("comment", Syntax::Form("TEXT"), OptionGroup::General, "Comment",
+        "The server's description."),
+    OptionInfo::new("fence", Syntax::Form("LEVEL,...|none"), OptionGroup::Availability, "Fence levels",
+        "Fence levels, tried in order: ceph, ipmi, libvirt, or a program in /etc/holdfast/fence. \
+         The leader's takeover.fence comes last."),
+    OptionInfo::new("fence-timeout-ms", NUMBER.syntax, OptionGroup::Availability, "Fence timeout (ms)",
+        "The timeout for one fence level. Default: 30000."),
 ];
+
+/// The descriptions of all settings of the cluster, by group.
+#[must_use]
+pub fn option_info() -> Vec<OptionInfo> {
+    by_group(BASIC, Policy::INFO)
+}
 
 impl SettingsChange {
     /// Sets one option by its name.

@@ -2,6 +2,7 @@
 
 use admin_api::{
     answer::Done,
+    policy::Policy,
     settings::{SettingsChange, SettingsView},
 };
 use clap::{Args, Subcommand};
@@ -14,37 +15,14 @@ use crate::{
 };
 
 /// The options, for `--help`.
-const OPTIONS_HELP: &str = "Cluster settings:
-  signing=required|offered      required (default): refuse unsigned sessions, which stops NTLM relays
-  encryption=required|offered   required: refuse unencrypted sessions; default: offered
-  lockout-threshold=NUMBER      consecutive failed logons that lock an account; 0 (default): never
-  lockout-minutes=NUMBER        duration of a lockout, and of the memory of failures; default: 15
-  list-anonymously=on|off       let anonymous clients list shares; default: off
-  break-timeout-ms=NUMBER       time for a client to answer a lease or oplock break; 0 (default): 35 s,
-                                for persistent handles 180 s (leases) and 60 s (oplocks)
-  comment=TEXT                  the server's description
-  fence=LEVEL,...|none          fence levels, tried in order: ceph, ipmi, libvirt, or a program in
-                                /etc/holdfast/fence; the leader's takeover.fence comes last
-  fence-timeout-ms=NUMBER       timeout for one fence level; default: 30000
-  min-dialect=2.0.2|2.1|3.0|3.0.2|3.1.1  refuse clients with only older SMB versions; default: 2.0.2
-  ciphers=NAME,...              accept only these, the preferred one first: aes-128-gcm,
-                                aes-256-gcm, aes-128-ccm, aes-256-ccm; empty (default): all
-  ntlm=on|off                   off: only Kerberos logons; local users need NTLM; default: on
-  ntlm-exceptions=NAME|ADDRESS/BITS,...  users and networks that may use NTLM while it is off
-  map-to-guest=on|off           a logon with an unknown user name becomes a guest; default: off
-  id-mapping=sssd|rfc2307       uids and gids of domain accounts: computed from the SID as SSSD does
-                                (default), or uidNumber and gidNumber from the directory
-  audit-overflow=drop|refuse    when the file audit log cannot be written: drop and count events
-                                (default), or refuse audited access
-  audit-syslog=on|off           send file audit events to syslog or the journal, too; default: off
-  audit-size=SIZE               disk space of the file audit log on each node; default: 512M
-  apple-nfs-aces=on|off         let Macs read and change Unix modes; default: off
-  compression=on|off            off: refuse SMB compression on all shares; default: on
-  quic-port=NUMBER              UDP port of SMB over QUIC; 0: that of SMB; default: 443
-  quic-allow=ENTRY,...          accept only these QUIC client certificates: SHA-256 fingerprints, or
-                                issuer:COMMON NAME; empty (default): all that the client CA has issued
-  quic-deny=ENTRY,...           refuse these QUIC client certificates, and close their connections
-Settings apply on all nodes. Those for logons, signing and encryption do not affect existing sessions.";
+fn options_help() -> String {
+    let options = admin_api::settings::option_info();
+    let help = admin_api::options::help(&options, &Policy::default().options());
+    format!(
+        "Settings apply on all nodes. Those for logons, signing and encryption do not affect existing\n\
+         sessions. Settings are off, 0 or empty unless a default is named.\n\n{help}"
+    )
+}
 
 /// `cluster`.
 #[derive(Debug, Subcommand)]
@@ -52,7 +30,7 @@ pub enum ClusterCommand {
     /// Show the settings
     Show(LookArgs),
     /// Change settings on all nodes
-    #[command(after_help = OPTIONS_HELP)]
+    #[command(after_help = options_help())]
     Set(SetArgs),
 }
 

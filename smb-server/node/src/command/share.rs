@@ -24,56 +24,20 @@ use crate::{
 };
 
 /// The options, for `--help`.
-const OPTIONS_HELP: &str = "Share options (switches are off by default):
-  path=DIR                      move the share (`share set`); no file may be open
-  comment=TEXT                  a description that clients see
-  ca=on|off                     continuously available: open files survive the failure of a node
-  scaleout=on|off               announce the share as scale-out; needs ca
-  encrypt=on|off                require encryption
-  read-only=on|off              refuse all changes
-  valid-users=NAME,NAME         only these users and groups may connect; empty: all
-  hosts-allow=ADDRESS/BITS,...  only clients from these networks may connect; empty: all
-  access-based-enumeration=on|off  hide files that the user may not read
-  map=on|off                    new files belong on disk to their creator's uid (`user map`)
-  force-user=UID[:GID]|NAME     the Unix owner of other new files; empty: the service's user
-  force-identity=on|off         check file permissions as force-user, like Samba's `force user`
-  file-mode=OCTAL               Unix mode of new files in directories without a Windows ACL;
-                                empty: they inherit permissions
-  directory-mode=OCTAL          the same for new directories
-  ca-timeout=SECONDS            how long a persistent handle waits for its client; 0: the default, 60
-  trim-all=on|off               TRIM also frees disk space in files that are not sparse
-  on-break-timeout=downgrade|revoke|default  if a client does not answer a lease break, its handles
-                                lose their cache, or are closed; default: revoke where ca=on
-  guest=on|off                  admit clients without a password; they cannot sign or encrypt
-  hidden=on|off                 leave the share out of share listings
-  home-folders=on|off           each user sees only a folder of their own, made at the first use
-  hide-files=PATTERN,...        give these names the hidden attribute, like .*,desktop.ini
-  veto-files=PATTERN,...        clients neither see nor create these names
-  recycle=on|off                move deleted files to the recycle bin, .recycle
-  recycle-days=NUMBER           empty the recycle bin of older files; 0 (default): never
-  recycle-exclude=PATTERN,...   delete these files, and those in such folders, at once
-  offline-caching=manual|documents|programs|off  Windows' offline files; default: manual
-  max-bandwidth=SIZE            bytes per second for all nodes together, like 100M; 0: no limit
-  max-iops=NUMBER               requests per second for all nodes together; 0: no limit
-  dfs-root=on|off               the share is a standalone DFS root
-  dfs-links=PATH=//SERVER/SHARE,...  its links; repeat a path to give it several targets
-  audit=KIND,...                log file access: open, read, write, rename, delete, permissions,
-                                denied, or all of these; sacl: what each file's SACL asks for
-  apple=on|off                  Apple's SMB extensions, for Macs
-  time-machine=on|off           offer the share for Time Machine backups; includes apple
-  time-machine-size=SIZE        the size that Time Machine sees, like 2T; 0: the file system's
-  posix=on|off                  SMB3 POSIX extensions, for `mount -t cifs -o posix`
-  shared-use=on|off             local programs or an NFS server use the same files
-  compress=on|off               ask clients to compress reads and writes, for slow links";
+fn options_help() -> String {
+    let options = admin_api::shares::option_info();
+    let help = admin_api::options::help(&options, &ShareView::default().options());
+    format!("Share options are off, 0 or empty unless a default is named.\n\n{help}")
+}
 
 /// `share`.
 #[derive(Debug, Subcommand)]
 pub enum ShareCommand {
     /// Add a share
-    #[command(after_help = OPTIONS_HELP)]
+    #[command(after_help = options_help())]
     Add(ShareArgs),
-    /// Change a share's options; open handles stay open
-    #[command(after_help = OPTIONS_HELP)]
+    /// Change a share's options; they apply to connected clients, too
+    #[command(after_help = options_help())]
     Set(SetArgs),
     /// Show and change share permissions
     #[command(subcommand)]

@@ -257,7 +257,7 @@ impl Of<'_> {
         let file = 0o666 & bits("createmask", 0o744)? | bits("forcecreatemode", 0)?;
         let directory = bits("directorymask", 0o755)? | bits("forcedirectorymode", 0)?;
         share.file_mode = Some(format!("{:04o}", file & 0o777));
-        share.directory_mode = Some(format!("{:04o}", directory & 0o777));
+        share.directory_mode = Some(format!("{:04o}", directory & 0o3777));
         Ok(())
     }
 

@@ -6,6 +6,7 @@ mod doctor;
 mod namespace;
 mod package;
 mod setup;
+mod share_options;
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},

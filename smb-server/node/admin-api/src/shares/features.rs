@@ -1,6 +1,6 @@
 //! The options of a share for offices, audits, Macs, Linux clients and local programs.
 
-use crate::option_table::{list, number, option_table, size, switch, word};
+use crate::option_table::{Kind, NUMBER, SIZE, SWITCH, list, option_table, word};
 
 /// The values of `offline-caching`.
 pub const OFFLINE_CACHING: &[&str] = &["manual", "documents", "programs", "off"];
@@ -18,51 +18,60 @@ pub const AUDITED: &[&str] = &[
 const PATTERNS_MAX: usize = 256;
 const LINKS_MAX: usize = 1000;
 
+const PATTERNS: Kind<Vec<String>> = Kind::form("PATTERN,...", patterns);
+const CACHING: Kind<String> = Kind::words(OFFLINE_CACHING, |text| word(text, OFFLINE_CACHING));
+const LINKS: Kind<Vec<String>> = Kind::form("PATH=//SERVER/SHARE,...", |text| {
+    list(text, LINKS_MAX, link)
+});
+const ACCESS_KINDS: Kind<Vec<String>> = Kind::form("KIND,...", audited);
+
 option_table! {
     /// Further options of a share.
     ShareFeatures,
     /// A change of [`ShareFeatures`]; what is left out stays as it is.
     FeatureChange {
-        /// Clients without a password may connect, as the user nobody.
-        guest "guest": bool = false, switch;
-        /// The share is left out of share listings.
-        hidden "hidden": bool = false, switch;
-        /// Each user connects to a folder of their own below the share's directory.
-        home_folders "home-folders": bool = false, switch;
-        /// Patterns of names that get the hidden attribute.
-        hide_files "hide-files": Vec<String> = [], patterns;
-        /// Patterns of names that clients neither see nor create.
-        veto_files "veto-files": Vec<String> = [], patterns;
-        /// Deleted files move to the recycle bin.
-        recycle "recycle": bool = false, switch;
-        /// Days after which files expire from the recycle bin; 0: never.
-        recycle_days "recycle-days": u32 = 0_u32, number;
-        /// Patterns of names that are deleted at once.
-        recycle_exclude "recycle-exclude": Vec<String> = [], patterns;
-        /// Windows' offline files: manual, documents, programs or off.
-        offline_caching "offline-caching": String = "manual", |text| word(text, OFFLINE_CACHING);
-        /// Bytes a second that all nodes together read and write; 0: no limit.
-        max_bandwidth "max-bandwidth": u64 = 0_u64, size;
-        /// Requests a second that all nodes together serve; 0: no limit.
-        max_iops "max-iops": u32 = 0_u32, number;
+        /// Admit clients without a password, as the user nobody. They cannot sign or encrypt.
+        guest "guest": bool = false, SWITCH, Access, "Guest access";
+        /// Leave the share out of share listings.
+        hidden "hidden": bool = false, SWITCH, Access, "Hidden share";
+        /// Each user sees only a folder of their own, which is created at the first use.
+        home_folders "home-folders": bool = false, SWITCH, Access, "Home folders";
+        /// Names that get the hidden attribute, like .*,desktop.ini.
+        hide_files "hide-files": Vec<String> = [], PATTERNS, Files, "Hidden files";
+        /// Names that clients neither see nor create, like *.exe,.DS_Store.
+        veto_files "veto-files": Vec<String> = [], PATTERNS, Files, "Vetoed files";
+        /// Move deleted files to the recycle bin, .recycle.
+        recycle "recycle": bool = false, SWITCH, Files, "Recycle bin";
+        /// Days after which files expire from the recycle bin. 0: never.
+        recycle_days "recycle-days": u32 = 0_u32, NUMBER, Files, "Days in the recycle bin";
+        /// Delete these files, and those in such folders, at once, like *.tmp,cache.
+        recycle_exclude "recycle-exclude": Vec<String> = [], PATTERNS, Files, "Not recycled";
+        /// The files that Windows keeps for offline use.
+        offline_caching "offline-caching": String = "manual", CACHING, Performance, "Offline files";
+        /// Bytes per second that all nodes together read and write, like 100M. 0: no limit.
+        max_bandwidth "max-bandwidth": u64 = 0_u64, SIZE, Performance, "Bandwidth limit (bytes per second)";
+        /// Requests per second that all nodes together serve. 0: no limit.
+        max_iops "max-iops": u32 = 0_u32, NUMBER, Performance, "Request limit (per second)";
         /// The share is a standalone DFS root.
-        dfs_root "dfs-root": bool = false, switch;
-        /// Its links, each `PATH=\\SERVER\SHARE`; a path with several targets is repeated.
-        dfs_links "dfs-links": Vec<String> = [], |text| list(text, LINKS_MAX, link);
-        /// The kinds of access that go to the file audit log.
-        audit "audit": Vec<String> = [], audited;
-        /// Apple's SMB extensions.
-        apple "apple": bool = false, switch;
-        /// The share is a Time Machine destination.
-        time_machine "time-machine": bool = false, switch;
-        /// The size in bytes that Time Machine sees; 0: that of the file system.
-        time_machine_size "time-machine-size": u64 = 0_u64, size;
-        /// SMB3 POSIX extensions.
-        posix "posix": bool = false, switch;
-        /// Local programs or an NFS server use the same files.
-        shared_use "shared-use": bool = false, switch;
-        /// Clients are asked to compress their reads and writes.
-        compress "compress": bool = false, switch;
+        dfs_root "dfs-root": bool = false, SWITCH, Dfs, "DFS root";
+        /// The links of the root, like plans=//server/share, separated by commas. Repeat a path to
+        /// give it several targets.
+        dfs_links "dfs-links": Vec<String> = [], LINKS, Dfs, "DFS links";
+        /// Log file access: open, read, write, rename, delete, permissions, denied, or all of
+        /// these, separated by commas. sacl: what each file's SACL asks for.
+        audit "audit": Vec<String> = [], ACCESS_KINDS, Audit, "Audit file access";
+        /// Apple's SMB extensions, for Macs.
+        apple "apple": bool = false, SWITCH, Clients, "Apple extensions";
+        /// Offer the share for Time Machine backups. Includes apple.
+        time_machine "time-machine": bool = false, SWITCH, Clients, "Time Machine";
+        /// The size in bytes that Time Machine sees, like 2T. 0: that of the file system.
+        time_machine_size "time-machine-size": u64 = 0_u64, SIZE, Clients, "Size for Time Machine";
+        /// SMB3 POSIX extensions, for Linux clients that mount with posix.
+        posix "posix": bool = false, SWITCH, Clients, "POSIX extensions";
+        /// Local programs or an NFS server use the same files. Locks and caches respect them.
+        shared_use "shared-use": bool = false, SWITCH, Clients, "Shared with local programs or NFS";
+        /// Ask clients to compress reads and writes, for slow links.
+        compress "compress": bool = false, SWITCH, Performance, "SMB compression";
     }
 }
 

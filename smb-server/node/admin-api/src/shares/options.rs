@@ -3,14 +3,18 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{FeatureChange, ShareFeatures};
-use crate::option_table::joined;
+use super::ShareOptions;
+use crate::{
+    option_table::{Kind, Shown},
+    options::OptionValue,
+};
 
 /// What becomes of handles whose client does not answer a break in time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum BreakTimeoutChoice {
     /// What suits the share.
+    #[default]
     Default,
     /// They stay, without a cache.
     Downgrade,
@@ -27,6 +31,12 @@ impl BreakTimeoutChoice {
             Self::Downgrade => "downgrade",
             Self::Revoke => "revoke",
         }
+    }
+}
+
+impl Shown for BreakTimeoutChoice {
+    fn shown(&self) -> OptionValue {
+        OptionValue::Text(self.word().to_owned())
     }
 }
 
@@ -54,183 +64,65 @@ impl EntryView {
     }
 }
 
-/// Other options of a share; what is left out stays as it is.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields, default)]
-pub struct ShareOptions {
-    /// Another directory, for a share in which nothing is open.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub path: Option<String>,
-    /// Comment.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub comment: Option<String>,
-    /// Continuously available.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ca: Option<bool>,
-    /// Scale-out.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub scaleout: Option<bool>,
-    /// Encrypted.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub encrypt: Option<bool>,
-    /// Nothing is changed through it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub read_only: Option<bool>,
-    /// Users and groups that may connect; empty: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub valid_users: Option<Vec<String>>,
-    /// Networks from which clients may connect; empty: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub hosts_allow: Option<Vec<String>>,
-    /// Listings leave out what the client may not read.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub access_based_enumeration: Option<bool>,
-    /// Files belong on disk to the user who makes them.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub map: Option<bool>,
-    /// To whom the other files belong on disk: UID, UID:GID, or the name of a user that has a UID;
-    /// empty: to the daemon's user.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub force_user: Option<String>,
-    /// What becomes of handles whose client does not answer a break in time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub on_break_timeout: Option<BreakTimeoutChoice>,
-    /// How long a persistent handle waits for its client, s, where that one does not say; 0: the
-    /// usual 60.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ca_timeout: Option<u32>,
-    /// TRIM frees disk space in files that are not sparse, too.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub trim_all: Option<bool>,
-    /// Access to files is checked as `force_user` instead of the client's user.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub force_identity: Option<bool>,
-    /// Permission bits of new files, in octal; empty: they inherit permissions.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub file_mode: Option<String>,
-    /// The same for new directories.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub directory_mode: Option<String>,
-    /// The further options.
-    #[serde(flatten)]
-    pub features: FeatureChange,
-}
-
-/// Reads permission bits; an empty text is none.
+/// Reads the permission bits of files; an empty text is none.
 ///
 /// # Errors
 /// It is no octal number up to 0777.
 pub fn mode_of(text: &str) -> Result<Option<u16>, String> {
+    bits_of(text, |mode| mode <= 0o777, "up to 0777, like 0660")
+}
+
+/// Reads the permission bits of directories, which may be setgid and sticky; an empty text is none.
+///
+/// # Errors
+/// It is no octal number up to 3777, or it is sticky and closed to its owner.
+pub fn directory_mode_of(text: &str) -> Result<Option<u16>, String> {
+    // On disk, 1600 marks a directory that is being created.
+    let is_valid = |mode| mode <= 0o3777 && mode & 0o1777 != 0o1600;
+    bits_of(
+        text,
+        is_valid,
+        "up to 3777 except 1600 and 3600, like 0770 or 2770",
+    )
+}
+
+fn bits_of(text: &str, is_valid: fn(u16) -> bool, hint: &str) -> Result<Option<u16>, String> {
     if text.is_empty() {
         return Ok(None);
     }
     let mode = u16::from_str_radix(text, 8)
         .ok()
-        .filter(|mode| *mode <= 0o777);
-    let bad = || format!("{text:?} is not a valid mode: write octal digits up to 0777, like 0660");
+        .filter(|mode| is_valid(*mode));
+    let bad = || format!("{text:?} is not a valid mode: write octal digits {hint}");
     mode.map(Some).ok_or_else(bad)
+}
+
+fn mode_text(mode: Option<u16>) -> String {
+    mode.map_or_else(String::new, |mode| format!("{mode:04o}"))
 }
 
 /// Longest time that a handle waits for its client, s.
 pub const CA_TIMEOUT_S_MAX: u32 = 300;
 
-/// Names of the options, as `share set` knows them.
-pub const OPTION_NAMES: [&str; 37] = joined(&BASIC_NAMES, ShareFeatures::NAMES);
-const BASIC_NAMES: [&str; 17] = [
-    "path",
-    "comment",
-    "ca",
-    "scaleout",
-    "encrypt",
-    "read-only",
-    "valid-users",
-    "hosts-allow",
-    "access-based-enumeration",
-    "map",
-    "force-user",
-    "on-break-timeout",
-    "ca-timeout",
-    "trim-all",
-    "force-identity",
-    "file-mode",
-    "directory-mode",
-];
-
-fn mode_text(text: &str) -> Result<String, String> {
-    Ok(mode_of(text.trim())?.map_or_else(String::new, |mode| format!("{mode:04o}")))
-}
-
-fn break_timeout(name: &str, value: &str) -> Result<BreakTimeoutChoice, String> {
-    match value.trim() {
-        "downgrade" => Ok(BreakTimeoutChoice::Downgrade),
-        "revoke" => Ok(BreakTimeoutChoice::Revoke),
-        "default" => Ok(BreakTimeoutChoice::Default),
-        _ => Err(format!(
-            "{name}={value}: write {name}=downgrade, {name}=revoke or {name}=default"
-        )),
-    }
-}
-
-impl ShareOptions {
-    /// Sets one option by its name. Lists are separated by commas.
-    ///
-    /// # Errors
-    /// There is no such option, or it is not said like that.
-    pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
-        let switch = || match value.to_ascii_lowercase().as_str() {
-            "on" | "yes" | "true" => Ok(Some(true)),
-            "off" | "no" | "false" => Ok(Some(false)),
-            _ => Err(format!("{name}={value}: write {name}=on or {name}=off")),
-        };
-        let list = || {
-            Some(
-                value
-                    .split(',')
-                    .map(str::trim)
-                    .filter(|part| !part.is_empty())
-                    .map(str::to_owned)
-                    .collect(),
-            )
-        };
-        match name {
-            "path" => self.path = Some(value.to_owned()),
-            "comment" => self.comment = Some(value.to_owned()),
-            "ca-timeout" => {
-                let seconds = value.trim().trim_end_matches('s').trim_end().parse();
-                let seconds = seconds.ok().filter(|s| *s <= CA_TIMEOUT_S_MAX);
-                let bad = || {
-                    format!(
-                        "{name}={value}: write seconds, up to {CA_TIMEOUT_S_MAX}, like {name}=120; \
-                         0 is the default"
-                    )
-                };
-                self.ca_timeout = Some(seconds.ok_or_else(bad)?);
-            }
-            "ca" => self.ca = switch()?,
-            "scaleout" => self.scaleout = switch()?,
-            "encrypt" => self.encrypt = switch()?,
-            "read-only" => self.read_only = switch()?,
-            "valid-users" => self.valid_users = list(),
-            "hosts-allow" => self.hosts_allow = list(),
-            "access-based-enumeration" => self.access_based_enumeration = switch()?,
-            "map" => self.map = switch()?,
-            "trim-all" => self.trim_all = switch()?,
-            "force-user" => self.force_user = Some(value.trim().to_owned()),
-            "force-identity" => self.force_identity = switch()?,
-            "file-mode" => self.file_mode = Some(mode_text(value)?),
-            "directory-mode" => self.directory_mode = Some(mode_text(value)?),
-            "on-break-timeout" => self.on_break_timeout = Some(break_timeout(name, value)?),
-            _ if self.features.set(name, value)? => {}
-            _ => {
-                return Err(format!(
-                    "unknown option {name:?}; valid options: {}",
-                    OPTION_NAMES.join(", ")
-                ));
-            }
+pub(super) const FILE_MODE: Kind<String> =
+    Kind::form("OCTAL", |text| mode_of(text.trim()).map(mode_text));
+pub(super) const DIRECTORY_MODE: Kind<String> = Kind::form("OCTAL", |text| {
+    directory_mode_of(text.trim()).map(mode_text)
+});
+pub(super) const CA_TIMEOUT: Kind<u32> = Kind::form("SECONDS", |text| {
+    let seconds = text.trim().trim_end_matches('s').trim_end().parse();
+    let seconds = seconds.ok().filter(|s| *s <= CA_TIMEOUT_S_MAX);
+    seconds.ok_or_else(|| format!("write seconds, up to {CA_TIMEOUT_S_MAX}; 0 is the default"))
+});
+pub(super) const BREAK_TIMEOUT: Kind<BreakTimeoutChoice> =
+    Kind::words(&["default", "downgrade", "revoke"], |text| {
+        match text.trim() {
+            "default" => Ok(BreakTimeoutChoice::Default),
+            "downgrade" => Ok(BreakTimeoutChoice::Downgrade),
+            "revoke" => Ok(BreakTimeoutChoice::Revoke),
+            _ => Err("write downgrade, revoke or default".to_owned()),
         }
-        Ok(())
-    }
-}
+    });
 
 /// Other options of a share.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -240,6 +132,29 @@ pub struct ShareSet {
     pub name: String,
     /// The options.
     pub options: ShareOptions,
+}
+
+/// Other options of a share, and perhaps other share permissions, which take effect together.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "ShareSet")]
+#[non_exhaustive]
+pub struct ShareUpdate {
+    /// The share.
+    pub name: String,
+    /// The options.
+    pub options: ShareOptions,
+    /// These entries replace the share permissions; left out: they stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acl: Option<Vec<EntryView>>,
+}
+
+impl ShareUpdate {
+    /// Changes options, and replaces the share permissions unless `acl` is None.
+    #[must_use]
+    pub const fn new(name: String, options: ShareOptions, acl: Option<Vec<EntryView>>) -> Self {
+        Self { name, options, acl }
+    }
 }
 
 /// A change of a share's access list.
@@ -271,7 +186,7 @@ pub enum AclStep {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::OPTION_NAMES, *};
 
     #[test]
     fn options_by_name() {
@@ -298,6 +213,8 @@ mod tests {
         );
         assert_eq!((options.map, options.read_only), (Some(true), Some(true)));
         assert_eq!(options.ca_timeout, Some(120));
+        options.set("directory-mode", "2770").unwrap();
+        assert_eq!(options.directory_mode.as_deref(), Some("2770"));
         options.set("valid-users", "").unwrap();
         assert_eq!(
             options.valid_users,
@@ -305,7 +222,10 @@ mod tests {
             "an empty list lets everybody in"
         );
         for (name, value, hint) in [
-            ("map", "maybe", "map=on"),
+            ("map", "maybe", "on or off"),
+            ("file-mode", "2660", "up to 0777"),
+            ("directory-mode", "4770", "2770"),
+            ("directory-mode", "3600", "except"),
             ("colour", "red", "read-only"),
             ("ca-timeout", "301", "up to 300"),
         ] {

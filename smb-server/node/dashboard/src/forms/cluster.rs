@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use admin_api::{
     addresses::{AddressAdd, AddressMove, AddressWord},
     domain::{JoinBody, LeaveBody, LoginBody},
-    settings::{OPTION_NAMES, SettingsChange, SettingsView},
+    settings::{OPTION_NAMES, SettingsChange, SettingsView, option_info},
     status::Status,
 };
 
@@ -87,7 +87,7 @@ async fn of_settings(api: &Api, name: &str) -> Result<Option<Form>, Failed> {
                     .map(|()| change)
             };
             Form::new("Settings", ("Save", "/api/v1/settings"), body)
-                .asks(now.options().into_iter().map(Input::of_option))
+                .asks(Input::of_options(&option_info(), &now.options()))
         }
         "domain-join" => Form::new("Join a domain", ("Join", "/api/v1/domain/join"), |values| {
             Ok(join(values))

@@ -3,12 +3,11 @@
 
 mod accounts;
 mod cluster;
-pub(crate) mod labels;
 mod shares;
 
 use std::sync::Arc;
 
-use admin_api::options::OptionValue;
+use admin_api::options::{OptionGroup, OptionInfo, OptionValue, Syntax};
 use axum::{
     extract::{Path, Query, Request, State},
     http::StatusCode,
@@ -46,6 +45,7 @@ struct Input {
     help: &'static str,
     kind: Kind,
     value: String,
+    group: OptionGroup,
 }
 
 impl Input {
@@ -56,6 +56,7 @@ impl Input {
             help: "",
             kind,
             value: String::new(),
+            group: OptionGroup::General,
         }
     }
 
@@ -70,16 +71,24 @@ impl Input {
         }
     }
 
-    fn of_option((name, value): (&'static str, OptionValue)) -> Self {
-        let kind = match (&value, labels::choices(name)) {
-            (OptionValue::Switch(_), _) => Kind::Switch,
-            (OptionValue::Number(_), _) => Kind::Number,
-            _ if name == "path" => Kind::Required,
-            (_, []) => Kind::Text,
-            (_, choices) => Kind::choice(choices),
+    /// An input for each described option, with its value.
+    fn of_options(all: &[OptionInfo], values: &[(&str, OptionValue)]) -> Vec<Self> {
+        let input = |info: &OptionInfo| {
+            let (_, value) = values.iter().find(|(name, _)| *name == info.name)?;
+            let kind = match (value, info.syntax) {
+                (OptionValue::Switch(_), _) => Kind::Switch,
+                (OptionValue::Number(_), _) => Kind::Number,
+                (_, Syntax::Words(choices)) => Kind::choice(choices),
+                _ if info.name == "path" => Kind::Required,
+                _ => Kind::Text,
+            };
+            let input = Self::new(info.name, info.label, kind).help(info.help);
+            Some(Self {
+                group: info.group,
+                ..input.value(value)
+            })
         };
-        let (label, help) = labels::of(name);
-        Self::new(name, label, kind).help(help).value(&value)
+        all.iter().filter_map(input).collect()
     }
 }
 
@@ -101,6 +110,8 @@ struct Form {
     button: &'static str,
     /// It takes something away.
     is_destructive: bool,
+    /// Only its general inputs are shown at first.
+    is_folded: bool,
     route: &'static str,
     body: Body,
     /// The page that it returns to.
@@ -119,6 +130,7 @@ impl Form {
             inputs: Vec::new(),
             button,
             is_destructive: false,
+            is_folded: false,
             route,
             body: Box::new(move |values| body(values).map(|body| serde_json::json!(body))),
             back: String::new(),
@@ -272,11 +284,24 @@ fn page(api: &Api, name: &str, form: &Form, fields: &Fields, refusal: Option<&st
             @for (name, value) in fields.iter().filter(|(name, _)| is_hidden(name)) {
                 input type="hidden" name=(name) value=(value);
             }
-            @for input in &form.inputs { (field(input, fields.get(input.name).map_or("", String::as_str))) }
+            @for inputs in form.inputs.chunk_by(|one, next| one.group == next.group) {
+                (group(inputs, fields, !form.is_folded || refusal.is_some()))
+            }
             p { button .danger[form.is_destructive] { (form.button) } " " a href=(form.back) { "Cancel" } }
         }
     };
     frame::with_menu(api, &form.title, "", &content)
+}
+
+/// The inputs of one group; all but the general ones are under a heading that folds them.
+fn group(inputs: &[Input], fields: &Fields, is_open: bool) -> Markup {
+    let all = html! {
+        @for input in inputs { (field(input, fields.get(input.name).map_or("", String::as_str))) }
+    };
+    match inputs.first().map(|input| input.group) {
+        None | Some(OptionGroup::General) => all,
+        Some(group) => html! { details open[is_open] { summary { (group.title()) } (all) } },
+    }
 }
 
 fn field(input: &Input, value: &str) -> Markup {

@@ -3,7 +3,9 @@
 use admin_api::{
     answer::Named,
     quotas::{QuotaSet, QuotasView},
-    shares::{AclChange, AclStep, EntryView, OPTION_NAMES, ShareOptions, ShareSet, ShareView},
+    shares::{
+        AclChange, AclStep, EntryView, OPTION_NAMES, ShareOptions, ShareSet, ShareView, option_info,
+    },
     size,
     snapshots::{METHODS, SnapshotCreate, SnapshotRemove, SnapshotSchedule},
 };
@@ -13,9 +15,6 @@ use crate::{
     api::{Api, Failed},
     view::shares::{address, named, snapshots_of},
 };
-
-/// The options that a new share is asked for.
-const FIRST_OPTIONS: [&str; 5] = ["path", "comment", "ca", "encrypt", "read-only"];
 
 pub(super) async fn form(
     api: &Api,
@@ -89,18 +88,13 @@ pub(super) async fn form(
 fn add() -> Form {
     let body = |values: &Values<'_>| {
         let mut options = ShareOptions::default();
-        values.changed(&FIRST_OPTIONS, |name, value| options.set(name, value))?;
+        values.changed(&OPTION_NAMES, |name, value| options.set(name, value))?;
         Ok(ShareView {
             create_directory: values.optional("create").is_some(),
             ..ShareView::new(&values.text("name"), options)
         })
     };
-    let mut inputs: Vec<Input> = ShareView::default()
-        .options()
-        .into_iter()
-        .filter(|(name, _)| FIRST_OPTIONS.contains(name))
-        .map(Input::of_option)
-        .collect();
+    let mut inputs = Input::of_options(&option_info(), &ShareView::default().options());
     let create = Input::new(
         "create",
         "Create the directory if it is missing",
@@ -110,10 +104,14 @@ fn add() -> Form {
         1,
         create.help("All users may then write to it, as far as the share permissions allow."),
     );
-    Form::new("Add a share", ("Add", "/api/v1/shares"), body)
-        .says("Every user may connect until you change its share permissions.")
+    let form = Form::new("Add a share", ("Add", "/api/v1/shares"), body)
+        .says("Every user may connect, unless you restrict access below.")
         .asks([Input::new("name", "Name", Kind::Required)])
-        .asks(inputs)
+        .asks(inputs);
+    Form {
+        is_folded: true,
+        ..form
+    }
 }
 
 fn set(share: &ShareView) -> Form {
@@ -130,7 +128,8 @@ fn set(share: &ShareView) -> Form {
         ("Save", "/api/v1/shares/set"),
         body,
     )
-    .asks(share.options().into_iter().map(Input::of_option))
+    .says("Options apply to connected clients, too. Changing home folders or the forced identity closes all handles.")
+    .asks(Input::of_options(&option_info(), &share.options()))
 }
 
 async fn remove(api: &Api, name: &str) -> Result<Form, Failed> {

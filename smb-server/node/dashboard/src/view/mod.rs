@@ -12,6 +12,7 @@ mod settings;
 pub(crate) mod shares;
 mod users;
 
+use admin_api::options::{OptionInfo, OptionValue};
 pub(crate) use admin_api::size::bytes;
 use admin_api::{escaped, in_use::Filter};
 use axum::{extract::Query, http::Uri};
@@ -213,6 +214,15 @@ fn table<const N: usize>(
 
 fn text(value: impl std::fmt::Display) -> Markup {
     html! { (value) }
+}
+
+/// A row with the label and the value of each option.
+fn option_rows(all: &[OptionInfo], values: &[(&str, OptionValue)]) -> Vec<[Markup; 2]> {
+    let row = |info: &OptionInfo| {
+        let (_, value) = values.iter().find(|(name, _)| *name == info.name)?;
+        Some([text(info.label), text(value)])
+    };
+    all.iter().filter_map(row).collect()
 }
 
 /// The time of a day, of a date and time in RFC 3339. The script shows it in local time.

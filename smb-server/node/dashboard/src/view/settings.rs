@@ -1,21 +1,18 @@
 //! The cluster's settings, and its domain.
 
-use admin_api::{domain::DomainView, settings::SettingsView};
+use admin_api::{
+    domain::DomainView,
+    settings::{SettingsView, option_info},
+};
 use maud::html;
 
-use super::{Section, offer, table, text};
-use crate::{
-    api::{Api, Failed},
-    forms::labels,
-};
+use super::{Section, offer, option_rows, table};
+use crate::api::{Api, Failed};
 
 pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     let settings: SettingsView = api.get("/api/v1/settings").await?;
     let domain: Option<DomainView> = api.get("/api/v1/domain").await?;
-    let rows = settings
-        .options()
-        .into_iter()
-        .map(|(name, value)| [text(labels::of(name).0), text(value)]);
+    let rows = option_rows(&option_info(), &settings.options());
     let settings = html! {
         (table(["Setting", "Value"], rows, ""))
         p { (offer(api, "settings", &[], "Change settings …")) }

@@ -4,17 +4,14 @@ use admin_api::{
     escaped,
     health::ShareSpace,
     quotas::{QuotaView, QuotasView},
-    shares::{EntryView, ShareView},
+    shares::{EntryView, ShareView, option_info},
     snapshots::{ShareSnapshotsView, SnapshotView},
 };
 use axum::http::StatusCode;
 use maud::{Markup, html};
 
-use super::{Section, bytes, date, offer, table, text};
-use crate::{
-    api::{Api, Failed},
-    forms::labels,
-};
+use super::{Section, bytes, date, offer, option_rows, table, text};
+use crate::api::{Api, Failed};
 
 /// The page of a share.
 pub(crate) fn address(share: &str) -> String {
@@ -102,7 +99,8 @@ fn options(api: &Api, share: &ShareView) -> Markup {
         .into_iter()
         .zip(ShareView::default().options());
     let chosen = all.filter(|(option, default)| option != default);
-    let rows = chosen.map(|((name, value), _)| [text(labels::of(name).0), text(value)]);
+    let chosen: Vec<_> = chosen.map(|(option, _)| option).collect();
+    let rows = option_rows(&option_info(), &chosen);
     html! {
         p { (used(share.space.as_ref())) }
         @for trouble in &share.troubles { p .bad { "Node " (trouble.node) ": " (trouble.text) } }

@@ -1,9 +1,10 @@
-//! The further options of a share, between their form in the admin API and in the records.
+//! The options of a share that have a record of their own, between their form in the admin API and
+//! in the records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api::shares::{AUDITED, OFFLINE_CACHING, ShareFeatures};
-use persistence_model::{Audited, OfflineCaching, ShareOption, ShareSettings};
+use admin_api::shares::{AUDITED, OFFLINE_CACHING, ShareView, directory_mode_of, mode_of};
+use persistence_model::{Audited, OfflineCaching, ShareConfig, ShareOption};
 use smb_backend::RelPath;
 
 /// In the order of [`AUDITED`].
@@ -25,97 +26,109 @@ const MODES: [Option<OfflineCaching>; 4] = [
     Some(OfflineCaching::Disabled),
 ];
 
-/// The options that are on in the records.
-pub(super) fn of_records<'a>(options: impl Iterator<Item = &'a ShareOption>) -> ShareFeatures {
-    let mut all = ShareFeatures::default();
-    for option in options.cloned() {
-        match option {
-            ShareOption::Guest => all.guest = true,
-            ShareOption::Hidden => all.hidden = true,
-            ShareOption::HomeFolders => all.home_folders = true,
-            ShareOption::HideFiles(patterns) => all.hide_files = patterns,
-            ShareOption::VetoFiles(patterns) => all.veto_files = patterns,
-            ShareOption::Recycle => all.recycle = true,
-            ShareOption::RecycleDays(days) => all.recycle_days = days,
-            ShareOption::RecycleExclude(patterns) => all.recycle_exclude = patterns,
-            ShareOption::OfflineCaching(mode) => {
-                let words = OFFLINE_CACHING
-                    .iter()
-                    .zip(MODES)
-                    .filter(|(_, known)| *known == Some(mode));
-                all.offline_caching = words.map(|(word, _)| *word).collect();
-            }
-            ShareOption::BytesPerSecond(limit) => all.max_bandwidth = limit,
-            ShareOption::OperationsPerSecond(limit) => all.max_iops = limit,
-            ShareOption::DfsRoot => all.dfs_root = true,
-            ShareOption::DfsLinks(links) => {
-                for (path, targets) in links {
-                    all.dfs_links
-                        .extend(targets.iter().map(|target| format!(r"{path}=\\{target}")));
+/// Pairs each variant of [`ShareOption`] with its field of [`ShareView`]. A value is stored unless
+/// it is the default; a converted one has a function for each direction.
+macro_rules! stored_options {
+    (switches { $($switch:ident: $($on:ident).+;)* }
+     values { $($value:ident: $($field:ident).+;)* }
+     converted { $($converted:ident: $($text:ident).+, $show:expr, $store:expr;)* }) => {
+        /// A share with the options that are on in the records.
+        pub(super) fn of_records<'a>(
+            mut share: ShareView,
+            options: impl IntoIterator<Item = &'a ShareOption>,
+        ) -> ShareView {
+            for option in options {
+                match option {
+                    $(ShareOption::$switch => share.$($on).+ = true,)*
+                    $(ShareOption::$value(value) => share.$($field).+.clone_from(value),)*
+                    $(ShareOption::$converted(value) => share.$($text).+ = $show(value),)*
                 }
             }
-            ShareOption::Audit(kinds) => {
-                let words = AUDITED
-                    .iter()
-                    .zip(KINDS)
-                    .filter(|(_, kind)| kinds.contains(kind));
-                all.audit = words.map(|(word, _)| (*word).to_owned()).collect();
-            }
-            ShareOption::Apple => all.apple = true,
-            ShareOption::TimeMachine => all.time_machine = true,
-            ShareOption::TimeMachineSize(bytes) => all.time_machine_size = bytes,
-            ShareOption::Posix => all.posix = true,
-            ShareOption::SharedUse => all.shared_use = true,
-            ShareOption::Compress => all.compress = true,
-            ShareOption::TrimAll
-            | ShareOption::FileMode(_)
-            | ShareOption::DirectoryMode(_)
-            | ShareOption::ForceIdentity => {}
+            share
         }
-    }
-    all
+
+        /// The reverse of [`of_records`].
+        ///
+        /// # Errors
+        /// A mode is not valid, or a DFS link cannot be served.
+        pub(super) fn to_records(share: &ShareView) -> Result<Vec<ShareOption>, String> {
+            let default = ShareView::default();
+            let options = [
+                $(share.$($on).+.then_some(ShareOption::$switch),)*
+                $((share.$($field).+ != default.$($field).+)
+                    .then(|| ShareOption::$value(Clone::clone(&share.$($field).+))),)*
+                $($store(&share.$($text).+)?.map(ShareOption::$converted),)*
+            ];
+            Ok(options.into_iter().flatten().collect())
+        }
+    };
 }
 
-/// The reverse of [`of_records`].
-///
-/// # Errors
-/// A DFS link cannot be served.
-pub(super) fn to_records(all: &ShareFeatures) -> Result<Vec<ShareOption>, String> {
-    let list = |option: fn(Vec<String>) -> ShareOption, list: &Vec<String>| {
-        (!list.is_empty()).then(|| option(list.clone()))
-    };
-    let mode = OFFLINE_CACHING
-        .iter()
-        .zip(MODES)
-        .find(|(word, _)| **word == all.offline_caching);
-    let kinds = AUDITED
-        .iter()
-        .zip(KINDS)
-        .filter(|(word, _)| all.audit.iter().any(|chosen| chosen == *word));
-    let options = [
-        all.guest.then_some(ShareOption::Guest),
-        all.hidden.then_some(ShareOption::Hidden),
-        all.home_folders.then_some(ShareOption::HomeFolders),
-        list(ShareOption::HideFiles, &all.hide_files),
-        list(ShareOption::VetoFiles, &all.veto_files),
-        all.recycle.then_some(ShareOption::Recycle),
-        (all.recycle_days > 0).then_some(ShareOption::RecycleDays(all.recycle_days)),
-        list(ShareOption::RecycleExclude, &all.recycle_exclude),
-        mode.and_then(|(_, mode)| mode)
-            .map(ShareOption::OfflineCaching),
-        (all.max_bandwidth > 0).then_some(ShareOption::BytesPerSecond(all.max_bandwidth)),
-        (all.max_iops > 0).then_some(ShareOption::OperationsPerSecond(all.max_iops)),
-        all.dfs_root.then_some(ShareOption::DfsRoot),
-        (!all.dfs_links.is_empty()).then_some(ShareOption::DfsLinks(links(&all.dfs_links)?)),
-        (!all.audit.is_empty()).then(|| ShareOption::Audit(kinds.map(|(_, kind)| kind).collect())),
-        all.apple.then_some(ShareOption::Apple),
-        all.time_machine.then_some(ShareOption::TimeMachine),
-        (all.time_machine_size > 0).then_some(ShareOption::TimeMachineSize(all.time_machine_size)),
-        all.posix.then_some(ShareOption::Posix),
-        all.shared_use.then_some(ShareOption::SharedUse),
-        all.compress.then_some(ShareOption::Compress),
-    ];
-    Ok(options.into_iter().flatten().collect())
+stored_options! {
+    switches {
+        TrimAll: trim_all;
+        ForceIdentity: force_identity;
+        Guest: features.guest;
+        Hidden: features.hidden;
+        HomeFolders: features.home_folders;
+        Recycle: features.recycle;
+        DfsRoot: features.dfs_root;
+        Apple: features.apple;
+        TimeMachine: features.time_machine;
+        Posix: features.posix;
+        SharedUse: features.shared_use;
+        Compress: features.compress;
+    }
+    values {
+        HideFiles: features.hide_files;
+        VetoFiles: features.veto_files;
+        RecycleDays: features.recycle_days;
+        RecycleExclude: features.recycle_exclude;
+        BytesPerSecond: features.max_bandwidth;
+        OperationsPerSecond: features.max_iops;
+        TimeMachineSize: features.time_machine_size;
+    }
+    converted {
+        FileMode: file_mode, |mode| Some(format!("{mode:04o}")), |text| mode_of(or_empty(text));
+        DirectoryMode: directory_mode, |mode| Some(format!("{mode:04o}")), |text| directory_mode_of(or_empty(text));
+        OfflineCaching: features.offline_caching, |mode: &_| caching_word(*mode), |word| Ok::<_, String>(caching_mode(word));
+        DfsLinks: features.dfs_links, link_texts, |texts| links(texts).map(|all| (!all.is_empty()).then_some(all));
+        Audit: features.audit, audit_words, |words| Ok::<_, String>(audit_kinds(words));
+    }
+}
+
+fn or_empty(text: &Option<String>) -> &str {
+    text.as_deref().unwrap_or_default()
+}
+
+fn caching_word(mode: OfflineCaching) -> String {
+    let all = OFFLINE_CACHING.iter().zip(MODES);
+    let words = all.filter(|(_, known)| *known == Some(mode));
+    words.map(|(word, _)| *word).collect()
+}
+
+fn caching_mode(word: &str) -> Option<OfflineCaching> {
+    let mut all = OFFLINE_CACHING.iter().zip(MODES);
+    all.find(|(known, _)| **known == word)?.1
+}
+
+fn audit_words(kinds: &BTreeSet<Audited>) -> Vec<String> {
+    let all = AUDITED.iter().zip(KINDS);
+    let words = all.filter(|(_, kind)| kinds.contains(kind));
+    words.map(|(word, _)| (*word).to_owned()).collect()
+}
+
+fn audit_kinds(words: &[String]) -> Option<BTreeSet<Audited>> {
+    let all = AUDITED.iter().zip(KINDS);
+    let kinds = all.filter(|(known, _)| words.iter().any(|word| word == *known));
+    (!words.is_empty()).then(|| kinds.map(|(_, kind)| kind).collect())
+}
+
+fn link_texts(links: &BTreeMap<String, Vec<String>>) -> Vec<String> {
+    let texts = links.iter().flat_map(|(path, targets)| {
+        (targets.iter()).map(move |target| format!(r"{path}=\\{target}"))
+    });
+    texts.collect()
 }
 
 fn links(texts: &[String]) -> Result<BTreeMap<String, Vec<String>>, String> {
@@ -149,15 +162,13 @@ fn links(texts: &[String]) -> Result<BTreeMap<String, Vec<String>>, String> {
 }
 
 /// What an operator has to know about the options that were switched on, or have no effect.
-pub(super) fn warnings(
-    before: &ShareFeatures,
-    now: &ShareFeatures,
-    settings: &ShareSettings,
-) -> Vec<String> {
+pub(super) fn warnings(before: &BTreeSet<ShareOption>, now: &ShareConfig) -> Vec<String> {
+    let features = |options| of_records(ShareView::default(), options).features;
+    let (before, settings, now) = (features(before), &now.settings, features(&now.options));
     let all = [
         (
             now.guest && !before.guest,
-            "anyone who reaches the server can use this share without a password. Guest sessions are neither signed nor encrypted, and Windows refuses them by default",
+            "anyone who reaches the server can use this share without a password. Guest sessions are neither signed nor encrypted, and Windows refuses them by default. While the cluster has signing=required, Linux must mount with -o guest,signloosely; the alternative is `holdfast cluster set signing=offered`, for all users",
         ),
         (
             now.guest && (settings.encrypt || now.home_folders),
@@ -188,14 +199,22 @@ pub(super) fn warnings(
 
 #[cfg(test)]
 mod tests {
-    use admin_api::{options::OptionValue, shares::FeatureChange};
+    use admin_api::{options::OptionValue, shares::ShareOptions};
 
     use super::*;
 
     #[test]
     fn every_option_comes_back_from_the_records() {
-        let mut change = FeatureChange::default();
-        for (name, default) in ShareFeatures::default().options() {
+        let mut change = ShareOptions::default();
+        let own = [
+            ("trim-all", "on"),
+            ("force-identity", "on"),
+            ("file-mode", "660"),
+            ("directory-mode", "2770"),
+        ];
+        own.iter()
+            .for_each(|(name, value)| change.set(name, value).unwrap());
+        for (name, default) in ShareView::default().features.options() {
             let other = match (name, default) {
                 (_, OptionValue::Switch(_)) => "on",
                 ("offline-caching", _) => "programs",
@@ -205,11 +224,10 @@ mod tests {
             };
             change.set(name, other).unwrap();
         }
-        let all = ShareFeatures::default().with(change);
+        let all = ShareView::default().with(change);
         let records = to_records(&all).unwrap();
-        assert_eq!(records.len(), ShareFeatures::NAMES.len());
-        assert_eq!(of_records(records.iter()), all);
-        assert_eq!(to_records(&ShareFeatures::default()), Ok(Vec::new()));
+        assert_eq!(of_records(ShareView::default(), &records), all);
+        assert_eq!(to_records(&ShareView::default()), Ok(Vec::new()));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Shares: what they are, and what they allow.
 
+mod commit;
 mod directory;
 mod features;
 mod options;
@@ -14,13 +15,15 @@ pub(in crate::admin) use restripe::{last_restripe, restripe};
 pub(in crate::admin) use view::troubles;
 use view::view;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use admin_api::{
     answer::{Done, Named},
-    shares::{
-        AclChange, AclStep, Added, CoherenceView, EntryView, ShareOptions, ShareSet, ShareView,
-    },
+    shares::{AclChange, AclStep, Added, CoherenceView, EntryView, ShareUpdate, ShareView},
 };
 use axum::{
     Json,
@@ -29,7 +32,7 @@ use axum::{
 };
 use futures::future::join_all;
 use persistence_model::{
-    Command, NodeId, Outcome, Rejection, Share, ShareId, SharePlacement, ShareSettings,
+    Command, NodeId, Rejection, Share, ShareConfig, ShareId, SharePlacement, ShareSettings,
     State as Records,
 };
 
@@ -43,8 +46,6 @@ use crate::share_storage::{
     directories, layout,
 };
 
-/// How often a change is made anew because another command changed the same share.
-const TRIES: usize = 8;
 /// Longest wait for the file system of a share that an operator asks about.
 const LOOK_MAX: Duration = Duration::from_secs(5);
 
@@ -104,16 +105,13 @@ pub(super) async fn validate(
     State(admin): State<Arc<Admin>>,
     Json(share): Json<ShareView>,
 ) -> Answer<Done> {
-    settings_of_new(&admin, &share).await?;
+    config_of_new(&admin, &share).await?;
     directory::check_new(&share).await?;
     Ok(Json(Done { done: true }))
 }
 
-/// The settings of a new share and its other options, if it can be added. Changes nothing.
-async fn settings_of_new(
-    admin: &Admin,
-    share: &ShareView,
-) -> Result<(ShareSettings, ShareOptions), Problem> {
+/// The settings and options of a new share, if it can be added. Changes nothing.
+async fn config_of_new(admin: &Admin, share: &ShareView) -> Result<ShareConfig, Problem> {
     if admin.config.voter_only {
         return Err(bad(
             "this node is voter-only and mounts no shares: use a node that serves clients",
@@ -122,79 +120,85 @@ async fn settings_of_new(
     if share.name.eq_ignore_ascii_case("IPC$") {
         return Err(bad("IPC$ is a built-in share"));
     }
-    let (mut valid_users, mut acl) = (share.valid_users.clone(), share.initial_acl.clone());
-    let entries = acl.iter_mut().flatten().map(|entry| &mut entry.who);
-    for account in valid_users.iter_mut().chain(entries) {
-        *account = admin.meant(account).await;
-    }
-    let options = options::of_new(share, valid_users);
-    let settings = admin.store.with_state(|state| {
-        let plain = ShareSettings {
-            path: share.path.clone(),
-            ..ShareSettings::default()
-        };
-        let settings = options::applied(&options, state, &plain)?;
-        options::added_later(&options, state, None, &settings)?;
-        match acl {
-            Some(entries) => options::acl_applied(&AclStep::Replace(entries), state, &settings),
-            None => Ok(settings),
-        }
+    let mut update = ShareUpdate::new(
+        share.name.clone(),
+        share.as_change(),
+        share.initial_acl.clone(),
+    );
+    resolve_accounts(admin, &mut update).await;
+    let settings = ShareSettings {
+        path: share.path.clone(),
+        ..ShareSettings::default()
+    };
+    let plain = ShareConfig::new(settings, []);
+    let config = admin.store.with_state(|state| {
+        let config = options::applied(&update.options, update.acl.as_deref(), state, &plain)?;
+        commit::check_level(state, &config, &plain).map(|()| config)
     });
-    let settings = settings.map_err(bad)?;
+    let config = config.map_err(bad)?;
     if share.asymmetric || share.owner.is_some() {
-        check_owned(&settings)?;
+        check_owned(&config.settings)?;
         if let Some(owner) = share.owner {
             super::witness::destinations(admin, owner)?;
         }
     }
     let refusal = match named(admin, &share.name) {
         Ok(_) => Rejection::Exists,
-        Err(_) if Share::is_valid_name(&share.name) => return Ok((settings, options)),
+        Err(_) if Share::is_valid_name(&share.name) => return Ok(config),
         Err(_) => Rejection::InvalidName,
     };
     Err(Problem::new(StatusCode::CONFLICT, refusal.to_string()))
+}
+
+/// Replaces the names of domain accounts by their SIDs.
+async fn resolve_accounts(admin: &Admin, update: &mut ShareUpdate) {
+    for user in update.options.valid_users.iter_mut().flatten() {
+        *user = admin.meant(user).await;
+    }
+    for entry in update.acl.iter_mut().flatten() {
+        entry.who = admin.meant(&entry.who).await;
+    }
 }
 
 pub(super) async fn add(
     State(admin): State<Arc<Admin>>,
     Json(share): Json<ShareView>,
 ) -> Answer<Added> {
-    let (mut settings, options) = settings_of_new(&admin, &share).await?;
-    if !directory::check_new(&share).await? {
+    let config = config_of_new(&admin, &share).await?;
+    add_as(&admin, &share, config).await
+}
+
+/// Prepares the directory of a new share, and adds the share with this configuration.
+async fn add_as(admin: &Admin, share: &ShareView, mut config: ShareConfig) -> Answer<Added> {
+    if !directory::check_new(share).await? {
         directory::create(&share.path).await?;
     }
-    let is_owned = share.asymmetric || share.owner.is_some();
+    let settings = &mut config.settings;
     if settings.ca {
-        settings.coherence = directory::coherent(&admin, &settings.path, share.force).await?;
+        settings.coherence = directory::coherent(admin, &settings.path, share.force).await?;
     }
     let path = settings.path.clone();
     let others = directories::ask_peers(&admin.store, &path).await;
     settings.volume = directories::identify_on_thread(
         &path,
         directories::new_marker(),
-        directory::served_shares(&admin, None),
+        directory::served_shares(admin, None),
         &others,
     )
     .await
     .map_err(bad)?;
-    let marker = settings.volume.marker;
-    let (name, is_ca) = (share.name.clone(), settings.ca);
+    let (marker, is_ca) = (settings.volume.marker, settings.ca);
     // Before a client can create a file.
-    let layout = layout::set_default(&settings).await;
-    let placement = if is_owned {
+    let layout = layout::set_default(settings).await;
+    let placement = if share.asymmetric || share.owner.is_some() {
         SharePlacement::Owner(share.owner.map(NodeId))
     } else {
         SharePlacement::AllNodes
     };
-    let command = Command::ShareAdd {
-        name,
-        settings,
-        placement,
-    };
-    _ = carry_out(&admin, command).await?;
-    let mut warnings = set_added_later(&admin, &share.name, &options).await?;
-    warnings.extend(directory::missing_at(&admin, &path, marker).await);
-    warnings.extend(volume::owner_warning(&admin, &share.name, &path).await);
+    let mut warnings = features::warnings(&BTreeSet::new(), &config);
+    commit::add(admin, share.name.clone(), config, placement).await?;
+    warnings.extend(directory::missing_at(admin, &path, marker).await);
+    warnings.extend(volume::owner_warning(admin, &share.name, &path).await);
     warnings.extend(layout);
     if is_ca {
         warnings.extend(admin.fencer.adopt_cephfs().await);
@@ -203,28 +207,6 @@ pub(super) async fn add(
         done: true,
         warnings,
     }))
-}
-
-/// Sets the options that have a record of their own; gives the warnings about them.
-async fn set_added_later(
-    admin: &Admin,
-    name: &str,
-    options: &ShareOptions,
-) -> Result<Vec<String>, Problem> {
-    let share = named(admin, name)?;
-    let present = || {
-        admin
-            .store
-            .with_state(|state| features::of_records(state.options_of(share.id)))
-    };
-    let changes = admin
-        .store
-        .with_state(|state| options::added_later(options, state, Some(share.id), &share.settings));
-    let before = present();
-    for (option, on) in changes.map_err(bad)? {
-        _ = carry_out(admin, Command::ShareOptionSet(share.id, option, on)).await?;
-    }
-    Ok(features::warnings(&before, &present(), &share.settings))
 }
 
 /// Creates the marker for the directory at a share's path, after a restore or a change of the file
@@ -334,26 +316,23 @@ pub(super) async fn remove(
 
 pub(super) async fn set(
     State(admin): State<Arc<Admin>>,
-    Json(mut request): Json<ShareSet>,
+    Json(mut request): Json<ShareUpdate>,
 ) -> Answer<Added> {
-    for user in request.options.valid_users.iter_mut().flatten() {
-        *user = admin.meant(user).await;
-    }
+    resolve_accounts(&admin, &mut request).await;
     let moved = match &request.options.path {
         Some(path) => directory::other(&admin, &request.name, path).await?,
         None => None,
     };
-    _ = change(&admin, &request.name, |records, before| {
-        let settings = options::applied(&request.options, records, before)?;
-        let id = records.share_by_name(&request.name).map(|share| share.id);
-        options::added_later(&request.options, records, id, &settings)?;
-        match &moved {
-            Some(new) => new.applied(records, &request.name, settings),
-            None => Ok(settings),
+    let (before, now) = commit::change(&admin, &request.name, |records, before| {
+        let acl = request.acl.as_deref();
+        let mut config = options::applied(&request.options, acl, records, before)?;
+        if let Some(new) = &moved {
+            config.settings = new.applied(records, &request.name, config.settings)?;
         }
+        Ok(config)
     })
     .await?;
-    let mut warnings = set_added_later(&admin, &request.name, &request.options).await?;
+    let mut warnings = features::warnings(&before.options, &now);
     if let Some(new) = moved {
         warnings.extend(new.missing(&admin).await);
         let path = named(&admin, &request.name)?.settings.path;
@@ -403,45 +382,18 @@ pub(super) async fn change_acl(
     .await
 }
 
-/// Makes other settings from what a share has, until no other command changes it in between.
+/// Changes the settings of a share, and keeps its options.
 async fn change(
     admin: &Admin,
     name: &str,
     applied: impl Fn(&Records, &ShareSettings) -> Result<ShareSettings, String>,
 ) -> Answer<Done> {
-    for _ in 0..TRIES {
-        let (share, is_owned, before, settings) = admin.store.with_state(|state| {
-            let share = state
-                .share_by_name(name)
-                .ok_or_else(|| no_such_share(name))?;
-            let settings = applied(state, &share.settings).map_err(bad)?;
-            Ok::<_, Problem>((
-                share.id,
-                share.owner.is_some(),
-                share.settings.clone(),
-                settings,
-            ))
-        })?;
-        if is_owned {
-            check_owned(&settings)?;
-        }
-        let command = Command::ShareChange {
-            share,
-            settings,
-            instead_of: Box::new(before),
-        };
-        match admin.store.propose(command).await? {
-            Outcome::Rejected(Rejection::Changed) => {}
-            Outcome::Rejected(rejection) => {
-                return Err(Problem::new(StatusCode::CONFLICT, rejection.to_string()));
-            }
-            _ => return Ok(Json(Done { done: true })),
-        }
-    }
-    Err(Problem::new(
-        StatusCode::CONFLICT,
-        Rejection::Changed.to_string(),
-    ))
+    let edit = |records: &Records, before: &ShareConfig| {
+        let settings = applied(records, &before.settings)?;
+        Ok(ShareConfig::new(settings, before.options.clone()))
+    };
+    commit::change(admin, name, edit).await?;
+    Ok(Json(Done { done: true }))
 }
 
 pub(super) fn bad(error: impl Into<String>) -> Problem {

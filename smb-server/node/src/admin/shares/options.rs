@@ -1,13 +1,10 @@
 //! What the options of a share, and changes of its access list, make of its settings.
 
-use std::mem::discriminant;
-
 use admin_api::shares::{
-    AclStep, BreakTimeoutChoice, CA_TIMEOUT_S_MAX, EntryView, ShareOptions, ShareView, mode_of,
+    AclStep, BreakTimeoutChoice, CA_TIMEOUT_S_MAX, EntryView, ShareOptions, ShareView,
 };
 use persistence_model::{
-    Command, Network, OnBreakTimeout, ShareId, ShareOption, ShareSettings, State as Records,
-    UnixUser,
+    Network, OnBreakTimeout, ShareConfig, ShareSettings, State as Records, UnixUser,
 };
 use smb_server::{
     access::share_acl::{ShareAcl, ShareEntry, ShareRights},
@@ -15,7 +12,6 @@ use smb_server::{
 };
 
 use super::features;
-use crate::admin::policy::switches;
 
 const fn record_of(choice: BreakTimeoutChoice) -> OnBreakTimeout {
     match choice {
@@ -33,92 +29,30 @@ pub(super) const fn view_of(record: OnBreakTimeout) -> Option<BreakTimeoutChoice
     }
 }
 
-/// The options of a share that is to be added.
-pub(super) fn of_new(share: &ShareView, valid_users: Vec<String>) -> ShareOptions {
-    ShareOptions {
-        path: None,
-        comment: Some(share.comment.clone()),
-        ca: Some(share.ca),
-        scaleout: Some(share.scaleout),
-        encrypt: Some(share.encrypt),
-        read_only: Some(share.read_only),
-        valid_users: Some(valid_users),
-        hosts_allow: Some(share.hosts_allow.clone()),
-        access_based_enumeration: Some(share.access_based_enumeration),
-        map: Some(share.map),
-        force_user: share.force_user.clone(),
-        on_break_timeout: share.on_break_timeout,
-        ca_timeout: share.ca_timeout,
-        trim_all: Some(share.trim_all),
-        force_identity: Some(share.force_identity),
-        file_mode: share.file_mode.clone(),
-        directory_mode: share.directory_mode.clone(),
-        features: share.features.as_change(),
-    }
-}
-
-/// The changes of those options that have a record of their own. `share`: None for a new one.
-pub(super) fn added_later(
+/// A share with these options and, unless `acl` is None, these share permissions. The directory is
+/// left as it is ([`super::directory`]).
+pub(super) fn applied(
     options: &ShareOptions,
+    acl: Option<&[EntryView]>,
     records: &Records,
-    share: Option<ShareId>,
-    settings: &ShareSettings,
-) -> Result<Vec<(ShareOption, bool)>, String> {
-    let present: Vec<ShareOption> = share
-        .iter()
-        .flat_map(|id| records.options_of(*id).cloned())
-        .collect();
-    let mut wanted = vec![];
-    wanted.extend(options.trim_all.map(|on| (ShareOption::TrimAll, on)));
-    wanted.extend(
-        options
-            .force_identity
-            .map(|on| (ShareOption::ForceIdentity, on)),
-    );
-    let file_mode: fn(u16) -> ShareOption = ShareOption::FileMode;
-    let modes = [
-        (&options.file_mode, file_mode),
-        (&options.directory_mode, ShareOption::DirectoryMode),
-    ];
-    for (text, option) in modes {
-        let is_old = |old: &&ShareOption| discriminant(*old) == discriminant(&option(0));
-        match text.as_deref().map(mode_of).transpose()? {
-            Some(Some(mode)) => wanted.push((option(mode), true)),
-            Some(None) => {
-                wanted.extend(present.iter().find(is_old).map(|old| (old.clone(), false)))
-            }
-            None => {}
-        }
+    before: &ShareConfig,
+) -> Result<ShareConfig, String> {
+    let mut settings = settings_with(options, records, &before.settings)?;
+    if let Some(entries) = acl {
+        settings = acl_applied(&AclStep::Replace(entries.to_vec()), records, &settings)?;
     }
-    wanted.retain(|(option, on)| present.contains(option) != *on);
-    let before = features::of_records(present.iter());
-    let after = before.clone().with(options.features.checked()?);
-    wanted.extend(switches(
-        &features::to_records(&before)?,
-        &features::to_records(&after)?,
-    ));
-    // What lets clients in comes after what restricts them.
-    wanted.sort_by_key(|(option, on)| (*option == ShareOption::Guest) == *on);
-    let forces = options
-        .force_identity
-        .unwrap_or(present.contains(&ShareOption::ForceIdentity));
-    if forces && settings.force_user.is_none() {
+    let share = features::of_records(ShareView::default(), &before.options).with(ShareOptions {
+        features: options.features.checked()?,
+        ..options.clone()
+    });
+    if share.force_identity && settings.force_user.is_none() {
         return Err("force-identity needs force-user".to_owned());
     }
-    let is_early = |(option, on): &(ShareOption, bool)| {
-        records.level() < Command::ShareOptionSet(ShareId(0), option.clone(), *on).format()
-    };
-    if wanted.iter().any(is_early) {
-        return Err(
-            "this option can only be set when all nodes run this version; finish the upgrade first"
-                .to_owned(),
-        );
-    }
-    Ok(wanted)
+    Ok(ShareConfig::new(settings, features::to_records(&share)?))
 }
 
-/// The settings with these options; the directory is not among them ([`super::directory`]).
-pub(super) fn applied(
+/// The options that are stored in the share's own record.
+fn settings_with(
     options: &ShareOptions,
     records: &Records,
     before: &ShareSettings,

@@ -1,10 +1,12 @@
 //! Shares that administrators add from Windows.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::{
+    error::Error,
+    sync::{Arc, OnceLock, Weak},
+};
 
 use admin_api::shares::ShareView;
-use axum::{Json, extract::State};
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use smb_server::ShareMaker;
 
 use super::Admin;
@@ -19,6 +21,32 @@ impl RemoteShares {
         // Set before: the first one stays.
         let _ = self.0.set(Arc::downgrade(admin));
     }
+
+    async fn add_share(
+        self,
+        name: String,
+        path: String,
+        comment: String,
+        security: Option<Vec<u8>>,
+    ) -> Result<(), String> {
+        let admin = self.0.get().and_then(Weak::upgrade);
+        let admin: Arc<Admin> = admin.ok_or("the node is starting or stopping")?;
+        let share = ShareView {
+            name,
+            path,
+            comment,
+            ..ShareView::default()
+        };
+        let added = async {
+            let mut config = super::config_of_new(&admin, &share).await?;
+            config.settings.security = security;
+            super::add_as(&admin, &share, config).await
+        };
+        added
+            .await
+            .map(drop)
+            .map_err(|problem| problem.text().to_owned())
+    }
 }
 
 impl ShareMaker for RemoteShares {
@@ -28,16 +56,17 @@ impl ShareMaker for RemoteShares {
         path: String,
         comment: String,
     ) -> BoxFuture<'static, Result<(), String>> {
-        let admin = self.0.get().and_then(Weak::upgrade);
-        Box::pin(async move {
-            let admin: Arc<Admin> = admin.ok_or("the node is starting or stopping")?;
-            let share = serde_json::json!({"name": name, "path": path, "comment": comment});
-            let share: ShareView =
-                serde_json::from_value(share).map_err(|error| error.to_string())?;
-            match super::add(State(admin), Json(share)).await {
-                Ok(_) => Ok(()),
-                Err(problem) => Err(problem.text().to_owned()),
-            }
-        })
+        self.clone().add_share(name, path, comment, None).boxed()
+    }
+
+    fn add_with_permissions(
+        &self,
+        name: String,
+        path: String,
+        comment: String,
+        security: Vec<u8>,
+    ) -> BoxFuture<'static, Result<(), Box<dyn Error + Send + Sync>>> {
+        let added = self.clone().add_share(name, path, comment, Some(security));
+        added.err_into().boxed()
     }
 }

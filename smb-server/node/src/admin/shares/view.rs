@@ -1,9 +1,7 @@
 //! Shares as operators see them.
 
 use admin_api::shares::{EntryView, ShareView, TroubleView};
-use persistence_model::{
-    Network, Node, Share, ShareId, ShareOption, ShareTrouble, State as Records, UnixUser,
-};
+use persistence_model::{Network, Node, Share, ShareId, ShareTrouble, State as Records, UnixUser};
 use smb_server::access::share_acl::{ShareAcl, ShareEntry};
 
 use super::{features, options};
@@ -96,19 +94,7 @@ pub(super) fn view(
         file_system: served.and_then(|share| share.capabilities()),
         marker: settings.volume.marker.to_string(),
         troubles: troubles(records, Some(*id)),
-        features: features::of_records(records.options_of(*id)),
         ..ShareView::default()
     };
-    records.options_of(*id).fold(view, with_option)
-}
-
-fn with_option(mut view: ShareView, option: &ShareOption) -> ShareView {
-    match option {
-        ShareOption::TrimAll => view.trim_all = true,
-        ShareOption::ForceIdentity => view.force_identity = true,
-        ShareOption::FileMode(mode) => view.file_mode = Some(format!("{mode:04o}")),
-        ShareOption::DirectoryMode(mode) => view.directory_mode = Some(format!("{mode:04o}")),
-        _ => {}
-    }
-    view
+    features::of_records(view, records.options_of(*id))
 }

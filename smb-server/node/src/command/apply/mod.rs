@@ -114,23 +114,21 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
     for request in &plan.requests {
         if !args.dry_run {
             let answer = client.post::<serde_json::Value>(request.route, &request.body).map_err(|failure| {
-                let text = &request.text;
+                let text = request.texts.join(" and ");
                 Failure::new(failure.code, format!("cannot {text}: {failure}; the changes before it stay, so apply the file again"))
             })?;
             let warnings = answer["warnings"].as_array().into_iter().flatten();
             warnings.filter_map(|text| text.as_str()).for_each(warn);
         }
         if !args.json {
-            say(&request.text);
+            request.texts.iter().for_each(|text| say(text));
         }
     }
+    let changes = plan.requests.iter().flat_map(|request| &request.texts);
+    let changes: Vec<&str> = changes.map(String::as_str).collect();
     if args.json {
         return say_json(&Applied {
-            changes: plan
-                .requests
-                .iter()
-                .map(|request| request.text.as_str())
-                .collect(),
+            changes,
             not_in_file: &plan.not_in_file,
             dry_run: args.dry_run,
         });
@@ -140,7 +138,7 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
             "{kept} is not in the file, and stays; --prune removes it"
         ));
     }
-    say(&match plan.requests.len() {
+    say(&match changes.len() {
         0 => "the cluster matches the file".to_owned(),
         count if args.dry_run => format!("changes to make: {count}; nothing was changed"),
         count => format!("changes made: {count}"),

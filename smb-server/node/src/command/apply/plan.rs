@@ -7,7 +7,7 @@ use admin_api::{
     groups::{GroupRequest, GroupView, MemberRequest},
     options::OptionValue,
     settings::SettingsChange,
-    shares::{AclChange, AclStep, EntryView, ShareOptions, ShareSet, ShareView},
+    shares::{AclChange, AclStep, EntryView, ShareOptions, ShareUpdate, ShareView},
     snapshots::{METHODS, SnapshotSchedule},
 };
 use persistence_model::Network;
@@ -20,8 +20,8 @@ use super::{
 };
 
 pub(super) struct Request {
-    /// The change in words.
-    pub(super) text: String,
+    /// Its changes in words.
+    pub(super) texts: Vec<String>,
     pub(super) route: &'static str,
     pub(super) body: serde_json::Value,
 }
@@ -94,7 +94,8 @@ impl Plan {
 
     fn add(&mut self, text: String, route: &'static str, body: &impl Serialize) {
         let body = serde_json::json!(body);
-        self.requests.push(Request { text, route, body });
+        let texts = vec![text];
+        self.requests.push(Request { texts, route, body });
     }
 
     fn settings(&mut self, file: &ClusterFile, present: &Present) -> Result<(), String> {
@@ -208,10 +209,7 @@ impl Plan {
                     "asymmetric cannot be changed: remove the share, and add it again".to_owned(),
                 );
             }
-            Some(before) => {
-                self.permissions(before, share.acl());
-                self.options(before, &wanted)?;
-            }
+            Some(before) => self.change_share(before, &wanted, share.acl())?,
         }
         if self.requests.len() > planned {
             let free = before.map_or_else(|| name.to_owned(), |_| uuid::Uuid::new_v4().to_string());
@@ -251,48 +249,68 @@ impl Plan {
         Ok(())
     }
 
-    fn permissions(&mut self, before: &ShareView, wanted: Vec<EntryView>) {
-        let lines = |entries: &[EntryView]| {
-            let line = |entry: &EntryView| {
-                let kind = if entry.denies { "deny" } else { "allow" };
-                format!("{kind} {} {}", entry.who, entry.rights)
-            };
-            entries.iter().map(line).collect::<Vec<_>>()
-        };
-        let (old, new, name) = (lines(&before.acl), lines(&wanted), before.name.clone());
-        if folded(&old) != folded(&new) {
-            let text = format!(
-                "set the permissions of {name}: {} (were {})",
-                new.join(", "),
-                old.join(", ")
-            );
-            let change = AclStep::Replace(wanted);
-            self.add(text, "/api/v1/shares/acl", &AclChange { name, change });
-        }
-    }
-
-    fn options(&mut self, before: &ShareView, wanted: &ShareView) -> Result<(), String> {
-        let (mut options, mut texts) = (ShareOptions::default(), Vec::new());
-        for ((name, old), (_, new)) in before.options().into_iter().zip(wanted.options()) {
-            let is_same = match (&old, &new) {
-                (OptionValue::List(old), OptionValue::List(new)) => folded(old) == folded(new),
-                _ if name == "path" => {
-                    std::path::Path::new(&before.path) == std::path::Path::new(&wanted.path)
-                }
-                _ => old == new,
-            };
-            if !is_same {
-                options.set(name, &new.to_string())?;
-                texts.push(format!("{name}={new} (was {old})"));
+    /// One request, so that the share never has its new permissions with its old options.
+    fn change_share(
+        &mut self,
+        before: &ShareView,
+        wanted: &ShareView,
+        acl: Vec<EntryView>,
+    ) -> Result<(), String> {
+        let (name, of_acl) = (before.name.clone(), permissions_text(before, &acl));
+        let Some((text, options)) = changed_options(before, wanted)? else {
+            if let Some(text) = of_acl {
+                let change = AclStep::Replace(acl);
+                self.add(text, "/api/v1/shares/acl", &AclChange { name, change });
             }
-        }
-        if !texts.is_empty() {
-            let name = before.name.clone();
-            let text = format!("change share {name}: {}", texts.join(", "));
-            self.add(text, "/api/v1/shares/set", &ShareSet { name, options });
-        }
+            return Ok(());
+        };
+        let update = ShareUpdate::new(name, options, of_acl.is_some().then_some(acl));
+        self.requests.push(Request {
+            texts: of_acl.into_iter().chain([text]).collect(),
+            route: "/api/v1/shares/set",
+            body: serde_json::json!(update),
+        });
         Ok(())
     }
+}
+
+/// None: the share has these permissions.
+fn permissions_text(before: &ShareView, wanted: &[EntryView]) -> Option<String> {
+    let lines = |entries: &[EntryView]| {
+        let line = |entry: &EntryView| {
+            let kind = if entry.denies { "deny" } else { "allow" };
+            format!("{kind} {} {}", entry.who, entry.rights)
+        };
+        entries.iter().map(line).collect::<Vec<_>>()
+    };
+    let (old, new, name) = (lines(&before.acl), lines(wanted), &before.name);
+    (folded(&old) != folded(&new)).then(|| {
+        let (old, new) = (old.join(", "), new.join(", "));
+        format!("set the permissions of {name}: {new} (were {old})")
+    })
+}
+
+/// The options that differ, in words and as a change.
+fn changed_options(
+    before: &ShareView,
+    wanted: &ShareView,
+) -> Result<Option<(String, ShareOptions)>, String> {
+    let (mut options, mut texts) = (ShareOptions::default(), Vec::new());
+    for ((name, old), (_, new)) in before.options().into_iter().zip(wanted.options()) {
+        let is_same = match (&old, &new) {
+            (OptionValue::List(old), OptionValue::List(new)) => folded(old) == folded(new),
+            _ if name == "path" => {
+                std::path::Path::new(&before.path) == std::path::Path::new(&wanted.path)
+            }
+            _ => old == new,
+        };
+        if !is_same {
+            options.set(name, &new.to_string())?;
+            texts.push(format!("{name}={new} (was {old})"));
+        }
+    }
+    let text = format!("change share {}: {}", before.name, texts.join(", "));
+    Ok((!texts.is_empty()).then_some((text, options)))
 }
 
 /// A share of the file, with its values written as the cluster shows them.
