@@ -94,6 +94,16 @@ async fn home_folders(cluster: &Cluster) {
     let said = at(cluster, "ann", "home", "mkdir d; rename diary d/new").await;
     lacks(&said, "NT_STATUS_");
     assert!(root.join("ann/d/new").exists());
+
+    lacks(&at(cluster, "bob", "home", "put text old").await, "NT_S");
+    let password = cluster.directory().join("password");
+    operator(cluster, 0, "user remove bob").await;
+    let line = format!("user add bob --password-file {}", password.display());
+    operator(cluster, 0, &line).await;
+    has(&at(cluster, "bob", "home", "get old -").await, "NOT_FOUND");
+    let said = operator(cluster, 0, "share assign-home home bob bob").await;
+    has(&said, "now belongs to bob (previous owner: S-1-5-21-");
+    has(&at(cluster, "bob", "home", "get old -").await, "a letter");
 }
 
 async fn hidden_and_vetoed(cluster: &Cluster) {
@@ -128,12 +138,14 @@ async fn recycle_bin(cluster: &Cluster) {
     lacks(&at(cluster, "ann", "kept", &commands).await, "NT_STATUS_");
     assert!(!root.join("d").exists());
     let mut kept = Vec::new();
-    for day in std::fs::read_dir(root.join(".recycle")).unwrap() {
+    for day in std::fs::read_dir(root.join(".recycle/ann")).unwrap() {
         let files = std::fs::read_dir(day.unwrap().path().join("d")).unwrap();
         kept.extend(files.map(|file| file.unwrap().path()));
     }
     assert_eq!(kept.len(), 2, "{kept:?}");
     let name = |n: usize| kept[n].strip_prefix(&root).unwrap().display();
+    let get = format!(r#"get "{}" -"#, name(0));
+    has(&at(cluster, "bob", "kept", &get).await, "ACCESS_DENIED");
     let commands = format!(r#"rename "{}" back; rm "{}""#, name(0), name(1));
     lacks(&at(cluster, "ann", "kept", &commands).await, "NT_STATUS_");
     assert_eq!(std::fs::read(root.join("back")).unwrap(), b"a letter");

@@ -219,6 +219,8 @@ async fn only_its_deleter_reaches_a_file_in_the_bin_through_any_share() {
             Err(NtStatus::ACCESS_DENIED)
         );
     }
+    let all = bob.create(&asking(".recycle", AccessMask::DELETE)).await;
+    assert_eq!(all, Err(NtStatus::ACCESS_DENIED));
     let on_disk = root.join(".recycle/alice").metadata().unwrap();
     let server = rustix::process::geteuid().as_raw();
     assert_eq!((on_disk.uid(), on_disk.mode() & 0o777), (server, 0o700));

@@ -25,5 +25,20 @@ pub(super) async fn come_from_the_directory(domain: &Domain, cluster: &Cluster) 
         })
         .await;
     }
+    // Both are newer than the last reading of the directory.
+    domain.tool(&["user", "create", "finn", PASSWORD, "--uid-number=5002"]);
+    domain.tool(&["user", "create", "gus", PASSWORD]);
+    for (user, uid) in [("finn", 5002), ("gus", 65_534)] {
+        assert!(domain.log_on(user));
+        let put = format!("put {text} {user}");
+        let made = domain.smbclient(cluster, (1, PLAIN_SHARE), user, &put);
+        made.await.unwrap();
+        assert_eq!(std::fs::metadata(root.join(user)).unwrap().uid(), uid);
+    }
+    until(async || {
+        let status = holdfast(cluster, &["status", "--json"]).await;
+        status.contains("accounts_unmapped") && status.contains("gus (no uidNumber)")
+    })
+    .await;
     holdfast(cluster, &["cluster", "set", "id-mapping=sssd"]).await;
 }

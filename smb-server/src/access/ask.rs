@@ -233,6 +233,9 @@ impl Asker {
         let descriptor = self.descriptor(security);
         let own = || self.token.is(&self.accounts.of_uid(security.uid));
         let mut by_directory = at.rights_by_directory(own);
+        if super::recycle_bin::holds_bins(&at.path, security, &descriptor) {
+            by_directory = by_directory.without(AccessMask::DELETE);
+        }
         if security.stored == StoredDescriptor::Damaged {
             by_directory = by_directory.without(AccessMask::READ_ATTRIBUTES);
         }

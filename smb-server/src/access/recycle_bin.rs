@@ -7,7 +7,8 @@
 use std::borrow::Cow;
 
 use smb_backend::{
-    CreateArgs, FileKind, RelPath, Security, StoredDescriptor, name::eq_ignore_case,
+    CreateArgs, FileKind, RelPath, Security, StoredDescriptor,
+    name::{eq_ignore_case, short_name},
 };
 use smb_proto::security::{Ace, AceFlags, Acl, SecurityControl, SecurityDescriptor};
 use smb_types::{AccessMask, FileAttributes, Sid};
@@ -44,6 +45,19 @@ pub(crate) fn is_private_bin(directory: &Security) -> bool {
             StoredDescriptor::Bytes(bytes) => is_systems(bytes),
             StoredDescriptor::None | StoredDescriptor::Damaged => true,
         }
+}
+
+/// Tells whether a directory is a private bin, or a `.recycle` that the server has created. Who may
+/// delete from the directory above it could else move the bins of others out of their reach.
+pub(super) fn holds_bins(
+    path: &RelPath,
+    found: &Security,
+    descriptor: &SecurityDescriptor,
+) -> bool {
+    let is_top = |name| eq_ignore_case(name, BIN) || eq_ignore_case(name, &short_name(BIN));
+    found.kind == FileKind::Directory
+        && (is_private_bin(found)
+            || (descriptor.owner == Some(Sid::system()) && path.file_name().is_some_and(is_top)))
 }
 
 /// A directory of the bin. Each belongs to the server, and inherits nothing.

@@ -93,6 +93,7 @@ codes! {
     ServiceDisabled "service_disabled" Warning "A node's systemd unit does not start at boot.";
     DataDirWritable "data_dir_writable" Warning "Every local user can write to a node's data directory.";
     IdMappingFailing "id_mapping_failing" Warning "A node cannot read the uids and gids of domain accounts from the directory.";
+    AccountsUnmapped "accounts_unmapped" Warning "Domain accounts that use a node have no uid or gid in the directory.";
     QuicCertificateExpiring "quic_certificate_expiring" Warning "The certificate of SMB over QUIC expires within 30 days.";
     TransportUnavailable "transport_unavailable" Warning "A node cannot listen for SMB over QUIC or SMB Direct.";
 }
@@ -206,6 +207,9 @@ pub struct MachineFacts {
     /// Why it cannot read uids and gids from the directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id_mapping_problem: Option<String>,
+    /// Up to 20 domain accounts that have used it in the last day and lack a uid or gid.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unmapped_accounts: Vec<String>,
     /// Why it does not listen for SMB over QUIC or SMB Direct.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub transport_problems: Vec<String>,

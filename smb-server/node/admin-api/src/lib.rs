@@ -18,6 +18,7 @@ pub mod faults;
 pub mod file_audit;
 pub mod groups;
 pub mod health;
+pub mod home_folders;
 pub mod hooks;
 pub mod in_use;
 pub mod large_values;

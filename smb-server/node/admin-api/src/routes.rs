@@ -15,6 +15,7 @@ use crate::{
     faults::Links,
     file_audit::{FileAccesses, FileSearch},
     groups::{GroupRequest, GroupView, MemberRequest},
+    home_folders::{HomeAssign, HomeAssignView, HomeFolder},
     hooks::HooksView,
     in_use::SessionView,
     in_use::{Activity, BlockRequest, BlockView, Ended, Ending, Filter, HandleView, LockView},
@@ -203,6 +204,8 @@ pub const ROUTES: &[Route] = routes! {
     operator get "/api/v1/shares/check" "The node's last check of them" [query Named] => (json CheckView);
     operator post "/api/v1/shares/restripe" "Begins to rewrite a closed file on CephFS" [body RestripeRequest] => (json RestripeView);
     operator get "/api/v1/shares/restripe" "The node's last rewrite of that file" [query RestripeRequest] => (json RestripeView);
+    operator post "/api/v1/shares/assign-home" "Begins to assign a home folder to another account" [body HomeAssign] => (json HomeAssignView);
+    operator get "/api/v1/shares/assign-home" "The node's last assignment of that folder" [query HomeFolder] => (json HomeAssignView);
     viewer get "/api/v1/shares/snapshots" "Snapshots of shares" [query OfSnapshots] => (json Vec<ShareSnapshotsView>);
     operator post "/api/v1/shares/snapshots" "Starts a snapshot; a slow one continues after the response" [body SnapshotCreate] => (json SnapshotView);
     operator post "/api/v1/shares/snapshots/add" "Registers a snapshot that another tool has created" [body SnapshotAdd] => (json SnapshotView);

@@ -21,6 +21,7 @@ pub mod figures;
 pub mod file_audit;
 mod groups;
 mod health;
+mod home_folders;
 pub mod in_use;
 mod large_values;
 pub mod listen;
@@ -204,6 +205,7 @@ fn for_operators() -> Router<Arc<Admin>> {
         .route("/api/v1/audit/files", get(file_audit::search))
         .route("/api/v1/shares/check", get(large_values::last))
         .route("/api/v1/shares/restripe", get(shares::last_restripe))
+        .route("/api/v1/shares/assign-home", get(home_folders::last))
         .route("/api/v1/shares/validate", post(shares::validate))
         .route("/api/v1/hooks", get(hooks))
         .route("/api/v1/doctor", get(doctor::examine))
@@ -234,6 +236,7 @@ fn decisions() -> Router<Arc<Admin>> {
         .route("/api/v1/shares/remove", post(shares::remove))
         .route("/api/v1/shares/check", post(large_values::check))
         .route("/api/v1/shares/restripe", post(shares::restripe))
+        .route("/api/v1/shares/assign-home", post(home_folders::assign))
         .route("/api/v1/shares/snapshots", post(snapshots::create))
         .route("/api/v1/shares/snapshots/add", post(snapshots::add))
         .route("/api/v1/shares/snapshots/remove", post(snapshots::remove))

@@ -57,6 +57,9 @@ pub enum ShareCommand {
     /// Rewrite a closed file on CephFS with a striped layout, so that it fails over quickly. Holes,
     /// ACLs and streams are kept; the file's data needs its disk space twice meanwhile
     Restripe(super::share_restripe::RestripeArgs),
+    /// Give a home folder and its files to another account, such as a user who was removed and added
+    /// again
+    AssignHome(super::share_assign_home::AssignHomeArgs),
 }
 
 /// A new share.
@@ -214,6 +217,7 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
         }
         ShareCommand::Verify(args) => verify(args),
         ShareCommand::Check(args) => super::share_check::run(args),
+        ShareCommand::AssignHome(args) => super::share_assign_home::run(args),
         ShareCommand::Restripe(args) => super::share_restripe::run(args),
         ShareCommand::List(args) => {
             let shares: Vec<ShareView> = AdminClient::of(&args.at)?.get("/api/v1/shares")?;

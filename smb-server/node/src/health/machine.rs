@@ -8,6 +8,7 @@ use std::{
 
 use admin_api::health::{MachineFacts, ShareSpace, SlowFile};
 use persistence::Store;
+use persistence_model::ClusterOption;
 use rustix::process::{Resource, getrlimit};
 
 use super::shares::FULLEST_MAX;
@@ -54,6 +55,9 @@ pub(crate) fn facts(
         audit_problem: server.and_then(|server| server.config.file_audit.as_ref()?.problem()),
         id_mapping_problem: server
             .and_then(|server| server.config.domain_ids.problem.lock().clone()),
+        unmapped_accounts: server
+            .filter(|_| store.with_state(|state| state.cluster_has(&ClusterOption::DirectoryIds)))
+            .map_or_else(Vec::new, |server| server.config.domain_ids.unmapped()),
         transport_problems: server.map_or_else(Vec::new, |server| {
             let problems = server.config.listeners.problems.lock();
             problems.values().take(FULLEST_MAX).cloned().collect()

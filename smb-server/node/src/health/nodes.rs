@@ -277,6 +277,17 @@ fn of_services(name: &str, machine: &MachineFacts) -> Vec<Finding> {
             "check the domain controllers; the node uses the ids that it read last",
         )
     });
+    let unmapped = Some(&machine.unmapped_accounts).filter(|accounts| !accounts.is_empty());
+    let unmapped = unmapped.map(|accounts| {
+        Finding::new(
+            Code::AccountsUnmapped,
+            format!(
+                "accounts that use {name} lack a Unix id: {}",
+                accounts.join(", ")
+            ),
+            "set the attribute in the directory; until then their new files get nobody or nogroup",
+        )
+    });
     let transports = machine.transport_problems.iter().map(|problem| {
         Finding::new(
             Code::TransportUnavailable,
@@ -284,5 +295,5 @@ fn of_services(name: &str, machine: &MachineFacts) -> Vec<Finding> {
             "TCP still works; see docs/operations/trouble.md, QUIC or SMB Direct does not listen",
         )
     });
-    audit.chain(ids).chain(transports).collect()
+    audit.chain(ids).chain(unmapped).chain(transports).collect()
 }

@@ -250,6 +250,7 @@ fn spawn_upkeep(
         ended.clone(),
     ));
     tasks.spawn(smb_server::notify::run(server(), peers, ended.clone()));
+    tasks.spawn(smb_server::home_folders::run(server(), ended.clone()));
     tasks.spawn(smb_server::recycle_bin::run(server(), ended.clone()));
 }
 

@@ -394,6 +394,10 @@ impl FileExtras for OverlayFile {
         extras_of(self.writable()?).swap_reparse_point(new, instead_of)
     }
 
+    fn label(&self, label: crate::Label) -> Result<Option<Vec<u8>>> {
+        extras_of(self.current()?).label(label)
+    }
+
     fn has_checksums(&self) -> Result<bool> {
         extras_of(self.current()?).has_checksums()
     }
