@@ -35,6 +35,7 @@ mod silent;
 mod skip;
 mod statuses;
 mod streams;
+mod symlinks;
 mod tree_connect;
 mod vanished;
 mod versions;

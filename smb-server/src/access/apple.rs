@@ -18,6 +18,11 @@ impl Names {
     /// The size of the Time Machine backups in a directory: their bands times the size of one. To
     /// look at each band would take minutes.
     pub(crate) fn bytes_of_sparse_bundles(&self, directory: &RelPath) -> u64 {
+        // The directory is a share's root or a home folder, which may be a link itself.
+        let directory = &directory
+            .clone()
+            .confined((!directory.is_root()).into())
+            .no_follow(true);
         let open = |path: &RelPath| self.backend.open(path, &OpenHow::existing(Want::READ)).ok();
         let size_of = |name: &String| {
             let bundle = directory.join(name).ok()?;

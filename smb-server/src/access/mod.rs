@@ -43,7 +43,7 @@ pub(crate) use names::{
     Allowed, MayCreate, MayLink, MayRename, MayRenameStream, Met, Names, Reached, Unproven,
 };
 pub(crate) use notify_rights::NotifyRight;
-pub(crate) use reach::UNFINISHED_ON_THE_WAY;
+pub(crate) use reach::{SYMLINK_ON_THE_WAY, UNFINISHED_ON_THE_WAY};
 pub(crate) use recycle_bin::{BIN, BinDirectory, is_in_main_bin, is_private_bin, is_servers};
 pub(crate) use set_aside::MaySetAside;
 pub(crate) use share::ShareRules;

@@ -335,6 +335,20 @@ impl Names {
         Ok(entry)
     }
 
+    /// The file at a path, and its path after the symbolic links that the path's lookup rules
+    /// follow. The caller decides whether a client may learn of it.
+    pub(crate) fn behind_links(&self, path: &RelPath) -> Result<Entry, BackendError> {
+        let mut entry = self.read(path, |fs, path| {
+            let mut entry = fs.lookup(path)?;
+            if !path.is_no_follow() {
+                entry.path = fs.resolve_links(&entry.path)?;
+            }
+            Ok(entry)
+        })?;
+        keep_version(path, &mut entry.path);
+        Ok(entry)
+    }
+
     /// The identity of the file at a recorded path; for the server alone.
     pub(crate) fn key_at(&self, path: &RelPath) -> Result<FileKey, BackendError> {
         self.read(path, |fs, path| fs.key_at(path))

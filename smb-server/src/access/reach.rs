@@ -1,6 +1,6 @@
 //! The way to a path: may this client pass through the directories on it?
 
-use smb_backend::{RelPath, Security, StoredDescriptor};
+use smb_backend::{BackendError, RelPath, Security, StoredDescriptor};
 use smb_types::{AccessMask, NtStatus};
 
 use super::{
@@ -14,6 +14,12 @@ use crate::{blocking::blocking, error::Refusal};
 pub(crate) const UNFINISHED_ON_THE_WAY: Refusal = Refusal::new(
     NtStatus::OBJECT_PATH_NOT_FOUND,
     "a directory on the way is being created",
+);
+
+/// The refusal of a path that has a symbolic link of the file system.
+pub(crate) const SYMLINK_ON_THE_WAY: Refusal = Refusal::new(
+    NtStatus::OBJECT_PATH_NOT_FOUND,
+    "a symbolic link is on the way",
 );
 
 impl Asker {
@@ -38,7 +44,8 @@ impl Asker {
     /// The same for who opens what is there: comes with it, if it was met on the way.
     ///
     /// # Errors
-    /// As [`Self::reach`].
+    /// As [`Self::reach`]. [`SYMLINK_ON_THE_WAY`] for any symbolic link, except one at the end of a
+    /// path that follows none: the caller resolves the path, so that the rules judge the file.
     pub(crate) fn reach_and_meet(
         &self,
         path: &RelPath,
@@ -47,7 +54,16 @@ impl Asker {
             return Ok((Reached::set_aside(path), None, Passed::default()));
         }
         self.check_veto(path)?;
-        let walk = blocking(|| self.names.walk(path))?;
+        let mut walk = match blocking(|| self.names.walk(&path.clone().no_follow(true))) {
+            Err(BackendError::Escapes { .. }) => return Err(SYMLINK_ON_THE_WAY),
+            walk => walk?,
+        };
+        if let Some(end) = &mut walk.end {
+            if end.metadata.is_symlink() && !path.is_no_follow() {
+                return Err(SYMLINK_ON_THE_WAY);
+            }
+            end.path = std::mem::take(&mut end.path).looked_up_like(path);
+        }
         let reached = self.pass(path, &walk.on_the_way)?;
         let passed = Passed {
             directory: walk.directory,

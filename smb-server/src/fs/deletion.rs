@@ -17,6 +17,7 @@ use crate::{
     apple::AFP_RESOURCE,
     blocking::blocking,
     error::Refusal,
+    fs::view::with_lookup_rules,
     notify::{self, NamedChange},
     state::{Server, Share, open_path::split_recorded},
     store::StoreExt as _,
@@ -308,7 +309,9 @@ fn remove(
     {
         return Ok(());
     }
-    let unlink = || names.remove(delete, &path, stream, backend_key(delete.file), stability);
+    // A link out of the home folder is not listed, and goes with its directory.
+    let seen = with_lookup_rules(&share.features(), path.clone(), false);
+    let unlink = || names.remove(delete, &seen, stream, backend_key(delete.file), stability);
     let not_empty = match unlink() {
         Err(error @ BackendError::NotEmpty { .. }) => error,
         removed => return Ok(removed?),

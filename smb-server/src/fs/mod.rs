@@ -37,6 +37,7 @@ pub(crate) mod target;
 pub(crate) mod throttle;
 mod unnamed_stream;
 mod vetoed_leftovers;
+pub(crate) mod view;
 pub(crate) mod wait;
 
 pub(crate) use caller::Caller;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use smb_backend::{BackendFile, Security};
+use smb_backend::{BackendError, BackendFile, Security, SetBasic};
 use smb_proto::{
     apple::AppleCapabilities,
     security::{SecurityDescriptor, SecurityInformation},
 };
-use smb_types::NtStatus;
+use smb_types::{FileAttributes, NtStatus};
 
 use super::{
     Caller, FileOp, apple_double,
@@ -18,6 +18,8 @@ use crate::{
     error::Refusal,
     state::Open,
 };
+
+const OWNER_WRITES: u32 = 0o200;
 
 /// Replaces parts of the security descriptor by those of a self-relative one.
 // MS-SMB2 3.3.5.21.3
@@ -45,7 +47,7 @@ pub(crate) async fn set(
         change.enter(caller, Step::default()).await?;
         change.apply(caller, |file| {
             // Parts that others set meanwhile would be lost.
-            let _held = file.hold()?;
+            let held = file.hold()?;
             let before = file.security()?;
             if unix.is_chmod(&before, open.is_posix()) {
                 which.remove(SecurityInformation::DACL);
@@ -57,10 +59,15 @@ pub(crate) async fn set(
                 asker.may_change_unix(before.clone(), &unix)?;
                 store(&asker, (open, &**file), &before, new, which)?;
             }
+            let mut mode = None;
             if unix != UnixChange::default() {
-                change_unix(&asker, &**file, &unix)?;
+                mode = change_unix(&asker, &**file, &unix)?;
             }
             asker.names().rights_changed();
+            drop(held);
+            if !open.is_directory && mode.is_some_and(|mode| mode & OWNER_WRITES != 0) {
+                clear_read_only(&**file)?;
+            }
             Ok(())
         })
     }
@@ -68,13 +75,30 @@ pub(crate) async fn set(
     change.finish(caller, result).await
 }
 
-/// Sets the owner, group and mode that a POSIX client or a Mac has sent.
-fn change_unix(asker: &Asker, file: &dyn BackendFile, unix: &UnixChange) -> Result<(), Refusal> {
+/// Sets the owner, group and mode that a POSIX client or a Mac has sent. Returns the new mode.
+fn change_unix(
+    asker: &Asker,
+    file: &dyn BackendFile,
+    unix: &UnixChange,
+) -> Result<Option<u32>, Refusal> {
     let may = asker.may_change_unix(file.security()?, unix)?;
     if let Some(descriptor) = &may.descriptor {
         file.set_security_descriptor(descriptor)?;
     }
-    Ok(file.set_owner(may.uid, may.gid, may.mode)?)
+    file.set_owner(may.uid, may.gid, may.mode)?;
+    Ok(may.mode)
+}
+
+/// A chmod that lets the owner write must make the file writable.
+fn clear_read_only(file: &dyn BackendFile) -> Result<(), BackendError> {
+    let attributes = file.metadata()?.attributes;
+    if !attributes.contains(FileAttributes::READONLY) {
+        return Ok(());
+    }
+    file.set_basic(&SetBasic {
+        attributes: Some(attributes.without(FileAttributes::READONLY)),
+        ..SetBasic::default()
+    })
 }
 
 /// Stores the new descriptor, and what it means on disk.

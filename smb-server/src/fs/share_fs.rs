@@ -138,13 +138,21 @@ impl Names {
         to: &RelPath,
         stability: Stability,
     ) -> Result<(), BackendError> {
-        let old = match self.backend.lookup(from) {
+        // The two names may be those of a symbolic link.
+        let look = |path: &RelPath| {
+            let directory = self.backend.lookup(&path.parent().unwrap_or_default())?;
+            let directory = self.backend.resolve_links(&directory.path)?.no_follow(true);
+            let path = directory.join(path.file_name().unwrap_or_default());
+            self.backend
+                .lookup(&path.map_err(|error| BackendError::from_path(error, from.as_str()))?)
+        };
+        let old = match look(from) {
             Err(BackendError::NotFound { .. } | BackendError::ParentNotFound { .. }) => {
                 return Ok(());
             }
             found => found?,
         };
-        let new = self.backend.lookup(to)?;
+        let new = look(to)?;
         let are_two =
             old.path != new.path && old.metadata.key == new.metadata.key && old.metadata.links > 1;
         if are_two {

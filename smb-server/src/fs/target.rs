@@ -4,6 +4,7 @@ use smb_backend::{BackendError, Entry, FileKey, FileKind, Metadata, RelPath, nam
 use smb_proto::name::{ParsedName, SEPARATORS};
 use smb_types::{FileAttributes, NtStatus};
 
+use super::view::TreeView;
 use crate::{
     access::{Names, Reached},
     error::Refusal,
@@ -72,17 +73,7 @@ impl Target {
         } else {
             Self::parse(name)?
         };
-        if tree.is_dfs && tree.share.features().link_over(&target.path).is_some() {
-            return Err(Refusal::new(
-                NtStatus::PATH_NOT_COVERED,
-                "a DFS link leads elsewhere",
-            ));
-        }
-        if !tree.root.is_root() {
-            let too_long = |_| Refusal::new(NtStatus::OBJECT_NAME_INVALID, "the path is too long");
-            target.path = target.path.below(&tree.root).map_err(too_long)?;
-        }
-        target.path = target.path.exact(is_posix);
+        target.path = TreeView::of(tree).path_in_share(target.path, is_posix)?;
         Ok(target)
     }
 

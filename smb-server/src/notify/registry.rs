@@ -21,7 +21,10 @@ use super::{
     outbox::Outbox,
     recent_names::RecentNames,
 };
-use crate::{permits::Permit, state::Open};
+use crate::{
+    permits::Permit,
+    state::{Open, open_path::watched_path},
+};
 
 /// Where changes come from, beside this node's handlers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,7 +96,7 @@ impl NotifyRegistry {
         let directory = Directory {
             share: open.tree.share.share_id,
             recursive,
-            path: open.path.read().folded(),
+            path: watched_path(open).folded(),
         };
         self.remove(open.open_id);
         self.with(|tables| {

@@ -12,7 +12,10 @@ use super::{
     recent_names::{Sighting, exists_after},
     registry::Tables,
 };
-use crate::state::{Open, Server, open_path::current_path};
+use crate::state::{
+    Open, Server,
+    open_path::{current_path, watched_path},
+};
 
 /// Where a change was made; by default through SMB at this node.
 #[derive(Debug, Clone, Copy, Default)]
@@ -41,7 +44,8 @@ pub(super) fn follow_renames(server: &Server) {
         moved.into_iter().filter_map(|id| tables.open(id)).collect()
     });
     for open in moved {
-        let path = current_path(server, &open).folded();
+        current_path(server, &open);
+        let path = watched_path(&open).folded();
         server
             .notify
             .with(|tables| tables.relocate(open.open_id, path));

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use smb_backend::{
-    BackendFile, DirCursor, DirEntry, Entry, Metadata, RelPath,
-    name::{eq_ignore_case, to_posix},
+    BackendError, BackendFile, DirCursor, DirEntry, Entry, Metadata, RelPath, name::to_posix,
 };
 use smb_proto::{
     apple::AppleCapabilities,
+    fsctl::reparse_point::TAG_SYMLINK,
     info::{DirectoryClass, DirectoryEntry, EntryWriter, Pushed},
     message::query_directory::{
         QueryDirectoryFlags, QueryDirectoryRequest, QueryDirectoryResponse,
@@ -25,7 +25,7 @@ use crate::{
     access::{Asker, Reached},
     blocking::blocking,
     error::Refusal,
-    fs::{self, FileOp, location, streams},
+    fs::{self, FileOp, location, streams, view::TreeView},
     send::Response,
     state::{Enumeration, Open, enumeration::Source},
 };
@@ -77,7 +77,7 @@ fn answer(
         ));
     }
     let asker = ctx.asker()?;
-    let path = location::current_path(&ctx.server, open).exact(open.is_posix());
+    let path = location::current_path(&ctx.server, open);
     let session = ctx.session()?;
     let layout = match class {
         _ if is_posix => Layout::Posix,
@@ -95,6 +95,7 @@ fn answer(
     };
     let listing = Listing {
         layout,
+        view: TreeView::of(&open.tree),
         open,
         directory,
         asker: &asker,
@@ -120,6 +121,7 @@ enum Layout {
 struct Listing<'a> {
     layout: Layout,
     open: &'a Open,
+    view: TreeView<'a>,
     directory: &'a Arc<dyn BackendFile>,
     asker: &'a Asker,
     path: &'a RelPath,
@@ -205,13 +207,7 @@ impl Listing<'_> {
             Some(true)
         };
         cursor.look_ahead(wanted, |name| {
-            if !self.shows(name) {
-                return Ok(None);
-            }
-            if class == DirectoryClass::Names {
-                return self.directory.entry_by_name(name);
-            }
-            let mut entry = self.directory.entry(name)?;
+            let mut entry = self.entry(name, class != DirectoryClass::Names)?;
             if let Some(entry) = entry.as_mut().filter(|_| has_ea_size(class)) {
                 entry.ea_lengths = self.directory.ea_lengths_of(name).ok();
             }
@@ -222,7 +218,10 @@ impl Listing<'_> {
     fn start_enumeration(&self, text: &str) -> Result<Enumeration, Refusal> {
         let pattern = Pattern::new(text);
         if self.open.tree.is_dfs {
-            let links = self.links().filter(|name| pattern.matches(name));
+            let links = self
+                .view
+                .dfs_links_in(self.path)
+                .filter(|name| pattern.matches(name));
             *self.open.optional().links_to_list.lock() = links.map(str::to_owned).collect();
         }
         // Single names and permissions are looked up by path, which may be another directory's.
@@ -233,21 +232,11 @@ impl Listing<'_> {
             Source::All(DirCursor::new(self.directory.as_ref())?)
         } else {
             // One look instead of a snapshot of what may be a large directory.
-            let entry = self
-                .path
-                .join(text)
-                .ok()
-                .and_then(|path| self.look_up(&path));
-            let entry =
-                entry.filter(|entry| entry.path.file_name().is_some_and(|name| self.shows(name)));
-            Source::One(entry.and_then(|entry| {
-                let name = entry.path.file_name()?.to_owned();
-                Some(Box::new(DirEntry {
-                    name,
-                    metadata: entry.metadata,
-                    ea_lengths: None,
-                }))
-            }))
+            Source::One(
+                self.view
+                    .find_entry(self.asker, self.path, text)
+                    .map(Box::new),
+            )
         };
         let dots_given = if pattern.has_wildcards() { 0 } else { 2 };
         Ok(Enumeration {
@@ -273,31 +262,22 @@ impl Listing<'_> {
         match &mut enumeration.source {
             Source::One(entry) => Ok(entry.take().map(|entry| *entry)),
             Source::All(cursor) => {
-                let wanted = |name: &str| pattern.matches(name) && self.shows(name);
-                Ok(cursor
-                    .next_matching(self.directory.as_ref(), wanted)
-                    .transpose()?)
+                let look = |name: &str| {
+                    if pattern.matches(name) {
+                        self.entry(name, true)
+                    } else {
+                        Ok(None)
+                    }
+                };
+                Ok(cursor.next_with(look).transpose()?)
             }
         }
     }
 
-    /// Tells whether a name on disk is listed. A DFS link covers one of its own name.
-    fn shows(&self, name: &str) -> bool {
-        let is_covered =
-            self.open.tree.is_dfs && self.links().any(|link| eq_ignore_case(link, name));
-        !is_covered && self.asker.may_see(self.path, name)
-    }
-
-    /// The names of the DFS links in the directory.
-    fn links(&self) -> impl Iterator<Item = &str> {
-        let here = self.path.within(&self.open.tree.root);
-        let is_here = move |link: &&RelPath| {
-            link.parent()
-                .zip(here.as_ref())
-                .is_some_and(|(parent, here)| parent.eq_ignore_case(here))
-        };
-        let links = self.asker.features().dfs_links.iter().map(|(link, _)| link);
-        links.filter(is_here).filter_map(RelPath::file_name)
+    fn entry(&self, name: &str, with_attributes: bool) -> Result<Option<DirEntry>, BackendError> {
+        let directory = (self.directory.as_ref(), self.path);
+        self.view
+            .entry(self.asker, directory, name, with_attributes)
     }
 
     /// Adds the next DFS link, which follow the entries on disk. None: there is no more.
@@ -377,6 +357,10 @@ impl Listing<'_> {
     }
 
     fn reparse_point_of(&self, name: &str, metadata: &Metadata) -> Option<Vec<u8>> {
+        if metadata.is_symlink() {
+            // A listing needs no more of it than the header.
+            return Some([TAG_SYMLINK.to_le_bytes(), [0; 4]].concat());
+        }
         let is_one = metadata.attributes.contains(FileAttributes::REPARSE_POINT);
         self.directory
             .extras()

@@ -162,6 +162,8 @@ pub(crate) struct OptionalState {
     pub(crate) is_write_audited: AtomicBool,
     /// The rights whose use the file's SACL wants audited.
     pub(crate) audited_rights: OnceLock<AccessMask>,
+    /// The file behind the symbolic link whose name it has.
+    pub(crate) link_target: OnceLock<RelPath>,
     /// The DFS links that its listing has yet to give.
     pub(crate) links_to_list: Mutex<Vec<String>>,
     /// It may hold locks in the kernel.

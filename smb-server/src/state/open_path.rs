@@ -26,10 +26,19 @@ pub(crate) fn current_path(server: &Server, open: &Open) -> RelPath {
         (!is_known).then(|| record.path.clone())
     });
     if let Some((path, _)) = recorded.and_then(|path| split_recorded(&path)) {
+        let path = path.looked_up_like(&known);
         *open.path.write() = path.clone();
         return path;
     }
     known
+}
+
+/// The directory that an open watches: behind its path, if that ends at a symbolic link.
+pub(crate) fn watched_path(open: &Open) -> RelPath {
+    let target = open
+        .optional_if_used()
+        .and_then(|state| state.link_target.get().cloned());
+    target.unwrap_or_else(|| open.path.read().clone())
 }
 
 /// What the open's stream is called now: it may have been renamed, too.

@@ -12,6 +12,7 @@ use crate::{
     blocking::blocking,
     cached_writes,
     error::Refusal,
+    fs::view::with_lookup_rules,
     fs::{Caller, apple_double::InPlace, semantics, target::Target},
     local_programs::{self, Watch},
     state::{Open, OpenKind, Server, Share, open::OpenParts},
@@ -280,10 +281,18 @@ pub(super) fn find_recorded(
         (record.pending_path.as_ref(), true),
         (Some(&record.path), false),
     ] {
-        let Some(target) = path.and_then(|path| Target::of_record(path)) else {
+        let Some(mut target) = path.and_then(|path| Target::of_record(path)) else {
             continue;
         };
-        match blocking(|| open_if_same(names, share, record, &target, file, want)) {
+        target.path = with_lookup_rules(&share.features(), target.path, record.is_posix());
+        let reopen = |at: &Target| blocking(|| open_if_same(names, share, record, at, file, want));
+        let mut reopened = reopen(&target);
+        // Version 0.3.0 followed symbolic links for POSIX opens too.
+        if record.is_posix() && matches!(reopened, Ok(None)) {
+            target.path = target.path.no_follow(false);
+            reopened = reopen(&target);
+        }
+        match reopened {
             Ok(Some(below)) => {
                 if renamed && below.stream.is_none() {
                     end_rename(share, names, record, &target);
@@ -346,7 +355,8 @@ fn open_if_same(
         | Err(
             BackendError::NotFound { .. }
             | BackendError::ParentNotFound { .. }
-            | BackendError::NotADirectory { .. },
+            | BackendError::NotADirectory { .. }
+            | BackendError::Escapes { .. },
         ) => Ok(None),
         Err(error) => Err(error),
     }

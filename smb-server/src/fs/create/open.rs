@@ -7,18 +7,20 @@
 
 mod abandoned;
 mod completion;
+mod create_guid;
 mod new_stream;
 
 use std::sync::{Arc, OnceLock};
 
 use persistence_model::{
-    Command, FileKey, LeaseId, NameClaim, OpenId, OpenRequest, OpenState, Outcome,
-    RequestedDurability, RequestedOplock, State,
+    Command, FileKey, LeaseId, NameClaim, OpenId, OpenRequest, Outcome, RequestedDurability,
+    RequestedOplock, State,
 };
 use smb_backend::{BackendError, FileKind};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::{AccessMask, CreateAction, CreateDisposition, LeaseState, NtStatus};
 
+use self::create_guid::{is_known_replay, refuse_second};
 use super::{
     Opened,
     backend_handle::{self, BackendHandle},
@@ -144,45 +146,6 @@ pub(super) async fn open(
     ))
 }
 
-/// The name of a CREATE that has been answered cannot be used for another one; that comes before
-/// whatever the second one would meet.
-// MS-SMB2 3.3.5.9.10
-fn refuse_second(caller: &dyn Caller, params: &CreateParams) -> Result<(), Refusal> {
-    let Some(create_guid) = params.create_guid.filter(|_| !caller.is_replay()) else {
-        return Ok(());
-    };
-    let client_guid = caller.connection().client_guid();
-    let taken = caller.server().store.with_state(|state| {
-        let mut known = state
-            .opens_by_create_guid(create_guid)
-            .filter(|open| open.client_guid == client_guid);
-        known.any(|open| {
-            open.replay_eligible || open.is_persistent() || open.state == OpenState::Reserved
-        })
-    });
-    if taken {
-        Err(Refusal::new(
-            NtStatus::DUPLICATE_OBJECTID,
-            "the CreateGuid names another CREATE",
-        ))
-    } else {
-        Ok(())
-    }
-}
-
-/// Tells whether the records have this CREATE already, so that what it finds may be its own work.
-// MS-SMB2 3.3.5.9.10
-// A replay is known by its CreateGuid. Whether it gets the open is the records' decision.
-fn is_known_replay(caller: &dyn Caller, params: &CreateParams) -> bool {
-    let Some(create_guid) = params.create_guid.filter(|_| caller.is_replay()) else {
-        return false;
-    };
-    caller
-        .server()
-        .store
-        .with_state(|state| state.opens_by_create_guid(create_guid).next().is_some())
-}
-
 /// A CREATE that is tried, until it is answered.
 struct OpenAttempt<'a> {
     caller: &'a mut dyn Caller,
@@ -202,7 +165,7 @@ impl OpenAttempt<'_> {
         let params = self.params;
         let (target, found, file) = match TargetFile::reach_and_find(self.caller, params) {
             Ok((target, found, file)) => (Some(target), found, file),
-            Err(_) if self.is_known => (None, None, None),
+            Err(why) if self.is_known && why != access::SYMLINK_ON_THE_WAY => (None, None, None),
             Err(refusal) => {
                 let is_again = refusal == access::UNFINISHED_ON_THE_WAY
                     && Box::pin(self.finish_path()).await?;

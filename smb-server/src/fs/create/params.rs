@@ -6,7 +6,7 @@
 use persistence_model::{
     AppInstance, ReclaimKind, RequestedDurability, RequestedLease, RequestedOplock,
 };
-use smb_backend::{Ea, FileKind};
+use smb_backend::{Ea, FileKind, RelPath};
 use smb_proto::{
     context::{CreateContextResponse, CreateContexts, LeaseContext, MaximalAccessRequest},
     message::{create::CreateRequest, negotiate::Capabilities},
@@ -46,6 +46,8 @@ pub(crate) struct Reconnect {
 #[derive(Debug, Clone)]
 pub(crate) struct CreateParams {
     pub(crate) target: Target,
+    /// The file behind the symbolic link that `target` ends at, if the open keeps the link's name.
+    pub(super) link_target: Option<RelPath>,
     /// TWrp, in seconds since 1970.
     pub(crate) version: Option<u64>,
     /// DesiredAccess as sent.
@@ -111,6 +113,7 @@ impl CreateParams {
         }
         Ok(Self {
             target,
+            link_target: None,
             version: version(&contexts),
             desired_access: request.desired_access,
             access,

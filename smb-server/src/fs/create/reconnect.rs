@@ -21,6 +21,7 @@ use super::{
 use crate::{
     blocking::blocking,
     error::Refusal,
+    fs::view::TreeView,
     fs::{
         Caller, handle_timeouts,
         target::record_path,
@@ -270,6 +271,14 @@ async fn answer(
     settle_rename(caller, &grant, &below).await;
     let metadata = blocking(|| below.file.metadata())?;
     let open = backend_handle::attach(caller, &grant, below).await?;
+    if open.is_directory {
+        let path = open.path.read().clone();
+        let real =
+            (caller.asker()).and_then(|asker| TreeView::of(&open.tree).resolve(&asker, &path));
+        if let Some(real) = real.ok().filter(|real| *real != path) {
+            _ = open.optional().link_target.set(real);
+        }
+    }
     // A watch of the directory has seen nothing while its client was away.
     open.notify.lock().forget_names();
     Ok(Opened {

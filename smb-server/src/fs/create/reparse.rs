@@ -1,15 +1,21 @@
 //! Reparse points in the way of a CREATE (MS-FSA 2.1.5.1): the client follows a symbolic link, the
-//! server a junction.
+//! server a junction. The server also follows a symbolic link of the file system, unless the open
+//! is a POSIX one.
 //!
 //! A reparse point has no entries. So it is looked for only where a name is missing.
 
 use smb_backend::{RelPath, name::eq_ignore_case};
 use smb_proto::fsctl::reparse_point::{ReparseBuffer, ReparseData};
 use smb_proto::message::error_response::SymlinkError;
-use smb_types::NtStatus;
+use smb_types::{AccessMask, NtStatus};
 
 use super::params::CreateParams;
-use crate::{blocking::blocking, error::Refusal, fs::Caller};
+use crate::{
+    access::SYMLINK_ON_THE_WAY,
+    blocking::blocking,
+    error::Refusal,
+    fs::{Caller, view::TreeView},
+};
 
 /// Most junctions on one path, as on Windows.
 pub(super) const JUNCTIONS_MAX: usize = 63;
@@ -18,18 +24,28 @@ pub(super) const IN_THE_WAY: Refusal = Refusal::new(
     "a reparse point is in the way",
 );
 
-/// The path with which a refused CREATE goes on behind a junction.
+/// The path with which a refused CREATE goes on behind a link of the file system or a junction.
 ///
 /// # Errors
 /// STOPPED_ON_SYMLINK; IO_REPARSE_TAG_NOT_HANDLED; the refusal itself without a reparse point.
 pub(super) fn follow(
     caller: &dyn Caller,
     name: &str,
-    params: &CreateParams,
-    refusal: Refusal,
+    params: &mut CreateParams,
+    mut refusal: Refusal,
 ) -> Result<RelPath, Refusal> {
-    // The record of a handle has the path behind its junctions.
+    params.link_target = None;
+    // The record of a handle has the path behind its links and junctions.
     let is_other_path = params.reconnect.is_some() && refusal.status == NtStatus::INVALID_PARAMETER;
+    if is_other_path && let Some(path) = next_recorded_path(caller, &params.target.path) {
+        return Ok(path);
+    }
+    if refusal == SYMLINK_ON_THE_WAY && !params.target.path.is_no_follow() {
+        match behind_symlinks(caller, params) {
+            Ok(path) => return Ok(path),
+            Err(other) => refusal = other,
+        }
+    }
     if refusal != IN_THE_WAY && refusal.status != NtStatus::OBJECT_PATH_NOT_FOUND && !is_other_path
     {
         return Err(refusal);
@@ -62,6 +78,42 @@ pub(super) fn follow(
         return Err(IN_THE_WAY);
     }
     behind_junction(caller, path, depth, &bytes)
+}
+
+/// The path under which a file is opened after the symbolic links of the file system are followed.
+/// An open that may delete or rename keeps the name of a link at the end: it acts on that name.
+fn behind_symlinks(caller: &dyn Caller, params: &mut CreateParams) -> Result<RelPath, Refusal> {
+    let (view, asker) = (TreeView::of(caller.tree()?), caller.asker()?);
+    let path = &params.target.path;
+    let file = view.resolve(&asker, path)?;
+    if file == *path {
+        return Err(Refusal::new(
+            NtStatus::OBJECT_NAME_NOT_FOUND,
+            "a symbolic link has no target",
+        ));
+    }
+    let may_delete = params
+        .access
+        .intersects(AccessMask::DELETE | AccessMask::MAXIMUM_ALLOWED);
+    if !may_delete || params.target.stream.is_some() {
+        return Ok(file);
+    }
+    let name = view.resolve_directories(&asker, path)?;
+    // An 8.3 name or another spelling differs from the resolved path too.
+    let itself = asker.reach(&name.clone().no_follow(true))?;
+    let is_link =
+        blocking(|| asker.names().lookup(&itself)).is_ok_and(|it| it.metadata.is_symlink());
+    params.link_target = (is_link && name != file).then_some(file);
+    Ok(name)
+}
+
+/// The next path that the record of a handle may have: links before the last name are followed
+/// first.
+fn next_recorded_path(caller: &dyn Caller, path: &RelPath) -> Option<RelPath> {
+    let (view, asker) = (TreeView::of(caller.tree().ok()?), caller.asker().ok()?);
+    let differs = |other: &RelPath| !other.eq_ignore_case(path);
+    let name = view.resolve_directories(&asker, path).ok().filter(differs);
+    name.or_else(|| view.resolve(&asker, path).ok().filter(differs))
 }
 
 /// The place of a new name in a rename or link of the file at `from`.
@@ -116,7 +168,7 @@ fn behind_junction(
     let tree = caller.tree()?;
     let behind = in_share(&tree.share.name, &format!("{target}{rest}"));
     let behind = behind
-        .and_then(|path| path.below(&tree.root).ok())
+        .and_then(|behind| TreeView::of(tree).below_root(behind, path.is_exact()).ok())
         .ok_or(outside)?;
     Ok(path
         .snapshot()

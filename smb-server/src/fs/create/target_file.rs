@@ -55,7 +55,11 @@ impl<'a> TargetFile<'a> {
         params: &'a CreateParams,
     ) -> Result<(Self, Option<Found>, Option<Unproven>), Refusal> {
         let asker = caller.asker()?;
-        let (at, met, passed) = asker.reach_and_meet(&params.target.path)?;
+        let path = &params.target.path;
+        let (at, met, passed) = match params.link_target {
+            Some(_) => (asker.reach(path)?, None, Default::default()),
+            None => asker.reach_and_meet(path)?,
+        };
         let mut target = Self::new(caller, params, asker, at)?;
         let file_of_stream = match met {
             Some(Met { entry, file }) if target.stream().is_none() => {
@@ -450,7 +454,11 @@ impl<'a> TargetFile<'a> {
 
     /// What the client wants a new file to have.
     fn create_args(&self, kind: FileKind) -> CreateArgs {
-        let asked = self.params.attributes;
+        let mut asked = self.params.attributes;
+        if self.params.posix_mode.is_some() {
+            // linux: it adds this to a mode without write bits, and no chmod takes it back.
+            asked = asked.without(FileAttributes::READONLY);
+        }
         let attributes = match kind {
             FileKind::File => {
                 asked.without(FileAttributes::DIRECTORY | FileAttributes::NORMAL)

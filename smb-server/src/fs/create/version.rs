@@ -58,7 +58,7 @@ pub(super) fn choose(caller: &dyn Caller, params: &mut CreateParams) -> Result<(
     params.target.path = path
         .filter(|_| exists(&time_s))
         .ok_or(unknown)?
-        .exact(params.posix_mode.is_some())
+        .looked_up_like(&params.target.path)
         .in_snapshot(time_s);
     let harmless = OF_SNAPSHOT | AccessMask::MAXIMUM_ALLOWED | AccessMask::ACCESS_SYSTEM_SECURITY;
     let changes = params.overwrites() || params.options.contains(CreateOptions::DELETE_ON_CLOSE);

@@ -9,7 +9,7 @@ use crate::{
     blocking::blocking,
     error::{Refusal, check_outcome},
     fs::{
-        Caller, create::reparse::through_junctions, location, target::Target,
+        Caller, create::reparse::through_junctions, location, target::Target, view::TreeView,
         wait::propose_and_wait,
     },
     state::Open,
@@ -47,24 +47,14 @@ pub(super) fn parse(caller: &dyn Caller, open: &Open, name: &str) -> Result<Targ
         open.is_posix(),
     )?;
     let from = location::current_path(caller.server(), open);
-    let path = through_junctions(caller, &from, target.path)?;
-    Ok(Target {
-        path: spelled_as_on_disk(caller, &from, &path)
-            .unwrap_or(path)
-            .exact(open.is_posix()),
-        ..target
-    })
-}
-
-/// The path with its directories as the disk spells them: watchers and later queries get that.
-fn spelled_as_on_disk(caller: &dyn Caller, from: &RelPath, to: &RelPath) -> Option<RelPath> {
-    // Most renames stay in their directory, whose spelling is known.
-    let is_other =
-        |directory: &RelPath| !directory.is_root() && from.parent().as_ref() != Some(directory);
-    let asker = caller.asker().ok()?;
-    let at = asker.reach(&to.parent().filter(is_other)?).ok()?;
-    let directory = blocking(|| asker.names().lookup(&at)).ok()?.path;
-    directory.join(to.file_name()?).ok()
+    let mut path = through_junctions(caller, &from, target.path)?;
+    // Watchers and later queries get the directories as the disk has them. Most renames stay in
+    // their directory, whose path is known.
+    let is_other = |directory: RelPath| !directory.is_root() && from.parent() != Some(directory);
+    if path.parent().is_some_and(is_other) {
+        path = TreeView::of(&open.tree).resolve_directories(&caller.asker()?, &path)?;
+    }
+    Ok(Target { path, ..target })
 }
 
 /// Looks at the place of a name.

@@ -281,9 +281,10 @@ async fn finish_earlier(
             .open(open.open_id)
             .and_then(|record| record.pending_path.clone())
     });
-    let Some(pending) = pending.and_then(|path| Target::of_record(&path)) else {
+    let Some(mut pending) = pending.and_then(|path| Target::of_record(&path)) else {
         return Ok(false);
     };
+    pending.path = pending.path.looked_up_like(wanted);
     let is_there = |key: FileKey| {
         let entry = asker
             .reach(&pending.path)

@@ -276,9 +276,10 @@ async fn move_aside(
         .server()
         .store
         .with_state(|state| Target::of_record(&state.open(leaving.open)?.path));
-    let from = recorded
-        .filter(|_| !leaving.keeps_name)
-        .map_or_else(|| leaving.path.clone(), |target| target.path);
+    let from = recorded.filter(|_| !leaving.keeps_name).map_or_else(
+        || leaving.path.clone(),
+        |target| target.path.looked_up_like(&leaving.path),
+    );
     let moved = conflicts::check_still_owned(caller, open).and_then(|()| {
         let may = asker.may_set_aside(leaving.granted, &from, &aside, leaving.keeps_name)?;
         location::check_path(open, &from, leaving.file)?;

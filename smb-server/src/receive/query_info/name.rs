@@ -6,7 +6,7 @@ use smb_types::NtStatus;
 use super::{Reply, fit};
 use crate::{
     error::Refusal,
-    fs::{location, target::record_path},
+    fs::{location, target::record_path, view::TreeView},
     receive::RequestContext,
     state::Open,
 };
@@ -20,9 +20,9 @@ pub(super) fn rooted(ctx: &RequestContext, open: &Open) -> String {
 }
 
 fn relative(ctx: &RequestContext, open: &Open) -> String {
-    let path = location::current_path(&ctx.server, open).without_snapshot();
+    let path = location::current_path(&ctx.server, open);
     record_path(
-        &path.within(&open.tree.root).unwrap_or(path),
+        &TreeView::of(&open.tree).path_for_client(path),
         location::current_stream(&ctx.server, open).as_deref(),
     )
 }

@@ -175,6 +175,9 @@ impl OpenAttempt<'_> {
         {
             note_resized(&open);
         }
+        if let Some(target) = &self.params.link_target {
+            _ = open.optional().link_target.set(target.clone());
+        }
         if self.params.allocation > 0 {
             open.reserves_room.store(true, Ordering::Release);
         }

@@ -1,0 +1,49 @@
+//! Recognizes a CREATE by its CreateGuid: a replay, or a second use of the same one.
+
+use persistence_model::OpenState;
+use smb_types::NtStatus;
+
+use crate::{
+    error::Refusal,
+    fs::{Caller, create::CreateParams},
+    store::StoreExt as _,
+};
+
+/// The name of a CREATE that has been answered cannot be used for another one; that comes before
+/// whatever the second one would meet.
+// MS-SMB2 3.3.5.9.10
+pub(super) fn refuse_second(caller: &dyn Caller, params: &CreateParams) -> Result<(), Refusal> {
+    let Some(create_guid) = params.create_guid.filter(|_| !caller.is_replay()) else {
+        return Ok(());
+    };
+    let client_guid = caller.connection().client_guid();
+    let taken = caller.server().store.with_state(|state| {
+        let mut known = state
+            .opens_by_create_guid(create_guid)
+            .filter(|open| open.client_guid == client_guid);
+        known.any(|open| {
+            open.replay_eligible || open.is_persistent() || open.state == OpenState::Reserved
+        })
+    });
+    if taken {
+        Err(Refusal::new(
+            NtStatus::DUPLICATE_OBJECTID,
+            "the CreateGuid names another CREATE",
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+/// Tells whether the records have this CREATE already, so that what it finds may be its own work.
+// MS-SMB2 3.3.5.9.10
+// A replay is known by its CreateGuid. Whether it gets the open is the records' decision.
+pub(super) fn is_known_replay(caller: &dyn Caller, params: &CreateParams) -> bool {
+    let Some(create_guid) = params.create_guid.filter(|_| caller.is_replay()) else {
+        return false;
+    };
+    caller
+        .server()
+        .store
+        .with_state(|state| state.opens_by_create_guid(create_guid).next().is_some())
+}

@@ -1,0 +1,229 @@
+//! The files that a tree connect sees: its home folder as the root, no vetoed names, DFS links, and
+//! symbolic links (docs/design/files.md, Symbolic links).
+//!
+//! A POSIX open sees a symbolic link as a link. For other opens the server follows it, and every
+//! rule judges the file behind it. Paths that leave this module carry those lookup rules, and the
+//! backend enforces them in each call.
+
+use std::sync::Arc;
+
+use smb_backend::{BackendError, BackendFile, DirEntry, RelPath, name::eq_ignore_case};
+use smb_types::NtStatus;
+
+use crate::{
+    access::Asker,
+    blocking::blocking,
+    error::Refusal,
+    state::{TreeConnect, features::Features},
+};
+
+/// Gives a path of a share the lookup rules of a client.
+pub(crate) fn with_lookup_rules(features: &Features, path: RelPath, is_posix: bool) -> RelPath {
+    let home_depth = features.home_folders.into();
+    path.confined(home_depth)
+        .exact(is_posix)
+        .no_follow(is_posix)
+}
+
+/// What one tree connect sees of its share.
+pub(crate) struct TreeView<'a> {
+    tree: &'a TreeConnect,
+    features: Arc<Features>,
+}
+
+impl<'a> TreeView<'a> {
+    pub(crate) fn of(tree: &'a TreeConnect) -> Self {
+        Self {
+            tree,
+            features: tree.share.features(),
+        }
+    }
+
+    /// The path in the share that a client means.
+    ///
+    /// # Errors
+    /// PATH_NOT_COVERED at and below a DFS link; OBJECT_NAME_INVALID.
+    pub(crate) fn path_in_share(&self, typed: RelPath, is_posix: bool) -> Result<RelPath, Refusal> {
+        if self.is_covered_by_dfs(&typed) {
+            return Err(Refusal::new(
+                NtStatus::PATH_NOT_COVERED,
+                "a DFS link leads elsewhere",
+            ));
+        }
+        self.below_root(typed, is_posix)
+    }
+
+    /// The path in the share for a path that begins at the client's root.
+    ///
+    /// # Errors
+    /// OBJECT_NAME_INVALID.
+    pub(crate) fn below_root(&self, mut path: RelPath, is_posix: bool) -> Result<RelPath, Refusal> {
+        if !self.tree.root.is_root() {
+            path = path.below(&self.tree.root).map_err(|_| TOO_LONG)?;
+        }
+        Ok(with_lookup_rules(&self.features, path, is_posix))
+    }
+
+    /// A path in the share as the client knows it.
+    pub(crate) fn path_for_client(&self, path: RelPath) -> RelPath {
+        let path = path.without_snapshot();
+        path.within(&self.tree.root).unwrap_or(path)
+    }
+
+    /// The path of a file after every symbolic link is followed. A last name that is missing, or is
+    /// a dangling link, stays.
+    ///
+    /// # Errors
+    /// The client may not reach the path, or the path behind its links.
+    pub(crate) fn resolve(&self, asker: &Asker, path: &RelPath) -> Result<RelPath, Refusal> {
+        asker.reach(path)?;
+        match blocking(|| asker.names().behind_links(path)) {
+            Err(BackendError::NotFound { .. }) => self.resolve_directories(asker, path),
+            found => self.check_resolved(asker, path, found?.path),
+        }
+    }
+
+    /// The path of a name after the symbolic links before it are followed, with its directories
+    /// spelled as on disk.
+    ///
+    /// # Errors
+    /// As [`Self::resolve`].
+    pub(crate) fn resolve_directories(
+        &self,
+        asker: &Asker,
+        path: &RelPath,
+    ) -> Result<RelPath, Refusal> {
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+            return Ok(path.clone());
+        };
+        asker.reach(path)?;
+        let directory = blocking(|| asker.names().behind_links(&parent))?.path;
+        let real = directory.join(name).map_err(|_| TOO_LONG)?;
+        self.check_resolved(asker, path, real)
+    }
+
+    fn check_resolved(
+        &self,
+        asker: &Asker,
+        typed: &RelPath,
+        real: RelPath,
+    ) -> Result<RelPath, Refusal> {
+        let real = real.looked_up_like(typed);
+        if real.eq_ignore_case(typed) {
+            return Ok(real);
+        }
+        asker.reach(&real)?;
+        if self.hides(&real) {
+            return Err(Refusal::new(
+                NtStatus::OBJECT_NAME_NOT_FOUND,
+                "a symbolic link leads to a name that clients do not see",
+            ));
+        }
+        Ok(real)
+    }
+
+    /// Tells whether a veto or a DFS link hides a path that is spelled as on disk.
+    fn hides(&self, real: &RelPath) -> bool {
+        let path = self.path_for_client(real.clone());
+        self.is_covered_by_dfs(&path)
+            || path
+                .components()
+                .any(|name| self.features.veto.matches(name))
+    }
+
+    fn is_covered_by_dfs(&self, typed: &RelPath) -> bool {
+        self.tree.is_dfs && self.features.link_over(typed).is_some()
+    }
+
+    /// The names of the DFS links in a directory.
+    pub(crate) fn dfs_links_in(&self, directory: &RelPath) -> impl Iterator<Item = &str> {
+        let here = (self.tree.is_dfs)
+            .then(|| directory.within(&self.tree.root))
+            .flatten();
+        let is_here = move |link: &&RelPath| {
+            let mut here = here.iter();
+            here.any(|here| {
+                link.parent()
+                    .is_some_and(|parent| parent.eq_ignore_case(here))
+            })
+        };
+        let links = self.features.dfs_links.iter().map(|(link, _)| link);
+        links.filter(is_here).filter_map(RelPath::file_name)
+    }
+
+    /// Tells whether a name on disk is listed. A DFS link covers an entry of the same name. Blocks.
+    pub(crate) fn lists(&self, asker: &Asker, directory: &RelPath, name: &str) -> bool {
+        !self
+            .dfs_links_in(directory)
+            .any(|link| eq_ignore_case(link, name))
+            && asker.may_see(directory, name)
+    }
+
+    /// An entry of an open directory as the listing shows it; None if it is hidden or gone. Blocks.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub(crate) fn entry(
+        &self,
+        asker: &Asker,
+        (directory, path): (&dyn BackendFile, &RelPath),
+        name: &str,
+        with_attributes: bool,
+    ) -> Result<Option<DirEntry>, BackendError> {
+        if !self.lists(asker, path, name) {
+            return Ok(None);
+        }
+        match directory.entry_no_follow(name, with_attributes)? {
+            Some(link) if link.metadata.is_symlink() && !path.is_no_follow() => {
+                self.target_of(asker, path, link)
+            }
+            entry => Ok(entry),
+        }
+    }
+
+    /// The entry that a name without wildcards finds, in any spelling. Blocks.
+    pub(crate) fn find_entry(
+        &self,
+        asker: &Asker,
+        directory: &RelPath,
+        name: &str,
+    ) -> Option<DirEntry> {
+        let at = asker.reach(&directory.join(name).ok()?).ok()?;
+        let found = asker.names().lookup(&at).ok()?;
+        let entry = DirEntry {
+            name: found.path.file_name()?.to_owned(),
+            metadata: found.metadata,
+            ea_lengths: None,
+        };
+        if !self.lists(asker, directory, &entry.name) {
+            return None;
+        }
+        if directory.is_no_follow() || (self.features.veto.is_empty() && !self.tree.is_dfs) {
+            return Some(entry);
+        }
+        self.target_of(asker, directory, entry).ok()?
+    }
+
+    /// The entry of a symbolic link with the metadata of its target; None if the client cannot see
+    /// the target.
+    fn target_of(
+        &self,
+        asker: &Asker,
+        directory: &RelPath,
+        link: DirEntry,
+    ) -> Result<Option<DirEntry>, BackendError> {
+        let Ok(path) = directory.join(&link.name) else {
+            return Ok(None);
+        };
+        match asker.names().behind_links(&path) {
+            Ok(target) => Ok((!self.hides(&target.path)).then_some(DirEntry {
+                metadata: target.metadata,
+                ..link
+            })),
+            Err(error) if error.is_failure_of_storage() => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+}
+
+const TOO_LONG: Refusal = Refusal::new(NtStatus::OBJECT_NAME_INVALID, "the path is too long");
