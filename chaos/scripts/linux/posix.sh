@@ -39,6 +39,20 @@ job_semantics() {
   echo "two spellings, modes, links, a pipe, a deleted open file, append"
 }
 
+# The server has made /run/mnt/on-disk: old/uploads and old/broken are symbolic links.
+job_links() {
+  local old=../on-disk/old
+  [ "$(readlink $old/uploads) $(cat $old/uploads/file)" = '../uploads kept' ]
+  mv $old/broken moved
+  [ "$(readlink moved)" = /nowhere ]
+  rm -r $old moved
+  [ "$(cat ../on-disk/uploads/file)" = kept ]
+  (umask 333 && echo one >read-only)
+  chmod 644 read-only
+  echo two >>read-only
+  echo "links of the server's disk read, renamed and removed; mode 444 made writable"
+}
+
 job_git() {
   git clone -q --no-hardlinks $SOURCE clone
   git -C clone fsck --no-progress

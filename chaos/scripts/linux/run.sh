@@ -172,7 +172,9 @@ check_posix() {
   at 1 ip add "$public/24" >/dev/null
   until_so guest "$MOUNT,posix,persistenthandles //$public/unix /run/mnt"
   guest "bash $here/posix.sh prepare"
-  for job in semantics git rsync venv sqlite; do
+  mkdir -m 777 "$work"/unix/on-disk{,/old,/uploads} && echo kept >"$work/unix/on-disk/uploads/file"
+  ln -s ../uploads "$work/unix/on-disk/old/uploads" && ln -s /nowhere "$work/unix/on-disk/old/broken"
+  for job in semantics links git rsync venv sqlite; do
     guest "bash $here/posix.sh $job /run/mnt/$job"
     echo "posix      $job: $said"
   done
