@@ -159,6 +159,24 @@ async fn a_token_is_for_its_bearer_and_for_unchanged_data() {
 }
 
 #[tokio::test]
+async fn a_token_ends_when_its_file_is_vetoed() {
+    let dir = tempfile::tempdir().unwrap();
+    let rig = on_disk(dir.path());
+    let m = &mut Machine::new(&rig, 1, "plain").await;
+    let (from, to) = (m.open(&plain("from")).await, m.open(&plain("to")).await);
+    m.write(from, 0, &[1; 512]).await.unwrap();
+    m.write(to, 0, &[2; 512]).await.unwrap();
+    let (token, all) = (token(m, from, 0, 512).await.unwrap().token, [0, 512, 0]);
+    assert_eq!(redeem(m, to, token, all).await, Ok(512));
+    let veto = persistence_model::ShareOption::VetoFiles(vec!["from".to_owned()]);
+    rig.set_option("plain", veto);
+    assert_eq!(
+        redeem(m, to, token, all).await,
+        Err(NtStatus::INVALID_TOKEN)
+    );
+}
+
+#[tokio::test]
 async fn an_edited_token_is_refused_and_holes_stay_holes() {
     use std::os::unix::fs::MetadataExt as _;
     let dir = tempfile::tempdir().unwrap();

@@ -124,6 +124,16 @@ impl Features {
         }
     }
 
+    /// Tells whether the path of an open file has a vetoed name in it.
+    pub(crate) fn vetoes(&self, path: &RelPath) -> bool {
+        if self.veto.is_empty() || path.is_set_aside() {
+            return false;
+        }
+        let path = path.clone().without_snapshot();
+        let mut names = path.components().skip(self.home_folders.into());
+        names.any(|name| self.veto.matches(name))
+    }
+
     /// Tells whether both admit the same clients to the same names.
     pub(super) fn admits_as(&self, other: &Self) -> bool {
         let switches = |all: &Self| (all.guest, all.encrypts, all.home_folders);

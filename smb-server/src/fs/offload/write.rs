@@ -95,19 +95,14 @@ impl Source {
             .ok_or(INVALID)?;
         let share = server.share(&share).await.map_err(|_| INVALID)?;
         // A token carries no data past the rules of its share.
-        let may_read = share.rules().is_some_and(|rules| {
-            let token = caller.session().and_then(|session| server.token(session));
-            token.is_ok_and(|token| {
-                rules
-                    .maximal(&token, caller.connection().peer.ip())
-                    .contains(AccessMask::READ_DATA)
-            })
-        });
+        let (features, from) = (share.features(), caller.connection().peer.ip());
+        let (_, allowed) = server.token_at(caller.session()?, (&share, &features.rules), from)?;
+        let path = Target::of_record(&record.path).ok_or(INVALID)?.path;
+        let may_read = allowed.contains(AccessMask::READ_DATA) && !features.vetoes(&path);
         let names = share
             .names()
             .filter(|_| may_read && (caller.is_encrypted() || !share.encrypts()))
             .ok_or(INVALID)?;
-        let path = Target::of_record(&record.path).ok_or(INVALID)?.path;
         let file = blocking(|| names.reopen(&record, &path, None, Want::READ))
             .map_err(|_| INVALID)?
             .file;

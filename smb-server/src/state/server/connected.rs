@@ -78,9 +78,6 @@ impl Server {
 
 /// Tells whether a client with this root could open the path now.
 fn is_visible(features: &Features, root: &RelPath, path: &RelPath) -> bool {
-    if (root.is_root() && features.veto.is_empty()) || path.is_set_aside() {
-        return true;
-    }
-    let rest = path.clone().without_snapshot().within(root);
-    rest.is_some_and(|rest| !rest.components().any(|name| features.veto.matches(name)))
+    let is_within = || path.clone().without_snapshot().starts_with(root);
+    (root.is_root() || path.is_set_aside() || is_within()) && !features.vetoes(path)
 }
