@@ -1,10 +1,11 @@
 //! The SMB2/3 server library: listeners, connections, sessions, a handler per message.
 //!
 //! Folders mirror MS-SMB2: `receive/` is 3.3.5 (one file per message), `state/` 3.3.1, `send/`
-//! 3.3.4, `timer/` 3.3.2 and 3.3.6, `loss` 3.3.7.1. Who gets which open, lease or lock is decided
-//! by the records behind [`store::Store`], never here. Knows nothing of Raft, of other nodes'
-//! sockets, of the witness.
+//! 3.3.4, `timer/` 3.3.2 and 3.3.6, `loss` 3.3.7.1. `fs/` has the operations on files (MS-FSA).
+//! Who gets which open, lease or lock is decided by the records behind [`store::Store`], never here.
+//! Knows nothing of Raft, of other nodes' sockets, of the witness.
 
+#![deny(clippy::disallowed_methods)]
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "tests"))]
 
 pub mod access;
@@ -21,6 +22,10 @@ pub mod executor;
 pub mod failed_logons;
 pub mod file_audit;
 pub mod file_watch;
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the one module that changes the backend"
+)]
 mod fs;
 pub mod limits;
 pub mod links;

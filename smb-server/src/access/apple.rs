@@ -1,10 +1,10 @@
 //! What Macs ask of a directory: the permissions for its entries, and the size of Time Machine's
 //! sparse bundles. All calls block.
 
-use smb_backend::{BackendError, BackendFile, OpenHow, RelPath, Want};
+use smb_backend::{BackendError, BackendFile, MustBe, RelPath, Want};
 use smb_types::AccessMask;
 
-use super::{Asker, Names, Reached};
+use super::{Asker, Names, Reached, names::open_existing};
 
 const PLIST_BYTES_MAX: usize = 64 << 10;
 
@@ -23,7 +23,9 @@ impl Names {
             .clone()
             .confined((!directory.is_root()).into())
             .no_follow(true);
-        let open = |path: &RelPath| self.backend.open(path, &OpenHow::existing(Want::READ)).ok();
+        let open = |path: &RelPath| {
+            open_existing(&*self.backend, path, None, Want::READ, MustBe::Either).ok()
+        };
         let size_of = |name: &String| {
             let bundle = directory.join(name).ok()?;
             let plist = start_of(

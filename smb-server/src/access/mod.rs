@@ -2,9 +2,9 @@
 //! and MS-DTYP, for the object itself, for the directory that holds it, and for what it replaces.
 //!
 //! The file system under a share is behind [`Names`], which takes no path: only what [`Asker`] has
-//! decided opens, makes, renames, links or removes anything. An open file gives its descriptor to
-//! who names the right that its open must have ([`crate::state::Open::file_with`]). Knows nothing
-//! of messages, share modes, leases and records; tokens are made from the records by [`token`].
+//! decided opens, makes, renames, links or removes anything. The calls that change anything are in
+//! `fs`. Knows nothing of messages, share modes, leases and records; tokens are made from the
+//! records by [`token`].
 
 mod abandoned;
 mod apple;

@@ -243,6 +243,25 @@ pub(crate) struct MayRenameStream {
     pub(super) _checked: Checked,
 }
 
+/// Opens a file or stream, which changes nothing.
+#[allow(clippy::disallowed_methods, reason = "neither creates nor overwrites")]
+pub(super) fn open_existing(
+    fs: &dyn Backend,
+    path: &RelPath,
+    stream: Option<&str>,
+    want: Want,
+    must_be: MustBe,
+) -> Result<Opened, BackendError> {
+    let how = OpenHow {
+        must_be,
+        ..OpenHow::existing(want)
+    };
+    match stream {
+        Some(stream) => fs.open_stream(path, stream, &how),
+        None => fs.open(path, &how),
+    }
+}
+
 impl Names {
     /// Changes by other programs. Rights are checked where a change is delivered.
     pub(crate) fn observer(&self) -> Option<smb_backend::Observer> {
@@ -375,13 +394,10 @@ impl Names {
         at: &Reached,
         stream: &str,
     ) -> Result<Metadata, BackendError> {
-        let how = OpenHow {
-            must_be: MustBe::File,
-            ..OpenHow::existing(Want::PATH_ONLY)
+        let open = |fs: &dyn Backend, path: &RelPath| {
+            open_existing(fs, path, Some(stream), Want::PATH_ONLY, MustBe::File)
         };
-        Ok(self
-            .read(&at.path, |fs, path| fs.open_stream(path, stream, &how))?
-            .metadata)
+        Ok(self.read(&at.path, open)?.metadata)
     }
 
     /// Tells whether a directory has no entries.
@@ -423,15 +439,13 @@ impl Names {
         stream: Option<&str>,
         want: Want,
     ) -> Result<Unproven, BackendError> {
-        let how = OpenHow::existing(want);
         if want.write && path.snapshot().is_some() {
             return Err(BackendError::AccessDenied {
                 path: path.to_string(),
             });
         }
-        let mut opened = self.read(path, |fs, path| match stream {
-            Some(stream) => fs.open_stream(path, stream, &how),
-            None => fs.open(path, &how),
+        let mut opened = self.read(path, |fs, path| {
+            open_existing(fs, path, stream, want, MustBe::Either)
         })?;
         keep_version(path, &mut opened.path);
         Ok(Unproven {

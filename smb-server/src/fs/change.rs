@@ -100,10 +100,12 @@ impl Name {
 /// ACCESS_DENIED; INVALID_DEVICE_REQUEST for a pipe.
 pub(crate) fn file_for(open: &Open, op: FileOp) -> Result<&Arc<dyn BackendFile>, Refusal> {
     let needs = op.duties().needs;
-    if !needs.is_empty() {
-        open.require_any(needs)?;
+    match op {
+        // Acknowledged writes can be synced although the share has become read-only.
+        FileOp::Flush => open.file_with(needs),
+        _ if needs.is_empty() => open.below(),
+        _ => open.require_any(needs).and_then(|()| open.below()),
     }
-    Ok(open.view()?.into_file())
 }
 
 /// Checks the rights of a handle for an operation that has no work to do.
@@ -208,7 +210,7 @@ impl<'a> Change<'a> {
         any_of: AccessMask,
     ) -> Result<&'s Arc<dyn BackendFile>, Refusal> {
         let read = Audit::of_handle(caller, source, FileOp::Read)?;
-        let file = source.file_with(any_of);
+        let file = source.require_any(any_of).and_then(|()| source.below());
         // A refusal is the source's.
         let own = self.audit.take().filter(|_| file.is_ok());
         self.audit = Audit::join(own, read);

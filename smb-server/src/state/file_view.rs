@@ -14,11 +14,6 @@ impl<'a> FileView<'a> {
         Self(file)
     }
 
-    /// The file itself, for the gate of `fs`, which has checked the rights.
-    pub(crate) const fn into_file(self) -> &'a Arc<dyn BackendFile> {
-        self.0
-    }
-
     /// Looks at it.
     ///
     /// # Errors

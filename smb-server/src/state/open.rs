@@ -340,13 +340,16 @@ impl Open {
         *self.place.lock() = None;
     }
 
-    /// The file below, for what needs at least one right of `any_of`. This is the only way to it: a
-    /// handler says what its operation needs before it can do anything.
+    /// The file below, if the CREATE granted at least one right of `any_of`. The server completes
+    /// earlier requests with it, so a share that allows less by now does not matter: what was
+    /// written must still be synced. New requests pass [`Self::require_any`].
     ///
     /// # Errors
     /// ACCESS_DENIED without the right; INVALID_DEVICE_REQUEST for pipes.
     pub fn file_with(&self, any_of: AccessMask) -> Result<&Arc<dyn BackendFile>, Refusal> {
-        self.require_any(any_of)?;
+        if !self.granted_access.intersects(any_of) {
+            self.require_any(any_of)?;
+        }
         self.below()
     }
 
@@ -359,7 +362,8 @@ impl Open {
         self.below().map(FileView::new)
     }
 
-    fn below(&self) -> Result<&Arc<dyn BackendFile>, Refusal> {
+    /// The file below, for a caller that has checked the rights.
+    pub(crate) fn below(&self) -> Result<&Arc<dyn BackendFile>, Refusal> {
         match &self.kind {
             OpenKind::File(file) => Ok(file),
             OpenKind::Pipe(_) | OpenKind::Nothing => Err(Refusal::new(

@@ -178,3 +178,17 @@ async fn copyfile_copies_the_data_and_replaces_longer_streams() {
         .await;
     assert!(attempt.client.read(file).await == contents("source"));
 }
+
+#[tokio::test]
+async fn acknowledged_writes_are_synced_after_the_share_has_become_read_only() {
+    let (scene, mut attempt) = start(FileOp::Write).await;
+    attempt.prepare().await.unwrap();
+    attempt.send().await.unwrap();
+    scene.rig.set_share(SHARE, |share| share.read_only = true);
+    assert_eq!(attempt.send().await, Err(NtStatus::ACCESS_DENIED));
+    let syncs = scene.disk.syncs();
+    attempt.op = FileOp::Flush;
+    assert_eq!(attempt.send().await, Ok(()));
+    assert!(scene.disk.syncs() > syncs);
+    attempt.close().await;
+}

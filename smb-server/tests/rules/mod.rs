@@ -51,6 +51,7 @@ macro_rules! rules {
 
 rules! {
     read_only,
+    read_only_while_open,
     permission,
     share_mode,
     lock,
@@ -96,6 +97,18 @@ async fn read_only(op: FileOp, row: &Row) -> Verdict {
     attempt.access = AccessMask::MAXIMUM_ALLOWED;
     let denied = row.is_change.then_some(NtStatus::ACCESS_DENIED);
     judge(&scene, &mut attempt, denied.as_slice()).await
+}
+
+/// A FLUSH only completes earlier writes.
+async fn read_only_while_open(op: FileOp, row: &Row) -> Verdict {
+    let (scene, mut attempt) = start(op).await;
+    attempt.prepare().await.unwrap();
+    scene.rig.set_share(SHARE, |share| share.read_only = true);
+    let before = scene.on_disk();
+    let denied = (row.is_change && op != FileOp::Flush).then_some(NtStatus::ACCESS_DENIED);
+    expect("refusal", attempt.send().await.err(), denied)?;
+    attempt.close().await;
+    expect("the disk is unchanged", scene.on_disk() == before, true)
 }
 
 /// The refusal is audited, too.
