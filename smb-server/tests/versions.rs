@@ -397,3 +397,30 @@ async fn the_shadow_copy_agent_takes_no_unsigned_call() {
         m.client.key = None;
     }
 }
+
+#[tokio::test]
+async fn no_link_leaves_a_home_folder_in_a_previous_version() {
+    let directory = tempfile::tempdir().unwrap();
+    let script = "umask 0; mkdir -p bob alice/d; echo x | tee bob/f >alice/d/f
+        ln -s d alice/in; ln -s ../bob alice/out";
+    let mut shell = std::process::Command::new("sh");
+    let made = shell.args(["-ec", script]).current_dir(&directory).status();
+    assert!(made.unwrap().success());
+    let (rig, _) = start(directory.path()).await;
+    let (time_s, _) = snapshot(&rig, Duration::ZERO).await;
+    rig.set_option("data", persistence_model::ShareOption::HomeFolders);
+    let mut client = Machine::new(&rig, 2, "data").await;
+    let then = |name: &str| CreateRequest {
+        desired_access: AccessMask::READ_DATA,
+        ..existing(&format!(r"{}\{name}", token(time_s)))
+    };
+    std::fs::remove_file(directory.path().join("alice/d/f")).unwrap();
+    let file_id = client.open(&then(r"in\f")).await;
+    assert_eq!(client.read(file_id).await, b"x\n");
+    assert_eq!(
+        client.create(&then(r"out\f")).await,
+        Err(NtStatus::ACCESS_DENIED)
+    );
+    let root = client.open(&folder(then(""))).await;
+    assert_eq!(client.list(root).await.len(), 2);
+}

@@ -222,7 +222,7 @@ impl KnownNames {
         self.peers = Some(Peers { nodes, are_remote });
     }
 
-    fn is_remote(&self) -> bool {
+    pub(super) fn is_remote(&self) -> bool {
         self.peers.as_ref().is_some_and(|peers| peers.are_remote)
     }
 

@@ -23,8 +23,10 @@ const LIST_BUFFER_BYTES: usize = 32 * 1024;
 /// Most entries a directory may have to be listed: a snapshot holds all names in memory.
 pub(super) const DIRECTORY_NAMES_MAX: usize = 4_000_000;
 
-/// A directory with more names may take several calls to read, and may change in between.
-const NAMES_OF_ONE_READ: usize = 64;
+/// What a network file system reads of a directory in one request, at least.
+const REMOTE_LIST_BYTES: usize = 4096;
+/// Most bytes of a directory entry besides its name.
+const ENTRY_BYTES: usize = 32;
 
 /// Opens a path in its own spelling, under its rules for symbolic links. A link that is not
 /// followed can only be opened with O_PATH: ELOOP else.
@@ -268,10 +270,10 @@ fn search(
     };
     let mut best: Option<String> = None;
     let mut short: Option<String> = None;
-    let (mut count, mut has_appeared) = (0, false);
+    let (mut bytes, mut has_appeared) = (0, false);
     for_each_raw(fd, directory.as_str(), |raw, kind| {
         names.add(raw);
-        count += 1;
+        bytes += ENTRY_BYTES + raw.len();
         let mapped = may_be_mapped.then(|| shown(raw));
         let raw = mapped.as_deref().map_or(raw, str::as_bytes);
         if by_short_name
@@ -301,10 +303,16 @@ fn search(
     })?;
     known.learn(&stat, names);
     // The file that really has this name comes first.
+    // The directory can change between two reads.
+    let bytes_of_one_read = if known.is_remote() {
+        REMOTE_LIST_BYTES
+    } else {
+        LIST_BUFFER_BYTES
+    };
     let exact = has_appeared.then(|| wanted.to_owned());
     Ok(match exact.or(best).or(short) {
         Some(name) => Search::Found(name),
-        None if count > NAMES_OF_ONE_READ => Search::Unseen(Box::new(stat)),
+        None if bytes > bytes_of_one_read => Search::Unseen(Box::new(stat)),
         None => Search::Missing,
     })
 }
