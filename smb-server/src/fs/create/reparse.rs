@@ -185,7 +185,12 @@ fn find(caller: &dyn Caller, path: &RelPath) -> Option<(usize, Vec<u8>)> {
     let upwards: Vec<RelPath> =
         std::iter::successors(Some(path.clone()), RelPath::parent).collect();
     let last = upwards.get(upwards.partition_point(|path| read(path).is_none()))?;
-    Some((last.components().count(), read(last)??))
+    let buffer = read(last)??;
+    // A symbolic link of the file system may have led to a name that the client does not see.
+    TreeView::of(caller.tree().ok()?)
+        .resolve(&asker, last)
+        .ok()?;
+    Some((last.components().count(), buffer))
 }
 
 /// Bytes of the name, as it was sent, behind a link that has so many components after it.
