@@ -12,6 +12,8 @@ use smb_types::Sid;
 const HEADER_BYTES: usize = 16;
 /// Version 1, little-endian, a header of eight bytes.
 const HEADER: [u8; 4] = [1, 0x10, 8, 0];
+/// MS-DTYP 2.4.2.
+const SUB_AUTHORITIES_MAX: usize = 15;
 
 /// Words of a controller that make no sense.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -155,7 +157,7 @@ impl LogonInfo {
     pub fn account(&self, principal: &str) -> Result<DomainAccount, LogonInfoError> {
         let mut account = self.account.account(principal)?;
         if let Some(resources) = &self.resource_domain {
-            let groups = relative(&self.resource_groups, &sid(resources)?);
+            let groups = relative(&self.resource_groups, &domain_sid(resources)?);
             account.groups.extend(groups);
         }
         Ok(account)
@@ -170,7 +172,7 @@ impl AccountInfo {
     /// It names no account.
     pub fn account(&self, named: &str) -> Result<DomainAccount, LogonInfoError> {
         let domain = self.domain_sid.as_ref();
-        let domain = sid(domain.ok_or(LogonInfoError("no domain"))?)?;
+        let domain = domain_sid(domain.ok_or(LogonInfoError("no domain"))?)?;
         let name = if self.user.0.is_empty() {
             named.to_owned()
         } else {
@@ -204,12 +206,23 @@ fn sid(sid: &RpcSid) -> Result<Sid, LogonInfoError> {
         .ok_or(LogonInfoError("a SID that is none"))
 }
 
+/// A SID that a relative ID can follow: a longer result could not be stored in an ACL.
+fn domain_sid(domain: &RpcSid) -> Result<Sid, LogonInfoError> {
+    Some(sid(domain)?)
+        .filter(|domain| domain.sub_authorities.len() < SUB_AUTHORITIES_MAX)
+        .ok_or(LogonInfoError("the domain's SID is too long"))
+}
+
 /// A SID with one number more.
 fn below(domain: &Sid, id: u32) -> Sid {
     let mut sid = domain.clone();
     sid.sub_authorities.push(id);
     sid
 }
+
+#[cfg(test)]
+#[path = "../../fuzz/entries/pac.rs"]
+mod fuzz_entry;
 
 #[cfg(test)]
 mod tests {
@@ -260,6 +273,16 @@ mod tests {
                 changed[at] = value;
                 _ = LogonInfo::read(&changed);
             }
+        }
+    }
+
+    #[test]
+    fn the_fuzz_corpus_passes() {
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/pac");
+        let files: Vec<_> = std::fs::read_dir(folder).unwrap().collect();
+        assert!(!files.is_empty());
+        for file in files {
+            fuzz_entry::pac(&std::fs::read(file.unwrap().path()).unwrap());
         }
     }
 }

@@ -5,6 +5,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use smb_proto::{Header, name, wildcard};
 
+#[path = "../../fuzz/entries/contexts.rs"]
+mod contexts;
 #[path = "../../fuzz/entries/wire.rs"]
 mod wire;
 
@@ -39,6 +41,12 @@ fn the_corpora_of_the_tree() {
     corpus("buffers")
         .iter()
         .for_each(|data| wire::buffers(data));
+    for data in corpus("aapl") {
+        contexts::aapl(&data);
+    }
+    for data in corpus("posix") {
+        contexts::posix(&data);
+    }
 }
 
 proptest! {

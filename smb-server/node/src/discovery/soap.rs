@@ -204,6 +204,10 @@ fn escaped(text: &str) -> String {
 }
 
 #[cfg(test)]
+#[path = "../../../fuzz/entries/discovery.rs"]
+mod fuzz_entry;
+
+#[cfg(test)]
 mod tests {
     use super::*;
 
@@ -263,5 +267,15 @@ mod tests {
         };
         assert_eq!(of((ADDRESSING, "RelatesTo")), Some("<x>"));
         assert_eq!(of((PUBLICATION, "Computer")), Some("FILES/Workgroup:R&D"));
+    }
+
+    #[test]
+    fn the_fuzz_corpus_passes() {
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/discovery");
+        let files: Vec<_> = std::fs::read_dir(folder).unwrap().collect();
+        assert!(!files.is_empty());
+        for file in files {
+            fuzz_entry::discovery(&std::fs::read(file.unwrap().path()).unwrap());
+        }
     }
 }
