@@ -318,3 +318,47 @@ async fn share_check_frees_values_of_deleted_files_and_names_lost_ones() {
     has(&said, "/kept");
     cluster.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fork_from_samba_is_read_in_place_and_converted_by_the_command() {
+    let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let root = cluster.directory().join("shares/share");
+    let entry = [2_u32, 38, 4].map(u32::to_be_bytes).concat();
+    let fork = [
+        b"\0\x05\x16\x07\0\x02\0\0",
+        &[0; 17][..],
+        &[1],
+        &entry,
+        b"fork",
+    ]
+    .concat();
+    for (name, data) in [("f", &[][..]), ("._f", &fork), ("._gone", &fork)] {
+        std::fs::write(root.join(name), data).unwrap();
+    }
+    let convert = async |more: &[&str]| {
+        let arguments = [&["share", "convert-apple-double", CA_SHARE], more].concat();
+        cluster.command(0, &arguments).await.unwrap()
+    };
+    let assert_fork = async || {
+        smbclient(&cluster, 1, CA_SHARE, "get f:AFP_Resource fork").await;
+        let copy = cluster.directory().join("fork");
+        assert_eq!(std::fs::read(&copy).unwrap(), b"fork");
+        std::fs::remove_file(copy).unwrap();
+    };
+    has(&convert(&[]).await.1, "set apple=on");
+    operator(&cluster, 0, "share set share apple=on").await;
+    assert_fork().await;
+    has(&convert(&["missing"]).await.1, "does not exist");
+    let (code, said) = convert(&["f", "--dry-run", "--json"]).await;
+    let view: serde_json::Value = serde_json::from_str(&said).unwrap();
+    assert_eq!((code, &view["converted"]), (Some(0), &json!(1)));
+    assert!(root.join("._f").exists());
+
+    let (code, said) = convert(&[]).await;
+    assert_eq!(code, Some(65), "{said}");
+    has(&said, "\"._gone\" (orphan)");
+    has(&said, "1 converted, 1 skipped");
+    assert!(!root.join("._f").exists());
+    assert_fork().await;
+    cluster.stop().await.unwrap();
+}

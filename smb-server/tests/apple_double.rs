@@ -14,7 +14,8 @@ use persistence_model::ShareOption;
 use smb_backend::{Backend as _, Ea, OpenHow, PosixBackend, RelPath, Want};
 use smb_proto::{
     Command,
-    context::{CreateContextRequest, UnknownContext},
+    context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, UnknownContext},
+    fsctl::{CopychunkRequest, code},
     info::FileStreamInformation,
     message::{
         create::CreateRequest,
@@ -23,7 +24,7 @@ use smb_proto::{
         read::ReadRequest,
     },
 };
-use smb_types::{AccessMask, NtStatus, ShareAccess};
+use smb_types::{AccessMask, Guid, NtStatus, ShareAccess};
 
 use crate::rig::{
     Rig,
@@ -133,6 +134,17 @@ fn reading(name: &str) -> CreateRequest {
     }
 }
 
+fn by_mac(request: CreateRequest) -> CreateRequest {
+    let query = UnknownContext {
+        name: b"AAPL".to_vec(),
+        data: [1_u64, 1, 1].map(u64::to_le_bytes).concat(),
+    };
+    CreateRequest {
+        contexts: vec![CreateContextRequest::Unknown(query)],
+        ..request
+    }
+}
+
 /// None: the stream is not found.
 async fn contents(client: &mut Machine, name: &str) -> Option<Vec<u8>> {
     let opened = client.create(&reading(name)).await;
@@ -168,19 +180,11 @@ async fn streams(client: &mut Machine, name: &str) -> Vec<String> {
 
 /// The size of the resource fork, and type and creator, in a Mac's listing.
 async fn listed(client: &mut Machine, name: &str) -> (u64, Vec<u8>) {
-    let query = UnknownContext {
-        name: b"AAPL".to_vec(),
-        data: [1_u64, 1, 1].map(u64::to_le_bytes).concat(),
-    };
-    let root = CreateRequest {
-        contexts: vec![CreateContextRequest::Unknown(query)],
-        ..reading("")
-    };
     let request = QueryDirectoryRequest {
         information_class: 37,
         flags: QueryDirectoryFlags::default(),
         file_index: 0,
-        file_id: client.open(&root).await,
+        file_id: client.open(&by_mac(reading(""))).await,
         pattern: name.to_owned(),
         output_buffer_length: 4096,
     };
@@ -297,4 +301,59 @@ async fn a_client_that_uses_the_apple_double_file_keeps_readers_out() {
     }
     share.put("._f", &apple_double(&[(RESOURCE_FORK, "saved again")]));
     assert_eq!(client.read(request.file_id).await, b"saved again");
+}
+
+#[tokio::test]
+async fn copyfile_copies_streams_that_are_read_in_place() {
+    let share = Share::new();
+    let mut client = share.client().await;
+    let source = client.open(&by_mac(reading("f"))).await;
+    let key = client
+        .fsctl(source, code::SRV_REQUEST_RESUME_KEY, &[])
+        .await;
+    let request = CopychunkRequest {
+        source_key: *key.unwrap().first_chunk().unwrap(),
+        chunks: Vec::new(),
+    };
+    let (target, input) = (
+        client.open(&plain("g")).await,
+        body(|out| request.encode(out)),
+    );
+    (client
+        .fsctl(target, code::SRV_COPYCHUNK_WRITE, &input)
+        .await)
+        .unwrap();
+    assert_eq!(listed(&mut client, "g").await, (4, b"TEXTttxt".to_vec()));
+    assert_eq!([share.state("f"), share.state("g")], [UNTOUCHED, CONVERTED]);
+}
+
+#[tokio::test]
+async fn a_persistent_handle_of_such_a_stream_is_reclaimed() {
+    let share = Share::new();
+    share.rig.set_option("data", ShareOption::Apple);
+    let (create_guid, flags) = (Guid([5; 16]), 2);
+    let with = |context| CreateRequest {
+        contexts: vec![context],
+        ..plain(FORK)
+    };
+    let mut client = Machine::new(&share.rig, 1, "data").await;
+    let durable = CreateContextRequest::DurableRequestV2(DurableRequestV2 {
+        timeout_ms: 300_000,
+        flags,
+        create_guid,
+    });
+    let file_id = client.open(&with(durable)).await;
+    client.client.hang_up();
+    (&mut client.client.served).await.unwrap();
+    let mut client = Machine::new(&share.rig, 1, "data").await;
+    let reconnect = CreateContextRequest::DurableReconnectV2(DurableReconnectV2 {
+        file_id,
+        create_guid,
+        flags,
+    });
+    let file_id = client.open(&with(reconnect)).await;
+    assert_eq!(client.read(file_id).await, b"fork");
+    assert_eq!(share.state("f"), UNTOUCHED);
+    client.write(file_id, 0, b"p").await.unwrap();
+    assert_eq!(client.read(file_id).await, b"pork");
 }

@@ -3,8 +3,9 @@
 use smb_proto::{
     info::{FileRenameInformation, RenameFlags},
     message::set_info::SetInfoRequest,
+    security::{Ace, AceFlags, Acl, SecurityControl, SecurityDescriptor, SecurityInformation},
 };
-use smb_types::{CreateDisposition, CreateOptions, FileId};
+use smb_types::{CreateDisposition, CreateOptions, FileId, Sid};
 
 use super::*;
 use crate::rig::requests::Outcome;
@@ -241,4 +242,46 @@ async fn a_file_in_the_recycle_bin_keeps_its_fork() {
     }
     assert_eq!(share.state(&path), CONVERTED);
     assert!(!share.at("._f").exists());
+}
+
+#[tokio::test]
+async fn new_permissions_do_not_hide_the_streams() {
+    let share = Share::new();
+    let mut client = share.client().await;
+    let request = CreateRequest {
+        desired_access: AccessMask::WRITE_DAC,
+        ..plain("g")
+    };
+    let file_id = client.open(&request).await;
+    let own = client.open(&plain("._g")).await;
+    client.write(own, 0, &with_fork("mine")).await.unwrap();
+    client.close(own).await;
+    let read_only = Ace::allow(Sid::everyone(), AccessMask::READ_DATA, AceFlags::NONE);
+    let descriptor = SecurityDescriptor {
+        control: SecurityControl::DACL_PRESENT,
+        dacl: Some(Acl::new(vec![read_only])),
+        ..SecurityDescriptor::default()
+    };
+    let request = SetInfoRequest {
+        info_type: InfoType::Security,
+        additional_information: SecurityInformation::DACL.0,
+        ..SetInfoRequest::file(0, file_id, descriptor.to_bytes())
+    };
+    client.set(&request).await.unwrap();
+    assert_eq!(
+        contents(&mut client, "g:AFP_Resource").await.unwrap(),
+        b"mine"
+    );
+    assert_eq!(share.state("g"), CONVERTED);
+}
+
+#[tokio::test]
+async fn deleting_a_symbolic_link_leaves_the_fork_of_its_target() {
+    let share = Share::new();
+    std::os::unix::fs::symlink("f", share.at("link")).unwrap();
+    let mut client = share.client().await;
+    change(&mut client, "link", DISPOSITION, &[1])
+        .await
+        .unwrap();
+    assert_eq!(share.state("f"), UNTOUCHED);
 }

@@ -7,6 +7,7 @@
 
 pub mod addresses;
 pub mod answer;
+pub mod apple_double;
 pub mod audit;
 pub mod certificates;
 pub mod client;

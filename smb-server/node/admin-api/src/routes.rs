@@ -6,6 +6,7 @@ use serde::Deserialize;
 use crate::{
     addresses::{AddressAdd, AddressMove, AddressWord, PublicAddressView},
     answer::{Done, Named},
+    apple_double::{AppleDoubleRequest, AppleDoubleView},
     audit::{CommandNote, Entries},
     certificates::{Authorities, CertificateView, RenewalView, Retired},
     doctor::Examined,
@@ -202,6 +203,8 @@ pub const ROUTES: &[Route] = routes! {
     operator post "/api/v1/shares/remove" "Removes a share" [body Named] => (json Done);
     operator post "/api/v1/shares/check" "Begins a check of large streams and attributes" [body CheckRequest] => (json CheckView);
     operator get "/api/v1/shares/check" "The node's last check of them" [query Named] => (json CheckView);
+    operator post "/api/v1/shares/convert-apple-double" "Starts to convert the Apple metadata that Samba has stored" [body AppleDoubleRequest] => (json AppleDoubleView);
+    operator get "/api/v1/shares/convert-apple-double" "The progress or result of that conversion" [query AppleDoubleRequest] => (json AppleDoubleView);
     operator post "/api/v1/shares/restripe" "Begins to rewrite a closed file on CephFS" [body RestripeRequest] => (json RestripeView);
     operator get "/api/v1/shares/restripe" "The node's last rewrite of that file" [query RestripeRequest] => (json RestripeView);
     operator post "/api/v1/shares/assign-home" "Begins to assign a home folder to another account" [body HomeAssign] => (json HomeAssignView);

@@ -5,6 +5,7 @@
 //! holds the connections, `caller` the authentication.
 
 pub mod addresses;
+mod apple_double;
 pub mod audit;
 pub mod backup;
 mod caller;
@@ -205,6 +206,10 @@ fn for_operators() -> Router<Arc<Admin>> {
         .route("/api/v1/audit/files", get(file_audit::search))
         .route("/api/v1/shares/check", get(large_values::last))
         .route("/api/v1/shares/restripe", get(shares::last_restripe))
+        .route(
+            "/api/v1/shares/convert-apple-double",
+            get(apple_double::last),
+        )
         .route("/api/v1/shares/assign-home", get(home_folders::last))
         .route("/api/v1/shares/validate", post(shares::validate))
         .route("/api/v1/hooks", get(hooks))
@@ -236,6 +241,10 @@ fn decisions() -> Router<Arc<Admin>> {
         .route("/api/v1/shares/remove", post(shares::remove))
         .route("/api/v1/shares/check", post(large_values::check))
         .route("/api/v1/shares/restripe", post(shares::restripe))
+        .route(
+            "/api/v1/shares/convert-apple-double",
+            post(apple_double::convert),
+        )
         .route("/api/v1/shares/assign-home", post(home_folders::assign))
         .route("/api/v1/shares/snapshots", post(snapshots::create))
         .route("/api/v1/shares/snapshots/add", post(snapshots::add))

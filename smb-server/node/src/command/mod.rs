@@ -25,6 +25,7 @@ pub mod node;
 pub mod quic;
 pub mod setup;
 pub mod share;
+pub mod share_apple_double;
 pub mod share_assign_home;
 pub mod share_check;
 pub mod share_restripe;

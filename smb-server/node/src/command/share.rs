@@ -60,6 +60,9 @@ pub enum ShareCommand {
     /// Give a home folder and its files to another account, such as a user who was removed and added
     /// again
     AssignHome(super::share_assign_home::AssignHomeArgs),
+    /// Convert the `._` files and Netatalk attributes of Samba's fruit module to streams. Samba does
+    /// not find the converted data. Files that are in use or in conflict are skipped and listed
+    ConvertAppleDouble(super::share_apple_double::ConvertArgs),
 }
 
 /// A new share.
@@ -218,6 +221,7 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
         ShareCommand::Verify(args) => verify(args),
         ShareCommand::Check(args) => super::share_check::run(args),
         ShareCommand::AssignHome(args) => super::share_assign_home::run(args),
+        ShareCommand::ConvertAppleDouble(args) => super::share_apple_double::run(args),
         ShareCommand::Restripe(args) => super::share_restripe::run(args),
         ShareCommand::List(args) => {
             let shares: Vec<ShareView> = AdminClient::of(&args.at)?.get("/api/v1/shares")?;

@@ -29,7 +29,7 @@ pub use walk::{Step, convert_tree};
 #[non_exhaustive]
 pub enum Obstacle {
     /// The file or its `._` file is open, or was changed meanwhile.
-    #[error("in use: run the command again when clients have closed the file")]
+    #[error("the file is open: run the command again when clients have closed it")]
     InUse,
     /// The file has one of the streams, with other data.
     #[error("the file has a stream with other data: delete the ._ file if it is stale")]

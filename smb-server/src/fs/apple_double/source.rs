@@ -138,17 +138,16 @@ pub(super) struct Sources {
 impl Sources {
     /// None: the file does not exist.
     pub(super) fn find(fs: &dyn Backend, path: &RelPath) -> Result<Option<Self>> {
-        let Some(file) = if_present(fs.open(path, &OpenHow::existing(Want::PATH_ONLY)))? else {
+        let Some(mut file) = if_present(fs.open(path, &OpenHow::existing(Want::PATH_ONLY)))? else {
             return Ok(None);
         };
-        let is_direct = path.is_no_follow();
-        let companion = if_present(open_companion(fs, &file, is_direct))?.flatten();
+        file.path = file.path.looked_up_like(path).exact(true);
+        let companion = if_present(open_companion(fs, &file))?.flatten();
         Ok(Some(Self { file, companion }))
     }
 }
 
-/// `is_direct`: the file was opened without following symbolic links.
-fn open_companion(fs: &dyn Backend, file: &Opened, is_direct: bool) -> Result<Option<Opened>> {
+fn open_companion(fs: &dyn Backend, file: &Opened) -> Result<Option<Opened>> {
     let name = file
         .path
         .file_name()
@@ -165,7 +164,7 @@ fn open_companion(fs: &dyn Backend, file: &Opened, is_direct: bool) -> Result<Op
     };
     // Most files have none, and cost only this call.
     fs.key_at(&entry(&directory, PREFIX)?)?;
-    let directory = if is_direct {
+    let directory = if directory.is_no_follow() {
         directory
     } else {
         fs.resolve_links(&directory)?
@@ -183,7 +182,7 @@ fn open_companion(fs: &dyn Backend, file: &Opened, is_direct: bool) -> Result<Op
         return Ok(None);
     }
     let mut companion = fs.open(&path, &OpenHow::existing(Want::READ))?;
-    companion.path = companion.path.exact(true).no_follow(true);
+    companion.path = path;
     Ok(Some(companion).filter(|companion| companion.metadata.key == found.key))
 }
 

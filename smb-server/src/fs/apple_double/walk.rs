@@ -53,7 +53,13 @@ pub async fn convert_tree(
         fs: &*names.backend,
         is_dry_run,
     };
-    let start = blocking(|| walk.fs.lookup(&start.clone().no_follow(true)))?.path;
+    let start = match blocking(|| walk.fs.lookup(&start.clone().no_follow(true))) {
+        Err(BackendError::Escapes { .. }) => {
+            let because = "the path leads through a symbolic link: name the file's real path";
+            return Err(Refusal::new(NtStatus::ACCESS_DENIED, because));
+        }
+        found => found?.path,
+    };
     let mut pending = vec![(start.exact(true).no_follow(true), None)];
     while let Some((path, has_companion)) = pending.pop() {
         walk.check_share()?;

@@ -11,7 +11,7 @@ mod volume;
 
 pub(in crate::admin) use options::on_disk as user_on_disk;
 pub use remote::RemoteShares;
-pub(in crate::admin) use restripe::{last_restripe, restripe};
+pub(in crate::admin) use restripe::{last_restripe, path_in_share, restripe};
 pub(in crate::admin) use view::troubles;
 use view::view;
 

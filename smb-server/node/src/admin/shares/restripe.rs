@@ -21,7 +21,7 @@ pub(in crate::admin) async fn restripe(
     State(admin): State<Arc<Admin>>,
     Json(request): Json<RestripeRequest>,
 ) -> Answer<RestripeView> {
-    let (share, path) = file_of(&admin, &request)?;
+    let (share, path) = path_in_share(&admin, &request.name, &request.path)?;
     let refusal = admin.store.with_state(|state| {
         let mut shared = state.shares_with(&ShareOption::SharedUse);
         if shared.any(|id| id == share.id) {
@@ -48,7 +48,7 @@ pub(in crate::admin) async fn last_restripe(
     State(admin): State<Arc<Admin>>,
     Query(request): Query<RestripeRequest>,
 ) -> Answer<RestripeView> {
-    let (share, path) = file_of(&admin, &request)?;
+    let (share, path) = path_in_share(&admin, &request.name, &request.path)?;
     view(&*restripe::last(share.id, &path).ok_or_else(|| {
         let because = "this node has not rewritten the file since its start";
         Problem::new(StatusCode::NOT_FOUND, because)
@@ -60,9 +60,14 @@ fn view(job: &Job) -> Answer<RestripeView> {
     view.map_err(|because| Problem::new(StatusCode::CONFLICT, because))
 }
 
-fn file_of(admin: &Admin, request: &RestripeRequest) -> Result<(Share, RelPath), Problem> {
-    let share = named(admin, &request.name)?;
-    let path = path_in(&share.settings.path, &request.path);
+/// A share, and a path in it as an operator has typed it.
+pub(in crate::admin) fn path_in_share(
+    admin: &Admin,
+    name: &str,
+    typed: &str,
+) -> Result<(Share, RelPath), Problem> {
+    let share = named(admin, name)?;
+    let path = path_in(&share.settings.path, typed);
     Ok((share, path.map_err(bad)?))
 }
 
