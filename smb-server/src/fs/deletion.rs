@@ -222,6 +222,11 @@ async fn remove_and_tell(
         Err(NotRemoved::ByBin(error)) if !error.is_failure_of_storage() => return Removal::Refused,
         Err(NotRemoved::ByBin(error) | NotRemoved::ByBackend(error)) => error,
     };
+    after_failure(server, delete, &error)
+}
+
+/// What an error of the file system means for a removal.
+fn after_failure(server: &Server, delete: &PendingDelete, error: &BackendError) -> Removal {
     // MS-FSA 2.1.5.5: a directory that holds something stays, without a word.
     let is_usual = matches!(
         error.status(),
