@@ -136,3 +136,37 @@ fn imports_are_found_in_every_spelling() {
     let text = "use crate::{a::{x, y}, b,\n c::z};\nfn f() { crate::d::g(super::super::e::H) } // crate::no";
     assert!(imports(text, 2).iter().eq(["a", "b", "c", "d", "e"]));
 }
+
+/// The methods of the backend's traits that change no file.
+const READING: &str = "volume probe_storage capabilities descriptor_store security \
+    security_on_the_way walk lookup key_at look_again streams is_dir_empty has_symlink \
+    resolve_links sync_dir snapshot quotas observer key kind read_at read_onto read_at_hand lend \
+    flush finish metadata last_change names entry entry_by_name entry_no_follow ea_lengths_of hold \
+    eas allocated_ranges extras as_any reparse_point reparse_point_of has_checksums room label \
+    lock_range take_lease of next";
+
+#[test]
+fn clippy_knows_every_method_that_changes_the_backend() {
+    let (denied, mut count) = (read("../.clippy.toml"), 0);
+    let text = read("backend/src/api.rs") + &read("backend/src/extras.rs");
+    for declaration in text.split("\npub trait ").skip(1) {
+        let (name, body) = (
+            first_names(declaration)[0],
+            declaration.split("\n}").next().unwrap(),
+        );
+        for method in body
+            .split("\n    fn ")
+            .skip(1)
+            .map(|rest| first_names(rest)[0])
+        {
+            let is_denied = denied.contains(&format!("\"smb_backend::{name}::{method}\""));
+            let is_reading = READING.split(' ').any(|known| known == method);
+            assert!(
+                is_denied != is_reading,
+                "{name}::{method}: add it to .clippy.toml or READING"
+            );
+            count += usize::from(is_denied);
+        }
+    }
+    assert_eq!(count, denied.matches("\"smb_backend::").count());
+}
