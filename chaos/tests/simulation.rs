@@ -6,6 +6,7 @@ use std::thread;
 
 use chaos::simulation::table::{Series, Totals, run_series};
 use chaos::simulation::{Bug, Program, Report, Run, Scenario};
+use smb_server::FileOp;
 
 fn make(run: Run) -> Report {
     thread::spawn(move || run.make()).join().unwrap()
@@ -83,6 +84,14 @@ const NOT_OF_CLIENTS: &str = "ClusterInit NodeJoin NodeEnd NodeDrain NodeRemove 
 /// moment of a break: the tests of `smb-server` cause them.
 const NOT_SIMULATED: &str = "ReclaimWaits BreakUndeliverable";
 
+/// The simulated file system has no reparse points and no checksums, so it refuses these requests.
+/// They succeed when the same clients run against real nodes.
+const REFUSED_IN_MEMORY: [FileOp; 3] = [
+    FileOp::SetReparsePoint,
+    FileOp::DeleteReparsePoint,
+    FileOp::SetIntegrity,
+];
+
 #[test]
 fn simulated_clients_cause_every_command_and_file_operation() {
     let source = include_str!("../../persistence/model/src/command/mod.rs");
@@ -107,8 +116,9 @@ fn simulated_clients_cause_every_command_and_file_operation() {
     let commands = missing
         .into_iter()
         .map(|name| format!("first command {name}"));
-    let operations = smb_server::FileOp::ALL
+    let operations = FileOp::ALL
         .iter()
+        .filter(|op| !REFUSED_IN_MEMORY.contains(op))
         .map(|op| format!("first operation {op:?}"));
     let mut missing: Vec<String> = commands.chain(operations).collect();
     for seed in 1..=40 {

@@ -10,7 +10,7 @@ use smb_types::{FileId, LeaseState, OplockLevel};
 use tokio::time::{sleep, timeout};
 
 use super::draw::{Draw, Feature};
-use super::operations::{self, Drawn};
+use super::operations;
 use super::wire::{self, Cache};
 use super::{INNER, INNER_SHARE, SHARE, Site, Workload};
 use crate::checker::linear::Open;
@@ -154,8 +154,8 @@ impl<'a> Client<'a> {
         };
         let result = timeout(self.workload.patience, work).await;
         match result {
-            Ok(Ok(copied)) if copied == name.as_bytes() => {
-                for op in operations::all(Drawn::InPrivate) {
+            Ok(Ok((done, copied))) if copied == name.as_bytes() => {
+                for op in done {
                     let kind = format!("{op:?}");
                     *self
                         .workload

@@ -222,8 +222,9 @@ async fn open(tree: &Tree, path: &str) -> Result<FileId, ClientError> {
 }
 
 /// Sends the operations that are [`Drawn::InPrivate`], on new files whose names begin with `name`.
-/// The session is a Mac's afterwards. Gives what the stream of the copy holds: it must be `name`.
-pub(super) async fn as_mac(tree: &Tree, name: &str) -> Result<Vec<u8>, ClientError> {
+/// The session is a Mac's afterwards. Gives those that the file system has, and what the stream of
+/// the copy holds: it must be `name`.
+pub(super) async fn as_mac(tree: &Tree, name: &str) -> Result<(Vec<FileOp>, Vec<u8>), ClientError> {
     let once = Try::default();
     let (source, target) = (
         open(tree, name).await?,
@@ -233,20 +234,23 @@ pub(super) async fn as_mac(tree: &Tree, name: &str) -> Result<Vec<u8>, ClientErr
     tree.write(stream, 0, Bytes::copy_from_slice(name.as_bytes()), once)
         .await?;
     tree.close(stream, once).await?;
+    let mut done = Vec::new();
     for op in all(Drawn::InPrivate) {
-        match op {
-            FileOp::CopyFile => copy(tree, source, target, Vec::new()).await?,
-            FileOp::SetSecurity => tree.set_info(&allow_everyone(target), once).await?,
-            FileOp::SetReparsePoint => drop(
-                tree.fsctl(source, code::SET_REPARSE_POINT, &POINT, once)
-                    .await?,
-            ),
+        let fsctl =
+            async |code, input: &[u8]| tree.fsctl(source, code, input, once).await.map(drop);
+        let result = match op {
+            FileOp::CopyFile => copy(tree, source, target, Vec::new()).await,
+            FileOp::SetSecurity => tree.set_info(&allow_everyone(target), once).await,
+            FileOp::SetReparsePoint => fsctl(code::SET_REPARSE_POINT, &POINT).await,
             FileOp::DeleteReparsePoint => {
-                let header = [&POINT[..4], &[0; 4]].concat();
-                tree.fsctl(source, code::DELETE_REPARSE_POINT, &header, once)
-                    .await?;
+                fsctl(code::DELETE_REPARSE_POINT, &[&POINT[..4], &[0; 4]].concat()).await
             }
-            _ => return Err(ClientError::Protocol("this operation has no request")),
+            _ => Err(ClientError::Protocol("this operation has no request")),
+        };
+        match result {
+            Ok(()) => done.push(op),
+            Err(error) if error.status() == Some(NtStatus::INVALID_DEVICE_REQUEST) => {}
+            Err(error) => return Err(error),
         }
     }
     let stream = open(tree, &format!("{name}.copy:s")).await?;
@@ -257,7 +261,7 @@ pub(super) async fn as_mac(tree: &Tree, name: &str) -> Result<Vec<u8>, ClientErr
     for file in [stream, source, target] {
         tree.close(file, once).await?;
     }
-    Ok(copied)
+    Ok((done, copied))
 }
 
 fn allow_everyone(file: FileId) -> SetInfoRequest {

@@ -401,7 +401,7 @@ impl OpenAttempt<'_> {
                     backend_handle::close(self.caller.server(), grant.open).await;
                     return Ok(AttemptEnd::Again);
                 };
-                self.done(&grant, handle, &metadata).await
+                self.done(grant, handle, &metadata).await
             }
             // An open of a file that has lost the name is not in the way of this one.
             Outcome::Refused(NtStatus::SHARING_VIOLATION | NtStatus::DELETE_PENDING)

@@ -98,7 +98,7 @@ impl OpenAttempt<'_> {
             backend_handle::close(self.caller.server(), grant.open).await;
             return Ok(AttemptEnd::Again);
         }
-        self.done(&grant, handle, &metadata).await
+        self.done(grant, handle, &metadata).await
     }
 
     /// The reservation that the first try of a replayed CREATE has left at this node. The records
@@ -164,12 +164,12 @@ impl OpenAttempt<'_> {
     /// Gives the client its open.
     pub(super) async fn done(
         &mut self,
-        grant: &Grant,
+        grant: Grant,
         handle: BackendHandle,
         metadata: &smb_backend::Metadata,
     ) -> Result<AttemptEnd, Refusal> {
         let maximal_access = handle.maximal;
-        let open = backend_handle::attach(self.caller, grant, handle).await?;
+        let open = backend_handle::attach(self.caller, &grant, handle).await?;
         if let CreateAction::Overwritten | CreateAction::Superseded = grant.create_action
             && !open.tree.share.is_ca
         {
@@ -182,7 +182,7 @@ impl OpenAttempt<'_> {
             open.reserves_room.store(true, Ordering::Release);
         }
         Ok(AttemptEnd::Done(Box::new(Opened {
-            grant: grant.clone(),
+            grant,
             open,
             metadata: metadata.clone(),
             maximal_access,
