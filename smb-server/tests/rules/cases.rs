@@ -192,3 +192,38 @@ async fn acknowledged_writes_are_synced_after_the_share_has_become_read_only() {
     assert!(scene.disk.syncs() > syncs);
     attempt.close().await;
 }
+
+/// The deletion would remove the new link instead.
+#[tokio::test]
+async fn a_link_does_not_replace_a_file_that_is_being_deleted() {
+    let (scene, mut attempt) = start(FileOp::Link).await;
+    let mut bob = scene.client("bob").await;
+    let request = CreateRequest {
+        create_options: CreateOptions::DELETE_ON_CLOSE,
+        ..entry("d", "g", AccessMask::DELETE)
+    };
+    let file = bob.open(&request).await;
+    scene.disk.inject(Fault::io(Op::Remove).times(u32::MAX));
+    bob.ask(smb_proto::Command::Close, crate::rig::machine::close(file))
+        .await;
+    assert_eq!(attempt.run().await, Err(NtStatus::DELETE_PENDING));
+}
+
+/// The error stands for another client's rename between two lookups.
+#[tokio::test]
+async fn a_stream_is_opened_or_created_although_one_lookup_misses_its_file() {
+    let scene = Scene::new(&["d"]).await;
+    let mut alice = scene.alice().await;
+    let request = CreateRequest {
+        create_disposition: CreateDisposition::OpenIf,
+        ..entry("d", "f:s", AccessMask::READ_DATA)
+    };
+    for passed in 0..2 {
+        let missing = |path: &str| smb_backend::BackendError::NotFound { path: path.into() };
+        scene
+            .disk
+            .inject(Fault::error(Op::Stream, missing).after_passing(passed));
+        assert!(alice.create(&request).await.is_ok(), "after {passed} calls");
+        assert_eq!(scene.disk.waiting(), 0);
+    }
+}

@@ -45,6 +45,8 @@ use crate::{
 
 /// How often a CREATE begins anew because the name changed under it.
 const ATTEMPTS_MAX: usize = 32;
+/// How many of those may follow the loss of a stream's file.
+const STREAM_REPEATS: usize = 4;
 
 /// Where an attempt ends.
 enum AttemptEnd {
@@ -133,11 +135,18 @@ pub(super) async fn open(
         checked: None,
         reserving: None,
     };
+    // A stream takes several lookups, and its file may be renamed or deleted between two of them.
+    let mut repeats = 0..STREAM_REPEATS * usize::from(params.target.stream.is_some());
+    let gone = Refusal::from(BackendError::NotFound {
+        path: String::new(),
+    });
     for _ in 0..ATTEMPTS_MAX {
-        match attempt.run().await? {
-            AttemptEnd::Done(opened) => return Ok(*opened),
-            AttemptEnd::Again => {}
-            AttemptEnd::NoReplay => attempt.is_known = false,
+        match attempt.run().await {
+            Ok(AttemptEnd::Done(opened)) => return Ok(*opened),
+            Ok(AttemptEnd::Again) => {}
+            Ok(AttemptEnd::NoReplay) => attempt.is_known = false,
+            Err(refusal) if refusal == gone && repeats.next().is_some() => {}
+            Err(refusal) => return Err(refusal),
         }
     }
     Err(Refusal::new(

@@ -5,7 +5,7 @@ use smb_backend::RelPath;
 use smb_proto::info::{FileLinkInformation, NotifyAction};
 use smb_types::{FileAttributes, NtStatus};
 
-use super::new_name::{self};
+use super::new_name::{self, NewName};
 use crate::{
     access::Asker,
     error::{Refusal, check_outcome},
@@ -15,6 +15,7 @@ use crate::{
         deletion::backend_key,
         location, recycle,
     },
+    state::Open,
     store::StoreExt as _,
 };
 
@@ -98,12 +99,10 @@ async fn link(
             ));
         }
     }
-    // The file was moved outside SMB: its mark would delete the new link.
-    let (store, share) = (&caller.server().store, open.tree.share.share_id);
-    if store.with_state(|state| state.is_delete_pending(&open.file, share, &to.to_smb())) {
+    if is_going(caller, open, &new_name) {
         return Err(Refusal::new(
             NtStatus::DELETE_PENDING,
-            "this name of the file is marked for deletion",
+            "the new name is marked for deletion",
         ));
     }
     let occupant = new_name.occupant.as_ref().map(|it| (to, it.key));
@@ -120,4 +119,15 @@ async fn link(
         NotifyAction::Added,
     )]);
     Ok(())
+}
+
+/// Tells whether a deletion would remove the new link: that of the file which has the name and was
+/// just closed, or that of the open's own file, which was moved outside SMB.
+fn is_going(caller: &dyn Caller, open: &Open, new_name: &NewName) -> bool {
+    let (share, path) = (&open.tree.share, new_name.at.path().to_smb());
+    let occupant = new_name.occupant.as_ref().map(|it| share.file_key(it.key));
+    caller.server().store.with_state(|state| {
+        let mut files = occupant.iter().chain([&open.file]);
+        files.any(|file| state.is_delete_pending(file, share.share_id, &path))
+    })
 }
