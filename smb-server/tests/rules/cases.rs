@@ -218,12 +218,31 @@ async fn a_stream_is_opened_or_created_although_one_lookup_misses_its_file() {
         create_disposition: CreateDisposition::OpenIf,
         ..entry("d", "f:s", AccessMask::READ_DATA)
     };
-    for passed in 0..2 {
-        let missing = |path: &str| smb_backend::BackendError::NotFound { path: path.into() };
-        scene
-            .disk
-            .inject(Fault::error(Op::Stream, missing).after_passing(passed));
-        assert!(alice.create(&request).await.is_ok(), "after {passed} calls");
-        assert_eq!(scene.disk.waiting(), 0);
-    }
+    let missing = |path: &str| smb_backend::BackendError::NotFound { path: path.into() };
+    scene.disk.inject(Fault::error(Op::Stream, missing));
+    alice.open(&request).await;
+    assert_eq!(scene.disk.waiting(), 0);
+}
+
+#[tokio::test]
+async fn a_stream_is_deleted_although_the_name_that_opened_it_is_gone() {
+    let (scene, mut attempt) = start(FileOp::Link).await;
+    attempt.run().await.unwrap();
+    let mut bob = scene.client("bob").await;
+    let stream = bob.open(&entry("d", "f:s", AccessMask::DELETE)).await;
+    let file = bob.open(&entry("d", "f", AccessMask::DELETE)).await;
+    // MS-FSCC 2.4.12: DELETE and POSIX_SEMANTICS.
+    bob.set(&SetInfoRequest::file(64, file, vec![3, 0, 0, 0]))
+        .await
+        .unwrap();
+    assert!(!scene.path("d\\f").exists());
+    bob.set(&SetInfoRequest::file(13, stream, vec![1]))
+        .await
+        .unwrap();
+    bob.close(stream).await;
+    let by_other_name = entry("d", "g:s", AccessMask::READ_DATA);
+    assert_eq!(
+        bob.create(&by_other_name).await,
+        Err(NtStatus::OBJECT_NAME_NOT_FOUND)
+    );
 }

@@ -36,7 +36,8 @@ pub(super) async fn set(
         ));
     }
     let on = flags.contains(DispositionFlags::DELETE);
-    if location::current_path(caller.server(), open).is_set_aside() {
+    // A stream is still deleted: its file may have other names.
+    if open.stream.is_none() && location::current_path(caller.server(), open).is_set_aside() {
         // Its name may be another file's by now.
         return if on {
             Ok(())

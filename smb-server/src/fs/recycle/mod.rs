@@ -259,8 +259,11 @@ pub(crate) fn replacing(
     let deleter = Deleter::of(&caller.asker()?);
     let kept = match bins.place_of(&old.path)? {
         Some(place) if has_data(&*old.file, &old.metadata)? => {
-            let linked = bins.take(&old.path, &place, &deleter, Transfer::LinkIfPossible);
-            unless_full(share, linked).map_err(refusal)?
+            match bins.take(&old.path, &place, &deleter, Transfer::LinkIfPossible) {
+                // A deletion has taken it meanwhile.
+                Err(_) if file_at(backend, path)?.is_none() => return Ok(replace()?),
+                linked => unless_full(share, linked).map_err(refusal)?,
+            }
         }
         _ => None,
     };
