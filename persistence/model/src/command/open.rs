@@ -15,6 +15,8 @@ use crate::state::{RecordKey, State};
 pub(crate) const OPENS_MAX: usize = 1 << 20;
 /// MS-FSCC allows no longer path.
 pub(crate) const PATH_BYTES_MAX: usize = 4 * 32_760;
+/// From this format level on, the reservation of a new stream holds its key and its file's name.
+const RESERVED_STREAMS_LEVEL: u16 = 7;
 
 /// Opens what exists: one command.
 pub(crate) fn open_file(state: &mut State, fx: &mut Effects, r: &OpenRequest) -> CommandResult {
@@ -97,7 +99,8 @@ pub(crate) fn reserve_at(
     })
 }
 
-/// The record of a reservation for `placed`. It holds the name only if `r` creates a file.
+/// The record of a reservation for `placed`. It holds the name only if `r` creates a file or a
+/// stream.
 fn reservation(
     state: &State,
     fx: &Effects,
@@ -105,8 +108,11 @@ fn reservation(
     r: &OpenRequest,
     placed: &OpenRequest,
 ) -> Open {
+    let creates = r.file.is_none_or(|key| {
+        key != key.unnamed() && !r.overwrites && state.level() >= RESERVED_STREAMS_LEVEL
+    });
     Open {
-        claim: r.claim.filter(|_| r.file.is_none()),
+        claim: r.claim.filter(|_| creates),
         ..grant::record_of(state, fx.now, id, placed, OpenState::Reserved)
     }
 }

@@ -9,6 +9,7 @@ mod abandoned;
 mod completion;
 mod create_guid;
 mod new_stream;
+mod take_up;
 
 use std::sync::{Arc, OnceLock};
 
@@ -383,7 +384,9 @@ impl OpenAttempt<'_> {
         let request = self.request(Wanted {
             file: Some(key),
             path: Some(record_path(&found.path, handle.stream.as_deref())),
-            claim: target.claim_of(found).filter(|_| holds_names),
+            // A reservation with a claim and a file is that of a new stream, or overwrites.
+            claim: (target.claim_of(found))
+                .filter(|_| holds_names && (overwrites || !self.is_known)),
             is_directory: found.metadata.is_directory(),
             granted: handle.granted,
             maximal: handle.maximal,
@@ -460,7 +463,11 @@ impl OpenAttempt<'_> {
             ));
         }
         let is_directory = kind == FileKind::Directory;
+        // The key of a new stream is known before it exists. The reservation takes its place in the
+        // share modes there, so no open by another name of the file can refuse it once it is made.
+        let stream = target.key_of_new_stream();
         let request = self.request(Wanted {
+            file: stream,
             is_directory,
             claim: target.claim(),
             granted: may.granted(),
@@ -473,8 +480,8 @@ impl OpenAttempt<'_> {
         })?;
         match self.reserve(&request).await? {
             Outcome::Reserved { open, resumed } => {
-                if let Err(refusal) = self.check_new_stream(target, &request).await {
-                    return self.complete(target, open, Err(refusal.into())).await;
+                if !resumed && target.key_of_new_stream() != stream {
+                    return (self.complete(target, open, Ok(FileChange::NameChanged))).await;
                 }
                 self.check_reserved(open)?;
                 let change = match target.make(&may) {
@@ -487,7 +494,7 @@ impl OpenAttempt<'_> {
                 self.complete(target, open, change).await
             }
             Outcome::Replayed(grant) => self.replayed(grant).await,
-            other => self.unexpected(None, other).await,
+            other => self.not_reserved(target, &request, other).await,
         }
     }
 
@@ -545,37 +552,5 @@ impl OpenAttempt<'_> {
             action,
             is_directory: false,
         })
-    }
-
-    /// Takes up a reservation whose first owner died before it confirmed. What was to be created is
-    /// made, or is there already and is its own; what was to be overwritten is overwritten again.
-    fn take_up(&self, target: &TargetFile<'_>, reservation: OpenId) -> Result<FileChange, Failure> {
-        let store = &self.caller.server().store;
-        let Some(record) = store.with_state(|state| state.open(reservation).cloned()) else {
-            return Ok(FileChange::NameChanged);
-        };
-        self.check_reserved(reservation).map_err(Failure::kept)?;
-        // A file system that fails now may work at the next replay.
-        let Some(found) = target.find().map_err(Failure::kept)? else {
-            let handle = target.make(&target.may_create(self.params.kind())?)?;
-            return Ok(self.created(target, handle, self.params.is_directory()));
-        };
-        let Some(handle) = target.open_left(&found, &record)? else {
-            return Err(Failure::kept(Refusal::new(
-                NtStatus::FILE_NOT_AVAILABLE,
-                "the name changes while a CREATE is taken up",
-            )));
-        };
-        match record.file {
-            Some(key) if key == target.tree.share.file_key(found.metadata.key) => {
-                self.overwrite(target, reservation, &found, handle)
-            }
-            Some(_) => Ok(FileChange::NameChanged),
-            None => Ok(FileChange::Made {
-                handle,
-                action: CreateAction::Created,
-                is_directory: found.metadata.is_directory(),
-            }),
-        }
     }
 }

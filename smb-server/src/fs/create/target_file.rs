@@ -314,8 +314,8 @@ impl<'a> TargetFile<'a> {
         &self,
         found: &Found,
         record: &OpenRecord,
+        overwrites: bool,
     ) -> Result<Option<BackendHandle>, Refusal> {
-        let overwrites = record.file.is_some();
         let Some(unproven) = self.open(found, overwrites)? else {
             return Ok(None);
         };

@@ -1,0 +1,72 @@
+//! A replayed CREATE continues the reservation that its first try has left.
+
+use persistence_model::{Open, OpenId};
+use smb_types::{CreateAction, NtStatus};
+
+use super::{Failure, FileChange, OpenAttempt};
+use crate::{error::Refusal, fs::create::target_file::TargetFile, store::StoreExt as _};
+
+/// What a reservation was made for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Create,
+    Overwrite,
+    /// To ask the records whether a CREATE of an existing file is a replay. It changes nothing.
+    Inquiry,
+}
+
+impl Purpose {
+    fn of(reservation: &Open) -> Self {
+        match (reservation.file, reservation.request.as_deref()) {
+            (None, _) => Self::Create,
+            (Some(_), Some(request)) if request.overwrites => Self::Overwrite,
+            (Some(file), Some(request)) if file != file.unnamed() && request.claim.is_some() => {
+                Self::Create
+            }
+            (Some(_), _) => Self::Inquiry,
+        }
+    }
+}
+
+impl OpenAttempt<'_> {
+    /// Takes up a reservation whose first owner died before it confirmed. What was to be created is
+    /// made, or is there already and is its own; what was to be overwritten is overwritten again.
+    pub(super) fn take_up(
+        &self,
+        target: &TargetFile<'_>,
+        reservation: OpenId,
+    ) -> Result<FileChange, Failure> {
+        let store = &self.caller.server().store;
+        let Some(record) = store.with_state(|state| state.open(reservation).cloned()) else {
+            return Ok(FileChange::NameChanged);
+        };
+        let purpose = Purpose::of(&record);
+        if purpose == Purpose::Inquiry {
+            return Ok(FileChange::NameChanged);
+        }
+        self.check_reserved(reservation).map_err(Failure::kept)?;
+        // A file system that fails now may work at the next replay.
+        let Some(found) = target.find().map_err(Failure::kept)? else {
+            let handle = target.make(&target.may_create(self.params.kind())?)?;
+            return Ok(self.created(target, handle, self.params.is_directory()));
+        };
+        let Some(handle) = target.open_left(&found, &record, purpose == Purpose::Overwrite)? else {
+            return Err(Failure::kept(Refusal::new(
+                NtStatus::FILE_NOT_AVAILABLE,
+                "the name changes while a CREATE is taken up",
+            )));
+        };
+        let key = target.tree.share.file_key(found.metadata.key);
+        if record.file.is_some_and(|reserved| reserved != key) {
+            return Ok(FileChange::NameChanged);
+        }
+        if purpose == Purpose::Overwrite {
+            return self.overwrite(target, reservation, &found, handle);
+        }
+        Ok(FileChange::Made {
+            handle,
+            action: CreateAction::Created,
+            is_directory: found.metadata.is_directory(),
+        })
+    }
+}
