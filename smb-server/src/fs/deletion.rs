@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use persistence_model::{Command, DeleteId, FileKey, LeaseId, PendingDelete};
+use persistence_model::{Command, DeleteId, FileKey, LeaseId, PendingDelete, State};
 use smb_backend::{BackendError, FileKind, RelPath, Stability};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::NtStatus;
@@ -27,6 +27,8 @@ use crate::{
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// How long one try to remove a file waits for the removal of its streams.
+const STREAMS_WAIT: Duration = Duration::from_secs(10);
 
 /// The backend's name of a file that the records know.
 #[must_use]
@@ -182,6 +184,9 @@ async fn remove_and_tell(
     else {
         return Removal::Over;
     };
+    if !streams_are_removed(server, delete.file).await {
+        return Removal::Failed;
+    }
     let io = server.share_io(&record);
     let mut hung = io.watch();
     let slot = tokio::select! {
@@ -223,6 +228,24 @@ async fn remove_and_tell(
         Err(NotRemoved::ByBin(error) | NotRemoved::ByBackend(error)) => error,
     };
     after_failure(server, delete, &error)
+}
+
+/// Waits until the deleted streams of a file are removed, before the file loses a name. A stream is
+/// found by that name, and would otherwise stay with the file's other names. False: not in time.
+async fn streams_are_removed(server: &Server, file: FileKey) -> bool {
+    let next = || {
+        let first = |state: &State| state.stream_deletes(file).next().map(|delete| delete.file);
+        (file == file.unnamed()).then(|| server.store.with_state(first))?
+    };
+    let removed = async {
+        while let Some(stream) = next() {
+            let mut watch = server.file_watches.watch(stream);
+            if next() == Some(stream) {
+                watch.changed().await;
+            }
+        }
+    };
+    next().is_none() || tokio::time::timeout(STREAMS_WAIT, removed).await.is_ok()
 }
 
 /// What an error of the file system means for a removal.

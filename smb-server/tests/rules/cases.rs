@@ -9,8 +9,8 @@ use smb_proto::{
     message::{create::CreateRequest, query_info::InfoType, set_info::SetInfoRequest},
     security::{Ace, AceFlags, AceKind, Acl, SecurityDescriptor, SecurityInformation},
 };
-use smb_server::FileOp;
-use smb_types::{AccessMask, CreateDisposition, CreateOptions, NtStatus, Sid};
+use smb_server::{FileOp, StoreExt as _};
+use smb_types::{AccessMask, CreateDisposition, CreateOptions, NtStatus, ShareAccess, Sid};
 use tokio::time::Instant;
 
 use super::{
@@ -19,6 +19,7 @@ use super::{
     scene::{SHARE, SIZE, Scene, contents, entry},
     start,
 };
+use crate::rig::machine::body;
 
 #[tokio::test]
 async fn a_copy_that_fails_at_its_second_chunk_is_synced_notified_and_audited() {
@@ -245,4 +246,64 @@ async fn a_stream_is_deleted_although_the_name_that_opened_it_is_gone() {
         bob.create(&by_other_name).await,
         Err(NtStatus::OBJECT_NAME_NOT_FOUND)
     );
+}
+
+#[tokio::test]
+async fn a_stream_and_the_name_that_opened_it_are_deleted_at_one_close() {
+    let (scene, mut attempt) = start(FileOp::Link).await;
+    attempt.run().await.unwrap();
+    let mut bob = scene.client("bob").await;
+    let stream = bob.open(&entry("d", "f:s", AccessMask::DELETE)).await;
+    let file = bob.open(&entry("d", "f", AccessMask::DELETE)).await;
+    for handle in [stream, file] {
+        let disposition = SetInfoRequest::file(13, handle, vec![1]);
+        bob.set(&disposition).await.unwrap();
+    }
+    bob.close(file).await;
+    // The first try fails, so the file's removal would overtake the stream's.
+    scene.disk.inject(Fault::io(Op::Stream).on("d/f"));
+    bob.close(stream).await;
+    while (scene.rig.store).with_state(|state| state.pending_deletes().count()) > 0 {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(scene.disk.waiting(), 0);
+    assert!(!scene.path("d\\f").exists());
+    let by_other_name = entry("d", "g:s", AccessMask::READ_DATA);
+    let missing = Err(NtStatus::OBJECT_NAME_NOT_FOUND);
+    assert_eq!(bob.create(&by_other_name).await, missing);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_by_another_link_cannot_refuse_a_stream_that_is_already_made() {
+    let (scene, mut attempt) = start(FileOp::Link).await;
+    attempt.run().await.unwrap();
+    let (mut alice, mut bob) = (scene.alice().await, scene.client("bob").await);
+    let exclusive = |name| CreateRequest {
+        create_disposition: CreateDisposition::OpenIf,
+        share_access: ShareAccess::NONE,
+        ..entry("d", name, AccessMask::READ_DATA)
+    };
+    let create = |name| {
+        let request = body(|out| exclusive(name).encode(out));
+        vec![(smb_proto::Command::Create, request)]
+    };
+    // Alice's CREATE stops when it has made the stream, until `release` is dropped.
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let (released, path) = (parking_lot::Mutex::new(released), scene.path("d\\f"));
+    let (has_stopped, mut stopped) = tokio::sync::watch::channel(false);
+    let stop = move |_, _: &str| {
+        if rustix::fs::getxattr(&path, "user.DosStream.new:$DATA", &mut [0; 1]).is_ok() {
+            has_stopped.send_replace(true);
+            _ = released.lock().recv();
+        }
+    };
+    let hook = Fault::hook(Op::Open, stop).on("d/f:new").when(When::After);
+    scene.disk.inject(hook.times(u32::MAX));
+    let first = alice.send(create("f:new")).await;
+    stopped.wait_for(|has| *has).await.unwrap();
+    let second = bob.send(create("g:new")).await;
+    bob.listen().await;
+    drop(release);
+    assert_eq!(alice.statuses(&first).await, [NtStatus::SUCCESS]);
+    assert_eq!(bob.statuses(&second).await, [NtStatus::SHARING_VIOLATION]);
 }

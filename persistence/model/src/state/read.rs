@@ -480,6 +480,13 @@ impl State {
         self.pending_deletes().filter(|delete| self.is_due(delete))
     }
 
+    /// The named streams of a file that are to be removed.
+    pub fn stream_deletes(&self, file: FileKey) -> impl Iterator<Item = &PendingDelete> {
+        let of = |stream| DeleteId::of_file(FileKey { stream, ..file });
+        let all = *of(1).start()..=*of(u64::MAX).end();
+        self.pending_deletes.range(all).map(|(_, delete)| delete)
+    }
+
     /// Tells whether a name has to be removed now. One by which streams are open stays until they
     /// are closed.
     // MS-FSA 2.1.5.4
