@@ -157,6 +157,7 @@ impl PosixBackend {
             supplement: None,
             below: None,
             condition: Default::default(),
+            search: Default::default(),
         };
         let attributes = AttributeCache::new(ceph::is_cephfs(&capabilities.kind));
         let page_cache = page_cache::PageCache::below(&root);

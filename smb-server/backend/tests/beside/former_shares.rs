@@ -59,6 +59,30 @@ fn an_outer_share_needs_no_inner_share() {
 }
 
 #[test]
+fn a_file_leaves_an_inner_share_that_the_outer_share_has_never_known() {
+    let dir = tempfile::tempdir().unwrap();
+    make_large(&open_share(&dir, "outer/a/inner"), "f");
+    sh(&dir, "mv outer/a/inner/f outer/f");
+    let outer = open_share(&dir, "outer");
+    assert_whole(&*take(&outer, &job("1", None), 7), "f");
+    assert_whole(&outer, "f");
+}
+
+#[test]
+fn neither_a_check_nor_the_search_for_a_store_follows_a_link() {
+    let dir = tempfile::tempdir().unwrap();
+    let other = open_share(&dir, "other");
+    make_large(&other, "f");
+    make_large(&other, "g");
+    let share = open_share(&dir, "share");
+    sh(&dir, "mv other/f share/f; ln -s ../other share/link");
+    let files = AtomicU64::new(0);
+    let found = check_large_values(&[share], true, &files).unwrap();
+    assert_eq!((found.damaged, files.into_inner()), (1, 2));
+    assert_whole(&other, "g");
+}
+
+#[test]
 fn a_repair_keeps_the_values_of_files_in_a_removed_share() {
     let dir = tempfile::tempdir().unwrap();
     let inner = open_share(&dir, "outer/inner");

@@ -98,6 +98,20 @@ fn only_unchanged_files_are_shared_with_the_copy_before() {
 }
 
 #[test]
+fn a_copy_is_made_and_removed_without_following_links() {
+    let (dir, fs) = share();
+    let outside = tempfile::tempdir().unwrap();
+    let out = outside.path().display();
+    sh(&dir, &format!("echo x >{out}/kept; ln -s {out} link"));
+    let job = job("1", None);
+    take(&fs, &job, 7);
+    sh(&dir, "test -L .holdfast-volume.snapshots/1/link");
+    fs.remove_snapshot(&job).unwrap();
+    let script = format!("test ! -e .holdfast-volume.snapshots/1; test -s {out}/kept");
+    sh(&dir, &script);
+}
+
+#[test]
 fn a_link_in_the_place_of_their_directory_is_not_followed() {
     let (dir, fs) = share();
     sh(

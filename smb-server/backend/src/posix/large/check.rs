@@ -167,7 +167,12 @@ impl Check<'_> {
 impl Visitor for Check<'_> {
     fn examine(&mut self, share: &Shared, node: &Node, stat: &Statx) -> Result<()> {
         self.files.fetch_add(1, Ordering::Relaxed);
-        self.used.extend(node.descriptor_names()?);
+        let large = &share.home.large;
+        for name in node.descriptor_names()? {
+            let place = || large.place_of(&node.fd);
+            node.in_store(large.patiently(|| large.find_for(DESCRIPTORS, &name, true, place)))?;
+            self.used.insert(name);
+        }
         if self.repair && kind_of(stat) == FileKind::Directory {
             share.home.large.remember_if_store(&node.fd);
         }
@@ -177,7 +182,7 @@ impl Visitor for Check<'_> {
         match node.pointer()? {
             Some(name)
                 if node
-                    .in_store(share.home.large.annex(&name, &node.fd))?
+                    .in_store(large.patiently(|| large.annex(&name, &node.fd)))?
                     .is_none() =>
             {
                 is_damaged = true

@@ -51,7 +51,7 @@ impl Gathering<'_> {
             .transpose()?;
         let is_frozen = frozen.is_some();
         let file = || Some(file.trim_start_matches('/').into());
-        let today = || self.today.find_for(section, name, true, file);
+        let today = || (self.today).patiently(|| self.today.find_for(section, name, true, file));
         let found = frozen.map_or_else(today, |fd| Ok(Some(fd)));
         // Lost in the share too, as its check says.
         let Some(from) = found? else {

@@ -6,6 +6,7 @@
 
 mod check;
 mod gather;
+mod search;
 mod stores;
 mod values;
 mod walk;
@@ -79,6 +80,7 @@ pub(super) struct LargeStore {
     /// Of a writable layer that starts empty: the root of its snapshot.
     pub(super) below: Option<Arc<OwnedFd>>,
     pub(super) condition: OnceLock<Condition>,
+    pub(super) search: Arc<search::Search>,
 }
 
 /// Whether the store may be written.
@@ -115,7 +117,8 @@ impl LargeStore {
         own.or_else(of_supplement).or_else(of_others).transpose()
     }
 
-    /// As [`Self::find`], and last in the stores above the file that points to the entry.
+    /// As [`Self::find`], then in the stores above the file that points to the entry, and last in
+    /// all stores of the share.
     fn find_for(
         &self,
         section: Section,
@@ -125,7 +128,8 @@ impl LargeStore {
     ) -> Result<Option<OwnedFd>> {
         let above = || self.in_stores_above(&file()?, |root| section.open(root, name));
         let found = self.find(section, name, elsewhere).transpose();
-        found.or_else(above).transpose()
+        let below = || self.in_stores_below(|root| section.open(root, name));
+        found.or_else(above).or_else(below).transpose()
     }
 
     fn annex(&self, name: &str, file: &OwnedFd) -> Result<Option<OwnedFd>> {

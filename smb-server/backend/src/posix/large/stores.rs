@@ -155,12 +155,19 @@ impl LargeStore {
         file: &Path,
         ask: impl Fn(&OwnedFd) -> Option<T>,
     ) -> Option<T> {
-        file.ancestors().find_map(|path| {
-            let root = tree::directory(&self.root, path).ok()?;
-            let answer = self.has_own(&root, STORE).then(|| ask(&root))??;
-            self.remember(path);
-            Some(answer)
-        })
+        (file.ancestors()).find_map(|path| self.in_store_at(path, &ask))
+    }
+
+    /// Asks the store in a directory below the root, and remembers it if it answers.
+    pub(super) fn in_store_at<T>(
+        &self,
+        path: &Path,
+        ask: impl Fn(&OwnedFd) -> Option<T>,
+    ) -> Option<T> {
+        let root = tree::directory(&self.root, path).ok()?;
+        let answer = self.has_own(&root, STORE).then(|| ask(&root))??;
+        self.remember(path);
+        Some(answer)
     }
 
     /// Keeps a store below the root in reach of files that leave its directory.
