@@ -234,3 +234,38 @@ async fn a_user_without_ids_is_reported_and_never_root() {
     let expected = r"CORP\lee (primary group without gidNumber)";
     assert_eq!(ids.unmapped(), [expected]);
 }
+
+#[tokio::test]
+async fn a_local_user_without_a_uid_is_never_root() {
+    let root = tempfile::tempdir().unwrap();
+    let Some(rig) = mapping(root.path(), &Arc::default()) else {
+        return;
+    };
+    recreate(&rig, "ann");
+    let mut ann = connect(&rig, "ann", "local").await;
+    save(&mut ann, "f").await;
+    assert_eq!(owner(&root.path().join("f")), (NOBODY, NOBODY));
+    assert!(can_open(&mut ann, "f").await);
+}
+
+#[tokio::test]
+async fn an_assigned_home_changes_its_owner_on_disk_but_not_behind_a_link() {
+    let (root, ids) = (tempfile::tempdir().unwrap(), Arc::<DomainIds>::default());
+    let Some(rig) = mapping(root.path(), &ids) else {
+        return;
+    };
+    rig.set_option("plain", ShareOption::HomeFolders);
+    ids.set([(in_domain(1104), 5001)].into(), [].into());
+    let script = "mkdir -p old/d other; touch old/d/f old/foreign other/f; ln -s ../other old/link
+        chown -R 4000 old other; chown 4001 old/foreign";
+    let mut shell = std::process::Command::new("sh");
+    let made = shell.args(["-ec", script]).current_dir(&root).status();
+    assert!(made.unwrap().success());
+
+    let (lee, checked) = (in_domain(1104), AtomicU64::default());
+    let assigned = home_folders::assign(&rig.server, ("plain", "old"), &lee, &checked);
+    assigned.await.unwrap();
+    let paths = ["old", "old/d", "old/d/f", "old/foreign", "other", "other/f"];
+    let uids = paths.map(|path| owner(&root.path().join(path)).0);
+    assert_eq!(uids, [5001, 5001, 5001, 4001, 4000, 4000]);
+}

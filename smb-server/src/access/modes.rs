@@ -124,15 +124,19 @@ impl Asker {
         )
     }
 
-    /// Tells whether a new file should belong on disk to its owner, a domain account, and would
-    /// belong to root where that account lacks an id.
+    /// Tells whether a new file should belong on disk to its owner, and would belong to root where
+    /// that account lacks an id. Without stored ACLs, root's files are all that a local user without
+    /// a uid can have.
     fn could_fall_to_root(&self, made: &SecurityDescriptor) -> bool {
-        (self.rules.map || !self.keeps_descriptors())
-            && (made.owner.as_ref()).is_some_and(|owner| self.accounts.is_of_a_domain(owner))
-            && rustix::process::geteuid().is_root()
+        let is_mapped = |owner: &Sid| match (self.rules.map, self.keeps_descriptors()) {
+            (false, true) => false,
+            (true, true) if owner == self.token.user() => true,
+            _ => self.accounts.is_of_a_domain(owner),
+        };
+        made.owner.as_ref().is_some_and(is_mapped) && rustix::process::geteuid().is_root()
     }
 
-    /// Completes the owner and the bits of a new file: a missing id of a domain account is
+    /// Completes the owner and the bits of a new file: a missing id of an account is
     /// `nobody` or `nogroup`, never root. `inherits_group`: its directory gives it a group.
     pub(crate) fn never_root(
         &self,
