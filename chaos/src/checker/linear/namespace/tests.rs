@@ -179,3 +179,25 @@ fn a_directory_that_was_not_empty_at_its_deletion_outlives_later_opens() {
         (opened(false, 1), opened(false, 3)),
     );
 }
+
+// MS-FSA 2.1.5.5: the open belongs to the link that was deleted, not to its name.
+#[test]
+fn an_open_of_a_deleted_link_does_not_delete_a_new_link_of_that_name() {
+    let Input::Open(opening) = shared(1, &[0]) else {
+        unreachable!()
+    };
+    let deletes = true;
+    let history = [
+        (Input::Open(Opening { deletes, ..opening }), opened(true, 9)),
+        done(1, Request::Link(vec![1], Replace::Never)),
+        (shared(2, &[1]), opened(false, 9)),
+        done(1, Request::Delete { posix: true }),
+        done(2, Request::Link(vec![0], Replace::Never)),
+        done(1, Request::Close),
+    ];
+    judge(
+        &history,
+        &shared(3, &[0]),
+        (opened(false, 9), opened(true, 8)),
+    );
+}

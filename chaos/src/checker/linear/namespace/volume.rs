@@ -186,11 +186,19 @@ impl Volume {
                 .is_some_and(|entry| entry.is_doubtful)
             {
                 let mut without = self.clone();
-                without.entries.remove(&link);
+                without.unlink(link);
                 volumes.push(without);
             }
         }
         volumes
+    }
+
+    /// Removes a name. Opens by it stay apart from a later link of their file under the same name.
+    fn unlink(&mut self, link: Link) {
+        self.entries.remove(&link);
+        for open in self.opens.values_mut().filter(|open| open.link == link) {
+            open.link.0 = Id::MAX;
+        }
     }
 
     fn drop_unreachable(&mut self) {
@@ -486,7 +494,12 @@ impl Volume {
             Replace::IfClosed => opens.next().is_none(),
             Replace::Posix => !opens.any(|other| other.denies(DELETE)),
         };
-        is_free.then_some(to)
+        drop(opens);
+        ensure(is_free)?;
+        if target != open.file {
+            self.unlink(to);
+        }
+        Some(to)
     }
 
     fn rename(&mut self, open: &Open, to: &[Name], replace: Replace, is_known: bool) -> Option<()> {
