@@ -24,10 +24,10 @@ const CREATES: usize = 650;
 const CONNECTIONS: usize = 5;
 
 /// A file system that can be made to hang, and is never left so.
-struct Frozen(PathBuf);
+pub(crate) struct Frozen(PathBuf);
 
 impl Frozen {
-    fn make(dir: &Path) -> Self {
+    pub(crate) fn make(dir: &Path) -> Self {
         let (image, mount) = (dir.join("image"), dir.join("mount"));
         std::fs::File::create(&image)
             .unwrap()
@@ -43,11 +43,11 @@ impl Frozen {
         Self(mount)
     }
 
-    fn freeze(&self) {
+    pub(crate) fn freeze(&self) {
         run(Command::new("fsfreeze").arg("--freeze").arg(&self.0));
     }
 
-    fn thaw(&self) {
+    pub(crate) fn thaw(&self) {
         run(Command::new("fsfreeze").arg("--unfreeze").arg(&self.0));
     }
 }
@@ -63,7 +63,7 @@ impl Drop for Frozen {
     }
 }
 
-fn run(command: &mut Command) {
+pub(crate) fn run(command: &mut Command) {
     let output = command.output().unwrap();
     assert!(
         output.status.success(),
@@ -72,7 +72,7 @@ fn run(command: &mut Command) {
     );
 }
 
-async fn tree(cluster: &Cluster, node: usize, share: &str) -> Tree {
+pub(crate) async fn tree(cluster: &Cluster, node: usize, share: &str) -> Tree {
     // What hangs is not the connection's fault.
     let identity = ClientIdentity {
         request_limit: LONG,

@@ -17,6 +17,7 @@ mod from_samba;
 mod garbage;
 mod health;
 mod hung_share;
+mod hung_writes;
 mod import_samba;
 mod in_use;
 mod lease_at_two_nodes;

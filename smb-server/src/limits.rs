@@ -114,9 +114,9 @@ limits! {
     watched_directories_per_user WatchedDirectoriesPerUser: 1 << 14, 1, 1 << 20;
     /// Concurrent file system calls of one share, each with a thread.
     share_calls ShareCalls: 64, SHARE_CALLS_MIN, 1024;
-    /// Requests for one share that have waited for a second.
+    /// Requests that wait for one share whose storage has stood still for a second.
     share_requests_waiting ShareRequestsWaiting: 8192, 16, 1 << 20;
-    /// Messages in progress on one connection.
+    /// Messages of 1 MiB in progress on one connection, or eight times as many small ones.
     messages_per_connection MessagesPerConnection: 512, 8, 1 << 13;
     /// Event streams of the admin API.
     event_watchers EventWatchers: 64, 1, 1024;

@@ -45,6 +45,8 @@ pub const EVENTS_MISSED: &str = "smb_events_missed_total";
 pub const LIMIT_REFUSALS: &str = "smb_limit_refusals_total";
 /// Calls under way into a share's file system, by share.
 pub const SHARE_CALLS: &str = "smb_share_calls";
+/// Gauge: how much asynchronous I/O a share may have in flight, in units of 64 KiB; by `share`.
+pub const SHARE_QUEUE_DEPTH_LIMIT: &str = "smb_share_queue_depth_limit";
 /// Age of the oldest of them, by share: one that grows is a file system that hangs.
 pub const SHARE_OLDEST_CALL: &str = "smb_share_oldest_call_seconds";
 /// Values of the limits in force, by limit.

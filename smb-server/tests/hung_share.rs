@@ -22,7 +22,7 @@ use smb_types::{AccessMask, CreateDisposition, FileId, NtStatus, ShareAccess};
 
 /// Longer than any machine needs.
 const LONG: Duration = Duration::from_secs(120);
-/// Writes of each client. The first has more than the node works on for one connection at one time.
+/// Writes of each client. The first has many more than the share has calls.
 const WRITES: [usize; 3] = [600, 50, 50];
 
 /// A server whose share `data` hangs at `op` until the gate opens.
@@ -191,17 +191,14 @@ async fn seven_hundred_writes() {
         }
         sent.push(ids);
     }
+    // The last quarter is kept for files that have no call.
     let calls_max = Limits::default().share_calls;
-    until(|| gate.waiting() == calls_max).await;
+    until(|| gate.waiting() >= calls_max / 4 * 3).await;
     for (client, ..) in &mut busy {
         client.works_elsewhere().await;
     }
     Busy::new(&rig, "plain", 20).await.works_elsewhere().await;
-    assert_eq!(
-        gate.waiting(),
-        calls_max,
-        "no thread more hangs, and none less"
-    );
+    assert!(gate.waiting() <= calls_max, "no thread more hangs");
     gate.open();
     for ((client, ..), ids) in busy.iter_mut().zip(sent) {
         for id in ids {
@@ -236,14 +233,15 @@ async fn one_too_many() {
     let mut client = Busy::new(&rig, "data", 40).await;
     let file_id = client.create("file").await;
     let mut hanging = Vec::new();
-    for _ in 0..4 {
+    // One file gets half of the calls.
+    for _ in 0..2 {
         hanging.push(
             client
                 .send(Command::Write, |out| write(file_id).encode(out))
                 .await,
         );
     }
-    until(|| gate.waiting() == 4).await;
+    until(|| gate.waiting() == 2).await;
     let (refused, _) = client
         .ask(Command::Write, |out| write(file_id).encode(out))
         .await;
@@ -252,6 +250,7 @@ async fn one_too_many() {
         NtStatus::FILE_NOT_AVAILABLE,
         "clients try again after this"
     );
+    client.create("another file of the share").await;
     client.works_elsewhere().await;
     gate.open();
     for id in hanging {

@@ -4,6 +4,7 @@
 mod access;
 mod accounts_on_disk;
 mod apple_double;
+mod async_io;
 mod cached_writes;
 mod compounds;
 mod compression;
@@ -21,6 +22,7 @@ mod offload;
 mod permissions;
 mod posix_semantics;
 mod programs;
+mod provisioning;
 mod recycle_bin;
 mod reparse_points;
 mod rig;

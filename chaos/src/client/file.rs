@@ -73,6 +73,14 @@ impl OpenPlan {
         }
     }
 
+    /// The same, unbuffered and write-through, as Hyper-V and SQL Server open their files.
+    #[must_use]
+    pub fn virtual_disk(path: &str) -> Self {
+        let mut plan = Self::read_write(path);
+        plan.options |= CreateOptions::NO_INTERMEDIATE_BUFFERING | CreateOptions::WRITE_THROUGH;
+        plan
+    }
+
     /// The same, deleting the file when it is closed.
     #[must_use]
     pub fn deleting(path: &str) -> Self {

@@ -136,6 +136,9 @@ pub(super) async fn open(
     if opening.deletes {
         options |= CreateOptions::DELETE_ON_CLOSE;
     }
+    if !is_directory && opening.handle.is_multiple_of(2) {
+        options |= CreateOptions::NO_INTERMEDIATE_BUFFERING;
+    }
     let plan = OpenPlan {
         desired_access: access_mask(opening.access),
         share_access: ShareAccess(opening.share.into()),

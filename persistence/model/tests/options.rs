@@ -96,3 +96,22 @@ fn the_bytes_of_options_stay() {
     }
     assert_eq!(w.state.all_records(), before);
 }
+
+#[test]
+fn thick_provisioning_needs_level_7() {
+    let command = Command::ShareOptionSet(ShareId(1), ShareOption::ThickProvisioning, true);
+    let compress = Command::ShareOptionSet(ShareId(1), ShareOption::Compress, true);
+    assert_eq!(command.format(), 7);
+    let lines = [compress, command]
+        .map(|it| hex::encode(codec::encode_command(&it)) + "\n")
+        .concat();
+    assert_eq!(compare("thick.hex", &lines), lines);
+    let mut state = State::default();
+    state.set_level(6);
+    assert_eq!(state.options_of_new_share(), []);
+    state.set_level(7);
+    assert_eq!(
+        state.options_of_new_share(),
+        [ShareOption::ThickProvisioning]
+    );
+}

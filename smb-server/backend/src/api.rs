@@ -405,6 +405,11 @@ pub trait BackendFile: Send + Sync + Debug + Any {
     /// Writes all of `data` at the end of the file and tells where that was.
     fn append(&self, data: &[u8], stability: Stability) -> Result<u64>;
 
+    /// Reads and writes that hold no thread; None where the backend has none for this file.
+    fn async_io(&self) -> Option<&dyn crate::AsyncIo> {
+        None
+    }
+
     /// Puts data and metadata on disk.
     fn flush(&self) -> Result<()>;
 
@@ -421,6 +426,12 @@ pub trait BackendFile: Send + Sync + Debug + Any {
     /// Reserves `bytes` for the whole file; fewer than its size cuts it. A refusal may have taken a
     /// part of the room: [`BackendFile::free_spare_room`].
     fn allocate(&self, bytes: u64) -> Result<()>;
+
+    /// Reserves disk space for the holes of a range, also beyond the end; the size stays. A file
+    /// system that reserves none must have that much free (`NoSpace`).
+    fn reserve_range(&self, _range: Range) -> Result<()> {
+        Ok(())
+    }
 
     /// Gives back what is reserved beyond the end of the file. No other may write to the file
     /// meanwhile: what he appends could go with it.

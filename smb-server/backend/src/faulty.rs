@@ -1,12 +1,13 @@
 //! Wraps another backend and fails, delays or reports chosen operations: for tests of what the
 //! server does when the disk does not.
 
+mod async_io;
 mod file;
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
@@ -166,6 +167,7 @@ impl Fault {
 struct Script {
     faults: Mutex<VecDeque<Fault>>,
     syncs: AtomicU64,
+    storage: OnceLock<async_io::Storage>,
 }
 
 impl Script {
@@ -278,6 +280,17 @@ impl FaultyBackend {
             shares_blocks: true,
             ..self
         }
+    }
+
+    /// Makes unbuffered reads and writes asynchronous. `storage` gets each one when it is
+    /// submitted; it happens, passes the faults and completes when that calls it. Counts once.
+    #[must_use]
+    pub fn with_async_io(
+        self,
+        storage: impl Fn(Box<dyn FnOnce() + Send>) + Send + Sync + 'static,
+    ) -> Self {
+        self.script.storage.get_or_init(|| Arc::new(storage));
+        self
     }
 
     /// The number of syncs and synchronous changes so far.

@@ -5,10 +5,12 @@
 //! every node of the cluster can mount. It knows nothing of sessions, opens, leases, share modes or
 //! locks, and keeps nothing about handles on disk.
 //!
-//! All calls block; async callers wrap them in `block_in_place`.
+//! All calls block; async callers wrap them in `block_in_place`. Only [`AsyncIo`] does not wait for
+//! the storage.
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "tests"))]
 
 mod api;
+mod async_io;
 mod dir_cursor;
 mod disposition;
 mod dosattrib;
@@ -33,6 +35,7 @@ pub use api::{
     AtHand, Backend, BackendFile, CreateArgs, DirEntry, Ea, Entry, MustBe, OpenHow, Opened,
     Overwrite, Range, Stability, StreamInfo, Walk, Want,
 };
+pub use async_io::{AsyncIo, Completion, OnCompletion, PreparedTransfer, Transfer};
 pub use dir_cursor::DirCursor;
 pub use error::{BackendError, Result};
 pub use extras::{FileExtras, Label, Quota, Quotas, RangeMode};
@@ -52,7 +55,7 @@ pub use posix::{
     reserved_name_above, set_share_roots, volume_of_marker, wait_for_mount_of, waits_for_program,
 };
 pub use posix::{DirectoryStriping, Rewrite, Striping, stripe_directory};
-pub use posix::{Marker, VisibilityFile, VolumeOwner, VolumeStatus, inspect_volume};
+pub use posix::{FuseLimits, Marker, VisibilityFile, VolumeOwner, VolumeStatus, inspect_volume};
 pub use security::{
     DescriptorStore, PosixEntry, PosixWho, Security, StoredDescriptor, UNFINISHED_MODE, UnixOwner,
 };

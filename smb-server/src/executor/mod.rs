@@ -121,7 +121,7 @@ pub(crate) fn step_back() {
     pool::step_back();
 }
 
-/// Tells whether this thread has lost its place, or given it away.
-pub(crate) fn is_aside() -> bool {
-    pool::is_aside()
+/// How often this thread has called [`step_aside`].
+pub(crate) fn steps_aside() -> u64 {
+    pool::steps_aside()
 }

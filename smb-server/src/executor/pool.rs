@@ -85,6 +85,7 @@ thread_local! {
     static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
     /// Bytes that the task has read since.
     static READ: Cell<usize> = const { Cell::new(0) };
+    static STEPS_ASIDE: Cell<u64> = const { Cell::new(0) };
 }
 
 /// The pool that this thread belongs to.
@@ -105,6 +106,7 @@ pub(super) fn expect_long() {
 }
 
 pub(super) fn step_aside() {
+    STEPS_ASIDE.set(STEPS_ASIDE.get() + 1);
     HERE.with_borrow(|here| {
         if let Some(here) = here {
             here.pool.leave_place(&here.member, None);
@@ -120,9 +122,8 @@ pub(super) fn step_back() {
     });
 }
 
-/// Tells whether this thread has lost its place, or given it away.
-pub(super) fn is_aside() -> bool {
-    is_here() && !has_place()
+pub(super) fn steps_aside() -> u64 {
+    STEPS_ASIDE.get()
 }
 
 fn has_place() -> bool {

@@ -129,6 +129,14 @@ impl BackendFile for AfpInfo {
         })
     }
 
+    fn async_io(&self) -> Option<&dyn smb_backend::AsyncIo> {
+        None
+    }
+
+    fn reserve_range(&self, _: Range) -> Result<()> {
+        Ok(())
+    }
+
     fn as_any(&self) -> &dyn Any {
         self
     }

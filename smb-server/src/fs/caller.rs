@@ -53,6 +53,13 @@ pub(crate) trait Caller: Send + Sync {
     /// Tells the client that its request is pending.
     fn end_silence(&mut self) -> BoxFuture<'_, ()>;
 
+    /// As [`Self::begin_wait`], for a wait that must not fail: where too many requests of the
+    /// connection are pending, this one goes on waiting in silence. May be called again and again.
+    fn tell_pending(&mut self) -> BoxFuture<'_, ()>;
+
+    /// The client has more requests in flight than the storage takes: it gets fewer credits.
+    fn slow_down(&mut self);
+
     /// The request has produced this handle.
     fn opened(&mut self, file_id: FileId);
 

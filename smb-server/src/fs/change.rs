@@ -6,23 +6,26 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use smb_backend::{BackendFile, Range, RelPath, Stability};
+use bytes::Bytes;
+use smb_backend::{AsyncIo, BackendFile, Completion, Range, RelPath, Stability, Transfer};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::{AccessMask, FileTime, NtStatus};
 
 use super::{
-    Caller, FileOp, apple_double,
+    Caller, FileOp, apple_double, async_io,
     audit::{self, Audit},
-    change_time, conflicts, data_change, location,
+    change_time, conflicts,
+    data_change::{self, DataChange},
+    location,
     long_work::{LongWork, STEP_BYTES, long_call},
     op::{Durability, Duties, Effect, Locks},
-    parent_lease, throttle,
+    parent_lease, space, throttle,
 };
 use crate::{
     blocking::{blocking, waiting},
     error::Refusal,
     notify::{self, NamedChange},
-    state::{Open, Share},
+    state::{Open, Server, Share},
     store::IoGuard,
 };
 
@@ -326,12 +329,70 @@ impl<'a> Change<'a> {
     ) -> Result<R, Refusal> {
         let (open, file, server) = (self.open, self.file()?, caller.server());
         debug_assert!(self.guards[0].is_some(), "a step is entered first");
-        let call = || data_change::change_data(server, open, file, || work(&**file, &mut range));
+        let call = || {
+            space::before_write(open, &**file, range)?;
+            data_change::change_data(server, open, file, || work(&**file, &mut range))
+        };
         let result = match stability {
             Stability::Stable => waiting(call),
             Stability::Cached => blocking(call),
         };
-        if has_changed(&result) {
+        self.end_write(server, (range, stability), &result);
+        result
+    }
+
+    /// Writes without holding a thread, and ends the step. False: the file system has declined, and
+    /// the step goes on with [`Self::write`].
+    pub(super) async fn write_async(
+        &mut self,
+        caller: &mut dyn Caller,
+        way: &dyn AsyncIo,
+        (transfer, data): (Transfer, &[u8]),
+    ) -> Result<bool, Refusal> {
+        let (open, file) = (self.open, self.file()?);
+        let begun = blocking(|| {
+            space::before_write(open, &**file, transfer.range)?;
+            DataChange::begin(open, &**file)
+        })?;
+        let access = &mut self.guards[0];
+        let written = match async_io::perform(caller, (open, way), (transfer, data), access).await {
+            Ok(Completion::Written) => Ok(()),
+            Ok(Completion::Failed(error)) => Err(super::data::beyond_largest_file(error)),
+            not_written => {
+                let restored = blocking(|| begun.restore_times(open, &**file));
+                not_written.and(restored)?;
+                return conflicts::check_still_owned(caller, open).map(|()| false);
+            }
+        };
+        let result = blocking(|| begun.end(caller.server(), open, file, written));
+        let stability = transfer.write.unwrap_or_default();
+        self.end_write(caller.server(), (transfer.range, stability), &result);
+        result.map(|()| true)
+    }
+
+    /// Reads without holding a thread. None: the file system has declined.
+    pub(super) async fn read_async(
+        &mut self,
+        caller: &mut dyn Caller,
+        way: &dyn AsyncIo,
+        transfer: Transfer,
+    ) -> Result<Option<Bytes>, Refusal> {
+        let access = &mut self.guards[0];
+        match async_io::perform(caller, (self.open, way), (transfer, &[]), access).await? {
+            Completion::Read(data) => Ok(Some(data)),
+            Completion::Failed(error) => Err(error.into()),
+            _ => Ok(None),
+        }
+    }
+
+    fn end_write<R>(
+        &mut self,
+        server: &Server,
+        (range, stability): (Range, Stability),
+        result: &Result<R, Refusal>,
+    ) {
+        let open = self.open;
+        if has_changed(result) {
             let stability = result.as_ref().map_or(Stability::Cached, |_| stability);
             data_change::note_written(open, range.offset, range.length, stability);
             open.modified.store(true, Ordering::Release);
@@ -340,7 +401,6 @@ impl<'a> Change<'a> {
             self.is_changed = true;
         }
         self.leave();
-        result
     }
 
     /// States the name that the next call gives. `is_taken`: what has it now is deleted.

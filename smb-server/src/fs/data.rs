@@ -3,14 +3,14 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use persistence_model::{ShareOption, State};
-use smb_backend::{AtHand, BackendError, BackendFile, Range, Stability};
+use smb_backend::{AtHand, BackendError, BackendFile, Range, Stability, Transfer};
 use smb_types::{FileAttributes, NtStatus};
 
 use super::{
-    Caller, FileOp,
+    Caller, FileOp, async_io,
     change::{self, Change, Step},
     long_work::long_call,
-    semantics,
+    semantics, space, traffic,
 };
 use crate::{
     blocking::{blocking, waiting},
@@ -21,9 +21,25 @@ use crate::{
     store::StoreExt as _,
 };
 
-/// Where the largest file ends.
-// windows: 16 TiB less one cluster of the largest size.
-const FILE_BYTES_MAX: u64 = 0xFFF_FFFF_0000;
+/// What the flags of a READ or WRITE ask for, beyond what its handle does.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Flags {
+    /// The data must be on stable storage.
+    pub(crate) is_stable: bool,
+    /// The data should pass no cache.
+    pub(crate) is_unbuffered: bool,
+}
+
+/// The refusal for an error of a call that may grow a file.
+// windows: a file beyond the file system's limit is a wrong parameter, not a full disk.
+pub(super) fn beyond_largest_file(error: BackendError) -> Refusal {
+    match error {
+        BackendError::TooLarge { what: "file", .. } => {
+            Refusal::invalid("beyond the largest file of the file system")
+        }
+        error => error.into(),
+    }
+}
 
 /// Refuses a range that ends beyond the largest offset.
 pub(super) fn check_range(offset: u64, length: u64) -> Result<Range, Refusal> {
@@ -42,7 +58,7 @@ pub(super) fn check_range(offset: u64, length: u64) -> Result<Range, Refusal> {
 pub(crate) async fn read<'b>(
     caller: &mut dyn Caller,
     open: &Arc<Open>,
-    (Range { offset, length }, minimum): (Range, u64),
+    (Range { offset, length }, minimum, flags): (Range, u64, Flags),
     buffer: impl FnOnce() -> &'b mut Vec<u8>,
 ) -> Result<usize, Refusal> {
     let mut change = Change::begin(caller, open, FileOp::Read)?;
@@ -50,7 +66,19 @@ pub(crate) async fn read<'b>(
         let file = change.file()?;
         let range = check_range(offset, length)?;
         change.enter(caller, Step::moving(range)).await?;
-        let count = read_onto(&**file, range, buffer())?;
+        let transfer = Transfer::unbuffered_read(range);
+        let is_unbuffered = flags.is_unbuffered || async_io::is_unbuffered(open);
+        let data = match is_unbuffered.then(|| async_io::way_for(open, transfer)) {
+            Some(Some(way)) => Box::pin(change.read_async(caller, way, transfer)).await?,
+            _ => None,
+        };
+        let count = if let Some(data) = data {
+            buffer().extend_from_slice(&data);
+            data.len()
+        } else {
+            let _in_storage = traffic::in_call(caller, open);
+            read_onto(&**file, range, buffer())?
+        };
         // MS-SMB2 3.3.5.12
         if (count == 0 && length > 0) || (count as u64) < minimum {
             return Err(Refusal::new(
@@ -95,16 +123,16 @@ fn read_onto(
     }
 }
 
-/// Writes or appends. `is_stable`: the data must be on stable storage, whatever the handle.
+/// Writes or appends.
 // MS-FSA 2.1.5.4
 pub(crate) async fn write(
     caller: &mut dyn Caller,
     open: &Arc<Open>,
     offset: u64,
     data: &[u8],
-    is_stable: bool,
+    flags: Flags,
 ) -> Result<(), Refusal> {
-    let stability = if is_stable {
+    let stability = if flags.is_stable {
         Stability::Stable
     } else {
         open.stability()
@@ -117,13 +145,23 @@ pub(crate) async fn write(
             let offset = blocking(|| file.metadata())?.size;
             Range { offset, length }
         } else {
-            check_written_range(offset, length)?
+            check_range(offset, length)?
         };
         change.enter(caller, Step::moving(range)).await?;
         if length == 0 {
             return Ok(());
         }
+        let is_unbuffered = flags.is_unbuffered || async_io::is_unbuffered(open);
+        let transfer = Transfer::write(range, stability, is_unbuffered);
+        if !appends
+            && let Some(way) = async_io::way_for(open, transfer)
+            && Box::pin(change.write_async(caller, way, (transfer, data))).await?
+        {
+            open.position.store(offset + length, Ordering::Relaxed);
+            return Ok(());
+        }
         let is_repeated = appends && open.is_posix() && caller.is_replay();
+        let _in_storage = traffic::in_call(caller, open);
         change.write(caller, (range, stability), |file, range| {
             if is_repeated && let Some(at) = posix::find_appended(file, data)? {
                 range.offset = at;
@@ -131,7 +169,7 @@ pub(crate) async fn write(
             } else if appends {
                 range.offset = file.append(data, stability)?;
             } else {
-                file.write_at(offset, data, stability)?;
+                (file.write_at(offset, data, stability)).map_err(beyond_largest_file)?;
             }
             open.position
                 .store(range.offset + length, Ordering::Relaxed);
@@ -140,14 +178,6 @@ pub(crate) async fn write(
     }
     .await;
     change.finish(caller, result).await
-}
-
-fn check_written_range(offset: u64, length: u64) -> Result<Range, Refusal> {
-    let range = check_range(offset, length)?;
-    if length > 0 && offset + length > FILE_BYTES_MAX {
-        return Err(Refusal::invalid("beyond the largest offset"));
-    }
-    Ok(range)
 }
 
 /// Makes a range read as zeros. The size stays.
@@ -270,12 +300,8 @@ pub(crate) async fn set_end_of_file(
     end: u64,
 ) -> Result<(), Refusal> {
     change::run(caller, open, FileOp::SetEndOfFile, |file| {
-        file.set_len(end).map_err(|error| match error {
-            BackendError::TooLarge { what: "file", .. } => {
-                Refusal::invalid("beyond the largest file size")
-            }
-            error => error.into(),
-        })?;
+        space::before_resize(open, &**file, end)?;
+        file.set_len(end).map_err(beyond_largest_file)?;
         open.unsynced.lock().cut(end);
         Ok(())
     })

@@ -3,14 +3,15 @@
 //!
 //! Knows nothing of the messages, and not whether the change may be.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use smb_backend::{BackendFile, SetBasic, Stability};
+use smb_types::FileTime;
 
 use super::change_time;
 use crate::{
     error::Refusal,
-    state::{Open, Server},
+    state::{Open, Server, open::KeptTimes},
 };
 
 /// Bits of [`Open::frozen_times`].
@@ -36,11 +37,50 @@ pub(crate) fn change_data<R>(
     file: &Arc<dyn BackendFile>,
     change: impl FnOnce() -> Result<R, Refusal>,
 ) -> Result<R, Refusal> {
-    let change_time = change_time::to_keep(open)?;
-    let result = keeping_times(open, file, || {
-        let result = change()?;
+    let begun = DataChange::begin(open, &**file)?;
+    begun.end(server, open, file, change())
+}
+
+/// A change of a file's data that is in progress.
+#[must_use = "`end` restores the frozen times"]
+pub(super) struct DataChange {
+    keeps_times: bool,
+}
+
+impl DataChange {
+    /// Blocks if the open has frozen a time.
+    // MS-FSA 2.1.4.17
+    // A time that an open has set, or frozen with −1, is not touched by what goes on through that
+    // open.
+    pub(super) fn begin(open: &Open, file: &dyn BackendFile) -> Result<Self, Refusal> {
+        let bits = open.frozen_times.load(Ordering::Acquire);
+        let keeps_times = bits & (frozen::WRITE | frozen::ACCESS | frozen::CHANGE) != 0;
+        if !keeps_times {
+            return Ok(Self { keeps_times });
+        }
+        let mut kept = open.optional().kept_times.lock();
+        if kept.changes == 0 {
+            let before = (bits & (frozen::WRITE | frozen::ACCESS) != 0).then(|| file.metadata());
+            let before = before.transpose()?;
+            let before = |bit| before.as_ref().filter(|_| bits & bit != 0);
+            kept.times.last_write = before(frozen::WRITE).map(|it| it.last_write);
+            kept.times.last_access = before(frozen::ACCESS).map(|it| it.last_access);
+            kept.change_time = change_time::to_keep(open)?;
+        }
+        kept.changes += 1;
+        Ok(Self { keeps_times })
+    }
+
+    /// Blocks. A change that has failed in the middle is one, too.
+    pub(super) fn end<R>(
+        self,
+        server: &Server,
+        open: &Open,
+        file: &Arc<dyn BackendFile>,
+        result: Result<R, Refusal>,
+    ) -> Result<R, Refusal> {
         // The file system does not see a change of a named stream as one of the file's data.
-        if open.stream.is_some() {
+        if open.stream.is_some() && result.is_ok() {
             let now = SetBasic {
                 last_write: Some(server.clock.now()),
                 ..SetBasic::default()
@@ -50,12 +90,42 @@ pub(crate) fn change_data<R>(
                 tracing::debug!(%error, "the write time of a stream's file is not updated");
             }
         }
-        Ok(result)
-    });
-    // A change that fails in the middle is one, too.
-    mark_for_backup(server, open, file);
-    change_time::keep_after_write(open, change_time);
-    result
+        mark_for_backup(server, open, file);
+        let restored = self.restore_times(open, &**file);
+        result.and_then(|value| restored.map(|()| value))
+    }
+
+    /// Ends a change that has written nothing, or that is repeated.
+    pub(super) fn restore_times(self, open: &Open, file: &dyn BackendFile) -> Result<(), Refusal> {
+        if !self.keeps_times {
+            return Ok(());
+        }
+        let mut kept = open.optional().kept_times.lock();
+        kept.changes -= 1;
+        if kept.changes > 0 {
+            return Ok(());
+        }
+        let restored = (kept.times != SetBasic::default()).then(|| file.set_basic(&kept.times));
+        change_time::keep_after_write(open, kept.change_time);
+        Ok(restored.transpose().map(drop)?)
+    }
+}
+
+/// The client has set or thawed times: changes that are in progress must not bring old ones back.
+pub(super) fn times_were_set(open: &Open, set: &SetBasic, change: Option<FileTime>, thawed: u64) {
+    let Some(optional) = open.optional_if_used() else {
+        return;
+    };
+    let KeptTimes {
+        times, change_time, ..
+    } = &mut *optional.kept_times.lock();
+    for (kept, new, bit) in [
+        (&mut times.last_write, set.last_write, frozen::WRITE),
+        (&mut times.last_access, set.last_access, frozen::ACCESS),
+        (change_time, change, frozen::CHANGE),
+    ] {
+        *kept = new.or(*kept).filter(|_| thawed & bit == 0);
+    }
 }
 
 /// Notes what a change has written: bytes that only a cache has may be lost yet.
@@ -80,44 +150,12 @@ pub(crate) fn note_resized(open: &Open) {
 /// Sets ARCHIVE, which tells incremental backups that the file was changed.
 // MS-FSA 2.1.4.17
 pub(crate) fn mark_for_backup(server: &Server, open: &Open, file: &Arc<dyn BackendFile>) {
-    let (marks, now) = (&server.backup_marks, server.clock.instant());
-    let seen = *open.backup_mark.lock();
-    if seen.is_some_and(|seen| marks.holds(seen, now)) {
-        return;
-    }
-    let seen = marks.mark(now, || {
+    let now = || server.clock.instant();
+    server.backup_marks.ensure(&open.backup_mark, now, || {
         // The data have changed all the same: a full disk, or a file system without attributes,
         // does not make that a failure.
         if let Err(error) = file.mark_for_backup() {
             tracing::debug!(%error, "a changed file is not marked for the next backup");
         }
     });
-    *open.backup_mark.lock() = seen;
-}
-
-/// Does something that changes a file's times and puts back those that this open has frozen.
-///
-/// # Errors
-/// What `change` says, or the file system.
-// MS-FSA 2.1.4.17
-// A time that an open has set, or frozen with −1, is not touched by what goes on through that
-// open.
-fn keeping_times<R>(
-    open: &Open,
-    file: &Arc<dyn BackendFile>,
-    change: impl FnOnce() -> Result<R, Refusal>,
-) -> Result<R, Refusal> {
-    let bits = open.frozen_times.load(std::sync::atomic::Ordering::Acquire);
-    if bits & (frozen::WRITE | frozen::ACCESS) == 0 {
-        return change();
-    }
-    let before = file.metadata()?;
-    let result = change()?;
-    let set = SetBasic {
-        last_write: (bits & frozen::WRITE != 0).then_some(before.last_write),
-        last_access: (bits & frozen::ACCESS != 0).then_some(before.last_access),
-        ..SetBasic::default()
-    };
-    file.set_basic(&set)?;
-    Ok(result)
 }

@@ -13,7 +13,8 @@ use super::{
     Caller, FileOp,
     change::{self, Change},
     change_time,
-    data_change::{frozen, mark_for_backup},
+    data_change::{frozen, mark_for_backup, times_were_set},
+    space,
 };
 use crate::{blocking::blocking, error::Refusal, state::Open};
 
@@ -110,6 +111,7 @@ fn change_basic(
     if let Some(time) = time.filter(|_| is_stored) {
         change.apply(caller, |_| change_time::set(open, time))?;
     }
+    times_were_set(open, &set, new_time, times.thaw);
     open.frozen_times.fetch_and(!times.thaw, Ordering::AcqRel);
     open.frozen_times.fetch_or(times.freeze, Ordering::AcqRel);
     Ok(())
@@ -170,6 +172,9 @@ pub(crate) async fn set_sparse(
     is_sparse: bool,
 ) -> Result<(), Refusal> {
     change::run(caller, open, FileOp::SetSparse, |file| {
+        if !is_sparse {
+            space::before_filling(open, &**file)?;
+        }
         Ok(file.set_sparse(is_sparse)?)
     })
     .await

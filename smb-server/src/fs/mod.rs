@@ -3,6 +3,7 @@
 
 mod afp_info;
 pub mod apple_double;
+mod async_io;
 pub(crate) mod audit;
 mod caller;
 mod change;
@@ -32,9 +33,12 @@ pub(crate) mod reparse_point;
 pub(crate) mod security;
 pub(crate) mod semantics;
 mod share_fs;
+mod space;
 pub(crate) mod streams;
 pub(crate) mod target;
 pub(crate) mod throttle;
+pub(crate) mod traffic;
+pub(crate) mod turn;
 mod unnamed_stream;
 mod vetoed_leftovers;
 pub(crate) mod view;

@@ -216,6 +216,14 @@ impl Caller for Nested<'_> {
         self.caller.end_silence()
     }
 
+    fn tell_pending(&mut self) -> BoxFuture<'_, ()> {
+        self.caller.tell_pending()
+    }
+
+    fn slow_down(&mut self) {
+        self.caller.slow_down();
+    }
+
     fn opened(&mut self, _: FileId) {}
 
     fn leave_open(&mut self) {}

@@ -75,6 +75,14 @@ impl Caller for RequestContext {
         Box::pin(Self::end_silence(self))
     }
 
+    fn tell_pending(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(Self::tell_pending(self))
+    }
+
+    fn slow_down(&mut self) {
+        self.is_overloading = true;
+    }
+
     fn opened(&mut self, file_id: FileId) {
         Self::opened(self, file_id);
     }

@@ -4,7 +4,6 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use smb_proto::{Command, HEADER_SIZE};
-use smb_types::NtStatus;
 
 use super::{RequestContext, create, dispatch, storage_error};
 use crate::{
@@ -12,15 +11,16 @@ use crate::{
     error::Refusal,
     executor,
     fs::{self, handle_timeouts},
-    limits::Limit,
     send::Response,
-    state::{Open, ShareIo, TreeConnect, share_io::Slot},
+    state::{
+        Open, ShareIo, TreeConnect,
+        fair_queue::Flow,
+        share_io::{Demand, Slot},
+    },
 };
 
 /// A request that moves no more than this is done in a moment.
 const SHORT_BYTES: usize = 128 << 10;
-/// How long a request waits for its share's file system as if it were at work.
-const SLOT_WAIT_SHORT: Duration = Duration::from_secs(1);
 
 /// Whether a request is usually done in a moment.
 fn is_short(ctx: &RequestContext) -> bool {
@@ -95,16 +95,17 @@ async fn on_storage(ctx: &mut RequestContext) -> Result<Response, Refusal> {
     let Some(io) = io else {
         return dispatch(ctx).await;
     };
-    let slot = match io.try_slot() {
+    let demand = Demand::new(flow_of(ctx), data_bytes(ctx));
+    let slot = match io.try_slot_for(demand) {
         Some(slot) => slot,
-        None => wait_for_slot(ctx, &io).await?,
+        None => Box::pin(wait_for_slot(ctx, &io, demand)).await?,
     };
     let answer = {
         let handler = pin!(async {
             let answer = dispatch(ctx).await;
             answer.map_err(|refusal| storage_error::judge(ctx, refusal))
         });
-        io.run(slot, handler).await
+        io.run_for(demand, slot, handler).await
     };
     // Also after an error: a copy that fails acknowledges its first part.
     if let Some(open) = with_unreported_writes(ctx) {
@@ -123,36 +124,44 @@ fn with_unreported_writes(ctx: &RequestContext) -> Option<Arc<Open>> {
     (!open.write_through && cached_writes::needs_report(open)).then(|| Arc::clone(open))
 }
 
-/// Waits until the share's file system takes another call. After [`SLOT_WAIT_SHORT`] the
-/// connection's other requests go on, and the client hears that this one is pending.
-async fn wait_for_slot<'a>(ctx: &mut RequestContext, io: &'a ShareIo) -> Result<Slot<'a>, Refusal> {
-    let mut slot = pin!(io.slot());
+/// Waits for the request's turn at the share's file system.
+async fn wait_for_slot<'a>(
+    ctx: &mut RequestContext,
+    io: &'a ShareIo,
+    demand: Demand,
+) -> Result<Slot<'a>, Refusal> {
     let may_reclaim = ctx
         .tree
         .as_ref()
         .filter(|_| ctx.header.command == Command::Create);
     let _held = may_reclaim.map(|tree| handle_timeouts::hold(ctx, tree.share.share_id, None));
-    let whole = ctx.server.config.share_wait;
-    let short = SLOT_WAIT_SHORT.min(whole);
-    if let Ok(slot) = tokio::time::timeout(short, &mut slot).await {
-        return Ok(slot);
-    }
-    let refuse = |ctx: &RequestContext, limit| {
-        ctx.server.refused(limit, ctx.connection.peer.ip());
-        Refusal::new(
-            NtStatus::FILE_NOT_AVAILABLE,
-            "the share's file system does not answer",
-        )
+    fs::turn::wait(ctx, io, || io.progress(), io.slot_for(demand)).await
+}
+
+/// Whose turn a request takes. The handler checks the FileId.
+fn flow_of(ctx: &RequestContext) -> Flow {
+    // MS-SMB2 2.2.17 to 2.2.39: where the FileId is.
+    let at = match ctx.header.command {
+        Command::Flush | Command::Ioctl | Command::QueryDirectory => Some(8),
+        Command::Read | Command::Write | Command::SetInfo => Some(16),
+        Command::QueryInfo => Some(24),
+        _ => None,
     };
-    let _queued = io
-        .queue(ctx.server.config.limits.share_requests_waiting)
-        .ok_or_else(|| refuse(ctx, Limit::ShareRequestsWaiting))?;
-    ctx.go_async().await?;
-    let cancelled = ctx.cancelled();
-    tokio::select! {
-        biased;
-        slot = &mut slot => Ok(slot),
-        () = cancelled.cancelled() => Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),
-        () = tokio::time::sleep(whole - short) => Err(refuse(ctx, Limit::ShareCalls)),
+    let named = at.and_then(|at| ctx.message.get(HEADER_SIZE + at..)?.first_chunk());
+    let related = ctx.chain.file_id.map(|file_id| file_id.persistent);
+    let file = named.map(|bytes| related.unwrap_or_else(|| u64::from_le_bytes(*bytes)));
+    Flow::new(ctx.connection.client_guid(), file)
+}
+
+/// Counts an answered request, with the bytes of its message and of its response's body.
+pub(super) fn count(ctx: &RequestContext, bytes: (u64, u64), took: Duration) {
+    let command = ctx.header.command;
+    ctx.server.requests.count(command, took);
+    if let Some(io) = ctx.tree.as_ref().and_then(|tree| tree.share.io.as_ref()) {
+        io.traffic.count(command, bytes, took);
+    }
+    if let (Command::Read | Command::Write, Some(counted)) = (command, &ctx.counted) {
+        let moved = (command == Command::Write, data_bytes(ctx) as u64);
+        fs::traffic::answered(ctx, counted.open(), moved, took);
     }
 }

@@ -113,6 +113,8 @@ pub struct RequestContext {
     pub(crate) silent_until: Option<Instant>,
     /// Place among the messages worked on at one time; given back when the request begins to wait.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
+    /// The request has waited long for a storage that is busy.
+    pub(crate) is_overloading: bool,
     /// Set by [`Self::disconnect`].
     pub(crate) doom: Option<Disconnect>,
 }
@@ -353,6 +355,27 @@ impl RequestContext {
         }
     }
 
+    /// See [`crate::fs::Caller::tell_pending`].
+    pub(crate) async fn tell_pending(&mut self) {
+        let limit = self.server.config.limits.async_requests_per_connection;
+        // The other half stays for requests that fail without a place, such as a lock that waits.
+        if self.is_async() || self.connection.async_requests() >= limit.div_ceil(2) {
+            return;
+        }
+        match self.silent_until {
+            Some(until) if until <= Instant::now() => self.end_silence().await,
+            _ => _ = self.go_async().await,
+        }
+    }
+
+    /// The credits for the first response to the request.
+    pub(crate) fn grant_credits(&self) -> u16 {
+        let (header, mut window) = (&self.header, self.connection.window.lock());
+        let is_charged = self.negotiated().supports_multi_credit;
+        let charge = if is_charged { header.credit_charge } else { 1 };
+        window.answer(charge, header.credits, self.is_overloading)
+    }
+
     /// Sends STATUS_PENDING with an AsyncId, after the responses of earlier elements.
     async fn send_interim(&mut self) -> Result<(), Refusal> {
         let limit = self.server.config.limits.async_requests_per_connection;
@@ -367,7 +390,7 @@ impl RequestContext {
         self.permit = None;
         let gone = |_| Refusal::new(NtStatus::CANCELLED, "the connection is gone");
         self.flush_finished().await?;
-        let credits = self.connection.window.lock().grant(self.header.credits);
+        let credits = self.grant_credits();
         let session_id = self
             .session
             .as_ref()

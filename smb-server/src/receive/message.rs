@@ -13,7 +13,11 @@ use smb_types::{Dialect, NtStatus};
 use tokio::sync::OwnedSemaphorePermit;
 use tracing::Instrument as _;
 
-use super::{RequestContext, carry_out::carry_out, context::Chain};
+use super::{
+    RequestContext,
+    carry_out::{carry_out, count},
+    context::Chain,
+};
 use crate::{
     error::{Disconnect, Refusal},
     fs::parent_lease,
@@ -127,6 +131,7 @@ async fn answer(
                 tree: None,
                 counted: None,
                 silent_until: None,
+                is_overloading: false,
                 ..earlier
             },
         };
@@ -208,6 +213,7 @@ fn new_context(
         counted: None,
         silent_until: None,
         permit,
+        is_overloading: false,
         doom: None,
     }
 }
@@ -266,10 +272,10 @@ async fn one(ctx: &mut RequestContext, signature: Signature) -> Result<(), Disco
     ctx.chain.tree = ctx.tree.clone().or(ctx.chain.tree.take());
     // Nothing is said while another node may already speak for this one.
     hold(ctx).await?;
-    ctx.counted = None;
     let bytes = (ctx.message.len() as u64, response.body().len() as u64);
     queue(ctx, response, key);
     count(ctx, bytes, ctx.server.clock.instant() - started);
+    ctx.counted = None;
     Ok(())
 }
 
@@ -281,14 +287,6 @@ async fn over_rdma(ctx: &mut RequestContext) -> Result<Response, Refusal> {
     }
 }
 
-fn count(ctx: &RequestContext, bytes: (u64, u64), took: Duration) {
-    let command = ctx.header.command;
-    ctx.server.requests.count(command, took);
-    if let Some(io) = ctx.tree.as_ref().and_then(|tree| tree.share.io.as_ref()) {
-        io.traffic.count(command, bytes, took);
-    }
-}
-
 /// Makes the response header and puts the response behind those of earlier elements.
 fn queue(ctx: &mut RequestContext, response: Response, key: Option<Arc<SigningKey>>) {
     let async_id = ctx.request.async_id();
@@ -297,7 +295,7 @@ fn queue(ctx: &mut RequestContext, response: Response, key: Option<Arc<SigningKe
     let credits = if async_id.is_some() {
         0
     } else {
-        ctx.connection.window.lock().grant(ctx.header.credits)
+        ctx.grant_credits()
     };
     let mut header = ctx.header.response(response.status, credits);
     header.session_id = response

@@ -140,7 +140,7 @@ async fn answer(
     request: &Header,
     response: Response,
 ) -> Result<(), Disconnect> {
-    let credits = connection.window.lock().grant(request.credits);
+    let credits = connection.window.lock().answer(1, request.credits, false);
     let succeeded = response.status == NtStatus::SUCCESS;
     let header = request.response(response.status, credits);
     let frame = seal::frame(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use smb_backend::Range;
 use smb_proto::message::read::{ReadFlags, ReadRequest, ReadResponse};
-use smb_types::{AccessMask, NtStatus};
+use smb_types::{AccessMask, Dialect, NtStatus};
 
 use super::RequestContext;
 use crate::{
@@ -44,7 +44,16 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     };
     let mut response = None;
     let (slot, minimum) = (&mut response, request.minimum_count.into());
-    let count = fs::data::read(ctx, &open, (range, minimum), move || buffer(slot, length)).await?;
+    // MS-SMB2 3.3.5.12
+    let flags = fs::data::Flags {
+        is_unbuffered: ctx.dialect() >= Dialect::Smb302
+            && request.flags.contains(ReadFlags::UNBUFFERED),
+        is_stable: false,
+    };
+    let count = fs::data::read(ctx, &open, (range, minimum, flags), move || {
+        buffer(slot, length)
+    })
+    .await?;
     let mut response = response.expect("a read that succeeds has asked for its buffer");
     seal(&mut response, count);
     if request.flags.contains(ReadFlags::REQUEST_COMPRESSED) {

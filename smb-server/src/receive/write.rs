@@ -35,7 +35,12 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     if request.channel != 0 {
         return Err(Refusal::invalid("RDMA without SMB Direct"));
     }
-    fs::data::write(ctx, &open, request.offset, &request.data, wants_stable).await?;
+    let flags = fs::data::Flags {
+        is_stable: wants_stable,
+        is_unbuffered: (request.flags & known_flags(ctx.dialect()))
+            .contains(WriteFlags::UNBUFFERED),
+    };
+    fs::data::write(ctx, &open, request.offset, &request.data, flags).await?;
     Ok(written(length))
 }
 

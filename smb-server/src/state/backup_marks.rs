@@ -9,6 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
+
 /// So long an open relies on what it has seen.
 const LOOK_AFTER: Duration = Duration::from_millis(100);
 
@@ -51,6 +53,26 @@ impl BackupMarks {
             && now.saturating_duration_since(seen.at) < LOOK_AFTER
     }
 
+    /// Calls `mark` unless an open knows that its file has the mark. Of the writes that end
+    /// together, only one does: the others wait for it, unless the mark was only seen too long ago.
+    pub(crate) fn ensure(
+        &self,
+        seen: &Mutex<Option<SeenMark>>,
+        now: impl Fn() -> Instant,
+        mark: impl FnOnce(),
+    ) {
+        let (written, mut seen) = (now(), seen.lock());
+        match &mut *seen {
+            Some(seen) if self.holds(*seen, written) => {}
+            Some(old) if self.holds(*old, old.at) => {
+                old.at = written;
+                drop(seen);
+                mark();
+            }
+            _ => *seen = self.mark(now(), mark),
+        }
+    }
+
     /// Marks a file with `mark`; None if a mark was being taken away at the same time, which may
     /// have been this one.
     pub fn mark(&self, now: Instant, mark: impl FnOnce()) -> Option<SeenMark> {
@@ -64,6 +86,29 @@ impl BackupMarks {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_write_looks_for_the_others() {
+        let (marks, seen, start) = (BackupMarks::default(), Mutex::default(), Instant::now());
+        let looks = |now: Instant, meanwhile: &dyn Fn()| {
+            let mut has_looked = false;
+            marks.ensure(
+                &seen,
+                || now,
+                || {
+                    has_looked = true;
+                    meanwhile();
+                },
+            );
+            has_looked
+        };
+        let others_wait = || assert!(seen.is_locked());
+        assert!(looks(start, &others_wait) && !looks(start, &|| {}));
+        let later = start + LOOK_AFTER;
+        assert!(looks(later, &|| assert!(!looks(later, &|| {}))));
+        drop(marks.unmark());
+        assert!(looks(later, &others_wait));
+    }
 
     #[test]
     fn a_mark_that_may_be_gone_is_looked_for_again() {

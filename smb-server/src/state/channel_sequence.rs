@@ -109,6 +109,11 @@ impl ChannelSequence {
         self.outstanding == 0 && self.pre_outstanding == 0
     }
 
+    /// How many requests of the present channel are under way.
+    pub(crate) const fn in_progress(&self) -> u64 {
+        self.outstanding
+    }
+
     fn advance(&mut self, sequence: u16) {
         self.pre_outstanding += self.outstanding;
         self.outstanding = 0;

@@ -329,6 +329,11 @@ impl Connection {
         Some(id)
     }
 
+    /// How many requests have an AsyncId.
+    pub(crate) fn async_requests(&self) -> usize {
+        self.requests.lock().by_async_id.len()
+    }
+
     /// Removes a request that has been answered.
     pub(crate) fn remove_request(&self, request: &Request) {
         let mut requests = self.requests.lock();

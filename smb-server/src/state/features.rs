@@ -71,6 +71,7 @@ pub(crate) struct Features {
     pub(crate) posix: bool,
     pub(crate) shared_use: bool,
     pub(crate) compress: bool,
+    pub(crate) is_thick: bool,
 }
 
 impl Features {
@@ -116,6 +117,7 @@ impl Features {
             ShareOption::Posix => self.posix = true,
             ShareOption::SharedUse => self.shared_use = true,
             ShareOption::Compress => self.compress = true,
+            ShareOption::ThickProvisioning => self.is_thick = true,
             ShareOption::TrimAll
             | ShareOption::FileMode(_)
             | ShareOption::DirectoryMode(_)

@@ -1,6 +1,8 @@
 //! Open: the local side of an open file, directory or pipe (MS-SMB2 3.3.1.10). Its durable half is
 //! the record with the same `OpenId`.
 
+mod optional;
+
 use std::{
     fmt,
     sync::{
@@ -19,11 +21,13 @@ use smb_types::{
 };
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::optional::{KeptTimes, OptionalState};
 use super::{
     backup_marks::SeenMark,
     channel_sequence::{ChannelSequence, Counted},
     connection::Connection,
     enumeration::Enumeration,
+    file_traffic::HandleTraffic,
     file_view::FileView,
     notify::NotifyState,
     pipe::Pipe,
@@ -149,29 +153,12 @@ pub struct Open {
     pub frozen_times: AtomicU64,
     /// The frozen ChangeTime, if writes have moved the one on disk since.
     pub(crate) deferred_change_time: Mutex<Option<smb_types::FileTime>>,
+    /// A size that the file had, or was about to get. 0: none is known.
+    pub(crate) known_size: AtomicU64,
+    /// Made at its first READ or WRITE.
+    pub(crate) traffic: OnceLock<Arc<HandleTraffic>>,
     /// What only opens on shares with certain options need; made at its first use.
     optional: OnceLock<Box<OptionalState>>,
-}
-
-/// The part of an [`Open`] that belongs to options of its share, or is rarely needed.
-#[derive(Debug, Default)]
-pub(crate) struct OptionalState {
-    /// A read through it is in the audit log.
-    pub(crate) is_read_audited: AtomicBool,
-    /// A write through it is in the audit log.
-    pub(crate) is_write_audited: AtomicBool,
-    /// The rights whose use the file's SACL wants audited.
-    pub(crate) audited_rights: OnceLock<AccessMask>,
-    /// The file behind the symbolic link whose name it has.
-    pub(crate) link_target: OnceLock<RelPath>,
-    /// The DFS links that its listing has yet to give.
-    pub(crate) links_to_list: Mutex<Vec<String>>,
-    /// It may hold locks in the kernel.
-    pub(crate) has_kernel_locks: AtomicBool,
-    /// Held while its locks in the kernel differ from its records.
-    pub(crate) lock_change: tokio::sync::Mutex<()>,
-    /// Held while its writes are reported as unsynced.
-    pub(crate) unsynced_report: tokio::sync::Mutex<()>,
 }
 
 /// What an [`Open`] is made from; the caller fills it in from the granted record.
@@ -279,6 +266,8 @@ impl Open {
             name_change: tokio::sync::Mutex::new(()),
             frozen_times: AtomicU64::new(0),
             deferred_change_time: Mutex::new(None),
+            known_size: AtomicU64::new(0),
+            traffic: OnceLock::new(),
             optional: OnceLock::new(),
         }
     }
@@ -325,6 +314,8 @@ impl Open {
             name_change: tokio::sync::Mutex::new(()),
             frozen_times: number(&self.frozen_times),
             deferred_change_time: Mutex::new(*self.deferred_change_time.lock()),
+            known_size: AtomicU64::new(0),
+            traffic: OnceLock::new(),
             optional: OnceLock::new(),
             ..*self
         }

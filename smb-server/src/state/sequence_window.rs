@@ -16,7 +16,12 @@ pub struct SequenceWindow {
     credits: u32,
     /// Most credits a client may hold.
     credits_max: u32,
+    /// The charges of the requests that have no response yet.
+    in_flight: u32,
 }
+
+/// A client that overloads the storage keeps so many credits: two of the largest requests.
+const CREDITS_UNDER_OVERLOAD: u32 = 256;
 
 /// The message id (or one of its charge) is not in the window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +36,7 @@ impl SequenceWindow {
             available: VecDeque::from([true]),
             credits: 1,
             credits_max: credits_max.max(1),
+            in_flight: 0,
         }
     }
 
@@ -54,7 +60,9 @@ impl SequenceWindow {
         self.available
             .range_mut(start..end)
             .for_each(|free| *free = false);
-        self.credits -= u32::try_from(charge).expect("a charge is 16 bits");
+        let charge = u32::try_from(charge).expect("a charge is 16 bits");
+        self.credits -= charge;
+        self.in_flight = self.in_flight.saturating_add(charge);
         while self.available.front() == Some(&false) {
             self.available.pop_front();
             self.low += 1;
@@ -84,6 +92,19 @@ impl SequenceWindow {
         u16::try_from(granted).expect("at most what 16 bits asked for")
     }
 
+    /// Grants credits for the first response to a request. One that `is_overloading` takes its
+    /// charge away from the client, whose other responses bring the rest back.
+    // MS-SMB2 3.3.1.2
+    pub(crate) fn answer(&mut self, charge: u16, requested: u16, is_overloading: bool) -> u16 {
+        let charge = charge.max(1);
+        self.in_flight = self.in_flight.saturating_sub(charge.into());
+        match self.credits.saturating_add(self.in_flight) {
+            _ if !is_overloading => self.grant(requested),
+            CREDITS_UNDER_OVERLOAD.. => 0,
+            _ => self.grant(requested.min(charge)),
+        }
+    }
+
     /// Credits the client holds.
     #[must_use]
     pub fn credits(&self) -> u32 {
@@ -111,6 +132,18 @@ mod tests {
         assert_eq!(window.grant(0), 1);
         assert_eq!(window.grant(100), 3, "up to the limit");
         assert_eq!(window.grant(100), 0, "but not past it");
+    }
+
+    #[test]
+    fn overload_takes_credits_away_down_to_a_floor() {
+        let mut window = SequenceWindow::new(8192);
+        window.take(0, 1).unwrap();
+        assert_eq!(window.answer(1, 1000, false), 1000);
+        (1..=1000).for_each(|id| window.take(id, 1).unwrap());
+        let granted: u16 = (0..1000).map(|_| window.answer(1, 10, true)).sum();
+        assert_eq!(u32::from(granted), CREDITS_UNDER_OVERLOAD);
+        window.take(1001, 1).unwrap();
+        assert_eq!(window.answer(1, 10, false), 10);
     }
 
     #[test]

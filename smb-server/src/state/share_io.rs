@@ -24,9 +24,12 @@ use std::{
 use parking_lot::Mutex;
 use persistence_model::ShareId;
 use smb_backend::BackendFile;
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
+use super::fair_queue::{self, FairQueue, Flow};
+use super::file_traffic::{BusyFiles, FileUse, IoCounts};
+use super::queue_depth::QueueDepth;
 use super::share_pace::SharePace;
 use super::share_traffic::{ShareTraffic, TrafficCounts};
 use super::thread_budget::{Thread, ThreadBudget};
@@ -93,6 +96,17 @@ impl ShareIos {
         counts.collect()
     }
 
+    /// The reads and writes of each open file since the last call.
+    #[must_use]
+    pub fn sample_files(&self) -> Vec<(ShareId, FileUse, IoCounts)> {
+        let shares = self.shares.lock().clone();
+        let of_share = |(id, io): (ShareId, Arc<ShareIo>)| {
+            let files = io.busy_files.sample().into_iter();
+            files.map(move |(file, counts)| (id, file, counts))
+        };
+        shares.into_iter().flat_map(of_share).collect()
+    }
+
     /// The shares that hang at this node, with the time since when; changes wake the receiver.
     #[must_use]
     pub fn hung(&self) -> watch::Receiver<BTreeMap<ShareId, Instant>> {
@@ -103,7 +117,7 @@ impl ShareIos {
     #[must_use]
     pub fn with_call_older_than(&self, age: Duration) -> Vec<ShareId> {
         let is_slow =
-            |io: &ShareIo| io.under_way() > 0 && io.oldest().is_some_and(|at| at.elapsed() >= age);
+            |io: &ShareIo| io.is_busy() && io.oldest().is_some_and(|at| at.elapsed() >= age);
         let shares = self.shares.lock();
         let slow = shares.iter().filter(|(_, io)| is_slow(io));
         slow.map(|(id, _)| *id).collect()
@@ -144,7 +158,10 @@ impl ShareIos {
 /// The calls of one share into its file system.
 pub struct ShareIo {
     name: String,
-    slots: Semaphore,
+    slots: FairQueue,
+    /// Requests that are in the file system without a thread.
+    pub(crate) depth: Arc<QueueDepth>,
+    pub(crate) busy_files: BusyFiles,
     /// Reclaims may take half of the slots: all of them may wait for one dead machine.
     pub(crate) reclaims: Semaphore,
     /// Per slot: microseconds from `epoch` until its call began, plus one; 0 while it is free.
@@ -177,7 +194,31 @@ thread_local! {
 #[must_use = "the slot is free again when this is dropped"]
 pub struct Slot<'a> {
     /// None where the work that asked has a slot already.
-    own: Option<(&'a AtomicU64, Thread<'a>, SemaphorePermit<'a>)>,
+    own: Option<(&'a AtomicU64, Thread<'a>, Permit<'a>)>,
+}
+
+/// A part of a share's slots.
+#[derive(Debug)]
+struct Permit<'a>(&'a FairQueue, fair_queue::Held);
+
+impl Drop for Permit<'_> {
+    fn drop(&mut self) {
+        self.0.give_back(&self.1);
+    }
+}
+
+/// For whom a thread may block, and for how many slots that counts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Demand(Flow, usize);
+
+impl Demand {
+    const SERVER: Self = Self(Flow::SERVER, 1);
+
+    /// A request takes a slot for each MiB that it has begun: slow storage must not get so much at
+    /// once that it appears to hang.
+    pub(crate) fn new(flow: Flow, bytes: usize) -> Self {
+        Self(flow, bytes.div_ceil(1 << 20).max(1))
+    }
 }
 
 impl Drop for Slot<'_> {
@@ -218,7 +259,9 @@ impl ShareIo {
     fn new(name: &str, calls_max: usize, budget: &Arc<ThreadBudget>) -> Self {
         Self {
             name: name.to_owned(),
-            slots: Semaphore::new(calls_max),
+            slots: FairQueue::new(calls_max),
+            depth: Arc::default(),
+            busy_files: BusyFiles::default(),
             reclaims: Semaphore::new(calls_max.div_ceil(2)),
             begun: (0..calls_max).map(|_| AtomicU64::new(0)).collect(),
             epoch: Instant::now(),
@@ -235,9 +278,16 @@ impl ShareIo {
 
     /// Calls that have a place among those of this share.
     fn under_way(&self) -> usize {
-        self.begun
-            .len()
-            .saturating_sub(self.slots.available_permits())
+        self.slots.holders()
+    }
+
+    fn is_busy(&self) -> bool {
+        self.under_way() > 0 || self.depth.in_flight() > 0
+    }
+
+    /// A number that changes whenever a slot is given back.
+    pub(crate) fn progress(&self) -> u64 {
+        self.slots.progress()
     }
 
     /// Since when the oldest call hangs; None while the share answers.
@@ -260,17 +310,21 @@ impl ShareIo {
             .iter()
             .map(|begun| begun.load(Ordering::Acquire))
             .filter(|begun| *begun != 0);
-        begun
-            .min()
-            .map(|micros| self.epoch + Duration::from_micros(micros - 1))
+        let of_threads = (begun.min()).map(|micros| self.epoch + Duration::from_micros(micros - 1));
+        of_threads.into_iter().chain(self.depth.oldest()).min()
     }
 
     /// Takes a slot if one is free.
     pub fn try_slot(&self) -> Option<Slot<'_>> {
+        self.try_slot_for(Demand::SERVER)
+    }
+
+    /// Takes a slot if a flow may have one now.
+    pub(crate) fn try_slot_for(&self, Demand(flow, cost): Demand) -> Option<Slot<'_>> {
         if self.is_held() {
             return Some(Slot { own: None });
         }
-        let permit = self.slots.try_acquire().ok()?;
+        let permit = Permit(&self.slots, self.slots.try_take(flow, cost)?);
         let thread = self.budget.try_take(self.under_way())?;
         Some(self.start_call(thread, permit))
     }
@@ -278,16 +332,17 @@ impl ShareIo {
     /// Waits for a slot, for as long as the file system hangs. Do not wait for anything else with
     /// it.
     pub async fn slot(&self) -> Slot<'_> {
+        self.slot_for(Demand::SERVER).await
+    }
+
+    /// The same, in a flow's turn.
+    pub(crate) async fn slot_for(&self, Demand(flow, cost): Demand) -> Slot<'_> {
         // A second slot for the same work could be the last one, and its first the one that is
         // missing.
         if self.is_held() {
             return Slot { own: None };
         }
-        let permit = self
-            .slots
-            .acquire()
-            .await
-            .expect("the semaphore is never closed");
+        let permit = Permit(&self.slots, self.slots.take(flow, cost).await);
         let thread = match self.budget.try_take(self.under_way()) {
             Some(thread) => thread,
             None => {
@@ -303,7 +358,7 @@ impl ShareIo {
         std::ptr::eq(POLLED_FOR.get(), self)
     }
 
-    fn start_call<'a>(&'a self, thread: Thread<'a>, permit: SemaphorePermit<'a>) -> Slot<'a> {
+    fn start_call<'a>(&'a self, thread: Thread<'a>, permit: Permit<'a>) -> Slot<'a> {
         let micros = u64::try_from(self.epoch.elapsed().as_micros()).unwrap_or(u64::MAX - 1) + 1;
         let take = |begun: &&AtomicU64| {
             begun
@@ -323,14 +378,24 @@ impl ShareIo {
 
     /// Polls `work` while it holds a slot, and only then: nothing is held while it waits for
     /// anything but the file system. `first` is the slot of the first poll.
-    pub async fn run<F: Future>(&self, first: Slot<'_>, mut work: Pin<&mut F>) -> F::Output {
+    pub async fn run<F: Future>(&self, first: Slot<'_>, work: Pin<&mut F>) -> F::Output {
+        self.run_for(Demand::SERVER, first, work).await
+    }
+
+    /// The same for a client's request.
+    pub(crate) async fn run_for<F: Future>(
+        &self,
+        demand: Demand,
+        first: Slot<'_>,
+        mut work: Pin<&mut F>,
+    ) -> F::Output {
         let mut first = Some(first);
         loop {
             let slot = match first.take() {
                 Some(slot) => slot,
-                None => match self.try_slot() {
+                None => match self.try_slot_for(demand) {
                     Some(slot) => slot,
-                    None => self.slot().await,
+                    None => self.slot_for(demand).await,
                 },
             };
             let polled = poll_fn(|cx| {
@@ -390,7 +455,7 @@ impl ShareIo {
 
     /// Compares the oldest call with [`HUNG_AFTER`]; since when the share hangs.
     fn hangs_since(&self, now: Instant) -> Option<Instant> {
-        let under_way = self.under_way();
+        let under_way = self.under_way() + self.depth.in_flight();
         // Most shares are idle most of the time.
         if !self.was_busy.swap(under_way > 0, Ordering::AcqRel) && under_way == 0 {
             return None;
@@ -401,6 +466,9 @@ impl ShareIo {
         });
         metrics::gauge!(names::SHARE_CALLS, "share" => self.name.clone())
             .set(f64::from(u32::try_from(under_way).unwrap_or(u32::MAX)));
+        metrics::gauge!(names::SHARE_QUEUE_DEPTH_LIMIT, "share" => self.name.clone()).set(
+            f64::from(u32::try_from(self.depth.limit()).unwrap_or(u32::MAX)),
+        );
         metrics::gauge!(names::SHARE_OLDEST_CALL, "share" => self.name.clone())
             .set(age.as_secs_f64());
         let hung_since = oldest.filter(|_| age >= HUNG_AFTER);
@@ -454,74 +522,4 @@ impl fmt::Debug for ShareIo {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::pin::pin;
-
-    use super::*;
-
-    const SHARE: ShareId = ShareId(7);
-
-    #[test]
-    fn a_share_hangs_from_its_oldest_call_on_and_answers_when_that_returns() {
-        let ios = ShareIos::default();
-        let (io, mut all) = (ios.of(SHARE, "data", 2), ios.hung());
-        let mut watch = io.watch();
-        let first = io.try_slot().unwrap();
-        let since = io.oldest().unwrap();
-        let second = io.try_slot().unwrap();
-        assert!(io.try_slot().is_none(), "two calls and no more");
-        ios.check_calls(since + HUNG_AFTER / 2);
-        assert!(!watch.has_changed().unwrap() && !all.has_changed().unwrap());
-        ios.check_calls(since + HUNG_AFTER);
-        assert_eq!(*watch.borrow_and_update(), Some(since));
-        assert_eq!(all.borrow_and_update().get(&SHARE), Some(&since));
-        drop(first);
-        ios.check_calls(since + 2 * HUNG_AFTER);
-        assert!(io.is_hung_since().is_some(), "the second call hangs, too");
-        drop(second);
-        ios.check_calls(since + 2 * HUNG_AFTER);
-        assert_eq!(io.is_hung_since(), None);
-        assert!(all.borrow_and_update().is_empty());
-        assert_eq!(io.oldest(), None);
-    }
-
-    #[tokio::test]
-    async fn no_slot_is_held_while_work_waits_for_something_else() {
-        let io = ShareIos::default().of(SHARE, "data", 1);
-        let (sender, receiver) = tokio::sync::oneshot::channel();
-        let waits = async {
-            assert!(
-                io.slots.available_permits() == 0 && io.is_held(),
-                "this poll holds the slot"
-            );
-            drop(io.slot().await);
-            let received = receiver.await.unwrap();
-            assert!(
-                io.slots.available_permits() == 0 && io.is_held(),
-                "and so does the next one"
-            );
-            received
-        };
-        let sends = async {
-            let slot = io.slot().await;
-            sender.send(5).unwrap();
-            tokio::task::yield_now().await;
-            drop(slot);
-        };
-        let first = io.try_slot().unwrap();
-        assert!(io.try_slot().is_none());
-        let waits = pin!(waits);
-        let (received, ()) = tokio::join!(io.run(first, waits), sends);
-        assert_eq!(received, 5);
-        assert!(io.try_slot().is_some());
-    }
-
-    #[test]
-    fn the_queue_has_an_end() {
-        let io = ShareIos::default().of(SHARE, "data", 1);
-        let first = io.queue(1);
-        assert!(first.is_some() && io.queue(1).is_none());
-        drop(first);
-        assert!(io.queue(1).is_some());
-    }
-}
+mod tests;

@@ -42,13 +42,15 @@ impl SharePace {
     }
 
     fn sample<R>(&self, poll: impl FnOnce() -> R) -> R {
-        if !(self.polls.fetch_add(1, Ordering::Relaxed)).is_multiple_of(EVERY) {
+        // After a poll that has slept, the next ones tell soon whether that is usual.
+        let is_doubtful = self.slept.load(Ordering::Relaxed) & 0b11 != 0 && !self.sleeps();
+        if !(self.polls.fetch_add(1, Ordering::Relaxed)).is_multiple_of(EVERY) && !is_doubtful {
             return poll();
         }
-        let (was_aside, before) = (executor::is_aside(), waits());
+        let (steps, before) = (executor::steps_aside(), waits());
         let polled = poll();
-        // What gives way by itself needs no help.
-        if was_aside || !executor::is_aside() {
+        // What gives way by itself needs no help. What the watchdog has replaced needs it most.
+        if executor::steps_aside() == steps {
             self.note(waits() != before);
         }
         polled

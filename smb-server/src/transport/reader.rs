@@ -25,6 +25,8 @@ use crate::{
 pub const SMALL_BYTES: usize = 4 << 10;
 /// Messages that are worked on at one time where no user has proved himself.
 const MESSAGES_BEFORE_LOGON: usize = 4;
+/// The limit counts messages of 1 MiB. Each takes a place for each 64 KiB, as with credits.
+const PLACES_OF_MIB: usize = 16;
 
 /// The incoming half of a transport. A message is announced before it is taken, so that a stream
 /// buffers nothing that the limits refuse.
@@ -48,7 +50,8 @@ pub(super) async fn run(
 ) -> Disconnect {
     let bytes_in = metrics::counter!(names::BYTES_IN);
     let messages_max = server.config.limits.messages_per_connection;
-    let places = Arc::new(Semaphore::new(messages_max.min(MESSAGES_BEFORE_LOGON)));
+    let before_logon = messages_max.min(MESSAGES_BEFORE_LOGON);
+    let places = Arc::new(Semaphore::new(before_logon * PLACES_OF_MIB));
     let mut was_proved = false;
     loop {
         let next = next_frame(server, connection, messages).await;
@@ -58,7 +61,7 @@ pub(super) async fn run(
         };
         if connection.is_admitted() && !was_proved {
             was_proved = true;
-            places.add_permits(messages_max.saturating_sub(MESSAGES_BEFORE_LOGON));
+            places.add_permits((messages_max - before_logon) * PLACES_OF_MIB);
         }
         bytes_in.increment(frame.len() as u64);
         let received = match take_in(server, connection, frame).await {
@@ -66,7 +69,12 @@ pub(super) async fn run(
             Ok(None) => continue,
             Err(because) => return because,
         };
-        let Ok(permit) = Arc::clone(&places).acquire_owned().await else {
+        let wanted = match was_proved {
+            true => places_for(&received).min(messages_max * PLACES_OF_MIB),
+            false => PLACES_OF_MIB,
+        };
+        let wanted = u32::try_from(wanted).unwrap_or(u32::MAX);
+        let Ok(permit) = Arc::clone(&places).acquire_many_owned(wanted).await else {
             return Disconnect::because("ended");
         };
         let serving = message::serve(
@@ -80,6 +88,14 @@ pub(super) async fn run(
             Some(room) => executor::spawn(tasks.track_future(serving.map(|()| drop(room)))),
         }
     }
+}
+
+/// The memory that a message and its response may take. A host with many virtual disks has
+/// thousands of small ones in flight, and only those that were read can be scheduled fairly.
+fn places_for(received: &message::Received) -> usize {
+    let charges = (received.elements.iter()).map(|element| element.header.credit_charge.max(1));
+    let charged: usize = charges.map(usize::from).sum();
+    charged.max(received.bytes.len() >> 16).max(2)
 }
 
 /// The next message, and its part of the node's room for long messages before a logon.

@@ -30,6 +30,17 @@ use crate::rig::machine::{Machine, body, plain};
 /// What is wrong, if anything.
 type Verdict = Result<(), String>;
 
+tokio::task_local! {
+    /// The attempt's handle is unbuffered, so that its reads and writes are asynchronous.
+    static IS_UNBUFFERED: bool;
+}
+
+/// Every operation, and once more those that can be asynchronous.
+fn operations() -> impl Iterator<Item = (FileOp, bool)> {
+    let buffered = FileOp::ALL.iter().map(|op| (*op, false));
+    buffered.chain([(FileOp::Read, true), (FileOp::Write, true)])
+}
+
 /// Makes a test of each rule, which tries every operation and lists all that fail.
 macro_rules! rules {
     ($($rule:ident,)*) => {
@@ -38,9 +49,12 @@ macro_rules! rules {
                 #[tokio::test(start_paused = true)]
                 async fn $rule() {
                     let mut failures = Vec::new();
-                    for op in super::FileOp::ALL {
-                        let verdict = Box::pin(super::$rule(*op, &super::row(*op))).await;
-                        failures.extend(verdict.err().map(|what| format!("{op:?}: {what}")));
+                    for (op, is_unbuffered) in super::operations() {
+                        let row = super::row(op);
+                        let verdict = Box::pin(super::$rule(op, &row));
+                        let verdict = super::IS_UNBUFFERED.scope(is_unbuffered, verdict).await;
+                        let how = if is_unbuffered { ", unbuffered" } else { "" };
+                        failures.extend(verdict.err().map(|what| format!("{op:?}{how}: {what}")));
                     }
                     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
                 }

@@ -100,6 +100,8 @@ impl Attempt {
 
     async fn create(&mut self, create_disposition: CreateDisposition) -> Outcome<()> {
         let request = entry(self.directories[0], row(self.op).name, self.access);
+        let is_unbuffered = super::IS_UNBUFFERED.try_get().unwrap_or(false);
+        (self.options).set(CreateOptions::NO_INTERMEDIATE_BUFFERING, is_unbuffered);
         let request = CreateRequest {
             create_disposition,
             create_options: request.create_options | self.options,

@@ -101,6 +101,7 @@ impl Scene {
         let root = tempfile::tempdir().unwrap();
         let posix = open_to_all(PosixBackend::open_root(root.path()).unwrap());
         let disk = FaultyBackend::new(Arc::new(posix)).sharing_blocks();
+        let disk = disk.with_async_io(|transfer| transfer());
         let (trail, backend) = (Arc::new(Trail::default()), disk.clone());
         let config = ServerConfig {
             file_audit: Some(trail.clone()),

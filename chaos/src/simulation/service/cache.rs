@@ -47,6 +47,7 @@ pub(super) fn share() -> Command {
 #[derive(Clone)]
 pub(super) struct Mounts {
     service: Service,
+    process: Process,
     machine: (u64, u64),
 }
 
@@ -54,6 +55,7 @@ impl Mounts {
     pub(super) fn new(service: &Service, process: &Process) -> Self {
         Self {
             service: service.clone(),
+            process: process.clone(),
             machine: (process.node, process.boot),
         }
     }
@@ -91,7 +93,8 @@ impl BackendFactory for Mounts {
         let root = files.open(&RelPath::root(), &OpenHow::existing(Want::PATH_ONLY))?;
         root.file.set_owner(None, None, Some(0o777))?;
         if share.name != SHARE {
-            return Ok(Arc::new(files));
+            let (files, process) = (FaultyBackend::new(Arc::new(files)), self.process.clone());
+            return Ok(Arc::new(files.with_async_io(super::storage::of(process))));
         }
         let cached = FaultyBackend::new(Arc::new(files.clone())).shared();
         for op in [Op::Read, Op::Write, Op::Flush] {

@@ -98,6 +98,7 @@ impl Plan {
         guid[..4].copy_from_slice(&self.open.to_le_bytes());
         let plan = OpenPlan::read_write(&format!("file{}", self.file));
         let when = |on, right| if on { right } else { AccessMask::default() };
+        let option = |on, option| if on { option } else { CreateOptions::NONE };
         let share = |on, right| if on { right } else { ShareAccess::default() };
         OpenPlan {
             desired_access: when(self.access.read, AccessMask::READ_DATA)
@@ -108,11 +109,12 @@ impl Plan {
             share_access: share(self.share.read, ShareAccess::READ)
                 | share(self.share.write, ShareAccess::WRITE)
                 | share(self.share.delete, ShareAccess::DELETE),
-            options: if self.access.delete {
-                plan.options | CreateOptions::DELETE_ON_CLOSE
-            } else {
-                plan.options
-            },
+            options: plan.options
+                | option(self.access.delete, CreateOptions::DELETE_ON_CLOSE)
+                | option(
+                    guid[0].is_multiple_of(2),
+                    CreateOptions::NO_INTERMEDIATE_BUFFERING,
+                ),
             lease,
             create_guid: Guid(guid),
             timeout: HANDLE_TIMEOUT,

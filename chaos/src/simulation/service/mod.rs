@@ -13,6 +13,7 @@ mod direct;
 mod fence;
 mod node;
 mod rewrite;
+mod storage;
 mod store;
 mod verdict;
 mod wire;

@@ -92,6 +92,7 @@ pub(super) fn share_options(workload: &Workload, state: &State) -> Vec<Command> 
         ShareOption::Audit(audited.into()),
     ];
     let mut options: Vec<_> = many.map(|option| (Feature::ShareOptions, option)).into();
+    options.push((Feature::ShareOptions, ShareOption::ThickProvisioning));
     options.push((Feature::PosixOpens, ShareOption::Posix));
     options.push((Feature::Guests, ShareOption::Guest));
     options.retain(|(feature, _)| workload.has(*feature));

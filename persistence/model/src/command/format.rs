@@ -2,6 +2,7 @@
 
 use super::{Command, FenceCommand};
 use crate::codec::FORMAT_VERSION;
+use crate::record::{ShareOption, THICK_PROVISIONING_LEVEL};
 
 /// The format level from which nodes record the addresses of their CephFS mounts.
 const MOUNT_ADDRESSES_LEVEL: u16 = 7;
@@ -17,6 +18,7 @@ impl Command {
             Self::Address(_) => 4,
             Self::Snapshot(..) | Self::Shadow(..) => 5,
             Self::Fence(FenceCommand::Addresses { .. }) => MOUNT_ADDRESSES_LEVEL,
+            Self::ShareOptionSet(_, ShareOption::ThickProvisioning, _) => THICK_PROVISIONING_LEVEL,
             Self::Fence(_)
             | Self::ReclaimWaits(..)
             | Self::ShareOptionSet(..)

@@ -218,6 +218,7 @@ const fn restricts(option: &ShareOption) -> bool {
         | ShareOption::OperationsPerSecond(_)
         | ShareOption::Audit(_)
         | ShareOption::TimeMachineSize(_)
+        | ShareOption::ThickProvisioning
         | ShareOption::SharedUse => true,
         ShareOption::TrimAll
         | ShareOption::ForceIdentity

@@ -7,7 +7,7 @@ use crate::effects::{CommandResult, Effects, reject};
 use crate::event::Event;
 use crate::id::ShareId;
 use crate::outcome::{Outcome, Rejection};
-use crate::record::{ClusterOption, ShareOption, ShareOptions};
+use crate::record::{ClusterOption, ShareOption, ShareOptions, THICK_PROVISIONING_LEVEL};
 use crate::state::{RecordKey, State};
 
 pub(crate) fn set(
@@ -90,6 +90,13 @@ impl State {
     pub fn options_of(&self, share: ShareId) -> impl Iterator<Item = &ShareOption> {
         let options = self.share_options.get(&share);
         options.into_iter().flat_map(|options| &options.on)
+    }
+
+    /// The options that a new share gets unless its operator chooses otherwise.
+    #[must_use]
+    pub fn options_of_new_share(&self) -> Vec<ShareOption> {
+        let is_known = self.level() >= THICK_PROVISIONING_LEVEL;
+        Vec::from_iter(is_known.then_some(ShareOption::ThickProvisioning))
     }
 
     /// Tells whether an option of a share is on.

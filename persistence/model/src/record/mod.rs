@@ -59,7 +59,9 @@ pub use shadow_set::{ShadowCopy, ShadowSet, ShadowStatus};
 pub use share::{
     Coherence, Network, OnBreakTimeout, Share, SharePlacement, ShareSettings, ShareTrouble, Volume,
 };
-pub use share_options::{Audited, OfflineCaching, ShareOption, ShareOptions};
+pub use share_options::{
+    Audited, OfflineCaching, ShareOption, ShareOptions, THICK_PROVISIONING_LEVEL,
+};
 pub use share_volume::{ShareVolume, VOLUME_OWNER_LEVEL, VolumeOwnership, VolumeRefusal};
 pub use small_list::SmallList;
 pub use snapshots::{

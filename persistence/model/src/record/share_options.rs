@@ -57,7 +57,12 @@ pub enum ShareOption {
     SharedUse,
     /// Clients are asked to compress their reads and writes.
     Compress,
+    /// A file that is not sparse has disk space for all of its size.
+    ThickProvisioning,
 }
+
+/// The format level from which a share can have [`ShareOption::ThickProvisioning`].
+pub const THICK_PROVISIONING_LEVEL: u16 = 7;
 
 /// A mode of Windows' offline files.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

@@ -79,6 +79,15 @@ impl BackendFile for FaultyFile {
         self.run(Op::Write, || self.inner.append(data, stability))
     }
 
+    fn async_io(&self) -> Option<&dyn crate::AsyncIo> {
+        // The inner file's would pass no fault.
+        self.script.storage.get().map(|_| self as _)
+    }
+
+    fn reserve_range(&self, range: Range) -> Result<()> {
+        self.run(Op::Resize, || self.inner.reserve_range(range))
+    }
+
     fn flush(&self) -> Result<()> {
         self.script.note(Stability::Stable);
         self.run(Op::Flush, || self.inner.flush())

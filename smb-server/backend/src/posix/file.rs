@@ -6,19 +6,21 @@ mod layered;
 mod listing;
 mod ranges;
 mod room;
+mod writes;
 
 use std::any::Any;
 use std::fmt::Debug;
-use std::io::IoSlice;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use rustix::buffer::spare_capacity;
 use rustix::fs::{self, OFlags, SeekFrom, Statx, Timespec, Timestamps};
-use rustix::io::{self, Errno, ReadWriteFlags};
+use rustix::io::{self, Errno};
 use smb_types::{FileAttributes, FileTime};
 
+use super::async_io::AsyncState;
+use super::ceph_cache::Reader;
 use super::node::{Node, kind_of};
 use super::shared::{Shared, change_dosattrib};
 use super::snapshot::LayeredFile;
@@ -31,13 +33,14 @@ use crate::{
 
 /// The kernel's largest offset.
 const OFFSET_MAX: u64 = i64::MAX as u64;
-/// To `pwritev2` the place where the descriptor stands.
-const HERE: u64 = u64::MAX;
 /// An open file of the posix backend.
 #[derive(Debug)]
 pub(super) struct PosixFile {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
     pub(super) node: Node,
+    pub(super) device: (u32, u32),
+    pub(super) async_state: OnceLock<Box<AsyncState>>,
+    reader: Reader,
     key: FileKey,
     kind: FileKind,
     link: Option<Box<Symlink>>,
@@ -90,6 +93,9 @@ impl PosixFile {
     pub(super) fn new(shared: Arc<Shared>, node: Node, stat: &Statx) -> Self {
         Self {
             shared,
+            device: (stat.stx_dev_major, stat.stx_dev_minor),
+            async_state: OnceLock::new(),
+            reader: Reader::default(),
             key: node.key_of(stat),
             link: is_symlink(stat).then(|| Box::new(Symlink(node.clone()))),
             node,
@@ -126,7 +132,7 @@ impl PosixFile {
     fn for_reading(&self) -> Result<BorrowedFd<'_>> {
         self.check_file()?;
         if self.node.readable {
-            Ok(self.node.fd.as_fd())
+            (self.reader.descriptor(&self.node)).map_err(|e| self.node.error("open", e))
         } else {
             Err(self.denied())
         }
@@ -193,30 +199,6 @@ impl PosixFile {
         fs::ftruncate(fd, size).map_err(|e| self.node.error("ftruncate", e))
     }
 
-    fn write_all(
-        &self,
-        fd: BorrowedFd<'_>,
-        offset: u64,
-        data: &[u8],
-        flags: ReadWriteFlags,
-    ) -> Result<()> {
-        let mut done = 0;
-        while done < data.len() {
-            match io::pwritev2(
-                fd,
-                &[IoSlice::new(&data[done..])],
-                offset + done as u64,
-                flags,
-            ) {
-                Ok(0) => return Err(self.node.error("pwrite", Errno::IO)),
-                Ok(n) => done += n,
-                Err(Errno::INTR) => {}
-                Err(e) => return Err(self.node.error("pwrite", e)),
-            }
-        }
-        Ok(())
-    }
-
     /// Closes a descriptor that was written to, and says what the file system says to that.
     fn close(&self, fd: OwnedFd) -> Result<()> {
         match nix::unistd::close(fd) {
@@ -224,25 +206,6 @@ impl PosixFile {
             Ok(()) | Err(nix::errno::Errno::EINTR) => Ok(()),
             Err(e) => Err(self.node.error("close", Errno::from_raw_os_error(e as i32))),
         }
-    }
-
-    /// Writes where the descriptor stands.
-    fn write_on(&self, fd: BorrowedFd<'_>, data: &[u8], stability: Stability) -> Result<()> {
-        let flags = if stability == Stability::Stable {
-            ReadWriteFlags::DSYNC
-        } else {
-            ReadWriteFlags::empty()
-        };
-        let mut done = 0;
-        while done < data.len() {
-            match io::pwritev2(fd, &[IoSlice::new(&data[done..])], HERE, flags) {
-                Ok(0) => return Err(self.node.error("write", Errno::IO)),
-                Ok(n) => done += n,
-                Err(Errno::INTR) => {}
-                Err(e) => return Err(self.node.error("write", e)),
-            }
-        }
-        Ok(())
     }
 }
 
@@ -298,30 +261,24 @@ impl BackendFile for PosixFile {
 
     fn write_at(&self, offset: u64, data: &[u8], stability: Stability) -> Result<()> {
         let fd = self.for_writing()?;
-        self.checked_range(Range {
+        self.check_written(Range {
             offset,
             length: data.len() as u64,
         })?;
         if let Some(file) = self.layered()? {
             return self.change_layered(stability, |slots| file.write(slots, offset, data));
         }
-        match stability {
-            Stability::Cached => self.write_all(fd, offset, data, ReadWriteFlags::empty()),
-            Stability::Stable => match self.write_all(fd, offset, data, ReadWriteFlags::DSYNC) {
-                // A file system that does not know the flag: write, then sync.
-                Err(BackendError::NotSupported { .. }) => {
-                    self.write_all(fd, offset, data, ReadWriteFlags::empty())?;
-                    fs::fdatasync(fd).map_err(|e| self.node.error("fdatasync", e))
-                }
-                done => done,
-            },
-        }
+        let _writing = self.buffered_write(offset..offset + data.len() as u64);
+        self.write_with(fd, stability, |flags| {
+            self.write_all(fd, offset, data, flags)
+        })
     }
 
     fn append(&self, data: &[u8], stability: Stability) -> Result<u64> {
         self.for_writing()?;
+        let size = self.size()?;
         self.checked_range(Range {
-            offset: self.size()?,
+            offset: size,
             length: data.len() as u64,
         })?;
         if let Some(file) = self.layered()? {
@@ -336,23 +293,24 @@ impl BackendFile for PosixFile {
             fs::seek(fd, SeekFrom::Current(0)).map_err(|e| self.node.error("lseek", e))
         };
         let fd = self.node.reopen(OFlags::WRONLY | OFlags::APPEND)?;
-        let written = match self.write_on(fd.as_fd(), data, stability) {
-            Err(BackendError::NotSupported { .. }) if stability == Stability::Stable => {
-                self.write_on(fd.as_fd(), data, Stability::Cached)?;
-                fs::fdatasync(&fd).map_err(|e| self.node.error("fdatasync", e))
-            }
-            done => done,
-        };
-        written?;
+        let _writing = self.buffered_write(size..u64::MAX);
+        self.write_with(fd.as_fd(), stability, |flags| {
+            self.write_on(fd.as_fd(), data, flags)
+        })?;
         let end = end_of(&fd)?;
         self.close(fd)?;
         Ok(end.saturating_sub(data.len() as u64))
     }
 
+    fn async_io(&self) -> Option<&dyn crate::AsyncIo> {
+        (self.kind == FileKind::File && self.has_async_io()).then_some(self)
+    }
+
     fn flush(&self) -> Result<()> {
         let failed = |e| self.node.error("fsync", e);
         if self.kind == FileKind::File && (self.node.readable || self.node.writable) {
-            fs::fsync(&self.node.fd).map_err(failed)?;
+            let synced = fs::fsync(&self.node.fd).inspect_err(|e| self.note_failed_sync(*e));
+            synced.map_err(failed)?;
         } else {
             self.shared.sync_node(&self.node, Stability::Stable)?;
         }
@@ -382,6 +340,10 @@ impl BackendFile for PosixFile {
         self.reserve_or_cut(bytes)
     }
 
+    fn reserve_range(&self, range: Range) -> Result<()> {
+        self.reserve_holes(range)
+    }
+
     fn free_spare_room(&self) -> Result<()> {
         self.free_beyond_end()
     }
@@ -390,7 +352,7 @@ impl BackendFile for PosixFile {
         let fd = self.for_resizing()?;
         if with.allocation > 0 {
             // What cannot be had must not cost the old data.
-            self.check_room(with.allocation, &self.node.statx()?)?;
+            self.check_room(with.allocation, &self.node.statx()?, 0)?;
         }
         self.truncate(fd.as_fd(), 0)?;
         self.strip()?;

@@ -7,9 +7,11 @@
 //! Changes that read before they write (attributes, streams, appended bytes) are kept apart by
 //! locks of a file of its own (`hold`).
 
+mod async_io;
 mod attribute_cache;
 mod capabilities;
 mod ceph;
+mod ceph_cache;
 mod change_time;
 mod coherence;
 mod errno;
@@ -80,6 +82,7 @@ use crate::{
     FileKind, Metadata, MustBe, OpenHow, Opened, RelPath, Result, Security, Stability, StreamInfo,
     VolumeInfo, Walk,
 };
+pub use async_io::FuseLimits;
 pub use ceph::{CephClient, CephMount};
 pub use kernel_lease::KernelLease;
 pub use large::{LargeValues, RemovedShares, check_large_values, has_retired_values};
@@ -162,6 +165,7 @@ impl PosixBackend {
         let attributes = AttributeCache::new(ceph::is_cephfs(&capabilities.kind));
         let page_cache = page_cache::PageCache::below(&root);
         let shared = Shared {
+            file_system: async_io::FileSystem::new(&capabilities.kind, &root),
             root,
             _claim: claim,
             holds,

@@ -24,7 +24,20 @@ const fn device(stat: &Statx) -> (u32, u32) {
     (stat.stx_dev_major, stat.stx_dev_minor)
 }
 
+pub(super) fn device_of(fd: impl AsFd) -> Option<(u32, u32)> {
+    cached_stat(fd).as_ref().map(device)
+}
+
 impl PageCache {
+    pub(super) const fn is_ceph_fuse(self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Tells whether a file is on the `ceph-fuse` mount, and not on one inside it.
+    pub(super) fn is_on(self, file: impl AsFd) -> bool {
+        self.is_ceph_fuse() && self.0 == device_of(file)
+    }
+
     pub(super) fn below(root: &OwnedFd) -> Self {
         let client = mounts::of(root).and_then(|mount| CephClient::of(&mount.kind));
         let stat = cached_stat(root).filter(|_| client == Some(CephClient::Fuse));

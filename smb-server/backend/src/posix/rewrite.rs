@@ -141,7 +141,9 @@ impl Rewrite {
 
     fn copy_data(&self, step: &(dyn Fn(u64) -> bool + Sync)) -> io::Result<()> {
         let file = |fd: &Arc<OwnedFd>| fd.try_clone().map(File::from);
-        let (from, to, size) = (file(&self.old.fd)?, file(&self.new.fd)?, self.size());
+        let uncached = self.old.home.page_cache.uncached(&self.old.fd)?;
+        let from = uncached.map_or_else(|| file(&self.old.fd), |fd| Ok(fd.into()))?;
+        let (to, size) = (file(&self.new.fd)?, self.size());
         to.set_len(size)?;
         let next = AtomicU64::new(0);
         let work = || {

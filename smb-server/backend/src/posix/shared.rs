@@ -37,6 +37,7 @@ pub(super) struct Shared {
     pub(super) streams: OpenStreams,
     pub(super) descriptors: Descriptors,
     pub(super) capabilities: Capabilities,
+    pub(super) file_system: super::async_io::FileSystem,
     /// The file system says what it has in memory, as far as is known.
     pub(super) tells_at_hand: AtomicBool,
     /// For what the file system cannot do with directories.

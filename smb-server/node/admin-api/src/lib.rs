@@ -41,6 +41,7 @@ pub mod size;
 pub mod snapshots;
 pub mod status;
 pub mod tokens;
+pub mod top;
 pub mod users;
 pub mod witness;
 

@@ -207,6 +207,7 @@ mod tests {
                 ("offline-caching", _) => "off",
                 ("dfs-links", _) => "a=//b/c",
                 ("audit", _) => "all",
+                ("provisioning", _) => "thick",
                 _ => "7",
             };
             options.set(name, other).unwrap();

@@ -37,6 +37,7 @@ use crate::{
     tokens::{
         AdminTokenView, CallerView, CreateAdminToken, CreatedAdminToken, PasswordLogon, Role,
     },
+    top::{OfTop, TopView},
     users::{UserChange, UserEnable, UserMapping, UserView},
     witness::{ClientMove, Found, Notify, NotifyResult, ShareMove, Unregister},
 };
@@ -157,6 +158,7 @@ pub const ROUTES: &[Route] = routes! {
     viewer get "/api/v1/nodes" "The status that each live node reports" => (json Vec<NodeCondition>);
     viewer get "/api/v1/activity" "Who uses the cluster, in numbers" => (json Activity);
     viewer get "/api/v1/load" "The curves of the last day" [query OfLoad] => (json LoadView);
+    viewer get "/api/v1/top" "The busiest or slowest files, clients and users" [query OfTop] => (json TopView);
     viewer get "/api/v1/failovers" "Ends of nodes, and how clients came back" => (json Vec<FailoverView>);
     viewer get "/api/v1/events" "What happens, line by line" [query OfEvents] => (lines EventLine);
     viewer get "/api/v1/events/recent" "The last events with their times" => (json Vec<RecentEvent>);

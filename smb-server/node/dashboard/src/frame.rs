@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// The pages in the order of the menu.
-pub(crate) const MENU: [(&str, &str); 11] = [
+pub(crate) const MENU: [(&str, &str); 12] = [
     ("/", "Overview"),
     ("/shares", "Shares"),
     ("/users", "Users"),
@@ -18,6 +18,7 @@ pub(crate) const MENU: [(&str, &str); 11] = [
     ("/events", "Events"),
     ("/failovers", "Failovers"),
     ("/load", "Load"),
+    ("/top", "Top"),
     ("/audit", "Audit log"),
     ("/settings", "Settings"),
 ];

@@ -183,6 +183,7 @@ fn for_viewers() -> Router<Arc<Admin>> {
         .route("/api/v1/nodes", get(observed::nodes))
         .route("/api/v1/failovers", get(observed::failovers))
         .route("/api/v1/load", get(observed::load))
+        .route("/api/v1/top", get(observed::top))
         .route("/api/v1/events/recent", get(observed::recent_events))
         .route("/api/v1/users", get(view::users))
         .route("/api/v1/groups", get(groups::list))

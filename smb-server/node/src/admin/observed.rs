@@ -9,6 +9,7 @@ use admin_api::{
     load::{LoadView, OfLoad},
     nodes::NodeCondition,
     tokens::CallerView,
+    top::{OfTop, TopView},
 };
 use axum::{
     Extension, Json,
@@ -119,6 +120,18 @@ pub(super) async fn load(
     let others = live_others(&admin).into_iter();
     let others = others.map(|node| super::cluster_load::of_node(&admin.store, node, ASK_MAX));
     Json(super::cluster_load::sum(own, join_all(others).await))
+}
+
+/// GET /api/v1/top.
+pub(super) async fn top(State(admin): State<Arc<Admin>>, Query(of): Query<OfTop>) -> Json<TopView> {
+    let mut all = admin.observer.top(of.sort);
+    for (node, told) in ask_each(&admin, live_others(&admin), &Request::Top(of.sort)).await {
+        match told {
+            Ok(top) => all.add(top),
+            Err(_) => all.missing_nodes.push(node.0),
+        }
+    }
+    Json(all.first(of.sort))
 }
 
 /// GET /api/v1/events/recent, the newest first.

@@ -7,7 +7,9 @@ use std::{
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use persistence::{ClusterCa, Store, StoreError};
-use persistence_model::{Command, Outcome, Rejection, SharePlacement, ShareSettings};
+use persistence_model::{
+    Command, Outcome, Rejection, ShareConfig, ShareDefinition, SharePlacement, ShareSettings, State,
+};
 use smb_types::{Guid, Sid};
 
 use super::{local_audit, warn};
@@ -176,12 +178,13 @@ async fn fill(
     }
     for (name, settings) in names.into_iter().zip(marked) {
         let what = format!("share {name:?}");
-        let command = Command::ShareAdd {
+        let options = store.with_state(State::options_of_new_share);
+        let definition = ShareDefinition::Add {
             name,
-            settings,
+            config: ShareConfig::new(settings, options),
             placement: SharePlacement::AllNodes,
         };
-        carry_out(store, &what, command).await?;
+        carry_out(store, &what, Command::ShareDefine(Box::new(definition))).await?;
     }
     for member in administrators {
         let command = Command::GroupMember {

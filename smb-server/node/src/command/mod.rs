@@ -33,6 +33,7 @@ pub mod snapshot;
 pub mod status;
 pub mod store;
 pub mod top;
+pub mod top_io;
 pub mod user;
 pub mod user_import;
 pub mod witness;

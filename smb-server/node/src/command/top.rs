@@ -1,15 +1,19 @@
-//! `top`: the load of nodes and shares, and clients that wait, again and again.
+//! `top`: the load of nodes, shares, files, clients and users, and clients that wait, again and again.
 
 use std::{cmp::Reverse, collections::BTreeMap, io::IsTerminal as _, time::Duration};
 
 use admin_api::{
     nodes::{NodeCondition, ShareRate},
     status::Status,
+    top::TopView,
 };
 use clap::Args;
 use indicatif::BinaryBytes;
 
-use super::agreement::of_all_nodes;
+use super::{
+    agreement::of_all_nodes,
+    top_io::{self, Order, Subject},
+};
 use crate::{
     client::AdminClient,
     command_line::{
@@ -21,6 +25,9 @@ use crate::{
 
 /// Shares that are shown, the busiest first.
 const SHARES_MAX: usize = 10;
+/// Files, clients and users that are shown beside the nodes and shares.
+const IO_ROWS: [(Subject, usize); 3] =
+    [(Subject::File, 8), (Subject::Client, 3), (Subject::User, 3)];
 /// Moves the cursor home and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
@@ -36,6 +43,12 @@ pub struct TopArgs {
     /// Exit after this many updates
     #[arg(short = 'n', long, value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
+    /// Show only this list of reads and writes, with more rows
+    #[arg(long, value_enum)]
+    pub by: Option<Subject>,
+    /// The order of files, clients and users
+    #[arg(long, value_enum, default_value = "iops")]
+    pub sort: Order,
 }
 
 /// Prints screens, or with `--json` a line for each.
@@ -46,9 +59,8 @@ pub fn run(args: &TopArgs) -> Result<(), Failure> {
     let client = AdminClient::of(&args.look.at)?;
     for number in 1.. {
         let is_last = args.count == Some(number);
-        match of_all_nodes(&client) {
-            Ok((_, nodes)) if args.look.json => say_json(&nodes)?,
-            Ok((status, nodes)) => show(&screen(&status, &nodes)),
+        match update(&client, args) {
+            Ok(()) => {}
             Err(failure) if number > 1 && !is_last && failure.code == UNAVAILABLE => {
                 warn(&failure.message)
             }
@@ -59,6 +71,27 @@ pub fn run(args: &TopArgs) -> Result<(), Failure> {
         }
         std::thread::sleep(Duration::from_secs(args.interval));
     }
+    Ok(())
+}
+
+fn update(client: &AdminClient, args: &TopArgs) -> Result<(), Failure> {
+    if let Some(subject) = args.by {
+        let top = top_io::fetch(client, args.sort)?;
+        if args.look.json {
+            top_io::missing(&top).for_each(|line| warn(&line));
+            return say_json(&subject.of(&top));
+        }
+        let lines = top_io::missing(&top).chain(subject.lines(&top, usize::MAX));
+        show(&lines.collect::<Vec<_>>());
+        return Ok(());
+    }
+    let (status, nodes) = of_all_nodes(client)?;
+    if args.look.json {
+        return say_json(&nodes);
+    }
+    // A node of an older version has no such lists.
+    let top = top_io::fetch(client, args.sort).unwrap_or_default();
+    show(&screen(&status, &nodes, &top));
     Ok(())
 }
 
@@ -86,7 +119,7 @@ fn fitted(lines: &[String], rows: usize, columns: usize) -> String {
     lines.join("\n")
 }
 
-fn screen(status: &Status, nodes: &[NodeCondition]) -> Vec<String> {
+fn screen(status: &Status, nodes: &[NodeCondition], top: &TopView) -> Vec<String> {
     let mut lines = vec![format!(
         "cluster {}   sessions {}   opens {} ({} without their client)",
         status.net_name, status.sessions, status.opens, status.disconnected_opens
@@ -97,6 +130,7 @@ fn screen(status: &Status, nodes: &[NodeCondition]) -> Vec<String> {
             .iter()
             .map(|line| format!("attention: {line}")),
     );
+    lines.extend(top_io::missing(top));
     lines.extend([String::new(), head("NODE") + "  CONNS  OPENS  STATE"]);
     for known in &status.nodes {
         let Some(node) = nodes.iter().find(|node| node.node == known.id) else {
@@ -116,6 +150,17 @@ fn screen(status: &Status, nodes: &[NodeCondition]) -> Vec<String> {
     }
     lines.extend([String::new(), head("SHARE")]);
     lines.extend(shares(nodes));
+    lines.extend(waiting(nodes));
+    for (subject, rows) in IO_ROWS.into_iter().filter(|_| !top.files.is_empty()) {
+        lines.push(String::new());
+        lines.extend(subject.lines(top, rows));
+    }
+    lines
+}
+
+/// The requests that wait for other clients, the longest wait first.
+fn waiting(nodes: &[NodeCondition]) -> Vec<String> {
+    let mut lines = Vec::new();
     let mut waits: Vec<_> = nodes.iter().flat_map(|node| &node.waits).collect();
     waits.sort_by_key(|wait| Reverse(wait.waits_s));
     if !waits.is_empty() {

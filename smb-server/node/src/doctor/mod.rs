@@ -2,10 +2,11 @@
 //! to run for every `status`.
 //!
 //! [`machine`] looks at a machine, whether its node runs or not; `node` at the others as a running
-//! node reaches them; `shares` at what is known of the shares. Each node looks for itself: a packet
-//! filter shows in both directions.
+//! node reaches them; `shares` at what is known of the shares; `mounts` at FUSE's limits. Each node
+//! looks for itself: a packet filter shows in both directions.
 
 pub mod machine;
+mod mounts;
 mod node;
 mod shares;
 
@@ -50,8 +51,13 @@ pub(crate) async fn report(store: &Store, config: &Arc<Config>, fencer: &Fencer)
         let config = Arc::clone(config);
         tokio::task::spawn_blocking(move || machine::examine(&config, true))
     };
-    let (mut findings, fence) = tokio::join!(node::examine(store, config), fencer.examine());
+    let (mut findings, fence, mounts) = tokio::join!(
+        node::examine(store, config),
+        fencer.examine(),
+        mounts::examine(store)
+    );
     findings.extend(fence);
+    findings.extend(mounts);
     findings.extend(on_machine.await.unwrap_or_default());
     NodeReport {
         findings,

@@ -2,12 +2,14 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    time::{Duration, SystemTime},
+    sync::Arc,
+    time::{Duration, Instant, SystemTime},
 };
 
 use admin_api::{
     load::{LoadSample, LoadView},
     nodes::ShareRate,
+    top::TopView,
 };
 use parking_lot::Mutex;
 use persistence::Store;
@@ -40,6 +42,7 @@ pub(super) struct Load {
 struct Kept {
     rates: BTreeMap<ShareId, ShareRate>,
     samples: VecDeque<LoadSample>,
+    top: Arc<TopView>,
 }
 
 impl Counters {
@@ -114,7 +117,10 @@ impl Load {
         let mut before = sampled.clone();
         loop {
             for _ in 0..LOOKS_OF_SAMPLE {
+                let began = Instant::now();
                 tokio::time::sleep(LOOK_PAUSE).await;
+                let top = super::top::sample(store, share_ios, began.elapsed());
+                self.kept.lock().top = Arc::new(top);
                 let now = Counters::now(store, share_ios);
                 self.kept.lock().rates = now.since(&before).rates(LOOK_PAUSE);
                 before = now;
@@ -135,6 +141,10 @@ impl Load {
 
     pub(super) fn rates(&self) -> BTreeMap<ShareId, ShareRate> {
         self.kept.lock().rates.clone()
+    }
+
+    pub(super) fn top(&self) -> Arc<TopView> {
+        Arc::clone(&self.kept.lock().top)
     }
 
     pub(super) fn view(&self, node: u64) -> LoadView {

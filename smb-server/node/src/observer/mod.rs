@@ -8,6 +8,7 @@ mod load;
 mod outage;
 mod slow_files;
 mod space;
+mod top;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,6 +22,7 @@ use admin_api::{
     in_use::{HolderView, WaitView},
     load::LoadView,
     nodes::{NodeCondition, ShareRate},
+    top::{TopOrder, TopView},
 };
 use persistence::Store;
 use persistence_model::{FileKey, Open, SessionId, ShareId, State as Records};
@@ -116,6 +118,11 @@ impl Observer {
     /// The curves of the last day.
     pub(crate) fn load(&self) -> LoadView {
         self.load.view(self.store.node().0)
+    }
+
+    /// The busiest or slowest files, clients and users of this node.
+    pub(crate) fn top(&self, order: TopOrder) -> TopView {
+        self.load.top().first(order)
     }
 
     /// The failovers as this node has seen them, newest first.

@@ -65,6 +65,8 @@ pub(crate) enum Request {
     SessionProtocols(Vec<u64>),
     /// Writes to a share's storage now. `must_evict`: Ceph's monitors must answer too.
     ProbeStorage { share: ShareId, must_evict: bool },
+    /// The node's busiest or slowest files, clients and users.
+    Top(admin_api::top::TopOrder),
 }
 
 /// Audit entries, newest first.
@@ -136,6 +138,7 @@ pub fn answer(
                 (Request::Load { after_unix_s }, ..) => {
                     observer.map_or_else(Vec::new, |own| encode(&crate::admin::cluster_load::page(&own.load(), after_unix_s)))
                 }
+                (Request::Top(order), ..) => observer.map_or_else(Vec::new, |own| encode(&own.top(order))),
                 (Request::FloatingIp(wanted), ..) => encode(&crate::addresses::check(&config, &wanted)),
                 (Request::Failovers, ..) => observer.map_or_else(Vec::new, |own| encode(&newest(own.failovers()))),
                 (Request::FileAudit(search), ..) => encode(&search.run(&records, &config.data_dir, PAGE_BYTES).await),

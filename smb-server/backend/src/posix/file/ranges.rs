@@ -39,6 +39,7 @@ impl PosixFile {
         match fs::fallocate(fd, how | FallocateFlags::KEEP_SIZE, range.offset, length) {
             Ok(()) => Ok(()),
             Err(Errno::OPNOTSUPP) => write_zeros(range.offset..end, |at, zeros| {
+                let _writing = self.buffered_write(at..at + zeros.len() as u64);
                 self.write_all(fd, at, zeros, ReadWriteFlags::empty())
             }),
             Err(e) => Err(self.node.error("fallocate", e)),
@@ -112,6 +113,10 @@ impl PosixFile {
             return copy_through(self, offset, source, source_offset, length);
         }
         let (to, from) = (self.for_writing()?, other.for_reading()?);
+        // The kernel would read it in small pieces, and wait for the storage each time.
+        if other.reader.is_uncached() {
+            return copy_through(self, offset, source, source_offset, length);
+        }
         self.checked_range(Range { offset, length })?;
         other.checked_range(Range {
             offset: source_offset,
@@ -121,7 +126,10 @@ impl PosixFile {
         while done < length {
             let (mut at, mut source_at) = (offset + done, source_offset + done);
             let part = usize::try_from((length - done).min(COPY_BYTES_MAX)).expect("at most 1 GiB");
-            match fs::copy_file_range(from, Some(&mut source_at), to, Some(&mut at), part) {
+            let writing = self.buffered_write(at..at + part as u64);
+            let copied = fs::copy_file_range(from, Some(&mut source_at), to, Some(&mut at), part);
+            drop(writing);
+            match copied {
                 Ok(0) => break,
                 Ok(n) => done += n as u64,
                 Err(Errno::INTR) => {}

@@ -7,7 +7,7 @@ use rustix::fs::{self, FallocateFlags, Statx, Timespec, Timestamps};
 use rustix::io::Errno;
 
 use super::{OFFSET_MAX, PosixFile, timespec};
-use crate::{BackendError, Result};
+use crate::{BackendError, Range, Result};
 
 /// What `stx_blocks` counts.
 const BLOCK_BYTES: u64 = 512;
@@ -24,15 +24,16 @@ impl PosixFile {
         } else if self.layered()?.is_some() {
             return Ok(());
         }
-        self.check_room(bytes, &before)?;
+        self.check_room(bytes, &before, 0)?;
         self.reserve(fd.as_fd(), bytes)?;
         self.set_back_last_write(&before)
     }
 
     /// Refuses what the file system has no room for, before it gives any: ext4 keeps what it could
     /// give of a request that it refuses, and then there is no room for anyone.
-    pub(super) fn check_room(&self, bytes: u64, now: &Statx) -> Result<()> {
-        let missing = bytes.saturating_sub(now.stx_blocks.saturating_mul(BLOCK_BYTES));
+    /// Holes in the first `ignored` bytes need none.
+    pub(super) fn check_room(&self, bytes: u64, now: &Statx, ignored: u64) -> Result<()> {
+        let missing = bytes.saturating_sub(now.stx_blocks.saturating_mul(BLOCK_BYTES).max(ignored));
         if missing == 0 {
             return Ok(());
         }
@@ -65,6 +66,25 @@ impl PosixFile {
                 .store(bytes.next_multiple_of(CLUSTER_BYTES), Relaxed);
         }
         match fs::fallocate(fd, FallocateFlags::KEEP_SIZE, 0, bytes) {
+            Ok(()) | Err(Errno::OPNOTSUPP) => Ok(()),
+            Err(e) => Err(self.node.error("fallocate", e)),
+        }
+    }
+
+    /// Reserves space for the holes of a range. The size stays.
+    pub(super) fn reserve_holes(&self, range: Range) -> Result<()> {
+        self.check_written(range)?;
+        if range.length == 0 || self.layered()?.is_some() {
+            return Ok(());
+        }
+        let (fd, now) = (self.for_resizing()?, self.node.statx()?);
+        // What the file has beyond its data may be reserved for this range already.
+        let before = range.offset.min(now.stx_size);
+        self.check_room(before + range.length, &now, before)?;
+        if !self.shared.capabilities.reserves_space {
+            return Ok(());
+        }
+        match fs::fallocate(fd, FallocateFlags::KEEP_SIZE, range.offset, range.length) {
             Ok(()) | Err(Errno::OPNOTSUPP) => Ok(()),
             Err(e) => Err(self.node.error("fallocate", e)),
         }

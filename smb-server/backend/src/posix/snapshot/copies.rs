@@ -217,9 +217,11 @@ impl Copier<'_> {
             None => false,
         };
         for left in (0..TRIES).rev().filter(|_| !is_layered) {
-            let is_of_a_moment = sparse_copy::copy(&from, &to, &mut |bytes| {
-                take_room(self.progress, &to, bytes)
-            })?;
+            let uncached = self.page_cache.uncached(&from)?.map(File::from);
+            let is_of_a_moment =
+                sparse_copy::copy(uncached.as_ref().unwrap_or(&from), &to, &mut |bytes| {
+                    take_room(self.progress, &to, bytes)
+                })?;
             let before = std::mem::replace(&mut stat, stat_of(&from)?);
             if is_of_a_moment || origin(&before) == origin(&stat) {
                 break;

@@ -367,6 +367,7 @@ impl PosixBackend {
             streams: Default::default(),
             descriptors: share.descriptors,
             capabilities: share.capabilities.clone(),
+            file_system: share.file_system.blocking_only(),
             tells_at_hand: AtomicBool::new(layer.is_none()),
             node_file: Default::default(),
             home: Arc::new(Home {

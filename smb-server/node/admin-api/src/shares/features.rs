@@ -20,6 +20,9 @@ const LINKS_MAX: usize = 1000;
 
 const PATTERNS: Kind<Vec<String>> = Kind::form("PATTERN,...", patterns);
 const CACHING: Kind<String> = Kind::words(OFFLINE_CACHING, |text| word(text, OFFLINE_CACHING));
+const PROVISIONING_WORDS: &[&str] = &["default", "thick", "thin"];
+const PROVISIONING: Kind<String> =
+    Kind::words(PROVISIONING_WORDS, |text| word(text, PROVISIONING_WORDS));
 const LINKS: Kind<Vec<String>> = Kind::form("PATH=//SERVER/SHARE,...", |text| {
     list(text, LINKS_MAX, link)
 });
@@ -46,6 +49,9 @@ option_table! {
         recycle_days "recycle-days": u32 = 0_u32, NUMBER, Files, "Days in the recycle bin";
         /// Delete these files, and those in such folders, at once, like *.tmp,cache.
         recycle_exclude "recycle-exclude": Vec<String> = [], PATTERNS, Files, "Not recycled";
+        /// thick: a file that is not sparse gets its disk space when it grows. thin: when it is
+        /// written. default: thick for a new share; an existing share keeps what it has.
+        provisioning "provisioning": String = "default", PROVISIONING, Files, "Provisioning";
         /// The files that Windows keeps for offline use.
         offline_caching "offline-caching": String = "manual", CACHING, Performance, "Offline files";
         /// Bytes per second that all nodes together read and write, like 100M. 0: no limit.

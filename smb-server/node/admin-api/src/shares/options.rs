@@ -203,6 +203,7 @@ mod tests {
                 "offline-caching" => "off",
                 "dfs-links" => "a=//b/c",
                 "audit" => "all",
+                "provisioning" => "thick",
                 _ => "on",
             };
             options.set(name, value).unwrap();

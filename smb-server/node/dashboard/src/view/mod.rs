@@ -10,11 +10,12 @@ mod load;
 mod overview;
 mod settings;
 pub(crate) mod shares;
+mod top;
 mod users;
 
 use admin_api::options::{OptionInfo, OptionValue};
 pub(crate) use admin_api::size::bytes;
-use admin_api::{escaped, in_use::Filter};
+use admin_api::{escaped, in_use::Filter, top::TopOrder};
 use axum::{extract::Query, http::Uri};
 use maud::{Markup, html};
 
@@ -44,6 +45,7 @@ pub(crate) enum View {
     Events,
     Failovers,
     Load { is_cluster: bool },
+    Top(TopOrder),
     Shares,
     Share(String),
     Users,
@@ -64,6 +66,11 @@ impl View {
             "/load" => Self::Load {
                 is_cluster: !fields.contains_key("here"),
             },
+            "/top" => {
+                let is_chosen = |word: &str| fields.get("sort").is_some_and(|sort| sort == word);
+                let chosen = top::ORDERS.iter().find(|(_, word, _)| is_chosen(word));
+                Self::Top(chosen.map(|(order, ..)| *order).unwrap_or_default())
+            }
             "/shares" => Self::Shares,
             "/share" => Self::Share(fields.get("name")?.clone()),
             "/users" => Self::Users,
@@ -98,6 +105,7 @@ impl View {
             Self::Events => "/events",
             Self::Failovers => "/failovers",
             Self::Load { .. } => "/load",
+            Self::Top(_) => "/top",
             Self::Shares | Self::Share(_) => "/shares",
             Self::Users => "/users",
             Self::Addresses => "/addresses",
@@ -111,6 +119,7 @@ impl View {
         match self {
             Self::Handles(filter) => filter.applied_to(self.path()),
             Self::Load { is_cluster: false } => "/load?here=true".to_owned(),
+            Self::Top(order) => format!("/top{}", top::query(*order)),
             _ => self.path().to_owned(),
         }
     }
@@ -134,6 +143,7 @@ impl View {
             Self::Events => events::sections(api).await,
             Self::Failovers => failovers::sections(api).await,
             Self::Load { is_cluster } => load::sections(api, *is_cluster).await,
+            Self::Top(order) => top::sections(api, *order).await,
             Self::Shares => shares::list(api).await,
             Self::Share(name) => shares::one(api, name).await,
             Self::Users => users::sections(api).await,

@@ -41,6 +41,10 @@ pub const HELP: &[(&str, &str)] = &[
     (smb::LIMIT, "Limits in force"),
     (smb::SHARE_CALLS, "File system calls in progress, by share"),
     (
+        smb::SHARE_QUEUE_DEPTH_LIMIT,
+        "Asynchronous I/O that a share may have in flight, in units of 64 KiB, by share",
+    ),
+    (
         smb::SHARE_OLDEST_CALL,
         "Age of the oldest call into the file system of a share",
     ),

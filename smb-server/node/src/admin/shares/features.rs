@@ -37,8 +37,10 @@ macro_rules! stored_options {
             mut share: ShareView,
             options: impl IntoIterator<Item = &'a ShareOption>,
         ) -> ShareView {
+            share.features.provisioning = "thin".to_owned();
             for option in options {
                 match option {
+                    ShareOption::ThickProvisioning => share.features.provisioning = "thick".to_owned(),
                     $(ShareOption::$switch => share.$($on).+ = true,)*
                     $(ShareOption::$value(value) => share.$($field).+.clone_from(value),)*
                     $(ShareOption::$converted(value) => share.$($text).+ = $show(value),)*
@@ -54,6 +56,7 @@ macro_rules! stored_options {
         pub(super) fn to_records(share: &ShareView) -> Result<Vec<ShareOption>, String> {
             let default = ShareView::default();
             let options = [
+                (share.features.provisioning == "thick").then_some(ShareOption::ThickProvisioning),
                 $(share.$($on).+.then_some(ShareOption::$switch),)*
                 $((share.$($field).+ != default.$($field).+)
                     .then(|| ShareOption::$value(Clone::clone(&share.$($field).+))),)*
@@ -219,6 +222,7 @@ mod tests {
                 (_, OptionValue::Switch(_)) => "on",
                 ("offline-caching", _) => "programs",
                 ("dfs-links", _) => "a=//b/c,a=//d/e,f/g=//h/i",
+                ("provisioning", _) => "thick",
                 ("audit", _) => "all,sacl",
                 _ => "7",
             };

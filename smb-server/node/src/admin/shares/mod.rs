@@ -130,9 +130,10 @@ async fn config_of_new(admin: &Admin, share: &ShareView) -> Result<ShareConfig, 
         path: share.path.clone(),
         ..ShareSettings::default()
     };
-    let plain = ShareConfig::new(settings, []);
+    let plain = ShareConfig::new(settings.clone(), []);
     let config = admin.store.with_state(|state| {
-        let config = options::applied(&update.options, update.acl.as_deref(), state, &plain)?;
+        let new = ShareConfig::new(settings, state.options_of_new_share());
+        let config = options::applied(&update.options, update.acl.as_deref(), state, &new)?;
         commit::check_level(state, &config, &plain).map(|()| config)
     });
     let config = config.map_err(bad)?;

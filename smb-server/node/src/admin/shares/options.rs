@@ -41,8 +41,10 @@ pub(super) fn applied(
     if let Some(entries) = acl {
         settings = acl_applied(&AclStep::Replace(entries.to_vec()), records, &settings)?;
     }
+    let mut change = options.features.checked()?;
+    change.provisioning.take_if(|word| word == "default");
     let share = features::of_records(ShareView::default(), &before.options).with(ShareOptions {
-        features: options.features.checked()?,
+        features: change,
         ..options.clone()
     });
     if share.force_identity && settings.force_user.is_none() {

@@ -299,6 +299,7 @@ fn changed_options(
     for ((name, old), (_, new)) in before.options().into_iter().zip(wanted.options()) {
         let is_same = match (&old, &new) {
             (OptionValue::List(old), OptionValue::List(new)) => folded(old) == folded(new),
+            (_, OptionValue::Text(new)) if name == "provisioning" && new == "default" => true,
             _ if name == "path" => {
                 std::path::Path::new(&before.path) == std::path::Path::new(&wanted.path)
             }

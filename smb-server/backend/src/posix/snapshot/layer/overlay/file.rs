@@ -372,6 +372,14 @@ impl BackendFile for OverlayFile {
         Some(self)
     }
 
+    fn async_io(&self) -> Option<&dyn crate::AsyncIo> {
+        None
+    }
+
+    fn reserve_range(&self, _: Range) -> Result<()> {
+        Ok(())
+    }
+
     fn as_any(&self) -> &dyn Any {
         self
     }

@@ -1,0 +1,236 @@
+//! Asynchronous reads and writes of an open file (docs/design/async-io.md).
+
+mod fuse_limits;
+mod kernel;
+mod method;
+mod overlaps;
+mod shared_sync;
+
+use std::fmt;
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+use rustix::fs::OFlags;
+use rustix::io::Errno;
+
+use self::kernel::{Buffer, Context, Operation, Request};
+use self::method::Method;
+use self::shared_sync::{Announced, SharedSync};
+use super::errno::error;
+use super::file::PosixFile;
+use crate::{
+    AsyncIo, BackendFile as _, Completion, OnCompletion, PreparedTransfer, Stability, Transfer,
+};
+pub use fuse_limits::FuseLimits;
+pub(super) use method::FileSystem;
+pub(super) use overlaps::Writing;
+
+/// What an open file needs for asynchronous transfers. Made at the first one.
+#[derive(Default)]
+pub(super) struct AsyncState {
+    /// Held while `direct` is opened, and while it is prepared for writes.
+    opening: Mutex<()>,
+    /// The file once more, with O_DIRECT.
+    direct: OnceLock<OwnedFd>,
+    /// The file system refuses direct I/O on this file.
+    is_refused: Arc<AtomicBool>,
+    /// Set when the file may be written through `direct`.
+    is_writable: OnceLock<()>,
+    sync: OnceLock<Arc<SharedSync>>,
+}
+
+impl fmt::Debug for AsyncState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AsyncState").finish_non_exhaustive()
+    }
+}
+
+impl PosixFile {
+    /// Tells whether any transfer of this file can be asynchronous.
+    pub(super) fn has_async_io(&self) -> bool {
+        self.shared.file_system.has(self.device)
+    }
+
+    /// Hold the result during a write through the cache.
+    pub(super) fn buffered_write(&self, bytes: std::ops::Range<u64>) -> Option<Writing> {
+        (self.has_async_io()).then(|| Writing::begin(self.key(), bytes, false))
+    }
+
+    /// A sync of the file's own descriptor has failed. It may have taken the error of a write that
+    /// waits for another sync.
+    pub(super) fn note_failed_sync(&self, errno: Errno) {
+        if let Some(sync) = self.async_state.get().and_then(|state| state.sync.get()) {
+            sync.note_failure(errno);
+        }
+    }
+
+    fn state(&self) -> &AsyncState {
+        self.async_state.get_or_init(Box::default)
+    }
+
+    /// Opens the direct descriptor, unless it is open. Tells whether it is good for a transfer.
+    fn open_direct(&self, writes: bool) -> bool {
+        let state = self.state();
+        if state.direct.get().is_none() {
+            let _opening = state.opening.lock();
+            let access = match (self.node.readable, self.node.writable) {
+                (true, true) => OFlags::RDWR,
+                (false, true) => OFlags::WRONLY,
+                (_, false) => OFlags::RDONLY,
+            };
+            if state.direct.get().is_none() && !state.is_refused.load(Relaxed) {
+                match self.node.reopen(access | OFlags::DIRECT) {
+                    Ok(fd) => _ = state.direct.set(fd),
+                    // A lack of descriptors, or a failure of the storage, may pass.
+                    Err(crate::BackendError::TooManyOpen { .. }) => {}
+                    Err(error) => state.is_refused.store(!is_passing(&error), Relaxed),
+                }
+            }
+        }
+        let announce = || {
+            let _opening = state.opening.lock();
+            state.is_writable.get().is_some()
+                || (self
+                    .node
+                    .announce_direct_writes()
+                    .map(|()| state.is_writable.set(())))
+                .is_ok()
+        };
+        state.direct.get().is_some()
+            && !state.is_refused.load(Relaxed)
+            && (!writes || state.is_writable.get().is_some() || announce())
+    }
+
+    fn method(&self, transfer: Transfer) -> Option<(&'static Context, Method)> {
+        let writes = transfer.write.is_some();
+        let is_allowed = (if writes {
+            self.node.writable
+        } else {
+            self.node.readable
+        }) && transfer.range.length > 0
+            && self.check_written(transfer.range).is_ok();
+        let (file_system, root) = (&self.shared.file_system, &self.shared.root);
+        let method = is_allowed.then(|| file_system.method(root, transfer))??;
+        let context = Context::shared()?;
+        (method != Method::Direct || self.open_direct(writes)).then_some((context, method))
+    }
+}
+
+fn is_passing(error: &crate::BackendError) -> bool {
+    let is_invalid = |source: &std::io::Error| source.kind() == std::io::ErrorKind::InvalidInput;
+    matches!(error, crate::BackendError::Io { source, .. } if !is_invalid(source) && !error.is_stale())
+}
+
+impl AsyncIo for PosixFile {
+    fn accepts(&self, transfer: Transfer) -> bool {
+        self.method(transfer).is_some()
+    }
+
+    fn prepare(&self, transfer: Transfer) -> Box<dyn PreparedTransfer + '_> {
+        let state = self.state();
+        let way = match (self.method(transfer), state.direct.get()) {
+            (Some((context, Method::Direct)), Some(fd)) => Way::Direct(context, fd.as_fd()),
+            (Some((context, Method::SharedSync)), _) => {
+                let new = || SharedSync::new(context, Arc::clone(&self.node.fd));
+                Way::SharedSync(state.sync.get_or_init(new).announce())
+            }
+            _ => Way::None,
+        };
+        Box::new(Prepared {
+            file: self,
+            transfer,
+            way,
+        })
+    }
+}
+
+enum Way<'a> {
+    Direct(&'static Context, BorrowedFd<'a>),
+    SharedSync(Announced),
+    None,
+}
+
+struct Prepared<'a> {
+    file: &'a PosixFile,
+    transfer: Transfer,
+    way: Way<'a>,
+}
+
+impl fmt::Debug for Prepared<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.transfer.fmt(f)
+    }
+}
+
+impl PreparedTransfer for Prepared<'_> {
+    fn submit(self: Box<Self>, data: &[u8], done: OnCompletion) {
+        let (file, transfer) = (self.file, self.transfer);
+        match self.way {
+            Way::Direct(context, fd) => context.submit(fd, file.request(transfer, data, done)),
+            Way::SharedSync(announced) => {
+                if let Err(error) = file.write_at(transfer.range.offset, data, Stability::Cached) {
+                    return done(Completion::Failed(error));
+                }
+                let path = file.node.path.clone();
+                announced.written(Box::new(move |result| {
+                    done(match result {
+                        Ok(()) => Completion::Written,
+                        Err(Errno::CANCELED) => Completion::Declined,
+                        Err(errno) => failed("fdatasync", &path, errno),
+                    });
+                }));
+            }
+            Way::None => done(Completion::Declined),
+        }
+    }
+}
+
+impl PosixFile {
+    /// The request for a direct transfer. Waits for the buffered writes that it overlaps.
+    fn request(&self, transfer: Transfer, data: &[u8], done: OnCompletion) -> Request {
+        let (offset, end) = (
+            transfer.range.offset,
+            transfer.range.offset + transfer.range.length,
+        );
+        let length = usize::try_from(transfer.range.length).unwrap_or(usize::MAX);
+        let (operation, buffer) = match transfer.write {
+            Some(_) => (Operation::Write, Buffer::with(data)),
+            None => (Operation::Read, Buffer::for_reading(length)),
+        };
+        let writing = (transfer.write).map(|_| Writing::begin(self.key(), offset..end, true));
+        let (path, is_refused) = (self.node.path.clone(), Arc::clone(&self.state().is_refused));
+        let finish = move |result, buffer: Buffer| {
+            drop(writing);
+            done(match (result, operation) {
+                (Ok(count), _) if count != length => Completion::Declined,
+                (Ok(_), Operation::Read) => Completion::Read(buffer.into_data()),
+                (Ok(_), _) => Completion::Written,
+                (Err(Errno::AGAIN | Errno::INTR | Errno::NOMEM), _) => Completion::Declined,
+                (Err(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOSYS), _) => {
+                    is_refused.store(true, Relaxed);
+                    Completion::Declined
+                }
+                (Err(errno), _) => failed("io_submit", &path, errno),
+            });
+        };
+        Request {
+            operation,
+            offset,
+            is_stable: transfer.write == Some(Stability::Stable),
+            buffer,
+            done: Box::new(finish),
+        }
+    }
+}
+
+fn failed(call: &'static str, path: &str, errno: Errno) -> Completion {
+    // As `Node::error`: an open file has no name to miss.
+    let errno = if errno == Errno::NOENT {
+        Errno::STALE
+    } else {
+        errno
+    };
+    Completion::Failed(error(call, path, errno))
+}

@@ -1,0 +1,93 @@
+//! Blocking writes through the cache, and how they become stable.
+
+use std::io::IoSlice;
+use std::os::fd::BorrowedFd;
+
+use rustix::fs::{self, SeekFrom};
+use rustix::io::{self, Errno, ReadWriteFlags};
+
+use super::PosixFile;
+use crate::{BackendError, Range, Result, Stability};
+
+/// To `pwritev2` the place where the descriptor stands.
+const HERE: u64 = u64::MAX;
+/// Clients see a largest file that is a multiple of the largest cluster.
+const CLUSTER_BYTES_MAX: u64 = 64 << 10;
+/// The largest file of NTFS and ext4. Only a write beyond it costs a look at the limit.
+const USUAL_BYTES_MAX: u64 = (16 << 40) - CLUSTER_BYTES_MAX;
+
+impl PosixFile {
+    /// Refuses a write beyond the largest file of the file system. The kernel would write a part.
+    pub(in crate::posix) fn check_written(&self, range: Range) -> Result<()> {
+        let end = self.checked_range(range)?;
+        let reach = || SeekFrom::Start(end.next_multiple_of(CLUSTER_BYTES_MAX));
+        if end > USUAL_BYTES_MAX && fs::seek(&self.node.fd, reach()) == Err(Errno::INVAL) {
+            return Err(self.too_large());
+        }
+        Ok(())
+    }
+
+    /// Calls `write` with the flags for a stability, and syncs where no flag does that.
+    pub(super) fn write_with(
+        &self,
+        fd: BorrowedFd<'_>,
+        stability: Stability,
+        write: impl Fn(ReadWriteFlags) -> Result<()>,
+    ) -> Result<()> {
+        if stability == Stability::Cached {
+            return write(ReadWriteFlags::empty());
+        }
+        if !self.shared.file_system.ignores_stable_flag() {
+            match write(ReadWriteFlags::DSYNC) {
+                Err(BackendError::NotSupported { .. }) => {}
+                done => return done,
+            }
+        }
+        write(ReadWriteFlags::empty())?;
+        let synced = fs::fdatasync(fd).inspect_err(|e| self.note_failed_sync(*e));
+        synced.map_err(|e| self.node.error("fdatasync", e))
+    }
+
+    pub(super) fn write_all(
+        &self,
+        fd: BorrowedFd<'_>,
+        offset: u64,
+        data: &[u8],
+        flags: ReadWriteFlags,
+    ) -> Result<()> {
+        let mut done = 0;
+        while done < data.len() {
+            match io::pwritev2(
+                fd,
+                &[IoSlice::new(&data[done..])],
+                offset + done as u64,
+                flags,
+            ) {
+                Ok(0) => return Err(self.node.error("pwrite", Errno::IO)),
+                Ok(n) => done += n,
+                Err(Errno::INTR) => {}
+                Err(e) => return Err(self.node.error("pwrite", e)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes where the descriptor stands.
+    pub(super) fn write_on(
+        &self,
+        fd: BorrowedFd<'_>,
+        data: &[u8],
+        flags: ReadWriteFlags,
+    ) -> Result<()> {
+        let mut done = 0;
+        while done < data.len() {
+            match io::pwritev2(fd, &[IoSlice::new(&data[done..])], HERE, flags) {
+                Ok(0) => return Err(self.node.error("write", Errno::IO)),
+                Ok(n) => done += n,
+                Err(Errno::INTR) => {}
+                Err(e) => return Err(self.node.error("write", e)),
+            }
+        }
+        Ok(())
+    }
+}

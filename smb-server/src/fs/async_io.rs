@@ -1,0 +1,95 @@
+//! Reads and writes that hold no thread while the storage works (docs/design/async-io.md).
+//!
+//! A transfer that was submitted cannot be taken back. Its request waits for it whatever happens, so
+//! everything that waits for requests also waits for the storage.
+
+use std::sync::Arc;
+
+use smb_backend::{AsyncIo, Completion, Stability, Transfer};
+use smb_types::{CreateOptions, NtStatus};
+use tokio::sync::oneshot;
+
+use super::{Caller, conflicts, traffic, turn};
+use crate::{
+    blocking::{blocking, waiting},
+    error::Refusal,
+    state::{Open, fair_queue::Flow},
+    store::IoGuard,
+};
+
+/// Tells whether the client has opened the file with FILE_NO_INTERMEDIATE_BUFFERING.
+pub(super) fn is_unbuffered(open: &Open) -> bool {
+    (open.create_options).contains(CreateOptions::NO_INTERMEDIATE_BUFFERING)
+}
+
+/// The file's asynchronous side, if a transfer is to go that way.
+pub(super) fn way_for(open: &Open, transfer: Transfer) -> Option<&dyn AsyncIo> {
+    // A write-through write gains only beside others.
+    let has_company = || open.channel_sequence.lock().in_progress() > 1;
+    if !(transfer.is_unbuffered || (transfer.write == Some(Stability::Stable) && has_company())) {
+        return None;
+    }
+    let way = open.below().ok()?.async_io()?;
+    // A second descriptor would break the open's kernel lease, and local programs use the cache.
+    (!open.tree.share.features().shared_use && blocking(|| way.accepts(transfer))).then_some(way)
+}
+
+/// Waits for the file's turn, submits the transfer, and waits until it has ended. `access` stays
+/// announced for so long, even if this future is dropped.
+///
+/// # Errors
+/// Nothing was submitted: CANCELLED, FILE_CLOSED, FILE_NOT_AVAILABLE.
+pub(super) async fn perform(
+    caller: &mut dyn Caller,
+    (open, way): (&Open, &dyn AsyncIo),
+    (transfer, data): (Transfer, &[u8]),
+    access: &mut Option<IoGuard>,
+) -> Result<Completion, Refusal> {
+    let share = &open.tree.share;
+    let Some(io) = &share.io else {
+        return Ok(Completion::Declined);
+    };
+    let (depth, bytes) = (&io.depth, transfer.range.length);
+    let flow = Flow::new(open.client_guid, Some(open.file_id.persistent));
+    let in_flight = match depth.try_enter(flow, bytes) {
+        Some(in_flight) => in_flight,
+        None => turn::wait(caller, io, || depth.progress(), depth.enter(flow, bytes)).await?,
+    };
+    let prepared = blocking(|| way.prepare(transfer));
+    // A submission may block, and the next ones would only block more threads behind it.
+    let submitter = &open.optional().submitters[usize::from(transfer.write.is_some())];
+    let submitting = match submitter.try_lock() {
+        Ok(submitting) => submitting,
+        Err(_) => turn::wait(caller, io, || depth.progress(), submitter.lock()).await?,
+    };
+    conflicts::check_still_owned(caller, open)?;
+    let (tell, mut told) = oneshot::channel();
+    let (held, in_storage) = (access.take(), traffic::in_flight(caller, open));
+    let submit = || {
+        let done = move |completion| {
+            drop((in_flight, in_storage));
+            _ = tell.send((completion, held));
+        };
+        prepared.submit(data, Box::new(done));
+    };
+    match share.names().map(Arc::as_ref) {
+        Some(names) if names.capabilities().shared => waiting(submit),
+        _ => blocking(submit),
+    }
+    drop(submitting);
+    let ended = loop {
+        match tokio::time::timeout(turn::LOOK_PAUSE, &mut told).await {
+            Ok(ended) => break ended,
+            Err(_) => caller.tell_pending().await,
+        }
+    };
+    let lost = |_| {
+        Refusal::new(
+            NtStatus::FILE_NOT_AVAILABLE,
+            "the storage has dropped a request",
+        )
+    };
+    let (completion, held) = ended.map_err(lost)?;
+    *access = held;
+    Ok(completion)
+}

@@ -1,0 +1,40 @@
+//! State that most opens never need.
+
+use std::sync::{OnceLock, atomic::AtomicBool};
+
+use parking_lot::Mutex;
+use smb_backend::{RelPath, SetBasic};
+use smb_types::{AccessMask, FileTime};
+
+/// The part of an [`Open`](super::Open) that belongs to options of its share, or is rarely needed.
+#[derive(Debug, Default)]
+pub(crate) struct OptionalState {
+    /// A read through it is in the audit log.
+    pub(crate) is_read_audited: AtomicBool,
+    /// A write through it is in the audit log.
+    pub(crate) is_write_audited: AtomicBool,
+    /// The rights whose use the file's SACL wants audited.
+    pub(crate) audited_rights: OnceLock<AccessMask>,
+    /// The file behind the symbolic link whose name it has.
+    pub(crate) link_target: OnceLock<RelPath>,
+    /// The DFS links that its listing has yet to give.
+    pub(crate) links_to_list: Mutex<Vec<String>>,
+    /// It may hold locks in the kernel.
+    pub(crate) has_kernel_locks: AtomicBool,
+    /// Held while its locks in the kernel differ from its records.
+    pub(crate) lock_change: tokio::sync::Mutex<()>,
+    /// Held while its writes are reported as unsynced.
+    pub(crate) unsynced_report: tokio::sync::Mutex<()>,
+    /// Held while an asynchronous read is submitted, and while a write is.
+    pub(crate) submitters: [tokio::sync::Mutex<()>; 2],
+    pub(crate) kept_times: Mutex<KeptTimes>,
+}
+
+/// The times that an open has frozen, while changes of the data are in progress through it.
+#[derive(Debug, Default)]
+pub(crate) struct KeptTimes {
+    /// The changes in progress. The first one reads the times, and the last one sets them again.
+    pub(crate) changes: usize,
+    pub(crate) times: SetBasic,
+    pub(crate) change_time: Option<FileTime>,
+}

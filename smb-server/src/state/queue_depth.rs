@@ -1,0 +1,146 @@
+//! How much asynchronous I/O a share has in flight at this node.
+//!
+//! The limit grows while the storage answers quickly, and shrinks when requests only wait there. The
+//! rest waits here, where it is scheduled fairly and never looks like a storage that hangs.
+
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+
+use super::fair_queue::{FairQueue, Flow, Held};
+
+/// A request counts once for each of these that it has begun, as with credits.
+const UNIT_BYTES: u64 = 64 << 10;
+/// One file gets half of the limit: always 32 small requests.
+const DEPTH_MIN: usize = 64;
+const DEPTH_AT_START: usize = 256;
+/// 128 MiB.
+const DEPTH_MAX: usize = 2048;
+const QUICK: Duration = Duration::from_millis(100);
+const SLOW: Duration = Duration::from_millis(200);
+
+#[derive(Debug)]
+pub(crate) struct QueueDepth {
+    queue: FairQueue,
+    /// The next number, and when each request in flight began.
+    begun: Mutex<(u64, BTreeMap<u64, Instant>)>,
+}
+
+/// A request is in flight until this is dropped.
+#[derive(Debug)]
+pub(crate) struct InFlight {
+    depth: Arc<QueueDepth>,
+    held: Held,
+    number: u64,
+}
+
+impl Default for QueueDepth {
+    fn default() -> Self {
+        Self {
+            queue: FairQueue::new(DEPTH_AT_START),
+            begun: Mutex::default(),
+        }
+    }
+}
+
+fn cost(bytes: u64) -> usize {
+    usize::try_from(bytes.div_ceil(UNIT_BYTES)).map_or(DEPTH_MAX, |units| units.max(1))
+}
+
+/// The limit after a request has completed.
+fn resized(limit: usize, cost: usize, took: Duration, others_wait: bool) -> usize {
+    let limit = match took {
+        _ if took > SLOW => limit.saturating_sub(cost.div_ceil(2)),
+        _ if took < QUICK && others_wait => limit + cost,
+        _ => limit,
+    };
+    limit.clamp(DEPTH_MIN, DEPTH_MAX)
+}
+
+impl QueueDepth {
+    pub(crate) fn try_enter(self: &Arc<Self>, flow: Flow, bytes: u64) -> Option<InFlight> {
+        Some(self.begin(self.queue.try_take(flow, cost(bytes))?))
+    }
+
+    /// Waits for the flow's turn.
+    pub(crate) async fn enter(self: &Arc<Self>, flow: Flow, bytes: u64) -> InFlight {
+        self.begin(self.queue.take(flow, cost(bytes)).await)
+    }
+
+    fn begin(self: &Arc<Self>, held: Held) -> InFlight {
+        let (next, all) = &mut *self.begun.lock();
+        *next += 1;
+        all.insert(*next, Instant::now());
+        InFlight {
+            depth: Arc::clone(self),
+            held,
+            number: *next,
+        }
+    }
+
+    pub(super) fn oldest(&self) -> Option<Instant> {
+        self.begun.lock().1.values().next().copied()
+    }
+
+    pub(super) fn in_flight(&self) -> usize {
+        self.queue.holders()
+    }
+
+    pub(super) fn limit(&self) -> usize {
+        self.queue.capacity()
+    }
+
+    /// See [`FairQueue::progress`].
+    pub(crate) fn progress(&self) -> u64 {
+        self.queue.progress()
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        let began = self.depth.begun.lock().1.remove(&self.number);
+        let took = began.map(|began| began.elapsed()).unwrap_or_default();
+        let resize = |limit, others_wait| resized(limit, self.held.cost(), took, others_wait);
+        self.depth.queue.give_back_and_resize(&self.held, resize);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The limit under a full queue, on a storage with this latency and rate of small requests.
+    fn settled(latency: Duration, per_second: u32) -> usize {
+        (0..20_000).fold(DEPTH_AT_START, |limit, _| {
+            let queued = Duration::from_secs(limit as u64) / per_second;
+            resized(limit, 1, latency.max(queued), true)
+        })
+    }
+
+    #[test]
+    fn the_limit_follows_what_the_storage_takes() {
+        let latency = Duration::from_millis(20);
+        assert_eq!(settled(latency, 100_000), DEPTH_MAX);
+        assert_eq!(settled(latency, 10_000), 1000);
+        assert_eq!(settled(latency, 500), 100);
+        assert_eq!(settled(latency, 20), DEPTH_MIN);
+        assert_eq!(resized(300, 16, latency, false), 300, "nothing needs more");
+    }
+
+    #[test]
+    fn the_memory_in_flight_is_bounded() {
+        let depth = Arc::<QueueDepth>::default();
+        let flow = |file| Flow::new(smb_types::Guid([1; 16]), Some(file));
+        let entered: Vec<_> = (0..1000)
+            .filter_map(|file| depth.try_enter(flow(file), 1 << 20))
+            .collect();
+        assert_eq!(entered.len(), DEPTH_AT_START / 16);
+        assert!(depth.oldest().is_some());
+        drop(entered);
+        assert_eq!((depth.oldest(), depth.in_flight()), (None, 0));
+    }
+}
