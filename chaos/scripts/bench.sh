@@ -15,6 +15,10 @@ chaos/scripts/setup.sh tests || echo "bench: smbd cannot be installed here; its 
 # As it is installed, and as the peers are: optimised. RocksDB is the one that every profile is linked with.
 cargo build --release -p holdfast -p chaos --features chaos/etcd || exit
 chaos=$CARGO_TARGET_DIR/release/chaos
+if [ "${1:-}" = disks ]; then
+  chaos/scripts/setup.sh machines && exec chaos/scripts/disks.sh "$chaos" "${@:2}"
+  exit
+fi
 [ "${1:-}" = cephfs ] || exec "$chaos" bench "$@"
 # On one ceph-fuse mount of the lab, whose own nodes are ended first.
 shift

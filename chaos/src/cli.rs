@@ -333,12 +333,18 @@ pub struct BenchArgs {
     /// Another build of the program, measured in turns with the first where only requests count
     #[arg(long, value_name = "PATH")]
     pub against: Option<PathBuf>,
-    /// Put the shares of the sections rows, files and names below this directory
+    /// Put the shares of the sections rows, files, names and disks below this directory
     #[arg(long, value_name = "DIR")]
     pub shares_on: Option<PathBuf>,
     /// The admin socket of the Ceph MDS behind it, to count its requests per file
     #[arg(long, value_name = "PATH", requires = "shares_on")]
     pub mds_socket: Option<PathBuf>,
+    /// In the section disks, delay the packets that arrive on this interface
+    #[arg(long, value_name = "INTERFACE", requires_all = ["shares_on", "delay_ms"])]
+    pub delay_on: Option<String>,
+    /// By how much
+    #[arg(long, requires = "delay_on")]
+    pub delay_ms: Option<u64>,
     /// Another server to measure beside ours
     #[arg(long, value_name = "HOST:PORT", requires_all = ["peer_share", "peer_user_file"])]
     pub peer: Option<SocketAddr>,

@@ -11,6 +11,7 @@ pub mod stats;
 
 pub mod client;
 pub mod cluster;
+pub mod delay;
 pub mod remote_host;
 pub mod switch;
 

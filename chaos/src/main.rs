@@ -236,6 +236,7 @@ async fn run_bench(args: BenchArgs) -> anyhow::Result<bool> {
         against: args.against,
         shares_on: args.shares_on,
         mds_socket: args.mds_socket,
+        delay: (args.delay_on).zip(args.delay_ms.map(std::time::Duration::from_millis)),
         peer,
         sections,
         printer: Printer { json: args.json },

@@ -18,6 +18,7 @@ for lease in 1000 2000; do
   for size in 127 900; do run "${power_loss[@]}" --runs 6 --disks 1 --disk-gib $size; done
   run "${power_loss[@]}" --runs 3 --disks 20
 done
+for on in ceph-fuse glusterfs; do run --on $on --disks 1 --depth 32; done
 run --on ceph-fuse --fault freeze --runs 3
 for check in remount interrupted_restripe shadow_copy full_load; do run --on ceph-fuse --exec "\$LAB_SH check $check"; done
 run --on ceph-fuse --random 3600 --disks 20
@@ -29,6 +30,7 @@ run --on glusterfs
 run --on ceph-kernel --fence ceph
 run --on ceph-kernel --fence none
 run --on nfs
+for on in ceph-kernel nfs; do run --on $on --speed 1000; done
 package=$(chaos/scripts/package.sh | sed -n 1p)
 run --package "$package"
 run --package "$package" --quic

@@ -4,6 +4,7 @@
 #   up                       networks, storage, machines and cluster
 #   at N COMMAND             runs a shell command on machine N
 #   crash N | crash-mount N  kills the node's process; with it the process behind its mount
+#   crash-stuck N            stops ceph-fuse, and kills the node; `thaw` lets the mount go on
 #   power-off N | freeze N | thaw N
 #   start N                  switches the machine on, or starts its dead node as systemd would
 #   cut NET N... | isolate N | switch-off | plug [N]   takes machines off a network (clients, raft, storage), one off all
@@ -184,6 +185,7 @@ case $verb in
   at) at "$@" ;;
   crash) crash "$1" ;;
   crash-mount) crash_with_mount "$1" ;;
+  crash-stuck) at "$1" 'pkill -STOP -x ceph-fuse && sleep 0.3' && crash "$1" ;;
   power-off) unplug "$1" && power_off "$1" ;;
   freeze) unplug "$1" && freeze "$1" ;;
   thaw) thaw "$1" && plug "$1" ;;

@@ -11,6 +11,7 @@ mod bare;
 mod beside;
 mod commits;
 mod disk;
+mod disks;
 pub mod etcd;
 mod files;
 mod handles;
@@ -82,10 +83,12 @@ pub enum Section {
     Witness,
     /// Long reads and writes over encrypted TCP and QUIC, with and without compression
     Transports,
+    /// Virtual disks and databases, beside fio and smbd; only when it is named
+    Disks,
 }
 
 impl Section {
-    /// All, in their order.
+    /// Those of a whole run, in their order.
     pub const EVERY: [Self; 17] = [
         Self::Disk,
         Self::Commits,
@@ -127,6 +130,7 @@ impl Section {
             Self::Records => "records",
             Self::Witness => "witness",
             Self::Transports => "transports",
+            Self::Disks => "disks",
         }
     }
 }
@@ -214,6 +218,8 @@ pub struct BenchOptions {
     pub shares_on: Option<PathBuf>,
     /// The admin socket of the Ceph MDS behind them.
     pub mds_socket: Option<PathBuf>,
+    /// The interface that leads to that storage, and by how much its packets are delayed.
+    pub delay: Option<(String, std::time::Duration)>,
     /// Another SMB server.
     pub peer: Option<Target>,
     /// Which sections.
@@ -286,6 +292,9 @@ pub async fn bench(options: &BenchOptions) -> anyhow::Result<bool> {
     }
     if wants(Section::Transports) {
         transports::transports(printer, scale, &options.cluster).await?;
+    }
+    if wants(Section::Disks) {
+        good &= disks::disks(options).await?;
     }
     Ok(good)
 }

@@ -22,6 +22,8 @@ const START_MAX: Duration = Duration::from_secs(20);
 /// A running server; it ends with this.
 pub struct Smbd {
     _process: Child,
+    /// Its first process.
+    pub pid: i32,
     /// Where it is reached, and as whom.
     pub target: Target,
     /// The directory that it shares.
@@ -78,6 +80,7 @@ impl Smbd {
         };
         (tokio::time::timeout(START_MAX, accepts).await).context("smbd accepts no connection")?;
         Ok(Self {
+            pid: i32::try_from(process.id().context("smbd has ended")?)?,
             _process: process,
             shared,
             target: Target {

@@ -122,7 +122,9 @@ impl Work {
             };
             let named = timeline.named(&format!("writer {number}"));
             let mount = Mount::connect(options, *node, named).await?;
-            writers.push(Writer::open(&mount, &path, plan.seed, number).await?);
+            let writer = Writer::open(&mount, &path, plan.seed, number).await?;
+            writer.extend().await?;
+            writers.push(writer);
         }
         let (stop_writers, stop_intruder) = (CancellationToken::new(), CancellationToken::new());
         let writing = writers

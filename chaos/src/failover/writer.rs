@@ -14,7 +14,8 @@ use crate::checker::blocks::{self, BLOCK_BYTES, BlockId};
 use crate::client::file::{HeldLock, ServedBy};
 use crate::client::{ClientError, Mount, OpenPlan, PersistentFile};
 
-/// Writes that are under way at once.
+/// Writes that are under way at once at full speed, and for a writer that pauses.
+const FULL_DEPTH: usize = 32;
 const DEPTH: usize = 4;
 /// Blocks after which a writer stops by itself: 2 GiB.
 const BLOCKS_MAX: u64 = 32_768;
@@ -53,7 +54,7 @@ impl Writer {
         seed: u64,
         number: u32,
     ) -> Result<Arc<Self>, ClientError> {
-        let file = PersistentFile::open(mount, OpenPlan::read_write(path)).await?;
+        let file = PersistentFile::open(mount, OpenPlan::virtual_disk(path)).await?;
         file.lock(region(number)).await?;
         Ok(Arc::new(Self {
             number,
@@ -66,10 +67,19 @@ impl Writer {
         }))
     }
 
+    /// Grows the file to the end of the writer's region. File systems serialize writes that extend
+    /// a file.
+    pub async fn extend(&self) -> Result<(), ClientError> {
+        let last = Bytes::from(blocks::build(self.id(BLOCKS_MAX - 1)));
+        let written = self.file.write(offset(self.number, BLOCKS_MAX - 1), last);
+        written.await.map(drop)
+    }
+
     /// Writes until told to stop.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut workers = JoinSet::new();
-        for _ in 0..DEPTH {
+        let pauses = self.pause_ms.load(Ordering::Relaxed) > 0;
+        for _ in 0..if pauses { DEPTH } else { FULL_DEPTH } {
             workers.spawn(Arc::clone(&self).work(stop.clone()));
         }
         while workers.join_next().await.is_some() {}

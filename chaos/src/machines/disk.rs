@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use bytes::Bytes;
+use smb_proto::fsctl::code;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -16,9 +17,7 @@ use crate::client::{ClientError, Mount, OpenPlan, PersistentFile, Timeline};
 use crate::failover::writer::region;
 
 /// Blocks of a disk that are used, spread over its whole size.
-pub(super) const BLOCKS: usize = 16;
-/// Writes of one disk that are under way at once.
-const DEPTH: usize = 2;
+pub(super) const BLOCKS: usize = 32;
 /// Older versions that a wrong block is compared with, for the message.
 const VERSIONS_MAX: usize = 100;
 /// The pause after a write, for each disk of the lab: one machine carries storage and clients.
@@ -48,7 +47,8 @@ pub(super) struct Disk {
 impl Disk {
     /// Creates it, locks its first bytes, and writes its last block.
     async fn create(mount: &Arc<Mount>, path: String, size: u64) -> anyhow::Result<Self> {
-        let file = PersistentFile::open(mount, OpenPlan::read_write(&path)).await?;
+        let file = PersistentFile::open(mount, OpenPlan::virtual_disk(&path)).await?;
+        file.fsctl(code::SET_SPARSE, &[]).await?;
         file.lock(region(0)).await?;
         let disk = Self {
             path,
@@ -120,8 +120,13 @@ impl Disk {
         Ok(())
     }
 
-    async fn work(self: Arc<Self>, lane: usize, pause: Duration, stop: CancellationToken) {
-        for block in (lane..BLOCKS).step_by(DEPTH).cycle() {
+    async fn work(
+        self: Arc<Self>,
+        (lane, depth): (usize, usize),
+        pause: Duration,
+        stop: CancellationToken,
+    ) {
+        for block in (lane..BLOCKS).step_by(depth).cycle() {
             let step = async {
                 self.compare(&self.file, block).await?;
                 self.overwrite(block).await
@@ -177,11 +182,11 @@ impl Disks {
         for (number, host) in (0..count).zip(hosts.iter().cycle()) {
             let disk = Disk::create(host, format!("{name}-disk-{number}"), lab.disk_bytes).await;
             let disk = Arc::new(disk.context("creating a disk")?);
-            for lane in 0..DEPTH {
+            for lane in 0..lab.depth {
                 let (pause, stop) = (PAUSE_PER_DISK * count, disks.stop.clone());
                 disks
                     .workers
-                    .spawn(Arc::clone(&disk).work(lane, pause, stop));
+                    .spawn(Arc::clone(&disk).work((lane, lab.depth), pause, stop));
             }
             disks.all.push(disk);
         }

@@ -57,6 +57,8 @@ pub(super) struct Lab {
     /// How many virtual disks are written, and their size.
     pub(super) disks: u32,
     pub(super) disk_bytes: u64,
+    /// Requests of each that are in flight.
+    pub(super) depth: usize,
     /// How long a machine is away that returns late.
     pub(super) absence: Duration,
     /// How its clients connect.
@@ -88,6 +90,7 @@ impl Lab {
             storage: args.on,
             evicts: false,
             disks: args.disks,
+            depth: args.depth.into(),
             disk_bytes: args.disk_gib << 30,
             absence: Duration::from_secs(args.absence_s),
             dialer: Dialer::default(),

@@ -11,6 +11,7 @@ mod durable;
 mod lab;
 mod random;
 mod run;
+mod speed;
 mod two_nodes;
 mod workload;
 
@@ -45,6 +46,9 @@ pub enum Fault {
     ServerRestart,
     /// The machine loses all networks during a write, and returns when that block is overwritten
     LateReturn,
+    /// The node is killed while its writes are stuck in its mount, which goes on when their blocks
+    /// are overwritten
+    StuckWrites,
     /// The machine loses power, and the active MDS dies with it
     PowerLossWithMds,
     /// The machine loses power during an `osd pause` of 45 s
@@ -83,7 +87,8 @@ impl Fault {
             Self::TwoNodes => true,
             Self::CrashWithMount => !args.on.is_emulated(),
             Self::StorageNetwork | Self::RaftNetwork => args.package.is_none(),
-            Self::LateReturn if args.package.is_some() => false,
+            Self::LateReturn | Self::StuckWrites if args.package.is_some() => false,
+            Self::StuckWrites if args.on.is_emulated() => false,
             Self::Restripe if args.layout.is_some() => false,
             _ => args.on.is_ceph() && args.fence != "none",
         }
@@ -130,6 +135,12 @@ pub struct MachinesArgs {
     /// The size of each; they are sparse
     #[arg(long, default_value_t = 127, value_parser = clap::value_parser!(u64).range(1..=1023))]
     pub disk_gib: u64,
+    /// Requests in flight on each
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=32))]
+    pub depth: u8,
+    /// Measure a disk's speed before and after a failover instead, with the storage so far away
+    #[arg(long, value_name = "MILLISECONDS", conflicts_with_all = ["fault", "exec", "workload", "random"])]
+    pub speed: Option<u64>,
     /// The CephFS layout of the share, as setfattr takes it; default: what `share add` chooses
     #[arg(long)]
     pub layout: Option<String>,
@@ -258,6 +269,11 @@ pub async fn machines(
     let lab = Lab::start(args, directory).await?;
     if let Some(command) = &args.exec {
         return lab.exec(command).await;
+    }
+    if let Some(delay_ms) = args.speed {
+        return speed::run(&lab, args.on, delay_ms, args.json)
+            .await
+            .map(|()| true);
     }
     if let Some(seeds) = args.workload {
         return workload::run(&lab, seeds, &args.feature, args.json).await;

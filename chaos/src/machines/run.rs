@@ -48,7 +48,10 @@ impl Clients {
     async fn start(lab: &Lab, fault: Fault, victim: usize, path: &str) -> anyhow::Result<Self> {
         let mount = Mount::connect(lab.mount_options(), victim, Timeline::default()).await?;
         let writer = Writer::open(&mount, path, victim as u64, 0).await?;
-        let count = lab.disks.max(u32::from(fault == Fault::LateReturn));
+        let count = lab.disks.max(u32::from(matches!(
+            fault,
+            Fault::LateReturn | Fault::StuckWrites
+        )));
         let disks = Disks::start(lab, &[mount], path, count).await?;
         // One machine carries storage, nodes and clients: the pace leaves them room.
         let slowness = if lab.storage.is_emulated() { 10 } else { 1 };
@@ -234,6 +237,7 @@ async fn make(lab: &Lab, row: &mut Row, machine: &str, number: usize) -> anyhow:
         Fault::StorageNetwork => &["cut", "storage", machine],
         Fault::RaftNetwork => &["cut", "raft", machine],
         Fault::LateReturn => &["isolate", machine],
+        Fault::StuckWrites => &["crash-stuck", machine],
         Fault::Switch => &["switch-off"],
         Fault::ServerRestart => &["restart-server"],
         Fault::SlowOsd => &["stop-osd"],
@@ -286,6 +290,11 @@ async fn end(
                 clients.stop_others(row).await?;
             }
             sleep(lab.absence.saturating_sub(began.elapsed())).await;
+        }
+        Fault::StuckWrites => {
+            clients.written().await?;
+            clients.disks.stop().await;
+            lab.run(&["thaw", machine]).await?;
         }
         Fault::PowerLossWithMds => {
             let active: f64 = lab.run(&["mds-active-at"]).await?.trim().parse()?;
