@@ -18,6 +18,7 @@ use smb_types::Guid;
 use super::errno::error;
 use super::marker_owner::VolumeOwner;
 use super::node::STATX;
+use super::page_cache::PageCache;
 use super::volumes::{self, UNIQUE_MOUNT};
 use super::{ceph, mounts};
 use crate::key::fnv1a;
@@ -242,8 +243,9 @@ pub(super) fn read(root: &OwnedFd) -> Result<Option<Guid>> {
     Ok(read_whole(root)?.map(|marker| marker.uuid))
 }
 
-pub(super) fn read_whole(root: &OwnedFd) -> Result<Option<Marker>> {
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+/// The contents and the inode number.
+fn read_bytes(root: &OwnedFd, flags: OFlags) -> Result<Option<(Vec<u8>, u64)>> {
+    let flags = flags | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = match fs::openat(root, MARKER, flags, Mode::empty()) {
         Ok(file) => std::fs::File::from(file),
         Err(Errno::NOENT) => return Ok(None),
@@ -257,6 +259,23 @@ pub(super) fn read_whole(root: &OwnedFd) -> Result<Option<Marker>> {
     };
     let inode = file.metadata().map_err(io)?.ino();
     file.take(BYTES_MAX).read_to_end(&mut bytes).map_err(io)?;
+    Ok(Some((bytes, inode)))
+}
+
+pub(super) fn read_whole(root: &OwnedFd) -> Result<Option<Marker>> {
+    let mut found = read_bytes(root, OFlags::empty())?;
+    // While another node appends the owner, a cached read on `ceph-fuse` can return zeros, or the
+    // new line in place of the first one.
+    if let Some((bytes, _)) = &found
+        && (bytes.contains(&0) || parse(bytes).is_none())
+        && PageCache::below(root).is_ceph_fuse()
+    {
+        tracing::debug!(bytes = %bytes.escape_ascii(), "a marker is read again, past the caches");
+        found = read_bytes(root, OFlags::DIRECT)?;
+    }
+    let Some((bytes, inode)) = found else {
+        return Ok(None);
+    };
     // Another node is still writing it.
     if !bytes.contains(&b'\n') {
         return Ok(None);

@@ -11,6 +11,7 @@ use smb_types::Guid;
 
 use super::errno::error;
 use super::marker::{self, BYTES_MAX, Marker};
+use super::page_cache::PageCache;
 use crate::name::MARKER;
 use crate::{BackendError, Result};
 
@@ -57,7 +58,8 @@ impl VolumeOwner {
         if found.owner.is_some() {
             return Ok(());
         }
-        match open_for_writing(&root) {
+        let uncached = |file: &OwnedFd| PageCache::below(&root).bypass_if_needed(file);
+        match open_for_writing(&root).inspect(uncached) {
             Ok(file) => self
                 .append(&file.into())
                 .map_err(|source| BackendError::Io {
