@@ -20,14 +20,26 @@ const DEPTH_MIN: usize = 64;
 const DEPTH_AT_START: usize = 256;
 /// 128 MiB.
 const DEPTH_MAX: usize = 2048;
-const QUICK: Duration = Duration::from_millis(100);
-const SLOW: Duration = Duration::from_millis(200);
+/// A request is quick if it takes less than twice the idle storage's latency, within these bounds.
+/// It is slow if it takes twice as long again.
+const QUICK_MIN: Duration = Duration::from_millis(100);
+const QUICK_MAX: Duration = Duration::from_secs(1);
+/// A request that finds fewer others in flight measures the idle storage.
+const IDLE_REQUESTS: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct QueueDepth {
     queue: FairQueue,
-    /// The next number, and when each request in flight began.
-    begun: Mutex<(u64, BTreeMap<u64, Instant>)>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    last_number: u64,
+    /// When each request in flight began.
+    begun: BTreeMap<u64, Instant>,
+    /// A moving average.
+    idle_latency: Duration,
 }
 
 /// A request is in flight until this is dropped.
@@ -36,13 +48,14 @@ pub(crate) struct InFlight {
     depth: Arc<QueueDepth>,
     held: Held,
     number: u64,
+    is_idle: bool,
 }
 
 impl Default for QueueDepth {
     fn default() -> Self {
         Self {
             queue: FairQueue::new(DEPTH_AT_START),
-            begun: Mutex::default(),
+            state: Mutex::default(),
         }
     }
 }
@@ -52,10 +65,11 @@ fn cost(bytes: u64) -> usize {
 }
 
 /// The limit after a request has completed.
-fn resized(limit: usize, cost: usize, took: Duration, others_wait: bool) -> usize {
+fn resized(limit: usize, cost: usize, [took, idle]: [Duration; 2], others_wait: bool) -> usize {
+    let quick = (idle * 2).clamp(QUICK_MIN, QUICK_MAX);
     let limit = match took {
-        _ if took > SLOW => limit.saturating_sub(cost.div_ceil(2)),
-        _ if took < QUICK && others_wait => limit + cost,
+        _ if took > quick * 2 => limit.saturating_sub(cost.div_ceil(2)),
+        _ if took < quick && others_wait => limit + cost,
         _ => limit,
     };
     limit.clamp(DEPTH_MIN, DEPTH_MAX)
@@ -72,18 +86,20 @@ impl QueueDepth {
     }
 
     fn begin(self: &Arc<Self>, held: Held) -> InFlight {
-        let (next, all) = &mut *self.begun.lock();
-        *next += 1;
-        all.insert(*next, Instant::now());
+        let mut state = self.state.lock();
+        state.last_number += 1;
+        let (number, is_idle) = (state.last_number, state.begun.len() < IDLE_REQUESTS);
+        state.begun.insert(number, Instant::now());
         InFlight {
             depth: Arc::clone(self),
             held,
-            number: *next,
+            number,
+            is_idle,
         }
     }
 
     pub(super) fn oldest(&self) -> Option<Instant> {
-        self.begun.lock().1.values().next().copied()
+        self.state.lock().begun.values().next().copied()
     }
 
     pub(super) fn in_flight(&self) -> usize {
@@ -102,9 +118,15 @@ impl QueueDepth {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        let began = self.depth.begun.lock().1.remove(&self.number);
+        let mut state = self.depth.state.lock();
+        let began = state.begun.remove(&self.number);
         let took = began.map(|began| began.elapsed()).unwrap_or_default();
-        let resize = |limit, others_wait| resized(limit, self.held.cost(), took, others_wait);
+        if self.is_idle {
+            state.idle_latency = (state.idle_latency * 3 + took.min(QUICK_MAX)) / 4;
+        }
+        let times = [took, state.idle_latency];
+        drop(state);
+        let resize = |limit, others_wait| resized(limit, self.held.cost(), times, others_wait);
         self.depth.queue.give_back_and_resize(&self.held, resize);
     }
 }
@@ -117,7 +139,7 @@ mod tests {
     fn settled(latency: Duration, per_second: u32) -> usize {
         (0..20_000).fold(DEPTH_AT_START, |limit, _| {
             let queued = Duration::from_secs(limit as u64) / per_second;
-            resized(limit, 1, latency.max(queued), true)
+            resized(limit, 1, [latency.max(queued), latency], true)
         })
     }
 
@@ -128,7 +150,9 @@ mod tests {
         assert_eq!(settled(latency, 10_000), 1000);
         assert_eq!(settled(latency, 500), 100);
         assert_eq!(settled(latency, 20), DEPTH_MIN);
-        assert_eq!(resized(300, 16, latency, false), 300, "nothing needs more");
+        assert_eq!(settled(Duration::from_millis(250), 2000), 1000);
+        let unused = resized(300, 16, [latency; 2], false);
+        assert_eq!(unused, 300, "nothing needs more");
     }
 
     #[test]

@@ -31,7 +31,7 @@ fn judge(mount: &FuseLimits) -> Option<Finding> {
     let point = mount.mount_point.display();
     if !mount.is_asynchronous {
         let text = format!(
-            "{point} takes no asynchronous I/O, so virtual disks and databases get only a part of the storage's speed"
+            "{point} takes no asynchronous I/O, so virtual disks and databases are slower than the storage allows"
         );
         let cure = if mount.is_ceph {
             "use the kernel's CephFS client, or a ceph-fuse that is built with libfuse 3"
