@@ -23,20 +23,16 @@ pub struct Delay {
 }
 
 fn rule(action: &str, interface: &str) -> anyhow::Result<()> {
-    let words = [
-        action,
-        "INPUT",
-        "-i",
-        interface,
-        "-j",
-        "NFQUEUE",
-        "--queue-bypass",
-    ];
-    let done = Command::new("iptables").args(words).status();
-    anyhow::ensure!(
-        done.context("iptables")?.success(),
-        "iptables refuses NFQUEUE"
-    );
+    // The lab's NFS server is another guest on the same bridge.
+    for packets in [&["INPUT"][..], &["FORWARD", "-p", "tcp", "--dport", "2049"]] {
+        let mut iptables = Command::new("iptables");
+        iptables.arg(action).args(packets).args(["-i", interface]);
+        let done = iptables.args(["-j", "NFQUEUE", "--queue-bypass"]).status();
+        anyhow::ensure!(
+            done.context("iptables")?.success(),
+            "iptables refuses NFQUEUE"
+        );
+    }
     Ok(())
 }
 

@@ -77,6 +77,15 @@ fn rows() -> Vec<Row> {
             0,
             disks(50, 32).collect(),
         ),
+        one(
+            "buffered write-through, depth 32",
+            Kind::BufferedWrite,
+            8,
+            32,
+        ),
+        one("frozen times, depth 1", Kind::FrozenWrite, 8, 1),
+        one("frozen times, depth 32", Kind::FrozenWrite, 8, 32),
+        // Last: smbd may still be copying when its client has given up.
         log(
             "log beside a server-side copy",
             1,
@@ -87,14 +96,6 @@ fn rows() -> Vec<Row> {
             1,
             vec![Job::new(0, Kind::Trim, 0, 1)],
         ),
-        one(
-            "buffered write-through, depth 32",
-            Kind::BufferedWrite,
-            8,
-            32,
-        ),
-        one("frozen times, depth 1", Kind::FrozenWrite, 8, 1),
-        one("frozen times, depth 32", Kind::FrozenWrite, 8, 32),
     ]
 }
 
