@@ -197,6 +197,11 @@ pub struct Slot<'a> {
     own: Option<(&'a AtomicU64, Thread<'a>, Permit<'a>)>,
 }
 
+// As in the releases. No queue is left half changed by a panic of its user.
+impl std::panic::UnwindSafe for ShareIo {}
+impl std::panic::UnwindSafe for Slot<'_> {}
+impl std::panic::RefUnwindSafe for Slot<'_> {}
+
 /// A part of a share's slots.
 #[derive(Debug)]
 struct Permit<'a>(&'a FairQueue, fair_queue::Held);
