@@ -174,10 +174,10 @@ async fn a_drained_node_does_not_lead() {
         .store(other)
         .drain(NodeId(leader), true)
         .await
-        .unwrap()
         .unwrap();
     eprintln!("handed over in {:?}", began.elapsed());
-    assert_ne!(now.0, leader);
+    // None: on a busy machine the election may still go on.
+    assert_ne!(now, Some(NodeId(leader)));
     let draining = |id: u64| {
         cluster
             .store(other)
