@@ -31,9 +31,9 @@ on_xfs() {
 }
 
 # The files are small, so ceph-fuse's cache is, too.
-remount="sleep 1 && umount -l /srv/shared && mount /srv/shared -o ceph.client_oc_size=8388608"
+remount="umount -l /srv/shared && mount /srv/shared -o ceph.client_oc_size=8388608"
 [ -z "${MOUNT_OPTIONS+set}" ] ||
-  remount="sleep 1 && umount -l /srv/shared && ceph-fuse --id holdfast --client_oc_size=8388608 $MOUNT_OPTIONS /srv/shared"
+  remount="umount -l /srv/shared && ceph-fuse --id holdfast --client_oc_size=8388608 $MOUNT_OPTIONS /srv/shared"
 rc=0
 for storage in "${storages[@]}"; do
   echo "== $storage" >&2
