@@ -45,10 +45,15 @@ impl PageCache {
             Ok(_) | Err(Errno::RANGE) => return Ok(None),
             Err(errno) => return Err(errno),
         }
-        let path = format!("/proc/self/fd/{}", file.as_fd().as_raw_fd());
-        let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC | OFlags::NONBLOCK;
-        fs::open(path, flags, Mode::empty()).map(Some)
+        open_uncached(file.as_fd()).map(Some)
     }
+}
+
+/// Opens a file once more, for reads that pass the daemon's cache.
+pub(super) fn open_uncached(file: BorrowedFd<'_>) -> Result<OwnedFd> {
+    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC | OFlags::NONBLOCK;
+    fs::open(path, flags, Mode::empty())
 }
 
 /// The descriptor through which an open file is read.

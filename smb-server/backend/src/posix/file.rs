@@ -138,6 +138,11 @@ impl PosixFile {
         }
     }
 
+    /// Call it after [`Self::for_reading`].
+    fn is_read_through_ceph_cache(&self) -> bool {
+        self.node.home.page_cache.is_ceph_fuse() && !self.reader.is_uncached()
+    }
+
     fn for_writing(&self) -> Result<BorrowedFd<'_>> {
         self.check_file()?;
         if self.node.writable {
@@ -223,6 +228,10 @@ impl BackendFile for PosixFile {
         if let Some(file) = self.layered()? {
             return (file.read(fd, offset, buffer)).map_err(|e| self.node.error("pread", e));
         }
+        if self.is_read_through_ceph_cache() {
+            let read = self.node.home.page_cache.read_up_to(fd, buffer, offset);
+            return read.map_err(|e| self.node.error("pread", e));
+        }
         self.read_all(offset, buffer.len(), |at, done| {
             io::pread(fd, &mut buffer[done..], at)
         })
@@ -231,7 +240,7 @@ impl BackendFile for PosixFile {
     fn read_onto(&self, offset: u64, length: usize, out: &mut Vec<u8>) -> Result<usize> {
         let fd = self.for_reading()?;
         let from = out.len();
-        if self.layered()?.is_some() {
+        if self.layered()?.is_some() || self.is_read_through_ceph_cache() {
             let mut data = vec![0; length];
             let read = self.read_at(offset, &mut data)?;
             out.extend_from_slice(&data[..read]);

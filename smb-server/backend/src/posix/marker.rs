@@ -30,7 +30,7 @@ const WORD: &str = "holdfast-volume ";
 /// Start of the first line after a takeover. Versions before 0.4.0 know no owners, and refuse it.
 const TAKEN_OVER_WORD: &str = "holdfast-volume-2 ";
 /// Size limit when reading a marker.
-pub(super) const BYTES_MAX: u64 = 4096;
+pub(super) const BYTES_MAX: usize = 4096;
 /// Timeout for another node to finish writing a marker that it has created.
 const FILL_MAX: Duration = Duration::from_secs(5);
 const FILL_PAUSE: Duration = Duration::from_millis(20);
@@ -258,7 +258,9 @@ fn read_bytes(root: &OwnedFd, flags: OFlags) -> Result<Option<(Vec<u8>, u64)>> {
         source,
     };
     let inode = file.metadata().map_err(io)?.ino();
-    file.take(BYTES_MAX).read_to_end(&mut bytes).map_err(io)?;
+    file.take(BYTES_MAX as u64)
+        .read_to_end(&mut bytes)
+        .map_err(io)?;
     Ok(Some((bytes, inode)))
 }
 

@@ -1,6 +1,5 @@
 //! The cluster that a marker names as the owner of its volume. Decides nothing about who may own.
 
-use std::io::Read as _;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -58,10 +57,11 @@ impl VolumeOwner {
         if found.owner.is_some() {
             return Ok(());
         }
-        let uncached = |file: &OwnedFd| PageCache::below(&root).bypass_if_needed(file);
+        let cache = PageCache::below(&root);
+        let uncached = |file: &OwnedFd| cache.bypass_if_needed(file);
         match open_for_writing(&root).inspect(uncached) {
             Ok(file) => self
-                .append(&file.into())
+                .append(&file.into(), cache)
                 .map_err(|source| BackendError::Io {
                     op: "write",
                     path: MARKER.to_owned(),
@@ -77,14 +77,18 @@ impl VolumeOwner {
 
     /// Writes in place: on NFS and GlusterFS, replacing the marker could fail the reads of nodes
     /// that serve the share. Nodes that do this at the same time write at the same offset.
-    fn append(&self, file: &std::fs::File) -> std::io::Result<()> {
-        let mut bytes = Vec::new();
-        let length = file.take(BYTES_MAX).read_to_end(&mut bytes)? as u64;
+    fn append(&self, file: &std::fs::File, cache: PageCache) -> std::io::Result<()> {
+        let mut bytes = vec![0; BYTES_MAX];
+        let length = cache.read_up_to(file, &mut bytes, 0)?;
+        bytes.truncate(length);
         if Self::parse(&String::from_utf8_lossy(&bytes)).is_some() {
             return Ok(());
         }
         let separator = if bytes.ends_with(b"\n") { "" } else { "\n" };
-        file.write_all_at(format!("{separator}{}", self.line()).as_bytes(), length)?;
+        file.write_all_at(
+            format!("{separator}{}", self.line()).as_bytes(),
+            length as u64,
+        )?;
         file.sync_all()
     }
 

@@ -12,6 +12,7 @@ mod attribute_cache;
 mod capabilities;
 mod ceph;
 mod ceph_cache;
+mod ceph_read;
 mod change_time;
 mod coherence;
 mod errno;

@@ -113,8 +113,8 @@ impl PosixFile {
             return copy_through(self, offset, source, source_offset, length);
         }
         let (to, from) = (self.for_writing()?, other.for_reading()?);
-        // The kernel would read it in small pieces, and wait for the storage each time.
-        if other.reader.is_uncached() {
+        // The kernel would read it in small pieces, and across its end.
+        if other.node.home.page_cache.is_ceph_fuse() {
             return copy_through(self, offset, source, source_offset, length);
         }
         self.checked_range(Range { offset, length })?;

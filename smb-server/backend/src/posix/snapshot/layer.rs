@@ -85,7 +85,7 @@ impl Layer {
     ) -> Result<Option<LayeredFile>, Errno> {
         let map = tree::found(tree::open(&self.maps, map_name(stat), OFlags::RDWR))?;
         map.inspect(|map| page_cache.bypass_if_needed(map))
-            .map(|map| LayeredFile::open(map, &self.base))
+            .map(|map| LayeredFile::open(map, &self.base, page_cache))
             .transpose()
     }
 

@@ -15,6 +15,7 @@ use rustix::io::{self, Errno, Result};
 use super::super::super::tree;
 use super::errno;
 use crate::PATH_BYTES_MAX;
+use crate::posix::page_cache::PageCache;
 
 const MAGIC: &[u8; 8] = b"HFLAYER1";
 const BLOCK_BYTES: u64 = 64 << 10;
@@ -33,6 +34,7 @@ const ZEROED_AT_ONCE: u64 = 1 << 16;
 pub(in crate::posix) struct LayeredFile {
     map: File,
     base: File,
+    page_cache: PageCache,
 }
 
 #[derive(Clone, Copy)]
@@ -65,18 +67,6 @@ const fn in_slot(slot: u32, offset: u64) -> u64 {
     (slot as u64 - 1) * BLOCK_BYTES + offset % BLOCK_BYTES
 }
 
-/// Reads up to the end of a file; returns the number of bytes.
-fn read_up_to(file: impl std::os::fd::AsFd, buffer: &mut [u8], offset: u64) -> Result<usize> {
-    let mut done = 0;
-    while done < buffer.len() {
-        match io::retry_on_intr(|| io::pread(&file, &mut buffer[done..], offset + done as u64))? {
-            0 => break,
-            read => done += read,
-        }
-    }
-    Ok(done)
-}
-
 fn write_all(file: BorrowedFd<'_>, mut data: &[u8], mut offset: u64) -> Result<()> {
     while !data.is_empty() {
         match io::retry_on_intr(|| io::pwrite(file, data, offset))? {
@@ -101,9 +91,9 @@ impl LayeredFile {
         fs::fsync(map)
     }
 
-    pub(super) fn open(map: OwnedFd, snapshot: &OwnedFd) -> Result<Self> {
+    pub(super) fn open(map: OwnedFd, snapshot: &OwnedFd, page_cache: PageCache) -> Result<Self> {
         let mut head = vec![0; PATH_AT + PATH_BYTES_MAX + 1];
-        read_up_to(&map, &mut head, 0)?;
+        page_cache.read_up_to(&map, &mut head, 0)?;
         let path = std::ffi::CStr::from_bytes_until_nul(&head[PATH_AT..]);
         let path = path.ok().filter(|_| head.starts_with(MAGIC));
         // A missing snapshot is damage, not a file that a client has deleted.
@@ -111,6 +101,7 @@ impl LayeredFile {
         Ok(Self {
             map: map.into(),
             base: base.ok_or(Errno::IO)?.into(),
+            page_cache,
         })
     }
 
@@ -131,7 +122,8 @@ impl LayeredFile {
     /// The entries of the blocks that a range touches.
     fn entries(&self, offset: u64, length: usize) -> Result<Vec<u32>> {
         let mut bytes = vec![[0; 4]; parts(offset, length).count()];
-        read_up_to(&self.map, bytes.as_flattened_mut(), entry_at(offset))?;
+        self.page_cache
+            .read_up_to(&self.map, bytes.as_flattened_mut(), entry_at(offset))?;
         Ok(bytes.into_iter().map(u32::from_le_bytes).collect())
     }
 
@@ -165,7 +157,11 @@ impl LayeredFile {
             let part = &mut buffer[part];
             if matches!(entry, IN_SNAPSHOT | ZEROS) {
                 self.read_below(entry, sizes, at, part)?;
-            } else if read_up_to(slots, part, in_slot(entry, at))? < part.len() {
+            } else if self
+                .page_cache
+                .read_up_to(slots, part, in_slot(entry, at))?
+                < part.len()
+            {
                 return Err(Errno::IO);
             }
         }
