@@ -40,7 +40,7 @@ const OTHER_PROBE_MAX: Duration = Duration::from_secs(2);
 /// After another node's evidence, this node gets this time to reach Ceph too: an outage of Ceph does
 /// not end for all its clients at the same moment.
 const CONTACT_MAX: Duration = Duration::from_millis(2500);
-/// A new connection to the monitors is opened when the mount has not reached them in this time.
+/// The node asks the monitors itself when the mount has not reached them in this time.
 const MOUNT_CONTACT_MAX: Duration = Duration::from_millis(500);
 /// A node that reaches the monitors may still have lost an OSD or the MDS. By this time Ceph reports
 /// a slow or dead OSD (`osd_op_complaint_time` is 30 s), if that is the cause.
@@ -142,16 +142,19 @@ impl ShareMonitor {
         let path = share.settings.path.clone();
         let ask = move || _ = rustix::fs::statfs(Path::new(&path));
         let asked = statfs.get_or_insert_with(|| on_own_thread(ask));
-        // The mount's own monitor may be the one that has died.
-        let by_new_connection = async {
+        // All threads of `ceph-fuse` may wait for an OSD, and the mount's own monitor may be the one
+        // that has died. A new connection takes long on a busy machine.
+        let by_own_connections = async {
             sleep(MOUNT_CONTACT_MAX).await;
-            if !Fencer::reaches_a_monitor().await {
-                std::future::pending::<()>().await;
+            tokio::select! {
+                true = self.fencer.monitors_answer() => {}
+                true = Fencer::reaches_a_monitor() => {}
+                else => std::future::pending().await,
             }
         };
         tokio::select! {
             _ = asked => *statfs = None,
-            () = by_new_connection => {}
+            () = by_own_connections => {}
             () = sleep(CONTACT_MAX) => return false,
         }
         true
