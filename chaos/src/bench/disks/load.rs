@@ -19,6 +19,8 @@ use crate::rng::Rng;
 /// The size of the sparse file that is trimmed, and of one request.
 const TRIMMED_BYTES: u64 = 100 << 30;
 const TRIM_BYTES: u64 = 1 << 30;
+/// That file has data this far apart: in each object of CephFS.
+const OBJECT_BYTES: u64 = 4 << 20;
 /// The chunks of one request of a copy.
 const CHUNKS: u64 = 16;
 
@@ -98,6 +100,14 @@ impl Opened {
             let end = FileEndOfFileInformation { end_of_file }.to_bytes();
             tree.set_info(&SetInfoRequest::file(20, new, end), once)
                 .await?;
+            let (lanes, page) = (64, Bytes::from(vec![1; 4096]));
+            let fill = async |lane| {
+                for object in (lane..end_of_file / OBJECT_BYTES).step_by(lanes) {
+                    (tree.write(new, object * OBJECT_BYTES, page.clone(), once)).await?;
+                }
+                anyhow::Ok(())
+            };
+            try_join_all((0..lanes as u64).map(fill)).await?;
             handles.push(new);
         } else if job.kind == Kind::FrozenWrite {
             let frozen = FileBasicInformation {
