@@ -1,13 +1,10 @@
-//! The SMB3 POSIX extensions: what a POSIX open sees of a file, and its appends.
+//! The SMB3 POSIX extensions: what a POSIX open sees of a file.
 
-use smb_backend::{BackendError, BackendFile, Metadata};
+use smb_backend::Metadata;
 use smb_proto::posix::{FileType, PosixInformation};
 use smb_types::FileAttributes;
 
 use crate::{blocking::blocking, error::Refusal, state::Open};
-
-/// How far before the end of a file a repeated append is looked for.
-const APPEND_WINDOW_BYTES: u64 = 8 << 20;
 
 /// The permission bits that a client may set. No file becomes setuid or setgid: its owner on disk
 /// may be the server's.
@@ -73,22 +70,4 @@ pub(crate) fn information_of(
         reparse_point = blocking(|| file.reparse_point())?;
     }
     Ok(information(metadata, reparse_point))
-}
-
-/// Where the first try of a replayed append has put its data; None: it has not. A replay carries
-/// nothing that names its first try, so equal bytes near the end of the file are taken for it.
-/// Blocks.
-pub(crate) fn find_appended(
-    file: &dyn BackendFile,
-    data: &[u8],
-) -> Result<Option<u64>, BackendError> {
-    let size = file.metadata()?.size;
-    let start = size.saturating_sub(APPEND_WINDOW_BYTES + data.len() as u64);
-    let mut tail = Vec::new();
-    file.read_onto(
-        start,
-        usize::try_from(size - start).expect("bounded"),
-        &mut tail,
-    )?;
-    Ok(memchr::memmem::rfind(&tail, data).map(|at| start + at as u64))
 }

@@ -23,6 +23,7 @@ mod permissions;
 mod posix_semantics;
 mod programs;
 mod provisioning;
+mod reclaims;
 mod recycle_bin;
 mod reparse_points;
 mod rig;

@@ -162,15 +162,13 @@ async fn clients_of_a_continuously_available_share_come_again_with_their_handles
     assert_eq!(client.tree("data").await.0, NtStatus::SHARE_UNAVAILABLE);
     rig.server.share_health.record_check(id(&rig, "data"), None);
     assert_eq!(client.tree("data").await.0, NtStatus::SUCCESS);
-    // The file is not seen yet, or not any more: the handle is not lost by that.
-    let (here, away) = (
-        directory.path().join("vm"),
-        directory.path().join("elsewhere"),
-    );
+    // The file is out of the share for a while: the handle is not lost by that.
+    let outside = tempfile::tempdir().unwrap();
+    let (here, away) = (directory.path().join("vm"), outside.path().join("vm"));
     std::fs::rename(&here, &away).unwrap();
     assert_eq!(
         open(&mut client, &reclaim(first)).await,
-        Err(NtStatus::FILE_NOT_AVAILABLE)
+        Err(NtStatus::FILE_INVALID)
     );
     assert!(is_detached(), "its time runs on");
     std::fs::rename(&away, &here).unwrap();

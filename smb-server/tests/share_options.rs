@@ -171,7 +171,7 @@ async fn a_refused_tree_connect_is_not_dropped_where_events_must_not_be_lost() {
 }
 
 #[tokio::test]
-async fn a_replayed_append_is_written_once() {
+async fn a_replayed_append_is_neither_repeated_nor_falsely_acknowledged() {
     let directory = tempfile::tempdir().unwrap();
     let rig = on_disk(directory.path());
     rig.set_option("data", ShareOption::Posix);
@@ -190,14 +190,8 @@ async fn a_replayed_append_is_written_once() {
         ..plain("log")
     };
     let file_id = linux.open(&request).await;
-    // The first try of "c" was lost. Equal lines that are no replays are all written.
-    for (line, is_replay) in [
-        ("a", false),
-        ("a", false),
-        ("b", false),
-        ("b", true),
-        ("c", true),
-    ] {
+    // Nothing tells whether the first try of a replay was written.
+    for (line, is_replay) in [("1017", false), ("17", true), ("17", false), ("17", true)] {
         let request = WriteRequest {
             file_id,
             offset: u64::MAX,
@@ -209,8 +203,13 @@ async fn a_replayed_append_is_written_once() {
         let id = header.message_id;
         let message = linux.client.encode(header, |out| request.encode(out));
         linux.client.send_raw(&message).await;
-        assert_eq!(linux.answer(id).await.1.0.status(), NtStatus::SUCCESS);
+        let expected = if is_replay {
+            NtStatus::UNEXPECTED_IO_ERROR
+        } else {
+            NtStatus::SUCCESS
+        };
+        assert_eq!(linux.answer(id).await.1.0.status(), expected);
     }
     let log = std::fs::read_to_string(directory.path().join("log")).unwrap();
-    assert_eq!(log, "a\na\nb\nc\n");
+    assert_eq!(log, "1017\n17\n");
 }

@@ -419,7 +419,7 @@ async fn a_handle_is_not_reclaimed_outside_its_home_folder() {
     let mut client = share.lose(client).await;
     share.sh("mv alice/d bob; ln -s ../bob/d alice/d");
     let refused = client.create(&reclaiming(request, 1, file_id)).await;
-    assert_eq!(refused, Err(NtStatus::FILE_NOT_AVAILABLE));
+    assert_eq!(refused, Err(NtStatus::FILE_INVALID));
 }
 
 async fn chmod(linux: &mut Machine, name: &str, mode: u32) {

@@ -133,7 +133,7 @@ fn check_listing(state: &State, f: &FileState) -> Result<(), String> {
     let goes = |link: &Link| {
         state
             .deletes_of(f.key)
-            .any(|delete| delete.link().is_same(f.key, link))
+            .any(|delete| state.is_same_link(f.key, &delete.link(), link))
     };
     ensure(
         f.key != f.key.unnamed() || !links().any(|link| goes(&link)),
@@ -144,7 +144,9 @@ fn check_listing(state: &State, f: &FileState) -> Result<(), String> {
         let opens = f.opens.iter().filter_map(|id| state.open(*id));
         opens.filter_map(|open| Some(Link::new(f.key, open.share, open.pending_path.as_ref()?)))
     };
-    let is_held = |mark: &Link| (links().chain(announced())).any(|link| mark.is_same(f.key, &link));
+    let is_held = |mark: &Link| {
+        (links().chain(announced())).any(|link| state.is_same_link(f.key, mark, &link))
+    };
     ensure(
         f.marked.iter().all(is_held),
         "a name is marked and not open",

@@ -349,9 +349,18 @@ fn names_of_one_file_go_each_for_itself() {
 fn paths_of_different_shares_may_be_one_name() {
     let mut w = World::new();
     let (a, b) = (w.session(1, 1), w.session(2, 2));
+    // A bind mount of a directory of the first share.
+    w.run(Command::ShareAdd {
+        name: "bound".into(),
+        settings: ShareSettings {
+            path: "/mnt/dir".into(),
+            ..settings(false, false)
+        },
+        placement: SharePlacement::AllNodes,
+    });
     let inner = OpenRequest {
         path: "x.txt".into(),
-        ..request(b).on(2)
+        ..request(b).on(4)
     };
     let outer = OpenRequest {
         path: "dir\\x.txt".into(),

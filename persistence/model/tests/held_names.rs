@@ -309,3 +309,89 @@ fn a_mac_replays_a_create_before_its_new_session_has_apple_s_extensions() {
     assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     assert!(!w.state.open(open).unwrap().is_detached());
 }
+
+#[test]
+fn a_hard_link_is_deleted_apart_from_the_others_in_a_nested_share() {
+    let (mut w, at) = nested();
+    let a = w.opened(request(at).on(4).of(10, "a")).open;
+    let same = w.opened(request(at).on(4).of(10, "b")).open;
+    let mut deleting = request(at).on(2).of(10, "dept\\B");
+    deleting.create_options = CreateOptions::DELETE_ON_CLOSE;
+    let deleting = w.opened(deleting).open;
+    assert_eq!(w.close(at, deleting), None);
+    let is_marked = |open| w.state.is_marked(w.state.open(open).unwrap());
+    assert_eq!((is_marked(a), is_marked(same)), (false, true));
+    w.opened(request(at).on(4).of(10, "a"));
+    assert_eq!(w.close(at, same).unwrap().path, "dept\\B");
+}
+
+#[test]
+fn a_posix_rename_leaves_a_directory_alone_that_differs_in_case() {
+    let mut w = World::new();
+    let at = w.session(1, 1);
+    let posix = |r: OpenRequest| OpenRequest {
+        create_options: CreateOptions::POSIX,
+        ..r
+    };
+    let apart = w.opened(posix(request(at).of(10, "data\\db"))).open;
+    let within = w.opened(posix(request(at).of(11, "Data\\log"))).open;
+    let directory = w.opened(posix(request(at).of(20, "Data").directory())).open;
+    // A Windows open does not say which of the two it is in.
+    let unclear = w.opened(request(at).of(12, "DATA\\x")).open;
+    let refused = Outcome::Refused(NtStatus::ACCESS_DENIED);
+    assert_eq!(announce(&mut w, at, directory, "New", None), refused);
+    w.close(at, unclear);
+    assert_eq!(announce(&mut w, at, directory, "New", None), Outcome::Done);
+    conclude(&mut w, at, directory);
+    let path = |open| &*w.state.open(open).unwrap().path;
+    assert_eq!((path(apart), path(within)), ("data\\db", "New\\log"));
+}
+
+#[test]
+fn a_replay_takes_a_new_name_over_from_a_live_node_when_its_session_has_ended() {
+    let mut w = World::new();
+    let reserve = |at, replay| {
+        Command::ReserveOpen(Box::new(OpenRequest {
+            file: None,
+            claim: name("a.txt"),
+            replay,
+            ..request(at).persistent(1)
+        }))
+    };
+    let first = w.session(1, 1);
+    let Outcome::Reserved { open, .. } = w.run(reserve(first, false)) else {
+        panic!("{:?}", w.last);
+    };
+    let beside = w.session(1, 2);
+    assert!(matches!(
+        w.run(reserve(beside, true)),
+        Outcome::OwnerAlive { .. }
+    ));
+    let second = w.session_after(1, 2, Some(first.session));
+    let resumed = true;
+    assert_eq!(
+        w.run(reserve(second, true)),
+        Outcome::Reserved { open, resumed }
+    );
+    // The first node may be creating the file: the barrier waits for that.
+    let file = name("a.txt").unwrap().key();
+    assert_eq!(w.last.interested, [first.node]);
+    assert!(w.last.events.contains(&Event::FileChanged { file }));
+}
+
+#[test]
+fn a_persistent_handle_is_reclaimed_by_the_name_that_its_client_knows() {
+    let mut w = World::new();
+    let at = w.session(1, 1);
+    let open = w.opened(request(at).persistent(1).leased(1, RWH)).open;
+    assert_eq!(announce(&mut w, at, open, "b.txt", None), Outcome::Done);
+    conclude(&mut w, at, open);
+    w.kill(1);
+    let at = w.session(1, 2);
+    w.state.set_level(6);
+    let outcome = w.reclaim(reconnect(at, open, 1, Some(1)));
+    assert_eq!(outcome, Outcome::Refused(NtStatus::INVALID_PARAMETER));
+    w.state.set_level(7);
+    let outcome = w.reclaim(reconnect(at, open, 1, Some(1)));
+    assert!(matches!(outcome, Outcome::Reclaimed(grant) if grant.path == "b.txt"));
+}

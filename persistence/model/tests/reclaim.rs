@@ -26,7 +26,7 @@ fn the_table() {
         persistent,
         by_create_guid,
     };
-    let rows: [(&str, Altered, NtStatus); 7] = [
+    let rows: [(&str, Altered, NtStatus); 6] = [
         (
             "unknown id, unknown guid",
             |r| {
@@ -69,11 +69,6 @@ fn the_table() {
                 })
             },
             not_found,
-        ),
-        (
-            "other name",
-            |r| r.path = "other".into(),
-            NtStatus::INVALID_PARAMETER,
         ),
     ];
     let (mut w, b, open) = world();

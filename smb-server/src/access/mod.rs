@@ -18,6 +18,7 @@ mod identity;
 mod inherit;
 mod mask;
 mod modes;
+mod moved;
 mod names;
 mod notify_rights;
 mod posix;

@@ -16,7 +16,7 @@ use crate::{
     blocking::{blocking, waiting},
     cached_writes,
     error::Refusal,
-    executor, posix,
+    executor,
     state::Open,
     store::StoreExt as _,
 };
@@ -141,6 +141,13 @@ pub(crate) async fn write(
     let result = async {
         let (file, length) = (change.file()?, data.len() as u64);
         let appends = semantics::appends(open, offset)?;
+        if appends && caller.is_replay() {
+            // Nothing in it tells its first try from an earlier append of the same bytes.
+            return Err(Refusal::new(
+                NtStatus::UNEXPECTED_IO_ERROR,
+                "a replayed append may have been written already",
+            ));
+        }
         let range = if appends {
             let offset = blocking(|| file.metadata())?.size;
             Range { offset, length }
@@ -160,13 +167,9 @@ pub(crate) async fn write(
             open.position.store(offset + length, Ordering::Relaxed);
             return Ok(());
         }
-        let is_repeated = appends && open.is_posix() && caller.is_replay();
         let _in_storage = traffic::in_call(caller, open);
         change.write(caller, (range, stability), |file, range| {
-            if is_repeated && let Some(at) = posix::find_appended(file, data)? {
-                range.offset = at;
-                file.flush()?;
-            } else if appends {
+            if appends {
                 range.offset = file.append(data, stability)?;
             } else {
                 (file.write_at(offset, data, stability)).map_err(beyond_largest_file)?;

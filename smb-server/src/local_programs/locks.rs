@@ -77,7 +77,7 @@ fn mirror(
     server.store.with_state(|state| {
         locks.extend(
             state
-                .locks(open)
+                .locks_near(open, range.offset, range.length)
                 .filter(|lock| lock.overlaps(range.offset, range.length)),
         )
     });

@@ -43,14 +43,14 @@ pub(crate) fn close(
     fx.changed(key);
     let marks = open.delete_on_close && open.state == OpenState::Open;
     let link = Link::of(key, &open);
-    let newly_marked = state.edit_file(key, |f| {
+    state.edit_file(key, |f| {
         assert!(f.opens.remove(&id), "a file lists its opens");
         if let Some(lease) = open.lease.and_then(|l| f.leases.get_mut(&l)) {
             lease.opens.remove(&id);
         }
         f.leases.retain(|l| !l.opens.is_empty());
-        marks && f.mark(link.clone())
     })?;
+    let newly_marked = marks && state.mark(key, link.clone());
     let node = node
         .or_else(|| live_node(state))
         .or(open.owner.map(|o| o.node));
@@ -94,8 +94,8 @@ pub(crate) fn let_go(
             .pending_path
             .as_deref()
             .map(|path| Link::new(key, o.share, path));
-        mark.is_same(key, &Link::of(key, o))
-            || announced.is_some_and(|link| mark.is_same(key, &link))
+        state.is_same_link(key, mark, &Link::of(key, o))
+            || announced.is_some_and(|link| state.is_same_link(key, mark, &link))
     };
     let is_held = |mark: &Link| {
         file.opens
@@ -112,7 +112,7 @@ pub(crate) fn let_go(
     if is_last {
         state.remove_file(key);
     } else if !gone.is_empty() {
-        state.edit_file(key, |f| gone.iter().for_each(|mark| f.unmark(mark)));
+        gone.iter().for_each(|mark| state.unmark(key, mark));
     }
     fx.changed(key);
     // The file itself may have waited for its streams. It keeps the node that it had, which hears
@@ -120,7 +120,7 @@ pub(crate) fn let_go(
     if key != key.unnamed() {
         let file_link = Link::new(key.unnamed(), link.share, &link.path);
         let waited = state.deletes_of(key.unnamed()).filter(|delete| {
-            delete.link().is_same(delete.file, &file_link) && state.is_due(delete)
+            state.is_same_link(delete.file, &delete.link(), &file_link) && state.is_due(delete)
         });
         waited
             .cloned()

@@ -10,7 +10,8 @@ use crate::effects::file_of;
 use crate::id::{FileKey, LeaseId, LogTime, OpenId, ShareId};
 use crate::outcome::{DurableGrant, Grant, LeaseGrant};
 use crate::record::{
-    Durability, FileState, Lease, LockSequences, Open, OpenSet, OpenState, Oplock, Owner, SmallList,
+    Durability, FileState, Lease, Link, LockSequences, Open, OpenSet, OpenState, Oplock, Owner,
+    SmallList,
 };
 use crate::state::State;
 
@@ -324,7 +325,9 @@ fn is_grantable(
     {
         return false;
     }
-    if ask.contains(LeaseState::HANDLE) && file.is_marked(r.share, &r.path) {
+    if ask.contains(LeaseState::HANDLE)
+        && state.has_mark(file.key, || Link::new(file.key, r.share, &r.path))
+    {
         return false;
     }
     let other_writes = file

@@ -24,13 +24,11 @@ pub(crate) fn set_pending(
     if on && breaks::break_for(state, fx, key, Some(id), IoKind::Delete) {
         return Err(Outcome::MustWait { file: key });
     }
-    state.edit_file(key, |f| {
-        if on {
-            f.mark(link);
-        } else {
-            f.unmark(&link);
-        }
-    });
+    if on {
+        state.mark(key, link);
+    } else {
+        state.unmark(key, &link);
+    }
     fx.changed(key);
     fx.interest_in(state, key);
     Ok(Outcome::Done)

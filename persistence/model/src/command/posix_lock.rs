@@ -2,7 +2,7 @@
 //! never overlap, a new lock replaces what the open holds in its range, and neighbours merge.
 
 use crate::id::OpenId;
-use crate::record::{ByteRangeLock, lock_page::Which};
+use crate::record::ByteRangeLock;
 use crate::state::State;
 
 /// Gives a range of an open a new mode: exclusive, shared, or None for unlocked.
@@ -12,18 +12,10 @@ pub(super) fn set(state: &mut State, id: OpenId, (offset, length): (u64, u64), m
     }
     let end_of = |lock: &ByteRangeLock| u128::from(lock.offset) + u128::from(lock.length);
     let (mut start, mut end) = (u128::from(offset), u128::from(offset) + u128::from(length));
-    let mut old: Vec<ByteRangeLock> = Vec::new();
-    if state.locks_meet(
-        id,
-        offset.saturating_sub(1),
-        length.saturating_add(2),
-        Which::Any,
-    ) {
-        let touches =
-            |lock: &&ByteRangeLock| u128::from(lock.offset) <= end && end_of(lock) >= start;
-        old.extend(state.locks(id).filter(touches));
-        old.sort_unstable();
-    }
+    let touches = |lock: &&ByteRangeLock| u128::from(lock.offset) <= end && end_of(lock) >= start;
+    let near = state.locks_near(id, offset, length);
+    let mut old: Vec<ByteRangeLock> = near.filter(touches).copied().collect();
+    old.sort_unstable();
     let mut new = Vec::new();
     let (from, to) = (start, end);
     for lock in &old {

@@ -10,6 +10,9 @@ use crate::outcome::Outcome;
 use crate::record::{Durability, Lease, Open, OpenState, Owner};
 use crate::state::State;
 
+/// From this format level on, a persistent or resilient handle is reclaimed by any name.
+const ANY_NAME_LEVEL: u16 = 7;
+
 pub(crate) fn reclaim(state: &mut State, fx: &mut Effects, r: &ReclaimRequest) -> CommandResult {
     live(state, fx, r.node, r.incarnation)?;
     if !state
@@ -136,6 +139,12 @@ fn check_caching(state: &State, r: &ReclaimRequest, o: &Open) -> CommandResult<(
             }
             if needs_cache && !lease.state.contains(LeaseState::HANDLE) {
                 return NOT_FOUND;
+            }
+            // MS-SMB2 3.3.5.9.12
+            // deviation: a client does not know the name after another client's rename, or after
+            // one of its own whose response was lost.
+            if !needs_cache && state.level() >= ANY_NAME_LEVEL {
+                return Ok(());
             }
             let deleted = state.is_marked(o) || o.delete_on_close;
             // The lease's name, or the one under which this very handle was opened: they differ for

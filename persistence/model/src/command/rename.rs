@@ -15,6 +15,9 @@ use crate::outcome::Outcome;
 use crate::record::{Link, Open, OpenState, PendingDelete};
 use crate::state::State;
 
+/// From this format level on, a POSIX rename tells directories apart that differ only in case.
+const EXACT_NAMES_LEVEL: u16 = 7;
+
 /// Where a file is to be.
 pub(crate) struct NewPlace<'a> {
     pub(crate) path: &'a str,
@@ -198,9 +201,25 @@ fn settle_children(state: &mut State, fx: &mut Effects, directory: &Open) -> Com
     children.retain(|id| {
         !state
             .open(*id)
-            .is_some_and(|o| moves_along(state, o, directory))
+            .is_some_and(|o| is_apart(state, o, directory) || moves_along(state, o, directory))
     });
     ask_to_close(state, fx, &children)
+}
+
+/// Tells whether an open seems to be beneath a POSIX open's directory only if case is ignored.
+fn is_spelled_otherwise(state: &State, child: &Open, directory: &Open) -> bool {
+    state.level() >= EXACT_NAMES_LEVEL
+        && directory.is_posix()
+        && child.share == directory.share
+        && path_below(&directory.path, &child.path).is_some()
+        && !child.path.starts_with(&*directory.path)
+}
+
+/// Tells whether such an open is in another directory. Only a POSIX open's spelling proves that.
+fn is_apart(state: &State, child: &Open, directory: &Open) -> bool {
+    child.is_posix()
+        && child.pending_path.is_none()
+        && is_spelled_otherwise(state, child, directory)
 }
 
 /// POSIX and Mac clients rename a directory over their own open files. Only the renaming session
@@ -214,6 +233,7 @@ fn moves_along(state: &State, child: &Open, directory: &Open) -> bool {
         && child.claim.is_none()
         && !child.delete_on_close
         && !state.is_marked(child)
+        && !is_spelled_otherwise(state, child, directory)
 }
 
 /// An open of a directory has lost its client in the middle of a rename. Each open beneath it takes
@@ -226,7 +246,10 @@ pub(crate) fn hand_down(state: &mut State, directory: &Open) {
     else {
         return;
     };
-    for id in state.opens_beneath(directory.share, &directory.path) {
+    let mut beneath = state.opens_beneath(directory.share, &directory.path);
+    beneath
+        .retain(|id| (state.open(*id)).is_some_and(|o| !is_spelled_otherwise(state, o, directory)));
+    for id in beneath {
         state.edit_open(id, |child| {
             if child.pending_path.is_none() && path_below(&directory.path, &child.path).is_some() {
                 child.pending_path = Some(moved_path(&child.path, &directory.path, new));
@@ -314,7 +337,7 @@ pub(crate) fn done(
         for other in same_file(state, share, &old, key) {
             move_open(state, fx, other, &new);
         }
-        move_prefixed(state, fx, (share, key), &old, &new);
+        move_prefixed(state, fx, (share, &open), &old, &new);
     }
     // The streams that they waited for have another name now.
     waiting
@@ -345,10 +368,11 @@ fn waiting_removals(state: &State, share: ShareId, path: &str) -> Vec<PendingDel
 fn move_prefixed(
     state: &mut State,
     fx: &mut Effects,
-    (share, file): (ShareId, FileKey),
+    (share, moved): (ShareId, &Open),
     old: &str,
     new: &str,
 ) {
+    let file = file_of(moved);
     let mut streams = state.opens_of_streams(share, old);
     let mut beneath = state.opens_beneath(share, old);
     if state.holds_names() {
@@ -356,7 +380,9 @@ fn move_prefixed(
         let key_of = |id: &OpenId| state.open(*id).and_then(|o| o.file);
         streams.retain(|id| key_of(id).is_some_and(|key| key.unnamed() == file.unnamed()));
         // An open that is about to be renamed into the directory is not beneath it yet.
-        let is_below = |open: &Open| path_below(old, &open.path).is_some();
+        let is_below = |open: &Open| {
+            path_below(old, &open.path).is_some() && !is_spelled_otherwise(state, open, moved)
+        };
         beneath.retain(|id| state.open(*id).is_some_and(is_below));
     }
     for id in streams.into_iter().chain(beneath) {
@@ -400,12 +426,10 @@ pub(super) fn move_open(state: &mut State, fx: &mut Effects, id: OpenId, path: &
     });
     let Some(file) = file else { return };
     fx.changed(file);
-    if state.file(&file).is_some_and(|f| f.is_marked(share, &old)) {
+    if state.has_mark(file, || Link::new(file, share, &old)) {
         // Marked since the rename was announced: the name is another now, and still on its way out.
-        state.edit_file(file, |f| {
-            f.unmark(&Link::new(file, share, &old));
-            f.mark(Link::new(file, share, path));
-        });
+        state.unmark(file, &Link::new(file, share, &old));
+        state.mark(file, Link::new(file, share, path));
     }
     if let Some(lease) = lease {
         state.edit_file(file, |f| {

@@ -11,6 +11,9 @@ use crate::outcome::Outcome;
 use crate::record::{Node, Open, OpenState, Owner};
 use crate::state::State;
 
+/// From this format level on, a node announces the creation of a name as I/O in progress.
+const GUARDED_CREATES_LEVEL: u16 = 7;
+
 /// The outcome if the CREATE is known; None if it is new.
 pub(crate) fn answer(
     state: &mut State,
@@ -48,7 +51,7 @@ pub(crate) fn answer(
     }
 }
 
-/// The first try did not come to its end. If its node still lives it may: later. If not, this try
+/// The first try did not come to its end. If its session still lives it may: later. If not, this try
 /// takes the reservation over.
 fn of_reservation(
     state: &mut State,
@@ -60,9 +63,13 @@ fn of_reservation(
     let living = state
         .node(request.node)
         .is_some_and(|n| Node::is_live(n) && n.incarnation == request.incarnation);
-    // A node lets no replay overtake its first try: that has ended with its session.
-    let has_ended_here = state.level() >= 6 && o.is_detached() && request.node == r.node;
-    if living && !has_ended_here {
+    // A node lets no replay overtake its first try. Another node's replay waits at the barrier.
+    let level = if request.node == r.node {
+        6
+    } else {
+        GUARDED_CREATES_LEVEL
+    };
+    if living && !(o.is_detached() && state.level() >= level) {
         let owner = Owner {
             node: request.node,
             incarnation: request.incarnation,
@@ -73,6 +80,11 @@ fn of_reservation(
         } else {
             Ok(Some(alive(o.id, owner)))
         };
+    }
+    if living && request.node != r.node {
+        fx.interest(request.node);
+        let places = o.claim.map(|name| name.key()).into_iter().chain(o.file);
+        places.for_each(|place| fx.changed(place));
     }
     if o.file.is_some() && r.file.is_some() && r.file != o.file {
         // The name leads to another file now: the old try is moot.

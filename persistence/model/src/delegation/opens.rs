@@ -121,7 +121,7 @@ impl State {
         self.apply_locally(now, |state, _| {
             state.edit_open(open, |open| open.delete_on_close = false);
             if state.has_local_record(file) {
-                state.edit_file(file, |file| file.unmark(&link));
+                state.unmark(file, &link);
             }
             Ok(Outcome::Done)
         });

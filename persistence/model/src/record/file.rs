@@ -39,7 +39,8 @@ impl FileState {
         }
     }
 
-    /// Tells whether this name of it is marked for deletion; of a stream, whether the stream is.
+    /// Tells whether this name of it may be marked for deletion; of a stream, whether the stream is.
+    /// `State::is_marked` also tells the names in nested shares apart.
     // MS-FSA 2.1.1.6
     #[must_use]
     pub fn is_marked(&self, share: ShareId, path: &str) -> bool {
@@ -56,21 +57,6 @@ impl FileState {
         self.leases
             .get(&lease)
             .is_some_and(|lease| self.is_marked(self.share, &lease.path))
-    }
-
-    /// Marks a name for deletion; false if it was marked before.
-    pub(crate) fn mark(&mut self, link: Link) -> bool {
-        let is_new = self.marks_at(&link).next().is_none();
-        if is_new {
-            self.marked.insert(self.marked.as_slice().len(), link);
-        }
-        is_new
-    }
-
-    /// Takes a mark back.
-    pub(crate) fn unmark(&mut self, link: &Link) {
-        let key = self.key;
-        self.marked.retain(|mark| !mark.is_same(key, link));
     }
 
     fn marks_at(&self, link: &Link) -> impl Iterator<Item = &Link> {

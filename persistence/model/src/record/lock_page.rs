@@ -194,6 +194,14 @@ impl LockPages {
         false
     }
 
+    /// The locks of the pages that reach a range or touch it, stacked ones once.
+    pub(crate) fn near(&self, offset: u64, length: u64) -> impl Iterator<Item = &ByteRangeLock> {
+        let begins = |page: &Page| u128::from(page.first().offset) <= end(offset, length);
+        let pages = self.pages[..self.pages.partition_point(begins)].iter();
+        let pages = pages.filter(move |page| page.end(Which::Any) >= u128::from(offset));
+        pages.flat_map(|page| page.record.locks.iter().map(|held| &held.lock))
+    }
+
     /// Where a lock is, or belongs; 0 also where there is no page.
     fn page_of(&self, lock: &ByteRangeLock) -> usize {
         self.pages
@@ -344,6 +352,9 @@ mod tests {
             }
             prop_assert_eq!(pages.check(), Ok(()));
             for (offset, length) in asked {
+                let near: Vec<_> = pages.near(offset, length).collect();
+                let mut touching = naive.iter().filter(|l| l.offset <= offset + length && l.offset + l.length >= offset);
+                prop_assert!(touching.all(|l| near.contains(&l)));
                 for which in [Which::Any, Which::Exclusive, Which::Shared] {
                     let expected = naive.iter().any(|l| which.fits(l) && l.overlaps(offset, length));
                     prop_assert_eq!(pages.meets(offset, length, which), expected, "{} {} {:?}", offset, length, which);
@@ -370,6 +381,7 @@ mod tests {
                 .for_each(|n| _ = pages.remove(&lock(n * 1000 + round, 1, true)));
         }
         assert_eq!(pages.len(), 400);
+        assert!(pages.near(1_000_000, 1).count() <= PAGE_LOCKS_MAX);
         assert!(pages.pages.len() <= 4 * 400 / PAGE_LOCKS_MAX + 1);
     }
 

@@ -25,6 +25,20 @@ impl State {
             .chain(local.flat_map(LockPages::iter))
     }
 
+    /// The locks of an open that overlap a range or touch it, and a few others. Of stacked locks,
+    /// at least one.
+    pub fn locks_near(
+        &self,
+        open: OpenId,
+        offset: u64,
+        length: u64,
+    ) -> impl Iterator<Item = &ByteRangeLock> {
+        let in_record = self.opens.get(&open).into_iter().flat_map(|o| &o.locks);
+        let recorded = self.lock_pages.get(&open).map(|pages| &**pages);
+        let pages = recorded.into_iter().chain(self.local_locks_of(open));
+        in_record.chain(pages.flat_map(move |pages| pages.near(offset, length)))
+    }
+
     /// The locks of an open that the log knows.
     pub(crate) fn recorded_locks(&self, open: OpenId) -> impl Iterator<Item = &ByteRangeLock> {
         let in_record = self.opens.get(&open).into_iter().flat_map(|o| &o.locks);

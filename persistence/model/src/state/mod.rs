@@ -8,6 +8,7 @@ mod index;
 mod load;
 mod local;
 mod locks;
+mod marks;
 mod nesting;
 mod pending_breaks;
 mod read;

@@ -493,9 +493,8 @@ impl State {
     #[must_use]
     pub fn is_due(&self, delete: &PendingDelete) -> bool {
         let link = delete.link();
-        let by_this_name = |open: &Open| {
-            link.is_same(delete.file, &Link::new(delete.file, open.share, &open.path))
-        };
+        let by_this_name =
+            |open: &Open| self.is_same_link(delete.file, &link, &Link::of(delete.file, open));
         let mut opens = self
             .named_streams(&delete.file)
             .flat_map(|stream| stream.opens.iter())
@@ -515,14 +514,14 @@ impl State {
     /// The same of a stream, whatever happens to its file.
     pub(crate) fn is_delete_pending_alone(&self, key: FileKey, share: ShareId, path: &str) -> bool {
         self.is_being_removed(key, share, path)
-            || self.file(&key).is_some_and(|f| f.is_marked(share, path))
+            || self.has_mark(key, || Link::new(key, share, path))
     }
 
     /// Tells whether a marked name has lost its last open: nothing takes the mark back.
     pub(crate) fn is_being_removed(&self, key: FileKey, share: ShareId, path: &str) -> bool {
         let link = Link::new(key, share, path);
         self.deletes_of(key)
-            .any(|delete| delete.link().is_same(key, &link))
+            .any(|delete| self.is_same_link(key, &delete.link(), &link))
     }
 
     /// Tells whether what an open has is marked for deletion: the name by which it has the file, or
@@ -530,8 +529,7 @@ impl State {
     #[must_use]
     pub fn is_marked(&self, open: &Open) -> bool {
         open.file
-            .and_then(|file| self.file(&file))
-            .is_some_and(|f| f.is_marked(open.share, &open.path))
+            .is_some_and(|key| self.has_mark(key, || Link::of(key, open)))
     }
 
     /// The names of a file, or the stream, that are to be removed from the backend.

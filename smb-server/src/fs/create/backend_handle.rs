@@ -9,13 +9,13 @@ use smb_types::{AccessMask, LeaseState, NtStatus};
 use super::{params::CreateParams, plan};
 use crate::{
     access::{Allowed, Names},
-    blocking::blocking,
+    blocking::{blocking, waiting},
     cached_writes,
     error::Refusal,
     fs::view::with_lookup_rules,
     fs::{Caller, apple_double::InPlace, semantics, target::Target},
     local_programs::{self, Watch},
-    state::{Open, OpenKind, Server, Share, open::OpenParts},
+    state::{Open, OpenKind, Server, Share, TreeConnect, open::OpenParts},
     store::StoreExt as _,
 };
 
@@ -211,17 +211,53 @@ pub(crate) async fn close(server: &Arc<Server>, open: OpenId) {
     }
 }
 
-/// Opens the file of a record again. Tells whether a rename that was announced and never reported
-/// has happened.
+/// Opens the file of a record again, wherever it is in the tree. Tells whether a rename that was
+/// announced and never reported has happened.
 ///
 /// # Errors
-/// FILE_NOT_AVAILABLE, also if the file does not exist: this node may not see it yet, and a handle
-/// ends only by its timeout.
+/// FILE_NOT_AVAILABLE, as [`MISSING`] if the file is not found.
 pub(super) fn open_recorded(
-    share: &Share,
+    tree: &TreeConnect,
     record: &persistence_model::Open,
 ) -> Result<(BackendHandle, bool), Refusal> {
-    find_recorded(share, record)?.ok_or(NOT_VISIBLE)
+    match find_recorded(&tree.share, record)? {
+        Some(found) => Ok(found),
+        None => Ok((find_moved(tree, record)?.ok_or(MISSING)?, false)),
+    }
+}
+
+/// Opens a file that was moved outside SMB. The handle keeps its recorded name, as it did before.
+fn find_moved(
+    tree: &TreeConnect,
+    record: &persistence_model::Open,
+) -> Result<Option<BackendHandle>, Refusal> {
+    let share = &tree.share;
+    let was = Target::of_record(&record.path).filter(|was| was.path.snapshot().is_none());
+    let (Some(names), Some(file), Some(mut at)) = (share.names(), record.file, was) else {
+        return Ok(None);
+    };
+    let was = with_lookup_rules(&share.features(), at.path.clone(), record.is_posix());
+    let found = waiting(|| {
+        let Some(path) = names.search(&tree.root, &was, |key| {
+            share.file_key(key) == file.unnamed()
+        })?
+        else {
+            return Ok(None);
+        };
+        tracing::info!(share = share.name, from = %was, to = %path, "the file of a disconnected handle was moved outside SMB");
+        at.path = path;
+        open_if_same(names, share, record, &at, file, want_of(share, record))
+    });
+    let found = found.map_err(|_| NOT_VISIBLE)?;
+    Ok(found.map(|handle| BackendHandle {
+        path: was,
+        ..handle
+    }))
+}
+
+fn want_of(share: &Share, record: &persistence_model::Open) -> smb_backend::Want {
+    let want = plan::want(record.granted_access, record.is_directory, false);
+    plan::readable_if(want, record.is_posix() || share.features().shared_use)
 }
 
 /// Tells whether the file of an open can be opened again.
@@ -240,7 +276,7 @@ pub(crate) fn reopen_as(server: &Server, open: &Open) -> Result<Arc<dyn BackendF
     let record = server
         .store
         .with_state(|state| state.open(open.open_id).cloned());
-    let (below, _) = open_recorded(&open.tree.share, &record.ok_or(NOT_VISIBLE)?)?;
+    let (below, _) = open_recorded(&open.tree, &record.ok_or(NOT_VISIBLE)?)?;
     Ok(semantics::wrap(
         &open.tree.share,
         below.stream.as_deref(),
@@ -256,12 +292,17 @@ pub(crate) fn is_renamed(share: &Share, record: &persistence_model::Open) -> Res
     Ok(find_recorded(share, record)?.is_some_and(|(_, renamed)| renamed))
 }
 
+pub(super) const MISSING: Refusal = Refusal::new(
+    NtStatus::FILE_NOT_AVAILABLE,
+    "the file of the open is not found in its share",
+);
+
 const NOT_VISIBLE: Refusal = Refusal::new(
     NtStatus::FILE_NOT_AVAILABLE,
     "the file of the open is not visible at this node now",
 );
 
-/// The same; None when the file is neither at the record's path nor at the other end of a rename.
+/// Opens the file of a record again; None when it is neither at the record's path nor at the other end of a rename.
 ///
 /// # Errors
 /// FILE_NOT_AVAILABLE when the file system does not say.
@@ -274,8 +315,7 @@ pub(super) fn find_recorded(
         NtStatus::FILE_NOT_AVAILABLE,
         "the open is not confirmed yet",
     ))?;
-    let want = plan::want(record.granted_access, record.is_directory, false);
-    let want = plan::readable_if(want, record.is_posix() || share.features().shared_use);
+    let want = want_of(share, record);
     let mut failed = false;
     for (path, renamed) in [
         (record.pending_path.as_ref(), true),

@@ -125,11 +125,10 @@ pub(super) struct Named<'a> {
 
 impl Named<'_> {
     /// Tells whether a removal takes it away.
-    fn goes_with(self, delete: &PendingDelete) -> bool {
+    fn goes_with(self, state: &State, delete: &PendingDelete) -> bool {
+        let link = Link::new(delete.file, self.share, self.path);
         delete.file.unnamed() == self.file.unnamed()
-            && delete
-                .link()
-                .is_same(delete.file, &Link::new(delete.file, self.share, self.path))
+            && state.is_same_link(delete.file, &delete.link(), &link)
     }
 }
 
@@ -143,7 +142,7 @@ pub(super) async fn removal_under_way(
     let of_file = |state: &State| {
         state
             .due_deletes()
-            .find(|delete| named.goes_with(delete))
+            .find(|delete| named.goes_with(state, delete))
             .map(PendingDelete::id)
     };
     let due = || caller.server().store.with_state(of_file);

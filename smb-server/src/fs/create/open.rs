@@ -483,6 +483,7 @@ impl OpenAttempt<'_> {
                 if !resumed && target.key_of_new_stream() != stream {
                     return (self.complete(target, open, Ok(FileChange::NameChanged))).await;
                 }
+                let making = self.begin_making(request.claim, open);
                 self.check_reserved(open)?;
                 let change = match target.make(&may) {
                     Ok(handle) => Ok(self.created(target, handle, is_directory)),
@@ -491,6 +492,7 @@ impl OpenAttempt<'_> {
                     Err(BackendError::Exists { .. }) => Ok(FileChange::NameChanged),
                     Err(error) => Err(error.into()),
                 };
+                drop(making);
                 self.complete(target, open, change).await
             }
             Outcome::Replayed(grant) => self.replayed(grant).await,

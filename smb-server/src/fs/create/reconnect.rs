@@ -41,10 +41,56 @@ pub(super) async fn reconnect(
     params: &CreateParams,
     reconnect: Reconnect,
 ) -> Result<Opened, Refusal> {
-    let share = Arc::clone(&caller.tree()?.share);
-    let _held = handle_timeouts::hold(caller, share.share_id, Some(OpenId(reconnect.persistent)));
+    let (share, open) = (
+        Arc::clone(&caller.tree()?.share),
+        OpenId(reconnect.persistent),
+    );
+    let _held = handle_timeouts::hold(caller, share.share_id, Some(open));
+    let mut result = attempt(caller, &share, params, reconnect).await;
+    let is_missing =
+        |result: &Result<_, _>| matches!(result, Err(it) if *it == backend_handle::MISSING);
+    // Shared storage may hide a file while one of its servers is down.
+    if is_missing(&result) && !share.is_on_shared_storage() {
+        let path = steady_path(caller, open).await?;
+        result = attempt(caller, &share, params, reconnect).await;
+        if is_missing(&result) && path.is_some() && path == steady_path(caller, open).await? {
+            backend_handle::close(caller.server(), open).await;
+            return Err(Refusal::new(
+                NtStatus::FILE_INVALID,
+                "the file was deleted, or moved out of the share, outside SMB",
+            ));
+        }
+    }
+    let is_later = matches!(&result, Err(it) if it.status == NtStatus::FILE_NOT_AVAILABLE);
+    if is_later && !is_missing(&result) {
+        let session = caller.session()?.session_id;
+        handle_timeouts::extend(caller.server(), session, share.share_id, Some(open)).await;
+    }
+    result
+}
+
+/// The current path of an open. None: a client is renaming its file.
+async fn steady_path(caller: &dyn Caller, open: OpenId) -> Result<Option<Arc<str>>, Refusal> {
+    let store = &caller.server().store;
+    store.catch_up().await?;
+    Ok(store.with_state(|state| {
+        let own = state.open(open)?;
+        let file = state.file(&own.file?.unnamed());
+        let mut others =
+            (file.iter().flat_map(|file| &file.opens)).filter_map(|id| state.open(*id));
+        let is_renaming = others.any(|it| it.id != open && it.pending_path.is_some());
+        (!is_renaming).then(|| Arc::clone(&own.path))
+    }))
+}
+
+async fn attempt(
+    caller: &mut dyn Caller,
+    share: &Share,
+    params: &CreateParams,
+    reconnect: Reconnect,
+) -> Result<Opened, Refusal> {
     loop {
-        let turn = take_turn(caller, &share, reconnect).await?;
+        let turn = take_turn(caller, share, reconnect).await?;
         // The file is opened first: an error of the file system then leaves the record as it is,
         // for the next try.
         let prepared = prepare(caller, reconnect)?;
@@ -217,7 +263,7 @@ fn prepare(caller: &dyn Caller, reconnect: Reconnect) -> Result<Option<BackendHa
     let Some(record) = record else {
         return Ok(None);
     };
-    match backend_handle::open_recorded(&caller.tree()?.share, &record) {
+    match backend_handle::open_recorded(caller.tree()?, &record) {
         Ok((below, _)) if record.client_guid == caller.connection().client_guid() => {
             with_locks(caller, record.id, below).map(Some)
         }
@@ -247,7 +293,7 @@ fn reopen(caller: &dyn Caller, open: OpenId) -> Result<BackendHandle, Refusal> {
     with_locks(
         caller,
         open,
-        backend_handle::open_recorded(&caller.tree()?.share, &record)?.0,
+        backend_handle::open_recorded(caller.tree()?, &record)?.0,
     )
 }
 

@@ -201,6 +201,14 @@ impl<'a> TargetFile<'a> {
         Some(self.tree.share.file_key(file.with_stream(stream)))
     }
 
+    /// The key of the directory that holds the name, or of the file that holds the stream.
+    pub(super) fn key_of_parent(&self) -> Option<persistence_model::FileKey> {
+        match self.stream() {
+            Some(_) => self.key_of_new_stream().map(|key| key.unnamed()),
+            None => (self.at.directory()).map(|key| self.tree.share.file_key(key)),
+        }
+    }
+
     /// Finishes a file or directory whose creator is gone, and tells whether it has.
     pub(super) fn finish_abandoned(
         &self,

@@ -79,7 +79,8 @@ async fn link(
     }
     let may = asker.may_link(&from, &new_name.at, occupant)?;
     if let Some(occupant) = &new_name.occupant {
-        if occupant.key == backend_key(open.file) && replace {
+        // The first try of a replay may have made the link.
+        if occupant.key == backend_key(open.file) && (replace || caller.is_replay()) {
             return location::check_own_path(caller.server(), open);
         }
         if !replace {

@@ -88,8 +88,17 @@ pub(super) async fn set(
     if open.is_directory && is_below(&target.path, &from) {
         return Err(Refusal::invalid("a directory cannot move into itself"));
     }
-    for _ in 0..ATTEMPTS_MAX {
-        if try_rename(caller, change, &asker, &target.path, &info).await? {
+    for attempt in 1..=ATTEMPTS_MAX {
+        if try_rename(
+            caller,
+            change,
+            &asker,
+            &target.path,
+            &info,
+            attempt == ATTEMPTS_MAX,
+        )
+        .await?
+        {
             return Ok(());
         }
     }
@@ -127,6 +136,7 @@ async fn try_rename(
     asker: &Asker,
     to: &RelPath,
     info: &FileRenameInformation,
+    is_last: bool,
 ) -> Result<bool, Refusal> {
     let open = change.open;
     let from = location::current_path(caller.server(), open);
@@ -161,6 +171,13 @@ async fn try_rename(
     match way {
         Way::Made => {}
         Way::NotMade => announce(caller, open, &new_name, info.replaces(), replaced).await?,
+        Way::NotOpen => match announce(caller, open, &new_name, true, replaced).await {
+            // A client has opened it meanwhile.
+            Err(refusal) if refusal.status == NtStatus::ACCESS_DENIED && !is_last => {
+                return Ok(false);
+            }
+            announced => announced?,
+        },
         Way::NamesChanged => return Ok(false),
     }
     let mut rename = || {

@@ -81,7 +81,9 @@ pub(super) async fn delete(
 pub(super) enum Way {
     /// The rename is announced, and the file that has the new name is set aside.
     Made,
-    /// Nothing was done: no client has that file open, or it cannot be set aside.
+    /// Nothing was done: no client has that file open.
+    NotOpen,
+    /// Nothing was done: it cannot be set aside.
     NotMade,
     /// Nothing was done: another request changed one of the two names.
     NamesChanged,
@@ -105,7 +107,7 @@ pub(super) async fn make_way(
             && (state.has_record_of(occupant) || state.may_be_open_elsewhere(occupant, node))
     };
     if !store.with_state(may_be_open) {
-        return Ok(Way::NotMade);
+        return Ok(Way::NotOpen);
     }
     // An open that came between this one and the rename would have a file without a name.
     new_name::claim(caller, open, &new_name.at).await?;
@@ -224,7 +226,8 @@ pub(super) fn is_shared(caller: &dyn Caller, open: &Open) -> bool {
             node: caller.server().store.node(),
         };
         state.level() >= LEVEL
-            && (others.any(|other| link.is_same(open.file, &Link::of(open.file, other)))
+            && (others
+                .any(|other| state.is_same_link(open.file, &link, &Link::of(open.file, other)))
                 || !state.is_due(&removal))
     })
 }

@@ -64,7 +64,14 @@ fn contexts(params: &CreateParams, reply: &Opened) -> Vec<CreateContextResponse>
                 request, reply,
             )));
         }
-        contexts.extend(durable(&reply.grant));
+        // windows: a replay that is told of no batch oplock is told of no durability either.
+        let grant = &reply.grant;
+        let is_told_less =
+            grant.lease.is_none() && oplock_level(params, grant) != grant.oplock.to_wire();
+        let is_persistent = grant
+            .durable
+            .is_some_and(|it| it.kind == Durability::Persistent);
+        contexts.extend(durable(grant).filter(|_| is_persistent || !is_told_less));
     }
     contexts.extend(lease(params, &reply.grant));
     if params.on_disk_id {

@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
-use persistence_model::{Command, Grant, LeaseId, Open, OpenId, OpenRequest, Outcome};
+use persistence_model::{Command, Grant, LeaseId, NameClaim, Open, OpenId, OpenRequest, Outcome};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::{CreateAction, CreateDisposition, NtStatus};
 
@@ -25,7 +25,7 @@ use crate::{
         wait::{Freed, Holder, propose_and_wait, wait_for_holder},
     },
     notify,
-    store::StoreExt as _,
+    store::{IoGuard, StoreExt as _},
 };
 
 impl OpenAttempt<'_> {
@@ -130,6 +130,15 @@ impl OpenAttempt<'_> {
         }
     }
 
+    /// While the result lives, a replay at another node waits: the name may still appear.
+    pub(super) fn begin_making(
+        &self,
+        name: Option<NameClaim>,
+        reservation: OpenId,
+    ) -> Option<IoGuard> {
+        name.map(|name| self.caller.server().store.begin_io(name.key(), reservation))
+    }
+
     /// Makes sure that a reservation still protects a change of the file system.
     pub(super) fn check_reserved(&self, reservation: OpenId) -> Result<(), Refusal> {
         let store = &self.caller.server().store;
@@ -205,7 +214,7 @@ impl OpenAttempt<'_> {
                 ))?;
                 let share = &self.caller.tree()?.share;
                 let found = if self.params.disposition == CreateDisposition::Create {
-                    Some(backend_handle::open_recorded(share, &record)?)
+                    Some(backend_handle::open_recorded(self.caller.tree()?, &record)?)
                 } else {
                     backend_handle::find_recorded(share, &record)?
                 };
@@ -332,9 +341,12 @@ impl OpenAttempt<'_> {
         };
         let Some(parent) = parent else { return false };
         let parent = parent.to_smb();
-        self.caller.server().store.with_state(|state| {
+        let marked: Vec<_> = self.caller.server().store.with_state(|state| {
             let opens = state.opens_at(target.tree.share.share_id, &parent);
-            opens.into_iter().any(|open| state.is_marked(open))
-        })
+            let marked = opens.into_iter().filter(|open| state.is_marked(open));
+            marked.map(|open| open.file).collect()
+        });
+        // A marked file may have been moved outside SMB, and left its name to another one.
+        !marked.is_empty() && marked.contains(&target.key_of_parent())
     }
 }

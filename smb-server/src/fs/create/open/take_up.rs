@@ -44,6 +44,7 @@ impl OpenAttempt<'_> {
         if purpose == Purpose::Inquiry {
             return Ok(FileChange::NameChanged);
         }
+        let _making = self.begin_making(record.claim, reservation);
         self.check_reserved(reservation).map_err(Failure::kept)?;
         // A file system that fails now may work at the next replay.
         let Some(found) = target.find().map_err(Failure::kept)? else {

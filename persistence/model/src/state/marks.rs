@@ -1,0 +1,52 @@
+//! Which names of a file are marked for deletion. A name may have a path in several shares.
+
+use super::State;
+use crate::id::{FileKey, fold_path};
+use crate::record::Link;
+
+/// From this format level on, the hard links of a file are told apart across nested shares.
+const NESTED_LINKS_LEVEL: u16 = 7;
+
+impl State {
+    /// Tells whether two names of one file may be the same name.
+    #[must_use]
+    pub fn is_same_link(&self, key: FileKey, a: &Link, b: &Link) -> bool {
+        let is_nested = a.share != b.share
+            && key == key.unnamed()
+            && self.level() >= NESTED_LINKS_LEVEL
+            && self.nested_with(a.share).any(|share| share == b.share);
+        if !is_nested {
+            return a.is_same(key, b);
+        }
+        (self.path_in(a.share, &a.path, b.share))
+            .is_some_and(|path| fold_path(&path) == fold_path(&b.path))
+    }
+
+    /// Tells whether the name that `link` makes is marked. Most files have no mark.
+    pub(crate) fn has_mark(&self, key: FileKey, link: impl FnOnce() -> Link) -> bool {
+        let file = self.file(&key).filter(|file| !file.marked.is_empty());
+        file.is_some_and(|file| {
+            let link = link();
+            (file.marked.iter()).any(|mark| self.is_same_link(key, mark, &link))
+        })
+    }
+
+    /// Marks a name; false if it was marked before.
+    pub(crate) fn mark(&mut self, key: FileKey, link: Link) -> bool {
+        let is_new = !self.has_mark(key, || link.clone());
+        self.edit_file(key, |file| {
+            if is_new {
+                file.marked.insert(file.marked.len(), link);
+            }
+        });
+        is_new
+    }
+
+    /// Takes a mark back.
+    pub(crate) fn unmark(&mut self, key: FileKey, link: &Link) {
+        let marks = self.file(&key).into_iter().flat_map(|file| &file.marked);
+        let same = marks.filter(|mark| self.is_same_link(key, mark, link));
+        let same: Vec<Link> = same.cloned().collect();
+        self.edit_file(key, |file| file.marked.retain(|mark| !same.contains(mark)));
+    }
+}

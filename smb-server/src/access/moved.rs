@@ -1,0 +1,70 @@
+//! Finds an open file that a program outside SMB has moved.
+
+use std::collections::VecDeque;
+
+use smb_backend::{Backend, BackendError, FileKey, OpenHow, RelPath, Want};
+
+use super::Names;
+
+/// A search ends after so many names.
+const NAMES_MAX: usize = 100_000;
+
+impl Names {
+    /// Searches for a file below `root`, beginning where it was and going on outwards. For the
+    /// server alone. Blocks.
+    pub(crate) fn search(
+        &self,
+        root: &RelPath,
+        was_at: &RelPath,
+        is_wanted: impl Fn(FileKey) -> bool,
+    ) -> Result<Option<RelPath>, BackendError> {
+        let backend = &*self.backend;
+        let (mut searched, mut left) = (None, NAMES_MAX);
+        let above = std::iter::successors(was_at.parent(), RelPath::parent);
+        for top in above.filter(|top| top.starts_with(root) && !backend.has_symlink(top)) {
+            let mut directories = VecDeque::from([top.clone()]);
+            while let Some(at) = directories.pop_front() {
+                let opened = backend.open(&at, &OpenHow::existing(Want::READ));
+                let Some(directory) = if_there(opened)? else {
+                    continue;
+                };
+                for name in if_there(directory.file.names())?.unwrap_or_default() {
+                    let Some(rest) = left.checked_sub(1) else {
+                        return Ok(None);
+                    };
+                    left = rest;
+                    let entry = if_there(directory.file.entry_by_name(&name))?.flatten();
+                    let Some((entry, path)) = entry.zip(at.join(&name).ok()) else {
+                        continue;
+                    };
+                    if is_wanted(entry.metadata.key) {
+                        return Ok(Some(path));
+                    } else if entry.metadata.is_directory() && is_new(backend, &path, &searched) {
+                        directories.push_back(path);
+                    }
+                }
+            }
+            searched = Some(top);
+        }
+        Ok(None)
+    }
+}
+
+/// A symbolic link leads to a directory that has a name of its own.
+fn is_new(backend: &dyn Backend, directory: &RelPath, searched: &Option<RelPath>) -> bool {
+    searched.as_ref() != Some(directory) && !backend.has_symlink(directory)
+}
+
+/// None: it is gone, or the server may not look at it.
+fn if_there<T>(result: Result<T, BackendError>) -> Result<Option<T>, BackendError> {
+    match result {
+        Err(
+            BackendError::NotFound { .. }
+            | BackendError::ParentNotFound { .. }
+            | BackendError::NotADirectory { .. }
+            | BackendError::Escapes { .. }
+            | BackendError::AccessDenied { .. },
+        ) => Ok(None),
+        result => result.map(Some),
+    }
+}
