@@ -395,3 +395,34 @@ fn a_persistent_handle_is_reclaimed_by_the_name_that_its_client_knows() {
     let outcome = w.reclaim(reconnect(at, open, 1, Some(1)));
     assert!(matches!(outcome, Outcome::Reclaimed(grant) if grant.path == "b.txt"));
 }
+
+#[test]
+fn a_session_that_is_replaced_at_another_node_may_report_its_rename_first() {
+    let mut w = World::new();
+    let (old, other) = (w.session(1, 1), w.session(2, 3));
+    let (renaming, second) = (w.opened(request(old)).open, w.opened(request(other)).open);
+    assert_eq!(
+        announce(&mut w, old, renaming, "b.txt", None),
+        Outcome::Done
+    );
+    let log_on = Command::SessionOpen {
+        session: SessionId::of(Incarnation(2), 99),
+        node: NodeId(2),
+        incarnation: Incarnation(2),
+        client_guid: guid(1),
+        user: user(1),
+        user_name: "u".into(),
+        client_address: "c".into(),
+        previous_session: Some(old.session),
+    };
+    assert_eq!(w.run(log_on.clone()), Outcome::MustWait { file: file(10) });
+    conclude(&mut w, old, renaming);
+    // The second try waits for nothing.
+    assert_eq!(
+        announce(&mut w, old, renaming, "c.txt", None),
+        Outcome::Done
+    );
+    let ended = Some(old.session);
+    assert_eq!(w.run(log_on), Outcome::SessionOpened { ended });
+    assert_eq!(&*w.state.open(second).unwrap().path, "b.txt");
+}

@@ -179,6 +179,9 @@ fn others(state: &State, key: FileKey, own: Option<OpenId>) -> impl Iterator<Ite
         .chain(state.opens_beside(key))
 }
 
+/// From this format level on, a disconnected open is protected by all locks under its lease.
+const LOCKS_OF_LEASE_LEVEL: u16 = 7;
+
 /// A persistent open whose client is away must be found as it was left.
 // MS-SMB2 3.3.5.9
 // Without H its client may come back at any time and rely on everything: newcomers try later. With
@@ -217,8 +220,15 @@ fn meet_disconnected(
             }
             continue;
         }
-        if !held.contains(LeaseState::HANDLE)
-            || (!o.locks.is_empty() && !held.contains(LeaseState::WRITE))
+        // windows: the locks of another handle of the lease count, too.
+        let is_locked = || {
+            let lease = o.lease.and_then(|id| state.lease(&key, id));
+            let lease = lease.filter(|_| state.level() >= LOCKS_OF_LEASE_LEVEL);
+            let ids = lease.into_iter().flat_map(|lease| &lease.opens);
+            ids.chain([&o.id])
+                .any(|id| state.open(*id).is_some_and(|it| !it.locks.is_empty()))
+        };
+        if !held.contains(LeaseState::HANDLE) || (!held.contains(LeaseState::WRITE) && is_locked())
         {
             return LATER;
         }

@@ -99,7 +99,8 @@ async fn attempt(
         tracing::trace!(?command, "reconnect");
         match caller.server().propose(command).await? {
             Outcome::Reclaimed(grant) => {
-                let below = match prepared {
+                // A rename that was in progress at the former node has ended only now.
+                let below = match prepared.filter(|_| grant.pending_path.is_none()) {
                     Some(below)
                         if caller.tree()?.share.file_key(below.file.key()) == grant.file =>
                     {

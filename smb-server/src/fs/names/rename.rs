@@ -181,6 +181,8 @@ async fn try_rename(
         Way::NamesChanged => return Ok(false),
     }
     let mut rename = || {
+        // A reclaim at another node waits for this before it looks which name exists.
+        let _renaming = caller.server().store.begin_io(open.file, open.open_id);
         if !is_unchanged(caller)? {
             return Ok(false);
         }

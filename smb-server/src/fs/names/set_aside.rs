@@ -283,6 +283,7 @@ async fn move_aside(
         || leaving.path.clone(),
         |target| target.path.looked_up_like(&leaving.path),
     );
+    let renaming = caller.server().store.begin_io(leaving.file, leaving.open);
     let moved = conflicts::check_still_owned(caller, open).and_then(|()| {
         let may = asker.may_set_aside(leaving.granted, &from, &aside, leaving.keeps_name)?;
         location::check_path(open, &from, leaving.file)?;
@@ -290,6 +291,7 @@ async fn move_aside(
             asker.names().set_aside(&may, open.stability())
         })?)
     });
+    drop(renaming);
     let done = moved.is_ok();
     let conclusion = Command::RenameDone {
         open: leaving.open,

@@ -1,7 +1,10 @@
 //! The record of a new session. A Kerberos logon may be a replay, so its record is made, and its
 //! previous session ended, only when the client has proved that it knows the session key.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use persistence_model::{Command, DisconnectReason, Outcome, Rejection, SessionId};
 use smb_types::NtStatus;
@@ -13,6 +16,9 @@ use crate::{
     state::{Session, User},
     store::StoreExt as _,
 };
+
+/// How long a logon waits for a rename of its previous session, whose node may be dead.
+const RENAME_WAIT: Duration = Duration::from_secs(1);
 
 /// Completes a Kerberos logon: a request with a valid signature or encryption has arrived.
 ///
@@ -72,6 +78,17 @@ async fn end(ctx: &RequestContext, session: &Arc<Session>) {
     }
 }
 
+/// Returns when a session at another node renames no file.
+async fn renames_ended(ctx: &RequestContext, session: SessionId) {
+    let renamed = || (ctx.server.store).with_state(|state| state.file_being_renamed(session));
+    while let Some(file) = renamed() {
+        let mut watch = ctx.server.file_watches.watch(file);
+        if renamed() == Some(file) {
+            watch.changed().await;
+        }
+    }
+}
+
 /// Tells the records of the session; the previous one of the same user ends by that.
 // MS-SMB2 3.3.5.5.3
 // Another user's previous session, or an unknown one, is ignored silently.
@@ -99,7 +116,11 @@ pub(super) async fn open(
     if let Some(earlier) = &earlier {
         connection_loss::quiesce(&ctx.server, earlier).await;
     }
-    let outcome = ctx.server.propose(command).await;
+    let mut outcome = ctx.server.propose(command.clone()).await;
+    if let Ok(Outcome::MustWait { .. }) = outcome {
+        _ = tokio::time::timeout(RENAME_WAIT, renames_ended(ctx, SessionId(previous))).await;
+        outcome = ctx.server.propose(command).await;
+    }
     if let Some(earlier) = earlier {
         connection_loss::end_session(&ctx.server, &earlier, DisconnectReason::Logoff).await;
     }
