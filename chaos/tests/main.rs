@@ -37,6 +37,7 @@ mod permissions;
 mod quic;
 mod quotas;
 mod released;
+mod replays;
 mod samba_tools;
 mod shared_use;
 mod shares;

@@ -47,8 +47,8 @@ fn assert_good(totals: &Totals) {
         totals.failed.len(),
         totals.runs
     );
-    // Runs without faults prove nothing.
-    assert_eq!(totals.counted, totals.runs);
+    // One run in five of the workload has no faults.
+    assert!(5 * totals.counted >= 4 * totals.runs);
     assert!(
         totals.faults.values().sum::<u64>() > 5 * totals.runs,
         "{:?}",
@@ -143,7 +143,7 @@ fn simulated_clients_cause_every_command_and_file_operation() {
 #[test]
 fn planted_bugs_are_found() {
     for bug in Bug::ALL {
-        let totals = series(Program::Service, Some(bug));
+        let totals = series(bug.program(), Some(bug));
         assert!(!totals.failed.is_empty(), "{bug:?} in {} runs", totals.runs);
     }
 }

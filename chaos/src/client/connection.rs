@@ -3,6 +3,7 @@
 //!
 //! Knows nothing of what the messages ask for, nor of what to do when the connection goes.
 
+mod binding;
 mod compound;
 pub(super) mod compression;
 mod incoming;

@@ -13,7 +13,9 @@ use smb_proto::message::negotiate::{
     NegotiateRequest, NegotiateResponse, SIGNING_AES_CMAC, SIGNING_AES_GMAC, SecurityMode,
 };
 use smb_proto::message::oplock_break::OplockBreakResponse;
-use smb_proto::message::session_setup::{SessionFlags, SessionSetupRequest, SessionSetupResponse};
+use smb_proto::message::session_setup::{
+    SessionFlags, SessionSetupFlags, SessionSetupRequest, SessionSetupResponse,
+};
 use smb_types::{Dialect, FileTime, Guid, NtStatus};
 use tokio::sync::mpsc;
 
@@ -104,27 +106,58 @@ impl Session {
         identity: &ClientIdentity,
         previous_session_id: u64,
     ) -> Result<Self, ClientError> {
+        Self::set_up(connection, identity, previous_session_id, None).await
+    }
+
+    /// Connects a further channel of a session that does not encrypt.
+    pub async fn bind(
+        &self,
+        address: std::net::SocketAddr,
+        identity: &ClientIdentity,
+    ) -> Result<(Self, mpsc::UnboundedReceiver<OplockBreakResponse>), ClientError> {
+        let (connection, breaks) =
+            Connection::connect(&identity.dialer, address, identity.request_limit).await?;
+        let guard = SeverOnDrop::new(&connection);
+        let channel = Self::set_up(&connection, identity, 0, Some(self)).await?;
+        guard.disarm();
+        Ok((channel, breaks))
+    }
+
+    /// `bound`: the session that the connection joins.
+    async fn set_up(
+        connection: &Connection,
+        identity: &ClientIdentity,
+        previous_session_id: u64,
+        bound: Option<&Self>,
+    ) -> Result<Self, ClientError> {
         let mut preauth = PreauthHash::START;
         let negotiated = negotiate(connection, identity, &mut preauth).await?;
         let mut initiator =
             Initiator::new(InitiatorConfig::new(identity.credentials(), "CHAOS", ""));
         let mut token = initiator.start()?;
-        let mut session_id = 0;
+        let mut session_id = bound.map_or(0, |session| session.session_id);
+        let mut flags = SessionSetupFlags::default();
+        flags.set(SessionSetupFlags::BINDING, bound.is_some());
         // NTLM takes two requests; a server that wants more is not believed.
         for _ in 0..4 {
             let request = SessionSetupRequest {
+                flags,
                 security_mode: SecurityMode::SIGNING_ENABLED,
                 capabilities: Capabilities::DFS,
                 previous_session_id,
                 security_buffer: token,
-                ..SessionSetupRequest::default()
             };
             let call = Call {
                 session_id: Some(session_id),
                 ..Call::default()
             };
             let reply = connection
-                .call(Command::SessionSetup, call, |out| request.encode(out))
+                .call(Command::SessionSetup, call, |out| {
+                    request.encode(out);
+                    if let Some(session) = bound {
+                        session.connection.sign_binding(out);
+                    }
+                })
                 .await?;
             // MS-SMB2 3.2.5.3.1: every request counts, of the responses only those that ask for
             // more.

@@ -21,8 +21,8 @@ use tokio::process::Command;
 pub use self::part::Part;
 use crate::cluster::{Cluster, ClusterOptions, PASSWORD, USER};
 
-/// Longest time of one test. `notify.mask` spends 80 s in its own pauses.
-const TEST_LIMIT: Duration = Duration::from_secs(200);
+/// Longest time of one test. `reconnect-contended` spends minutes in its own pauses.
+const TEST_LIMIT: Duration = Duration::from_secs(480);
 /// The second user that some tests log on as.
 const SECOND_USER: &str = "chaos2";
 /// A user without privileges: what an access list does not give, such a user does not have.
@@ -40,7 +40,9 @@ const SUITES: &[&str] = &[
     "smb2.create",
     "smb2.durable-open",
     "smb2.durable-v2-open",
+    "smb2.durable-v2-delay",
     "smb2.persistent-open",
+    "smb2.persistent-open-reconnect-contended",
     "smb2.lock",
     "smb2.compound",
     "smb2.lease",

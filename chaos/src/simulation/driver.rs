@@ -128,8 +128,10 @@ impl Driver {
         self.come_together()?;
         if self.run.scenario == Some(Scenario::Starved) {
             self.starve()?;
-        } else {
+        } else if self.run.has_faults() {
             self.suffer()?;
+        } else {
+            self.for_a_while(SUFFERING / 2)?;
         }
         self.heal()?;
         self.verdict = self.shared.with(|world| match &self.service {

@@ -88,11 +88,25 @@ pub enum Bug {
     Cache,
     /// A file is rewritten without an exclusive open
     Rewrite,
+    /// A replayed LOCK is carried out again
+    LockReplay,
+    /// A shared lock is taken as an exclusive one
+    SharedLock,
+    /// The records keep the old name of a renamed file
+    Rename,
+    /// An open that overwrites shares everything
+    ShareMode,
+    /// An open of a directory shares too little
+    Refusal,
+    /// Delete on close is ignored for a file that exists
+    DeleteOnClose,
+    /// The timeout of a persistent handle is taken in the wrong unit
+    Timeout,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 14] = [
         Self::Barrier,
         Self::Break,
         Self::Reclaim,
@@ -100,7 +114,29 @@ impl Bug {
         Self::Address,
         Self::Cache,
         Self::Rewrite,
+        Self::LockReplay,
+        Self::SharedLock,
+        Self::Rename,
+        Self::ShareMode,
+        Self::Refusal,
+        Self::DeleteOnClose,
+        Self::Timeout,
     ];
+
+    /// The program whose clients are meant to find it.
+    #[must_use]
+    pub const fn program(self) -> Program {
+        match self {
+            Self::Barrier
+            | Self::Break
+            | Self::Reclaim
+            | Self::Consent
+            | Self::Address
+            | Self::Cache
+            | Self::Rewrite => Program::Service,
+            _ => Program::Workload,
+        }
+    }
 }
 
 /// A run to make.
@@ -148,6 +184,12 @@ pub struct Report {
 }
 
 impl Run {
+    /// In one run of five, the workload's nodes have no faults, so that every refusal is judged.
+    #[must_use]
+    pub fn has_faults(&self) -> bool {
+        self.program != Program::Workload || self.scenario.is_some() || !self.seed.is_multiple_of(5)
+    }
+
     /// The command that makes this run again and shows its trace.
     #[must_use]
     pub fn command(&self) -> String {

@@ -93,8 +93,11 @@ pub fn run_series(series: &Series, mut tell: impl FnMut(String)) -> Totals {
                 told = Instant::now();
                 let (failed, seconds) = (totals.failed.len(), start.elapsed().as_secs());
                 tell(format!(
-                    "{} of {} seeds, {failed} failed, {} operations, {seconds} s",
-                    totals.runs, series.seeds, totals.acknowledged
+                    "{} of {} seeds, {failed} failed, {} operations, {seconds} s, {} seeds a minute",
+                    totals.runs,
+                    series.seeds,
+                    totals.acknowledged,
+                    totals.runs * 60 / seconds.max(1)
                 ));
             }
         }

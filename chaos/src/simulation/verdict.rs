@@ -85,7 +85,7 @@ fn histories_are_linearizable(world: &World, verdict: &mut Verdict) {
                         "the history of record {key} ({class:?}) is not linearizable: {violation}"
                     ));
                 }
-                Linear::Undecided(steps) => verdict.broken.push(format!(
+                Linear::Undecided(steps, _) => verdict.broken.push(format!(
                     "the history of record {key} was not decided in {steps} steps"
                 )),
             }

@@ -189,9 +189,7 @@ impl Watcher for Watch {
         let is_planted = match self.bug {
             Some(Bug::Barrier) => point == Point::BarrierBeforeWait,
             Some(Bug::Consent) => point == Point::DelegationBeforeEnd,
-            Some(Bug::Break | Bug::Reclaim | Bug::Address | Bug::Cache | Bug::Rewrite) | None => {
-                false
-            }
+            _ => false,
         };
         if is_planted {
             return Reaction::Lose;

@@ -51,6 +51,25 @@ pub enum Feature {
     Guests,
     /// Zeroing, trim, server-side copies, clones, ODX, ACLs and reparse points
     Operations,
+    /// Persistent handles, on continuously available shares
+    Persistent,
+    /// Durable handles
+    Durable,
+    /// Sessions with two channels
+    Channels,
+    /// Clients leave a live node in the middle of a request, with or without closing the connection
+    Leaving,
+    /// Breaks are acknowledged late, or never
+    LateAcks,
+    /// One client loses power now and then
+    ClientPower,
+}
+
+/// Tells whether handles of a run may outlive their session. Resiliency is among the others.
+pub(super) fn keeps_handles(features: &Features) -> bool {
+    [Feature::Persistent, Feature::Durable, Feature::Others]
+        .into_iter()
+        .any(|feature| features.has(feature))
 }
 
 /// The features of a run.
@@ -65,17 +84,7 @@ impl Features {
         let all = <Feature as clap::ValueEnum>::value_variants()
             .iter()
             .copied();
-        let mut features = Self(all.filter(|_| random.one_in(2)).collect());
-        if features.has(Feature::NestedShares) {
-            // The inner share has a short path; links in two shares count as one name.
-            features.remove(Feature::LongPaths);
-            features.remove(Feature::Links);
-        }
-        if features.has(Feature::Spellings) {
-            // To a POSIX open, another spelling is another name.
-            features.remove(Feature::PosixOpens);
-        }
-        features
+        Self(all.filter(|_| random.one_in(2)).collect())
     }
 
     /// Tells whether a run has a feature.
@@ -246,7 +255,9 @@ impl Draw<'_> {
                     posix: self.sometimes(Feature::Posix, 2) || open.is_posix,
                 },
                 14 if writes && self.sometimes(Feature::Others, 3) => Request::Truncate,
-                15 if has(Feature::Others) => Request::Other(self.below(super::wire::OTHERS)),
+                15 if has(Feature::Others) => {
+                    Request::Other(self.below(super::wire::RESILIENCY + 1))
+                }
                 16 if writes && has(Feature::Operations) => Request::Zero(slot),
                 17 if has(Feature::Operations) => {
                     let all: Vec<_> = operations::all(Drawn::OnHandle).collect();

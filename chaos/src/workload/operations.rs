@@ -101,9 +101,13 @@ fn encoded(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 }
 
 /// Sends an operation that is [`Drawn::OnHandle`].
-pub(super) async fn on_handle(tree: &Tree, file: FileId, op: FileOp) -> Result<(), ClientError> {
-    let once = Try::default();
-    let fsctl = async |code, input: Vec<u8>| tree.fsctl(file, code, &input, once).await;
+pub(super) async fn on_handle(
+    tree: &Tree,
+    file: FileId,
+    op: FileOp,
+    again: Try,
+) -> Result<(), ClientError> {
+    let fsctl = async |code, input: Vec<u8>| tree.fsctl(file, code, &input, again).await;
     let token = async || {
         let input = OffloadReadRequest {
             size: 32,
@@ -120,13 +124,13 @@ pub(super) async fn on_handle(tree: &Tree, file: FileId, op: FileOp) -> Result<(
         FileOp::Trim | FileOp::Copy | FileOp::Clone | FileOp::OffloadWrite
     ) {
         let data = Bytes::from(vec![7; 2 * SECTOR as usize]);
-        tree.write(file, FROM, data, once).await?;
+        tree.write(file, FROM, data, again).await?;
     }
     let (code, input) = match op {
         FileOp::QueryEas => {
             let class = FileClass::FullEa.to_wire();
             return (tree
-                .query_info(file, InfoType::File, class, SECTOR, once)
+                .query_info(file, InfoType::File, class, SECTOR, again)
                 .await)
                 .map(drop);
         }
@@ -137,7 +141,7 @@ pub(super) async fn on_handle(tree: &Tree, file: FileId, op: FileOp) -> Result<(
                 target_offset: TO,
                 length: SECTOR,
             };
-            return copy(tree, file, file, vec![chunk]).await;
+            return copy(tree, file, file, vec![chunk], again).await;
         }
         FileOp::QueryRanges => (
             code::QUERY_ALLOCATED_RANGES,
@@ -186,17 +190,17 @@ async fn copy(
     from: FileId,
     to: FileId,
     chunks: Vec<CopychunkChunk>,
+    again: Try,
 ) -> Result<(), ClientError> {
-    let once = Try::default();
     let key = tree
-        .fsctl(from, code::SRV_REQUEST_RESUME_KEY, &[], once)
+        .fsctl(from, code::SRV_REQUEST_RESUME_KEY, &[], again)
         .await?;
     let source_key = *key
         .first_chunk()
         .ok_or(ClientError::Protocol("a short resume key"))?;
     let input = encoded(|out| CopychunkRequest { source_key, chunks }.encode(out));
     (tree
-        .fsctl(to, code::SRV_COPYCHUNK_WRITE, &input, once)
+        .fsctl(to, code::SRV_COPYCHUNK_WRITE, &input, again)
         .await)
         .map(drop)
 }
@@ -239,7 +243,7 @@ pub(super) async fn as_mac(tree: &Tree, name: &str) -> Result<(Vec<FileOp>, Vec<
         let fsctl =
             async |code, input: &[u8]| tree.fsctl(source, code, input, once).await.map(drop);
         let result = match op {
-            FileOp::CopyFile => copy(tree, source, target, Vec::new()).await,
+            FileOp::CopyFile => copy(tree, source, target, Vec::new(), once).await,
             FileOp::SetSecurity => tree.set_info(&allow_everyone(target), once).await,
             FileOp::SetReparsePoint => fsctl(code::SET_REPARSE_POINT, &POINT).await,
             FileOp::DeleteReparsePoint => {

@@ -88,6 +88,10 @@ impl Site for Nodes {
         Instant::now() < self.until
     }
 
+    fn may_be_slow(&self) -> bool {
+        true
+    }
+
     fn note(&self, line: String, is_answer: bool) {
         self.history.lock().push(line);
         if is_answer && Instant::now() >= self.first_third_ends {
@@ -108,7 +112,8 @@ pub fn prepare_command(root: &str) -> String {
     let keep = format!("! -name '.holdfast-volume*' ! -name {INNER_SHARE}");
     format!(
         "umask 0 && mkdir -p '{root}/{SHARE}/{INNER_SHARE}' && cd '{root}/{SHARE}' && \
-         find . {INNER_SHARE} -mindepth 1 -maxdepth 1 {keep} -exec rm -rf {{}} + && mkdir -p {long}"
+         find . {INNER_SHARE} -mindepth 1 -maxdepth 1 {keep} -exec rm -rf {{}} + && \
+         mkdir -p {long} {INNER_SHARE}/{long}"
     )
 }
 
@@ -185,6 +190,7 @@ pub async fn run(
     .await;
     repaired?;
     ended.context("the clients got no answers after the run")?;
+    tokio::time::sleep(workload.aftermath()).await;
     let (broken, mut history) = (workload.judge(), site.history.into_inner());
     history.retain(|_| !broken.is_empty());
     Ok(Report {
@@ -220,7 +226,9 @@ pub async fn on_cluster(
             let added = cluster.command(0, &["share", "add", share]).await?;
             anyhow::ensure!(added.0 == Some(0), "share add {share}: {added:?}");
         }
+        let is_ca = args.features(seed).has(Feature::Persistent);
         for line in args.share_options(seed) {
+            let line = line + if is_ca { " ca=on" } else { " ca=off" };
             let words: Vec<&str> = line.split(' ').collect();
             let set = cluster.command(0, &words).await?;
             anyhow::ensure!(set.0 == Some(0), "{line}: {set:?}");

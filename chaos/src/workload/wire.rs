@@ -1,27 +1,30 @@
 //! The messages of the workload's requests, and what their answers mean to the model.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use smb_proto::context::{
-    CreateContextRequest, CreateContextResponse, OnDiskIdRequest, UnknownContext,
+    CreateContextRequest, CreateContextResponse, DurableReconnect, DurableReconnectV2,
+    OnDiskIdRequest, UnknownContext,
 };
 use smb_proto::fsctl::code;
 use smb_proto::info::{
     DirectoryClass, FileClass, FileLinkInformation, FileRenameInformation, RenameFlags,
 };
+use smb_proto::message::create::CreateRequest;
 use smb_proto::message::lock::{LockElement, LockFlags};
-use smb_proto::message::oplock_break::{LeaseBreakAck, OplockBreakResponse};
 use smb_proto::message::set_info::SetInfoRequest;
 use smb_server::FileOp;
 use smb_types::{
     AccessMask, CreateAction, CreateDisposition, CreateOptions, FileId, Guid, LeaseState, NtStatus,
     OplockLevel, ShareAccess,
 };
-use tokio::sync::mpsc;
 
 use super::{DFS_LINK, SHARE, operations};
 use crate::checker::linear::namespace::{
-    DELETE, DIRECTORIES, Disposition, Input, Opening, Output, Replace, Request, WRITE,
+    DELETE, DIRECTORIES, Disposition, Handle, Input, Output, Replace, Request, WRITE,
 };
+use crate::client::tree::{durable_grant, lease_grant};
 use crate::client::{ClientError, OpenPlan, Tree, Try};
 
 /// Bytes of a slot.
@@ -35,12 +38,13 @@ const PLAIN_CLASSES: [FileClass; 6] = [
     FileClass::Position,
     FileClass::Mode,
 ];
-/// Kinds of [`Request::Other`]: those, a listing, a flush, a DFS referral and resiliency.
-pub(super) const OTHERS: usize = PLAIN_CLASSES.len() + 4;
+/// The last kind of [`Request::Other`]. Before it: those, a listing, a flush and a DFS referral.
+pub(super) const RESILIENCY: usize = PLAIN_CLASSES.len() + 3;
 // MS-SMB2 2.2.31.3
 const REQUEST_RESILIENCY: u32 = 0x0014_01D4;
-/// A resilient handle outlives its session by this time.
-const RESILIENT_MS: u32 = 100;
+/// Indexes of lock sequences.
+// MS-SMB2 2.2.26
+const LOCK_INDEXES: u32 = 64;
 
 /// The cache that a CREATE asks for.
 #[derive(Clone, Copy, Debug)]
@@ -50,22 +54,67 @@ pub(super) enum Cache {
     Lease(LeaseState),
 }
 
+/// What a handle survives, from least to most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Promise {
+    None,
+    /// It may be reclaimed, unless another client has needed the file.
+    Durable,
+    Resilient,
+    Persistent,
+}
+
+/// A request that is ready to be sent.
+pub(super) struct Planned {
+    pub(super) input: Input,
+    /// The path of a CREATE, or a new name.
+    pub(super) path: String,
+    /// It goes to the inner share.
+    pub(super) is_inner: bool,
+    pub(super) cache: Cache,
+    /// What a CREATE asks for, and for how long.
+    pub(super) promise: Promise,
+    pub(super) timeout: Duration,
+    /// Counts the client's requests; the same in every try.
+    pub(super) number: u32,
+    pub(super) client: u8,
+}
+
+impl Planned {
+    /// The handle that it goes through.
+    pub(super) const fn handle(&self) -> Option<Handle> {
+        match self.input {
+            Input::Through(handle, _) => Some(handle),
+            _ => None,
+        }
+    }
+}
+
+/// A handle, and what its client needs to reclaim it.
+pub(super) struct Granted {
+    file: FileId,
+    pub(super) promise: Promise,
+    /// The CREATE of a reclaim, without the context that names the handle.
+    pub(super) reclaim: CreateRequest,
+    create_guid: Option<Guid>,
+    timeout: Duration,
+}
+
 /// The meaning of a refusal; None: the outcome is unknown, or the handle is lost.
 pub(super) fn refusal(error: &ClientError) -> Option<Output> {
     Some(match error.status()? {
         NtStatus::OBJECT_NAME_NOT_FOUND | NtStatus::OBJECT_PATH_NOT_FOUND => Output::NotFound,
         NtStatus::RANGE_NOT_LOCKED => Output::NotLocked,
         NtStatus::SHARING_VIOLATION => Output::SharingViolation,
-        NtStatus::ACCESS_DENIED
-        | NtStatus::DELETE_PENDING
-        | NtStatus::DIRECTORY_NOT_EMPTY
-        | NtStatus::FILE_DELETED
-        | NtStatus::FILE_LOCK_CONFLICT
+        NtStatus::OBJECT_NAME_COLLISION => Output::Collision,
+        NtStatus::DELETE_PENDING => Output::DeletePending,
+        NtStatus::FILE_LOCK_CONFLICT | NtStatus::LOCK_NOT_GRANTED => Output::LockConflict,
+        NtStatus::DIRECTORY_NOT_EMPTY => Output::NotEmpty,
+        NtStatus::ACCESS_DENIED => Output::Denied,
+        NtStatus::FILE_DELETED
         | NtStatus::FS_DRIVER_REQUIRED
         | NtStatus::INVALID_PARAMETER
-        | NtStatus::LOCK_NOT_GRANTED
         | NtStatus::NOT_SUPPORTED
-        | NtStatus::OBJECT_NAME_COLLISION
         | NtStatus::PRIVILEGE_NOT_HELD => Output::Refused,
         _ => return None,
     })
@@ -104,7 +153,11 @@ pub(super) fn operation(input: &Input, output: Output) -> Option<FileOp> {
             (_, Some(1)) => FileOp::Flush,
             _ => return None,
         },
-        Request::Close | Request::Lose | Request::Lock { .. } | Request::Unlock(_) => return None,
+        Request::Close
+        | Request::Lose
+        | Request::End
+        | Request::Lock { .. }
+        | Request::Unlock(_) => return None,
     })
 }
 
@@ -118,16 +171,20 @@ fn access_mask(access: u8) -> AccessMask {
 
 pub(super) async fn open(
     tree: &Tree,
-    opening: &Opening,
-    path: &str,
-    cache: Cache,
-) -> Result<(FileId, Output), ClientError> {
+    planned: &Planned,
+    again: Try,
+) -> Result<(Output, Granted), ClientError> {
+    let Input::Open(opening) = &planned.input else {
+        return Err(ClientError::Protocol("a request without its handle"));
+    };
+    let (cache, promise, timeout) = (planned.cache, planned.promise, planned.timeout);
     let is_directory = opening
         .path
         .last()
         .is_some_and(|name| DIRECTORIES.contains(name));
     let mut key = Guid([2; 16]);
-    key.0[..4].copy_from_slice(&opening.handle.to_le_bytes());
+    key.0[..4].copy_from_slice(&planned.number.to_le_bytes());
+    key.0[4] = planned.client;
     let mut options = if is_directory {
         CreateOptions::DIRECTORY_FILE
     } else {
@@ -136,7 +193,7 @@ pub(super) async fn open(
     if opening.deletes {
         options |= CreateOptions::DELETE_ON_CLOSE;
     }
-    if !is_directory && opening.handle.is_multiple_of(2) {
+    if !is_directory && planned.number.is_multiple_of(2) {
         options |= CreateOptions::NO_INTERMEDIATE_BUFFERING;
     }
     let plan = OpenPlan {
@@ -153,9 +210,14 @@ pub(super) async fn open(
             Cache::Lease(state) => Some((key, state)),
             Cache::None | Cache::Oplock(_) => None,
         },
-        ..OpenPlan::read_write(path)
+        create_guid: key,
+        timeout,
+        ..OpenPlan::read_write(&planned.path)
     };
-    let mut request = plan.request();
+    let mut request = match promise {
+        Promise::None => plan.request(),
+        promise => plan.durable_request(promise == Promise::Persistent),
+    };
     if let Cache::Oplock(level) = cache {
         request.requested_oplock_level = level.to_wire();
     }
@@ -171,7 +233,7 @@ pub(super) async fn open(
             .contexts
             .push(CreateContextRequest::Unknown(context));
     }
-    let response = tree.create(&request, Try::default()).await?;
+    let response = tree.create(&request, again).await?;
     let id = response.contexts.iter().find_map(|context| match context {
         CreateContextResponse::OnDiskId(id) => Some(id.disk_file_id),
         _ => None,
@@ -182,17 +244,65 @@ pub(super) async fn open(
             "no file id in the answer to a CREATE",
         ))?,
     };
-    Ok((response.file_id, output))
+    let granted = match durable_grant(&response) {
+        None => Promise::None,
+        Some(grant) if grant.is_persistent() => Promise::Persistent,
+        Some(_) => Promise::Durable,
+    };
+    request.contexts.retain(|context| match context {
+        CreateContextRequest::Lease(_) => lease_grant(&response).is_some(),
+        context => matches!(context, CreateContextRequest::Unknown(_)),
+    });
+    let granted = Granted {
+        file: response.file_id,
+        promise: granted,
+        reclaim: request,
+        create_guid: (granted != Promise::None).then_some(key),
+        timeout,
+    };
+    Ok((output, granted))
 }
 
-/// `to`: the new name of a rename or link.
+// MS-SMB2 3.2.4.4
+pub(super) async fn reclaim(
+    tree: &Tree,
+    granted: &mut Granted,
+    again: Try,
+) -> Result<(), ClientError> {
+    let (mut request, file_id) = (granted.reclaim.clone(), granted.file);
+    request.contexts.push(match granted.create_guid {
+        None => CreateContextRequest::DurableReconnect(DurableReconnect { file_id }),
+        Some(create_guid) => CreateContextRequest::DurableReconnectV2(DurableReconnectV2 {
+            file_id,
+            create_guid,
+            flags: if granted.promise == Promise::Persistent {
+                smb_proto::context::dh2q::FLAG_PERSISTENT
+            } else {
+                0
+            },
+        }),
+    });
+    granted.file = tree.create(&request, again).await?.file_id;
+    if granted.file.persistent == file_id.persistent {
+        Ok(())
+    } else {
+        Err(ClientError::Protocol("a reclaim has given another handle"))
+    }
+}
+
 pub(super) async fn send(
     tree: &Tree,
-    file: FileId,
-    request: &Request,
-    to: String,
+    granted: &Granted,
+    planned: &Planned,
+    again: Try,
 ) -> Result<Output, ClientError> {
-    let once = Try::default();
+    let Input::Through(_, request) = &planned.input else {
+        return Err(ClientError::Protocol("no request through a handle"));
+    };
+    let (file, to) = (granted.file, planned.path.clone());
+    let round = (planned.number / LOCK_INDEXES).to_le_bytes()[0] & 0xF;
+    let sequence = (planned.number % LOCK_INDEXES + 1, round);
+    let set = async |class, name| set(tree, file, class, name, again).await;
     let offset = |slot: usize| slot as u64 * u64::from(SLOT_BYTES);
     let lock = async |slot, flags| {
         let element = LockElement {
@@ -200,20 +310,20 @@ pub(super) async fn send(
             length: SLOT_BYTES.into(),
             flags,
         };
-        tree.lock(file, &[element], (0, 0), once).await
+        tree.lock(file, &[element], sequence, again).await
     };
-    let name = |to, how| Some((to, how != Replace::Never));
+    let name = |to, how| Some((to, matches!(how, Replace::IfClosed | Replace::Posix)));
     match *request {
-        Request::Close | Request::Lose => drop(tree.close(file, once).await?),
+        Request::Close | Request::Lose | Request::End => drop(tree.close(file, again).await?),
         Request::Read(slot) => {
-            let data = tree.read(file, offset(slot), SLOT_BYTES, once).await?;
+            let data = tree.read(file, offset(slot), SLOT_BYTES, again).await?;
             return Ok(Output::Value(
                 <[u8; 8]>::try_from(&*data).map_or(0, u64::from_le_bytes),
             ));
         }
         Request::Write(slot, value) => {
             let data = Bytes::copy_from_slice(&value.to_le_bytes());
-            tree.write(file, offset(slot), data, once).await?;
+            tree.write(file, offset(slot), data, again).await?;
         }
         Request::Lock {
             slot,
@@ -226,31 +336,39 @@ pub(super) async fn send(
                 LockFlags::SHARED
             };
             let at_once = kind | LockFlags::FAIL_IMMEDIATELY;
-            lock(slot, if waits { kind } else { at_once }).await?;
+            lock(
+                slot,
+                if waits && !again.replay {
+                    kind
+                } else {
+                    at_once
+                },
+            )
+            .await?;
         }
         Request::Unlock(slot) => lock(slot, LockFlags::UNLOCK).await?,
         Request::Zero(slot) => {
             let range = [offset(slot), offset(slot + 1)].map(u64::to_le_bytes);
-            tree.fsctl(file, code::SET_ZERO_DATA, &range.concat(), once)
+            tree.fsctl(file, code::SET_ZERO_DATA, &range.concat(), again)
                 .await?;
         }
-        Request::Truncate => set(tree, file, FileClass::EndOfFile, None).await?,
+        Request::Truncate => set(FileClass::EndOfFile, None).await?,
         Request::Rename(_, how @ Replace::Posix) => {
-            set(tree, file, FileClass::RenameEx, name(to, how)).await?;
+            set(FileClass::RenameEx, name(to, how)).await?;
         }
-        Request::Rename(_, how) => set(tree, file, FileClass::Rename, name(to, how)).await?,
+        Request::Rename(_, how) => set(FileClass::Rename, name(to, how)).await?,
         Request::RenameStream { to_unnamed, .. } => {
-            set(tree, file, FileClass::Rename, Some((to, to_unnamed))).await?;
+            set(FileClass::Rename, Some((to, to_unnamed))).await?;
         }
-        Request::Link(_, how) => set(tree, file, FileClass::Link, name(to, how)).await?,
-        Request::Delete { posix: true } => set(tree, file, FileClass::DispositionEx, None).await?,
-        Request::Delete { posix: false } => set(tree, file, FileClass::Disposition, None).await?,
+        Request::Link(_, how) => set(FileClass::Link, name(to, how)).await?,
+        Request::Delete { posix: true } => set(FileClass::DispositionEx, None).await?,
+        Request::Delete { posix: false } => set(FileClass::Disposition, None).await?,
         Request::Undelete => {
             let request = SetInfoRequest::file(FileClass::Disposition.to_wire(), file, vec![0]);
-            tree.set_info(&request, once).await?;
+            tree.set_info(&request, again).await?;
         }
-        Request::Other(kind) => other(tree, file, kind).await?,
-        Request::Operation(op) => match operations::on_handle(tree, file, op).await {
+        Request::Other(kind) => other(tree, granted, kind, again).await?,
+        Request::Operation(op) => match operations::on_handle(tree, file, op, again).await {
             Err(error) if error.status().is_some_and(operations::is_usual) => {
                 return Ok(Output::Refused);
             }
@@ -260,16 +378,17 @@ pub(super) async fn send(
     Ok(Output::Done)
 }
 
-async fn other(tree: &Tree, file: FileId, kind: usize) -> Result<(), ClientError> {
-    let once = Try::default();
+async fn other(tree: &Tree, granted: &Granted, kind: usize, again: Try) -> Result<(), ClientError> {
+    let file = granted.file;
     match kind.checked_sub(PLAIN_CLASSES.len()) {
-        None => set(tree, file, PLAIN_CLASSES[kind], None).await,
+        None => set(tree, file, PLAIN_CLASSES[kind], None, again).await,
         Some(0) => tree.list(file, DirectoryClass::Names, "*").await.map(drop),
-        Some(1) => tree.flush(file, once).await,
+        Some(1) => tree.flush(file, again).await,
         Some(2) => referral(tree).await,
         Some(_) => {
-            let input = [RESILIENT_MS.to_le_bytes(), [0; 4]].concat();
-            tree.fsctl(file, REQUEST_RESILIENCY, &input, once)
+            let timeout_ms = u32::try_from(granted.timeout.as_millis()).unwrap_or(u32::MAX);
+            let input = [timeout_ms.to_le_bytes(), [0; 4]].concat();
+            tree.fsctl(file, REQUEST_RESILIENCY, &input, again)
                 .await
                 .map(drop)
         }
@@ -302,6 +421,7 @@ async fn set(
     file: FileId,
     class: FileClass,
     name: Option<(String, bool)>,
+    again: Try,
 ) -> Result<(), ClientError> {
     let (file_name, replaces) = name.unwrap_or_default();
     let flags = if replaces {
@@ -353,35 +473,6 @@ async fn set(
         | FileClass::NormalizedName
         | FileClass::Id => return Err(ClientError::Protocol("this class is not set on files")),
     }
-    tree.set_info(
-        &SetInfoRequest::file(class.to_wire(), file, data),
-        Try::default(),
-    )
-    .await
-}
-
-/// Acknowledges every break at once, until the connection ends.
-pub(super) async fn answer_breaks(
-    trees: Vec<Tree>,
-    mut breaks: mpsc::UnboundedReceiver<OplockBreakResponse>,
-) {
-    while let Some(notice) = breaks.recv().await {
-        // An acknowledgement may cross the close of its handle, which is in one of the trees.
-        match notice {
-            OplockBreakResponse::LeaseNotification(notice) if notice.ack_required() => {
-                let ack = LeaseBreakAck {
-                    flags: 0,
-                    lease_key: notice.lease_key,
-                    state: notice.new_state,
-                };
-                let _ = trees[0].acknowledge_lease(ack).await;
-            }
-            OplockBreakResponse::Oplock(notice) => {
-                for tree in &trees {
-                    let _ = tree.acknowledge_oplock(notice).await;
-                }
-            }
-            OplockBreakResponse::LeaseNotification(_) | OplockBreakResponse::Lease(_) => {}
-        }
-    }
+    tree.set_info(&SetInfoRequest::file(class.to_wire(), file, data), again)
+        .await
 }

@@ -17,6 +17,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
 use std::hash::Hash;
+use std::ops::Range;
 
 /// What operations mean, one record at a time.
 pub trait Model {
@@ -26,6 +27,8 @@ pub trait Model {
     type Input: PartialEq + Debug;
     /// What was answered.
     type Output: Debug;
+    /// Steps of one search at most.
+    const STEPS_MAX: u64 = STEPS_MAX;
 
     /// The state after the operation, or `None` when it cannot give this output in this state.
     /// Without an output, any is right.
@@ -35,6 +38,16 @@ pub trait Model {
         input: &Self::Input,
         output: Option<&Self::Output>,
     ) -> Option<Self::State>;
+
+    /// What is left to explore of a state. `is_new` remembers what it is asked. A state that stands
+    /// for several possibilities asks for each, or the search would explore every subset of them.
+    fn unexplored(
+        &self,
+        state: Self::State,
+        mut is_new: impl FnMut(&Self::State) -> bool,
+    ) -> Option<Self::State> {
+        is_new(&state).then_some(state)
+    }
 
     /// Tells whether no operations whatever lead from this state to this output. Saves the search
     /// ways that lead nowhere.
@@ -106,6 +119,16 @@ impl<K: Ord + Clone + Debug, I: Debug, O: Debug> History<K, I, O> {
         open
     }
 
+    /// Writes an operation down that has taken place between two earlier places in the history.
+    pub fn insert(&mut self, client: u64, key: K, input: I, during: Range<u64>, output: O) {
+        self.records.entry(key).or_default().push(Operation {
+            client,
+            called: during.start,
+            input,
+            returned: Some((during.end, output)),
+        });
+    }
+
     /// Writes a return down.
     pub fn returned(&mut self, open: &Open<K>, output: O) {
         self.now += 1;
@@ -154,9 +177,9 @@ pub enum Verdict {
     Linearizable,
     /// There is none.
     Violation(Violation),
-    /// The search was given up after so many steps. Counts as a failure: a checker that cannot say
-    /// is of no use.
-    Undecided(u64),
+    /// The search was given up after so many steps, and had come so far. Counts as a failure: a
+    /// checker that cannot say is of no use.
+    Undecided(u64, Violation),
 }
 
 /// Why a history is not linearizable.
@@ -197,5 +220,5 @@ pub fn check<M: Model>(
     initial: M::State,
     operations: &[Operation<M::Input, M::Output>],
 ) -> Verdict {
-    search::search(model, initial, operations, STEPS_MAX)
+    search::search(model, initial, operations, M::STEPS_MAX)
 }

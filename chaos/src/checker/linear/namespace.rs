@@ -1,10 +1,8 @@
 //! The reference model of the workload: one server like NTFS, with names, file identity, data,
 //! byte-range locks and share modes (MS-FSA 2.1.5).
 //!
-//! Every success is judged, and so are the refusals that state a fact: a name is missing, a range
-//! is not locked, the creator of a file is not its first opener. Any other refusal only has to be
-//! without effect. A request with an unknown outcome may have had its effect or not, so a state of
-//! the search is a set of volumes.
+//! Every success is judged, and without faults every refusal (`volume::refusals`). A request with an
+//! unknown outcome may have had its effect or not, so a state of the search is a set of volumes.
 
 #[cfg(test)]
 mod tests;
@@ -79,6 +77,8 @@ pub enum Replace {
     IfClosed,
     /// It replaces a file whose opens share deletion.
     Posix,
+    /// It fails, unless an earlier try of this request may have given the name.
+    Replayed,
 }
 
 /// A request through a handle.
@@ -86,8 +86,10 @@ pub enum Replace {
 pub enum Request {
     /// CLOSE.
     Close,
-    /// The server may have closed the handle. A `Close` follows when its session has ended.
+    /// The server may have closed the handle.
     Lose,
+    /// The server has closed a lost handle, or the one of a CREATE with an unknown outcome.
+    End,
     /// READ of a slot.
     Read(usize),
     /// WRITE of a slot.
@@ -164,8 +166,20 @@ pub enum Output {
     NotLocked,
     /// SHARING_VIOLATION.
     SharingViolation,
+    /// OBJECT_NAME_COLLISION.
+    Collision,
+    /// DELETE_PENDING.
+    DeletePending,
+    /// FILE_LOCK_CONFLICT or LOCK_NOT_GRANTED.
+    LockConflict,
+    /// DIRECTORY_NOT_EMPTY.
+    NotEmpty,
+    /// ACCESS_DENIED.
+    Denied,
     /// Another refusal.
     Refused,
+    /// A refusal whose cause is a request that was in progress at the same time.
+    Excused,
     /// The session was lost before the answer.
     Unknown,
 }
@@ -181,6 +195,16 @@ impl Model for Namespace {
     type State = BTreeSet<Volume>;
     type Input = Input;
     type Output = Output;
+    const STEPS_MAX: u64 = 200_000;
+
+    fn unexplored(
+        &self,
+        mut state: Self::State,
+        mut is_new: impl FnMut(&Self::State) -> bool,
+    ) -> Option<Self::State> {
+        state.retain(|volume| is_new(&BTreeSet::from([volume.clone()])));
+        Some(state).filter(|state| !state.is_empty())
+    }
 
     fn step(
         &self,

@@ -212,7 +212,7 @@ pub(super) fn search<M: Model>(
     while missing > 0 {
         steps += 1;
         if steps > steps_max {
-            return Verdict::Undecided(steps_max);
+            return Verdict::Undecided(steps_max, report(operations, &best));
         }
         let (operation, place, next) = match cursor {
             Cursor::Event(at) => {
@@ -277,10 +277,11 @@ pub(super) fn search<M: Model>(
             continue;
         }
         ordered.flip(operation);
-        if !tried.insert((ordered.clone(), after.clone())) {
+        let is_new = |state: &M::State| tried.insert((ordered.clone(), state.clone()));
+        let Some(after) = model.unexplored(after, is_new) else {
             ordered.flip(operation);
             continue;
-        }
+        };
         order.push(Placed {
             operation,
             state_before: std::mem::replace(&mut state, after),

@@ -299,7 +299,7 @@ fn agrees_with_a_search_through_every_order() {
                 violations += 1;
                 assert!(!expected, "seed {seed}: {violation} {history:#?}");
             }
-            Verdict::Undecided(_) => panic!("seed {seed}"),
+            Verdict::Undecided(..) => panic!("seed {seed}"),
         }
     }
     assert!(
@@ -325,8 +325,8 @@ fn long_histories_are_decided() {
 #[test]
 fn a_search_has_a_limit() {
     let history = random_history(&mut Rng::new(1), 200, 10, 3, false);
-    assert_eq!(
+    assert!(matches!(
         search::search(&Records, NEW, &history, 10),
-        Verdict::Undecided(10)
-    );
+        Verdict::Undecided(10, _)
+    ));
 }

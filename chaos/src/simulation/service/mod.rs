@@ -12,6 +12,7 @@ mod client;
 mod direct;
 mod fence;
 mod node;
+mod plants;
 mod rewrite;
 mod storage;
 mod store;
@@ -102,8 +103,7 @@ impl Service {
         let service = Self {
             shared: shared.clone(),
             bug: run.bug,
-            workload: (run.program == Program::Workload)
-                .then(|| workload::prepare(&files, run.seed)),
+            workload: (run.program == Program::Workload).then(|| workload::prepare(&files, run)),
             files,
             trail: Arc::default(),
             wires: wire::Wires::default(),

@@ -297,7 +297,7 @@ impl Node {
             .service
             .workload
             .iter()
-            .flat_map(|_| super::workload::shares());
+            .flat_map(|workload| super::workload::shares(workload));
         let cached = self.service.has_appender().then(cache::share);
         for command in [user, share].into_iter().chain(cached).chain(more) {
             let outcome = self.store.propose(command).await?;

@@ -30,7 +30,10 @@ impl Records {
 }
 
 impl Store for Records {
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, StoreError>> {
+    fn propose(&self, mut command: Command) -> BoxFuture<'_, Result<Outcome, StoreError>> {
+        if let Some(bug) = self.bug {
+            super::plants::spoil(bug, &mut command);
+        }
         Box::pin(async move {
             self.service.proposed(&command);
             let outcome = self.store.propose(command).await?;

@@ -22,7 +22,7 @@ pub(in super::super) fn judge(service: &Service, world: &World) -> Verdict {
                 Linear::Violation(violation) => broke(format!(
                     "the history of file {file} is not linearizable: {violation}"
                 )),
-                Linear::Undecided(steps) => broke(format!(
+                Linear::Undecided(steps, _) => broke(format!(
                     "the history of file {file} was not decided in {steps} steps"
                 )),
             }

@@ -12,6 +12,7 @@ use smb_backend::{
 };
 use smb_types::CreateDisposition;
 
+use super::super::Run;
 use super::Service;
 use crate::client::ClientIdentity;
 use crate::workload::{
@@ -22,7 +23,7 @@ use crate::workload::{
 const ROOT: &str = "/files";
 /// A request that takes longer costs its client the session.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// After the last request, delegations and resilient handles end within this time.
+/// After the last request, delegations and abandoned handles end within this time.
 const SETTLING: Duration = Duration::from_secs(4);
 
 fn path(text: &str) -> RelPath {
@@ -43,19 +44,22 @@ fn create(files: &MemoryBackend, at: &str, kind: FileKind) -> bool {
 }
 
 /// Makes the workload of a seed, and its directories.
-pub(super) fn prepare(files: &MemoryBackend, seed: u64) -> Arc<Workload> {
+pub(super) fn prepare(files: &MemoryBackend, run: &Run) -> Arc<Workload> {
     let mut directories = vec![SHARE.to_owned(), format!("{SHARE}\\{INNER_SHARE}")];
     let long = long_directory();
-    directories
-        .extend((1..=long.len()).map(|depth| format!("{SHARE}\\{}", long[..depth].join("\\"))));
+    for root in directories.clone() {
+        let below = |depth| format!("{root}\\{}", long[..depth].join("\\"));
+        directories.extend((1..=long.len()).map(below));
+    }
     for directory in directories {
         assert!(create(files, &directory, FileKind::Directory));
     }
-    Workload::new(seed, Features::of_seed(seed), true, PATIENCE)
+    let features = Features::of_seed(run.seed);
+    Workload::new(run.seed, features, run.has_faults(), PATIENCE)
 }
 
-/// The commands that add the workload's shares. The inner one is continuously available.
-pub(super) fn shares() -> [Command; 2] {
+/// The commands that add the workload's shares. The inner one is always continuously available.
+pub(super) fn shares(workload: &Workload) -> [Command; 2] {
     let paths = [
         (SHARE, format!("{ROOT}/{SHARE}")),
         (INNER_SHARE, format!("{ROOT}/{SHARE}/{INNER_SHARE}")),
@@ -64,7 +68,7 @@ pub(super) fn shares() -> [Command; 2] {
         name: name.to_owned(),
         settings: ShareSettings {
             path,
-            ca: name == INNER_SHARE,
+            ca: name == INNER_SHARE || workload.has(Feature::Persistent),
             ..ShareSettings::default()
         },
         placement: SharePlacement::AllNodes,
@@ -121,9 +125,13 @@ pub(super) async fn run(
     service: &Service,
     workload: &Workload,
     number: u64,
-    identity: ClientIdentity,
+    mut identity: ClientIdentity,
     nodes: Vec<SocketAddr>,
 ) {
+    // A healthy node may wait a second for the delivery of a break, and say nothing.
+    if !workload.has_faults() {
+        identity.request_limit = PATIENCE;
+    }
     workload
         .run_client(number, identity, &Simulated { service, nodes })
         .await;
@@ -142,6 +150,11 @@ impl Site for Simulated<'_> {
 
     fn goes_on(&self) -> bool {
         self.service.shared.with(|world| world.clients_go_on)
+    }
+
+    // Such a loss of power may bring a closed handle back until its timeout.
+    fn may_be_slow(&self) -> bool {
+        (self.service.shared).with(|world| !world.happened.losses().is_empty())
     }
 
     fn note(&self, line: String, is_answer: bool) {

@@ -57,7 +57,7 @@ fn stacked_locks_exclude_a_writer_until_the_last_is_freed() {
     judge(
         &history,
         &Input::Through(2, Request::Write(0, 1)),
-        (Output::Refused, Output::Done),
+        (Output::LockConflict, Output::Done),
     );
     judge(
         &history,
@@ -102,10 +102,10 @@ fn an_open_file_is_not_replaced_and_its_directory_does_not_move() {
     judge(
         &history,
         &replace(Replace::IfClosed),
-        (Output::Refused, Output::Done),
+        (Output::Denied, Output::Done),
     );
     let moves = Input::Through(1, Request::Rename(vec![4], Replace::Never));
-    judge(&history, &moves, (Output::Refused, Output::Done));
+    judge(&history, &moves, (Output::Denied, Output::Done));
 }
 
 #[test]
@@ -200,4 +200,64 @@ fn an_open_of_a_deleted_link_does_not_delete_a_new_link_of_that_name() {
         &shared(3, &[0]),
         (opened(false, 9), opened(true, 8)),
     );
+}
+
+#[test]
+fn a_lost_open_may_have_marked_its_name_before_the_mark_was_taken_back() {
+    let Input::Open(opening) = shared(1, &[0]) else {
+        unreachable!()
+    };
+    let deletes = true;
+    let history = [
+        (Input::Open(Opening { deletes, ..opening }), opened(true, 9)),
+        (shared(2, &[0]), opened(false, 9)),
+        done(1, Request::Lose),
+        done(2, Request::Undelete),
+        done(1, Request::End),
+        done(2, Request::Close),
+    ];
+    for right in [opened(false, 9), opened(true, 8)] {
+        judge(&history, &shared(3, &[0]), (right, opened(false, 8)));
+    }
+}
+
+#[test]
+fn without_faults_a_refusal_needs_its_cause() {
+    let history = [
+        (shared(1, &[0]), opened(true, 9)),
+        (shared(2, &[1]), opened(true, 8)),
+        done(2, Request::Close),
+    ];
+    let rename = Request::Rename(vec![1], Replace::IfClosed);
+    for (input, right) in [
+        (shared(3, &[0]), opened(false, 9)),
+        (Input::Through(1, rename), Output::Done),
+        (Input::Through(1, lock(true)), Output::Done),
+        (Input::Through(1, Request::Write(0, 1)), Output::Done),
+        done(1, Request::Delete { posix: false }),
+    ] {
+        for wrong in [
+            Output::NotFound,
+            Output::SharingViolation,
+            Output::Collision,
+            Output::DeletePending,
+            Output::LockConflict,
+            Output::NotEmpty,
+            Output::Denied,
+            Output::Refused,
+        ] {
+            judge(&history, &input, (right, wrong));
+        }
+    }
+}
+
+#[test]
+fn a_replayed_link_does_not_collide_with_its_first_try() {
+    let link = |how| Input::Through(1, Request::Link(vec![1], how));
+    let history = [
+        (shared(1, &[0]), opened(true, 9)),
+        (link(Replace::Never), Output::Unknown),
+    ];
+    let answers = (Output::Done, Output::Collision);
+    judge(&history, &link(Replace::Replayed), answers);
 }

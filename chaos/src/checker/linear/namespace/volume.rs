@@ -1,10 +1,15 @@
 //! One possible state of the reference server, and the rules by which it changes.
 
+mod new_names;
+mod refusals;
+mod values;
+
 use std::collections::BTreeMap;
 
+use self::values::Values;
 use super::{
-    DELETE, Disposition, Handle, Input, Name, Namespace, Opening, Output, READ, Replace, Request,
-    SLOTS, STREAM, WRITE,
+    DELETE, Disposition, Handle, Input, Name, Namespace, Opening, Output, READ, Request, STREAM,
+    WRITE,
 };
 
 /// A file, directory or stream.
@@ -26,7 +31,7 @@ struct Entry {
 struct Object {
     /// The file id that clients have seen.
     id: Option<u64>,
-    values: [u64; SLOTS],
+    values: Values,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -98,13 +103,13 @@ impl Volume {
 
     /// The volumes that can follow an operation with this answer.
     pub(super) fn after(&self, model: Namespace, input: &Input, output: Output) -> Vec<Self> {
-        let is_refusal = matches!(
+        let is_refusal = !matches!(
             output,
-            Output::NotFound | Output::NotLocked | Output::SharingViolation | Output::Refused
+            Output::Done | Output::Opened { .. } | Output::Value(_) | Output::Unknown
         );
         if is_refusal {
             return self
-                .may_refuse(input, output)
+                .may_refuse(model, input, output)
                 .then(|| self.clone())
                 .into_iter()
                 .collect();
@@ -117,40 +122,31 @@ impl Volume {
             }
         }
         if output == Output::Unknown {
-            after.push(self.clone());
+            // A lost open, a doubt or one more possible value allows all that its absence would.
+            let has_same_names = |it: &Self| {
+                let name = |(link, entry): (&Link, &Entry)| (*link, entry.object);
+                it.entries
+                    .iter()
+                    .map(name)
+                    .eq(self.entries.iter().map(name))
+            };
+            let only_adds = matches!(
+                input,
+                Input::Open(_)
+                    | Input::Through(
+                        _,
+                        Request::Write(..)
+                            | Request::Zero(_)
+                            | Request::Truncate
+                            | Request::Delete { .. }
+                    )
+            );
+            if !(only_adds && after.iter().any(has_same_names)) {
+                after.push(self.clone());
+            }
             after.extend(self.half_renamed(input));
         }
         after
-    }
-
-    fn may_refuse(&self, input: &Input, output: Output) -> bool {
-        match (input, output) {
-            (Input::Open(opening), Output::NotFound) => {
-                let mut path = &opening.path[..];
-                if opening.disposition != Disposition::Open {
-                    path = &path[..path.len() - 1 - usize::from(path.ends_with(&[STREAM]))];
-                }
-                let links = self.links_on(path);
-                let is_sure = |link| {
-                    self.entries
-                        .get(link)
-                        .is_some_and(|entry| !entry.is_doubtful)
-                };
-                links.len() < path.len() || !links.iter().all(is_sure)
-            }
-            (Input::Open(opening), Output::SharingViolation) => {
-                opening.disposition != Disposition::Create || opening.path.ends_with(&[STREAM])
-            }
-            (Input::Through(handle, Request::Unlock(slot)), Output::NotLocked) => {
-                let locks = self
-                    .opens
-                    .get(handle)
-                    .into_iter()
-                    .flat_map(|open| &open.locks);
-                !locks.into_iter().any(|(locked, _)| locked == slot)
-            }
-            _ => true,
-        }
     }
 
     /// The names of a path, as far as their directories exist.
@@ -244,13 +240,17 @@ impl Volume {
 
     fn apply(&mut self, model: Namespace, input: &Input, output: Output) -> Option<()> {
         match input {
-            Input::Open(opening) => self.open(opening, output),
+            Input::Open(opening) => {
+                let is_judged = !model.has_faults && output != Output::Unknown;
+                ensure(!(is_judged && self.is_delete_pending(&opening.path)))?;
+                self.open(model, opening, output)
+            }
             Input::Through(handle, request) => self.request(model, *handle, request, output),
             Input::MoveOutside(from, to) => {
                 let (from, to) = (self.link_of(from)?, self.link_of(to)?);
                 let mut entry = self.entries.remove(&from)?;
                 // It may come back to the name that is marked.
-                entry.is_doubtful |= entry.is_marked;
+                entry.is_doubtful |= std::mem::take(&mut entry.is_marked);
                 ensure(self.entries.insert(to, entry).is_none())
             }
             Input::CreateOutside(handle, path) => {
@@ -283,7 +283,7 @@ impl Volume {
         Some((new, true))
     }
 
-    fn open(&mut self, opening: &Opening, output: Output) -> Option<()> {
+    fn open(&mut self, model: Namespace, opening: &Opening, output: Output) -> Option<()> {
         let is_stream = opening.path.ends_with(&[STREAM]);
         let link = self.link_of(&opening.path[..opening.path.len() - usize::from(is_stream)])?;
         let (file, mut is_new) = self.find_or_create(link, 2 * opening.handle, opening, output)?;
@@ -295,7 +295,7 @@ impl Volume {
         ensure(is_new || opening.disposition != Disposition::Create)?;
         let overwrites = opening.disposition == Disposition::OverwriteIf;
         if overwrites {
-            self.objects.get_mut(&object)?.values = [0; SLOTS];
+            (self.objects.get_mut(&object)?.values).clear(output != Output::Unknown);
         }
         let Opening {
             access,
@@ -318,6 +318,15 @@ impl Volume {
             if deletes {
                 self.doubt(open.own_link(), object);
             }
+            let lost = Open {
+                deletes: false,
+                is_lost: true,
+                ..open
+            };
+            // Only the judgement of refusals needs it.
+            if !model.has_faults {
+                self.opens.insert(opening.handle, lost);
+            }
             return Some(());
         };
         ensure(created == is_new)?;
@@ -338,38 +347,46 @@ impl Volume {
         request: &Request,
         output: Output,
     ) -> Option<()> {
+        if *request == Request::End {
+            self.end(model, handle);
+            return Some(());
+        }
         let open = self.opens.get(&handle)?.clone();
         let is_known = output != Output::Unknown;
-        ensure(!open.is_lost || !is_known || *request == Request::Close)?;
         match *request {
             Request::Close if is_known => self.close(model, handle),
             Request::Lose => {
-                self.opens.get_mut(&handle)?.is_lost = true;
+                let lost = self.opens.get_mut(&handle)?;
+                (lost.is_lost, lost.locks) = (true, Vec::new());
                 self.let_go(model, &open);
             }
             Request::Read(slot) if is_known => {
                 ensure(!self.is_locked(handle, slot, READ))?;
-                ensure(output == Output::Value(self.objects.get(&open.object)?.values[slot]))?;
+                let values = &mut self.objects.get_mut(&open.object)?.values;
+                ensure(matches!(output, Output::Value(value) if values.read(slot, value)))?;
             }
             Request::Write(slot, value) => {
                 ensure(!is_known || !self.is_locked(handle, slot, WRITE))?;
-                self.objects.get_mut(&open.object)?.values[slot] = value;
+                (self.objects.get_mut(&open.object)?.values).write(slot, value, is_known);
             }
             Request::Zero(slot) => {
                 ensure(!is_known || !self.is_locked(handle, slot, WRITE))?;
-                self.objects.get_mut(&open.object)?.values[slot] = 0;
+                (self.objects.get_mut(&open.object)?.values).write(slot, 0, is_known);
             }
-            Request::Truncate => self.objects.get_mut(&open.object)?.values = [0; SLOTS],
+            Request::Truncate => (self.objects.get_mut(&open.object)?.values).clear(is_known),
             Request::Lock {
                 slot, exclusive, ..
             } if is_known => self.lock(handle, slot, exclusive)?,
             // MS-FSA 2.1.5.9
             // An exclusive lock goes before a shared one.
+            Request::Unlock(_) if open.is_lost => {}
             Request::Unlock(slot) => {
                 let locks = &mut self.opens.get_mut(&handle)?.locks;
                 locks.remove(locks.iter().rposition(|(locked, _)| *locked == slot)?);
             }
             Request::Rename(ref to, replace) => self.rename(&open, to, replace, is_known)?,
+            // The replay of one that has succeeded.
+            Request::RenameStream { to_unnamed, .. } if to_unnamed != open.is_stream() => {}
             Request::RenameStream { number, .. } => {
                 self.rename_stream(handle, 2 * number + 1, is_known)?
             }
@@ -381,7 +398,7 @@ impl Volume {
             }
             Request::Delete { posix } => {
                 if let Some(entry) = self.entry_of(open.own_link(), open.object) {
-                    entry.is_marked = true;
+                    entry.is_marked |= is_known;
                     entry.is_doubtful |= posix || !is_known;
                 }
             }
@@ -391,6 +408,7 @@ impl Volume {
                 }
             }
             Request::Close
+            | Request::End
             | Request::Read(_)
             | Request::Lock { .. }
             | Request::Undelete
@@ -436,13 +454,21 @@ impl Volume {
         }
     }
 
+    /// The server may have closed a lost open before its name lost a mark, or only now.
+    fn end(&mut self, model: Namespace, handle: Handle) {
+        let Some(mut open) = self.opens.remove(&handle) else {
+            return;
+        };
+        if std::mem::take(&mut open.deletes) {
+            self.doubt(open.own_link(), open.object);
+        }
+        self.let_go(model, &open);
+    }
+
     // MS-FSA 2.1.5.5
     // A marked name goes with its last open. A directory with entries stays, and loses its mark.
     fn let_go(&mut self, model: Namespace, open: &Open) {
-        let has_entries = self
-            .entries
-            .keys()
-            .any(|(directory, name)| *directory == open.object && *name != STREAM);
+        let has_entries = self.has_entries(open.object);
         if let Some(entry) = self.entry_of(open.own_link(), open.object) {
             entry.is_marked |= open.deletes;
             // A POSIX open does not wait for the other opens of the file.
@@ -459,134 +485,17 @@ impl Volume {
             {
                 continue;
             }
-            if model.has_faults || has_entries || self.opens.values().any(|other| other.is_lost) {
+            let is_lost = |other: &Open| other.is_lost && other.file == open.file;
+            // A stream is removed through the name of its file, which may have been moved outside.
+            let stays = has_entries || self.entry_of(open.link, open.file).is_none();
+            if model.has_faults || stays || self.opens.values().any(is_lost) {
                 if let Some(entry) = self.entry_of(link, object) {
                     entry.is_doubtful = true;
-                    entry.is_marked &= !has_entries;
+                    entry.is_marked &= !stays;
                 }
             } else {
                 self.entries.remove(&link);
             }
         }
-    }
-
-    /// Checks that the file of an open may get a name, and returns the name.
-    // MS-FSA 2.1.5.15.12
-    fn make_room(
-        &mut self,
-        open: &Open,
-        to: &[Name],
-        replace: Replace,
-        is_known: bool,
-    ) -> Option<Link> {
-        self.entry_of(open.link, open.file)?;
-        let to = self.link_of(to)?;
-        let Some(target) = self.entries.get(&to).map(|entry| entry.object) else {
-            return Some(to);
-        };
-        let mut opens = self
-            .live_opens()
-            .filter(|other| other.link == to && other.file == target);
-        let is_free = match replace {
-            _ if to == open.link => true,
-            Replace::Never => false,
-            _ if target == open.file || !is_known => true,
-            Replace::IfClosed => opens.next().is_none(),
-            Replace::Posix => !opens.any(|other| other.denies(DELETE)),
-        };
-        drop(opens);
-        ensure(is_free)?;
-        if target != open.file {
-            self.unlink(to);
-        }
-        Some(to)
-    }
-
-    fn rename(&mut self, open: &Open, to: &[Name], replace: Replace, is_known: bool) -> Option<()> {
-        let to = self.make_room(open, to, replace, is_known)?;
-        if to == open.link {
-            return Some(());
-        }
-        ensure(!self.is_within(to.0, open.file))?;
-        ensure(
-            !is_known
-                || open.is_posix
-                || !self
-                    .live_opens()
-                    .any(|other| self.is_open_within(other, open.file)),
-        )?;
-        let entry = self.entries.remove(&open.link)?;
-        self.entries.insert(to, entry);
-        for other in self
-            .opens
-            .values_mut()
-            .filter(|other| (other.link, other.file) == (open.link, open.file))
-        {
-            other.link = to;
-        }
-        Some(())
-    }
-
-    // MS-FSA 2.1.5.15.12.1
-    fn rename_stream(&mut self, handle: Handle, new: Id, is_known: bool) -> Option<()> {
-        let open = self.opens.get(&handle)?.clone();
-        let link = (open.file, STREAM);
-        let target = if open.is_stream() {
-            self.entry_of(link, open.object)?;
-            self.entries.remove(&link);
-            open.file
-        } else {
-            ensure(
-                self.entries
-                    .get(&link)
-                    .is_none_or(|entry| entry.is_doubtful),
-            )?;
-            self.create(link, new);
-            new
-        };
-        let others = self
-            .live_opens()
-            .filter(|other| [target, open.object].contains(&other.object));
-        let opens = others.count();
-        ensure(!is_known || opens == 1)?;
-        let values = std::mem::take(&mut self.objects.get_mut(&open.object)?.values);
-        let replaced = std::mem::replace(&mut self.objects.get_mut(&target)?.values, values);
-        self.opens.get_mut(&handle)?.object = target;
-        ensure(replaced == [0; SLOTS])
-    }
-
-    /// The volume in which a node has died after it copied the data of a renamed stream.
-    fn half_renamed(&self, input: &Input) -> Option<Self> {
-        let Input::Through(handle, Request::RenameStream { number, .. }) = *input else {
-            return None;
-        };
-        let (open, mut volume) = (self.opens.get(&handle)?, self.clone());
-        volume.rename_stream(handle, 2 * number + 1, false)?;
-        volume
-            .objects
-            .insert(open.object, self.objects.get(&open.object)?.clone());
-        if open.is_stream() {
-            volume
-                .entries
-                .insert(open.own_link(), self.entries.get(&open.own_link())?.clone());
-        }
-        Some(volume)
-    }
-
-    fn is_open_within(&self, open: &Open, directory: Id) -> bool {
-        let has_name = self
-            .entries
-            .get(&open.link)
-            .is_some_and(|entry| entry.object == open.file && !entry.is_doubtful);
-        has_name && self.is_within(open.link.0, directory)
-    }
-
-    /// Whether a directory is another one, or lies within it.
-    fn is_within(&self, directory: Id, other: Id) -> bool {
-        let mut parents = self
-            .entries
-            .iter()
-            .filter(|(_, entry)| entry.object == directory);
-        directory == other || parents.any(|((parent, _), _)| self.is_within(*parent, other))
     }
 }
