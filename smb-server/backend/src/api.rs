@@ -211,6 +211,11 @@ pub trait Backend: Send + Sync + Debug {
         crate::StorageProbe::Unknown
     }
 
+    /// Tells whether a new file may get the inode number of a deleted one.
+    fn reuses_inode_numbers(&self) -> bool {
+        true
+    }
+
     /// Tells what it can do.
     fn capabilities(&self) -> Capabilities;
 

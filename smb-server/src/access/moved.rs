@@ -37,8 +37,11 @@ impl Names {
                     let Some((entry, path)) = entry.zip(at.join(&name).ok()) else {
                         continue;
                     };
-                    if is_wanted(entry.metadata.key) {
-                        return Ok(Some(path));
+                    let key = entry.metadata.key;
+                    if is_wanted(key) {
+                        // Without a birth time, it may be a new file with the same number.
+                        return Ok((key.generation != 0 || !backend.reuses_inode_numbers())
+                            .then_some(path));
                     } else if entry.metadata.is_directory() && is_new(backend, &path, &searched) {
                         directories.push_back(path);
                     }

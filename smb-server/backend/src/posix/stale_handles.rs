@@ -89,6 +89,10 @@ impl Backend for PosixBackend {
         self.quota_keeper()
     }
 
+    fn reuses_inode_numbers(&self) -> bool {
+        self.shared.file_system.reuses_inode_numbers()
+    }
+
     fn probe_storage(&self) -> crate::StorageProbe {
         self.shared.node_file.probe(&self.shared.root)
     }

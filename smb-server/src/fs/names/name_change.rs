@@ -73,5 +73,9 @@ async fn release(server: &Server, open: &Open) -> Result<(), Refusal> {
             by,
         },
     };
+    // The handle may have been reclaimed meanwhile, and have announced another name.
+    if open.ended.is_cancelled() {
+        return Ok(());
+    }
     server.propose(command).await.map(drop)
 }

@@ -82,6 +82,11 @@ impl FileSystem {
         matches!(self.kind, Kind::CephFuse | Kind::OtherFuse)
     }
 
+    /// CephFS counts them up, and GlusterFS derives them from a UUID.
+    pub(in crate::posix) const fn reuses_inode_numbers(&self) -> bool {
+        !matches!(self.kind, Kind::Ceph | Kind::CephFuse | Kind::Gluster)
+    }
+
     pub(super) fn method(&self, root: &OwnedFd, transfer: Transfer) -> Option<Method> {
         let probe = || *(self.is_asynchronous).get_or_init(|| is_asynchronous(root));
         self.kind.method(transfer, probe)
