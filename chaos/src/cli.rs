@@ -259,7 +259,7 @@ pub struct ConformanceArgs {
     /// Only tests whose name contains this (may be given several times)
     #[arg(long, value_name = "WORD")]
     pub only: Vec<String>,
-    /// Only the tests of the list, without the five longest, and only one part, like 2/6
+    /// Only the tests of the list, without the seven longest, and only one part, like 2/6
     #[arg(long, value_name = "NUMBER/COUNT", conflicts_with = "update")]
     pub part: Option<crate::conformance::Part>,
     /// Write the list anew

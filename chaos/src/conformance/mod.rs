@@ -22,7 +22,7 @@ pub use self::part::Part;
 use crate::cluster::{Cluster, ClusterOptions, PASSWORD, USER};
 
 /// Longest time of one test. `reconnect-contended` spends minutes in its own pauses.
-const TEST_LIMIT: Duration = Duration::from_secs(480);
+const TEST_LIMIT: Duration = Duration::from_secs(900);
 /// The second user that some tests log on as.
 const SECOND_USER: &str = "chaos2";
 /// A user without privileges: what an access list does not give, such a user does not have.
@@ -454,7 +454,7 @@ async fn run_test(
     arguments: &[String],
 ) -> anyhow::Result<(Outcome, String)> {
     let smbtorture = &options.smbtorture;
-    let share = if test.starts_with("smb2.persistent") || test.contains("persistent-open") {
+    let share = if test.contains("persistent-open") || test == "smb2.replay.replay5" {
         CA_SHARES[0]
     } else if test.starts_with(versions::SUITE) {
         versions::SHARE

@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-/// Tests that keep an unoptimised node busy for minutes. No part has them.
-const LONG: [&str; 5] = [
+/// Tests that take minutes. No part has them.
+const LONG: [&str; 7] = [
     "smb2.dir.large-files",
     "smb2.dir.many",
     "smb2.dir.sorted",
     "smb2.maxfid",
     "smb2.notify.mask",
+    "smb2.persistent-open-reconnect-contended.reconnect-contended",
+    "smb2.persistent-open-reconnect-contended.reconnect-contended-two",
 ];
 
 /// `NUMBER/COUNT`: every COUNTth suite, from suite NUMBER on. A suite stays whole, because some

@@ -63,6 +63,8 @@ pub enum Feature {
     LateAcks,
     /// One client loses power now and then
     ClientPower,
+    /// An operator drains nodes, changes share options, and adds and removes a share; simulated only
+    Operator,
 }
 
 /// Tells whether handles of a run may outlive their session. Resiliency is among the others.

@@ -12,6 +12,7 @@ mod client;
 mod direct;
 mod fence;
 mod node;
+mod operator;
 mod plants;
 mod rewrite;
 mod storage;

@@ -25,6 +25,7 @@ use super::super::process::{Process, Subject, small_limits};
 use super::Service;
 use super::addresses::{SimulatedInterfaces, made};
 use super::cache::{self, Mounts};
+use crate::workload::Feature;
 
 /// Port of the SMB service.
 pub(super) const SMB_PORT: u16 = 445;
@@ -59,6 +60,9 @@ pub(super) async fn run(service: Service, node: u64) -> turmoil::Result {
     let interfaces = SimulatedInterfaces::of(&service, &process);
     let stop = CancellationToken::new();
     tokio::spawn(holdfast::addresses::run(store.clone(), interfaces, stop));
+    if (service.workload.as_ref()).is_some_and(|it| it.has(Feature::Operator)) {
+        tokio::spawn(super::operator::run(service.clone(), store.clone(), node));
+    }
     let mounts = Mounts::new(&service, &process);
     let (files, records, run) = (service.clone(), store.clone(), process.run.clone());
     tokio::spawn(async move {

@@ -1,0 +1,76 @@
+//! An operator who works beside the workload's clients, at every node. None of the changes may cost
+//! a client a handle or change an answer.
+
+use std::time::Duration;
+
+use persistence::Store;
+use persistence_model::{Command, NodeId, ShareOption, SharePlacement, ShareSettings, State};
+use raftstore::environment::Random;
+
+use super::super::world::digest;
+use super::Service;
+use crate::workload::{INNER_SHARE, SHARE};
+
+/// The longest pause between two commands at a node.
+const PAUSE_MAX_MS: u64 = 500;
+/// A share that comes and goes, over the directory of one of the workload's.
+const ALIAS: &str = "alias";
+
+fn options() -> [ShareOption; 15] {
+    let patterns = || vec!["*.exe".to_owned()];
+    [
+        ShareOption::TrimAll,
+        ShareOption::FileMode(0o777),
+        ShareOption::DirectoryMode(0o777),
+        ShareOption::Hidden,
+        ShareOption::HideFiles(patterns()),
+        ShareOption::VetoFiles(patterns()),
+        ShareOption::Recycle,
+        ShareOption::RecycleDays(1),
+        ShareOption::RecycleExclude(vec!["*.lock".to_owned()]),
+        ShareOption::BytesPerSecond(100_000),
+        ShareOption::OperationsPerSecond(2000),
+        ShareOption::TimeMachine,
+        ShareOption::TimeMachineSize(1 << 30),
+        ShareOption::Compress,
+        ShareOption::ThickProvisioning,
+    ]
+}
+
+fn draw(random: &mut Random, state: &State, node: NodeId) -> Option<Command> {
+    let named = |name| state.shares().find(|share| share.name == name);
+    let share = named(if random.one_in(2) { SHARE } else { INNER_SHARE })?;
+    let on = random.one_in(2);
+    Some(match (random.below(4), named(ALIAS)) {
+        (0, _) => Command::NodeDrain { node, on },
+        (1, Some(alias)) => Command::ShareRemove { share: alias.id },
+        (1, None) => Command::ShareAdd {
+            name: ALIAS.to_owned(),
+            settings: ShareSettings {
+                path: share.settings.path.clone(),
+                ..ShareSettings::default()
+            },
+            placement: SharePlacement::AllNodes,
+        },
+        _ => {
+            let all = options();
+            let option = usize::try_from(random.below(all.len() as u64)).ok()?;
+            Command::ShareOptionSet(share.id, all[option].clone(), on)
+        }
+    })
+}
+
+/// Makes changes until the clients stop.
+pub(super) async fn run(service: Service, store: Store, node: u64) {
+    let mut random = Random::new(digest(service.shared.seed, &[b'o', node.to_le_bytes()[0]]));
+    service.founded().await;
+    while service.shared.with(|world| world.clients_go_on) {
+        if let Some(command) = store.with_state(|state| draw(&mut random, state, NodeId(node))) {
+            let line = format!("the operator at node {node} asks {command:?}");
+            service.shared.with(|world| world.say(line));
+            // A fault may lose it, and the records may reject it.
+            _ = store.propose(command).await;
+        }
+        tokio::time::sleep(Duration::from_millis(1 + random.below(PAUSE_MAX_MS))).await;
+    }
+}
