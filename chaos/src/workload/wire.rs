@@ -22,7 +22,7 @@ use smb_types::{
 
 use super::{DFS_LINK, SHARE, operations};
 use crate::checker::linear::namespace::{
-    DELETE, DIRECTORIES, Disposition, Handle, Input, Output, Replace, Request, WRITE,
+    DELETE, DIRECTORIES, Disposition, Handle, Input, Opening, Output, Replace, Request, WRITE,
 };
 use crate::client::tree::{durable_grant, lease_grant};
 use crate::client::{ClientError, OpenPlan, Tree, Try};
@@ -81,6 +81,12 @@ pub(super) struct Planned {
 }
 
 impl Planned {
+    /// The index and the number of its LOCK.
+    const fn lock_sequence(&self) -> (u32, u8) {
+        let round = (self.number / LOCK_INDEXES).to_le_bytes()[0] & 0xF;
+        (self.number % LOCK_INDEXES + 1, round)
+    }
+
     /// The handle that it goes through.
     pub(super) const fn handle(&self) -> Option<Handle> {
         match self.input {
@@ -169,14 +175,8 @@ fn access_mask(access: u8) -> AccessMask {
     mask
 }
 
-pub(super) async fn open(
-    tree: &Tree,
-    planned: &Planned,
-    again: Try,
-) -> Result<(Output, Granted), ClientError> {
-    let Input::Open(opening) = &planned.input else {
-        return Err(ClientError::Protocol("a request without its handle"));
-    };
+/// The CREATE, and its CreateGuid, which is its lease key too.
+fn create_request(opening: &Opening, planned: &Planned) -> (CreateRequest, Guid) {
     let (cache, promise, timeout) = (planned.cache, planned.promise, planned.timeout);
     let is_directory = opening
         .path
@@ -233,6 +233,18 @@ pub(super) async fn open(
             .contexts
             .push(CreateContextRequest::Unknown(context));
     }
+    (request, key)
+}
+
+pub(super) async fn open(
+    tree: &Tree,
+    planned: &Planned,
+    again: Try,
+) -> Result<(Output, Granted), ClientError> {
+    let Input::Open(opening) = &planned.input else {
+        return Err(ClientError::Protocol("a request without its handle"));
+    };
+    let (mut request, key) = create_request(opening, planned);
     let response = tree.create(&request, again).await?;
     let id = response.contexts.iter().find_map(|context| match context {
         CreateContextResponse::OnDiskId(id) => Some(id.disk_file_id),
@@ -258,7 +270,7 @@ pub(super) async fn open(
         promise: granted,
         reclaim: request,
         create_guid: (granted != Promise::None).then_some(key),
-        timeout,
+        timeout: planned.timeout,
     };
     Ok((output, granted))
 }
@@ -290,6 +302,16 @@ pub(super) async fn reclaim(
     }
 }
 
+fn lock_flags(exclusive: bool, waits: bool) -> LockFlags {
+    let mut flags = if exclusive {
+        LockFlags::EXCLUSIVE
+    } else {
+        LockFlags::SHARED
+    };
+    flags.set(LockFlags::FAIL_IMMEDIATELY, !waits);
+    flags
+}
+
 pub(super) async fn send(
     tree: &Tree,
     granted: &Granted,
@@ -300,8 +322,6 @@ pub(super) async fn send(
         return Err(ClientError::Protocol("no request through a handle"));
     };
     let (file, to) = (granted.file, planned.path.clone());
-    let round = (planned.number / LOCK_INDEXES).to_le_bytes()[0] & 0xF;
-    let sequence = (planned.number % LOCK_INDEXES + 1, round);
     let set = async |class, name| set(tree, file, class, name, again).await;
     let offset = |slot: usize| slot as u64 * u64::from(SLOT_BYTES);
     let lock = async |slot, flags| {
@@ -310,16 +330,16 @@ pub(super) async fn send(
             length: SLOT_BYTES.into(),
             flags,
         };
-        tree.lock(file, &[element], sequence, again).await
+        tree.lock(file, &[element], planned.lock_sequence(), again)
+            .await
     };
     let name = |to, how| Some((to, matches!(how, Replace::IfClosed | Replace::Posix)));
     match *request {
         Request::Close | Request::Lose | Request::End => drop(tree.close(file, again).await?),
         Request::Read(slot) => {
             let data = tree.read(file, offset(slot), SLOT_BYTES, again).await?;
-            return Ok(Output::Value(
-                <[u8; 8]>::try_from(&*data).map_or(0, u64::from_le_bytes),
-            ));
+            let value = <[u8; 8]>::try_from(&*data).map_or(0, u64::from_le_bytes);
+            return Ok(Output::Value(value));
         }
         Request::Write(slot, value) => {
             let data = Bytes::copy_from_slice(&value.to_le_bytes());
@@ -329,23 +349,7 @@ pub(super) async fn send(
             slot,
             exclusive,
             waits,
-        } => {
-            let kind = if exclusive {
-                LockFlags::EXCLUSIVE
-            } else {
-                LockFlags::SHARED
-            };
-            let at_once = kind | LockFlags::FAIL_IMMEDIATELY;
-            lock(
-                slot,
-                if waits && !again.replay {
-                    kind
-                } else {
-                    at_once
-                },
-            )
-            .await?;
-        }
+        } => lock(slot, lock_flags(exclusive, waits && !again.replay)).await?,
         Request::Unlock(slot) => lock(slot, LockFlags::UNLOCK).await?,
         Request::Zero(slot) => {
             let range = [offset(slot), offset(slot + 1)].map(u64::to_le_bytes);
@@ -353,9 +357,7 @@ pub(super) async fn send(
                 .await?;
         }
         Request::Truncate => set(FileClass::EndOfFile, None).await?,
-        Request::Rename(_, how @ Replace::Posix) => {
-            set(FileClass::RenameEx, name(to, how)).await?;
-        }
+        Request::Rename(_, how @ Replace::Posix) => set(FileClass::RenameEx, name(to, how)).await?,
         Request::Rename(_, how) => set(FileClass::Rename, name(to, how)).await?,
         Request::RenameStream { to_unnamed, .. } => {
             set(FileClass::Rename, Some((to, to_unnamed))).await?;

@@ -341,6 +341,10 @@ impl Backend for FaultyBackend {
         self.inner.probe_storage()
     }
 
+    fn reuses_inode_numbers(&self) -> bool {
+        self.inner.reuses_inode_numbers()
+    }
+
     fn capabilities(&self) -> Capabilities {
         let mut can = self.inner.capabilities();
         can.shared |= self.is_shared;

@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
-use smb_backend::{Backend, BackendError, FileKey, OpenHow, RelPath, Want};
+use smb_backend::{Backend, BackendError, FileKey, MustBe, RelPath, Want};
 
-use super::Names;
+use super::{Names, names::open_existing};
 
 /// A search ends after so many names.
 const NAMES_MAX: usize = 100_000;
@@ -24,7 +24,7 @@ impl Names {
         for top in above.filter(|top| top.starts_with(root) && !backend.has_symlink(top)) {
             let mut directories = VecDeque::from([top.clone()]);
             while let Some(at) = directories.pop_front() {
-                let opened = backend.open(&at, &OpenHow::existing(Want::READ));
+                let opened = open_existing(backend, &at, None, Want::READ, MustBe::Either);
                 let Some(directory) = if_there(opened)? else {
                     continue;
                 };

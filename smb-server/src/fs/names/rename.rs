@@ -4,6 +4,8 @@
 //! The announcement outlives this node: the next node that serves the open looks which of the two
 //! names exists.
 
+use std::sync::Arc;
+
 use persistence_model::{Command, ShareId};
 use smb_backend::{FileKey, RelPath};
 use smb_proto::{
@@ -150,12 +152,7 @@ async fn try_rename(
         occupant,
     )?;
     let replaced = check_occupant(open, &new_name, info.flags)?;
-    let occupant = replaced.map(|key| (to, backend_key(key)));
-    Box::pin(apple_double::before_new_name(caller, open, occupant)).await?;
-    if replaced.is_some() {
-        blocking(|| recycle::prepare(caller.server(), &open.tree.share, asker, to))?;
-    }
-    new_name::check_directory_sharing(caller, open, to).await?;
+    Box::pin(prepare(caller, open, asker, to, replaced)).await?;
     let is_unchanged = |caller: &dyn Caller| {
         conflicts::check_still_owned(caller, open)?;
         Ok(new_name::is_as_seen(asker, &new_name)?
@@ -168,21 +165,16 @@ async fn try_rename(
         }
         None => Way::NotMade,
     };
-    match way {
-        Way::Made => {}
-        Way::NotMade => announce(caller, open, &new_name, info.replaces(), replaced).await?,
-        Way::NotOpen => match announce(caller, open, &new_name, true, replaced).await {
-            // A client has opened it meanwhile.
-            Err(refusal) if refusal.status == NtStatus::ACCESS_DENIED && !is_last => {
-                return Ok(false);
-            }
-            announced => announced?,
-        },
+    let announced = match way {
+        Way::Made => Ok(()),
         Way::NamesChanged => return Ok(false),
+        _ => announce(caller, open, &new_name, info.replaces(), replaced).await,
+    };
+    if !is_last && way.is_outdated(&announced) {
+        return Ok(false);
     }
+    announced?;
     let mut rename = || {
-        // A reclaim at another node waits for this before it looks which name exists.
-        let _renaming = caller.server().store.begin_io(open.file, open.open_id);
         if !is_unchanged(caller)? {
             return Ok(false);
         }
@@ -198,7 +190,10 @@ async fn try_rename(
         state_names(change, &from, to);
         Ok::<_, Refusal>(true)
     };
+    // A reclaim at another node waits for this before it looks which name exists.
+    let renaming = caller.server().store.begin_io(open.file, open.open_id);
     let result = rename();
+    drop(renaming);
     conclude(caller, open, matches!(result, Ok(true))).await?;
     if !result? {
         return Ok(false);
@@ -206,6 +201,22 @@ async fn try_rename(
     opens_moved(caller.server(), open.tree.share.share_id, open.file, to);
     *open.path.write() = to.clone();
     Ok(true)
+}
+
+/// What has to happen before a rename is announced.
+async fn prepare(
+    caller: &mut dyn Caller,
+    open: &Arc<Open>,
+    asker: &Asker,
+    to: &RelPath,
+    replaced: Option<persistence_model::FileKey>,
+) -> Result<(), Refusal> {
+    let occupant = replaced.map(|key| (to, backend_key(key)));
+    apple_double::before_new_name(caller, open, occupant).await?;
+    if replaced.is_some() {
+        blocking(|| recycle::prepare(caller.server(), &open.tree.share, asker, to))?;
+    }
+    new_name::check_directory_sharing(caller, open, to).await
 }
 
 /// What is at the new name must be replaceable; tells its key.

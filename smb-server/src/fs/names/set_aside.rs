@@ -89,6 +89,13 @@ pub(super) enum Way {
     NamesChanged,
 }
 
+impl Way {
+    /// Tells whether a client may have opened the file between this and the announcement.
+    pub(super) fn is_outdated(&self, announced: &Result<(), Refusal>) -> bool {
+        matches!((self, announced), (Self::NotOpen, Err(it)) if it.status == NtStatus::ACCESS_DENIED)
+    }
+}
+
 /// Makes room for a file that is to replace another one, which others may have open.
 /// `is_unchanged` checks both names once nothing else can change them.
 ///

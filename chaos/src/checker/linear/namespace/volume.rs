@@ -245,6 +245,10 @@ impl Volume {
                 ensure(!(is_judged && self.is_delete_pending(&opening.path)))?;
                 self.open(model, opening, output)
             }
+            Input::Through(handle, Request::End) => {
+                self.end(model, *handle);
+                Some(())
+            }
             Input::Through(handle, request) => self.request(model, *handle, request, output),
             Input::MoveOutside(from, to) => {
                 let (from, to) = (self.link_of(from)?, self.link_of(to)?);
@@ -347,10 +351,6 @@ impl Volume {
         request: &Request,
         output: Output,
     ) -> Option<()> {
-        if *request == Request::End {
-            self.end(model, handle);
-            return Some(());
-        }
         let open = self.opens.get(&handle)?.clone();
         let is_known = output != Output::Unknown;
         match *request {
@@ -365,21 +365,15 @@ impl Volume {
                 let values = &mut self.objects.get_mut(&open.object)?.values;
                 ensure(matches!(output, Output::Value(value) if values.read(slot, value)))?;
             }
-            Request::Write(slot, value) => {
-                ensure(!is_known || !self.is_locked(handle, slot, WRITE))?;
-                (self.objects.get_mut(&open.object)?.values).write(slot, value, is_known);
-            }
-            Request::Zero(slot) => {
-                ensure(!is_known || !self.is_locked(handle, slot, WRITE))?;
-                (self.objects.get_mut(&open.object)?.values).write(slot, 0, is_known);
-            }
+            Request::Write(slot, value) => self.write(handle, slot, value, is_known)?,
+            Request::Zero(slot) => self.write(handle, slot, 0, is_known)?,
             Request::Truncate => (self.objects.get_mut(&open.object)?.values).clear(is_known),
             Request::Lock {
                 slot, exclusive, ..
             } if is_known => self.lock(handle, slot, exclusive)?,
+            Request::Unlock(_) if open.is_lost => {}
             // MS-FSA 2.1.5.9
             // An exclusive lock goes before a shared one.
-            Request::Unlock(_) if open.is_lost => {}
             Request::Unlock(slot) => {
                 let locks = &mut self.opens.get_mut(&handle)?.locks;
                 locks.remove(locks.iter().rposition(|(locked, _)| *locked == slot)?);
@@ -415,6 +409,13 @@ impl Volume {
             | Request::Other(_)
             | Request::Operation(_) => {}
         }
+        Some(())
+    }
+
+    fn write(&mut self, handle: Handle, slot: usize, value: u64, is_known: bool) -> Option<()> {
+        ensure(!is_known || !self.is_locked(handle, slot, WRITE))?;
+        let object = self.objects.get_mut(&self.opens.get(&handle)?.object)?;
+        object.values.write(slot, value, is_known);
         Some(())
     }
 

@@ -102,6 +102,10 @@ impl Backend for Overlay {
         self.upper.probe_storage()
     }
 
+    fn reuses_inode_numbers(&self) -> bool {
+        self.upper.reuses_inode_numbers()
+    }
+
     fn capabilities(&self) -> Capabilities {
         self.upper.capabilities()
     }
