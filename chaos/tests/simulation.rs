@@ -145,6 +145,7 @@ fn planted_bugs_are_found() {
     for bug in Bug::ALL {
         let totals = series(bug.program(), Some(bug));
         assert!(!totals.failed.is_empty(), "{bug:?} in {} runs", totals.runs);
+        assert!(totals.acknowledged > 0, "{bug:?}: no run has started");
     }
 }
 

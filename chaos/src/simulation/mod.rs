@@ -144,7 +144,7 @@ impl Bug {
 pub struct Run {
     /// What the nodes run.
     pub program: Program,
-    /// Only with the service.
+    /// Not with the store alone.
     pub bug: Option<Bug>,
     /// How many nodes.
     pub nodes: u64,

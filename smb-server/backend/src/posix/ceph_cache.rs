@@ -50,7 +50,7 @@ impl PageCache {
 }
 
 /// Opens a file once more, for reads that pass the daemon's cache.
-pub(super) fn open_uncached(file: BorrowedFd<'_>) -> Result<OwnedFd> {
+fn open_uncached(file: BorrowedFd<'_>) -> Result<OwnedFd> {
     let path = format!("/proc/self/fd/{}", file.as_raw_fd());
     let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC | OFlags::NONBLOCK;
     fs::open(path, flags, Mode::empty())

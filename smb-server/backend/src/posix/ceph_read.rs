@@ -3,17 +3,26 @@
 //! At the end of a file the daemon asks the MDS for the size, and reads on if the file has grown. If
 //! it may cache again by then, the second part replaces the first one: the read returns bytes from
 //! a later offset, and zeros (Ceph 16 and 20, `Client::_read`).
+//!
+//! A read that stops at the current size meets the end only if the file is truncated meanwhile. The
+//! kernel may then fill the rest from its page cache, so the length of the result does not show it.
 
 use std::os::fd::{AsFd, BorrowedFd};
+use std::time::{Duration, Instant};
 
-use rustix::fs;
-use rustix::io::{self, Result};
+use rustix::fs::{self, Stat};
+use rustix::io::{self, Errno, Result};
 
-use super::ceph_cache::open_uncached;
 use super::page_cache::PageCache;
 
+/// A truncation and a read across the new end take four round trips to Ceph, one with a commit.
+const UNDISTURBED: Duration = Duration::from_micros(500);
+/// Reads of a range that never agree: it is being overwritten, and any of them is right.
+const COMPARISONS_MAX: usize = 4;
+const TRIES_MAX: usize = 64;
+
 impl PageCache {
-    /// Reads up to the end of a file that another machine may extend. Returns the number of bytes.
+    /// Reads up to the end of a file that another machine may change. Returns the number of bytes.
     pub(super) fn read_up_to(
         self,
         file: impl AsFd,
@@ -24,17 +33,43 @@ impl PageCache {
         if !self.is_on(file) {
             return read_all(file, buffer, offset);
         }
-        // No remembered size will do: the file may have been truncated since, and grow again.
-        let size = fs::fstat(file)?.st_size.cast_unsigned();
-        let left = usize::try_from(size.saturating_sub(offset)).unwrap_or(usize::MAX);
-        let length = left.min(buffer.len());
-        let buffer = &mut buffer[..length];
-        if length == 0 || io::retry_on_intr(|| io::pread(file, &mut *buffer, offset))? == length {
-            return Ok(length);
+        let (mut earlier, mut comparisons) = (Vec::new(), 0);
+        for _ in 0..TRIES_MAX {
+            // No remembered size will do: the file may have been truncated since.
+            let (began, before) = (Instant::now(), fs::fstat(file)?);
+            let left = before.st_size.cast_unsigned().saturating_sub(offset);
+            let length = usize::try_from(left).map_or(buffer.len(), |left| left.min(buffer.len()));
+            let data = &mut buffer[..length];
+            if length == 0 {
+                return Ok(0);
+            } else if io::retry_on_intr(|| io::pread(file, &mut *data, offset))? < length {
+                continue;
+            } else if began.elapsed() < UNDISTURBED
+                || version(&before) == version(&fs::fstat(file)?)
+            {
+                return Ok(length);
+            }
+            // The file has changed, perhaps by a truncation. Two reads do not go wrong alike.
+            let common = earlier.len().min(length);
+            if common > 0 && earlier[..common] == data[..common] {
+                return Ok(common);
+            } else if comparisons == COMPARISONS_MAX {
+                return Ok(length);
+            }
+            (earlier, comparisons) = (data.to_vec(), comparisons + 1);
         }
-        // The file was truncated meanwhile, so that read has met its end after all.
-        read_all(open_uncached(file)?.as_fd(), buffer, offset)
+        Err(Errno::IO)
     }
+}
+
+fn version(stat: &Stat) -> impl PartialEq + use<> {
+    (
+        stat.st_size,
+        stat.st_mtime,
+        stat.st_mtime_nsec,
+        stat.st_ctime,
+        stat.st_ctime_nsec,
+    )
 }
 
 fn read_all(file: BorrowedFd<'_>, buffer: &mut [u8], offset: u64) -> Result<usize> {

@@ -258,7 +258,8 @@ impl BackendFile for PosixFile {
 
     fn read_at_hand(&self, offset: u64, length: usize, out: &mut Vec<u8>) -> AtHand {
         let tells = &self.shared.tells_at_hand;
-        let Some(fd) = self.for_reading().ok().filter(|_| tells.load(Relaxed)) else {
+        let is_usable = |_: &_| tells.load(Relaxed) && !self.is_read_through_ceph_cache();
+        let Some(fd) = self.for_reading().ok().filter(is_usable) else {
             return AtHand::Unknown;
         };
         let read = at_hand::read(fd, offset, length, out);

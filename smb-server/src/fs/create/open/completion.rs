@@ -136,6 +136,7 @@ impl OpenAttempt<'_> {
         name: Option<NameClaim>,
         reservation: OpenId,
     ) -> Option<IoGuard> {
+        let name = name.filter(|_| self.params.create_guid.is_some());
         name.map(|name| self.caller.server().store.begin_io(name.key(), reservation))
     }
 
