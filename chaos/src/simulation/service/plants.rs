@@ -17,7 +17,7 @@ pub(super) fn spoil(bug: Bug, command: &mut Command) {
         (Bug::Rename, Command::RenameDone { done, .. }) => *done = false,
         (bug, Command::OpenFile(request) | Command::ReserveOpen(request)) => match bug {
             Bug::ShareMode if request.overwrites => request.share_access = ShareAccess::ALL,
-            Bug::Refusal if request.is_directory => request.share_access = ShareAccess::READ,
+            Bug::Refusal if request.is_directory => request.share_access.remove(ShareAccess::WRITE),
             Bug::DeleteOnClose if request.file.is_some() => {
                 request
                     .create_options
