@@ -115,6 +115,17 @@ fn make_files(directory: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// A page in each object of CephFS.
+fn make_trimmed(directory: &Path) -> anyhow::Result<()> {
+    let file = File::create(directory.join(load::TRIMMED))?;
+    file.set_len(load::TRIMMED_BYTES)?;
+    for offset in (0..load::TRIMMED_BYTES).step_by(4 << 20) {
+        std::os::unix::fs::FileExt::write_all_at(&file, &[1; 4096], offset)?;
+    }
+    file.set_permissions(std::fs::Permissions::from_mode(0o666))?;
+    Ok(file.sync_all()?)
+}
+
 /// A guest's data do not fit into the node's memory.
 fn drop_caches(directory: &Path, jobs: &[Job]) -> anyhow::Result<()> {
     for job in jobs {
@@ -155,6 +166,11 @@ pub(super) async fn disks(options: &BenchOptions) -> anyhow::Result<bool> {
     };
     let directory = roots.share("ours", CA_SHARE);
     make_files(&directory)?;
+    let mut rows = rows();
+    rows.retain(|row| row.name.contains(&options.scale.row));
+    if (rows.iter().flat_map(|row| &row.jobs)).any(|job| job.kind == Kind::Trim) {
+        make_trimmed(&directory)?;
+    }
     let cluster = Cluster::start(&own).await?;
     let mut servers = vec![Server {
         target: target(&cluster, 0),
@@ -172,10 +188,7 @@ pub(super) async fn disks(options: &BenchOptions) -> anyhow::Result<bool> {
     }
     let delay = (options.delay.as_ref()).map(|(interface, delay)| Delay::start(interface, *delay));
     let (delay, mut is_good) = (delay.transpose()?, true);
-    for row in rows()
-        .iter()
-        .filter(|row| row.name.contains(&options.scale.row))
-    {
+    for row in &rows {
         is_good &= measure(options, &directory, &servers, row).await?;
     }
     drop((delay, smbd));

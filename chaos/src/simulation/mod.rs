@@ -96,7 +96,7 @@ pub enum Bug {
     Rename,
     /// An open that overwrites shares everything
     ShareMode,
-    /// An open of a directory shares too little
+    /// An open that only reads lets nobody write
     Refusal,
     /// Delete on close is ignored for a file that exists
     DeleteOnClose,

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use smb_proto::fsctl::{CopychunkChunk, CopychunkRequest, TrimRange, TrimRequest, code};
-use smb_proto::info::{FileBasicInformation, FileEndOfFileInformation};
+use smb_proto::info::FileBasicInformation;
 use smb_proto::message::set_info::SetInfoRequest;
 use smb_types::{AccessMask, CreateOptions, FileId, FileTime, ShareAccess};
 
@@ -16,11 +16,10 @@ use crate::client::{OpenPlan, Tree, Try};
 use crate::cluster::busy_seconds;
 use crate::rng::Rng;
 
-/// The size of the sparse file that is trimmed, and of one request.
-const TRIMMED_BYTES: u64 = 100 << 30;
+/// The file that is trimmed, its size, and that of one request.
+pub(super) const TRIMMED: &str = "trimmed";
+pub(super) const TRIMMED_BYTES: u64 = 100 << 30;
 const TRIM_BYTES: u64 = 1 << 30;
-/// That file has data this far apart: in each object of CephFS.
-const OBJECT_BYTES: u64 = 4 << 20;
 /// The chunks of one request of a copy.
 const CHUNKS: u64 = 16;
 
@@ -34,7 +33,7 @@ pub(super) enum Kind {
     FrozenWrite,
     /// From the job's file to a new one.
     Copy,
-    /// Of a new sparse file.
+    /// Of a sparse file with data in every 4 MiB.
     Trim,
 }
 
@@ -87,27 +86,14 @@ impl Opened {
             data = tree
                 .fsctl(handles[0], code::SRV_REQUEST_RESUME_KEY, &[], once)
                 .await?;
-            let mut plan = OpenPlan::virtual_disk("new");
-            plan.desired_access |= AccessMask::DELETE;
-            plan.options |= CreateOptions::DELETE_ON_CLOSE;
+            let mut plan = OpenPlan::virtual_disk(TRIMMED);
+            if job.kind == Kind::Copy {
+                plan.path = "new".to_owned();
+                plan.desired_access |= AccessMask::DELETE;
+                plan.options |= CreateOptions::DELETE_ON_CLOSE;
+            }
             let new = tree.create(&plan.request(), once).await?.file_id;
             tree.fsctl(new, code::SET_SPARSE, &[], once).await?;
-            let end_of_file = if job.kind == Kind::Trim {
-                TRIMMED_BYTES
-            } else {
-                0
-            };
-            let end = FileEndOfFileInformation { end_of_file }.to_bytes();
-            tree.set_info(&SetInfoRequest::file(20, new, end), once)
-                .await?;
-            let (lanes, page) = (64, Bytes::from(vec![1; 4096]));
-            let fill = async |lane| {
-                for object in (lane..end_of_file / OBJECT_BYTES).step_by(lanes) {
-                    (tree.write(new, object * OBJECT_BYTES, page.clone(), once)).await?;
-                }
-                anyhow::Ok(())
-            };
-            try_join_all((0..lanes as u64).map(fill)).await?;
             handles.push(new);
         } else if job.kind == Kind::FrozenWrite {
             let frozen = FileBasicInformation {

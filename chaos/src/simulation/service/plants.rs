@@ -1,7 +1,7 @@
 //! Planted bugs that spoil a command on its way to the records.
 
 use persistence_model::{Command, RequestedDurability};
-use smb_types::{CreateOptions, ShareAccess};
+use smb_types::{AccessMask, CreateOptions, ShareAccess};
 
 use super::super::Bug;
 
@@ -17,7 +17,9 @@ pub(super) fn spoil(bug: Bug, command: &mut Command) {
         (Bug::Rename, Command::RenameDone { done, .. }) => *done = false,
         (bug, Command::OpenFile(request) | Command::ReserveOpen(request)) => match bug {
             Bug::ShareMode if request.overwrites => request.share_access = ShareAccess::ALL,
-            Bug::Refusal if request.is_directory => request.share_access.remove(ShareAccess::WRITE),
+            Bug::Refusal if !request.granted_access.contains(AccessMask::WRITE_DATA) => {
+                request.share_access.remove(ShareAccess::WRITE)
+            }
             Bug::DeleteOnClose if request.file.is_some() => {
                 request
                     .create_options
