@@ -180,15 +180,24 @@ impl Workload {
     }
 }
 
-/// Two requests are in the way of others before they have taken effect. A lock is in force on one
-/// node before the next, until it is granted. A POSIX rename opens its target for deletion.
+/// Three requests are in the way of others before they have taken effect. A lock is in force on one
+/// node before the next, until it is granted. A POSIX rename opens its target for deletion. A CLOSE
+/// that deletes marks the name before it removes it.
 fn excuse(all: &[Operation<Input, Output>]) -> Vec<Operation<Input, Output>> {
     let is_cause = |op: &Operation<_, _>, output, cause: &Operation<_, _>| {
-        let (Input::Through(_, request), Some((_, result))) = (&cause.input, cause.returned) else {
+        let (Input::Through(handle, request), Some((_, result))) = (&cause.input, cause.returned)
+        else {
             return false;
         };
         match (&op.input, output, request) {
             (Input::Through(_, Request::Lock { .. }), ..) => false,
+            (Input::Open(_), Output::DeletePending, Request::Close) => {
+                let deletes = |it: &Operation<_, _>| match &it.input {
+                    Input::Open(opening) => opening.handle == *handle && opening.deletes,
+                    _ => false,
+                };
+                all.iter().any(deletes)
+            }
             (_, Output::LockConflict, Request::Lock { .. }) => result == Output::Done,
             (Input::Open(_), Output::SharingViolation, Request::Rename(_, Replace::Posix)) => true,
             _ => false,
@@ -196,7 +205,10 @@ fn excuse(all: &[Operation<Input, Output>]) -> Vec<Operation<Input, Output>> {
     };
     let mut excused = all.to_vec();
     for op in &mut excused {
-        let Some((at, output @ (Output::LockConflict | Output::SharingViolation))) = op.returned
+        let Some((
+            at,
+            output @ (Output::LockConflict | Output::SharingViolation | Output::DeletePending),
+        )) = op.returned
         else {
             continue;
         };
