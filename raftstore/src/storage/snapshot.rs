@@ -472,9 +472,14 @@ pub(crate) fn newest(database: &Database) -> io::Result<Option<(SnapshotFile, He
     }
     paths.sort();
     while let Some(path) = paths.pop() {
-        match verify(disk, &path)
-            .and_then(|head| Ok((head, disk.open(&path, OpenFile::Read)?.len()?)))
-        {
+        let read = || {
+            Ok((
+                verify(disk, &path)?,
+                disk.open(&path, OpenFile::Read)?.len()?,
+            ))
+        };
+        // One failed read proves no damage, and the state may have to be rebuilt from this file.
+        match read().or_else(|_: io::Error| read()) {
             Ok((head, bytes)) => {
                 return Ok(Some((
                     SnapshotFile {
