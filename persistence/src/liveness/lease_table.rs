@@ -200,13 +200,17 @@ impl LeaseTable {
         let stalled_ms = position.map_or(0, |Position { applied, log }| {
             given.progress.update(applied, log, now_ms, lease_ms / 2)
         });
-        given.is_stalled = stalled_ms > lease_ms;
+        let was_stalled = std::mem::replace(&mut given.is_stalled, stalled_ms > lease_ms);
         given.is_well = !given.is_stalled;
-        if given.is_stalled {
-            return Renewal::Stalled;
+        // From its first refusal on, a node has the time to stop by itself before it is fenced.
+        if !(was_stalled && given.is_stalled) {
+            given.restart_silence(now_ms);
         }
-        given.restart_silence(now_ms);
-        Renewal::Granted
+        if given.is_stalled {
+            Renewal::Stalled
+        } else {
+            Renewal::Granted
+        }
     }
 
     /// Decides the death of this incarnation: from now on it gets no lease. Says whether that is
@@ -381,10 +385,11 @@ mod tests {
         assert_eq!(renew(9000, 9001, 10_000), Renewal::Granted);
         assert_eq!(renew(9000, 9001, 10_500), Renewal::Granted);
         assert_eq!(renew(9000, 9001, 11_000), Renewal::Granted);
-        assert_eq!(renew(9000, 9001, 11_001), Renewal::Stalled);
-        assert_eq!(look_until(&mut table, 11_001, 13_200), []);
-        table.heard(A.0, A.1, 13_200);
-        assert_eq!(look_until(&mut table, 13_200, 13_201), [A]);
+        assert_eq!(renew(9000, 9001, 11_400), Renewal::Stalled);
+        assert_eq!(renew(9000, 9001, 11_900), Renewal::Stalled);
+        assert_eq!(look_until(&mut table, 11_900, 13_600), []);
+        table.heard(A.0, A.1, 13_600);
+        assert_eq!(look_until(&mut table, 13_600, 13_601), [A]);
     }
 
     #[test]
