@@ -129,6 +129,11 @@ fn handle(server: &Arc<Server>, event: &Event) {
                 tokio::spawn(async move { deletion::perform(&server, &delete).await });
             }
         }
+        Event::RenameInterrupted { open, node: owner } => {
+            if *owner == node {
+                tokio::spawn(crate::fs::names::report_interrupted(Arc::clone(server), *open));
+            }
+        }
         Event::BreakFailed { failure, node: owner, share, path, user, client, .. } => {
             if *owner == node {
                 break_failed(server, *failure, *share, path, (user.as_str(), client.as_str()));
@@ -349,6 +354,13 @@ fn resynchronise(server: &Arc<Server>) {
         .filter(|open| open.pipe().is_none())
     {
         forget(server, open.open_id);
+        let is_renaming = |state: &persistence_model::State| {
+            (state.open(open.open_id)).is_some_and(|it| it.pending_path.is_some())
+        };
+        if server.store.with_state(is_renaming) {
+            let report = crate::fs::names::report_interrupted(Arc::clone(server), open.open_id);
+            tokio::spawn(report);
+        }
     }
     for session in server.sessions() {
         let known = session.security().is_none()

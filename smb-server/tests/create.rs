@@ -409,6 +409,8 @@ enum Died {
     Described,
     /// The file is whole.
     Unconfirmed,
+    /// It had made no file, and a local program has written one under the name since.
+    Overtaken,
 }
 
 /// Another node of the cluster reserves the CREATE and dies.
@@ -487,7 +489,11 @@ async fn replay_after_death_on(files: Arc<dyn Backend>, died: Died, uid: u32) {
         dacl: Some(Acl::default()),
         ..SecurityDescriptor::default()
     };
-    if died != Died::NoFile {
+    if died == Died::Overtaken {
+        let other = files.open(&path("vm"), &OpenHow::create_new(FileKind::File));
+        let written = (other.unwrap().file).write_at(0, b"data", smb_backend::Stability::Cached);
+        written.unwrap();
+    } else if died != Died::NoFile {
         let descriptor = (died != Died::Unfinished).then(|| whole.to_bytes());
         let (owner, mode) = match died {
             Died::Unconfirmed => (Some(UnixOwner { uid, gid: None }), 0o640),
@@ -519,8 +525,11 @@ async fn replay_after_death_on(files: Arc<dyn Backend>, died: Died, uid: u32) {
         &persistent(create("vm", CreateDisposition::Create)),
         true,
     )
-    .await
-    .unwrap();
+    .await;
+    if died == Died::Overtaken {
+        return assert_eq!(replay, Err(NtStatus::OBJECT_NAME_COLLISION));
+    }
+    let replay = replay.unwrap();
     assert_eq!(
         replay.create_action,
         CreateAction::Created,
@@ -595,6 +604,11 @@ fn reservation(
 #[tokio::test]
 async fn a_node_dies_between_reservation_and_file() {
     replay_after_death(Died::NoFile).await;
+}
+
+#[tokio::test]
+async fn a_replay_does_not_take_the_file_of_a_local_program_for_its_own() {
+    replay_after_death(Died::Overtaken).await;
 }
 
 #[tokio::test]

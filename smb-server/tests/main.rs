@@ -33,6 +33,7 @@ mod session;
 mod share_health;
 mod share_options;
 mod shared_storage;
+mod shared_use;
 mod silent;
 #[path = "../../chaos/tests/skip.rs"]
 mod skip;

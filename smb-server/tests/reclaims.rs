@@ -2,9 +2,14 @@
 #![allow(missing_docs, reason = "a test")]
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
-use persistence_model::{OpenId, ShareOption};
+use persistence_model::{OpenId, Share, ShareOption, SharePlacement, ShareSettings};
+use smb_backend::{Backend, BackendError, OpenHow, PosixBackend, RelPath, Stability, Want};
 use smb_proto::{
     Command, HeaderFlags,
     context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, dh2q},
@@ -15,12 +20,13 @@ use smb_proto::{
         set_info::SetInfoRequest,
     },
 };
-use smb_server::{StoreExt as _, store::Store as _};
-use smb_types::{FileId, Guid, NtStatus};
+use smb_server::{ServerConfig, StoreExt as _, store::Store as _};
+use smb_types::{AccessMask, CreateDisposition, CreateOptions, FileId, Guid, NtStatus};
 
 use crate::rig::{
     Rig,
-    machine::{Machine, body, existing},
+    machine::{Machine, body, close, existing},
+    open_to_all,
     requests::on_disk,
 };
 
@@ -30,6 +36,7 @@ const CREATE_GUID: Guid = Guid([0x11; 16]);
 struct Scene {
     rig: Rig,
     directory: tempfile::TempDir,
+    share: &'static str,
     file_id: FileId,
 }
 
@@ -45,11 +52,23 @@ impl Scene {
         let directory = tempfile::tempdir().unwrap();
         let rig = on_disk(directory.path());
         (options.iter()).for_each(|option| rig.set_option("data", option.clone()));
+        Self::on(rig, directory, "data", timeout_ms).await
+    }
+
+    async fn on(
+        rig: Rig,
+        directory: tempfile::TempDir,
+        share: &'static str,
+        timeout_ms: u32,
+    ) -> (Self, Machine) {
+        let root = directory
+            .path()
+            .join(if share == "data" { "" } else { share });
         let script = "umask 0; mkdir -p vm/disks other/deep; echo own >vm/disks/a";
         let mut sh = std::process::Command::new("sh");
-        let made = sh.args(["-c", script]).current_dir(&directory).status();
+        let made = sh.args(["-c", script]).current_dir(root).status();
         assert!(made.unwrap().success());
-        let mut client = Machine::new(&rig, 1, "data").await;
+        let mut client = Machine::new(&rig, 1, share).await;
         let persistent = CreateContextRequest::DurableRequestV2(DurableRequestV2 {
             timeout_ms,
             flags: dh2q::FLAG_PERSISTENT,
@@ -59,6 +78,7 @@ impl Scene {
         let scene = Self {
             rig,
             directory,
+            share,
             file_id,
         };
         (scene, client)
@@ -71,7 +91,7 @@ impl Scene {
     async fn reconnect(&self, mut old: Machine) -> Machine {
         old.client.hang_up();
         old.client.served.await.unwrap();
-        Machine::new(&self.rig, 1, "data").await
+        Machine::new(&self.rig, 1, self.share).await
     }
 
     async fn reclaim(&self, client: &mut Machine) -> Result<FileId, NtStatus> {
@@ -100,6 +120,82 @@ async fn a_file_that_was_moved_outside_smb_is_found_by_its_identity() {
         let file_id = scene.reclaim(&mut client).await.unwrap();
         assert_eq!(client.read(file_id).await, b"own\n", "{from} to {to}");
     }
+}
+
+#[tokio::test]
+async fn a_file_that_was_moved_into_a_share_around_its_own_is_found() {
+    let directory = tempfile::tempdir().unwrap();
+    let outer = directory.path().to_owned();
+    fs::create_dir(outer.join("inner")).unwrap();
+    let backends = |share: &Share| -> Result<Arc<dyn Backend>, BackendError> {
+        let root = PosixBackend::open_root(Path::new(&share.settings.path))?;
+        Ok(Arc::new(open_to_all(root)))
+    };
+    let rig = Rig::over(ServerConfig::default(), Arc::new(backends));
+    for (name, path) in [("outer", outer.clone()), ("inner", outer.join("inner"))] {
+        rig.store.apply(&persistence_model::Command::ShareAdd {
+            name: name.to_owned(),
+            settings: ShareSettings {
+                path: path.display().to_string(),
+                ca: true,
+                ..ShareSettings::default()
+            },
+            placement: SharePlacement::AllNodes,
+        });
+    }
+    let (scene, client) = Scene::on(rig, directory, "inner", 0).await;
+    fs::rename(outer.join("inner/vm/disks/a"), outer.join("b")).unwrap();
+    let mut client = scene.reconnect(client).await;
+    let file_id = scene.reclaim(&mut client).await.unwrap();
+    assert_eq!(client.read(file_id).await, b"own\n");
+}
+
+#[tokio::test]
+async fn a_repeated_close_is_told_to_try_again_while_the_handle_is_recorded() {
+    let (scene, mut client) = Scene::new(0, &[]).await;
+    // As the first CLOSE leaves it on a node that is cut off.
+    let open = scene.rig.server.open(OpenId(scene.file_id.persistent));
+    assert!(open.unwrap().begin_close());
+    let repeated = client.ask(Command::Close, close(scene.file_id)).await;
+    assert_eq!(repeated.0.status(), NtStatus::FILE_NOT_AVAILABLE);
+    let mut client = scene.reconnect(client).await;
+    let file_id = scene.reclaim(&mut client).await.unwrap();
+    client.close(file_id).await;
+    let repeated = client.ask(Command::Close, close(file_id)).await;
+    assert_eq!(repeated.0.status(), NtStatus::FILE_CLOSED);
+}
+
+#[tokio::test]
+async fn only_its_own_client_closes_a_handle_without_reclaiming_it() {
+    let (scene, client) = Scene::new(0, &[]).await;
+    let own = scene.reconnect(client).await;
+    let other = Machine::new(&scene.rig, 2, "data").await;
+    for (mut client, stays) in [(other, true), (own, false)] {
+        let answer = client.ask(Command::Close, close(scene.file_id)).await;
+        assert_eq!(answer.0.status(), NtStatus::FILE_CLOSED);
+        let open = OpenId(scene.file_id.persistent);
+        assert_eq!(
+            (scene.rig.store).with_state(|it| it.open(open).is_some()),
+            stays
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_file_that_was_moved_outside_smb_survives_a_deletion_by_its_new_name() {
+    let (scene, mut client) = Scene::new(0, &[]).await;
+    fs::rename(scene.at("vm/disks/a"), scene.at("b")).unwrap();
+    let deleting = CreateRequest {
+        desired_access: AccessMask::DELETE,
+        create_options: CreateOptions::DELETE_ON_CLOSE,
+        ..existing("b")
+    };
+    let other = client.open(&deleting).await;
+    client.close(other).await;
+    assert!(!scene.at("b").exists());
+    let mut client = scene.reconnect(client).await;
+    let file_id = scene.reclaim(&mut client).await.unwrap();
+    assert_eq!(client.read(file_id).await, b"own\n");
 }
 
 #[tokio::test]
@@ -170,5 +266,75 @@ async fn a_replayed_link_does_not_collide_with_its_first_try() {
         let message = machine.client.encode(header, |out| request.encode(out));
         machine.client.send_raw(&message).await;
         assert_eq!(machine.answer(id).await.1.0.status(), expected);
+    }
+}
+
+/// Opens `old`, and leaves the records as a node does that dies before it reports the rename to
+/// `new`. `is_done` says whether the file was changed. Returns the name of the reclaimed handle.
+async fn reclaimed_during_stream_rename(old: &str, new: &str, is_done: bool) -> String {
+    let (mut scene, mut client) = Scene::new(0, &[]).await;
+    client.close(scene.file_id).await;
+    let (old_path, new_path) = (format!(r"vm\disks\a{old}"), format!(r"vm\disks\a{new}"));
+    let backend = PosixBackend::open_root(scene.directory.path()).unwrap();
+    let path = RelPath::from_components(["vm", "disks", "a"]).unwrap();
+    let set = |name: &str, data: &[u8]| {
+        let how = OpenHow {
+            disposition: CreateDisposition::OverwriteIf,
+            ..OpenHow::existing(Want::READ_WRITE)
+        };
+        match name.strip_prefix(':') {
+            None => fs::write(scene.directory.path().join("vm/disks/a"), data).unwrap(),
+            Some(name) => {
+                let stream = backend.open_stream(&path, name, &how).unwrap();
+                stream.file.write_at(0, data, Stability::Stable).unwrap();
+            }
+        }
+    };
+    set("", b"");
+    set(old, b"data");
+    set(new, b"");
+    let persistent = CreateContextRequest::DurableRequestV2(DurableRequestV2 {
+        timeout_ms: 0,
+        flags: dh2q::FLAG_PERSISTENT,
+        create_guid: CREATE_GUID,
+    });
+    let create = CreateRequest {
+        contexts: vec![persistent],
+        ..existing(&old_path)
+    };
+    scene.file_id = client.open(&create).await;
+    let open = OpenId(scene.file_id.persistent);
+    let intent = persistence_model::Command::RenameIntent {
+        open,
+        new_path,
+        replace: true,
+        target: None,
+        claim: None,
+        by: scene.rig.store.incarnation(),
+    };
+    scene.rig.store.apply(&intent);
+    if is_done {
+        set(new, b"data");
+        match old.strip_prefix(':') {
+            None => set("", b""),
+            Some(old) => (backend.remove_stream(&path, old, None, Stability::Stable)).unwrap(),
+        }
+    }
+    let mut client = scene.reconnect(client).await;
+    let file_id = scene.reclaim(&mut client).await.unwrap();
+    assert_eq!(client.read(file_id).await, b"data");
+    let record = (scene.rig.store).with_state(|state| state.open(open).unwrap().clone());
+    assert_eq!(record.pending_path, None);
+    assert_eq!(record.file.unwrap().stream == 0, !record.path.contains(':'));
+    record.path.to_string()
+}
+
+#[tokio::test]
+async fn a_handle_follows_its_stream_through_an_interrupted_rename() {
+    for (old, new) in [(":x", ":y"), (":x", ""), ("", ":y")] {
+        for (is_done, expected) in [(false, old), (true, new)] {
+            let name = reclaimed_during_stream_rename(old, new, is_done).await;
+            assert_eq!(name, format!(r"vm\disks\a{expected}"));
+        }
     }
 }

@@ -209,4 +209,12 @@ pub enum Event {
         /// The client's address and port.
         client: String,
     },
+    /// An open has ended in the middle of a rename. Another open of the file has the announcement
+    /// now, and its node must report which name exists.
+    RenameInterrupted {
+        /// The other open.
+        open: OpenId,
+        /// Its node.
+        node: NodeId,
+    },
 }

@@ -447,3 +447,18 @@ fn the_withdrawn_change_of_class_is_refused() {
     assert_eq!(w.run(weaken), Outcome::Refused(NtStatus::NOT_SUPPORTED));
     assert!(w.state.open(open).unwrap().is_persistent());
 }
+
+#[test]
+fn a_lock_is_synced_if_its_durable_handle_could_be_reclaimed_without_it() {
+    let mut w = World::new();
+    let a = w.session(1, 1);
+    let alone = w.opened(request(a).leased(1, RWH).durable(1)).open;
+    let shared = w
+        .opened(request(a).of(11, "b").leased(2, RH).durable(2))
+        .open;
+    for (open, later) in [(alone, Class::Persistent), (shared, Class::Durable)] {
+        assert_eq!(class(&w, &lock(a, open)), Class::Persistent);
+        assert_eq!(w.run(lock(a, open)), Outcome::LockGranted);
+        assert_eq!(class(&w, &lock(a, open)), later);
+    }
+}

@@ -426,3 +426,28 @@ fn a_session_that_is_replaced_at_another_node_may_report_its_rename_first() {
     assert_eq!(w.run(log_on), Outcome::SessionOpened { ended });
     assert_eq!(&*w.state.open(second).unwrap().path, "b.txt");
 }
+
+#[test]
+fn a_rename_whose_node_dies_is_reported_by_another_open_of_the_file() {
+    let mut w = World::new();
+    let (renamer, away, live) = (w.session(1, 1), w.session(2, 2), w.session(3, 2));
+    let plain = w.opened(request(renamer).of(10, "old")).open;
+    let disconnected = w.opened(request(away).of(10, "old").persistent(7)).open;
+    let open = w.opened(request(live).of(10, "old")).open;
+    assert_eq!(announce(&mut w, renamer, plain, "new", None), Outcome::Done);
+    w.lose(away);
+    w.kill(1);
+    let node = NodeId(2);
+    assert!((w.last.events).contains(&Event::RenameInterrupted { open, node }));
+    // The new name stays held, and the open begins no rename of its own.
+    w.waits(OpenRequest {
+        claim: name("new"),
+        ..request(live).of(11, "new")
+    });
+    assert_eq!(
+        announce(&mut w, live, open, "other", None),
+        Outcome::Refused(NtStatus::FILE_NOT_AVAILABLE)
+    );
+    conclude(&mut w, live, open);
+    assert_eq!(&*w.state.open(disconnected).unwrap().path, "new");
+}

@@ -152,6 +152,14 @@ impl Side {
                 by,
             },
             (11, _) => Command::EndReplay { open, by },
+            // Which of several other opens takes a rename over depends on their ids.
+            _ if record.is_some_and(|open| {
+                let file = open.file.and_then(|key| self.w.state.file(&key));
+                open.pending_path.is_some() && file.is_some_and(|file| file.opens.len() > 2)
+            }) =>
+            {
+                Command::EndReplay { open, by }
+            }
             _ => Command::CloseOpen { open, by },
         }
     }

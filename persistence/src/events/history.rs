@@ -358,6 +358,7 @@ fn bytes_of(event: &Event) -> usize {
         | Event::SessionEnded { .. }
         | Event::ShareChanged { .. }
         | Event::OpenReclaimed { .. }
+        | Event::RenameInterrupted { .. }
         | Event::ShareMoved { .. }
         | Event::ClientsBlocked { .. }
         | Event::NodeAddresses { .. }

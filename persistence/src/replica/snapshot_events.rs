@@ -121,6 +121,12 @@ fn opens(old: &State, new: &State, events: &mut Vec<Event>) {
             });
         }
     }
+    for is in new.opens().filter(|is| is.pending_path.is_some()) {
+        events.extend(is.owner.map(|owner| Event::RenameInterrupted {
+            open: is.id,
+            node: owner.node,
+        }));
+    }
     for is in new.opens().filter(|is| is.oplock.breaking) {
         let known = old
             .open(is.id)

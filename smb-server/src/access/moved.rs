@@ -19,6 +19,13 @@ impl Names {
         is_wanted: impl Fn(FileKey) -> bool,
     ) -> Result<Option<RelPath>, BackendError> {
         let backend = &*self.backend;
+        // Without a birth time, it may be a new file with the same number.
+        let is_certain = |key: FileKey| key.generation != 0 || !backend.reuses_inode_numbers();
+        // A node may have died before it reported a deletion or replacement.
+        let mut aside = if_there(self.files_set_aside())?.into_iter().flatten();
+        if let Some((path, key, _)) = aside.find(|(_, key, _)| is_wanted(*key)) {
+            return Ok(is_certain(key).then_some(path));
+        }
         let (mut searched, mut left) = (None, NAMES_MAX);
         let above = std::iter::successors(was_at.parent(), RelPath::parent);
         for top in above.filter(|top| top.starts_with(root) && !backend.has_symlink(top)) {
@@ -39,9 +46,7 @@ impl Names {
                     };
                     let key = entry.metadata.key;
                     if is_wanted(key) {
-                        // Without a birth time, it may be a new file with the same number.
-                        return Ok((key.generation != 0 || !backend.reuses_inode_numbers())
-                            .then_some(path));
+                        return Ok(is_certain(key).then_some(path));
                     } else if entry.metadata.is_directory() && is_new(backend, &path, &searched) {
                         directories.push_back(path);
                     }

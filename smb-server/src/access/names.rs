@@ -104,7 +104,7 @@ pub(crate) struct Unproven {
 }
 
 impl Unproven {
-    /// A stream that the backend does not know.
+    /// A file that is open already, or a stream that the backend does not know.
     pub(crate) fn new(file: Arc<dyn BackendFile>, path: RelPath) -> Self {
         Self { file, path }
     }

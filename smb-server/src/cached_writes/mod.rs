@@ -87,8 +87,14 @@ pub(crate) fn sync_now(
     open: &Open,
     file: &Arc<dyn smb_backend::BackendFile>,
 ) -> Result<(), smb_types::NtStatus> {
+    let others = crate::local_programs::others_on_descriptor(open);
     open.unsynced.lock().begin_sync();
+    others.iter().for_each(|it| it.unsynced.lock().begin_sync());
     let synced = file.flush();
+    for other in &others {
+        // Its client hears of a loss at its own flush.
+        _ = (other.unsynced.lock()).end_sync(synced.as_ref().map_err(|it| it.status()).copied());
+    }
     if let Err(error) = &synced {
         tracing::warn!(%error, "a client's data did not reach the disk, and the client got an error: check the share's file system");
     }

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use persistence_model::{Command, LeaseId, OpenId, Outcome};
+use persistence_model::{Command, Durability, LeaseId, OpenId, Outcome};
 use smb_types::{AccessMask, NtStatus};
 
 use super::{
@@ -25,6 +25,9 @@ use crate::{
 
 /// Pause between two tries to tell the records of a close.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// How long a repeated CLOSE waits for the first one, and how often it looks.
+const EARLIER_WAIT: Duration = Duration::from_millis(500);
+const EARLIER_LOOK: Duration = Duration::from_millis(5);
 
 /// Closes an open whose close has begun ([`Open::begin_close`]).
 // MS-SMB2 3.3.5.10
@@ -46,7 +49,7 @@ pub(crate) async fn close(caller: &mut dyn Caller, open: &Arc<Open>) -> Result<(
         if open.deletes_on_close() && open.deleted_under.lock().is_none() {
             mark_deleted(caller.server(), open, Some(open.parent_lease_key));
         }
-        local_programs::release(open, caller.server().config.share_wait).await;
+        local_programs::release(caller.server(), open).await;
         let is_kept =
             open.is_persistent || open.is_durable || open.is_resilient.load(Ordering::Acquire);
         match close_record(caller.server(), open).await {
@@ -63,6 +66,58 @@ pub(crate) async fn close(caller: &mut dyn Caller, open: &Arc<Open>) -> Result<(
         }
     }
     finished
+}
+
+/// Waits until an earlier CLOSE of the session has reached the records. A client takes FILE_CLOSED
+/// as the success of its repeated CLOSE, and would not come back for a handle that survives.
+///
+/// # Errors
+/// FILE_NOT_AVAILABLE if such a handle is still recorded.
+pub(crate) async fn wait_for_earlier(caller: &dyn Caller, id: OpenId) -> Result<(), Refusal> {
+    let (server, session) = (caller.server(), caller.session()?.session_id);
+    let until = tokio::time::Instant::now() + EARLIER_WAIT;
+    loop {
+        let durability = server.store.with_state(|state| {
+            let record = state.open(id)?;
+            (record.owner?.session == session).then_some(record.durability)
+        });
+        let is_in_use = server.open(id).is_some_and(|open| !open.is_closing());
+        match durability.filter(|_| !is_in_use) {
+            Some(_) if tokio::time::Instant::now() < until => {
+                tokio::time::sleep(EARLIER_LOOK).await
+            }
+            None | Some(Durability::None) => return Ok(()),
+            Some(_) => {
+                let because = "an earlier CLOSE has not reached the records";
+                return Err(Refusal::new(NtStatus::FILE_NOT_AVAILABLE, because));
+            }
+        }
+    }
+}
+
+/// Closes a disconnected persistent handle of the caller's client. Linux sends its CLOSE without
+/// reclaiming the handle, which would then keep that client from the file until the timeout.
+///
+/// # Errors
+/// The records do not answer.
+pub(crate) async fn close_disconnected(caller: &dyn Caller, open: OpenId) -> Result<(), Refusal> {
+    let (Some(user), Ok(tree)) = (caller.session()?.user(), caller.tree()) else {
+        return Ok(());
+    };
+    let own = (
+        caller.connection().client_guid(),
+        &user.sid,
+        tree.share.share_id,
+    );
+    let is_own = |record: &persistence_model::Open| {
+        record.is_persistent()
+            && record.is_detached()
+            && (record.client_guid, &*record.user, record.share) == own
+    };
+    if (caller.server().store).with_state(|state| state.open(open).is_some_and(is_own)) {
+        caller.server().propose(Command::OpenClose { open }).await?;
+    }
+    Ok(())
 }
 
 /// Gives back room that was reserved and not used, when nothing goes through the open any more.

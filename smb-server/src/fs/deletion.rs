@@ -6,7 +6,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use persistence_model::{Command, DeleteId, FileKey, LeaseId, PendingDelete, State};
+use persistence_model::{
+    Command, DeleteId, FileKey, LeaseId, Link, Open, OpenId, PendingDelete, State,
+};
 use smb_backend::{BackendError, FileKind, RelPath, Stability};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::NtStatus;
@@ -339,6 +341,11 @@ fn remove(
     }
     // A link out of the home folder is not listed, and goes with its directory.
     let seen = with_lookup_rules(&share.features(), path.clone(), false);
+    if let (None, Some(open)) = (stream, open_by_other_name(server, delete))
+        && names.keep_for_open((&seen, backend_key(delete.file)), open.0, stability)?
+    {
+        return Ok(());
+    }
     let unlink = || names.remove(delete, &seen, stream, backend_key(delete.file), stability);
     let not_empty = match unlink() {
         Err(error @ BackendError::NotEmpty { .. }) => error,
@@ -358,6 +365,28 @@ fn remove(
         remove(server, share, names, &leftover, stability)?;
     }
     Ok(unlink()?)
+}
+
+/// An open of the file or of a stream of it, by a name that is not being removed. If the file has
+/// no such name, a program outside SMB has moved it, and a reclaim will search for it.
+fn open_by_other_name(server: &Server, delete: &PendingDelete) -> Option<OpenId> {
+    let file = delete.file;
+    let find = |state: &State| {
+        let records = state
+            .file(&file)
+            .into_iter()
+            .chain(state.named_streams(&file));
+        let mut opens = records
+            .flat_map(|it| &it.opens)
+            .filter_map(|id| state.open(*id));
+        let is_other = |open: &&Open| {
+            let link = || Link::new(file, open.share, &open.path);
+            (open.share, &*open.path) != (delete.share, &*delete.path)
+                && !state.is_same_link(file, &delete.link(), &link())
+        };
+        opens.find(is_other).map(|open| open.id)
+    };
+    (!delete.is_directory).then(|| server.store.with_state(find))?
 }
 
 /// Looks once at each file system that this node serves for files that were set aside and that no
@@ -391,13 +420,14 @@ async fn sweep(server: &Arc<Server>, share: &Share) {
             node: server.store.node(),
         };
         let is_known = server.store.with_state(|state| {
-            state.file(&removal.file).is_some()
+            state.has_record_of(removal.file)
                 || !state.is_due(&removal)
                 || state
                     .pending_deletes()
                     .any(|delete| delete.file == removal.file)
         });
         if is_known {
+            names.sweep_again();
             continue;
         }
         let remove = || {

@@ -202,6 +202,48 @@ impl Names {
         may: &MaySetAside,
         stability: Stability,
     ) -> Result<(), BackendError> {
+        self.make_set_aside_directory(stability)?;
+        let done = if may.keeps_name {
+            self.backend.link(&may.from, &may.to, false, stability)
+        } else {
+            self.backend.rename(&may.from, &may.to, false, stability)
+        };
+        self.rights_changed();
+        done
+    }
+
+    /// Sets a file aside for an open that does not know its name, if that is its last one. A sweep
+    /// removes it when the open is gone. False: the name can be removed.
+    pub(crate) fn keep_for_open(
+        &self,
+        (path, key): (&RelPath, FileKey),
+        open: u64,
+        stability: Stability,
+    ) -> Result<bool, BackendError> {
+        let found = self.backend.lookup(&path.clone().no_follow(true));
+        if !found.is_ok_and(|it| it.metadata.key == key && it.metadata.links == 1) {
+            return Ok(false);
+        }
+        if !path.is_set_aside() {
+            self.make_set_aside_directory(stability)?;
+            match self
+                .backend
+                .rename(path, &RelPath::set_aside(open), false, stability)
+            {
+                Err(error) if !error.is_failure_of_storage() => return Ok(false),
+                renamed => renamed?,
+            }
+        }
+        self.sweep_again();
+        Ok(true)
+    }
+
+    /// Has the next sweep look at the files that were set aside.
+    pub(crate) fn sweep_again(&self) {
+        self.is_swept.store(false, Ordering::Release);
+    }
+
+    fn make_set_aside_directory(&self, stability: Stability) -> Result<(), BackendError> {
         let directory = OpenHow {
             disposition: CreateDisposition::OpenIf,
             must_be: MustBe::Directory,
@@ -214,14 +256,7 @@ impl Names {
             stability,
             ..OpenHow::existing(Want::PATH_ONLY)
         };
-        self.backend.open(&RelPath::of_set_aside(), &directory)?;
-        let done = if may.keeps_name {
-            self.backend.link(&may.from, &may.to, false, stability)
-        } else {
-            self.backend.rename(&may.from, &may.to, false, stability)
-        };
-        self.rights_changed();
-        done
+        (self.backend.open(&RelPath::of_set_aside(), &directory)).map(drop)
     }
 
     /// True for the first who asks: it is to look for what was set aside and forgotten.

@@ -8,9 +8,10 @@ use std::{
 
 use persistence_model::{Command, Grant, IoKind, Outcome, RequestedDurability, RequestedOplock};
 use smb_backend::{BackendFile, FileKind, KernelLease};
-use smb_types::{LeaseState, OplockLevel};
+use smb_types::{AccessMask, LeaseState, OplockLevel};
 use tokio_util::sync::CancellationToken;
 
+use super::LeasedDescriptor;
 use crate::{
     blocking::blocking,
     state::{Open, Server, Share},
@@ -23,16 +24,29 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) struct Watch {
     lease: KernelLease,
     is_breaking: CancellationToken,
+    pub(crate) descriptor: Arc<LeasedDescriptor>,
 }
 
 impl Watch {
     /// None: the file is open elsewhere, or its file system cannot tell when it is opened.
-    pub(crate) fn take(file: &dyn BackendFile, exclusive: bool) -> Option<Self> {
+    pub(crate) fn take(
+        file: &Arc<dyn BackendFile>,
+        access: AccessMask,
+        exclusive: bool,
+    ) -> Option<Arc<Self>> {
         let is_breaking = CancellationToken::new();
         let on_break = is_breaking.clone();
         let extras = file.extras().filter(|_| file.kind() == FileKind::File)?;
         let lease = blocking(|| extras.take_lease(exclusive, Box::new(move || on_break.cancel())))?;
-        Some(Self { lease, is_breaking })
+        Some(Arc::new_cyclic(|own| Self {
+            lease,
+            is_breaking,
+            descriptor: Arc::new(LeasedDescriptor::new(Arc::clone(file), access, own.clone())),
+        }))
+    }
+
+    pub(super) fn is_intact_write_lease(&self) -> bool {
+        self.lease.is_exclusive() && !self.is_breaking.is_cancelled()
     }
 
     /// The most that a client may cache under it.
@@ -61,11 +75,15 @@ pub(crate) fn caching_of_new(share: &Share, is_no_file: bool) -> Option<LeaseSta
 }
 
 /// Takes the kernel lease of a new file. That is the probe of its file system, too.
-pub(crate) fn watch_new(share: &Share, file: &dyn BackendFile) -> Option<Watch> {
+pub(crate) fn watch_new(
+    share: &Share,
+    file: &Arc<dyn BackendFile>,
+    access: AccessMask,
+) -> Option<Arc<Watch>> {
     let watch = share
         .features()
         .shared_use
-        .then(|| Watch::take(file, true))?;
+        .then(|| Watch::take(file, access, true))?;
     share
         .live
         .lacks_kernel_leases
@@ -107,7 +125,15 @@ pub(crate) fn caches_writes(asked: RequestedOplock) -> bool {
 
 /// Keeps the kernel lease of a new handle for as long as its client caches. Without one, as after a
 /// reconnect, the cache ends at once: the file may have changed.
-pub(crate) fn guard(server: &Arc<Server>, open: &Arc<Open>, grant: &Grant, watch: Option<Watch>) {
+pub(crate) fn guard(
+    server: &Arc<Server>,
+    open: &Arc<Open>,
+    grant: &Grant,
+    watch: Option<Arc<Watch>>,
+) {
+    if let Some(watch) = &watch {
+        watch.descriptor.add(open);
+    }
     let caches = grant.oplock != OplockLevel::None
         || grant.lease.is_some_and(|lease| !lease.state.is_empty());
     if !caches || !open.tree.share.features().shared_use {

@@ -4,13 +4,13 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering},
-    time::Duration,
 };
 
 use persistence_model::{ByteRangeLock, OpenId};
 use smb_backend::{BackendError, BackendFile, Range, RangeMode};
 use smb_types::{AccessMask, NtStatus};
 
+use super::{LeasedDescriptor, others_on_descriptor};
 use crate::{
     blocking::blocking,
     error::Refusal,
@@ -63,10 +63,11 @@ fn modes(range: Range, locks: &[ByteRangeLock]) -> Vec<(Range, RangeMode)> {
     parts
 }
 
-/// Gives a range the modes of an open's recorded locks and of `more`. False: a program holds a part.
+/// Gives a range the modes of the recorded locks of these opens, and of `more`. False: a program
+/// holds a part.
 fn mirror(
     server: &Server,
-    (open, file): (OpenId, &dyn BackendFile),
+    (opens, file): (&[OpenId], &dyn BackendFile),
     range: Range,
     more: &[ByteRangeLock],
 ) -> Result<bool, BackendError> {
@@ -75,11 +76,9 @@ fn mirror(
     };
     let mut locks = more.to_vec();
     server.store.with_state(|state| {
-        locks.extend(
-            state
-                .locks_near(open, range.offset, range.length)
-                .filter(|lock| lock.overlaps(range.offset, range.length)),
-        )
+        let near = |open: &OpenId| state.locks_near(*open, range.offset, range.length);
+        let near = opens.iter().flat_map(near);
+        locks.extend(near.filter(|lock| lock.overlaps(range.offset, range.length)));
     });
     blocking(|| {
         for (part, mode) in modes(range, &locks) {
@@ -91,7 +90,7 @@ fn mirror(
     })
 }
 
-/// The kernel's side of one LOCK request. Requests of one open take turns.
+/// The kernel's side of one LOCK request. Requests on one descriptor take turns.
 pub(crate) struct KernelLocks<'a> {
     server: &'a Server,
     open: &'a Open,
@@ -112,7 +111,7 @@ impl<'a> KernelLocks<'a> {
     pub(crate) async fn begin(server: &'a Server, open: &'a Open) -> Result<Self, Refusal> {
         let state = open.optional();
         state.has_kernel_locks.store(true, Ordering::Release);
-        let _turn = state.lock_change.lock().await;
+        let _turn = turn_of(open).lock().await;
         Ok(Self {
             server,
             open,
@@ -140,10 +139,12 @@ impl<'a> KernelLocks<'a> {
                 "the share's file system does not answer",
             )
         })?;
+        let mut opens = ids_of_others(self.open);
+        opens.push(self.open.open_id);
         for &(offset, length) in ranges {
             if !mirror(
                 self.server,
-                (self.open.open_id, &**self.file),
+                (&opens, &**self.file),
                 Range { offset, length },
                 more,
             )? {
@@ -152,6 +153,14 @@ impl<'a> KernelLocks<'a> {
         }
         Ok(true)
     }
+}
+
+fn turn_of(open: &Open) -> &tokio::sync::Mutex<()> {
+    LeasedDescriptor::of(open).map_or(&open.optional().lock_change, |it| &it.lock_change)
+}
+
+fn ids_of_others(open: &Open) -> Vec<OpenId> {
+    (others_on_descriptor(open).iter().map(|it| it.open_id)).collect()
 }
 
 /// Takes the locks of a disconnected handle in the kernel, through its new descriptor.
@@ -164,7 +173,7 @@ pub(crate) fn restore_locks(
     file: &dyn BackendFile,
 ) -> Result<(), Refusal> {
     let has_none = server.store.with_state(|state| state.lock_count(open) == 0);
-    if has_none || mirror(server, (open, file), WHOLE, &[])? {
+    if has_none || mirror(server, (&[open], file), WHOLE, &[])? {
         return Ok(());
     }
     Err(Refusal::new(
@@ -174,7 +183,7 @@ pub(crate) fn restore_locks(
 }
 
 /// Frees the locks of an open that closes. Its descriptor may outlive the response.
-pub(crate) async fn release(open: &Open, wait: Duration) {
+pub(crate) async fn release(server: &Server, open: &Open) {
     let (true, Some(io), Ok(file)) = (
         KernelLocks::are_used(open),
         &open.tree.share.io,
@@ -182,12 +191,16 @@ pub(crate) async fn release(open: &Open, wait: Duration) {
     ) else {
         return;
     };
-    if let Ok(_slot) = tokio::time::timeout(wait, io.slot()).await {
+    let turn = async {
+        let turn = match LeasedDescriptor::of(open) {
+            Some(descriptor) => Some(descriptor.lock_change.lock().await),
+            None => None,
+        };
+        (turn, io.slot().await)
+    };
+    if let Ok(_turn) = tokio::time::timeout(server.config.share_wait, turn).await {
         // What stays goes with the descriptor.
-        _ = blocking(|| {
-            file.extras()
-                .map(|extras| extras.lock_range(WHOLE, RangeMode::Unlocked))
-        });
+        _ = mirror(server, (&ids_of_others(open), &**file), WHOLE, &[]);
     }
 }
 

@@ -1,8 +1,10 @@
 //! Shares with `shared-use`, whose files local programs and NFS servers use too: the kernel knows the
 //! locks of clients, and tells when a cache of theirs has to end.
 
+mod descriptor;
 mod leases;
 mod locks;
 
+pub(crate) use descriptor::{LeasedDescriptor, others_on_descriptor, watch_of_lease};
 pub(crate) use leases::{Watch, caches_writes, caching_of_new, guard, limited, watch_new};
 pub(crate) use locks::{KernelLocks, release, restore_locks};

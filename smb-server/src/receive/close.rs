@@ -1,5 +1,6 @@
 //! CLOSE (MS-SMB2 3.3.5.10).
 
+use persistence_model::OpenId;
 use smb_proto::message::close::{CLOSE_FLAG_POSTQUERY_ATTRIB, CloseRequest, CloseResponse};
 use smb_types::{AccessMask, NtStatus};
 
@@ -9,13 +10,18 @@ use crate::{blocking::blocking, error::Refusal, fs, send::Response, state::Open}
 /// Answers the request.
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
     let request = CloseRequest::decode(&ctx.message)?;
-    let open = ctx.open(request.file_id)?;
-    if !open.begin_close() {
-        return Err(Refusal::new(
-            NtStatus::FILE_CLOSED,
-            "a CLOSE of this open is under way",
-        ));
-    }
+    let under_way = Refusal::new(NtStatus::FILE_CLOSED, "a CLOSE of this open is under way");
+    let begun = (ctx.open(request.file_id))
+        .and_then(|open| open.begin_close().then_some(open).ok_or(under_way));
+    let open = match begun {
+        Err(refusal) if refusal.status == NtStatus::FILE_CLOSED => {
+            let id = OpenId(request.file_id.persistent);
+            fs::close::wait_for_earlier(ctx, id).await?;
+            fs::close::close_disconnected(ctx, id).await?;
+            return Err(refusal);
+        }
+        begun => begun?,
+    };
     // Before the file may be deleted; the answer tells of it as it was.
     let response = if request.wants_attributes() {
         attributes(ctx, &open).await

@@ -481,6 +481,11 @@ impl Open {
         !self.closing.swap(true, Ordering::AcqRel)
     }
 
+    /// Tells whether a CLOSE has begun.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.closing.load(Ordering::Acquire)
+    }
+
     /// Ends whatever waits on this open.
     pub fn end(&self) {
         self.notify.lock().closed = true;

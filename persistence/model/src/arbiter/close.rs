@@ -6,7 +6,7 @@ use std::sync::Arc;
 use smb_types::{LeaseState, OplockLevel};
 
 use crate::arbiter::breaks;
-use crate::command::{cached_writes, rename};
+use crate::command::{cached_writes, interrupted_rename, rename};
 use crate::effects::{Effects, file_of};
 use crate::event::Event;
 use crate::id::{FileKey, LogTime, NodeId, OpenId};
@@ -36,6 +36,7 @@ pub(crate) fn close(
 ) -> Option<PendingDelete> {
     let open = state.remove_open(id)?;
     rename::hand_down(state, &open);
+    interrupted_rename::pass_on(state, fx, &open);
     open.claim
         .into_iter()
         .for_each(|name| fx.changed(name.key()));

@@ -13,6 +13,7 @@ use super::{
     BreakTarget, Command, DisconnectReason, IoKind, OpenRequest, ReclaimKind, RequestedDurability,
     RequestedOplock, node_end,
 };
+use crate::arbiter::close::{Loss, outlives};
 use crate::arbiter::{breaks, create};
 use crate::class::Class;
 use crate::id::{FileKey, LeaseId, OpenId, SessionId, fold_path};
@@ -84,11 +85,11 @@ impl Command {
                 }))
             }
             Self::Lock { open, .. } => {
-                of_open(open).max(taken_by_io_of(state, *open, IoKind::Lock))
+                of_locks(state, *open).max(taken_by_io_of(state, *open, IoKind::Lock))
             }
             // A lock that its client believes free would block others as long as the handle lives,
             // and no timer would end that.
-            Self::Unlock { open, .. } => of_open(open),
+            Self::Unlock { open, .. } => of_locks(state, *open),
             Self::RenameIntent { open, target, .. } => {
                 let moved = moved_by_rename(state, *open);
                 let replaced = target.map_or(Class::Volatile, |t| {
@@ -226,6 +227,16 @@ impl Command {
             | Self::EndReplay { .. }
             | Self::ClaimName { .. } => Class::Volatile,
         }
+    }
+}
+
+/// The class of a change of an open's locks. A durable handle may be lost in a power loss, but it
+/// must not be reclaimed with other locks than its client has. One whose lease does not cache
+/// writes is not kept once it has a lock, so only its first lock needs the disk.
+fn of_locks(state: &State, id: OpenId) -> Class {
+    match state.open(id) {
+        Some(open) if outlives(state, open, Loss::Logoff) => Class::Persistent,
+        open => open.map_or(Class::Volatile, |open| open.class),
     }
 }
 

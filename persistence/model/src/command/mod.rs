@@ -24,6 +24,7 @@ pub mod fence;
 pub mod footprint;
 mod format;
 pub(crate) mod group;
+pub(crate) mod interrupted_rename;
 pub(crate) mod lock;
 pub(crate) mod node;
 pub(crate) mod node_end;

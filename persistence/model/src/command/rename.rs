@@ -46,6 +46,10 @@ pub(crate) fn intent(
         return refuse(NtStatus::DELETE_PENDING);
     }
     half_done(state, id, key)?;
+    // It has taken an interrupted rename over while it waited.
+    if open.pending_path.is_some() && state.level() >= super::interrupted_rename::LEVEL {
+        return refuse(NtStatus::FILE_NOT_AVAILABLE);
+    }
     wait_for_rename(super::stream_rename::under_way(state, key, Some(id)))?;
     if let Some(name) = to.claim {
         claim::check_free(state, Some(id), name)?;

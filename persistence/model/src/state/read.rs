@@ -533,7 +533,7 @@ impl State {
     }
 
     /// The names of a file, or the stream, that are to be removed from the backend.
-    pub(crate) fn deletes_of(&self, file: FileKey) -> impl Iterator<Item = &PendingDelete> {
+    pub fn deletes_of(&self, file: FileKey) -> impl Iterator<Item = &PendingDelete> {
         self.pending_deletes
             .range(DeleteId::of_file(file))
             .map(|(_, delete)| delete)

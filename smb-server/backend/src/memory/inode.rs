@@ -10,8 +10,8 @@ use super::VOLUME_ID;
 use super::data::{Budget, Data, PAGE_BYTES};
 use crate::meta::{STORED_ATTRIBUTES, shown_allocation, visible_attributes};
 use crate::{
-    BackendError, CreateArgs, Ea, FileKey, FileKind, Metadata, Result, Security, StoredDescriptor,
-    StreamInfo, name, xname,
+    BackendError, CreateArgs, Ea, FileKey, FileKind, Metadata, RelPath, Result, Security,
+    StoredDescriptor, StreamInfo, name, xname,
 };
 
 /// A file or directory; open files keep it alive after its last name is gone.
@@ -40,6 +40,8 @@ impl Drop for Inode {
 pub(super) struct Contents {
     pub(super) data: Data,
     pub(super) children: BTreeMap<String, Arc<Inode>>,
+    /// Symbolic links to this directory or one below it, by name. They are not listed.
+    pub(super) symlinks: BTreeMap<String, RelPath>,
     pub(super) streams: BTreeMap<String, Data>,
     pub(super) eas: BTreeMap<String, Vec<u8>>,
     pub(super) descriptor: Option<Vec<u8>>,

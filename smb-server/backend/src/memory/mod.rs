@@ -2,13 +2,14 @@
 //! simulation.
 //!
 //! One lock guards the names, one each node's contents; the first is taken before the second and
-//! never two of the second. It knows no links of the symbolic kind. Everything is lost with the
-//! last clone.
+//! never two of the second. Its symbolic links only lead to directories. Everything is lost with
+//! the last clone.
 
 mod data;
 mod file;
 mod inode;
 mod names;
+mod symlinks;
 
 use self::inode::{Contents, Inode, furnish, new_inode, set_eas};
 use self::names::Slot;
@@ -246,7 +247,10 @@ impl Backend for MemoryBackend {
             let missing = || BackendError::ParentNotFound {
                 path: path.as_str().to_owned(),
             };
-            let (inode, _) = self.found(&directory).map_err(|_| missing())?;
+            let (inode, _) = self.found(&directory).map_err(|error| match error {
+                BackendError::Escapes { .. } => error,
+                _ => missing(),
+            })?;
             if inode.kind != FileKind::Directory {
                 return Err(missing());
             }
@@ -494,6 +498,16 @@ impl Backend for MemoryBackend {
         }
         let empty = inode.contents.lock().children.is_empty();
         Ok(empty)
+    }
+
+    fn has_symlink(&self, path: &RelPath) -> bool {
+        let _names = self.locked();
+        self.behind_symlinks(path).is_some()
+    }
+
+    fn resolve_links(&self, path: &RelPath) -> Result<RelPath> {
+        let _names = self.locked();
+        Ok(self.behind_symlinks(path).unwrap_or_else(|| path.clone()))
     }
 
     fn sync_dir(&self, path: &RelPath) -> Result<()> {

@@ -17,7 +17,11 @@ impl MemoryBackend {
         let mut components = path.components().peekable();
         while let Some(component) = components.next() {
             let is_meant = |(name, _): &(String, _)| !path.is_exact() || name == component;
-            let child = slot.directory.find(component).filter(is_meant);
+            let child = match slot.directory.find(component) {
+                None => slot.directory.follow(component, path)?,
+                child => child,
+            };
+            let child = child.filter(is_meant);
             if components.peek().is_none() {
                 slot.child = child;
                 break;

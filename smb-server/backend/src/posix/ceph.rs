@@ -28,7 +28,9 @@ pub enum CephClient {
 }
 
 impl CephClient {
-    pub(super) fn of(kind: &str) -> Option<Self> {
+    /// The client behind a file system type. None: that is not CephFS.
+    #[must_use]
+    pub fn of(kind: &str) -> Option<Self> {
         match kind {
             "ceph" => Some(Self::Kernel),
             "fuse.ceph-fuse" => Some(Self::Fuse),

@@ -128,14 +128,20 @@ impl PosixBackend {
         path: &RelPath,
         how: &OpenHow,
     ) -> Result<(OwnedFd, bool, bool), OpenFailure> {
-        let flags = match (how.want.read, how.want.write) {
+        // An exclusive create only has to know that the name is taken: it breaks no kernel lease.
+        let want = if how.disposition == CreateDisposition::Create {
+            Want::PATH_ONLY
+        } else {
+            how.want
+        };
+        let flags = match (want.read, want.write) {
             (false, false) => OFlags::PATH,
             (true, false) => OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY,
             (false, true) => OFlags::WRONLY | OFlags::NONBLOCK | OFlags::NOCTTY,
             (true, true) => OFlags::RDWR | OFlags::NONBLOCK | OFlags::NOCTTY,
         };
         let errno = match self.open_path(path, flags) {
-            Ok(fd) => return Ok((fd, how.want.read, how.want.write)),
+            Ok(fd) => return Ok((fd, want.read, want.write)),
             Err(e) => e,
         };
         match errno {

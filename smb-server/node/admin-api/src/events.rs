@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Everything that may happen.
-pub const KINDS: [&str; 22] = [
+pub const KINDS: [&str; 23] = [
     "node_up",
     "node_down",
     "node_draining",
@@ -26,6 +26,7 @@ pub const KINDS: [&str; 22] = [
     "break_failed",
     "writes_lost",
     "delete_due",
+    "rename_interrupted",
     FILE_CHANGED,
 ];
 

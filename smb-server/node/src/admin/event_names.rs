@@ -49,6 +49,7 @@ fn party_of(records: &Records, event: &Event) -> Option<Party> {
         Event::SessionEnded { session, .. } => records.party_of_session(*session),
         Event::OpenTaken { open, .. }
         | Event::OpenReclaimed { open, .. }
+        | Event::RenameInterrupted { open, .. }
         | Event::OplockBreak { open, .. } => records.party_of_open(*open),
         Event::LeaseBreak { file, lease, .. } => on_file(file, Some(*lease)),
         Event::BreakFailed {

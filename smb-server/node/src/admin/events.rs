@@ -427,6 +427,14 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
                 ..of("open_reclaimed", text)
             }
         }
+        Event::RenameInterrupted { open, node } => {
+            let text = format!("node {node} checks an interrupted rename for handle {open}");
+            EventLine {
+                open: Some(open.to_string()),
+                node: Some(node.0),
+                ..of("rename_interrupted", text)
+            }
+        }
         Event::OpensExpired { opens } => of(
             "opens_expired",
             format!(

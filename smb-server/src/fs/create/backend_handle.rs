@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use persistence_model::{Command, Durability, FileKey, Grant, OpenId, RequestedOplock, WriteState};
+use persistence_model::{
+    Command, Durability, FileKey, Grant, OpenId, RequestedOplock, ShareOption, WriteState,
+};
 use smb_backend::{BackendError, BackendFile, RelPath, Stability};
 use smb_types::{AccessMask, LeaseState, NtStatus};
 
-use super::{params::CreateParams, plan};
+use super::{interrupted_rename, params::CreateParams, plan};
 use crate::{
     access::{Allowed, Names},
     blocking::{blocking, waiting},
@@ -29,7 +31,7 @@ pub(super) struct BackendHandle {
     /// The most that the client could have had.
     pub(super) maximal: AccessMask,
     /// The kernel lease behind what its client may cache, on a share with `shared-use`.
-    pub(super) watch: Option<Watch>,
+    pub(super) watch: Option<Arc<Watch>>,
 }
 
 impl BackendHandle {
@@ -60,11 +62,19 @@ impl BackendHandle {
         if !share.features().shared_use {
             return None;
         }
-        if self.stream.is_none() && params.oplock != RequestedOplock::None {
+        if self.watch.is_none() && self.stream.is_none() && params.oplock != RequestedOplock::None {
             let writes = local_programs::limited(params.oplock, params.durability, LeaseState::RWH);
-            self.watch = Watch::take(&*self.file, local_programs::caches_writes(writes));
+            self.watch = Watch::take(
+                &self.file,
+                self.granted,
+                local_programs::caches_writes(writes),
+            );
         }
-        Some(self.watch.as_ref().map_or(LeaseState::NONE, Watch::caching))
+        Some(
+            self.watch
+                .as_deref()
+                .map_or(LeaseState::NONE, Watch::caching),
+        )
     }
 }
 
@@ -217,42 +227,72 @@ pub(crate) async fn close(server: &Arc<Server>, open: OpenId) {
 /// # Errors
 /// FILE_NOT_AVAILABLE, as [`MISSING`] if the file is not found.
 pub(super) fn open_recorded(
+    server: &Server,
     tree: &TreeConnect,
     record: &persistence_model::Open,
 ) -> Result<(BackendHandle, bool), Refusal> {
     match find_recorded(&tree.share, record)? {
         Some(found) => Ok(found),
-        None => Ok((find_moved(tree, record)?.ok_or(MISSING)?, false)),
+        None => Ok((find_moved(server, tree, record)?.ok_or(MISSING)?, false)),
     }
 }
 
-/// Opens a file that was moved outside SMB. The handle keeps its recorded name, as it did before.
-fn find_moved(
+/// Opens a file that was moved outside SMB, within its share or into a share around that. The
+/// handle keeps its recorded name, as it did before.
+pub(super) fn find_moved(
+    server: &Server,
     tree: &TreeConnect,
     record: &persistence_model::Open,
 ) -> Result<Option<BackendHandle>, Refusal> {
-    let share = &tree.share;
     let was = Target::of_record(&record.path).filter(|was| was.path.snapshot().is_none());
-    let (Some(names), Some(file), Some(mut at)) = (share.names(), record.file, was) else {
-        return Ok(None);
-    };
-    let was = with_lookup_rules(&share.features(), at.path.clone(), record.is_posix());
-    let found = waiting(|| {
-        let Some(path) = names.search(&tree.root, &was, |key| {
-            share.file_key(key) == file.unnamed()
-        })?
-        else {
-            return Ok(None);
-        };
-        tracing::info!(share = share.name, from = %was, to = %path, "the file of a disconnected handle was moved outside SMB");
-        at.path = path;
-        open_if_same(names, share, record, &at, file, want_of(share, record))
+    let Some(mut was) = was else { return Ok(None) };
+    was.path = with_lookup_rules(&tree.share.features(), was.path, record.is_posix());
+    let mut found = search(&tree.share, &tree.root, record, &was)?;
+    // Home folders are private: nothing is found in another user's.
+    let around = server.store.with_state(|state| {
+        let around = state.nested_with(record.share).filter_map(|other| {
+            let path = state.path_in(record.share, &record.path, other)?;
+            let is_around = state.path_in(record.share, "", other).is_some();
+            (is_around && !state.share_has(other, &ShareOption::HomeFolders))
+                .then_some((other, Target::of_record(&path)?))
+        });
+        Vec::from_iter(around.filter(|_| tree.root.is_root()))
     });
-    let found = found.map_err(|_| NOT_VISIBLE)?;
+    for (other, was) in around {
+        if found.is_none() {
+            let other = server.share_by_id(other).ok_or(NOT_VISIBLE)?;
+            found = search(&other, &RelPath::root(), record, &was)?;
+        }
+    }
     Ok(found.map(|handle| BackendHandle {
-        path: was,
+        path: was.path,
         ..handle
     }))
+}
+
+/// Searches one share below `root` for the file of a record, and opens it.
+fn search(
+    share: &Share,
+    root: &RelPath,
+    record: &persistence_model::Open,
+    was: &Target,
+) -> Result<Option<BackendHandle>, Refusal> {
+    let (Some(names), Some(file)) = (share.names(), record.file) else {
+        return Ok(None);
+    };
+    let is_wanted = |key| share.file_key(key) == file.unnamed();
+    let found = waiting(|| {
+        let Some(path) = names.search(root, &was.path, is_wanted)? else {
+            return Ok(None);
+        };
+        tracing::info!(share = share.name, from = %was.path, to = %path, "the file of a disconnected handle was moved outside SMB");
+        let at = Target {
+            path,
+            ..was.clone()
+        };
+        open_if_same(names, share, record, &at, file, want_of(share, record))
+    });
+    found.map_err(|_| NOT_VISIBLE)
 }
 
 fn want_of(share: &Share, record: &persistence_model::Open) -> smb_backend::Want {
@@ -276,7 +316,7 @@ pub(crate) fn reopen_as(server: &Server, open: &Open) -> Result<Arc<dyn BackendF
     let record = server
         .store
         .with_state(|state| state.open(open.open_id).cloned());
-    let (below, _) = open_recorded(&open.tree, &record.ok_or(NOT_VISIBLE)?)?;
+    let (below, _) = open_recorded(server, &open.tree, &record.ok_or(NOT_VISIBLE)?)?;
     Ok(semantics::wrap(
         &open.tree.share,
         below.stream.as_deref(),
@@ -284,12 +324,16 @@ pub(crate) fn reopen_as(server: &Server, open: &Open) -> Result<Arc<dyn BackendF
     ))
 }
 
-/// Tells whether the rename that a record announces has happened.
+/// The key under the new name, if the rename that a record announces has happened.
 ///
 /// # Errors
 /// FILE_NOT_AVAILABLE when the file system does not say.
-pub(crate) fn is_renamed(share: &Share, record: &persistence_model::Open) -> Result<bool, Refusal> {
-    Ok(find_recorded(share, record)?.is_some_and(|(_, renamed)| renamed))
+pub(crate) fn renamed_key(
+    share: &Share,
+    record: &persistence_model::Open,
+) -> Result<Option<FileKey>, Refusal> {
+    let found = find_recorded(share, record)?.filter(|(_, renamed)| *renamed);
+    Ok(found.map(|(below, _)| share.file_key(below.file.key())))
 }
 
 pub(super) const MISSING: Refusal = Refusal::new(
@@ -297,7 +341,7 @@ pub(super) const MISSING: Refusal = Refusal::new(
     "the file of the open is not found in its share",
 );
 
-const NOT_VISIBLE: Refusal = Refusal::new(
+pub(super) const NOT_VISIBLE: Refusal = Refusal::new(
     NtStatus::FILE_NOT_AVAILABLE,
     "the file of the open is not visible at this node now",
 );
@@ -317,10 +361,19 @@ pub(super) fn find_recorded(
     ))?;
     let want = want_of(share, record);
     let mut failed = false;
-    for (path, renamed) in [
+    let mut places = [
         (record.pending_path.as_ref(), true),
         (Some(&record.path), false),
-    ] {
+    ];
+    let stream_rename = interrupted_rename::of_stream(record);
+    let is_old_name_first = match &stream_rename {
+        Some(rename) => !blocking(|| rename.has_left_unnamed(share, names, record))?,
+        None => was_to_be_replaced(record),
+    };
+    if is_old_name_first {
+        places.reverse();
+    }
+    for (path, renamed) in places {
         let Some(mut target) = path.and_then(|path| Target::of_record(path)) else {
             continue;
         };
@@ -334,7 +387,7 @@ pub(super) fn find_recorded(
         }
         match reopened {
             Ok(Some(below)) => {
-                if renamed && below.stream.is_none() {
+                if renamed && below.stream.is_none() && stream_rename.is_none() {
                     end_rename(share, names, record, &target);
                 }
                 return Ok(Some((below, renamed)));
@@ -347,6 +400,14 @@ pub(super) fn find_recorded(
         }
     }
     if failed { Err(NOT_VISIBLE) } else { Ok(None) }
+}
+
+/// Tells whether another open has announced to set the file aside. If that was for a replacement,
+/// the file has both names, and must keep the old one.
+fn was_to_be_replaced(record: &persistence_model::Open) -> bool {
+    let new = record.pending_path.as_deref().and_then(Target::of_record);
+    let own = RelPath::set_aside(record.id.0);
+    new.is_some_and(|new| new.path.is_set_aside() && !new.path.eq_ignore_case(&own))
 }
 
 /// Removes the old name that a rename has left beside the new one when its node died.
@@ -388,7 +449,8 @@ fn open_if_same(
         (reopened, _) => reopened,
     };
     match reopened {
-        Ok(allowed) if share.file_key(allowed.file.key()) == file => {
+        // A renamed stream may still be recorded under the key of its old name.
+        Ok(allowed) if share.file_key(allowed.file.key()).unnamed() == file.unnamed() => {
             Ok(Some(BackendHandle::new(allowed, target.stream.clone())))
         }
         Ok(_)

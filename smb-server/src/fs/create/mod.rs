@@ -5,6 +5,7 @@
 //! have a file open together.
 
 mod backend_handle;
+mod interrupted_rename;
 mod obstacles;
 mod open;
 mod params;
@@ -17,7 +18,8 @@ mod version;
 
 use std::sync::{Arc, OnceLock};
 
-pub(crate) use backend_handle::{close, is_renamed, is_still_there, reopen_as};
+pub(crate) use backend_handle::{close, is_still_there, renamed_key, reopen_as};
+pub(crate) use interrupted_rename::report_rename;
 pub(crate) use params::CreateParams;
 use persistence_model::Grant;
 use smb_backend::Metadata;

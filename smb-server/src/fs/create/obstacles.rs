@@ -11,7 +11,10 @@ use super::target_file::TargetFile;
 use crate::{
     access::Unproven,
     error::Refusal,
-    fs::{Caller, target::Found},
+    fs::{
+        Caller,
+        target::{Found, record_path},
+    },
     store::StoreExt as _,
 };
 
@@ -130,6 +133,31 @@ impl Named<'_> {
         delete.file.unnamed() == self.file.unnamed()
             && state.is_same_link(delete.file, &delete.link(), &link)
     }
+}
+
+/// [`removal_under_way`] for a name that a CREATE wants to be free. The CLOSE that deletes its file
+/// may have been answered to a replay.
+pub(super) async fn is_removed_soon(
+    caller: &dyn Caller,
+    found: Option<&Found>,
+) -> Result<bool, Refusal> {
+    let (Some(found), share) = (found, &caller.tree()?.share) else {
+        return Ok(false);
+    };
+    let file = share.file_key(found.metadata.key);
+    let is_due = |state: &State| state.deletes_of(file).any(|delete| state.is_due(delete));
+    if !caller.server().store.with_state(is_due) {
+        return Ok(false);
+    }
+    let path = record_path(&found.path, found.stream.as_deref());
+    let named = Named {
+        file,
+        share: share.share_id,
+        path: &path,
+    };
+    let is_this_name = |state: &State| state.deletes_of(file).any(|it| named.goes_with(state, it));
+    Ok(caller.server().store.with_state(is_this_name)
+        && removal_under_way(caller, Some(named)).await?)
 }
 
 /// A file whose last open has gone is there only until its node has removed it: waits for that.

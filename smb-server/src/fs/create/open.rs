@@ -21,11 +21,13 @@ use smb_backend::{BackendError, FileKind};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::{AccessMask, CreateAction, CreateDisposition, LeaseState, NtStatus};
 
-use self::create_guid::{is_known_replay, refuse_second};
+use self::create_guid::{caching_of_first_try, is_known_replay, refuse_second};
 use super::{
     Opened,
     backend_handle::{self, BackendHandle},
-    obstacles::{Named, check_streams_share_delete, is_finished_soon, open_when_free},
+    obstacles::{
+        Named, check_streams_share_delete, is_finished_soon, is_removed_soon, open_when_free,
+    },
     params::CreateParams,
     plan::{self, Plan},
     target_file::TargetFile,
@@ -194,7 +196,11 @@ impl OpenAttempt<'_> {
             Err(refusal) if self.may_be_answered(&refusal, found.as_ref()) => {
                 return self.ask_for_replay(refusal).await;
             }
-            Err(refusal) => return Err(refusal),
+            Err(refusal) => {
+                let is_again = refusal.status == NtStatus::OBJECT_NAME_COLLISION
+                    && Box::pin(is_removed_soon(self.caller, found.as_ref())).await?;
+                return is_again.then_some(AttemptEnd::Again).ok_or(refusal);
+            }
         };
         let Some(target) = target else {
             let missing = Refusal::new(
@@ -282,7 +288,9 @@ impl OpenAttempt<'_> {
             other => other,
         };
         let oplock = params.oplock_for(wanted.is_directory);
-        let oplock = wanted.caching.map_or(oplock, |most| {
+        let caching = self.is_known.then(|| caching_of_first_try(caller, params));
+        let caching = caching.flatten().or(wanted.caching);
+        let oplock = caching.map_or(oplock, |most| {
             local_programs::limited(oplock, durability, most)
         });
         if let (RequestedOplock::Lease(lease), RequestedOplock::None) = (params.oplock, oplock) {
@@ -353,15 +361,18 @@ impl OpenAttempt<'_> {
         file: Option<Unproven>,
         overwrites: bool,
     ) -> Result<AttemptEnd, Refusal> {
-        let unproven = match file.filter(|_| target.needs_no_data(found, overwrites)) {
+        let watch = target.watch_of_own_lease(self.caller, found, overwrites);
+        let shared = (watch.as_ref())
+            .map(|it| Unproven::new(Arc::clone(&it.descriptor.file), found.path.clone()));
+        let unproven = match shared.or(file.filter(|_| target.needs_no_data(found, overwrites))) {
             None => open_when_free(self.caller, target, found, overwrites).await?,
-            looked_at => looked_at,
+            at_hand => at_hand,
         };
         let Some(unproven) = unproven else {
             return Ok(AttemptEnd::Again);
         };
         let mut handle = match target.prove(unproven, found, overwrites) {
-            Ok(handle) => handle,
+            Ok(handle) => BackendHandle { watch, ..handle },
             // What the first try had made, and given a descriptor that lets its creator do less
             // than the CREATE itself.
             Err(refusal) if self.is_known => return self.ask_for_replay(refusal).await,
@@ -421,11 +432,16 @@ impl OpenAttempt<'_> {
             {
                 Ok(AttemptEnd::Again)
             }
-            Outcome::Replayed(grant) => self.replayed(grant).await,
+            // These two open the file again, which the kernel lease of `handle` would prevent.
+            Outcome::Replayed(grant) => {
+                drop(handle);
+                self.replayed(grant).await
+            }
             Outcome::Reserved {
                 open,
                 resumed: true,
             } => {
+                drop(handle);
                 let change = self.take_up(target, open);
                 self.complete(target, open, change).await
             }
@@ -456,7 +472,7 @@ impl OpenAttempt<'_> {
         kind: FileKind,
     ) -> Result<AttemptEnd, Refusal> {
         let may = target.may_create(kind)?;
-        if self.parent_is_going(target) {
+        if self.parent_is_going(target).await? {
             return Err(Refusal::new(
                 NtStatus::DELETE_PENDING,
                 "the directory is being deleted",
@@ -509,7 +525,7 @@ impl OpenAttempt<'_> {
     ) -> FileChange {
         let is_file = !is_directory && handle.stream.is_none();
         handle.watch = is_file
-            .then(|| local_programs::watch_new(&target.tree.share, &*handle.file))
+            .then(|| local_programs::watch_new(&target.tree.share, &handle.file, handle.granted))
             .flatten();
         let (action, filter) = match handle.stream {
             Some(_) => (NotifyAction::AddedStream, CompletionFilter::STREAM_NAME),

@@ -15,6 +15,7 @@ use tokio::sync::SemaphorePermit;
 use super::{
     Opened,
     backend_handle::{self, BackendHandle},
+    interrupted_rename,
     params::{CreateParams, Reconnect},
     survival,
 };
@@ -49,8 +50,7 @@ pub(super) async fn reconnect(
     let mut result = attempt(caller, &share, params, reconnect).await;
     let is_missing =
         |result: &Result<_, _>| matches!(result, Err(it) if *it == backend_handle::MISSING);
-    // Shared storage may hide a file while one of its servers is down.
-    if is_missing(&result) && !share.is_on_shared_storage() {
+    if is_missing(&result) && !may_hide_files(&share) {
         let path = steady_path(caller, open).await?;
         result = attempt(caller, &share, params, reconnect).await;
         if is_missing(&result) && path.is_some() && path == steady_path(caller, open).await? {
@@ -67,6 +67,14 @@ pub(super) async fn reconnect(
         handle_timeouts::extend(caller.server(), session, share.share_id, Some(open)).await;
     }
     result
+}
+
+/// Shared storage may hide a file while one of its servers is down. CephFS waits instead.
+fn may_hide_files(share: &Share) -> bool {
+    share
+        .names()
+        .map(|names| names.capabilities())
+        .is_some_and(|can| can.shared && smb_backend::CephClient::of(&can.kind).is_none())
 }
 
 /// The current path of an open. None: a client is renaming its file.
@@ -264,7 +272,7 @@ fn prepare(caller: &dyn Caller, reconnect: Reconnect) -> Result<Option<BackendHa
     let Some(record) = record else {
         return Ok(None);
     };
-    match backend_handle::open_recorded(caller.tree()?, &record) {
+    match backend_handle::open_recorded(caller.server(), caller.tree()?, &record) {
         Ok((below, _)) if record.client_guid == caller.connection().client_guid() => {
             with_locks(caller, record.id, below).map(Some)
         }
@@ -294,7 +302,7 @@ fn reopen(caller: &dyn Caller, open: OpenId) -> Result<BackendHandle, Refusal> {
     with_locks(
         caller,
         open,
-        backend_handle::open_recorded(caller.tree()?, &record)?.0,
+        backend_handle::open_recorded(caller.server(), caller.tree()?, &record)?.0,
     )
 }
 
@@ -312,10 +320,10 @@ fn with_locks(
 
 async fn answer(
     caller: &mut dyn Caller,
-    grant: Grant,
+    mut grant: Grant,
     below: BackendHandle,
 ) -> Result<Opened, Refusal> {
-    settle_rename(caller, &grant, &below).await;
+    interrupted_rename::settle(caller, &mut grant, &below).await?;
     let metadata = blocking(|| below.file.metadata())?;
     let open = backend_handle::attach(caller, &grant, below).await?;
     if open.is_directory {
@@ -334,26 +342,6 @@ async fn answer(
         open,
         metadata,
     })
-}
-
-/// Reports what became of a rename whose node died in the middle of it.
-pub(super) async fn settle_rename(caller: &dyn Caller, grant: &Grant, below: &BackendHandle) {
-    let Some(pending) = &grant.pending_path else {
-        return;
-    };
-    let now = record_path(&below.path, below.stream.as_deref());
-    let done = persistence_model::fold_path(&now) == persistence_model::fold_path(pending);
-    let command = Command::RenameDone {
-        open: grant.open,
-        done,
-        by: caller.server().store.incarnation(),
-    };
-    if let Err(refusal) = caller.server().propose(command).await {
-        tracing::warn!(
-            because = refusal.because,
-            "interrupted rename not settled: the next open of the file settles it"
-        );
-    }
 }
 
 /// The grant that a record stands for.

@@ -108,7 +108,7 @@ async fn is_written_back(
     record: &Record,
     cache: &WriteCache,
 ) -> Result<bool, Refusal> {
-    let (below, _) = backend_handle::open_recorded(caller.tree()?, record)?;
+    let (below, _) = backend_handle::open_recorded(caller.server(), caller.tree()?, record)?;
     waiting(|| {
         below.file.read_at(0, &mut [0])?;
         below.file.flush()
@@ -134,6 +134,6 @@ fn is_synced_here(
     if !is_same_boot {
         return Ok(false);
     }
-    let (below, _) = backend_handle::open_recorded(caller.tree()?, record)?;
+    let (below, _) = backend_handle::open_recorded(caller.server(), caller.tree()?, record)?;
     Ok(waiting(|| below.file.flush()).is_ok())
 }

@@ -5,7 +5,9 @@
 
 use std::sync::Arc;
 
-use persistence_model::{NameClaim, Open as OpenRecord};
+use persistence_model::{
+    LeaseId, NameClaim, Open as OpenRecord, RequestedDurability, RequestedOplock,
+};
 use smb_backend::{
     BackendError, BackendFile as _, CreateArgs, FileKind, Metadata, Overwrite, Security, Stability,
     Want,
@@ -22,6 +24,7 @@ use crate::{
         apple_double::{self, InPlace, InPlaceStream},
         target::{self, Found},
     },
+    local_programs::{self, Watch},
     state::TreeConnect,
 };
 
@@ -245,6 +248,31 @@ impl<'a> TargetFile<'a> {
         let is_directory = found.metadata.is_directory();
         plan::want(self.params.access, is_directory, overwrites) == Want::PATH_ONLY
             && !self.params.access.contains(AccessMask::MAXIMUM_ALLOWED)
+    }
+
+    /// On a share with `shared-use`: the kernel lease that another open with the same lease key has.
+    /// A handle that may outlive its session needs a descriptor of its own, which ends with it.
+    pub(super) fn watch_of_own_lease(
+        &self,
+        caller: &dyn Caller,
+        found: &Found,
+        overwrites: bool,
+    ) -> Option<Arc<Watch>> {
+        let params = self.params;
+        let RequestedOplock::Lease(lease) = params.oplock else {
+            return None;
+        };
+        if !self.asker.features().shared_use || params.durability != RequestedDurability::None {
+            return None;
+        }
+        let lease = LeaseId {
+            client_guid: caller.connection().client_guid(),
+            key: lease.key,
+        };
+        let wants_most = params.access.contains(AccessMask::MAXIMUM_ALLOWED);
+        let want = plan::want(params.access, false, overwrites || wants_most);
+        let file = self.tree.share.file_key(found.metadata.key);
+        local_programs::watch_of_lease(caller.server(), (file, lease), want)
     }
 
     /// Opens what was found; None when the name is another file's by now.

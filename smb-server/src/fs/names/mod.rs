@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use smb_proto::info::{DispositionFlags, FileLinkInformation, FileRenameInformation};
 
+pub(crate) use self::name_change::report_interrupted;
 use super::{Caller, FileOp, change::Change};
 use crate::{error::Refusal, state::Open};
 

@@ -4,7 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use persistence_model::Command;
+use persistence_model::{Command, OpenId, State};
 use smb_types::NtStatus;
 use tokio::sync::MutexGuard;
 
@@ -54,28 +54,53 @@ pub(super) async fn failed(server: &Arc<Server>, open: &Arc<Open>, refusal: &Ref
     });
 }
 
+/// Reports the outcome of a rename that an open has taken over from one that has ended.
+pub(crate) async fn report_interrupted(server: Arc<Server>, id: OpenId) {
+    let is_due = |state: &State| {
+        (state.open(id)).is_some_and(|record| {
+            record.pending_path.is_some() && record.is_owned_by(server.store.incarnation())
+        })
+    };
+    while server.store.with_state(is_due) {
+        // Its CREATE may not be answered yet.
+        if let Some(open) = server.open(id) {
+            let _turn = open.name_change.lock().await;
+            if release(&server, &open).await.is_ok() {
+                return;
+            }
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+        if server.store.catch_up().await == Err(crate::StoreError::Stopping) {
+            return;
+        }
+    }
+}
+
 async fn release(server: &Server, open: &Open) -> Result<(), Refusal> {
     let record = server.store.with_state(|state| {
         let record = state.open(open.open_id)?;
         (record.pending_path.is_some() || record.claim.is_some()).then(|| record.clone())
     });
     let Some(record) = record else { return Ok(()) };
-    let (id, by) = (open.open_id, server.store.incarnation());
-    let command = match (&record.pending_path, &open.tree.share.io) {
+    let renamed = match (&record.pending_path, &open.tree.share.io) {
         (Some(_), Some(io)) => {
             let _slot = io.slot().await;
-            let done = create::is_renamed(&open.tree.share, &record)?;
-            Command::RenameDone { open: id, done, by }
+            Some(create::renamed_key(&open.tree.share, &record)?)
         }
-        _ => Command::ClaimName {
-            open: id,
-            claim: None,
-            by,
-        },
+        _ => None,
     };
     // The handle may have been reclaimed meanwhile, and have announced another name.
     if open.ended.is_cancelled() {
         return Ok(());
     }
+    if let Some(new) = renamed {
+        let old = record.file.unwrap_or(open.file);
+        return (create::report_rename(server, record.id, old, new).await).map(drop);
+    }
+    let command = Command::ClaimName {
+        open: record.id,
+        claim: None,
+        by: server.store.incarnation(),
+    };
     server.propose(command).await.map(drop)
 }

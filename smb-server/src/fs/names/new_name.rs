@@ -129,6 +129,11 @@ pub(super) async fn check_directory_sharing(
                 .collect()
         })
     };
+    if in_the_way(caller).is_empty() {
+        return Ok(());
+    }
+    // Another node may have answered its CLOSE already.
+    caller.server().store.catch_up().await?;
     let found = in_the_way(caller);
     if let Some(Some(file)) = found
         .first()

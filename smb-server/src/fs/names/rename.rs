@@ -166,7 +166,7 @@ async fn try_rename(
         None => Way::NotMade,
     };
     let announced = match way {
-        Way::Made => Ok(()),
+        Way::Made(_) => Ok(()),
         Way::NamesChanged => return Ok(false),
         _ => announce(caller, open, &new_name, info.replaces(), replaced).await,
     };
@@ -194,13 +194,12 @@ async fn try_rename(
     let renaming = caller.server().store.begin_io(open.file, open.open_id);
     let result = rename();
     drop(renaming);
-    conclude(caller, open, matches!(result, Ok(true))).await?;
-    if !result? {
-        return Ok(false);
+    Box::pin(way.conclude(caller, open, result == Ok(true))).await?;
+    if result == Ok(true) {
+        opens_moved(caller.server(), open.tree.share.share_id, open.file, to);
+        *open.path.write() = to.clone();
     }
-    opens_moved(caller.server(), open.tree.share.share_id, open.file, to);
-    *open.path.write() = to.clone();
-    Ok(true)
+    result
 }
 
 /// What has to happen before a rename is announced.

@@ -9,7 +9,7 @@ use persistence_model::{
     Command, FileKey, Link, OpenId, OpenRequest, Outcome, PendingDelete, RequestedDurability,
     RequestedOplock, State,
 };
-use smb_backend::RelPath;
+use smb_backend::{FileKind, RelPath};
 use smb_proto::info::NotifyAction;
 use smb_types::{AccessMask, CreateOptions, FileAttributes, NtStatus, ShareAccess};
 
@@ -24,12 +24,14 @@ use crate::{
     fs::{
         Caller, apple_double,
         change::{Change, Name},
-        conflicts, create, location,
+        conflicts, create,
+        deletion::backend_key,
+        location,
         target::Target,
         wait::propose_and_wait,
     },
     state::Open,
-    store::StoreExt as _,
+    store::{IoGuard, StoreExt as _},
 };
 
 /// Format level from which all nodes know where files are that were set aside.
@@ -79,8 +81,8 @@ pub(super) async fn delete(
 
 /// What came of making way for a replacement.
 pub(super) enum Way {
-    /// The rename is announced, and the file that has the new name is set aside.
-    Made,
+    /// The rename is announced, and the file that has the new name also has a hidden one.
+    Made(Replaced),
     /// Nothing was done: no client has that file open.
     NotOpen,
     /// Nothing was done: it cannot be set aside.
@@ -89,7 +91,54 @@ pub(super) enum Way {
     NamesChanged,
 }
 
+/// A file that is about to lose its name. [`Way::conclude`] must follow.
+pub(super) struct Replaced {
+    leaving: Leaving,
+    /// A reclaim at another node waits for this before it looks which name exists.
+    renaming: IoGuard,
+}
+
+impl Replaced {
+    /// Lets the file's opens follow it to the hidden name if it has been replaced, and removes that
+    /// name if not.
+    async fn conclude(
+        self,
+        caller: &mut dyn Caller,
+        open: &Open,
+        is_replaced: bool,
+    ) -> Result<(), Refusal> {
+        let Self { leaving, renaming } = self;
+        if let (false, Some(names)) = (is_replaced, open.tree.share.names()) {
+            let (aside, key) = (
+                RelPath::set_aside(leaving.open.0),
+                backend_key(leaving.file),
+            );
+            // What stays is swept later.
+            _ = blocking(|| names.remove_set_aside(&aside, key, FileKind::File));
+        }
+        drop(renaming);
+        let reported = report(caller, open, &leaving, is_replaced).await;
+        // After a lost report, another open of the file takes the announcement over.
+        create::close(caller.server(), leaving.open).await;
+        reported
+    }
+}
+
 impl Way {
+    /// Ends the announcement of the rename, and that of the file that it was to replace.
+    pub(super) async fn conclude(
+        self,
+        caller: &mut dyn Caller,
+        open: &Open,
+        done: bool,
+    ) -> Result<(), Refusal> {
+        let reported = match self {
+            Self::Made(replaced) => replaced.conclude(caller, open, done).await,
+            Self::NotOpen | Self::NotMade | Self::NamesChanged => Ok(()),
+        };
+        rename::conclude(caller, open, done).await.and(reported)
+    }
+
     /// Tells whether a client may have opened the file between this and the announcement.
     pub(super) fn is_outdated(&self, announced: &Result<(), Refusal>) -> bool {
         matches!((self, announced), (Self::NotOpen, Err(it)) if it.status == NtStatus::ACCESS_DENIED)
@@ -140,35 +189,53 @@ pub(super) async fn make_way(
         path,
         keeps_name: true,
     };
-    let result = announce_and_move(caller, open, new_name, &leaving, is_unchanged).await;
-    create::close(caller.server(), opened).await;
+    let result = announce_and_link(caller, open, new_name, leaving, is_unchanged).await;
+    if !matches!(result, Ok(Way::Made(_))) {
+        let (by, done) = (caller.server().store.incarnation(), false);
+        let is_announced = |state: &State| {
+            state
+                .open(opened)
+                .is_some_and(|it| it.pending_path.is_some())
+        };
+        if caller.server().store.with_state(is_announced) {
+            _ = (caller.server().propose(Command::RenameDone {
+                open: opened,
+                done,
+                by,
+            }))
+            .await;
+        }
+        create::close(caller.server(), opened).await;
+    }
     result
 }
 
-/// Setting aside cannot be undone, so both renames are announced before it. They are announced in
-/// the order of their files: two requests that replace each other's file would else wait for ever.
-async fn announce_and_move(
+/// Both renames are announced in the order of their files: two requests that replace each other's
+/// file would else wait for ever.
+async fn announce_and_link(
     caller: &mut dyn Caller,
     open: &Open,
     new_name: &NewName,
-    leaving: &Leaving,
+    leaving: Leaving,
     is_unchanged: impl Fn(&dyn Caller) -> Result<bool, Refusal>,
 ) -> Result<Way, Refusal> {
     let is_own_first = open.file < leaving.file;
     if is_own_first {
         rename::announce(caller, open, new_name, true, None).await?;
     }
-    let may_leave = announce(caller, open, leaving).await?;
+    let may_leave = announce(caller, open, &leaving).await?;
     if !is_own_first {
         rename::announce(caller, open, new_name, true, None).await?;
     }
+    let renaming = caller.server().store.begin_io(leaving.file, leaving.open);
     let way = if !is_unchanged(caller)? {
         Way::NamesChanged
-    } else if may_leave && move_aside(caller, open, leaving).await? {
-        return Ok(Way::Made);
+    } else if may_leave && move_aside(caller, open, &leaving) {
+        return Ok(Way::Made(Replaced { leaving, renaming }));
     } else {
         Way::NotMade
     };
+    drop(renaming);
     rename::conclude(caller, open, false).await?;
     Ok(way)
 }
@@ -246,7 +313,14 @@ async fn set_aside(
     open: &Open,
     leaving: &Leaving,
 ) -> Result<bool, Refusal> {
-    Ok(announce(caller, open, leaving).await? && move_aside(caller, open, leaving).await?)
+    if !announce(caller, open, leaving).await? {
+        return Ok(false);
+    }
+    let renaming = caller.server().store.begin_io(leaving.file, leaving.open);
+    let done = move_aside(caller, open, leaving);
+    drop(renaming);
+    report(caller, open, leaving, done).await?;
+    Ok(done)
 }
 
 /// Announces the move. False: the records refuse it.
@@ -273,14 +347,8 @@ async fn announce(
 }
 
 /// Carries out an announced move. False: the file system refuses it.
-async fn move_aside(
-    caller: &mut dyn Caller,
-    open: &Open,
-    leaving: &Leaving,
-) -> Result<bool, Refusal> {
+fn move_aside(caller: &dyn Caller, open: &Open, leaving: &Leaving) -> bool {
     let aside = RelPath::set_aside(leaving.open.0);
-    let asker = caller.asker()?;
-    let by = caller.server().store.incarnation();
     // The file may have been renamed while the announcement waited, by a client or outside SMB.
     let recorded = caller
         .server()
@@ -290,35 +358,40 @@ async fn move_aside(
         || leaving.path.clone(),
         |target| target.path.looked_up_like(&leaving.path),
     );
-    let renaming = caller.server().store.begin_io(leaving.file, leaving.open);
     let moved = conflicts::check_still_owned(caller, open).and_then(|()| {
+        let asker = caller.asker()?;
         let may = asker.may_set_aside(leaving.granted, &from, &aside, leaving.keeps_name)?;
         location::check_path(open, &from, leaving.file)?;
         Ok(blocking(|| {
             asker.names().set_aside(&may, open.stability())
         })?)
     });
-    drop(renaming);
-    let done = moved.is_ok();
-    let conclusion = Command::RenameDone {
-        open: leaving.open,
-        done,
-        by,
-    };
-    check_outcome(&caller.server().propose(conclusion).await?)?;
-    if let Err(refusal) = moved {
+    if let Err(refusal) = &moved {
         tracing::debug!(
             status = %refusal.status,
             "a file that others have open keeps its name until they have closed it"
         );
-        return Ok(false);
     }
-    opens_moved(
-        caller.server(),
-        open.tree.share.share_id,
-        leaving.file,
-        &aside,
-    );
-    mark(caller, leaving.open, &open.ended, true).await?;
-    Ok(true)
+    moved.is_ok()
+}
+
+/// Ends the announcement, and marks a file that has moved.
+async fn report(
+    caller: &mut dyn Caller,
+    open: &Open,
+    leaving: &Leaving,
+    done: bool,
+) -> Result<(), Refusal> {
+    let conclusion = Command::RenameDone {
+        open: leaving.open,
+        done,
+        by: caller.server().store.incarnation(),
+    };
+    check_outcome(&caller.server().propose(conclusion).await?)?;
+    if !done {
+        return Ok(());
+    }
+    let (share, aside) = (open.tree.share.share_id, RelPath::set_aside(leaving.open.0));
+    opens_moved(caller.server(), share, leaving.file, &aside);
+    mark(caller, leaving.open, &open.ended, true).await
 }

@@ -1,6 +1,6 @@
 //! State that most opens never need.
 
-use std::sync::{OnceLock, atomic::AtomicBool};
+use std::sync::{Arc, OnceLock, atomic::AtomicBool};
 
 use parking_lot::Mutex;
 use smb_backend::{RelPath, SetBasic};
@@ -23,6 +23,8 @@ pub(crate) struct OptionalState {
     pub(crate) has_kernel_locks: AtomicBool,
     /// Held while its locks in the kernel differ from its records.
     pub(crate) lock_change: tokio::sync::Mutex<()>,
+    /// Its descriptor, if a kernel lease was taken on that.
+    pub(crate) leased_descriptor: OnceLock<Arc<crate::local_programs::LeasedDescriptor>>,
     /// Held while its writes are reported as unsynced.
     pub(crate) unsynced_report: tokio::sync::Mutex<()>,
     /// Held while an asynchronous read is submitted, and while a write is.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use persistence_model::{Command, Grant, LeaseId, NameClaim, Open, OpenId, OpenRequest, Outcome};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
-use smb_types::{CreateAction, CreateDisposition, NtStatus};
+use smb_types::{CreateAction, NtStatus};
 
 use super::{AttemptEnd, Failure, FileChange, OpenAttempt};
 use crate::{
@@ -16,8 +16,8 @@ use crate::{
         create::{
             Opened,
             backend_handle::{self, BackendHandle},
+            interrupted_rename,
             obstacles::{Named, removal_under_way},
-            reconnect::settle_rename,
             target_file::TargetFile,
         },
         data_change::note_resized,
@@ -44,7 +44,7 @@ impl OpenAttempt<'_> {
             }) => (handle, action, is_directory),
             Ok(FileChange::NameChanged) => {
                 self.abort(reservation).await;
-                return Ok(AttemptEnd::Again);
+                return Ok(AttemptEnd::NoReplay);
             }
             Err(Failure { refusal, is_kept }) => {
                 if !is_kept {
@@ -200,7 +200,7 @@ impl OpenAttempt<'_> {
     }
 
     /// The CREATE has been answered before, here or on another node: the same answer again.
-    pub(super) async fn replayed(&mut self, grant: Grant) -> Result<AttemptEnd, Refusal> {
+    pub(super) async fn replayed(&mut self, mut grant: Grant) -> Result<AttemptEnd, Refusal> {
         let open = match self.caller.session()?.open_by_id(grant.open) {
             Some(open) => {
                 self.caller.opened(open.file_id);
@@ -213,19 +213,21 @@ impl OpenAttempt<'_> {
                     NtStatus::FILE_NOT_AVAILABLE,
                     "the open was closed by force before it was answered",
                 ))?;
-                let share = &self.caller.tree()?.share;
-                let found = if self.params.disposition == CreateDisposition::Create {
-                    Some(backend_handle::open_recorded(self.caller.tree()?, &record)?)
-                } else {
-                    backend_handle::find_recorded(share, &record)?
+                let (server, tree) = (self.caller.server(), self.caller.tree()?);
+                // A first try that has changed the file is not repeated on another one.
+                let found = match backend_handle::find_recorded(&tree.share, &record)? {
+                    None if grant.create_action != CreateAction::Opened => {
+                        backend_handle::find_moved(server, tree, &record)?
+                    }
+                    found => found.map(|(handle, _)| handle),
                 };
-                let Some((handle, _)) = found else {
+                let Some(handle) = found else {
                     // The file went while the first try was granted, and its node died before it
                     // noticed: no client has heard of this open.
                     backend_handle::close(self.caller.server(), grant.open).await;
                     return Ok(AttemptEnd::NoReplay);
                 };
-                settle_rename(self.caller, &grant, &handle).await;
+                interrupted_rename::settle(self.caller, &mut grant, &handle).await?;
                 backend_handle::attach(self.caller, &grant, handle).await?
             }
         };
@@ -333,7 +335,19 @@ impl OpenAttempt<'_> {
     }
 
     /// Tells whether the directory that is to hold the target is marked for deletion.
-    pub(super) fn parent_is_going(&self, target: &TargetFile<'_>) -> bool {
+    pub(super) async fn parent_is_going(
+        &mut self,
+        target: &TargetFile<'_>,
+    ) -> Result<bool, Refusal> {
+        if !self.parent_is_marked(target) {
+            return Ok(false);
+        }
+        // Another node may have answered the request that takes the mark back.
+        self.caller.server().store.catch_up().await?;
+        Ok(self.parent_is_marked(target))
+    }
+
+    fn parent_is_marked(&self, target: &TargetFile<'_>) -> bool {
         let name = &self.params.target;
         let parent = if name.stream.is_some() {
             Some(name.path.clone())

@@ -1,7 +1,7 @@
 //! Recognizes a CREATE by its CreateGuid: a replay, or a second use of the same one.
 
 use persistence_model::OpenState;
-use smb_types::NtStatus;
+use smb_types::{LeaseState, NtStatus};
 
 use crate::{
     error::Refusal,
@@ -46,4 +46,21 @@ pub(super) fn is_known_replay(caller: &dyn Caller, params: &CreateParams) -> boo
         .server()
         .store
         .with_state(|state| state.opens_by_create_guid(create_guid).next().is_some())
+}
+
+/// On a share with `shared-use`: the most that a replay may ask to cache. It must name a lease if
+/// its first try did, whatever kernel lease is to be had now.
+pub(super) fn caching_of_first_try(
+    caller: &dyn Caller,
+    params: &CreateParams,
+) -> Option<LeaseState> {
+    let create_guid = params.create_guid.filter(|_| caller.is_replay())?;
+    if !caller.tree().ok()?.share.features().shared_use {
+        return None;
+    }
+    caller.server().store.with_state(|state| {
+        let mut known = state.opens_by_create_guid(create_guid);
+        let first = known.find(|open| open.replay_eligible)?;
+        Some(first.lease.map_or(LeaseState::NONE, |_| LeaseState::RH))
+    })
 }

@@ -1,10 +1,14 @@
 //! A replayed CREATE continues the reservation that its first try has left.
 
-use persistence_model::{Open, OpenId};
+use persistence_model::{Open, OpenId, State};
 use smb_types::{CreateAction, NtStatus};
 
 use super::{Failure, FileChange, OpenAttempt};
-use crate::{error::Refusal, fs::create::target_file::TargetFile, store::StoreExt as _};
+use crate::{
+    error::Refusal,
+    fs::{create::target_file::TargetFile, target::Found},
+    store::StoreExt as _,
+};
 
 /// What a reservation was made for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,6 +55,9 @@ impl OpenAttempt<'_> {
             let handle = target.make(&target.may_create(self.params.kind())?)?;
             return Ok(self.created(target, handle, self.params.is_directory()));
         };
+        if purpose == Purpose::Create && self.is_anothers(target, &found) {
+            return Ok(FileChange::NameChanged);
+        }
         let Some(handle) = target.open_left(&found, &record, purpose == Purpose::Overwrite)? else {
             return Err(Failure::kept(Refusal::new(
                 NtStatus::FILE_NOT_AVAILABLE,
@@ -69,5 +76,17 @@ impl OpenAttempt<'_> {
             action: CreateAction::Created,
             is_directory: found.metadata.is_directory(),
         })
+    }
+
+    /// Tells whether a program outside SMB must have put a file at the reserved name. The first try
+    /// has written no data, and its claim has kept other clients away.
+    fn is_anothers(&self, target: &TargetFile<'_>, found: &Found) -> bool {
+        let (metadata, store) = (&found.metadata, &self.caller.server().store);
+        let key = target.tree.share.file_key(metadata.key);
+        let is_used =
+            |state: &State| metadata.size > 0 || metadata.links > 1 || state.has_record_of(key);
+        let is_file = !metadata.is_directory() && found.stream.is_none();
+        (found.stream.is_none() && metadata.is_directory() != self.params.is_directory())
+            || (is_file && store.with_state(|state| state.holds_names() && is_used(state)))
     }
 }

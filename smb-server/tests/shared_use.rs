@@ -1,0 +1,57 @@
+//! Several opens with one lease key, on a share with `shared-use`.
+#![allow(missing_docs, reason = "a test")]
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use persistence_model::ShareOption;
+use rustix::fs::{FlockOperation, fcntl_lock};
+use smb_proto::{
+    Command,
+    message::lock::{LockElement, LockFlags, LockRequest},
+};
+use smb_types::{FileId, LeaseState, NtStatus};
+
+use crate::rig::{
+    machine::{Machine, body, kept},
+    requests::on_disk,
+};
+
+async fn lock_shared(client: &mut Machine, file_id: FileId) {
+    let request = LockRequest {
+        lock_sequence_index: 0,
+        lock_sequence_number: 0,
+        file_id,
+        locks: vec![LockElement {
+            offset: 0,
+            length: 1,
+            flags: LockFlags::SHARED | LockFlags::FAIL_IMMEDIATELY,
+        }],
+    };
+    let answer = client.ask(Command::Lock, body(|out| request.encode(out)));
+    assert_eq!(answer.await.0.status(), NtStatus::SUCCESS);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn opens_with_one_lease_key_keep_their_lease_until_a_program_opens_the_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let rig = on_disk(directory.path());
+    rig.set_option("plain", ShareOption::SharedUse);
+    let mut client = Machine::new(&rig, 1, "plain").await;
+    let mut opens = Vec::new();
+    for _ in 0..3 {
+        opens.push(client.open(&kept("report", 5)).await);
+    }
+    lock_shared(&mut client, opens[0]).await;
+    lock_shared(&mut client, opens[1]).await;
+    // The kernel lease and the second open's lock outlast the open that took the lease.
+    client.close(opens[0]).await;
+    assert_eq!(client.breaks, []);
+    let path = directory.path().join("report");
+    let program = tokio::task::spawn_blocking(|| std::fs::File::options().write(true).open(path));
+    let notice = client.next_break().await;
+    assert_eq!(notice.current_state, LeaseState::RWH);
+    client.acknowledge(&notice).await;
+    let file = program.await.unwrap().unwrap();
+    assert!(fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).is_err());
+    client.close(opens[1]).await;
+    fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).unwrap();
+}
