@@ -1,7 +1,8 @@
 #!/bin/bash
 # `run.sh PROGRAM [CHECK...]`: the SMB client of the Linux kernel against three nodes, as root, in a network of its own.
-# Checks: trees, versions, links, watch, address, anonymous, quotas, posix. The guest is emulated: only the rates of the
-# limited links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64.
+# Checks: trees, versions, links, watch, address, anonymous, quotas, posix, names. The guest is emulated: only the rates of
+# the limited links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64, and
+# HOLDFAST_LINUX_KILLS the number of kills in `names`.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/guest.sh"
@@ -163,6 +164,29 @@ check_address() {
   echo "address    $said synced writes over three kills of its holder, none lost, no error"
 }
 
+# A program that changes names while the holder of its address is killed again and again.
+check_names() {
+  local public=10.96.1.102 kills=${HOLDFAST_LINUX_KILLS:-10} kill holder round
+  mkdir -m 777 "$work/vms/names"
+  at 1 ip add "$public/24" >/dev/null
+  until_so guest "$MOUNT,persistenthandles,nostrictsync,closetimeo=0,handletimeout=20000 //$public/vms /run/old"
+  guest "rm -f /run/stop; perl $here/names.pl /run/old/names /run/stop >/run/names 2>&1 & looper=\$!"
+  has_gone_on() { (($(ls "$work/vms/names" | sort -n | tail -1) > round + 2)); }
+  for ((kill = 1; kill <= kills; kill++)); do
+    holder=$(at 1 ip list --json | jq --arg address $public '.[] | select(.address | startswith($address)) | .node')
+    kill -9 "${pid[$holder]}" && wait "${pid[$holder]}" 2>/dev/null || true
+    serve "$holder"
+    until_so eval 'round=$(ls "$work/vms/names" | sort -n | tail -1) && [ -n "$round" ]'
+    until_so has_gone_on
+    ((kill % 20)) || echo "names      $kill of $kills kills"
+  done
+  guest 'touch /run/stop; wait $looper; failed=$?; cat /run/names; [ $failed = 0 ]'
+  sed 's/^/names      /' <<<"$said"
+  [ -z "$(ls "$work/vms/names")" ]
+  echo "names      nothing is left after $kills kills"
+  guest "umount /run/old"
+}
+
 # Jobs that need Unix semantics, with the SMB3 POSIX extensions; then again, with their node killed in each job.
 check_posix() {
   local public=10.96.1.101 job holder
@@ -252,7 +276,7 @@ echo "Linux $said against three nodes"
 if (($# == 0)); then
   set -- trees versions links watch address anonymous quotas
   # Linux 6.12 mounts with the extensions, but git finds changes in a fresh clone.
-  if ((${said%%.*} >= 7)); then set -- "$@" posix; else echo "posix      NOT RUN: it needs Linux 7"; fi
+  if ((${said%%.*} >= 7)); then set -- "$@" posix names; else echo "posix and names NOT RUN: they need Linux 7"; fi
 fi
 for check; do "check_$check"; done
 echo "all held"
