@@ -71,8 +71,7 @@ soak: ## what a node at rest costs; then the same again and again for a quarter 
 chaos: ## 6,000 simulated clusters, the workload on real nodes, silent clients, a narrow link, file systems in trouble, then longer runs of faults on a real cluster
 	@chaos/scripts/setup.sh tests && $(OPTIMISED) && \
 	  $$CARGO_TARGET_DIR/optimised/chaos simulate --program store --seeds 2000 && \
-	  $$CARGO_TARGET_DIR/optimised/chaos simulate --program service --seeds 2000 && \
-	  $$CARGO_TARGET_DIR/optimised/chaos simulate --program workload --seeds 2000 && \
+	  $$CARGO_TARGET_DIR/optimised/chaos simulate --program workload --seeds 4000 && \
 	  $$CARGO_TARGET_DIR/optimised/chaos workload --kill --seeds 100 && \
 	  $$CARGO_TARGET_DIR/optimised/chaos clusterfs --on disk --on bindfs && \
 	  cargo build -p holdfast -p chaos && cargo test -p chaos --test all -- silence narrow_link --nocapture && \

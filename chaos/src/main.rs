@@ -362,7 +362,7 @@ fn run_simulate(args: &SimulateArgs) -> anyhow::Result<bool> {
     let (program, bug) = (args.program, args.plant);
     anyhow::ensure!(
         bug.is_none() || program != Program::Store,
-        "--plant wants --program service or workload: only there are the places for it"
+        "--plant wants --program workload: only there are the places for it"
     );
     if let Some(seed) = args.seed {
         let keep_trace = !args.json;

@@ -63,11 +63,6 @@ fn a_hundred_seeds_keep_every_promise() {
 }
 
 #[test]
-fn a_hundred_seeds_of_the_file_service_keep_every_promise() {
-    assert_good(&series(Program::Service, None));
-}
-
-#[test]
 fn a_hundred_seeds_of_the_workload_answer_as_one_server() {
     assert_good(&series(Program::Workload, None));
 }
@@ -122,13 +117,8 @@ fn simulated_clients_cause_every_command_and_file_operation() {
         .map(|op| format!("first operation {op:?}"));
     let mut missing: Vec<String> = commands.chain(operations).collect();
     for seed in 1..=40 {
-        let program = if seed % 4 == 0 || seed % 8 == 2 {
-            Program::Service
-        } else {
-            Program::Workload
-        };
         let report = make(Run {
-            program,
+            program: Program::Workload,
             keep_trace: true,
             ..run(3, seed)
         });
@@ -143,7 +133,7 @@ fn simulated_clients_cause_every_command_and_file_operation() {
 #[test]
 fn planted_bugs_are_found() {
     for bug in Bug::ALL {
-        let totals = series(bug.program(), Some(bug));
+        let totals = series(Program::Workload, Some(bug));
         assert!(!totals.failed.is_empty(), "{bug:?} in {} runs", totals.runs);
         assert!(totals.acknowledged > 0, "{bug:?}: no run has started");
     }
@@ -181,9 +171,9 @@ fn replay(run: Run) -> String {
 fn the_same_seed_gives_the_same_run() {
     for (nodes, seed, program) in [
         (3, 7, Program::Store),
-        (3, 11, Program::Service),
+        (3, 11, Program::Workload),
         (5, 12, Program::Store),
-        (5, 13, Program::Service),
+        (5, 13, Program::Workload),
         (3, 14, Program::Workload),
     ] {
         let run = Run {
@@ -264,7 +254,7 @@ fn no_node_is_fenced_for_an_outage_of_all_links() {
         .flat_map(|nodes| [1, 2, 4, 5].map(|seed| (nodes, seed)))
     {
         let report = make(Run {
-            program: Program::Service,
+            program: Program::Workload,
             scenario: Some(Scenario::SwitchOutage),
             keep_trace: true,
             ..run(nodes, seed)

@@ -6,8 +6,8 @@
 /// A client that may count on no other client writing to the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Holding {
-    /// Who.
-    pub client: u8,
+    /// Who; each handle with a cache of its own counts as a client.
+    pub client: u32,
     /// When it heard that it has the right.
     pub from: u64,
     /// When it sent what gives the right up; None: never.
@@ -18,7 +18,7 @@ pub struct Holding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Access {
     /// Whose.
-    pub client: u8,
+    pub client: u32,
     /// When it was sent.
     pub from: u64,
     /// When the answer came.

@@ -85,7 +85,7 @@ fn halves(stream: TcpStream) -> io::Result<(Incoming, Outgoing)> {
 pub(super) struct Security {
     pub(super) session_id: u64,
     pub(super) signing: SigningKey,
-    pub(super) sealing: Option<Sealing>,
+    pub(super) sealing: Option<Arc<Sealing>>,
     pub(super) encrypt_all: bool,
     pub(super) sign_all: bool,
 }

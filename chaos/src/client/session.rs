@@ -109,7 +109,7 @@ impl Session {
         Self::set_up(connection, identity, previous_session_id, None).await
     }
 
-    /// Connects a further channel of a session that does not encrypt.
+    /// Connects a further channel of the session.
     pub async fn bind(
         &self,
         address: std::net::SocketAddr,
@@ -175,8 +175,11 @@ impl Session {
                     }
                 }
                 NtStatus::SUCCESS => {
-                    let security =
+                    let mut security =
                         secured(&mut initiator, &negotiated, &preauth, identity, &reply)?;
+                    if let Some(session) = bound {
+                        security.sealing = session.connection.sealing();
+                    }
                     connection.secure(security)?;
                     return Ok(Self {
                         connection: connection.clone(),
@@ -184,12 +187,7 @@ impl Session {
                         negotiated: Arc::new(negotiated),
                     });
                 }
-                status => {
-                    return Err(ClientError::Status {
-                        what: "SESSION_SETUP",
-                        status,
-                    });
-                }
+                status => return Err(refused(status)),
             }
         }
         Err(ClientError::Protocol("logon has no end"))
@@ -255,10 +253,12 @@ fn secured(
         ));
     }
     initiator.step(&response.security_buffer, random(), random(), now())?;
-    let sealing = keys.cipher.as_ref().map(|c| Sealing {
-        outgoing: c.encryption(Role::Client),
-        incoming: c.decryption(Role::Client),
-        nonces: NonceSequence::new(random()),
+    let sealing = keys.cipher.as_ref().map(|c| {
+        Arc::new(Sealing {
+            outgoing: c.encryption(Role::Client),
+            incoming: c.decryption(Role::Client),
+            nonces: NonceSequence::new(random()),
+        })
     });
     let encrypt_all =
         identity.encrypt || response.session_flags.contains(SessionFlags::ENCRYPT_DATA);
@@ -274,6 +274,11 @@ fn secured(
         encrypt_all,
         sign_all: identity.sign,
     })
+}
+
+const fn refused(status: NtStatus) -> ClientError {
+    let what = "SESSION_SETUP";
+    ClientError::Status { what, status }
 }
 
 async fn negotiate(

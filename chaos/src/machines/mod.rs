@@ -156,6 +156,9 @@ pub struct MachinesArgs {
     /// Run this many seeds of `chaos workload` instead; in every second one a machine loses power
     #[arg(long, value_name = "SEEDS", conflicts_with_all = ["fault", "exec"])]
     pub workload: Option<u64>,
+    /// The first seed of the workload
+    #[arg(long, default_value_t = 1, requires = "workload")]
+    pub from: u64,
     /// These features of the workload instead of each seed's (may be given several times)
     #[arg(long, value_enum, requires = "workload")]
     pub feature: Vec<crate::workload::Feature>,
@@ -276,7 +279,7 @@ pub async fn machines(
             .map(|()| true);
     }
     if let Some(seeds) = args.workload {
-        return workload::run(&lab, seeds, &args.feature, args.json).await;
+        return workload::run(&lab, (args.from, seeds), &args.feature, args.json).await;
     }
     if let Some(seconds) = args.random {
         let report = random::run(&lab, seconds, args.seed).await?;

@@ -44,9 +44,8 @@ pub enum Program {
     /// The replicated store, with simple records
     #[default]
     Store,
-    /// The file service: records of opens, SMB, clients
-    Service,
-    /// The file service, with clients that rename, link, lock and delete
+    /// The file service, with clients that reclaim, rename, link, lock and delete
+    #[value(alias = "service")]
     Workload,
 }
 
@@ -57,7 +56,7 @@ impl Program {
     fn jump(self, drawn: Duration) -> Duration {
         match self {
             Self::Store => drawn,
-            Self::Service | Self::Workload => drawn.min(Duration::from_millis(100)),
+            Self::Workload => drawn.min(Duration::from_millis(100)),
         }
     }
 
@@ -66,7 +65,7 @@ impl Program {
     fn small_message(self) -> usize {
         match self {
             Self::Store => 70,
-            Self::Service | Self::Workload => 250,
+            Self::Workload => 250,
         }
     }
 }
@@ -102,11 +101,15 @@ pub enum Bug {
     DeleteOnClose,
     /// The timeout of a persistent handle is taken in the wrong unit
     Timeout,
+    /// A replayed CREATE is told to try again for as long as the node of its first try lives
+    ReplayWaits,
+    /// The unlock of a POSIX open has no effect
+    PosixUnlock,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 16] = [
         Self::Barrier,
         Self::Break,
         Self::Reclaim,
@@ -121,22 +124,9 @@ impl Bug {
         Self::Refusal,
         Self::DeleteOnClose,
         Self::Timeout,
+        Self::ReplayWaits,
+        Self::PosixUnlock,
     ];
-
-    /// The program whose clients are meant to find it.
-    #[must_use]
-    pub const fn program(self) -> Program {
-        match self {
-            Self::Barrier
-            | Self::Break
-            | Self::Reclaim
-            | Self::Consent
-            | Self::Address
-            | Self::Cache
-            | Self::Rewrite => Program::Service,
-            _ => Program::Workload,
-        }
-    }
 }
 
 /// A run to make.

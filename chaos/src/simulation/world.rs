@@ -139,6 +139,13 @@ impl Trace {
         }
     }
 
+    /// Adds a line that is no part of the digest, if lines are kept.
+    pub(super) fn detail(&mut self, now: Duration, text: impl FnOnce() -> String) {
+        if let Some(lines) = &mut self.lines {
+            lines.push(format!("{:>9.3}    {}", now.as_secs_f64(), text()));
+        }
+    }
+
     /// The same for two runs in which the same happened.
     pub(super) fn digest(&self) -> u64 {
         self.digest

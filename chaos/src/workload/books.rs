@@ -12,6 +12,7 @@ use crate::checker::linear::{History, Open};
 #[derive(Default)]
 pub(super) struct Books {
     pub(super) history: History<(), Input, Output>,
+    pub(super) write_caches: super::write_caches::WriteCaches,
     handles: u32,
     /// Successes by kind of request.
     pub(super) successes: BTreeMap<String, u64>,
@@ -19,8 +20,6 @@ pub(super) struct Books {
     operations: BTreeSet<FileOp>,
     /// Answers that no server may give.
     pub(super) errors: Vec<String>,
-    /// A client has left a handle to its timeout.
-    pub(super) has_abandoned: bool,
 }
 
 /// Writes for one client.
@@ -134,10 +133,5 @@ impl Recorder<'_> {
         let call = self.call(&Input::Through(handle, Request::End));
         let history = &mut self.workload.books.lock().history;
         history.returned(&call, Output::Done);
-    }
-
-    /// The server may keep a lost handle until its timeout.
-    pub(super) fn abandon(self) {
-        self.workload.books.lock().has_abandoned = true;
     }
 }

@@ -8,15 +8,16 @@ use std::time::Duration;
 
 use raftstore::environment::Random;
 use smb_types::{LeaseState, OplockLevel};
+use tokio::sync::RwLockReadGuard;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::exchange::Pending;
 use super::books::Recorder;
-use super::draw::{Draw, Feature};
+use super::draw::Draw;
 use super::link::Link;
 use super::operations;
 use super::wire::{Cache, Granted, Planned, Promise};
-use super::{INNER, SHARE, SHORT_TIMEOUT, Site, Workload};
+use super::{Feature, INNER, INNER_SHARE, SHARE, SHORT_TIMEOUT, SYMLINKS, Site, Workload, outside};
 use crate::checker::linear::namespace::{
     Disposition, FILES, Handle, Input, Opening, Output, Path, READ, Request,
 };
@@ -31,6 +32,8 @@ const UNSTEADY: u64 = 3;
 const HANDLES_MAX: usize = 3;
 /// Timeout of persistent handles. No fault lasts so long.
 const PERSISTENT_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a change outside SMB waits for the requests of the other clients.
+const QUIET_WAIT: Duration = Duration::from_millis(50);
 /// Pause before a client logs on again.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -43,6 +46,10 @@ struct Held {
     alive: Range<u64>,
     /// Set while it waits for its reclaim.
     away_since: Option<Instant>,
+    /// The id of its file; None for a stream.
+    file: Option<u64>,
+    /// The place in the history of its CREATE's answer, or of its reclaim's.
+    attached_at: u64,
 }
 
 pub(super) struct Client<'a> {
@@ -62,6 +69,8 @@ pub(super) struct Client<'a> {
     lost: Vec<Handle>,
     /// The names that still have to answer at the end of the run.
     unchecked: Vec<Path>,
+    /// None: it has no request in progress, and no session that it has lost.
+    at_work: Option<RwLockReadGuard<'a, ()>>,
 }
 
 /// How the work in a session ends.
@@ -78,7 +87,7 @@ impl<'a> Client<'a> {
         mut identity: ClientIdentity,
         site: &'a dyn Site,
     ) -> Self {
-        let is_guest = client == GUEST && workload.has(Feature::Guests);
+        let is_guest = client == GUEST && workload.features.has_guest();
         let mut unchecked: Vec<Path> = FILES.map(|name| vec![name]).into();
         if is_guest {
             identity.user.clear();
@@ -104,12 +113,14 @@ impl<'a> Client<'a> {
             unknown: Vec::new(),
             lost: Vec::new(),
             unchecked,
+            at_work: None,
         }
     }
 
     pub(super) async fn run(mut self) {
         // The session that was left without a word.
         let mut _silent = None;
+        self.at_work = Some(self.recorder.workload.quiet.read().await);
         loop {
             let nodes = self.recorder.site.nodes();
             let stays = self.draw.features.has(Feature::OneNode) && !self.draw.random.one_in(8);
@@ -171,7 +182,7 @@ impl<'a> Client<'a> {
                     recorder.note_first(op);
                 }
             }
-            Ok(Err(_)) | Err(_) if workload.model.has_faults => {}
+            Ok(Err(_)) | Err(_) if workload.has_faults => {}
             result => recorder.error(format_args!("the copy of {name}: {result:?}")),
         }
     }
@@ -192,9 +203,9 @@ impl<'a> Client<'a> {
         }
         self.resume(link).await?;
         while self.recorder.site.goes_on() {
-            let mut inputs = Vec::from_iter(self.next_input());
+            let mut inputs = vec![self.next_input()];
             if self.draw.sometimes(Feature::Pairs, 3) {
-                inputs.extend(self.next_input());
+                inputs.push(self.next_input());
                 // A CLOSE would end the other request, and so would the rename of a stream.
                 if inputs.iter().any(|input| {
                     matches!(
@@ -209,7 +220,12 @@ impl<'a> Client<'a> {
             if self.has_short_timeouts() && self.draw.random.one_in(60) {
                 return Some(End::PowerLost);
             }
+            self.at_work = None;
+            if self.draw.sometimes(Feature::Outside, 12) {
+                self.change_outside().await;
+            }
             sleep(Duration::from_millis(self.draw.random.below(12))).await;
+            self.at_work = Some(self.recorder.workload.quiet.read().await);
         }
         loop {
             while let Some(held) = self.handles.last() {
@@ -233,35 +249,40 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// None: a change outside SMB was made instead.
-    fn next_input(&mut self) -> Option<Input> {
+    fn next_input(&mut self) -> Input {
         let number = self.recorder.next_number();
-        if self.draw.sometimes(Feature::Outside, 12) {
-            let input = self.draw.outside(number);
-            self.change_outside(input);
-            return None;
-        }
         let chosen = self
             .draw
             .below(self.handles.len() + 1 + usize::from(self.handles.len() < HANDLES_MAX));
-        Some(match self.handles.get(chosen.min(HANDLES_MAX - 1)) {
+        match self.handles.get(chosen.min(HANDLES_MAX - 1)) {
             Some(held) => Input::Through(
                 held.opening.handle,
                 self.draw.request(&held.opening, number.into()),
             ),
             None => Input::Open(self.draw.opening(number)),
-        })
+        }
     }
 
-    fn change_outside(&self, input: Input) {
-        let spell = |path| self.recorder.workload.spell(path);
+    async fn change_outside(&mut self) {
+        let input = self.draw.outside(self.recorder.next_number());
+        let (workload, site) = (self.recorder.workload, self.recorder.site);
+        let Some(files) = site.files() else { return };
+        // No server can exclude a local program between its check of a name and the system call.
+        let _quiet = if site.is_simulated() {
+            None
+        } else if let Ok(quiet) = timeout(QUIET_WAIT, workload.quiet.write()).await {
+            Some(quiet)
+        } else {
+            return;
+        };
+        let spell = |path| workload.spell(path);
         let (from, to) = match &input {
             Input::MoveOutside(from, to) if from != to => (Some(spell(from)), spell(to)),
             Input::CreateOutside(_, path) => (None, spell(path)),
             _ => return,
         };
         let call = self.recorder.call(&input);
-        let is_done = self.recorder.site.change_outside(from.as_deref(), &to);
+        let is_done = outside::change(files, from.as_deref(), &to);
         self.recorder.returned(
             &call,
             &input,
@@ -310,7 +331,7 @@ impl<'a> Client<'a> {
         let (mut cache, mut promise) = (Cache::None, Promise::None);
         // To a POSIX open another spelling is another name, so all names are made in one spelling.
         let makes_any_spelling = !self.draw.features.has(Feature::PosixOpens);
-        let (path, is_inner, may_vary) = match &input {
+        let (path, is_inner, may_vary, is_posix) = match &input {
             Input::Open(opening) => {
                 (cache, promise) = self.cache_and_promise();
                 let is_inner = is_inner_path(&opening.path) && self.draw.random.one_in(2);
@@ -319,10 +340,12 @@ impl<'a> Client<'a> {
                     Some(&opening.path),
                     is_inner,
                     makes_any_spelling || only_finds,
+                    opening.is_posix,
                 )
             }
             Input::Through(_, request) => {
-                let is_inner = self.held_of(&input)?.is_inner;
+                let held = self.held_of(&input)?;
+                let is_inner = held.is_inner;
                 let to = match request {
                     Request::Rename(to, _) | Request::Link(to, _) => Some(to),
                     _ => None,
@@ -330,12 +353,16 @@ impl<'a> Client<'a> {
                 if is_inner && to.is_some_and(|to| !is_inner_path(to)) {
                     return None;
                 }
-                (to, is_inner, makes_any_spelling)
+                (to, is_inner, makes_any_spelling, held.opening.is_posix)
             }
             Input::MoveOutside(..) | Input::CreateOutside(..) => return None,
         };
         let spell = |path: &Path| self.recorder.workload.spell(&path[usize::from(is_inner)..]);
         let mut path = path.map(spell).unwrap_or_default();
+        // The server follows no link for a POSIX open.
+        if !path.is_empty() && !is_posix && self.draw.sometimes(Feature::Symlinks, 3) {
+            path = through_symlink(&path);
+        }
         if let Input::Through(_, Request::RenameStream { to_unnamed, .. }) = input {
             path += if to_unnamed { "::$DATA" } else { ":zone" };
         }
@@ -358,5 +385,14 @@ impl<'a> Client<'a> {
             number: self.requests,
             client: self.recorder.client.to_le_bytes()[0],
         })
+    }
+}
+
+/// Another path to the same file.
+fn through_symlink(path: &str) -> String {
+    let [(_, to_itself, _), _, (_, to_inner, _)] = SYMLINKS;
+    match path.strip_prefix(INNER_SHARE) {
+        Some(below) => format!("{to_inner}{below}"),
+        None => format!("{to_itself}\\{path}"),
     }
 }

@@ -5,13 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raftstore::environment::Random;
 use smb_proto::message::oplock_break::{LeaseBreakAck, OplockBreakResponse};
-use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::sleep;
+use smb_types::FileId;
+use tokio::sync::{mpsc::UnboundedReceiver, watch};
+use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Feature, Features, INNER_SHARE, SHARE};
+use super::wire::Granted;
+use super::{Feature, Features, INNER_SHARE};
 use crate::client::{ClientError, ClientIdentity, Session, Tree};
 
 /// A late acknowledgement comes within this time. After it, a client that never acknowledges
@@ -27,7 +30,12 @@ pub(super) struct Link {
     breaks: Vec<UnboundedReceiver<OplockBreakResponse>>,
     answerers: Vec<AbortOnDropHandle<()>>,
     is_cut: Arc<AtomicBool>,
+    acknowledged: Acknowledged,
+    known: watch::Sender<Vec<FileId>>,
 }
+
+/// The breaks that a client has begun to acknowledge.
+type Acknowledged = Arc<Mutex<Vec<OplockBreakResponse>>>;
 
 impl Link {
     /// Logs on, which ends the session `previous`.
@@ -44,6 +52,8 @@ impl Link {
             breaks: vec![breaks],
             answerers: Vec::new(),
             is_cut: Arc::default(),
+            acknowledged: Arc::default(),
+            known: watch::Sender::default(),
         })
     }
 
@@ -56,7 +66,7 @@ impl Link {
     ) -> Result<(), ClientError> {
         let server = self.node.ip().to_string();
         let count = 1 + usize::from(features.has(Feature::NestedShares));
-        for share in &[SHARE, INNER_SHARE][..count] {
+        for share in &[features.outer_share(), INNER_SHARE][..count] {
             let tree = Tree::connect(self.session(), &server, share).await?;
             self.trees.push(tree);
         }
@@ -70,6 +80,8 @@ impl Link {
                 channels: self.channels.clone(),
                 trees: self.trees.clone(),
                 is_cut: Arc::clone(&self.is_cut),
+                acknowledged: Arc::clone(&self.acknowledged),
+                known: self.known.subscribe(),
                 delays: features.has(Feature::LateAcks).then(|| random.fork()),
             };
             let task = tokio::spawn(answerer.run(breaks));
@@ -89,6 +101,20 @@ impl Link {
     /// Tells whether the client itself has closed a connection.
     pub(super) fn is_cut(&self) -> bool {
         self.is_cut.load(Relaxed)
+    }
+
+    /// The client has got a handle.
+    pub(super) fn got(&self, handle: &Granted) {
+        self.known.send_modify(|known| known.push(handle.file));
+    }
+
+    /// Tells whether the client has given a handle's cache up, or a part of it.
+    pub(super) fn has_given_up(&self, handle: &Granted) -> bool {
+        self.acknowledged.lock().iter().any(|notice| match notice {
+            OplockBreakResponse::LeaseNotification(it) => it.lease_key == handle.key,
+            OplockBreakResponse::Oplock(it) => it.file_id == handle.file,
+            OplockBreakResponse::Lease(_) => false,
+        })
     }
 
     /// Closes the channel in use.
@@ -129,6 +155,9 @@ struct Answerer {
     channels: Vec<Session>,
     trees: Vec<Tree>,
     is_cut: Arc<AtomicBool>,
+    acknowledged: Acknowledged,
+    /// The handles that the client has got in this session.
+    known: watch::Receiver<Vec<FileId>>,
     /// None: every break is acknowledged at once.
     delays: Option<Random>,
 }
@@ -136,22 +165,35 @@ struct Answerer {
 impl Answerer {
     async fn run(mut self, mut breaks: UnboundedReceiver<OplockBreakResponse>) {
         while let Some(notice) = breaks.recv().await {
+            // MS-SMB2 3.2.5.19.1
+            // The answer with the handle may be lost, and an acknowledgement would end its replay.
+            if let OplockBreakResponse::Oplock(notice) = notice {
+                let got = self.known.wait_for(|it| it.contains(&notice.file_id));
+                if timeout(Duration::from_millis(LATE_MS), got).await.is_err() {
+                    return self.cut();
+                }
+            }
             let delays = self.delays.as_mut();
             match delays.map(|random| (random.below(12), random.below(LATE_MS))) {
                 Some((0, _)) => {
                     sleep(Duration::from_millis(LATE_MS)).await;
-                    self.is_cut.store(true, Relaxed);
-                    return self.channels.iter().for_each(|it| it.connection.sever());
+                    return self.cut();
                 }
                 Some((1..4, late)) => sleep(Duration::from_millis(late)).await,
                 _ => {}
             }
+            self.acknowledged.lock().push(notice);
             for channel in &self.channels {
                 if !matches!(self.answer(channel, &notice).await, Err(ClientError::Lost)) {
                     break;
                 }
             }
         }
+    }
+
+    fn cut(&self) {
+        self.is_cut.store(true, Relaxed);
+        self.channels.iter().for_each(|it| it.connection.sever());
     }
 
     /// An acknowledgement may cross the close of its handle, which is in one of the trees.

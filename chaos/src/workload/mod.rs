@@ -2,17 +2,21 @@
 //! delete files, directories and streams. The same clients run in the simulation and against real
 //! nodes; `checker::linear::namespace` judges their history.
 //!
-//! Reading order: `draw` (which request comes next), `wire` and `operations` (its messages),
-//! `link` (a session), `client` (handles and replays), `books` (the history), `real`
+//! Reading order: `features` and `draw` (which request comes next), `wire` and `operations` (its
+//! messages), `link` (a session), `client` (handles and replays), `books` (the history), `real`
 //! (`chaos workload`).
 
 mod books;
 mod client;
 mod draw;
+mod excuses;
+mod features;
 mod link;
 mod operations;
+pub mod outside;
 pub mod real;
 mod wire;
+mod write_caches;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -20,22 +24,42 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use smb_backend::Backend;
+use tokio::sync::RwLock;
 
 use self::books::Books;
-pub use self::draw::{Feature, Features};
-use crate::checker::linear::namespace::{
-    DIRECTORIES, Input, Name, Namespace, Output, Replace, Request, STREAM, Volume,
-};
-use crate::checker::linear::{Operation, Verdict, check};
+pub use self::features::{Feature, Features};
+use crate::checker::linear::namespace::{DIRECTORIES, Name, Namespace, STREAM, Volume};
+use crate::checker::linear::{Model as _, Verdict, check_within};
 use crate::client::ClientIdentity;
 
 /// The share of the workload. It has the directory [`INNER_SHARE`], and [`long_directory`].
 pub const SHARE: &str = "work";
 /// A directory in that share, and a share of its own.
 pub const INNER_SHARE: &str = "dept";
+/// A share with home folders. The directory of [`SHARE`] is that of the clients' user.
+pub const HOMES_SHARE: &str = "homes";
+/// The symbolic links: their directories in [`SHARE`], their names and their targets.
+pub const SYMLINKS: [(&str, &str, &str); 3] = [
+    ("", "here", ""),
+    (INNER_SHARE, "here", ""),
+    ("", "shortcut", INNER_SHARE),
+];
 /// The DFS link of runs with [`Feature::ShareOptions`], and its target.
 pub const DFS_LINK: (&str, &str) = ("moved", "elsewhere\\archive");
-/// The number of that directory's name.
+/// The names of the model.
+const NAMES: [&str; 9] = [
+    "doc",
+    "log",
+    "index.lock",
+    "p",
+    "q",
+    "r",
+    "zone",
+    "journal",
+    "journal.1",
+];
+/// The number of the inner share's name.
 const INNER: Name = DIRECTORIES[0];
 /// Wrong answers that are reported.
 const ERRORS_MAX: usize = 8;
@@ -57,23 +81,26 @@ pub trait Site: Send + Sync {
     fn nodes(&self) -> Vec<SocketAddr>;
     /// False: the clients finish.
     fn goes_on(&self) -> bool;
-    /// True: most nodes have lost power at once, or time is real and the machine may be busy.
-    fn may_be_slow(&self) -> bool;
+    /// False: time is real, and the machine may be busy.
+    fn is_simulated(&self) -> bool;
+    /// True: most nodes have lost power at once.
+    fn has_lost_records(&self) -> bool;
     /// Is told of every answer, and of every lost session.
     fn note(&self, line: String, is_answer: bool);
-    /// Renames a file to a free name (or, without `from`, creates it) as a program on the server
-    /// would. Paths are those of [`SHARE`]. False: nothing was changed.
-    fn change_outside(&self, from: Option<&str>, to: &str) -> bool;
+    /// The directory of [`SHARE`] as a program on the server sees it, if one can run there.
+    fn files(&self) -> Option<&dyn Backend>;
 }
 
 /// One run of the workload.
 pub struct Workload {
     seed: u64,
     features: Features,
-    model: Namespace,
+    has_faults: bool,
     /// A request that takes longer costs its client the session.
     patience: Duration,
     books: Mutex<Books>,
+    /// Clients hold it for reading while they work.
+    quiet: RwLock<()>,
 }
 
 impl Workload {
@@ -83,7 +110,8 @@ impl Workload {
         Arc::new(Self {
             seed,
             features,
-            model: Namespace { has_faults },
+            has_faults,
+            quiet: RwLock::default(),
             patience,
             books: Mutex::default(),
         })
@@ -103,20 +131,21 @@ impl Workload {
     }
 
     fn bound(&self, site: &dyn Site) -> Duration {
-        let trouble = usize::from(self.model.has_faults) + usize::from(site.may_be_slow());
+        let may_be_slow = site.has_lost_records() || !site.is_simulated();
+        let trouble = usize::from(self.has_faults) + usize::from(may_be_slow);
         Duration::from_secs(BOUNDS_S[trouble])
     }
 
-    /// How long the server may keep handles after the clients have ended.
+    /// Its features.
     #[must_use]
-    pub fn aftermath(&self) -> Duration {
-        2 * SHORT_TIMEOUT * u32::from(self.books.lock().has_abandoned)
+    pub const fn features(&self) -> &Features {
+        &self.features
     }
 
     /// Tells whether nodes and links fail in this run.
     #[must_use]
     pub const fn has_faults(&self) -> bool {
-        self.model.has_faults
+        self.has_faults
     }
 
     /// How often each kind of request has succeeded.
@@ -125,11 +154,18 @@ impl Workload {
         self.books.lock().successes.clone()
     }
 
-    /// The broken promises, when all clients have ended.
+    /// The broken promises, when all clients have ended. See [`Site::has_lost_records`].
     #[must_use]
-    pub fn judge(&self) -> Vec<String> {
+    pub fn judge(&self, has_lost_records: bool, expects_failure: bool) -> Vec<String> {
+        // The search for an order takes longest where there is none.
+        let steps = Namespace::STEPS_MAX / if expects_failure { 10 } else { 1 };
+        let model = Namespace {
+            has_faults: self.has_faults,
+            has_lost_records,
+        };
         let books = self.books.lock();
         let mut broken = books.errors.clone();
+        broken.extend(books.write_caches.violations());
         if !broken.is_empty() {
             // Requests without an answer would make the search long.
             broken.truncate(ERRORS_MAX);
@@ -142,8 +178,8 @@ impl Workload {
             Volume::default()
         };
         for ((), operations) in books.history.records() {
-            let operations = excuse(operations);
-            match check(&self.model, BTreeSet::from([first.clone()]), &operations) {
+            let operations = excuses::apply(operations);
+            match check_within(&model, BTreeSet::from([first.clone()]), &operations, steps) {
                 Verdict::Linearizable => {}
                 Verdict::Violation(violation) => {
                     broken.push(format!(
@@ -174,54 +210,8 @@ impl Workload {
             if !text.is_empty() {
                 text.push(if *name == STREAM { ':' } else { '\\' });
             }
-            text += ["doc", "log", "index.lock", "p", "q", "r", "zone"][usize::from(*name)];
+            text += NAMES[usize::from(*name)];
         }
         text
     }
-}
-
-/// Three requests are in the way of others before they have taken effect. A lock is in force on one
-/// node before the next, until it is granted. A POSIX rename opens its target for deletion. A CLOSE
-/// that deletes marks the name before it removes it.
-fn excuse(all: &[Operation<Input, Output>]) -> Vec<Operation<Input, Output>> {
-    let is_cause = |op: &Operation<_, _>, output, cause: &Operation<_, _>| {
-        let (Input::Through(handle, request), Some((_, result))) = (&cause.input, cause.returned)
-        else {
-            return false;
-        };
-        match (&op.input, output, request) {
-            (Input::Through(_, Request::Lock { .. }), ..) => false,
-            (Input::Open(_), Output::DeletePending, Request::Close) => {
-                let deletes = |it: &Operation<_, _>| match &it.input {
-                    Input::Open(opening) => opening.handle == *handle && opening.deletes,
-                    _ => false,
-                };
-                all.iter().any(deletes)
-            }
-            (_, Output::LockConflict, Request::Lock { .. }) => result == Output::Done,
-            (Input::Open(_), Output::SharingViolation, Request::Rename(_, Replace::Posix)) => true,
-            _ => false,
-        }
-    };
-    let mut excused = all.to_vec();
-    for op in &mut excused {
-        let Some((
-            at,
-            output @ (Output::LockConflict | Output::SharingViolation | Output::DeletePending),
-        )) = op.returned
-        else {
-            continue;
-        };
-        let overlaps = |it: &&Operation<_, _>| {
-            it.called < at && it.returned.is_some_and(|(end, _)| op.called < end)
-        };
-        if all
-            .iter()
-            .filter(overlaps)
-            .any(|cause| is_cause(op, output, cause))
-        {
-            op.returned = Some((at, Output::Excused));
-        }
-    }
-    excused
 }

@@ -1,26 +1,36 @@
 //! `chaos workload`: the workload against real nodes, for the parts that the simulation replaces:
 //! threads, sockets and the POSIX backend.
 
+mod operator;
+mod options;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use clap::Args;
-use futures::future::{join, join_all};
+use futures::future::{join_all, join3};
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use serde::Serialize;
+use smb_backend::{Backend, PosixBackend};
+use tokio::process::Command;
 use tokio::sync::Notify;
 
-use super::{DFS_LINK, Feature, Features, INNER_SHARE, SHARE, Site, Workload, long_directory};
+use super::{
+    Feature, Features, HOMES_SHARE, INNER_SHARE, SHARE, SYMLINKS, Site, Workload, long_directory,
+};
 use crate::client::ClientIdentity;
-use crate::cluster::{Cluster, ClusterOptions};
+use crate::cluster::{Cluster, ClusterOptions, USER};
 
 /// Clients of a run.
 const CLIENTS: u64 = 4;
 /// Longer than a break that is not answered.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Pause between two listings of the handles.
+const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// Which runs to make.
 #[derive(Clone, Debug, Args)]
@@ -72,11 +82,13 @@ impl std::fmt::Display for Report {
 
 struct Nodes {
     addresses: Vec<SocketAddr>,
+    began: Instant,
     until: Instant,
     /// Notified by each answer in the last two thirds of the run.
     is_under_way: Notify,
     first_third_ends: Instant,
     history: Mutex<Vec<String>>,
+    files: Option<PosixBackend>,
 }
 
 impl Site for Nodes {
@@ -88,41 +100,86 @@ impl Site for Nodes {
         Instant::now() < self.until
     }
 
-    fn may_be_slow(&self) -> bool {
-        true
+    fn is_simulated(&self) -> bool {
+        false
+    }
+
+    fn has_lost_records(&self) -> bool {
+        false
     }
 
     fn note(&self, line: String, is_answer: bool) {
-        self.history.lock().push(line);
+        let at = self.began.elapsed().as_secs_f64();
+        self.history.lock().push(format!("{at:.3} {line}"));
         if is_answer && Instant::now() >= self.first_third_ends {
             self.is_under_way.notify_one();
         }
     }
 
-    // No server can exclude a local program between its check of a name and the system call.
-    fn change_outside(&self, _from: Option<&str>, _to: &str) -> bool {
-        false
+    fn files(&self) -> Option<&dyn Backend> {
+        self.files.as_ref().map(|files| files as _)
     }
+}
+
+/// A cluster with three nodes, and its storage.
+pub trait Installation {
+    /// The directory below which the shares are.
+    fn root(&self) -> &str;
+
+    /// Tells whether the nodes are processes of this machine. Elsewhere a machine may lose power,
+    /// which only the writes to a continuously available share survive.
+    fn is_local(&self) -> bool;
+
+    /// The SMB addresses of the nodes.
+    fn nodes(&self) -> Vec<SocketAddr>;
+
+    /// A new client.
+    fn identity(&self) -> ClientIdentity;
+
+    /// Runs a shell command where the storage is mounted.
+    fn shell(&self, command: &str) -> impl Future<Output = anyhow::Result<()>>;
+
+    /// Runs `holdfast` with these words at a node that is not the [`victim`] of the seed; gives its
+    /// output.
+    fn holdfast(&self, seed: u64, words: &str) -> impl Future<Output = anyhow::Result<String>>;
+}
+
+/// The index of the node that fails in a run with a fault.
+#[must_use]
+pub const fn victim(seed: u64) -> usize {
+    (seed / 2 % 3) as usize
+}
+
+/// The directory of [`SHARE`].
+fn home(root: &str) -> String {
+    format!("{root}/{HOMES_SHARE}/{USER}")
 }
 
 /// A shell command that empties or creates the workload's directories below `root`.
 #[must_use]
 pub fn prepare_command(root: &str) -> String {
-    let (root, long) = (root.replace('\'', "'\\''"), long_directory().join("/"));
+    let (home, long) = (
+        home(root).replace('\'', "'\\''"),
+        long_directory().join("/"),
+    );
     let keep = format!("! -name '.holdfast-volume*' ! -name {INNER_SHARE}");
+    let links = SYMLINKS.map(|(at, name, target)| format!(" && ln -s ./{target} ./{at}/{name}"));
     format!(
-        "umask 0 && mkdir -p '{root}/{SHARE}/{INNER_SHARE}' && cd '{root}/{SHARE}' && \
+        "umask 0 && mkdir -p '{home}/{INNER_SHARE}' && cd '{home}' && \
          find . {INNER_SHARE} -mindepth 1 -maxdepth 1 {keep} -exec rm -rf {{}} + && \
-         mkdir -p {long} {INNER_SHARE}/{long}"
+         mkdir -p {long} {INNER_SHARE}/{long}{}",
+        links.concat()
     )
 }
 
 /// The arguments of `holdfast share add` for the workload's shares below `root`.
 #[must_use]
-pub fn shares(root: &str) -> [String; 2] {
+pub fn shares(root: &str) -> [String; 3] {
+    let home = home(root);
     [
-        format!("{SHARE}={root}/{SHARE}"),
-        format!("{INNER_SHARE}={root}/{SHARE}/{INNER_SHARE}"),
+        format!("{HOMES_SHARE}={root}/{HOMES_SHARE}"),
+        format!("{SHARE}={home}"),
+        format!("{INNER_SHARE}={home}/{INNER_SHARE}"),
     ]
 }
 
@@ -133,65 +190,94 @@ impl WorkloadArgs {
         }
         Features(self.feature.clone())
     }
+}
 
-    /// The arguments of the `holdfast` commands that give the shares the options of a run.
-    #[must_use]
-    pub fn share_options(&self, seed: u64) -> [String; 2] {
-        let features = self.features(seed);
-        let on = |feature| if features.has(feature) { "on" } else { "off" };
-        let (link, target) = (DFS_LINK.0, DFS_LINK.1.replace('\\', "/"));
-        let many = if features.has(Feature::ShareOptions) {
-            format!(
-                "recycle=on apple=on audit=all veto-files=*.exe max-iops=2000 dfs-root=on \
-                 dfs-links={link}=//{target}"
-            )
-        } else {
-            "recycle=off apple=off audit=off veto-files= max-iops=0 dfs-root=off dfs-links=".into()
-        };
-        let (posix, guest) = (on(Feature::PosixOpens), on(Feature::Guests));
-        let options = format!("{many} posix={posix} map={posix} guest={guest}");
-        [SHARE, INNER_SHARE].map(|share| format!("share set {share} {options}"))
+/// Empties the shares, and gives them the options of a run. The first run adds them.
+async fn prepare(args: &WorkloadArgs, seed: u64, at: &impl Installation) -> anyhow::Result<()> {
+    at.shell(&prepare_command(at.root())).await?;
+    for share in shares(at.root()).iter().filter(|_| seed == args.from) {
+        at.holdfast(seed, &format!("share add {share}")).await?;
+    }
+    let features = args.features(seed);
+    let is_ca = features.has(Feature::Persistent) || !at.is_local();
+    for line in options::commands(&features, is_ca) {
+        at.holdfast(seed, &line).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the handles that clients have left to their timeout are gone.
+async fn until_nothing_is_open(
+    seed: u64,
+    at: &impl Installation,
+    site: &dyn Site,
+) -> anyhow::Result<()> {
+    let began = Instant::now();
+    loop {
+        let listed = at.holdfast(seed, "handles --json").await?;
+        let handles: serde_json::Value = serde_json::from_str(&listed)?;
+        if (handles.as_array().context("no list of handles")?).is_empty() {
+            return Ok(());
+        }
+        site.note(format!("still open: {}", listed.trim_end()), false);
+        anyhow::ensure!(began.elapsed() < PATIENCE, "handles stay open");
+        tokio::time::sleep(POLL_PAUSE).await;
     }
 }
 
-/// Makes one run on prepared directories. `fault`, if there is one, runs beside the clients.
+/// Makes one run. `fault`, if there is one, runs beside the clients.
 ///
 /// # Errors
-/// The fault could not be made or repaired, or the clients did not end.
+/// A command or the fault has failed, or the clients did not end.
 pub async fn run(
     args: &WorkloadArgs,
     seed: u64,
-    (addresses, identity): (Vec<SocketAddr>, impl Fn() -> ClientIdentity),
+    at: &impl Installation,
     fault: Option<impl Future<Output = anyhow::Result<()>>>,
 ) -> anyhow::Result<Report> {
-    let mut features = args.features(seed);
-    features.remove(Feature::Outside);
-    let workload = Workload::new(seed, features, fault.is_some(), PATIENCE);
+    prepare(args, seed, at).await?;
+    let workload = Workload::new(seed, args.features(seed), fault.is_some(), PATIENCE);
     let duration = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
+    let files = || PosixBackend::open_root(Path::new(&home(at.root())));
     let site = Nodes {
-        addresses,
+        files: at.is_local().then(files).transpose()?,
+        addresses: at.nodes(),
+        began: Instant::now(),
         until: Instant::now() + duration,
         is_under_way: Notify::new(),
         first_third_ends: Instant::now() + duration / 3,
         history: Mutex::default(),
     };
     let clients =
-        join_all((1..=CLIENTS).map(|number| workload.run_client(number, identity(), &site)));
+        join_all((1..=CLIENTS).map(|number| workload.run_client(number, at.identity(), &site)));
     let fault = async {
         let Some(fault) = fault else { return Ok(()) };
         let answered = tokio::time::timeout(duration + PATIENCE, site.is_under_way.notified());
         answered.await.context("no request was answered")?;
         fault.await
     };
-    let (ended, repaired) = join(
-        tokio::time::timeout(duration + 4 * PATIENCE, clients),
-        fault,
-    )
-    .await;
+    let has_operator = workload.has(Feature::Operator);
+    let operator = async {
+        if !has_operator {
+            return Ok(());
+        }
+        operator::run(at, &workload, &site).await
+    };
+    let clients = tokio::time::timeout(duration + 4 * PATIENCE, clients);
+    let (ended, repaired, operated) = join3(clients, fault, operator).await;
     repaired?;
-    ended.context("the clients got no answers after the run")?;
-    tokio::time::sleep(workload.aftermath()).await;
-    let (broken, mut history) = (workload.judge(), site.history.into_inner());
+    if has_operator && workload.has_faults {
+        operator::clean_up(at, seed, site.addresses.len()).await;
+    }
+    let ended = ended.context("the clients got no answers after the run");
+    let mut broken = workload.judge(false, false);
+    let failures = [
+        ended.map(drop),
+        operated,
+        until_nothing_is_open(seed, at, &site).await,
+    ];
+    broken.extend((failures.into_iter()).filter_map(|it| Some(format!("{:#}", it.err()?))));
+    let mut history = site.history.into_inner();
     history.retain(|_| !broken.is_empty());
     Ok(Report {
         seed,
@@ -199,6 +285,55 @@ pub async fn run(
         broken,
         history,
     })
+}
+
+/// The nodes of a [`Cluster`], which a fault has borrowed.
+struct Local {
+    root: String,
+    addresses: Vec<SocketAddr>,
+    known: ClientIdentity,
+    program: PathBuf,
+    configs: Vec<PathBuf>,
+}
+
+impl Installation for Local {
+    fn root(&self) -> &str {
+        &self.root
+    }
+
+    fn is_local(&self) -> bool {
+        true
+    }
+
+    fn nodes(&self) -> Vec<SocketAddr> {
+        self.addresses.clone()
+    }
+
+    fn identity(&self) -> ClientIdentity {
+        ClientIdentity {
+            dialer: self.known.dialer.clone(),
+            ..ClientIdentity::new(&self.known.user, &self.known.password)
+        }
+    }
+
+    async fn shell(&self, command: &str) -> anyhow::Result<()> {
+        output_of(Command::new("sh").args(["-c", command]))
+            .await
+            .map(drop)
+    }
+
+    async fn holdfast(&self, seed: u64, words: &str) -> anyhow::Result<String> {
+        let config = &self.configs[(victim(seed) + 1) % self.configs.len()];
+        let mut command = Command::new(&self.program);
+        output_of(command.args(words.split(' ')).arg("--config").arg(config)).await
+    }
+}
+
+async fn output_of(command: &mut Command) -> anyhow::Result<String> {
+    let output = command.stdin(std::process::Stdio::null()).output().await?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "{:?}: {errors}", command.as_std());
+    Ok(String::from_utf8(output.stdout)?)
 }
 
 /// Starts a cluster and makes the runs; with `kills`, a node is killed in every second run.
@@ -212,36 +347,16 @@ pub async fn on_cluster(
     mut tell: impl FnMut(&Report),
 ) -> anyhow::Result<()> {
     let mut cluster = Cluster::start(options).await?;
-    let root = cluster.directory().join("shares").display().to_string();
+    let configs = (0..cluster.nodes.len()).map(|index| cluster.config_file(index));
+    let local = Local {
+        root: cluster.directory().join("shares").display().to_string(),
+        addresses: cluster.nodes.iter().map(|node| node.smb).collect(),
+        known: cluster.identity(),
+        program: cluster.program().to_owned(),
+        configs: configs.collect::<anyhow::Result<_>>()?,
+    };
     for seed in args.from..args.from + args.seeds {
-        let prepared = tokio::process::Command::new("sh")
-            .args(["-c", &prepare_command(&root)])
-            .status()
-            .await?;
-        anyhow::ensure!(
-            prepared.success(),
-            "the directories below {root} cannot be prepared"
-        );
-        for share in shares(&root).iter().filter(|_| seed == args.from) {
-            let added = cluster.command(0, &["share", "add", share]).await?;
-            anyhow::ensure!(added.0 == Some(0), "share add {share}: {added:?}");
-        }
-        let is_ca = args.features(seed).has(Feature::Persistent);
-        for line in args.share_options(seed) {
-            let line = line + if is_ca { " ca=on" } else { " ca=off" };
-            let words: Vec<&str> = line.split(' ').collect();
-            let set = cluster.command(0, &words).await?;
-            anyhow::ensure!(set.0 == Some(0), "{line}: {set:?}");
-        }
-        let addresses: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.smb).collect();
-        let (known, victim) = (
-            cluster.identity(),
-            usize::try_from(seed / 2)? % addresses.len(),
-        );
-        let identity = || ClientIdentity {
-            dialer: known.dialer.clone(),
-            ..ClientIdentity::new(&known.user, &known.password)
-        };
+        let victim = victim(seed) % local.addresses.len();
         let kill = async {
             cluster.signal(victim, Signal::KILL)?;
             cluster.wait_gone(victim).await?;
@@ -249,7 +364,7 @@ pub async fn on_cluster(
             cluster.wait_ready().await
         };
         let fault = (kills && seed.is_multiple_of(2)).then_some(kill);
-        tell(&run(args, seed, (addresses, identity), fault).await?);
+        tell(&run(args, seed, &local, fault).await?);
     }
     cluster.stop().await
 }

@@ -11,7 +11,7 @@ use smb_proto::fsctl::code;
 use smb_proto::info::{
     DirectoryClass, FileClass, FileLinkInformation, FileRenameInformation, RenameFlags,
 };
-use smb_proto::message::create::CreateRequest;
+use smb_proto::message::create::{CreateRequest, CreateResponse};
 use smb_proto::message::lock::{LockElement, LockFlags};
 use smb_proto::message::set_info::SetInfoRequest;
 use smb_server::FileOp;
@@ -22,13 +22,16 @@ use smb_types::{
 
 use super::{DFS_LINK, SHARE, operations};
 use crate::checker::linear::namespace::{
-    DELETE, DIRECTORIES, Disposition, Handle, Input, Opening, Output, Replace, Request, WRITE,
+    DELETE, DIRECTORIES, Disposition, Handle, Input, JOURNALS, Opening, Output, Replace, Request,
+    WRITE, appended,
 };
 use crate::client::tree::{durable_grant, lease_grant};
 use crate::client::{ClientError, OpenPlan, Tree, Try};
 
 /// Bytes of a slot.
 const SLOT_BYTES: u32 = 8;
+/// No journal is longer.
+const JOURNAL_BYTES_MAX: u32 = 1 << 14;
 /// Classes of SET_INFO that change nothing in the model.
 const PLAIN_CLASSES: [FileClass; 6] = [
     FileClass::Basic,
@@ -98,7 +101,11 @@ impl Planned {
 
 /// A handle, and what its client needs to reclaim it.
 pub(super) struct Granted {
-    file: FileId,
+    pub(super) file: FileId,
+    /// The key of its lease, if it asks for one.
+    pub(super) key: Guid,
+    /// The last CREATE or reclaim has let it cache writes.
+    pub(super) caches_writes: bool,
     pub(super) promise: Promise,
     /// The CREATE of a reclaim, without the context that names the handle.
     pub(super) reclaim: CreateRequest,
@@ -138,8 +145,8 @@ pub(super) fn operation(input: &Input, output: Output) -> Option<FileOp> {
         (Input::MoveOutside(..) | Input::CreateOutside(..), _) => return None,
     };
     Some(match *request {
-        Request::Read(_) => FileOp::Read,
-        Request::Write(..) => FileOp::Write,
+        Request::Read(_) | Request::ReadAll => FileOp::Read,
+        Request::Write(..) | Request::Append(_) => FileOp::Write,
         Request::Zero(_) => FileOp::Zero,
         Request::Truncate => FileOp::SetEndOfFile,
         Request::Rename(..) => FileOp::Rename,
@@ -167,9 +174,17 @@ pub(super) fn operation(input: &Input, output: Output) -> Option<FileOp> {
     })
 }
 
-fn access_mask(access: u8) -> AccessMask {
+fn access_mask(
+    &Opening {
+        access, ref path, ..
+    }: &Opening,
+) -> AccessMask {
     let mut mask = AccessMask::READ_DATA | AccessMask::READ_ATTRIBUTES | AccessMask::READ_EA;
-    let writes = AccessMask::WRITE_DATA | AccessMask::WRITE_ATTRIBUTES | AccessMask::WRITE_EA;
+    let writes = if path.last().is_some_and(|name| JOURNALS.contains(name)) {
+        AccessMask::APPEND_DATA
+    } else {
+        AccessMask::WRITE_DATA | AccessMask::WRITE_ATTRIBUTES | AccessMask::WRITE_EA
+    };
     mask.set(writes, access & WRITE != 0);
     mask.set(AccessMask::DELETE, access & DELETE != 0);
     mask
@@ -197,7 +212,7 @@ fn create_request(opening: &Opening, planned: &Planned) -> (CreateRequest, Guid)
         options |= CreateOptions::NO_INTERMEDIATE_BUFFERING;
     }
     let plan = OpenPlan {
-        desired_access: access_mask(opening.access),
+        desired_access: access_mask(opening),
         share_access: ShareAccess(opening.share.into()),
         disposition: match opening.disposition {
             Disposition::Open => CreateDisposition::Open,
@@ -267,12 +282,19 @@ pub(super) async fn open(
     });
     let granted = Granted {
         file: response.file_id,
+        key,
+        caches_writes: caches_writes(&response),
         promise: granted,
         reclaim: request,
         create_guid: (granted != Promise::None).then_some(key),
         timeout: planned.timeout,
     };
     Ok((output, granted))
+}
+
+fn caches_writes(response: &CreateResponse) -> bool {
+    response.oplock_level == OplockLevel::Batch.to_wire()
+        || lease_grant(response).is_some_and(|lease| lease.state.contains(LeaseState::WRITE))
 }
 
 // MS-SMB2 3.2.4.4
@@ -294,7 +316,8 @@ pub(super) async fn reclaim(
             },
         }),
     });
-    granted.file = tree.create(&request, again).await?.file_id;
+    let response = tree.create(&request, again).await?;
+    (granted.file, granted.caches_writes) = (response.file_id, caches_writes(&response));
     if granted.file.persistent == file_id.persistent {
         Ok(())
     } else {
@@ -345,6 +368,8 @@ pub(super) async fn send(
             let data = Bytes::copy_from_slice(&value.to_le_bytes());
             tree.write(file, offset(slot), data, again).await?;
         }
+        Request::ReadAll => return read_all(tree, file, again).await,
+        Request::Append(value) => return append(tree, file, value, again).await,
         Request::Lock {
             slot,
             exclusive,
@@ -378,6 +403,23 @@ pub(super) async fn send(
         },
     }
     Ok(Output::Done)
+}
+
+async fn read_all(tree: &Tree, file: FileId, again: Try) -> Result<Output, ClientError> {
+    let data = tree.read(file, 0, JOURNAL_BYTES_MAX, again).await?;
+    let value = |bytes: &[u8]| bytes.try_into().map_or(u64::MAX, u64::from_le_bytes);
+    Ok(Output::Value(data.chunks(8).map(value).fold(0, appended)))
+}
+
+async fn append(tree: &Tree, file: FileId, value: u64, again: Try) -> Result<Output, ClientError> {
+    let data = Bytes::copy_from_slice(&value.to_le_bytes());
+    match tree.write(file, u64::MAX, data, again).await {
+        // The server cannot tell whether the first try has been written.
+        Err(error) if again.replay && error.status() == Some(NtStatus::UNEXPECTED_IO_ERROR) => {
+            Ok(Output::Unknown)
+        }
+        written => written.map(|_| Output::Done),
+    }
 }
 
 async fn other(tree: &Tree, granted: &Granted, kind: usize, again: Try) -> Result<(), ClientError> {

@@ -7,7 +7,6 @@
 //! linearizable when each of them is (Herlihy and Wing, locality). Pure: knows no cluster and no
 //! clock.
 
-pub mod file;
 pub mod namespace;
 pub mod record;
 mod search;
@@ -220,5 +219,15 @@ pub fn check<M: Model>(
     initial: M::State,
     operations: &[Operation<M::Input, M::Output>],
 ) -> Verdict {
-    search::search(model, initial, operations, M::STEPS_MAX)
+    check_within(model, initial, operations, M::STEPS_MAX)
+}
+
+/// [`check`] with another limit of steps.
+pub fn check_within<M: Model>(
+    model: &M,
+    initial: M::State,
+    operations: &[Operation<M::Input, M::Output>],
+    steps_max: u64,
+) -> Verdict {
+    search::search(model, initial, operations, steps_max)
 }

@@ -21,6 +21,8 @@ pub const FILES: [Name; 3] = [0, 1, 2];
 pub const DIRECTORIES: [Name; 3] = [3, 4, 5];
 /// The name of a file's stream.
 pub const STREAM: Name = 6;
+/// The names of files that clients only append to.
+pub const JOURNALS: [Name; 2] = [7, 8];
 /// A file has this many values, each with a byte range of its own.
 pub const SLOTS: usize = 2;
 
@@ -35,6 +37,12 @@ pub const DELETE: u8 = 4;
 pub type Path = Vec<Name>;
 /// Names an open; also the file that it creates.
 pub type Handle = u32;
+
+/// The digest of a journal after a value is appended. That of an empty journal is 0.
+#[must_use]
+pub const fn appended(digest: u64, value: u64) -> u64 {
+    digest.wrapping_mul(0x100_0000_01b3).wrapping_add(value)
+}
 
 /// What a CREATE does with a missing file and with an existing one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +102,10 @@ pub enum Request {
     Read(usize),
     /// WRITE of a slot.
     Write(usize, u64),
+    /// WRITE of a value at the end of a journal.
+    Append(u64),
+    /// READ of a whole journal; gives the digest of its values (see [`appended`]).
+    ReadAll,
     /// FSCTL_SET_ZERO_DATA of a slot.
     Zero(usize),
     /// Sets the end of the file to 0.
@@ -158,6 +170,9 @@ pub enum Output {
         /// Its file id.
         id: u64,
     },
+    /// A CREATE says that it has created the file with this id, while a program on the server gave
+    /// the same name. A replay cannot tell an empty file of that program from its own.
+    Adopted(u64),
     /// The value that was read; 0 beyond the end.
     Value(u64),
     /// OBJECT_NAME_NOT_FOUND or OBJECT_PATH_NOT_FOUND.
@@ -189,13 +204,15 @@ pub enum Output {
 pub struct Namespace {
     /// Nodes and links fail: the deletion that a CLOSE or a mark asks for may come late, or never.
     pub has_faults: bool,
+    /// Most nodes have lost power at once: a closed handle may be back until its timeout.
+    pub has_lost_records: bool,
 }
 
 impl Model for Namespace {
     type State = BTreeSet<Volume>;
     type Input = Input;
     type Output = Output;
-    const STEPS_MAX: u64 = 200_000;
+    const STEPS_MAX: u64 = 2_000_000;
 
     fn unexplored(
         &self,

@@ -7,6 +7,7 @@
 
 use std::collections::HashSet;
 use std::fmt::Debug;
+use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use super::{Model, Operation, Verdict, Violation};
 
@@ -198,7 +199,7 @@ pub(super) fn search<M: Model>(
         .iter()
         .filter(|operation| operation.returned.is_some())
         .count();
-    let mut tried: HashSet<(Bits, M::State)> = HashSet::new();
+    let mut tried: HashSet<[u64; 2]> = HashSet::new();
     let mut ordered = Bits::none(operations.len());
     let mut order: Vec<Placed<M::State>> = Vec::new();
     let mut state = initial.clone();
@@ -277,7 +278,7 @@ pub(super) fn search<M: Model>(
             continue;
         }
         ordered.flip(operation);
-        let is_new = |state: &M::State| tried.insert((ordered.clone(), state.clone()));
+        let is_new = |state: &M::State| tried.insert(fingerprint(&(&ordered, state)));
         let Some(after) = model.unexplored(after, is_new) else {
             ordered.flip(operation);
             continue;
@@ -295,6 +296,15 @@ pub(super) fn search<M: Model>(
         cursor = Cursor::Event(events.first());
     }
     Verdict::Linearizable
+}
+
+/// Stands for a value in the memory of what was tried. A collision could only fail a good history.
+fn fingerprint(value: &impl Hash) -> [u64; 2] {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    let first = hasher.finish();
+    value.hash(&mut hasher);
+    [first, hasher.finish()]
 }
 
 /// Whether an operation that has to be next, or almost next, can no longer give the output that it

@@ -1,9 +1,15 @@
 //! The end of a run: without faults, the cluster must come together again and agree.
 
+use std::time::Duration;
+
 use raftstore::Status;
 
 use super::super::order::Order;
+use super::super::service::Service;
 use super::{AFTER_HEALING, Driver, HEAL_MAX, LAST_WORDS, votes};
+
+/// After the last request, delegations and abandoned handles end within this time.
+const SETTLING: Duration = Duration::from_secs(4);
 
 impl Driver {
     /// Mends all faults, and has every node read all.
@@ -44,6 +50,18 @@ impl Driver {
             None => self.for_a_while(LAST_WORDS)?,
             Some(service) => self.until(deadline, "end of all clients", |_| service.has_ended())?,
         }
+        let end = self.now() + SETTLING;
+        loop {
+            self.read_all()?;
+            if self.now() >= end || self.service.as_ref().is_none_or(Service::is_empty) {
+                return Ok(());
+            }
+            self.for_a_while(SETTLING / 16)?;
+        }
+    }
+
+    fn read_all(&mut self) -> Result<(), String> {
+        let (all, deadline) = (self.nodes(), HEAL_MAX);
         // A piece of a snapshot that a cut has swallowed is sent again after ten seconds.
         let committed = self.index_among(|status| status.committed, u64::max);
         self.until(deadline, "catching up of all nodes", |driver| {

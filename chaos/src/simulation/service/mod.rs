@@ -35,20 +35,13 @@ use tokio_util::task::TaskTracker;
 use turmoil::Sim;
 
 use super::world::Shared;
-use super::{Bug, Program, Run};
-use crate::checker::linear::file::{Input, Output};
-use crate::checker::linear::{History, Open};
-use crate::checker::rights::{Access, Holding};
+use super::{Bug, Run};
 use crate::workload::Workload;
 
 pub(super) use verdict::judge;
 
-/// Clients with persistent handles and leases.
-const OWNERS: u64 = 2;
-/// Clients without: their nodes may decide by themselves about their opens.
-const INTRUDERS: u64 = 2;
-/// Files that they share.
-const FILES: u8 = 2;
+/// Clients of the workload.
+const WORKERS: u64 = 4;
 
 /// What the parts of the simulated service share.
 #[derive(Clone)]
@@ -58,8 +51,7 @@ pub(super) struct Service {
     bug: Option<Bug>,
     /// The file system under the share, the same for all nodes.
     files: MemoryBackend,
-    /// If set, the clients are those of this workload.
-    workload: Option<Arc<Workload>>,
+    workload: Arc<Workload>,
     trail: Arc<audit::Trail>,
     authority: ClusterCa,
     wires: wire::Wires,
@@ -76,13 +68,6 @@ pub(super) struct Service {
 struct State {
     /// What joined nodes keep on their disks.
     identities: BTreeMap<u64, NodeIdentity>,
-    /// Operations on each file.
-    history: History<u8, Input, Output>,
-    /// Times in which a client held a write-caching lease, by file.
-    holdings: BTreeMap<u8, Vec<Holding>>,
-    /// Reads and writes that were answered, by file.
-    accesses: BTreeMap<u8, Vec<Access>>,
-    opens: u32,
     /// What only the cache of one machine has.
     dirty: Option<cache::Dirty>,
     /// Clients that have closed everything.
@@ -104,7 +89,7 @@ impl Service {
         let service = Self {
             shared: shared.clone(),
             bug: run.bug,
-            workload: (run.program == Program::Workload).then(|| workload::prepare(&files, run)),
+            workload: workload::prepare(&files, run),
             files,
             trail: Arc::default(),
             wires: wire::Wires::default(),
@@ -138,20 +123,25 @@ impl Service {
         self.with(|state| state.ended == self.clients()) && self.rewrites.is_empty()
     }
 
-    /// Every fourth seed has a watcher, too. Without it a node is more often alone with clients.
+    /// True when the last look has found the records of all nodes empty.
+    pub(super) fn is_empty(&self) -> bool {
+        self.with(|state| state.left.values().all(Vec::is_empty))
+    }
+
+    /// Every fourth seed has a watcher beside the workload.
     fn clients(&self) -> u64 {
         let has_watcher = self.shared.seed.is_multiple_of(4);
-        OWNERS + INTRUDERS + u64::from(has_watcher || self.has_appender() || self.has_rewrites())
+        WORKERS + u64::from(has_watcher || self.has_appender() || self.has_rewrites())
     }
 
     /// Another fourth of the seeds has a client with a durable handle in the watcher's place.
     fn has_appender(&self) -> bool {
-        self.workload.is_none() && self.shared.seed % 4 == 2
+        self.shared.seed % 4 == 2
     }
 
     /// In a third fourth, that client writes to a file which the nodes rewrite.
     fn has_rewrites(&self) -> bool {
-        self.workload.is_none() && self.shared.seed % 4 == 1
+        self.shared.seed % 4 == 1
     }
 
     /// Returns when the cluster has its share and its user.
@@ -172,34 +162,6 @@ impl Service {
         change(&mut self.state.lock())
     }
 
-    /// Records a request.
-    fn call(&self, client: u64, file: u8, input: Input) -> Call {
-        self.shared
-            .with(|world| world.say(format!("client {client} asks {file} {input:?}")));
-        self.with(|state| {
-            let open = state.history.call(client, file, input);
-            Call {
-                client,
-                file,
-                open,
-                at: state.history.now(),
-            }
-        })
-    }
-
-    /// Records what became of an open that was lost with its connection, at some time since the
-    /// last answer.
-    fn lost(&self, client: u64, file: u8, input: Input, since: u64) -> Call {
-        self.shared
-            .with(|world| world.say(format!("client {client} loses {file} {input:?}")));
-        self.with(|state| Call {
-            client,
-            file,
-            open: state.history.call_since(client, file, input, since),
-            at: since,
-        })
-    }
-
     /// Writes the first command of each kind into the trace.
     fn proposed(&self, command: &Command) {
         if self.with(|state| state.commands.insert(std::mem::discriminant(command))) {
@@ -209,36 +171,4 @@ impl Service {
                 .with(|world| world.say(format!("first command {kind}")));
         }
     }
-
-    /// Place in the history.
-    fn now(&self) -> u64 {
-        self.with(|state| state.history.now())
-    }
-
-    /// Records its response.
-    fn returned(&self, call: &Call, output: Output) {
-        let may_be_forgotten = self.shared.with(|world| {
-            world.say(format!(
-                "client {} hears {} {output:?}",
-                call.client, call.file
-            ));
-            world.acknowledged += 1;
-            !world.happened.losses().is_empty()
-        });
-        self.with(|state| match output {
-            // A loss of power takes a CLOSE back that no majority had on disk: that handle is in
-            // the way until its timeout.
-            Output::Refused if may_be_forgotten => state.history.failed(&call.open),
-            output => state.history.returned(&call.open, output),
-        });
-    }
-}
-
-/// A request under way.
-struct Call {
-    client: u64,
-    file: u8,
-    open: Open<u8>,
-    /// Place in the history.
-    at: u64,
 }

@@ -60,7 +60,7 @@ pub(super) async fn run(service: Service, node: u64) -> turmoil::Result {
     let interfaces = SimulatedInterfaces::of(&service, &process);
     let stop = CancellationToken::new();
     tokio::spawn(holdfast::addresses::run(store.clone(), interfaces, stop));
-    if (service.workload.as_ref()).is_some_and(|it| it.has(Feature::Operator)) {
+    if service.workload.has(Feature::Operator) {
         tokio::spawn(super::operator::run(service.clone(), store.clone(), node));
     }
     let mounts = Mounts::new(&service, &process);
@@ -243,7 +243,7 @@ impl Subject for Node {
             Order::Snapshot => self.store.snapshot().await.map_err(text),
             Order::ReadAll => {
                 self.store.read_barrier().await.map_err(text)?;
-                let left = self.store.with_state(|state| self.tables_left(state));
+                let left = self.store.with_state(Self::tables_left);
                 self.service
                     .with(|state| state.left.insert(process.node, left));
                 Ok(())
@@ -261,18 +261,16 @@ impl Subject for Node {
 }
 
 impl Node {
-    /// The tables that are not empty. Only the workload's clients wait for delegations to end.
-    fn tables_left(&self, state: &persistence_model::State) -> Vec<String> {
-        let mut sizes = vec![("opens", state.open_count())];
-        if self.service.workload.is_some() {
-            sizes.extend([
-                ("files", state.file_count()),
-                ("deletions", state.pending_deletes().count()),
-                ("local locks", usize::from(state.has_local_records())),
-                // That of all files stays.
-                ("delegations", state.delegation_count().saturating_sub(1)),
-            ]);
-        }
+    /// The tables that are not empty.
+    fn tables_left(state: &persistence_model::State) -> Vec<String> {
+        let sizes = [
+            ("opens", state.open_count()),
+            ("files", state.file_count()),
+            ("deletions", state.pending_deletes().count()),
+            ("local locks", usize::from(state.has_local_records())),
+            // That of all files stays.
+            ("delegations", state.delegation_count().saturating_sub(1)),
+        ];
         let left = sizes.into_iter().filter(|(_, size)| *size > 0);
         left.map(|(table, size)| format!("{size} {table}"))
             .collect()
@@ -297,11 +295,8 @@ impl Node {
             sid: None,
             unix: None,
         };
-        let more = self
-            .service
-            .workload
-            .iter()
-            .flat_map(|workload| super::workload::shares(workload));
+        let workload = &self.service.workload;
+        let more = super::workload::shares(workload);
         let cached = self.service.has_appender().then(cache::share);
         for command in [user, share].into_iter().chain(cached).chain(more) {
             let outcome = self.store.propose(command).await?;
@@ -311,10 +306,8 @@ impl Node {
             );
             assert!(is_there, "{outcome:?}");
         }
-        let options = self.service.workload.iter().flat_map(|workload| {
-            (self.store).with_state(|state| super::workload::share_options(workload, state))
-        });
-        for command in options.collect::<Vec<_>>() {
+        let options = |state: &_| super::workload::share_options(workload, state);
+        for command in self.store.with_state(options) {
             assert_eq!(self.store.propose(command).await?, Outcome::Done);
         }
         for address in made() {

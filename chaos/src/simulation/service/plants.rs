@@ -1,7 +1,7 @@
 //! Planted bugs that spoil a command on its way to the records.
 
-use persistence_model::{Command, RequestedDurability};
-use smb_types::{AccessMask, CreateOptions, ShareAccess};
+use persistence_model::{Command, Open, OpenState, Outcome, RequestedDurability, State};
+use smb_types::{AccessMask, CreateOptions, NtStatus, ShareAccess};
 
 use super::super::Bug;
 
@@ -33,5 +33,23 @@ pub(super) fn spoil(bug: Bug, command: &mut Command) {
             _ => {}
         },
         _ => {}
+    }
+}
+
+/// The outcome that a server with this bug would take for granted.
+pub(super) fn answer(bug: Bug, command: &Command, state: &State) -> Option<Outcome> {
+    match (bug, command) {
+        (Bug::ReplayWaits, Command::OpenFile(request) | Command::ReserveOpen(request)) => {
+            let first = state.opens_by_create_guid(request.create_guid?).next()?;
+            let at = first.request.as_ref()?;
+            let lives = (state.node(at.node))
+                .is_some_and(|node| node.is_live() && node.incarnation == at.incarnation);
+            (first.state == OpenState::Reserved && at.node != request.node && lives)
+                .then_some(Outcome::Refused(NtStatus::FILE_NOT_AVAILABLE))
+        }
+        (Bug::PosixUnlock, Command::Unlock { open, .. }) => {
+            (state.open(*open).is_some_and(Open::is_posix)).then_some(Outcome::Done)
+        }
+        _ => None,
     }
 }

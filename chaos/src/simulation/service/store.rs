@@ -1,16 +1,21 @@
 //! The records as a node's SMB server gets them, with a bug between if one is planted.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast::service::store_adapter::IncarnationStore;
 use persistence_model::{
     Command, Event, FileKey, Incarnation, LogTime, NodeId, OpenId, Outcome, State,
 };
-use smb_server::StoreError;
 use smb_server::store::{BoxFuture, EventError, EventStream, IoGuard, Store};
+use smb_server::{StoreError, StoreExt as _};
 
-use super::super::Bug;
+use super::super::{Bug, digest};
 use super::Service;
+use crate::workload::{Feature, long_directory};
+
+/// The longest call of slow storage.
+const STORAGE_MAX_MS: u64 = 100;
 
 /// A node's records.
 pub(super) struct Records {
@@ -33,10 +38,20 @@ impl Store for Records {
     fn propose(&self, mut command: Command) -> BoxFuture<'_, Result<Outcome, StoreError>> {
         if let Some(bug) = self.bug {
             super::plants::spoil(bug, &mut command);
+            let answer = |state: &State| super::plants::answer(bug, &command, state);
+            if let Some(outcome) = self.store.with_state(answer) {
+                return Box::pin(std::future::ready(Ok(outcome)));
+            }
         }
         Box::pin(async move {
             self.service.proposed(&command);
-            let outcome = self.store.propose(command).await?;
+            if let Some(time) = self.storage_time(&command) {
+                tokio::time::sleep(time).await;
+            }
+            self.trace(|| format!("proposes {command:?}"));
+            let outcome = self.store.propose(command).await;
+            self.trace(|| format!("gets {outcome:?}"));
+            let outcome = outcome?;
             if let (Outcome::Reclaimed(grant), Some(Bug::Reclaim)) = (&outcome, self.bug) {
                 let (open, by) = (grant.open, self.incarnation());
                 let locks = self.read_locks(open);
@@ -105,6 +120,30 @@ impl Store for Records {
 }
 
 impl Records {
+    /// How long the system call has taken whose outcome a command reports. Calls of the simulated
+    /// file system take no time themselves.
+    fn storage_time(&self, command: &Command) -> Option<Duration> {
+        let reports = matches!(
+            command,
+            Command::ConfirmOpen { .. }
+                | Command::RenameDone { .. }
+                | Command::DeleteDone { .. }
+                | Command::StreamRenamed { .. }
+        );
+        if !reports || !self.service.workload.has(Feature::SlowStorage) {
+            return None;
+        }
+        let now = self.service.shared.with(|world| world.now);
+        let drawn = digest(self.service.shared.seed, &now.as_micros().to_le_bytes());
+        Some(Duration::from_millis(drawn % STORAGE_MAX_MS))
+    }
+
+    fn trace(&self, text: impl FnOnce() -> String) {
+        let (node, long) = (self.node(), || long_directory().join("\\\\"));
+        let line = || format!("node {node} {}", text().replace(&long(), "…"));
+        (self.service.shared).with(|world| world.trace.detail(world.now, line));
+    }
+
     fn read_locks(&self, open: OpenId) -> Vec<(u64, u64)> {
         let mut locks = Vec::new();
         self.store.read(&mut |state| {

@@ -5,77 +5,93 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use persistence_model::{
-    Audited, Command, Share, ShareOption, SharePlacement, ShareSettings, State,
+    Audited, Command, Share, ShareOption, SharePlacement, ShareSettings, State, UnixUser,
 };
-use smb_backend::{
-    Backend as _, CreateArgs, FileKind, MemoryBackend, OpenHow, RelPath, Stability, Want,
-};
-use smb_types::CreateDisposition;
+use smb_backend::{Backend, FileKind, MemoryBackend, RelPath};
 
 use super::super::Run;
 use super::Service;
+use super::node::USER;
 use crate::client::ClientIdentity;
 use crate::workload::{
-    DFS_LINK, Feature, Features, INNER_SHARE, SHARE, Site, Workload, long_directory,
+    DFS_LINK, Feature, Features, HOMES_SHARE, INNER_SHARE, SHARE, SYMLINKS, Site, Workload,
+    long_directory, outside,
 };
 
 /// The path of the simulated file system.
 const ROOT: &str = "/files";
 /// A request that takes longer costs its client the session.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// After the last request, delegations and abandoned handles end within this time.
-const SETTLING: Duration = Duration::from_secs(4);
 
 fn path(text: &str) -> RelPath {
     RelPath::parse_recorded(text).expect("the workload's names are valid")
 }
 
-fn create(files: &MemoryBackend, at: &str, kind: FileKind) -> bool {
-    let how = OpenHow {
-        disposition: CreateDisposition::Create,
-        create: CreateArgs {
-            kind,
-            mode: Some(0o777),
-            ..CreateArgs::default()
-        },
-        ..OpenHow::existing(Want::PATH_ONLY)
-    };
-    files.open(&path(at), &how).is_ok()
+/// The directory of the workload's share.
+fn home() -> String {
+    format!("{HOMES_SHARE}\\{}", USER.0)
 }
 
 /// Makes the workload of a seed, and its directories.
 pub(super) fn prepare(files: &MemoryBackend, run: &Run) -> Arc<Workload> {
-    let mut directories = vec![SHARE.to_owned(), format!("{SHARE}\\{INNER_SHARE}")];
+    let roots = [home(), format!("{}\\{INNER_SHARE}", home())];
+    let mut directories = vec![HOMES_SHARE.to_owned()];
     let long = long_directory();
-    for root in directories.clone() {
+    for root in roots {
         let below = |depth| format!("{root}\\{}", long[..depth].join("\\"));
+        directories.push(root.clone());
         directories.extend((1..=long.len()).map(below));
     }
     for directory in directories {
-        assert!(create(files, &directory, FileKind::Directory));
+        assert!(outside::create(
+            files,
+            &path(&directory),
+            FileKind::Directory
+        ));
+    }
+    let share = files.subtree(&path(&home())).expect("it was just made");
+    for (directory, name, target) in SYMLINKS {
+        (share.add_symlink(&path(directory), name, path(target))).expect("it was just made");
     }
     let features = Features::of_seed(run.seed);
     Workload::new(run.seed, features, run.has_faults(), PATIENCE)
 }
 
 /// The commands that add the workload's shares. The inner one is always continuously available.
-pub(super) fn shares(workload: &Workload) -> [Command; 2] {
-    let paths = [
-        (SHARE, format!("{ROOT}/{SHARE}")),
-        (INNER_SHARE, format!("{ROOT}/{SHARE}/{INNER_SHARE}")),
+pub(super) fn shares(workload: &Workload) -> Vec<Command> {
+    let home = format!("{ROOT}/{HOMES_SHARE}/{}", USER.0);
+    let mut paths = vec![
+        (INNER_SHARE, format!("{home}/{INNER_SHARE}")),
+        (SHARE, home),
     ];
-    paths.map(|(name, path)| Command::ShareAdd {
-        name: name.to_owned(),
-        settings: ShareSettings {
+    if workload.has(Feature::HomeFolders) {
+        paths.push((HOMES_SHARE, format!("{ROOT}/{HOMES_SHARE}")));
+    }
+    let forced = UnixUser {
+        uid: 1234,
+        gid: None,
+    };
+    let add = |(name, path): (&str, String)| {
+        let ca = name == INNER_SHARE || workload.has(Feature::Persistent);
+        let settings = ShareSettings {
             path,
-            ca: name == INNER_SHARE || workload.has(Feature::Persistent),
+            ca,
+            scaleout: ca && workload.has(Feature::ScaleOut),
+            encrypt: workload.has(Feature::Encryption),
+            map: workload.has(Feature::PosixOpens),
+            force_user: workload.has(Feature::ForcedIdentity).then_some(forced),
             ..ShareSettings::default()
-        },
-        placement: SharePlacement::AllNodes,
-    })
+        };
+        Command::ShareAdd {
+            name: name.to_owned(),
+            settings,
+            placement: SharePlacement::AllNodes,
+        }
+    };
+    paths.into_iter().map(add).collect()
 }
 
-/// The commands that give all shares the options of a run. None changes what the clients see.
+/// The commands that give the workload's shares the options of a run.
 pub(super) fn share_options(workload: &Workload, state: &State) -> Vec<Command> {
     let link = (DFS_LINK.0.to_owned(), vec![DFS_LINK.1.to_owned()]);
     let audited = [
@@ -90,7 +106,7 @@ pub(super) fn share_options(workload: &Workload, state: &State) -> Vec<Command> 
         ShareOption::Apple,
         ShareOption::VetoFiles(vec!["*.exe".to_owned()]),
         ShareOption::OperationsPerSecond(2000),
-        ShareOption::BytesPerSecond(100_000),
+        ShareOption::BytesPerSecond(400_000),
         ShareOption::DfsRoot,
         ShareOption::DfsLinks([link].into()),
         ShareOption::Audit(audited.into()),
@@ -99,12 +115,21 @@ pub(super) fn share_options(workload: &Workload, state: &State) -> Vec<Command> 
     options.push((Feature::ShareOptions, ShareOption::ThickProvisioning));
     options.push((Feature::PosixOpens, ShareOption::Posix));
     options.push((Feature::Guests, ShareOption::Guest));
+    options.push((Feature::SharedUse, ShareOption::SharedUse));
+    options.push((Feature::ForcedIdentity, ShareOption::ForceIdentity));
     options.retain(|(feature, _)| workload.has(*feature));
     let set = |share| {
         let options = options.iter();
         options.map(move |(_, option)| Command::ShareOptionSet(share, option.clone(), true))
     };
-    state.shares().flat_map(|share| set(share.id)).collect()
+    let is_own = |share: &&Share| [SHARE, INNER_SHARE, HOMES_SHARE].contains(&&*share.name);
+    let homes = (state.shares().find(|share| share.name == HOMES_SHARE))
+        .map(|share| Command::ShareOptionSet(share.id, ShareOption::HomeFolders, true));
+    let all = state
+        .shares()
+        .filter(is_own)
+        .flat_map(|share| set(share.id));
+    all.chain(homes).collect()
 }
 
 /// The directory of a share in the simulated file system.
@@ -123,24 +148,28 @@ pub(super) fn directory_of(share: &Share) -> RelPath {
 /// Runs one client.
 pub(super) async fn run(
     service: &Service,
-    workload: &Workload,
     number: u64,
     mut identity: ClientIdentity,
     nodes: Vec<SocketAddr>,
 ) {
+    let workload = &service.workload;
     // A healthy node may wait a second for the delivery of a break, and say nothing.
     if !workload.has_faults() {
         identity.request_limit = PATIENCE;
     }
-    workload
-        .run_client(number, identity, &Simulated { service, nodes })
-        .await;
-    tokio::time::sleep(SETTLING).await;
+    let files = service.files.subtree(&path(&home()));
+    let site = Simulated {
+        service,
+        nodes,
+        files: files.expect("the share's directory stays"),
+    };
+    workload.run_client(number, identity, &site).await;
 }
 
 struct Simulated<'a> {
     service: &'a Service,
     nodes: Vec<SocketAddr>,
+    files: MemoryBackend,
 }
 
 impl Site for Simulated<'_> {
@@ -152,8 +181,11 @@ impl Site for Simulated<'_> {
         self.service.shared.with(|world| world.clients_go_on)
     }
 
-    // Such a loss of power may bring a closed handle back until its timeout.
-    fn may_be_slow(&self) -> bool {
+    fn is_simulated(&self) -> bool {
+        true
+    }
+
+    fn has_lost_records(&self) -> bool {
         (self.service.shared).with(|world| !world.happened.losses().is_empty())
     }
 
@@ -164,12 +196,7 @@ impl Site for Simulated<'_> {
         });
     }
 
-    fn change_outside(&self, from: Option<&str>, to: &str) -> bool {
-        let (files, to) = (&self.service.files, format!("{SHARE}\\{to}"));
-        let Some(from) = from else {
-            return create(files, &to, FileKind::File);
-        };
-        let (from, to) = (path(&format!("{SHARE}\\{from}")), path(&to));
-        files.lookup(&to).is_err() && files.rename(&from, &to, false, Stability::Cached).is_ok()
+    fn files(&self) -> Option<&dyn Backend> {
+        Some(&self.files)
     }
 }

@@ -1,8 +1,9 @@
 //! Sends a client's requests, and replays them after the loss of a channel or a session.
 //!
-//! A persistent CREATE, a LOCK or a CLOSE carries what a server needs to recognize its replay, so all its tries are
-//! one operation of the history. Any other request is carried out again, on Windows too: each try
-//! is an operation, and the replay must not fail because of an earlier one.
+//! A persistent CREATE, a LOCK or a CLOSE carries what a server needs to recognize its replay, so
+//! all its tries are one operation of the history. So are those of an append, whose replay may be
+//! refused. Any other request is carried out again, on Windows too: each try is an operation, and
+//! the replay must not fail because of an earlier one.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::super::link::Link;
 use super::super::wire::{self, Granted, Planned, Promise};
-use super::super::{Feature, draw};
+use super::super::{Feature, features};
 use super::{Client, Held};
 use crate::checker::linear::Open;
 use crate::checker::linear::namespace::{Handle, Input, Output, Replace, Request, STREAM};
@@ -70,7 +71,11 @@ impl Client<'_> {
             let is_lost = ends.iter().any(|end| matches!(end, End::Lost));
             for (pending, end) in std::mem::take(&mut self.pending).into_iter().zip(ends) {
                 match end {
-                    End::Answered(output, granted) => self.answered(pending, output, granted),
+                    End::Answered(output, granted) => {
+                        let (input, since) = (pending.planned.input.clone(), pending.began.0);
+                        self.answered(pending, output, granted);
+                        self.note_use(link, &input, output, since);
+                    }
                     End::Later => self.keep_for_replay(pending, false),
                     End::Lost => self.keep_for_replay(pending, true),
                 }
@@ -91,6 +96,33 @@ impl Client<'_> {
             }
         }
         Some(())
+    }
+
+    /// Notes who has used a file. A success also proves that its handle had its write cache when the
+    /// request was sent, unless the client has given that up by now.
+    fn note_use(&self, link: &Link, input: &Input, output: Output, since: u64) {
+        let (handle, is_access) = match (input, output) {
+            (Input::Open(opening), Output::Opened { .. }) => (opening.handle, true),
+            (Input::Through(handle, request), Output::Done | Output::Value(_)) => match request {
+                Request::Read(_) | Request::ReadAll => (*handle, true),
+                Request::Write(..) | Request::Append(_) => (*handle, true),
+                Request::Other(_) | Request::Operation(_) => return,
+                _ => (*handle, false),
+            },
+            _ => return,
+        };
+        let held = self.handles.iter().find(|it| it.opening.handle == handle);
+        let Some((held, file)) = held.and_then(|held| Some((held, held.file?))) else {
+            return;
+        };
+        let now = self.recorder.now();
+        let caches = &mut self.recorder.workload.books.lock().write_caches;
+        if is_access {
+            caches.accessed(file, handle, since..now);
+        }
+        if held.granted.caches_writes && !link.has_given_up(&held.granted) {
+            caches.cached(file, handle, held.attached_at..since);
+        }
     }
 
     async fn try_once(&mut self, link: &Link) -> Vec<End> {
@@ -125,6 +157,7 @@ impl Client<'_> {
         let sent = async {
             let Some(held) = self.held_of(input) else {
                 let (output, granted) = wire::open(tree, &pending.planned, again).await?;
+                link.got(&granted);
                 return Ok((output, Some(granted)));
             };
             let output = wire::send(tree, &held.granted, &pending.planned, again).await?;
@@ -149,9 +182,13 @@ impl Client<'_> {
         }
         let is_later = error.remedy() == Remedy::AskAgain;
         // A disconnected handle, or the first try of a replay, may be in the way.
-        let is_expected = workload.model.has_faults
+        let is_final = error.remedy() == Remedy::GiveUp
+            && error
+                .status()
+                .is_some_and(|status| status != NtStatus::FILE_CLOSED);
+        let is_expected = (workload.has_faults && !is_final)
             || (link.is_cut() && matches!(error, ClientError::Lost))
-            || (is_later && (again.replay || draw::keeps_handles(self.draw.features)));
+            || (is_later && (again.replay || features::keeps_handles(self.draw.features)));
         if is_expected {
             self.recorder.note(format_args!("{input:?}: {error}"));
         } else {
@@ -187,6 +224,7 @@ impl Client<'_> {
             match request {
                 Request::Close | Request::Lock { .. } | Request::Unlock(_) | Request::Read(_) => {}
                 Request::Other(_) | Request::Operation(_) => {}
+                Request::Append(_) | Request::ReadAll => {}
                 _ => {
                     if let Request::Link(_, replace @ Replace::Never) = request {
                         *replace = Replace::Replayed;
@@ -216,7 +254,13 @@ impl Client<'_> {
                 if self.draw.is_guest {
                     recorder.count("AsGuest");
                 }
+                let file = match output {
+                    Output::Opened { id, .. } if !opening.path.ends_with(&[STREAM]) => Some(id),
+                    _ => None,
+                };
                 self.handles.push(Held {
+                    file,
+                    attached_at: recorder.now(),
                     opening,
                     granted,
                     is_inner: planned.is_inner,
@@ -248,6 +292,7 @@ impl Held {
             }
             Request::Rename(..) => *name = path,
             Request::RenameStream { to_unnamed, .. } => {
+                self.file = None;
                 name.truncate(name.find(':').unwrap_or(name.len()));
                 if to_unnamed {
                     self.opening.path.pop();

@@ -44,12 +44,10 @@ impl Client<'_> {
             for call in pending.earlier.iter().chain([&pending.call]) {
                 self.recorder.is_over(call);
             }
-            match pending.planned.input {
-                Input::Open(opening) if pending.planned.promise == Promise::None => {
-                    self.lost.push(opening.handle);
-                }
-                Input::Open(_) => self.recorder.abandon(),
-                _ => {}
+            if let (Input::Open(opening), Promise::None) =
+                (pending.planned.input, pending.planned.promise)
+            {
+                self.lost.push(opening.handle);
             }
         }
         self.lost.drain(..).for_each(|it| self.recorder.end(it));
@@ -59,7 +57,6 @@ impl Client<'_> {
     pub(super) fn lose_power(&mut self) {
         self.recorder.note("loses power");
         self.recorder.count("ClientPowerLoss");
-        self.recorder.abandon();
         while !self.handles.is_empty() {
             self.lose(0);
         }
@@ -74,7 +71,8 @@ impl Client<'_> {
             match self.reclaim(link, at).await? {
                 Ok(()) => {
                     let held = &mut self.handles[at];
-                    held.away_since = None;
+                    link.got(&held.granted);
+                    (held.away_since, held.attached_at) = (None, self.recorder.now());
                     let kind = format!("Reclaim{:?}", held.granted.promise);
                     (self.recorder).note(format_args!("reclaims {}", held.opening.handle));
                     self.recorder.count(&kind);
@@ -117,7 +115,7 @@ impl Client<'_> {
         let close = Input::Through(held.opening.handle, Request::Close);
         let closing = self.pending.iter().position(|it| it.planned.input == close);
         let is_gone = error.status() == Some(NtStatus::OBJECT_NAME_NOT_FOUND);
-        let has_faults = self.recorder.workload.model.has_faults;
+        let has_faults = self.recorder.workload.has_faults;
         let is_promised = match held.granted.promise {
             Promise::None | Promise::Durable => false,
             // Faults may outlast a short timeout, or lose the node's cache.
@@ -132,9 +130,7 @@ impl Client<'_> {
             let (promise, handle) = (held.granted.promise, held.opening.handle);
             (self.recorder).error(format_args!("{promise:?} handle {handle} is lost: {error}"));
         }
-        let handle = self.lose(at);
-        // With faults, the model allows for handles that it does not know.
-        self.lost.extend(has_faults.then_some(handle));
-        self.recorder.abandon();
+        // The server may keep it until its timeout.
+        self.lose(at);
     }
 }

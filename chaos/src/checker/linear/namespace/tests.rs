@@ -36,7 +36,10 @@ const fn lock(exclusive: bool) -> Request {
 }
 
 fn judge(before: &[(Input, Output)], last: &Input, (right, wrong): (Output, Output)) {
-    let model = Namespace { has_faults: false };
+    let model = Namespace {
+        has_faults: false,
+        has_lost_records: false,
+    };
     let mut state = BTreeSet::from([Volume::default()]);
     for (input, output) in before {
         state = model.step(&state, input, Some(output)).unwrap();
@@ -260,4 +263,51 @@ fn a_replayed_link_does_not_collide_with_its_first_try() {
     ];
     let answers = (Output::Done, Output::Collision);
     judge(&history, &link(Replace::Replayed), answers);
+}
+
+fn posix(handle: Handle, path: &[Name]) -> Input {
+    let Input::Open(opening) = shared(handle, path) else {
+        unreachable!("it is a CREATE")
+    };
+    Input::Open(Opening {
+        is_posix: true,
+        ..opening
+    })
+}
+
+#[test]
+fn a_posix_lock_replaces_the_previous_one_and_binds_only_other_kinds_of_opens() {
+    let history = [
+        (posix(1, &[0]), opened(true, 9)),
+        (posix(2, &[0]), opened(false, 9)),
+        (shared(3, &[0]), opened(false, 9)),
+        done(1, lock(true)),
+        done(1, lock(false)),
+    ];
+    let (allowed, refused) = (
+        (Output::Done, Output::LockConflict),
+        (Output::LockConflict, Output::Done),
+    );
+    for (handle, request, outputs) in [
+        (2, Request::Write(0, 1), allowed),
+        (3, Request::Write(0, 1), refused),
+        (2, lock(false), allowed),
+        (2, lock(true), refused),
+        (2, Request::Unlock(0), (Output::Done, Output::NotLocked)),
+    ] {
+        judge(&history, &Input::Through(handle, request), outputs);
+    }
+}
+
+#[test]
+fn an_append_with_an_unknown_outcome_is_written_at_most_once() {
+    let history = [
+        (shared(1, &JOURNALS[..1]), opened(true, 9)),
+        done(1, Request::Append(5)),
+        (Input::Through(1, Request::Append(6)), Output::Unknown),
+    ];
+    let content = |values: &[u64]| Output::Value(values.iter().copied().fold(0, appended));
+    let read = Input::Through(1, Request::ReadAll);
+    judge(&history, &read, (content(&[5]), content(&[6])));
+    judge(&history, &read, (content(&[5, 6]), content(&[5, 6, 6])));
 }

@@ -1,5 +1,6 @@
 //! One possible state of the reference server, and the rules by which it changes.
 
+mod locks;
 mod new_names;
 mod refusals;
 mod values;
@@ -103,6 +104,21 @@ impl Volume {
 
     /// The volumes that can follow an operation with this answer.
     pub(super) fn after(&self, model: Namespace, input: &Input, output: Output) -> Vec<Self> {
+        if let (Input::Open(opening), Output::Adopted(id)) = (input, output) {
+            let found = self
+                .object_at(&opening.path)
+                .and_then(|it| self.objects.get(&it));
+            let mut after = self.after(model, input, Output::Opened { created: true, id });
+            if found.is_some_and(|file| file.values.may_be_clear()) {
+                let disposition = Disposition::Open;
+                let open = Input::Open(Opening {
+                    disposition,
+                    ..opening.clone()
+                });
+                after.extend(self.after(model, &open, Output::Opened { created: false, id }));
+            }
+            return after;
+        }
         let is_refusal = !matches!(
             output,
             Output::Done | Output::Opened { .. } | Output::Value(_) | Output::Unknown
@@ -136,6 +152,7 @@ impl Volume {
                     | Input::Through(
                         _,
                         Request::Write(..)
+                            | Request::Append(_)
                             | Request::Zero(_)
                             | Request::Truncate
                             | Request::Delete { .. }
@@ -191,8 +208,9 @@ impl Volume {
 
     /// Removes a name. Opens by it stay apart from a later link of their file under the same name.
     fn unlink(&mut self, link: Link) {
-        self.entries.remove(&link);
-        for open in self.opens.values_mut().filter(|open| open.link == link) {
+        let file = self.entries.remove(&link).map(|entry| entry.object);
+        let is_by_it = |open: &&mut Open| open.link == link && Some(open.file) == file;
+        for open in self.opens.values_mut().filter(is_by_it) {
             open.link.0 = Id::MAX;
         }
     }
@@ -328,7 +346,7 @@ impl Volume {
                 ..open
             };
             // Only the judgement of refusals needs it.
-            if !model.has_faults {
+            if !model.has_lost_records {
                 self.opens.insert(opening.handle, lost);
             }
             return Some(());
@@ -360,10 +378,10 @@ impl Volume {
                 (lost.is_lost, lost.locks) = (true, Vec::new());
                 self.let_go(model, &open);
             }
-            Request::Read(slot) if is_known => {
-                ensure(!self.is_locked(handle, slot, READ))?;
-                let values = &mut self.objects.get_mut(&open.object)?.values;
-                ensure(matches!(output, Output::Value(value) if values.read(slot, value)))?;
+            Request::Read(slot) if is_known => self.read(handle, slot, output)?,
+            Request::ReadAll if is_known => self.read(handle, 0, output)?,
+            Request::Append(value) => {
+                (self.objects.get_mut(&open.object)?.values).append(value, is_known);
             }
             Request::Write(slot, value) => self.write(handle, slot, value, is_known)?,
             Request::Zero(slot) => self.write(handle, slot, 0, is_known)?,
@@ -372,12 +390,7 @@ impl Volume {
                 slot, exclusive, ..
             } if is_known => self.lock(handle, slot, exclusive)?,
             Request::Unlock(_) if open.is_lost => {}
-            // MS-FSA 2.1.5.9
-            // An exclusive lock goes before a shared one.
-            Request::Unlock(slot) => {
-                let locks = &mut self.opens.get_mut(&handle)?.locks;
-                locks.remove(locks.iter().rposition(|(locked, _)| *locked == slot)?);
-            }
+            Request::Unlock(slot) => self.unlock(handle, slot)?,
             Request::Rename(ref to, replace) => self.rename(&open, to, replace, is_known)?,
             // The replay of one that has succeeded.
             Request::RenameStream { to_unnamed, .. } if to_unnamed != open.is_stream() => {}
@@ -404,6 +417,7 @@ impl Volume {
             Request::Close
             | Request::End
             | Request::Read(_)
+            | Request::ReadAll
             | Request::Lock { .. }
             | Request::Undelete
             | Request::Other(_)
@@ -419,34 +433,10 @@ impl Volume {
         Some(())
     }
 
-    // MS-FSA 2.1.5.8
-    fn lock(&mut self, handle: Handle, slot: usize, exclusive: bool) -> Option<()> {
-        let is_locked = self.is_locked(handle, slot, if exclusive { WRITE } else { READ });
-        let locks = &mut self.opens.get_mut(&handle)?.locks;
-        let is_own = locks.iter().any(|(locked, _)| *locked == slot);
-        ensure(!(is_locked || exclusive && is_own))?;
-        locks.push((slot, exclusive));
-        locks.sort_unstable();
-        Some(())
-    }
-
-    // MS-FSA 2.1.4.10
-    fn is_locked(&self, handle: Handle, slot: usize, access: u8) -> bool {
-        let object = self.opens.get(&handle).map(|open| open.object);
-        let opens = self
-            .opens
-            .iter()
-            .filter(|(_, open)| !open.is_lost && Some(open.object) == object);
-        let mut locks =
-            opens.flat_map(|(holder, open)| open.locks.iter().map(move |lock| (*holder, *lock)));
-        locks.any(|(holder, (locked, exclusive))| {
-            locked == slot
-                && if exclusive {
-                    holder != handle
-                } else {
-                    access == WRITE
-                }
-        })
+    fn read(&mut self, handle: Handle, slot: usize, output: Output) -> Option<()> {
+        ensure(!self.is_locked(handle, slot, READ))?;
+        let object = self.objects.get_mut(&self.opens.get(&handle)?.object)?;
+        ensure(matches!(output, Output::Value(value) if object.values.read(slot, value)))
     }
 
     fn close(&mut self, model: Namespace, handle: Handle) {

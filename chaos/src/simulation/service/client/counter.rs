@@ -4,22 +4,27 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use smb_types::Guid;
+use smb_types::{Guid, NtStatus};
 
 use super::super::rewrite::FILE;
-use super::{Client, HANDLE_TIMEOUT, Output, VALUE_BYTES, is_refused, value_of};
-use crate::client::{ClientError, Mount, OpenPlan, PersistentFile};
+use super::{Client, HANDLE_TIMEOUT, SHARE};
+use crate::client::{ClientError, Mount, MountOptions, OpenPlan, PersistentFile, Timeline};
 
 impl Client {
     pub(super) async fn count(mut self) {
-        let Some(mount) = self.mount().await else {
-            return;
+        let options = MountOptions {
+            witness: false,
+            ..MountOptions::new(self.nodes.clone(), "HOLDFAST", SHARE, self.identity.clone())
+        };
+        let mount = match Mount::connect(options, 1 % self.nodes.len(), Timeline::default()).await {
+            Ok(mount) => mount,
+            Err(error) => return self.broke("mount", &error),
         };
         let mut count = 0;
         while self.goes_on() {
             match self.count_up(&mount, count).await {
                 Ok(()) => count += 1,
-                Err(error) if is_refused(&error) => {}
+                Err(error) if error.status() == Some(NtStatus::SHARING_VIOLATION) => {}
                 Err(error) => return self.broke(FILE, &error),
             }
             self.pause(100).await;
@@ -37,7 +42,8 @@ impl Client {
             ..OpenPlan::read_write(FILE)
         };
         let file = PersistentFile::open(mount, plan).await?;
-        if value_of(file.read(0, VALUE_BYTES).await?) != Output::Value(count) {
+        let data = file.read(0, 8).await?;
+        if <[u8; 8]>::try_from(&*data).map_or(0, u64::from_le_bytes) != count {
             return Err(ClientError::Protocol("a rewrite has lost a write"));
         }
         self.pause(10).await;

@@ -1,7 +1,7 @@
 //! Which refusals a volume allows.
 //!
-//! Without faults, each refusal needs its cause. With faults, the server may still have opens that no
-//! client knows, so only the refusals that state a fact are judged.
+//! Without faults, each refusal needs its cause. With faults, conflicts of share modes and locks
+//! still do, unless records were lost; of the other refusals, those that state a fact are judged.
 
 use super::super::{
     DELETE, DIRECTORIES, Disposition, Handle, Input, Name, Namespace, Opening, Output, READ,
@@ -11,8 +11,12 @@ use super::{Id, Link, Open, ROOT, Volume};
 
 impl Volume {
     pub(super) fn may_refuse(&self, model: Namespace, input: &Input, output: Output) -> bool {
+        let is_conflict = matches!(
+            (input, output),
+            (Input::Open(_), Output::SharingViolation) | (_, Output::LockConflict)
+        );
         self.is_true(input, output)
-            && (model.has_faults
+            && ((model.has_faults && (model.has_lost_records || !is_conflict))
                 || output == Output::Excused
                 || match input {
                     Input::Open(opening) => self.refuses_open(opening, output),
@@ -37,7 +41,8 @@ impl Volume {
             }
             (Input::Through(handle, Request::Unlock(slot)), Output::NotLocked) => {
                 let open = self.opens.get(handle);
-                !open.is_some_and(|open| open.locks.iter().any(|(locked, _)| locked == slot))
+                let holds = |open: &Open| open.locks.iter().any(|(locked, _)| locked == slot);
+                !open.is_some_and(|open| open.is_posix || holds(open))
             }
             (Input::Through(handle, Request::Link(to, Replace::Replayed)), Output::Collision) => {
                 self.object_at(to) != self.opens.get(handle).map(|open| open.file)
@@ -130,14 +135,15 @@ impl Volume {
         };
         match *request {
             Request::Close | Request::Lose | Request::End | Request::Truncate => false,
+            Request::Append(_) | Request::ReadAll => false,
             Request::Read(slot) => conflicts(slot, READ),
             Request::Write(slot, _) | Request::Zero(slot) => conflicts(slot, WRITE),
             Request::Lock {
                 slot, exclusive, ..
             } => {
-                let is_own = open.locks.iter().any(|(locked, _)| *locked == slot);
-                conflicts(slot, if exclusive { WRITE } else { READ })
-                    || (output == Output::LockConflict && exclusive && is_own)
+                output == Output::LockConflict
+                    && (self.is_in_way_of_lock(handle, slot, exclusive)
+                        || self.has_lost_open(open.file))
             }
             Request::Unlock(_) => output == Output::NotLocked,
             // What remains is about its name.

@@ -1,7 +1,7 @@
 //! The data of a file. A write with an unknown outcome adds a possible value here: a second volume
 //! for each would double the search every time.
 
-use super::super::SLOTS;
+use super::super::{SLOTS, appended};
 
 /// The values that each slot may have, ascending.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -18,6 +18,15 @@ impl Values {
         let possible = &mut self.0[slot];
         possible.retain(|other| !is_known && *other != value);
         possible.push(value);
+        possible.sort_unstable();
+    }
+
+    /// The first slot of a journal holds its digest.
+    pub(super) fn append(&mut self, value: u64, is_known: bool) {
+        let possible = &mut self.0[0];
+        let longer: Vec<u64> = possible.iter().map(|it| appended(*it, value)).collect();
+        possible.retain(|_| !is_known);
+        possible.extend(longer);
         possible.sort_unstable();
     }
 
