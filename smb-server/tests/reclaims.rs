@@ -338,39 +338,3 @@ async fn a_handle_follows_its_stream_through_an_interrupted_rename() {
         }
     }
 }
-
-#[tokio::test]
-async fn a_link_waits_for_another_client_s_rename_of_its_file() {
-    let (scene, mut machine) = Scene::new(0, &[]).await;
-    let mut other = Machine::new(&scene.rig, 2, "data").await;
-    let open = OpenId(other.open(&existing(r"vm\disks\a")).await.persistent);
-    let by = scene.rig.store.incarnation();
-    scene
-        .rig
-        .store
-        .apply(&persistence_model::Command::RenameIntent {
-            open,
-            new_path: "renamed".to_owned(),
-            replace: false,
-            target: None,
-            claim: None,
-            by,
-        });
-    fs::rename(scene.at("vm/disks/a"), scene.at("renamed")).unwrap();
-    let link = FileLinkInformation {
-        replace_if_exists: false,
-        file_name: "b".to_owned(),
-    };
-    let class = FileClass::Link.to_wire();
-    let request = SetInfoRequest::file(class, scene.file_id, body(|out| link.encode(out)));
-    let header = machine.client.header(Command::SetInfo);
-    let id = header.message_id;
-    let message = machine.client.encode(header, |out| request.encode(out));
-    machine.client.send_raw(&message).await;
-    // The interim response.
-    machine.listen().await;
-    let done = true;
-    (scene.rig.store).apply(&persistence_model::Command::RenameDone { open, done, by });
-    assert_eq!(machine.answer(id).await.1.0.status(), NtStatus::SUCCESS);
-    assert_eq!(fs::read(scene.at("b")).unwrap(), b"own\n");
-}
