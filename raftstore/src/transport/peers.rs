@@ -150,15 +150,15 @@ impl Peers {
     /// Waits for an answer.
     pub(crate) async fn answer(self: &Arc<Self>, answer: Answer) -> Result<Response, CallError> {
         let (node, deadline) = (answer.node, answer.deadline);
-        let response = if answer.connection.shared.unanswered_since.lock().is_some() {
-            let watch = Box::pin(self.replace_when_stuck(Arc::clone(&answer.connection), node));
-            tokio::select! {
-                biased;
-                response = answer.wait() => response,
-                never = watch => never,
-            }
-        } else {
-            answer.wait().await
+        // Raft sends nothing more until it has its answer, so the timeout of a vote would go unseen.
+        let connection = &answer.connection;
+        let is_watched =
+            connection.lane == Lane::Raft || connection.shared.unanswered_since.lock().is_some();
+        let watch = self.replace_when_stuck(Arc::clone(connection), node);
+        let response = tokio::select! {
+            biased;
+            response = answer.wait() => response,
+            never = watch, if is_watched => never,
         }?;
         if self.faults.is_cut(node, self.own_id) {
             return Err(silence(node, deadline).await);
@@ -166,7 +166,7 @@ impl Peers {
         Ok(response)
     }
 
-    /// Watches a connection on which a request has timed out. No further request may come to do
+    /// Replaces a connection once requests have timed out on it. No further request may come to do
     /// that: all callers may be waiting for their answers.
     async fn replace_when_stuck<T>(self: &Arc<Self>, connection: Arc<Connection>, node: u64) -> T {
         loop {
