@@ -451,3 +451,56 @@ fn a_rename_whose_node_dies_is_reported_by_another_open_of_the_file() {
     conclude(&mut w, live, open);
     assert_eq!(&*w.state.open(disconnected).unwrap().path, "new");
 }
+
+#[test]
+fn a_file_is_not_renamed_and_changed_by_a_create_at_once() {
+    let overwrite = |r: OpenRequest| r.overwriting();
+    for change in [overwrite, stream] {
+        let mut w = World::new();
+        let (a, b) = (w.session(1, 1), w.session(2, 2));
+        let moving = w.opened(request(a).of(10, "doc")).open;
+        let create = change(OpenRequest {
+            claim: name("doc"),
+            ..request(b).of(10, "doc")
+        });
+        let reserve = Command::ReserveOpen(Box::new(create.clone()));
+        let Outcome::Reserved { open, .. } = w.run(reserve.clone()) else {
+            panic!("not reserved");
+        };
+        let waits = |file| Outcome::MustWait { file };
+        let announced = announce(&mut w, a, moving, "new", None);
+        assert_eq!(announced, waits(create.file.unwrap()));
+        let by = b.incarnation;
+        w.run(Command::AbortOpen { open, by });
+        assert_eq!(announce(&mut w, a, moving, "new", None), Outcome::Done);
+        assert_eq!(w.run(reserve), waits(file(10)));
+    }
+}
+
+#[test]
+fn writes_wait_for_a_create_whose_replay_would_overwrite_them() {
+    let mut w = World::new();
+    let (a, b) = (w.session(1, 1), w.session(2, 2));
+    let (key, writer) = (file(10), w.opened(request(a).of(10, "doc")).open);
+    let create = request(b).of(10, "doc").persistent(7).overwriting();
+    let Outcome::Reserved { open, .. } = w.run(Command::ReserveOpen(Box::new(create))) else {
+        panic!("not reserved");
+    };
+    let write = Command::BreakForIo {
+        file: key,
+        by_open: Some(writer),
+        kind: IoKind::Write,
+    };
+    assert!(w.state.must_break_for(&key, writer, IoKind::Write));
+    assert!(!w.state.must_break_for(&key, writer, IoKind::Read));
+    assert_eq!(w.run(write.clone()), Outcome::MustWait { file: key });
+    w.run(Command::ConfirmOpen {
+        open,
+        file: key,
+        create_action: CreateAction::Overwritten,
+        is_directory: false,
+        by: b.incarnation,
+    });
+    assert!(!w.state.must_break_for(&key, writer, IoKind::Write));
+    assert_eq!(w.run(write), Outcome::Done);
+}

@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use smb_types::{LeaseState, OplockLevel};
 
 use crate::arbiter::close;
+use crate::class::Class;
 use crate::command::IoKind;
+use crate::command::rename::STEADY_CREATES_LEVEL;
 use crate::effects::Effects;
 use crate::event::{BreakFailure, Event};
 use crate::id::{FileKey, LeaseId, LogTime, NodeId, OpenId};
-use crate::record::{Durability, Lease, Oplock};
+use crate::record::{Durability, Lease, Open, Oplock};
 use crate::state::State;
 
 /// An acknowledgement may take this long, unless the cluster's settings give less.
@@ -110,8 +112,17 @@ pub(crate) fn must_break_for(
             .filter_map(|id| state.open(*id))
             .any(|o| {
                 let limit = oplock_limit_for(kind, o.oplock.level);
-                o.oplock.level > limit
+                o.oplock.level > limit || (by_open.is_some() && would_undo(state, o, kind))
             })
+}
+
+/// Tells whether an open is a persistent CREATE that is overwriting its file. Its replay overwrites
+/// the file again, so other opens change no data before it is confirmed.
+fn would_undo(state: &State, open: &Open, kind: IoKind) -> bool {
+    matches!(kind, IoKind::Write | IoKind::SetSize | IoKind::ZeroData)
+        && open.request.as_ref().is_some_and(|it| it.overwrites)
+        && open.class == Class::Persistent
+        && state.level() >= STEADY_CREATES_LEVEL
 }
 
 /// Breaks what an operation makes untrue for others; tells whether the operation has to wait.
@@ -134,9 +145,11 @@ pub(crate) fn break_for(
         }
     }
     for id in open_ids(state, file) {
-        let Some(level) = state.open(id).map(|o| o.oplock.level) else {
+        let Some(open) = state.open(id) else {
             continue;
         };
+        let level = open.oplock.level;
+        wait |= by_open.is_some_and(|own| own != id) && would_undo(state, open, kind);
         if Some(id) != by_open || ends_own(kind, level) {
             wait |= break_oplock(state, fx, id, oplock_limit_for(kind, level)) == Broken::Pending;
         }

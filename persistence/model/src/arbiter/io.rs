@@ -21,7 +21,7 @@ impl State {
     }
 
     /// Tells whether an operation of an open has to propose BreakForIo (or wait) first: another
-    /// open caches what it would make untrue.
+    /// open caches what it would make untrue, or may still overwrite the file.
     #[must_use]
     pub fn must_break_for(&self, file: &FileKey, by_open: OpenId, kind: IoKind) -> bool {
         breaks::must_break_for(self, file, Some(by_open), kind)

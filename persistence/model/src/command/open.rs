@@ -62,6 +62,9 @@ pub(crate) fn open_beside(
 /// Takes the place in the file's share modes and the CreateGuid, before the backend is touched.
 pub(crate) fn reserve(state: &mut State, fx: &mut Effects, r: &OpenRequest) -> CommandResult {
     admit(state, fx, r)?;
+    if let (Some(file), Some(_)) = (r.file, r.claim) {
+        rename::check_not_renamed(state, file)?;
+    }
     weigh(state, fx, r)?;
     let id = next_open(state);
     state.insert_open(reservation(state, fx, id, r, r));

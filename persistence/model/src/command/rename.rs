@@ -17,6 +17,8 @@ use crate::state::State;
 
 /// From this format level on, a POSIX rename tells directories apart that differ only in case.
 const EXACT_NAMES_LEVEL: u16 = 7;
+/// From this format level on, a file is not renamed or written while a CREATE changes it.
+pub(crate) const STEADY_CREATES_LEVEL: u16 = 7;
 
 /// Where a file is to be.
 pub(crate) struct NewPlace<'a> {
@@ -51,6 +53,7 @@ pub(crate) fn intent(
         return refuse(NtStatus::FILE_NOT_AVAILABLE);
     }
     wait_for_rename(super::stream_rename::under_way(state, key, Some(id)))?;
+    check_no_change_reserved(state, key)?;
     if let Some(name) = to.claim {
         claim::check_free(state, Some(id), name)?;
     }
@@ -121,6 +124,42 @@ pub(crate) fn check_none_in_other_share(
         .flat_map(|f| &f.opens);
     let mut opens = opens.filter_map(|id| state.open(*id));
     wait_for_rename(opens.find(|o| o.share != share && o.pending_path.is_some()))
+}
+
+/// Waits while a CREATE overwrites a file or adds a stream to it. Its replay looks for the file by
+/// name, and would create another one.
+fn check_no_change_reserved(state: &State, file: FileKey) -> CommandResult<()> {
+    let file = file.unnamed();
+    let records = state
+        .file(&file)
+        .into_iter()
+        .chain(state.named_streams(&file));
+    let mut opens = records
+        .flat_map(|it| &it.opens)
+        .filter_map(|id| state.open(*id));
+    let changes = |open: &&Open| {
+        let request = open
+            .request
+            .as_ref()
+            .filter(|_| open.state == OpenState::Reserved);
+        request.is_some_and(|it| it.claim.is_some() && it.file.is_some())
+    };
+    wait_for_rename(
+        opens
+            .find(changes)
+            .filter(|_| state.level() >= STEADY_CREATES_LEVEL),
+    )
+}
+
+/// The reverse: such a CREATE waits while its file is being renamed.
+pub(crate) fn check_not_renamed(state: &State, file: FileKey) -> CommandResult<()> {
+    let ids = state
+        .file(&file.unnamed())
+        .into_iter()
+        .flat_map(|it| &it.opens);
+    let mut opens = ids.filter_map(|id| state.open(*id));
+    let renaming = opens.find(|open| open.pending_path.is_some());
+    wait_for_rename(renaming.filter(|_| state.level() >= STEADY_CREATES_LEVEL))
 }
 
 fn wait_for_rename(renaming: Option<&Open>) -> CommandResult<()> {
