@@ -411,6 +411,8 @@ enum Died {
     Unconfirmed,
     /// It had made no file, and a local program has written one under the name since.
     Overtaken,
+    /// It has only asked whether the CREATE is a replay, because another's empty file has the name.
+    Asking,
 }
 
 /// Another node of the cluster reserves the CREATE and dies.
@@ -476,7 +478,8 @@ async fn replay_after_death_on(files: Arc<dyn Backend>, died: Died, uid: u32) {
     let share = rig
         .store
         .with_state(|state| state.share_by_name("data").unwrap().id);
-    let request = reservation(node, incarnation, session, share, user.clone());
+    let mut request = reservation(node, incarnation, session, share, user.clone());
+    request.replay = died == Died::Asking;
     let Outcome::Reserved {
         open,
         resumed: false,
@@ -496,7 +499,7 @@ async fn replay_after_death_on(files: Arc<dyn Backend>, died: Died, uid: u32) {
     } else if died != Died::NoFile {
         let descriptor = (died != Died::Unfinished).then(|| whole.to_bytes());
         let (owner, mode) = match died {
-            Died::Unconfirmed => (Some(UnixOwner { uid, gid: None }), 0o640),
+            Died::Unconfirmed | Died::Asking => (Some(UnixOwner { uid, gid: None }), 0o640),
             _ => (None, UNFINISHED_MODE),
         };
         let args = CreateArgs {
@@ -526,7 +529,7 @@ async fn replay_after_death_on(files: Arc<dyn Backend>, died: Died, uid: u32) {
         true,
     )
     .await;
-    if died == Died::Overtaken {
+    if matches!(died, Died::Overtaken | Died::Asking) {
         return assert_eq!(replay, Err(NtStatus::OBJECT_NAME_COLLISION));
     }
     let replay = replay.unwrap();
@@ -609,6 +612,11 @@ async fn a_node_dies_between_reservation_and_file() {
 #[tokio::test]
 async fn a_replay_does_not_take_the_file_of_a_local_program_for_its_own() {
     replay_after_death(Died::Overtaken).await;
+}
+
+#[tokio::test]
+async fn a_node_dies_while_it_asks_whether_a_create_is_a_replay() {
+    replay_after_death(Died::Asking).await;
 }
 
 #[tokio::test]

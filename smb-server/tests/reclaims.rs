@@ -13,10 +13,11 @@ use smb_backend::{Backend, BackendError, OpenHow, PosixBackend, RelPath, Stabili
 use smb_proto::{
     Command, HeaderFlags,
     context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, dh2q},
-    info::{FileClass, FileLinkInformation},
+    info::{FileClass, FileLinkInformation, FileRenameInformation},
     message::{
         create::CreateRequest,
         lock::{LockElement, LockFlags, LockRequest},
+        query_info::{InfoType, QueryInfoRequest},
         set_info::SetInfoRequest,
     },
 };
@@ -63,7 +64,7 @@ impl Scene {
     ) -> (Self, Machine) {
         let root = directory
             .path()
-            .join(if share == "data" { "" } else { share });
+            .join(if share == "inner" { share } else { "" });
         let script = "umask 0; mkdir -p vm/disks other/deep; echo own >vm/disks/a";
         let mut sh = std::process::Command::new("sh");
         let made = sh.args(["-c", script]).current_dir(root).status();
@@ -122,8 +123,8 @@ async fn a_file_that_was_moved_outside_smb_is_found_by_its_identity() {
     }
 }
 
-#[tokio::test]
-async fn a_file_that_was_moved_into_a_share_around_its_own_is_found() {
+/// The shares `outer` and, within it, `inner`; the file is open in one of them.
+async fn nested(share: &'static str) -> (Scene, Machine) {
     let directory = tempfile::tempdir().unwrap();
     let outer = directory.path().to_owned();
     fs::create_dir(outer.join("inner")).unwrap();
@@ -143,8 +144,31 @@ async fn a_file_that_was_moved_into_a_share_around_its_own_is_found() {
             placement: SharePlacement::AllNodes,
         });
     }
-    let (scene, client) = Scene::on(rig, directory, "inner", 0).await;
-    fs::rename(outer.join("inner/vm/disks/a"), outer.join("b")).unwrap();
+    Scene::on(rig, directory, share, 0).await
+}
+
+#[tokio::test]
+async fn a_moved_file_survives_its_deletion_through_an_inner_share() {
+    let (scene, client) = nested("outer").await;
+    fs::rename(scene.at("vm/disks/a"), scene.at("inner/b")).unwrap();
+    let mut other = Machine::new(&scene.rig, 2, "inner").await;
+    let deleting = CreateRequest {
+        desired_access: AccessMask::DELETE,
+        create_options: CreateOptions::DELETE_ON_CLOSE,
+        ..existing("b")
+    };
+    let file_id = other.open(&deleting).await;
+    other.close(file_id).await;
+    assert!(!scene.at("inner/b").exists());
+    let mut client = scene.reconnect(client).await;
+    let file_id = scene.reclaim(&mut client).await.unwrap();
+    assert_eq!(client.read(file_id).await, b"own\n");
+}
+
+#[tokio::test]
+async fn a_file_that_was_moved_into_a_share_around_its_own_is_found() {
+    let (scene, client) = nested("inner").await;
+    fs::rename(scene.at("inner/vm/disks/a"), scene.at("b")).unwrap();
     let mut client = scene.reconnect(client).await;
     let file_id = scene.reclaim(&mut client).await.unwrap();
     assert_eq!(client.read(file_id).await, b"own\n");
@@ -270,8 +294,9 @@ async fn a_replayed_link_does_not_collide_with_its_first_try() {
 }
 
 /// Opens `old`, and leaves the records as a node does that dies before it reports the rename to
-/// `new`. `is_done` says whether the file was changed. Returns the name of the reclaimed handle.
-async fn reclaimed_during_stream_rename(old: &str, new: &str, is_done: bool) -> String {
+/// `new`, which has `written` by then: all data if the file was changed. Returns the name of the
+/// reclaimed handle, and the size of `new`.
+async fn reclaimed_during_stream_rename(old: &str, new: &str, written: &[u8]) -> (String, u64) {
     let (mut scene, mut client) = Scene::new(0, &[]).await;
     client.close(scene.file_id).await;
     let (old_path, new_path) = (format!(r"vm\disks\a{old}"), format!(r"vm\disks\a{new}"));
@@ -313,8 +338,8 @@ async fn reclaimed_during_stream_rename(old: &str, new: &str, is_done: bool) -> 
         by: scene.rig.store.incarnation(),
     };
     scene.rig.store.apply(&intent);
-    if is_done {
-        set(new, b"data");
+    set(new, written);
+    if written == b"data" {
         match old.strip_prefix(':') {
             None => set("", b""),
             Some(old) => (backend.remove_stream(&path, old, None, Stability::Stable)).unwrap(),
@@ -326,15 +351,127 @@ async fn reclaimed_during_stream_rename(old: &str, new: &str, is_done: bool) -> 
     let record = (scene.rig.store).with_state(|state| state.open(open).unwrap().clone());
     assert_eq!(record.pending_path, None);
     assert_eq!(record.file.unwrap().stream == 0, !record.path.contains(':'));
-    record.path.to_string()
+    let size = match new.strip_prefix(':') {
+        None => backend.lookup(&path).unwrap().metadata.size,
+        Some(new) => {
+            let mut streams = backend.streams(&path).unwrap().into_iter();
+            streams.find(|it| it.name == new).map_or(0, |it| it.size)
+        }
+    };
+    (record.path.to_string(), size)
 }
 
 #[tokio::test]
 async fn a_handle_follows_its_stream_through_an_interrupted_rename() {
     for (old, new) in [(":x", ":y"), (":x", ""), ("", ":y")] {
-        for (is_done, expected) in [(false, old), (true, new)] {
-            let name = reclaimed_during_stream_rename(old, new, is_done).await;
+        for (written, expected) in [("", old), ("data", new)] {
+            let (name, _) = reclaimed_during_stream_rename(old, new, written.as_bytes()).await;
             assert_eq!(name, format!(r"vm\disks\a{expected}"));
         }
     }
+}
+
+#[tokio::test]
+async fn a_reclaim_removes_a_partial_copy_and_no_other_data() {
+    for (old, new) in [(":x", ""), ("", ":y")] {
+        for (written, size) in [("da", 0), ("\0\0t", 0), ("dx", 2), ("data2", 5)] {
+            let found = reclaimed_during_stream_rename(old, new, written.as_bytes()).await;
+            assert_eq!(found, (format!(r"vm\disks\a{old}"), size), "{written:?}");
+        }
+    }
+}
+
+/// Sends a request after another client's rename of the file, and before that is reported.
+async fn status_during_rename(
+    scene: &Scene,
+    machine: &mut Machine,
+    command: Command,
+    request: &[u8],
+) -> NtStatus {
+    let mut other = Machine::new(&scene.rig, 2, "data").await;
+    let open = OpenId(other.open(&existing(r"vm\disks\a")).await.persistent);
+    let by = scene.rig.store.incarnation();
+    (scene.rig.store).apply(&persistence_model::Command::RenameIntent {
+        open,
+        new_path: "renamed".to_owned(),
+        replace: false,
+        target: None,
+        claim: None,
+        by,
+    });
+    let record = (scene.rig.store).with_state(|state| state.open(open).unwrap().clone());
+    assert!(record.pending_path.is_some());
+    fs::rename(scene.at("vm/disks/a"), scene.at("renamed")).unwrap();
+    let header = machine.client.header(command);
+    let id = header.message_id;
+    let message = machine.client.encode(header, |out| out.extend(request));
+    machine.client.send_raw(&message).await;
+    // The interim response.
+    machine.listen().await;
+    let done = true;
+    (scene.rig.store).apply(&persistence_model::Command::RenameDone { open, done, by });
+    machine.answer(id).await.1.0.status()
+}
+
+#[tokio::test]
+async fn a_link_waits_for_another_client_s_rename_of_its_file() {
+    let (scene, mut machine) = Scene::new(0, &[]).await;
+    let link = FileLinkInformation {
+        replace_if_exists: false,
+        file_name: "b".to_owned(),
+    };
+    let class = FileClass::Link.to_wire();
+    let request = SetInfoRequest::file(class, scene.file_id, body(|out| link.encode(out)));
+    let request = body(|out| request.encode(out));
+    let status = status_during_rename(&scene, &mut machine, Command::SetInfo, &request).await;
+    assert_eq!(status, NtStatus::SUCCESS);
+    assert_eq!(fs::read(scene.at("b")).unwrap(), b"own\n");
+}
+
+#[tokio::test]
+async fn a_list_of_streams_waits_for_another_client_s_rename_of_its_file() {
+    let (scene, mut machine) = Scene::new(0, &[]).await;
+    let create = CreateRequest {
+        create_disposition: CreateDisposition::Create,
+        ..existing(r"vm\disks\a:x")
+    };
+    let stream = machine.open(&create).await;
+    let request = QueryInfoRequest::new(InfoType::File, FileClass::Stream.to_wire(), 4096, stream);
+    let request = body(|out| request.encode(out));
+    let status = status_during_rename(&scene, &mut machine, Command::QueryInfo, &request).await;
+    assert_eq!(status, NtStatus::SUCCESS);
+}
+
+#[tokio::test]
+async fn a_replaced_file_is_not_renamed_before_it_is_marked_for_deletion() {
+    let (scene, mut machine) = Scene::new(0, &[]).await;
+    let create = CreateRequest {
+        desired_access: AccessMask::DELETE,
+        ..existing(r"vm\disks\a")
+    };
+    let file_id = machine.open(&create).await;
+    let (open, by) = (OpenId(file_id.persistent), scene.rig.store.incarnation());
+    let aside = RelPath::set_aside(1);
+    let (store, done) = (&scene.rig.store, true);
+    store.apply(&persistence_model::Command::RenameIntent {
+        open,
+        new_path: aside.to_smb(),
+        replace: false,
+        target: None,
+        claim: None,
+        by,
+    });
+    fs::create_dir_all(scene.at(aside.parent().unwrap().as_str())).unwrap();
+    fs::rename(scene.at("vm/disks/a"), scene.at(aside.as_str())).unwrap();
+    store.apply(&persistence_model::Command::RenameDone { open, done, by });
+    let rename = FileRenameInformation {
+        file_name: "b".to_owned(),
+        ..FileRenameInformation::default()
+    };
+    let class = FileClass::Rename.to_wire();
+    let request = SetInfoRequest::file(class, file_id, body(|out| rename.encode(out)));
+    let answer = machine
+        .ask(Command::SetInfo, body(|out| request.encode(out)))
+        .await;
+    assert_eq!(answer.0.status(), NtStatus::DELETE_PENDING);
 }

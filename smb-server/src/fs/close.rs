@@ -56,6 +56,9 @@ pub(crate) async fn close(caller: &mut dyn Caller, open: &Arc<Open>) -> Result<(
             Some(deleted) => {
                 let synced = sync_deletion(caller.server(), open).await;
                 finished = finished.and(deleted).and(synced);
+                if open.stream.is_some() {
+                    Box::pin(deletion::wait_for_file_of(caller.server(), open.file)).await;
+                }
             }
             None if is_kept => {
                 // Its client comes back for it, here or at another node, and closes it again.

@@ -31,6 +31,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long one try to remove a file waits for the removal of its streams.
 const STREAMS_WAIT: Duration = Duration::from_secs(10);
+/// How long the CLOSE of a stream waits for the removal of its file.
+const FILE_WAIT: Duration = Duration::from_secs(1);
 
 /// The backend's name of a file that the records know.
 #[must_use]
@@ -235,19 +237,36 @@ async fn remove_and_tell(
 /// Waits until the deleted streams of a file are removed, before the file loses a name. A stream is
 /// found by that name, and would otherwise stay with the file's other names. False: not in time.
 async fn streams_are_removed(server: &Server, file: FileKey) -> bool {
-    let next = || {
-        let first = |state: &State| state.stream_deletes(file).next().map(|delete| delete.file);
-        (file == file.unnamed()).then(|| server.store.with_state(first))?
+    let first = |state: &State| state.stream_deletes(file).next().map(|delete| delete.file);
+    file != file.unnamed() || are_removed(server, STREAMS_WAIT, first).await
+}
+
+/// Waits for the removal of a file that the open of a stream has kept until its CLOSE. Any node may
+/// have to do that.
+pub(crate) async fn wait_for_file_of(server: &Server, stream: FileKey) {
+    let due = |state: &State| {
+        let mut deletes = state.deletes_of(stream.unnamed());
+        deletes.find(|it| state.is_due(it)).map(|it| it.file)
     };
+    are_removed(server, FILE_WAIT, due).await;
+}
+
+/// Waits until `first` finds no removal any more. False: not in time.
+async fn are_removed(
+    server: &Server,
+    limit: Duration,
+    first: impl Fn(&State) -> Option<FileKey>,
+) -> bool {
+    let next = || server.store.with_state(&first);
     let removed = async {
-        while let Some(stream) = next() {
-            let mut watch = server.file_watches.watch(stream);
-            if next() == Some(stream) {
+        while let Some(file) = next() {
+            let mut watch = server.file_watches.watch(file);
+            if next() == Some(file) {
                 watch.changed().await;
             }
         }
     };
-    next().is_none() || tokio::time::timeout(STREAMS_WAIT, removed).await.is_ok()
+    next().is_none() || tokio::time::timeout(limit, removed).await.is_ok()
 }
 
 /// What an error of the file system means for a removal.

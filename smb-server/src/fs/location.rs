@@ -4,6 +4,7 @@ use persistence_model::FileKey;
 use smb_backend::RelPath;
 use smb_types::NtStatus;
 
+use super::{Caller, wait};
 pub(crate) use crate::state::open_path::{current_path, current_stream};
 use crate::{
     blocking::blocking,
@@ -11,6 +12,34 @@ use crate::{
     state::{Open, Server},
     store::StoreExt as _,
 };
+
+/// How often a request is repeated because other clients rename its file.
+const RETRIES_MAX: usize = 8;
+
+/// The retries of a request that reaches its file by name. The records do not keep other opens from
+/// renaming the file meanwhile.
+#[derive(Default)]
+pub(crate) struct Retries(usize);
+
+impl Retries {
+    /// Returns when a refused request is to be repeated: it has missed its file during a rename.
+    ///
+    /// # Errors
+    /// The refusal, if it has another cause; as [`wait::until_renamed`].
+    pub(crate) async fn after(
+        &mut self,
+        caller: &mut dyn Caller,
+        open: &Open,
+        refusal: Refusal,
+    ) -> Result<(), Refusal> {
+        if refusal.status != NtStatus::OBJECT_NAME_NOT_FOUND || self.0 == RETRIES_MAX {
+            return Err(refusal);
+        }
+        self.0 += 1;
+        Box::pin(wait::until_renamed(caller, open)).await?;
+        check_own_path(caller.server(), open).map_err(|_| refusal)
+    }
+}
 
 /// The recorded path of an open, if it still leads to the open's file. A program outside SMB may
 /// have renamed or removed the file, and given its name to another one.

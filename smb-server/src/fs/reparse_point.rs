@@ -35,7 +35,10 @@ pub(crate) async fn set(
     let result = async {
         change.file()?;
         let new = decode(input)?;
-        check_new(caller, open, &new, input)?;
+        let mut retries = location::Retries::default();
+        while let Err(refusal) = check_new(caller, open, &new, input) {
+            retries.after(caller, open, refusal).await?;
+        }
         swap(caller, &mut change, new, Some(input)).await
     }
     .await;

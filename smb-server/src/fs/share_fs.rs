@@ -178,6 +178,16 @@ impl Names {
             .rename_stream(&may.path, &may.from, &may.to, may.replace)
     }
 
+    /// Removes the stream that an interrupted rename of the unnamed stream has begun to fill.
+    pub(crate) fn remove_partial_copy(
+        &self,
+        path: &RelPath,
+        stream: &str,
+        expected: FileKey,
+    ) -> Result<(), BackendError> {
+        (self.backend).remove_stream(path, stream, Some(expected), Stability::Stable)
+    }
+
     /// Removes what the records say is to be removed: that was asked for when the file was marked.
     pub(crate) fn remove(
         &self,

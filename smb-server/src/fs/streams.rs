@@ -117,7 +117,13 @@ impl StreamHandle {
         let negotiated = caller.connection().negotiated();
         let negotiated = negotiated.ok_or(Refusal::invalid("nothing is negotiated"))?;
         let mut params = CreateParams::read(&request, negotiated, &file.tree, None)?;
-        params.target.path = location::own_path(caller.server(), file)?;
+        let mut retries = location::Retries::default();
+        params.target.path = loop {
+            match location::own_path(caller.server(), file) {
+                Ok(path) => break path,
+                Err(refusal) => retries.after(caller, file, refusal).await?,
+            }
+        };
         params.target.stream = Some(name.to_owned());
         params.options |= CreateOptions::OPEN_REPARSE_POINT;
         params.options |= file.create_options & CreateOptions::APPLE;

@@ -1,13 +1,15 @@
 //! Renames the unnamed stream, or another one to it, by moving the data. They are on disk under the
 //! new name before the old one loses them.
 
-use smb_backend::{Backend, BackendError, OpenHow, Range, Stability, Want};
+use smb_backend::{Backend, BackendError, BackendFile, OpenHow, Range, Stability, Want};
 use smb_types::CreateDisposition;
 
 use crate::access::MayRenameStream;
 
 /// Stretches of data that are looked up at once.
 const RANGES_AT_ONCE: usize = 1024;
+/// Bytes that are compared at once.
+const COMPARED_AT_ONCE: usize = 1 << 16;
 
 /// The target is empty or missing, and stays so after a failure.
 pub(super) fn move_data(backend: &dyn Backend, may: &MayRenameStream) -> Result<(), BackendError> {
@@ -56,4 +58,32 @@ pub(super) fn move_data(backend: &dyn Backend, may: &MayRenameStream) -> Result<
     } else {
         remove(&may.from)
     }
+}
+
+/// Tells whether a stream is not empty, and has no data that its source lacks. After a power loss,
+/// what was copied may read as zeros.
+pub(super) fn is_partial_copy(
+    copy: &dyn BackendFile,
+    source: &dyn BackendFile,
+) -> Result<bool, BackendError> {
+    let size = copy.metadata()?.size;
+    if size == 0 || size > source.metadata()?.size {
+        return Ok(false);
+    }
+    let (mut copied, mut original) = (vec![0; COMPARED_AT_ONCE], vec![0; COMPARED_AT_ONCE]);
+    let mut offset = 0;
+    while offset < size {
+        let length = size - offset;
+        let ranges = copy.allocated_ranges(Range { offset, length }, 1)?;
+        let Some(data) = ranges.first() else { break };
+        let count = copy.read_at(data.offset, &mut copied)?;
+        if count == 0
+            || source.read_at(data.offset, &mut original[..count])? != count
+            || (copied[..count].iter().zip(&original)).any(|(a, b)| a != b && *a != 0)
+        {
+            return Ok(false);
+        }
+        offset = data.offset + count as u64;
+    }
+    Ok(true)
 }

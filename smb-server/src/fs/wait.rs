@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::Caller;
 use crate::{
     error::Refusal,
-    state::Wait,
+    state::{Open, Wait},
     store::{EventError, StoreExt as _},
 };
 
@@ -63,6 +63,40 @@ pub(crate) async fn propose_and_wait(
         tokio::select! {
             biased;
             () = token.cancelled() => return Err(Refusal::new(when_ended, "the open ended while the request waited")),
+            () = cancelled.cancelled() => return Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),
+            () = watch.changed() => {}
+            () = silence(caller.silent_until()) => caller.end_silence().await,
+        }
+    }
+}
+
+/// Waits until no other open is renaming the file of an open.
+///
+/// # Errors
+/// FILE_NOT_AVAILABLE if the renaming client is disconnected; else as [`propose_and_wait`].
+pub(crate) async fn until_renamed(caller: &mut dyn Caller, open: &Open) -> Result<(), Refusal> {
+    let file = open.file.unnamed();
+    let mut watch = caller.server().file_watches.watch(file);
+    caller.server().store.catch_up().await?;
+    loop {
+        let is_detached = caller.server().store.with_state(|state| {
+            let ids = state.file(&file).into_iter().flat_map(|it| &it.opens);
+            ids.filter_map(|id| state.open(*id))
+                .find(|other| other.id != open.open_id && other.pending_path.is_some())
+                .map(persistence_model::Open::is_detached)
+        });
+        match is_detached {
+            None => return Ok(()),
+            Some(false) => caller.begin_wait().await?,
+            Some(true) => {
+                let because = "a disconnected client was renaming the file";
+                return Err(Refusal::new(NtStatus::FILE_NOT_AVAILABLE, because));
+            }
+        }
+        let cancelled = caller.cancelled();
+        tokio::select! {
+            biased;
+            () = open.ended.cancelled() => return Err(Refusal::new(NtStatus::FILE_CLOSED, "the open ended while the request waited")),
             () = cancelled.cancelled() => return Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),
             () = watch.changed() => {}
             () = silence(caller.silent_until()) => caller.end_silence().await,

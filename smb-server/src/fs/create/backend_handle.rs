@@ -1,9 +1,10 @@
 //! Makes the local side of an open that the records have granted, replayed or given back.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use persistence_model::{
-    Command, Durability, FileKey, Grant, OpenId, RequestedOplock, ShareOption, WriteState,
+    Command, Durability, FileKey, Grant, OpenId, RequestedOplock, ShareId, ShareOption, State,
+    WriteState,
 };
 use smb_backend::{BackendError, BackendFile, RelPath, Stability};
 use smb_types::{AccessMask, LeaseState, NtStatus};
@@ -264,10 +265,31 @@ pub(super) fn find_moved(
             found = search(&other, &RelPath::root(), record, &was)?;
         }
     }
+    // A share through which the file was deleted since has set it aside. No directory is above the
+    // root, so the search looks nowhere else.
+    let root = Target {
+        path: RelPath::root(),
+        ..was.clone()
+    };
+    for other in server
+        .store
+        .with_state(|state| related(state, record.share))
+    {
+        if let Some(other) = found.is_none().then(|| server.share_by_id(other)).flatten() {
+            found = search(&other, &root.path, record, &root)?;
+        }
+    }
     Ok(found.map(|handle| BackendHandle {
         path: was.path,
         ..handle
     }))
+}
+
+/// The shares that are nested with a share, or with one of those.
+fn related(state: &State, share: ShareId) -> BTreeSet<ShareId> {
+    let nested = state.nested_with(share);
+    let all = nested.flat_map(|other| state.nested_with(other).chain([other]));
+    all.filter(|other| *other != share).collect()
 }
 
 /// Searches one share below `root` for the file of a record, and opens it.

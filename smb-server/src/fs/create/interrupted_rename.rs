@@ -6,13 +6,16 @@ use smb_backend::{BackendError, Want};
 use super::backend_handle::{BackendHandle, NOT_VISIBLE};
 use crate::{
     access::Names,
+    blocking::blocking,
     error::Refusal,
     fs::{
         Caller,
         target::{Target, record_path},
+        unnamed_stream,
         view::with_lookup_rules,
     },
     state::{Server, Share},
+    store::StoreExt as _,
 };
 
 /// The announced rename of a stream. The new name proves nothing, because it may have existed
@@ -54,6 +57,40 @@ impl StreamRename {
         };
         Ok(self.old.stream.is_none() && !has_data(None)? && has_data(self.new.stream.as_deref())?)
     }
+
+    /// Removes what a rename from or to the unnamed stream has copied, so that its replay finds
+    /// the target as the first try did.
+    fn undo_copy(
+        &self,
+        server: &Server,
+        share: &Share,
+        record: &Record,
+        source: &BackendHandle,
+    ) -> Result<(), BackendError> {
+        let to = self.new.stream.as_deref();
+        let is_copy = self.old.stream.is_none() || to.is_none();
+        let Some(names) = share.names().filter(|_| is_copy) else {
+            return Ok(());
+        };
+        let open = |stream, want| names.reopen(record, &source.path, stream, want);
+        let target = open(to, Want::READ_WRITE)?.file;
+        let key = share.file_key(target.key());
+        // Nothing is copied into a stream that is open.
+        if server
+            .store
+            .with_state(|state| state.file(&key).is_some_and(|it| !it.opens.is_empty()))
+        {
+            return Ok(());
+        }
+        let data = open(self.old.stream.as_deref(), Want::READ)?.file;
+        if !unnamed_stream::is_partial_copy(&*target, &*data)? {
+            return Ok(());
+        }
+        match to {
+            Some(to) => names.remove_partial_copy(&source.path, to, target.key()),
+            None => target.set_len(0).and_then(|()| target.flush()),
+        }
+    }
 }
 
 /// Reports what became of a rename whose node died in the middle of it. A stream's grant gets the
@@ -72,6 +109,15 @@ pub(super) async fn settle(
     let now = record_path(&below.path, below.stream.as_deref());
     let key = caller.tree()?.share.file_key(below.file.key());
     let new = (fold_path(&now) == fold_path(pending)).then_some(key);
+    let (server, share) = (caller.server(), &caller.tree()?.share);
+    let record = (server.store).with_state(|state| state.open(grant.open).cloned());
+    if let Some(record) = record.filter(|_| new.is_none())
+        && let Some(rename) = of_stream(&record)
+        && blocking(|| rename.undo_copy(server, share, &record, below))
+            .is_err_and(|error| error.is_failure_of_storage())
+    {
+        return Err(NOT_VISIBLE);
+    }
     match report_rename(caller.server(), grant.open, grant.file, new).await {
         Ok(key) => grant.file = key,
         Err(refusal) if new.is_some_and(|new| new != grant.file) => return Err(refusal),

@@ -145,7 +145,12 @@ pub(super) async fn is_removed_soon(
         return Ok(false);
     };
     let file = share.file_key(found.metadata.key);
-    let is_due = |state: &State| state.deletes_of(file).any(|delete| state.is_due(delete));
+    // A stream goes with its file, too.
+    let keys = [file, file.unnamed()];
+    let is_due = |state: &State| {
+        let mut deletes = keys.iter().flat_map(|key| state.deletes_of(*key));
+        deletes.any(|delete| state.is_due(delete))
+    };
     if !caller.server().store.with_state(is_due) {
         return Ok(false);
     }
@@ -155,7 +160,10 @@ pub(super) async fn is_removed_soon(
         share: share.share_id,
         path: &path,
     };
-    let is_this_name = |state: &State| state.deletes_of(file).any(|it| named.goes_with(state, it));
+    let is_this_name = |state: &State| {
+        let mut deletes = keys.iter().flat_map(|key| state.deletes_of(*key));
+        deletes.any(|it| named.goes_with(state, it))
+    };
     Ok(caller.server().store.with_state(is_this_name)
         && removal_under_way(caller, Some(named)).await?)
 }

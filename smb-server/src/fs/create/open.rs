@@ -143,12 +143,21 @@ pub(super) async fn open(
     let gone = Refusal::from(BackendError::NotFound {
         path: String::new(),
     });
+    let mut may_lack_lease = true;
     for _ in 0..ATTEMPTS_MAX {
         match attempt.run().await {
             Ok(AttemptEnd::Done(opened)) => return Ok(*opened),
             Ok(AttemptEnd::Again) => {}
             Ok(AttemptEnd::NoReplay) => attempt.is_known = false,
             Err(refusal) if refusal == gone && repeats.next().is_some() => {}
+            // With `shared-use`, the first try may have got its lease while this one asked for none.
+            Err(refusal)
+                if refusal.status == NtStatus::ACCESS_DENIED
+                    && std::mem::take(&mut may_lack_lease)
+                    && caching_of_first_try(attempt.caller, params).is_some() =>
+            {
+                attempt.is_known = true;
+            }
             Err(refusal) => return Err(refusal),
         }
     }
@@ -426,6 +435,12 @@ impl OpenAttempt<'_> {
                 };
                 self.done(grant, handle, &metadata).await
             }
+            // The records answer a replay before they look at other opens.
+            Outcome::Refused(NtStatus::SHARING_VIOLATION | NtStatus::DELETE_PENDING)
+                if self.is_known =>
+            {
+                Ok(AttemptEnd::NoReplay)
+            }
             // An open of a file that has lost the name is not in the way of this one.
             Outcome::Refused(NtStatus::SHARING_VIOLATION | NtStatus::DELETE_PENDING)
                 if target.look_again(found, &handle)?.is_none() =>
@@ -471,6 +486,10 @@ impl OpenAttempt<'_> {
         target: &TargetFile<'_>,
         kind: FileKind,
     ) -> Result<AttemptEnd, Refusal> {
+        // The key of a new stream is known before it exists. The reservation takes its place in the
+        // share modes there, so no open by another name of the file can refuse it once it is made.
+        // It is read before the access check, which holds only for that file, or for its absence.
+        let stream = target.key_of_new_stream();
         let may = target.may_create(kind)?;
         if self.parent_is_going(target).await? {
             return Err(Refusal::new(
@@ -479,9 +498,6 @@ impl OpenAttempt<'_> {
             ));
         }
         let is_directory = kind == FileKind::Directory;
-        // The key of a new stream is known before it exists. The reservation takes its place in the
-        // share modes there, so no open by another name of the file can refuse it once it is made.
-        let stream = target.key_of_new_stream();
         let request = self.request(Wanted {
             file: stream,
             is_directory,
@@ -495,16 +511,21 @@ impl OpenAttempt<'_> {
             ..Wanted::default()
         })?;
         match self.reserve(&request).await? {
-            Outcome::Reserved { open, resumed } => {
-                if !resumed && target.key_of_new_stream() != stream {
+            Outcome::Reserved {
+                open,
+                resumed: true,
+            } => {
+                let change = self.take_up(target, open);
+                self.complete(target, open, change).await
+            }
+            Outcome::Reserved { open, .. } => {
+                if target.key_of_new_stream() != stream {
                     return (self.complete(target, open, Ok(FileChange::NameChanged))).await;
                 }
                 let making = self.begin_making(request.claim, open);
                 self.check_reserved(open)?;
                 let change = match target.make(&may) {
                     Ok(handle) => Ok(self.created(target, handle, is_directory)),
-                    // The first try of this CREATE has come as far as the file system.
-                    Err(BackendError::Exists { .. }) if resumed => self.take_up(target, open),
                     Err(BackendError::Exists { .. }) => Ok(FileChange::NameChanged),
                     Err(error) => Err(error.into()),
                 };

@@ -11,13 +11,14 @@ mod stream_rename;
 use std::sync::Arc;
 
 use smb_proto::info::{DispositionFlags, FileLinkInformation, FileRenameInformation};
+use smb_types::NtStatus;
 
 pub(crate) use self::name_change::report_interrupted;
-use super::{Caller, FileOp, change::Change};
+use super::{Caller, FileOp, change::Change, location};
 use crate::{error::Refusal, state::Open};
 
 /// What a client wants done with a name of its open file.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum NameChange {
     Rename(FileRenameInformation),
     Link(FileLinkInformation),
@@ -53,13 +54,46 @@ pub(crate) async fn change(
     if let (Some(audit), Some(name)) = (&mut change.audit, new_name) {
         audit.wants_name(open, name);
     }
-    let result = match request {
-        NameChange::Rename(info) => rename::set(caller, &mut change, info).await,
-        NameChange::Link(info) => link::set(caller, &mut change, &info).await,
-        NameChange::Disposition(flags) => disposition::set(caller, &mut change, flags).await,
+    // A directory is listed by name before it is deleted.
+    let goes_by_name = matches!(op, FileOp::Link | FileOp::RenameStream)
+        || (op == FileOp::Delete && open.is_directory);
+    let result = if goes_by_name {
+        Box::pin(following_renames(caller, &mut change, &request)).await
+    } else {
+        carry_out(caller, &mut change, request).await
     };
     if let Err(refusal) = &result {
         name_change::failed(caller.server(), open, refusal).await;
     }
     change.finish(caller, result).await
+}
+
+async fn carry_out(
+    caller: &mut dyn Caller,
+    change: &mut Change<'_>,
+    request: NameChange,
+) -> Result<(), Refusal> {
+    match request {
+        NameChange::Rename(info) => rename::set(caller, change, info).await,
+        NameChange::Link(info) => link::set(caller, change, &info).await,
+        NameChange::Disposition(flags) => disposition::set(caller, change, flags).await,
+    }
+}
+
+/// Repeats a request that has missed its file during a rename. It holds no name while it waits.
+async fn following_renames(
+    caller: &mut dyn Caller,
+    change: &mut Change<'_>,
+    request: &NameChange,
+) -> Result<(), Refusal> {
+    let mut retries = location::Retries::default();
+    loop {
+        match carry_out(caller, change, request.clone()).await {
+            Err(refusal) if refusal.status == NtStatus::OBJECT_NAME_NOT_FOUND => {
+                change.leave();
+                retries.after(caller, change.open, refusal).await?;
+            }
+            result => return result,
+        }
+    }
 }

@@ -141,7 +141,7 @@ async fn try_rename(
     is_last: bool,
 ) -> Result<bool, Refusal> {
     let open = change.open;
-    let from = location::current_path(caller.server(), open);
+    let from = present_name(caller, open)?;
     let new_name = new_name::find_new_name(asker, to)?;
     let occupant = new_name.replaced(backend_key(open.file), info.replaces());
     let may = asker.may_rename(
@@ -200,6 +200,17 @@ async fn try_rename(
         *open.path.write() = to.clone();
     }
     result
+}
+
+/// A file that is set aside has none. Its mark for deletion may be still to come, and would follow
+/// it to a new name.
+fn present_name(caller: &dyn Caller, open: &Open) -> Result<RelPath, Refusal> {
+    let path = location::current_path(caller.server(), open);
+    if path.is_set_aside() {
+        let because = "the file has been deleted or replaced";
+        return Err(Refusal::new(NtStatus::DELETE_PENDING, because));
+    }
+    Ok(path)
 }
 
 /// What has to happen before a rename is announced.

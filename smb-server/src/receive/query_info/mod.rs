@@ -53,7 +53,16 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
             };
             match open.pipe() {
                 Some(pipe) => pipe::query(&open, pipe, class, &request)?,
-                None => file::query(ctx, &open, class, &request)?,
+                None if class != FileClass::Stream => file::query(ctx, &open, class, &request)?,
+                None => {
+                    let mut retries = crate::fs::location::Retries::default();
+                    loop {
+                        match file::query(ctx, &open, class, &request) {
+                            Ok(reply) => break reply,
+                            Err(refusal) => retries.after(ctx, &open, refusal).await?,
+                        }
+                    }
+                }
             }
         }
         InfoType::FileSystem => fs::query(ctx, &open, &request)?,

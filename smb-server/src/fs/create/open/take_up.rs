@@ -1,6 +1,7 @@
 //! A replayed CREATE continues the reservation that its first try has left.
 
 use persistence_model::{Open, OpenId, State};
+use smb_backend::BackendError;
 use smb_types::{CreateAction, NtStatus};
 
 use super::{Failure, FileChange, OpenAttempt};
@@ -15,13 +16,16 @@ use crate::{
 enum Purpose {
     Create,
     Overwrite,
-    /// To ask the records whether a CREATE of an existing file is a replay. It changes nothing.
+    /// To ask the records whether a CREATE is a replay. It changes nothing.
     Inquiry,
 }
 
 impl Purpose {
-    fn of(reservation: &Open) -> Self {
+    fn of(reservation: &Open, holds_names: bool) -> Self {
         match (reservation.file, reservation.request.as_deref()) {
+            (None, Some(request)) if holds_names && request.replay && request.claim.is_none() => {
+                Self::Inquiry
+            }
             (None, _) => Self::Create,
             (Some(_), Some(request)) if request.overwrites => Self::Overwrite,
             (Some(file), Some(request)) if file != file.unnamed() && request.claim.is_some() => {
@@ -44,7 +48,7 @@ impl OpenAttempt<'_> {
         let Some(record) = store.with_state(|state| state.open(reservation).cloned()) else {
             return Ok(FileChange::NameChanged);
         };
-        let purpose = Purpose::of(&record);
+        let purpose = Purpose::of(&record, store.with_state(State::holds_names));
         if purpose == Purpose::Inquiry {
             return Ok(FileChange::NameChanged);
         }
@@ -52,8 +56,10 @@ impl OpenAttempt<'_> {
         self.check_reserved(reservation).map_err(Failure::kept)?;
         // A file system that fails now may work at the next replay.
         let Some(found) = target.find().map_err(Failure::kept)? else {
-            let handle = target.make(&target.may_create(self.params.kind())?)?;
-            return Ok(self.created(target, handle, self.params.is_directory()));
+            return match target.make(&target.may_create(self.params.kind())?) {
+                Err(BackendError::Exists { .. }) => Ok(FileChange::NameChanged),
+                made => Ok(self.created(target, made?, self.params.is_directory())),
+            };
         };
         if purpose == Purpose::Create && self.is_anothers(target, &found) {
             return Ok(FileChange::NameChanged);
