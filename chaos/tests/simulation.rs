@@ -24,9 +24,10 @@ fn run(nodes: u64, seed: u64) -> Run {
 fn first_seed(bug: Bug) -> u64 {
     match bug {
         Bug::Barrier => 59,
-        Bug::Cache => 41,
-        Bug::LockReplay => 23,
-        Bug::ReplayWaits => 17,
+        Bug::Cache => 37,
+        Bug::LockReplay => 27,
+        Bug::PosixUnlock => 21,
+        Bug::ReplayWaits => 73,
         _ => 1,
     }
 }

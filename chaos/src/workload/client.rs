@@ -19,7 +19,7 @@ use super::operations;
 use super::wire::{Cache, Granted, Planned, Promise};
 use super::{Feature, INNER, INNER_SHARE, SHARE, SHORT_TIMEOUT, SYMLINKS, Site, Workload, outside};
 use crate::checker::linear::namespace::{
-    Disposition, FILES, Handle, Input, Opening, Output, Path, READ, Request,
+    DIRECTORIES, Disposition, FILES, Handle, Input, Opening, Output, Path, READ, Request,
 };
 use crate::client::{ClientIdentity, Session, Tree};
 use crate::simulation::digest;
@@ -334,6 +334,14 @@ impl<'a> Client<'a> {
         let (path, is_inner, may_vary, is_posix) = match &input {
             Input::Open(opening) => {
                 (cache, promise) = self.cache_and_promise();
+                // MS-SMB2 3.3.5.9.10: of a directory, only a persistent CREATE can be replayed.
+                let is_directory = opening
+                    .path
+                    .last()
+                    .is_some_and(|it| DIRECTORIES.contains(it));
+                if is_directory && promise == Promise::Durable {
+                    promise = Promise::None;
+                }
                 let is_inner = is_inner_path(&opening.path) && self.draw.random.one_in(2);
                 let only_finds = !opening.is_posix && opening.disposition == Disposition::Open;
                 (

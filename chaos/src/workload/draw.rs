@@ -32,6 +32,11 @@ impl Draw<'_> {
         self.features.has(feature) && self.random.one_in(n)
     }
 
+    /// Tells whether a client that is told to try again goes to another node.
+    pub(super) fn moves_on(&mut self) -> bool {
+        !self.features.has(Feature::Staying) && self.random.one_in(8)
+    }
+
     /// True three times in four, in runs with [`Feature::Database`].
     fn is_database(&mut self) -> bool {
         self.features.has(Feature::Database) && !self.random.one_in(4)

@@ -1,6 +1,6 @@
 //! Answers that only a simultaneous request explains, and that the model cannot judge by itself.
 
-use crate::checker::linear::namespace::{Handle, Input, Opening, Output, Replace, Request};
+use crate::checker::linear::namespace::{Handle, Input, Opening, Output, Replace, Request, STREAM};
 
 type Operation = crate::checker::linear::Operation<Input, Output>;
 
@@ -33,8 +33,29 @@ pub(super) fn apply(all: &[Operation]) -> Vec<Operation> {
         };
         op.returned = Some((at, instead.unwrap_or(output)));
     }
+    for at in 0..excused.len() {
+        if let Some(called) = creation_during(&excused, &excused[at]) {
+            excused[at].called = called;
+        }
+    }
     excused.extend(all.iter().filter_map(|op| moved_first_try(all, op)));
     excused
+}
+
+/// The call of the CREATE that has made a file while another CREATE waited to open it. That one has
+/// taken effect later, so the search need not try it on the files that had the name before.
+fn creation_during(all: &[Operation], op: &Operation) -> Option<u64> {
+    let (at, Output::Opened { created: false, id }) = op.returned? else {
+        return None;
+    };
+    let creates = |other: &&Operation| {
+        let is_file = matches!(&other.input, Input::Open(it) if !it.path.ends_with(&[STREAM]));
+        let made = Output::Opened { created: true, id };
+        is_file
+            && op.called < other.called
+            && (other.returned).is_some_and(|(end, output)| end < at && output == made)
+    };
+    all.iter().find(creates).map(|other| other.called)
 }
 
 /// The first try of a CREATE whose name a program on the server has moved meanwhile. If the records

@@ -76,6 +76,8 @@ pub enum Feature {
     Database,
     /// The storage is slow to confirm a change of names; simulated only
     SlowStorage,
+    /// Clients that are told to try again stay at their node, as Windows does
+    Staying,
 }
 
 impl Feature {

@@ -89,8 +89,7 @@ impl Client<'_> {
                 self.recorder.count("SecondChannel");
             } else if !self.pending.is_empty() {
                 sleep(RETRY_PAUSE).await;
-                // Another node may do better.
-                if self.draw.random.one_in(8) {
+                if self.draw.moves_on() {
                     return None;
                 }
             }
@@ -126,7 +125,15 @@ impl Client<'_> {
     }
 
     async fn try_once(&mut self, link: &Link) -> Vec<End> {
-        let leaves = self.recorder.site.goes_on() && self.draw.sometimes(Feature::Leaving, 16);
+        let is_create = |it: &Pending| it.planned.promise == Promise::Persistent && !it.is_replay;
+        let rarity = match &self.pending[..] {
+            // The replay of a CREATE is the hardest case.
+            pending if pending.iter().any(is_create) => 4,
+            // Otherwise a client would get around a node that never answers it.
+            pending if pending.iter().any(|it| it.is_replay) => 64,
+            _ => 16,
+        };
+        let leaves = self.recorder.site.goes_on() && self.draw.sometimes(Feature::Leaving, rarity);
         let after = Duration::from_millis(self.draw.random.below(LEAVE_MS));
         let closes = self.draw.random.one_in(2);
         let this = &*self;
@@ -210,11 +217,14 @@ impl Client<'_> {
             return self.unknown.push(pending);
         }
         pending.is_replay = true;
+        let may_be_lost = match pending.planned.promise {
+            // Faults may outlast a short timeout.
+            Promise::Persistent => self.has_short_timeouts() && self.recorder.workload.has_faults,
+            promise => promise == Promise::Durable,
+        };
         if !is_lost && !pending.earlier.is_empty() {
             // One operation stands for all tries that were told to try again.
-        } else if let (Input::Open(opening), Promise::Durable) =
-            (&mut *input, pending.planned.promise)
-        {
+        } else if let (Input::Open(opening), true) = (&mut *input, may_be_lost) {
             // The replay gets the first try's handle only if that has survived.
             let next = self.recorder.next_number();
             (pending.earlier_handles).push(std::mem::replace(&mut opening.handle, next));

@@ -104,7 +104,7 @@ impl Client<'_> {
             match error.remedy() {
                 _ if is_late => return Some(Err(error)),
                 Remedy::GiveUp => return Some(Err(error)),
-                Remedy::AskAgain if !self.draw.random.one_in(8) => sleep(RETRY_PAUSE).await,
+                Remedy::AskAgain if !self.draw.moves_on() => sleep(RETRY_PAUSE).await,
                 Remedy::AskAgain | Remedy::Reconnect => return None,
             }
         }

@@ -353,6 +353,17 @@ impl Volume {
         };
         ensure(created == is_new)?;
         ensure(is_stream || *self.objects.get_mut(&file)?.id.get_or_insert(id) == id)?;
+        // No other open file has its id.
+        let has_id = |other: &Open| {
+            self.objects
+                .get(&other.file)
+                .is_some_and(|it| it.id == Some(id))
+        };
+        ensure(
+            !self
+                .live_opens()
+                .any(|other| other.file != file && has_id(other)),
+        )?;
         ensure(
             !self
                 .live_opens()

@@ -60,7 +60,9 @@ impl Volume {
                     .live_opens()
                     .any(|other| self.is_open_within(other, open.file)),
         )?;
-        let entry = self.entries.remove(&open.link)?;
+        let mut entry = self.entries.remove(&open.link)?;
+        // A lost open by another link of the file may still delete the new name.
+        entry.is_doubtful |= (self.entry_of(to, open.file)).is_some_and(|it| it.is_doubtful);
         self.entries.insert(to, entry);
         for other in self
             .opens

@@ -195,7 +195,13 @@ impl Volume {
         let replaces = matches!(replace, Replace::IfClosed | Replace::Posix);
         match output {
             Output::NotFound => self.may_be_missing(&to[..to.len() - 1]),
-            Output::DeletePending => self.is_going(open.link) || self.is_any_going(to),
+            Output::DeletePending => {
+                // A name that its file has lost outside SMB may be marked for as long as it is open.
+                let was_own = |other: &Open| Some(other.link) == self.link_of(to);
+                self.is_going(open.link)
+                    || self.is_any_going(to)
+                    || (target != Some(open.file) && self.opens_of(open.file).any(was_own))
+            }
             Output::Collision => !replaces && target.is_some(),
             Output::Denied | Output::SharingViolation => target.is_some_and(|target| {
                 // A replaced file is kept in one share, where opens through another cannot follow.
