@@ -295,8 +295,12 @@ async fn a_replayed_link_does_not_collide_with_its_first_try() {
 
 /// Opens `old`, and leaves the records as a node does that dies before it reports the rename to
 /// `new`, which has `written` by then: all data if the file was changed. Returns the name of the
-/// reclaimed handle, and the size of `new`.
-async fn reclaimed_during_stream_rename(old: &str, new: &str, written: &[u8]) -> (String, u64) {
+/// reclaimed handle, and the size of `new` if it exists.
+async fn reclaimed_during_stream_rename(
+    old: &str,
+    new: &str,
+    written: &[u8],
+) -> (String, Option<u64>) {
     let (mut scene, mut client) = Scene::new(0, &[]).await;
     client.close(scene.file_id).await;
     let (old_path, new_path) = (format!(r"vm\disks\a{old}"), format!(r"vm\disks\a{new}"));
@@ -352,10 +356,10 @@ async fn reclaimed_during_stream_rename(old: &str, new: &str, written: &[u8]) ->
     assert_eq!(record.pending_path, None);
     assert_eq!(record.file.unwrap().stream == 0, !record.path.contains(':'));
     let size = match new.strip_prefix(':') {
-        None => backend.lookup(&path).unwrap().metadata.size,
+        None => Some(backend.lookup(&path).unwrap().metadata.size),
         Some(new) => {
             let mut streams = backend.streams(&path).unwrap().into_iter();
-            streams.find(|it| it.name == new).map_or(0, |it| it.size)
+            streams.find(|it| it.name == new).map(|it| it.size)
         }
     };
     (record.path.to_string(), size)
@@ -373,8 +377,14 @@ async fn a_handle_follows_its_stream_through_an_interrupted_rename() {
 
 #[tokio::test]
 async fn a_reclaim_removes_a_partial_copy_and_no_other_data() {
-    for (old, new) in [(":x", ""), ("", ":y")] {
-        for (written, size) in [("da", 0), ("\0\0t", 0), ("dx", 2), ("data2", 5)] {
+    for (old, new, undone) in [(":x", "", Some(0)), ("", ":y", None)] {
+        for (written, size) in [
+            ("", undone),
+            ("da", undone),
+            ("\0\0t", undone),
+            ("dx", Some(2)),
+            ("data2", Some(5)),
+        ] {
             let found = reclaimed_during_stream_rename(old, new, written.as_bytes()).await;
             assert_eq!(found, (format!(r"vm\disks\a{old}"), size), "{written:?}");
         }

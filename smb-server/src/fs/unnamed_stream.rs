@@ -60,14 +60,14 @@ pub(super) fn move_data(backend: &dyn Backend, may: &MayRenameStream) -> Result<
     }
 }
 
-/// Tells whether a stream is not empty, and has no data that its source lacks. After a power loss,
-/// what was copied may read as zeros.
+/// Tells whether a stream has no data that its source lacks. After a power loss, what was copied
+/// may read as zeros.
 pub(super) fn is_partial_copy(
     copy: &dyn BackendFile,
     source: &dyn BackendFile,
 ) -> Result<bool, BackendError> {
     let size = copy.metadata()?.size;
-    if size == 0 || size > source.metadata()?.size {
+    if size > source.metadata()?.size {
         return Ok(false);
     }
     let (mut copied, mut original) = (vec![0; COMPARED_AT_ONCE], vec![0; COMPARED_AT_ONCE]);

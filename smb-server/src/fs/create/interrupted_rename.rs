@@ -88,6 +88,7 @@ impl StreamRename {
         }
         match to {
             Some(to) => names.remove_partial_copy(&source.path, to, target.key()),
+            None if target.metadata()?.size == 0 => Ok(()),
             None => target.set_len(0).and_then(|()| target.flush()),
         }
     }
