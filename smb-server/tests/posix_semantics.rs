@@ -382,6 +382,12 @@ async fn a_file_that_a_dead_node_had_begun_to_make_is_finished() {
         assert_eq!(std::fs::read_to_string(path).unwrap(), content);
         machine.open(&existing(name)).await;
     }
+    let path = directory.path().join("base");
+    std::fs::write(&path, "").unwrap();
+    std::fs::set_permissions(&path, Permissions::from_mode(smb_backend::UNFINISHED_MODE)).unwrap();
+    machine.open(&plain("base:stream")).await;
+    let mode = std::fs::metadata(path).unwrap().permissions().mode();
+    assert_ne!(mode & 0o7777, smb_backend::UNFINISHED_MODE);
 }
 
 // MS-FSA 2.1.5.1.2.1

@@ -490,7 +490,9 @@ impl OpenAttempt<'_> {
         // share modes there, so no open by another name of the file can refuse it once it is made.
         // It is read before the access check, which holds only for that file, or for its absence.
         let stream = target.key_of_new_stream();
-        let may = target.may_create(kind)?;
+        let Some(may) = self.may_create(target, kind).await? else {
+            return Ok(AttemptEnd::Again);
+        };
         if self.parent_is_going(target).await? {
             return Err(Refusal::new(
                 NtStatus::DELETE_PENDING,

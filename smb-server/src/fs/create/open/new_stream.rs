@@ -1,14 +1,36 @@
-//! A CREATE of a new file or stream that the records have not reserved.
+//! A CREATE of a new file or stream that the records have not reserved, or not yet.
 
 use persistence_model::{OpenRequest, Outcome, RequestedDurability, RequestedOplock};
+use smb_backend::FileKind;
+use smb_types::NtStatus;
 
 use super::{AttemptEnd, OpenAttempt};
 use crate::{
+    access::MayCreate,
     error::Refusal,
     fs::create::{obstacles::Named, target_file::TargetFile},
 };
 
 impl OpenAttempt<'_> {
+    /// The access check. None: look again, because the file of a stream may have been unfinished,
+    /// and such a file admits no one.
+    pub(super) async fn may_create(
+        &mut self,
+        target: &TargetFile<'_>,
+        kind: FileKind,
+    ) -> Result<Option<MayCreate>, Refusal> {
+        match target.may_create(kind) {
+            Err(refusal)
+                if refusal.status == NtStatus::ACCESS_DENIED
+                    && target.key_of_new_stream().is_some()
+                    && Box::pin(self.finish_path()).await? =>
+            {
+                Ok(None)
+            }
+            may => may.map(Some),
+        }
+    }
+
     /// The opens of its file may refuse a new stream. The refusal counts only if the stream is
     /// still missing from the same file.
     pub(super) async fn not_reserved(
