@@ -201,6 +201,10 @@ impl<'a> Client<'a> {
             self.recorder.note(error);
             return None;
         }
+        // Simulated clients give a request up sooner.
+        if self.recorder.workload.has_faults && !self.recorder.site.is_simulated() {
+            link.keep_alive();
+        }
         self.resume(link).await?;
         while self.recorder.site.goes_on() {
             let mut inputs = vec![self.next_input()];

@@ -20,6 +20,8 @@ use crate::client::{ClientError, ClientIdentity, Session, Tree};
 /// A late acknowledgement comes within this time. After it, a client that never acknowledges
 /// drops its connections: otherwise each such break would stop the run for 35 s.
 const LATE_MS: u64 = 300;
+/// Pause between two keepalives, and the longest wait for the answer to one.
+const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(8));
 
 pub(super) struct Link {
     node: SocketAddr,
@@ -88,6 +90,23 @@ impl Link {
             self.answerers.push(AbortOnDropHandle::new(task));
         }
         Ok(())
+    }
+
+    /// Closes each channel whose machine stops answering. A machine that loses power resets no
+    /// connection, and a pending request would wait for it.
+    pub(super) fn keep_alive(&mut self) {
+        for channel in self.channels.clone() {
+            let task = tokio::spawn(async move {
+                let mut pauses = tokio::time::interval(KEEPALIVE.0);
+                while !channel.connection.is_closed() {
+                    pauses.tick().await;
+                    if !matches!(timeout(KEEPALIVE.1, channel.echo()).await, Ok(Ok(()))) {
+                        return channel.connection.sever();
+                    }
+                }
+            });
+            self.answerers.push(AbortOnDropHandle::new(task));
+        }
     }
 
     pub(super) fn session(&self) -> &Session {
