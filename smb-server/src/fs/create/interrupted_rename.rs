@@ -83,7 +83,12 @@ impl StreamRename {
             return Ok(());
         }
         let data = open(self.old.stream.as_deref(), Want::READ)?.file;
-        if !unnamed_stream::is_partial_copy(&*target, &*data)? {
+        // If the file was moved outside SMB, its recorded name may belong to another file.
+        let own = source.file.key().base();
+        if [target.key().base(), data.key().base()] != [own, own]
+            || !unnamed_stream::is_partial_copy(&*target, &*data)?
+            || !server.store.lease_valid()
+        {
             return Ok(());
         }
         match to {
