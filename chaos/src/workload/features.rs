@@ -76,7 +76,7 @@ pub enum Feature {
     Database,
     /// The storage is slow to confirm a change of names; simulated only
     SlowStorage,
-    /// Clients that are told to try again stay at their node, as Windows does
+    /// Clients that are told to try again stay at their node
     Staying,
 }
 

@@ -202,8 +202,8 @@ async fn try_rename(
     result
 }
 
-/// A file that is set aside has none. Its mark for deletion may be still to come, and would follow
-/// it to a new name.
+/// The path of an open's file, unless the file is set aside: its mark for deletion may be still to
+/// come, and would follow it to a new name.
 fn present_name(caller: &dyn Caller, open: &Open) -> Result<RelPath, Refusal> {
     let path = location::current_path(caller.server(), open);
     if path.is_set_aside() {
