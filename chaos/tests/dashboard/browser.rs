@@ -77,7 +77,8 @@ impl Browser {
         let wanted = json!({"capabilities": {"alwaysMatch": {
             // The cluster's authority is none of the browser's.
             "acceptInsecureCerts": true,
-            "timeouts": {"script": SOON_MS, "pageLoad": SOON_MS},
+            // A live page has no buttons for a node while its state is unknown: a search waits.
+            "timeouts": {"script": SOON_MS, "pageLoad": SOON_MS, "implicit": SOON_MS},
             "goog:chromeOptions": {"args": arguments},
         }}});
         let made = browser.ask("POST", "/session", &wanted).await;
