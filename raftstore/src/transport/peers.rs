@@ -32,6 +32,10 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// While requests wait, a probe is sent after so much silence: a host that lost power
 /// closes no connection.
 const ASK_PAUSE: Duration = Duration::from_secs(1);
+/// How long a request waits on a connection that has become silent.
+const GIVEN_UP_AFTER: Duration = SILENCE_MAX.saturating_add(ASK_PAUSE);
+/// TCP's first retransmission timeout on a LAN. Each further one is twice as long.
+const RETRANSMIT_FIRST: Duration = Duration::from_millis(200);
 /// When requests have timed out for so long, a second connection is tried. One connection can be
 /// stuck while the peer is well: a packet filter forgot it, or TCP has backed off during an outage.
 /// Waiting for [`SILENCE_MAX`] would outlast a node lease, and a healthy node would be fenced.
@@ -161,9 +165,18 @@ impl Peers {
             never = watch, if is_watched => never,
         }?;
         if self.faults.is_cut(node, self.own_id) {
-            return Err(silence(node, deadline).await);
+            return Err(self.behind_cut(node, deadline).await);
         }
         Ok(response)
+    }
+
+    /// The end of a request whose link is cut on purpose.
+    async fn behind_cut(&self, node: u64, deadline: Instant) -> CallError {
+        tokio::select! {
+            biased;
+            error = silence(node, deadline) => error,
+            () = retransmitted(&self.faults, self.own_id, node) => CallError::Lost { node },
+        }
     }
 
     /// Replaces a connection once requests have timed out on it. No further request may come to do
@@ -199,8 +212,11 @@ impl Peers {
                 because: "a fault on purpose".to_owned(),
             });
         }
-        if passed == Passed::Lost || self.faults.is_cut(self.own_id, node) {
+        if passed == Passed::Lost {
             return Err(silence(node, deadline).await);
+        }
+        if self.faults.is_cut(self.own_id, node) {
+            return Err(self.behind_cut(node, deadline).await);
         }
         let address = self
             .addresses
@@ -447,9 +463,22 @@ impl Drop for Answer {
     }
 }
 
+/// Returns when a retransmission would get through between two nodes, or the connection would be
+/// given up. TCP loses no single message, so a link that is cut on purpose must not keep one longer.
+pub(super) async fn retransmitted(faults: &Faults, one: u64, other: u64) {
+    let (given_up, mut pause) = (Instant::now() + GIVEN_UP_AFTER, RETRANSMIT_FIRST);
+    while Instant::now() < given_up {
+        tokio::time::sleep_until(given_up.min(Instant::now() + pause)).await;
+        if !faults.is_cut(one, other) && !faults.is_cut(other, one) {
+            return;
+        }
+        pause *= 2;
+    }
+}
+
 /// The end of a request that never arrives: it times out, or its connection is given up.
 async fn silence(node: u64, deadline: Instant) -> CallError {
-    let given_up = Instant::now() + SILENCE_MAX + ASK_PAUSE;
+    let given_up = Instant::now() + GIVEN_UP_AFTER;
     tokio::time::sleep_until(deadline.min(given_up)).await;
     if deadline <= given_up {
         CallError::Timeout { node }

@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use super::admission::PeerAdmission;
 use super::framing::{self, OPENING_BYTES_MAX, Waiting};
+use super::peers::retransmitted;
 use super::tls::{Credentials, Shown};
 use super::traffic::Counters;
 use crate::config::Limits;
@@ -150,6 +151,8 @@ impl<S: Service> Server<S> {
                 let (id, envelope) = framing::read(&mut input, self.limits.frame_bytes_max).await?;
                 let request = framing::decode::<Request>(&envelope)?;
                 if self.faults.is_cut(from, self.own_id) {
+                    let link = (self.faults.clone(), from, self.own_id);
+                    tokio::spawn(refuse_later(link, id, answers.clone()));
                     continue;
                 }
                 let place = places
@@ -280,6 +283,19 @@ enum Opened {
     Newcomer(Stream, BoxFuture<'static, OpeningReply>),
     /// A node that has heard why not.
     Refused,
+}
+
+/// Ends a request that has arrived over a link that is cut on purpose.
+async fn refuse_later(
+    (faults, from, to): (Faults, u64, u64),
+    id: u64,
+    answers: mpsc::Sender<Waiting>,
+) {
+    retransmitted(&faults, from, to).await;
+    let refusal = Response::Refused("a fault on purpose".to_owned());
+    if let Ok(frame) = framing::frame(id, &refusal, OPENING_BYTES_MAX) {
+        drop(answers.send(frame.into()).await);
+    }
 }
 
 async fn write_reply(stream: &mut Stream, reply: &OpeningReply) -> io::Result<()> {
