@@ -398,6 +398,11 @@ async fn a_supposed_replay_that_is_none_leaves_the_file_as_it_was() {
     opened(&mut other, &create("vm", CreateDisposition::Open)).await;
 }
 
+#[tokio::test]
+async fn a_refused_replay_gives_the_reservation_of_its_first_try_back() {
+    replay_after_death(Died::Forbidden).await;
+}
+
 /// How far a node has come with a CREATE when it dies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Died {
@@ -413,6 +418,8 @@ enum Died {
     Overtaken,
     /// It has only asked whether the CREATE is a replay, because another's empty file has the name.
     Asking,
+    /// It had made no file, and the directory has become read-only since.
+    Forbidden,
 }
 
 /// Another node of the cluster reserves the CREATE and dies.
@@ -496,6 +503,9 @@ async fn replay_after_death_on(files: Arc<dyn Backend>, died: Died, uid: u32) {
         let other = files.open(&path("vm"), &OpenHow::create_new(FileKind::File));
         let written = (other.unwrap().file).write_at(0, b"data", smb_backend::Stability::Cached);
         written.unwrap();
+    } else if died == Died::Forbidden {
+        let root = files.open(&path(""), &OpenHow::existing(smb_backend::Want::PATH_ONLY));
+        (root.unwrap().file.set_owner(None, None, Some(0o555))).unwrap();
     } else if died != Died::NoFile {
         let descriptor = (died != Died::Unfinished).then(|| whole.to_bytes());
         let (owner, mode) = match died {
@@ -529,6 +539,10 @@ async fn replay_after_death_on(files: Arc<dyn Backend>, died: Died, uid: u32) {
         true,
     )
     .await;
+    if died == Died::Forbidden {
+        assert_eq!(replay, Err(NtStatus::ACCESS_DENIED));
+        return assert!(rig.store.with_state(|state| state.open(open).is_none()));
+    }
     if matches!(died, Died::Overtaken | Died::Asking) {
         return assert_eq!(replay, Err(NtStatus::OBJECT_NAME_COLLISION));
     }

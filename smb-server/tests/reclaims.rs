@@ -223,6 +223,22 @@ async fn a_file_that_was_moved_outside_smb_survives_a_deletion_by_its_new_name()
 }
 
 #[tokio::test]
+async fn a_stream_is_deleted_after_its_file_was_moved_outside_smb() {
+    let (scene, mut client) = Scene::new(0, &[]).await;
+    let deleting = CreateRequest {
+        desired_access: AccessMask::DELETE,
+        create_options: CreateOptions::DELETE_ON_CLOSE,
+        create_disposition: CreateDisposition::Create,
+        ..existing(r"vm\disks\a:s")
+    };
+    let stream = client.open(&deleting).await;
+    fs::rename(scene.at("vm/disks/a"), scene.at("other/b")).unwrap();
+    client.close(stream).await;
+    let again = client.create(&existing(r"other\b:s")).await;
+    assert_eq!(again, Err(NtStatus::OBJECT_NAME_NOT_FOUND));
+}
+
+#[tokio::test]
 async fn the_client_of_a_deleted_file_is_not_told_to_try_again() {
     let (scene, client) = Scene::new(0, &[]).await;
     fs::remove_file(scene.at("vm/disks/a")).unwrap();

@@ -139,7 +139,7 @@ async fn a_plain_share_is_lost_alone() {
 #[tokio::test]
 async fn clients_of_a_continuously_available_share_come_again_with_their_handles() {
     let directory = tempfile::tempdir().unwrap();
-    let rig = Rig::over(ServerConfig::default(), over(directory.path()));
+    let rig = crate::rig::requests::on_disk_without_kernel_handles(directory.path());
     let mut client = rig.ready("data").await;
     let first = open(
         &mut client,

@@ -8,7 +8,8 @@ use std::{io, sync::Arc, time::Duration};
 use crate::rig::{Client, Rig, open_to_all};
 use persistence_model::{OpenId, Share};
 use smb_backend::{
-    Backend, BackendError, Fault, FaultyBackend, Gate, MemoryBackend, Op, RelPath, Stability,
+    Backend, BackendError, Fault, FaultyBackend, FileKind, Gate, MemoryBackend, Op, OpenHow,
+    RelPath, Stability,
 };
 use smb_proto::{
     Command,
@@ -146,4 +147,27 @@ async fn errors_that_a_reclaim_would_not_mend_reach_the_client() {
         write(&mut client, file_id).await,
         Some(NtStatus::FILE_INVALID)
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_that_no_search_finds_is_reclaimed_by_its_kernel_file_handle() {
+    let (volume, at) = (MemoryBackend::new(), |path| {
+        RelPath::parse_smb(path).unwrap()
+    });
+    let how = OpenHow::create_new(FileKind::Directory);
+    volume.open(&at("share"), &how).unwrap();
+    let share = open_to_all(volume.subtree(&at("share")).unwrap());
+    let backends =
+        move |_: &Share| -> Result<Arc<dyn Backend>, BackendError> { Ok(Arc::new(share.clone())) };
+    let rig = Rig::over(ServerConfig::default(), Arc::new(backends));
+    let (mut client, file_id) = open(&rig, 0).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    (volume.rename(&at(r"share\vm"), &at("away"), false, Stability::Cached)).unwrap();
+    client.hang_up();
+    client.served.await.unwrap();
+
+    let mut client = rig.connect_as(CLIENT, "data").await;
+    let file_id = create(&mut client, reconnect(file_id)).await;
+    assert_eq!(write(&mut client, file_id).await, Some(NtStatus::SUCCESS));
+    assert!(volume.lookup(&at("away")).unwrap().metadata.size > 0);
 }

@@ -2,7 +2,7 @@
 //! judge the file behind them.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use persistence_model::ShareOption;
 use smb_proto::{
@@ -31,7 +31,7 @@ use tempfile::TempDir;
 use crate::rig::{
     Rig,
     machine::{Machine, body, existing, folder, kept, plain},
-    requests::{Outcome, on_disk},
+    requests::{Outcome, on_disk, on_disk_without_kernel_handles},
 };
 
 const RENAME: u8 = 10;
@@ -45,8 +45,16 @@ struct Share {
 
 impl Share {
     fn new(script: &str, options: impl IntoIterator<Item = ShareOption>) -> Self {
+        Self::on(on_disk, script, options)
+    }
+
+    fn on(
+        rig: fn(&Path) -> Rig,
+        script: &str,
+        options: impl IntoIterator<Item = ShareOption>,
+    ) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let rig = on_disk(directory.path());
+        let rig = rig(directory.path());
         for option in options.into_iter().chain([ShareOption::Posix]) {
             rig.set_option("data", option);
         }
@@ -409,8 +417,9 @@ async fn handles_through_links_and_of_links_are_reclaimed() {
 }
 
 #[tokio::test]
-async fn a_handle_is_not_reclaimed_outside_its_home_folder() {
-    let share = Share::new(
+async fn a_reclaim_follows_no_path_out_of_its_home_folder() {
+    let share = Share::on(
+        on_disk_without_kernel_handles,
         "mkdir -p bob alice/d; touch alice/d/f",
         [ShareOption::HomeFolders],
     );

@@ -41,7 +41,9 @@ impl Series {
     /// The run of this number.
     #[must_use]
     pub fn run(&self, number: u64) -> Run {
-        let turn = usize::try_from(number % self.nodes.len().max(1) as u64).unwrap_or(0);
+        // A seed has the same number of nodes in every series, so a long one can be run in parts.
+        let turn = (self.from + number).wrapping_sub(1) % self.nodes.len().max(1) as u64;
+        let turn = usize::try_from(turn).unwrap_or(0);
         Run {
             program: self.simulated,
             bug: self.bug,

@@ -22,9 +22,13 @@ pub(super) fn apply(all: &[Operation]) -> Vec<Operation> {
             Output::LockConflict | Output::SharingViolation | Output::DeletePending => others
                 .any(|other| is_in_the_way(all, other, &op.input, output))
                 .then_some(Output::Excused),
-            Output::Opened { created: true, id } => others
-                .any(|other| gives_name_outside(other, &op.input))
-                .then_some(Output::Adopted(id)),
+            Output::Opened { created: true, id } => {
+                let mut again = others.clone();
+                let is_adopted = others.any(|other| gives_name_outside(other, &op.input));
+                let is_moved = again.any(|other| moves_file_outside(other, &op.input));
+                (is_adopted.then_some(Output::Adopted(id)))
+                    .or(is_moved.then_some(Output::Moved(id)))
+            }
             // Taken for certain, its order would be tried again at each step up to the next READ.
             Output::Done => others
                 .any(|other| is_earlier_twin(other, op))
@@ -106,6 +110,11 @@ fn gives_name_outside(other: &Operation, input: &Input) -> bool {
     };
     matches!(other.returned, Some((_, Output::Done)))
         && matches!(input, Input::Open(opening) if opening.path == *to)
+}
+
+fn moves_file_outside(other: &Operation, input: &Input) -> bool {
+    matches!((&other.input, other.returned, input),
+        (Input::MoveOutside(from, _), Some((_, Output::Done)), Input::Open(it)) if it.path == *from)
 }
 
 /// Tells whether two WRITEs through one handle to one slot have succeeded, and the first began and

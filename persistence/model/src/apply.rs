@@ -188,6 +188,9 @@ impl State {
             Command::ReportWrites(reports) => {
                 command::cached_writes::report(self, &mut fx, reports)
             }
+            Command::RecordKernelHandles(handles) => {
+                Ok(command::kernel_handle::record(self, handles))
+            }
             Command::SetOpenClass { .. } => {
                 crate::effects::refuse(smb_types::NtStatus::NOT_SUPPORTED)
             }

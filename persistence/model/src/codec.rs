@@ -82,6 +82,8 @@ pub enum Kind {
     CachedWrites = 32,
     /// `ShareVolume`. Written from format level 7 on.
     ShareVolume = 33,
+    /// `KernelHandle`. Written from format level 7 on.
+    KernelHandle = 34,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -90,7 +92,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 28] = [
+    pub const RECORDS: [Self; 29] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -119,6 +121,7 @@ impl Kind {
         Self::NodeMounts,
         Self::CachedWrites,
         Self::ShareVolume,
+        Self::KernelHandle,
     ];
 }
 

@@ -26,6 +26,7 @@ impl State {
         }
         self.check_lock_pages()?;
         self.check_cached_writes()?;
+        self.check_kernel_handles()?;
         check_addresses(self)?;
         self.check_shadow_sets()?;
         check_indexes(self)

@@ -790,3 +790,16 @@ fn classes() {
         Class::Persistent
     );
 }
+
+#[test]
+fn an_open_that_is_taken_back_deletes_nothing() {
+    let mut w = World::new();
+    let at = w.session(1, 1);
+    let mut deleting = request(at);
+    deleting.create_options = smb_types::CreateOptions::DELETE_ON_CLOSE;
+    deleting.granted_access |= AccessMask::DELETE;
+    let (open, by) = (w.opened(deleting).open, at.incarnation);
+    assert_eq!(w.run(Command::AbortOpen { open, by }), Outcome::Done);
+    assert!(w.state.open(open).is_none());
+    assert_eq!(w.state.due_deletes().count(), 0);
+}

@@ -343,6 +343,8 @@ fn commands_and_records_are_read_and_written() {
     kinds.extend([codec::Kind::Snapshots as u8, codec::Kind::ShadowSet as u8]);
     // And `cached_writes.rs`.
     kinds.insert(codec::Kind::CachedWrites as u8);
+    // And `kernel_handles.rs`.
+    kinds.insert(codec::Kind::KernelHandle as u8);
     // And `volumes.rs`.
     kinds.insert(codec::Kind::ShareVolume as u8);
     // And `fence.rs`.

@@ -19,6 +19,7 @@ mod fuzz;
 mod golden;
 mod held_names;
 mod interest;
+mod kernel_handles;
 mod local_against_log;
 mod local_creation;
 mod locks;

@@ -1,6 +1,7 @@
 //! The trait that SMB handlers call. It decides nothing about who may do what: share modes, leases
 //! and access rights are the caller's.
 
+mod by_kernel_handle;
 mod open_how;
 
 use std::any::Any;
@@ -16,6 +17,7 @@ use crate::{
     BackendError, Capabilities, DescriptorStore, FileKey, FileKind, Metadata, RelPath, Result,
     Security, SetBasic, UnixOwner, VolumeInfo,
 };
+pub use by_kernel_handle::ByKernelHandle;
 pub use open_how::OpenHow;
 
 /// How safe a change must be before the call returns.
@@ -265,6 +267,12 @@ pub trait Backend: Send + Sync + Debug {
     /// file `path`. `how.create` is ignored: a stream has the attributes of its file. The
     /// metadata's key is the stream's.
     fn open_stream(&self, path: &RelPath, stream: &str, how: &OpenHow) -> Result<Opened>;
+
+    /// Opens the file of a [`BackendFile::kernel_handle`], or its stream, wherever it is.
+    /// `NotFound`: it has no name left. The caller compares the key.
+    fn open_by_kernel_handle(&self, handle: &ByKernelHandle<'_>) -> Result<Opened> {
+        Err(handle.not_supported())
+    }
 
     /// Lists the named streams of a file or directory.
     fn streams(&self, path: &RelPath) -> Result<Vec<StreamInfo>>;
@@ -559,6 +567,11 @@ pub trait BackendFile: Send + Sync + Debug + Any {
 
     /// Reparse points and checksums; None where the backend has neither.
     fn extras(&self) -> Option<&dyn crate::FileExtras> {
+        None
+    }
+
+    /// Identifies the file on every node, without a name. None where the file system cannot.
+    fn kernel_handle(&self) -> Option<Vec<u8>> {
         None
     }
 

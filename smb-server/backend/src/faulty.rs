@@ -241,6 +241,7 @@ pub struct FaultyBackend {
     inner: Arc<dyn Backend>,
     script: Arc<Script>,
     is_shared: bool,
+    has_kernel_handles: bool,
     shares_blocks: bool,
 }
 
@@ -260,6 +261,7 @@ impl FaultyBackend {
             inner,
             script: Arc::default(),
             is_shared: false,
+            has_kernel_handles: true,
             shares_blocks: false,
         }
     }
@@ -269,6 +271,15 @@ impl FaultyBackend {
     pub fn shared(self) -> Self {
         Self {
             is_shared: true,
+            ..self
+        }
+    }
+
+    /// Opens no file by its kernel file handle, as for a server that is not root.
+    #[must_use]
+    pub fn without_kernel_handles(self) -> Self {
+        Self {
+            has_kernel_handles: false,
             ..self
         }
     }
@@ -403,6 +414,18 @@ impl Backend for FaultyBackend {
             .script
             .run(Op::Open, path.as_str(), || self.inner.open(path, how))?;
         Ok(self.wrap(opened, path.as_str().to_owned()))
+    }
+
+    fn open_by_kernel_handle(&self, handle: &crate::ByKernelHandle<'_>) -> Result<Opened> {
+        if !self.has_kernel_handles {
+            return Err(handle.not_supported());
+        }
+        let shown = match handle.stream {
+            Some(stream) => format!("{}:{stream}", handle.was_at.as_str()),
+            None => handle.was_at.as_str().to_owned(),
+        };
+        let open = || self.inner.open_by_kernel_handle(handle);
+        Ok(self.wrap(self.script.run(Op::Open, &shown, open)?, shown))
     }
 
     fn finish_creation(&self, path: &RelPath, expected: FileKey, with: &CreateArgs) -> Result<()> {

@@ -32,8 +32,8 @@ mod xname;
 pub mod name;
 
 pub use api::{
-    AtHand, Backend, BackendFile, CreateArgs, DirEntry, Ea, Entry, MustBe, OpenHow, Opened,
-    Overwrite, Range, Stability, StreamInfo, Walk, Want,
+    AtHand, Backend, BackendFile, ByKernelHandle, CreateArgs, DirEntry, Ea, Entry, MustBe, OpenHow,
+    Opened, Overwrite, Range, Stability, StreamInfo, Walk, Want,
 };
 pub use async_io::{AsyncIo, Completion, OnCompletion, PreparedTransfer, Transfer};
 pub use dir_cursor::DirCursor;

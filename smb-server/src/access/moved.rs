@@ -2,14 +2,33 @@
 
 use std::collections::VecDeque;
 
-use smb_backend::{Backend, BackendError, FileKey, MustBe, RelPath, Want};
+use smb_backend::{Backend, BackendError, ByKernelHandle, FileKey, MustBe, RelPath, Want};
 
-use super::{Names, names::open_existing};
+use super::{Allowed, Names, names::open_existing};
 
 /// A search ends after so many names.
 const NAMES_MAX: usize = 100_000;
 
 impl Names {
+    /// Opens the file of an open that the records have, wherever it is: the open's permissions were
+    /// decided when it was opened. None: it is deleted, or cannot be opened this way here. Blocks.
+    pub(crate) fn reopen_by_kernel_handle(
+        &self,
+        record: &persistence_model::Open,
+        by: &ByKernelHandle<'_>,
+    ) -> Result<Option<Allowed>, BackendError> {
+        let opened = match self.backend.open_by_kernel_handle(by) {
+            Err(BackendError::NotSupported { .. }) => None,
+            result => if_there(result)?,
+        };
+        Ok(opened.map(|opened| Allowed {
+            file: opened.file,
+            path: opened.path,
+            granted: record.granted_access,
+            maximal: record.granted_access,
+        }))
+    }
+
     /// Searches for a file below `root`, beginning where it was and going on outwards. For the
     /// server alone. Blocks.
     pub(crate) fn search(

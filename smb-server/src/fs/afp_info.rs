@@ -167,6 +167,7 @@ impl BackendFile for AfpInfo {
         fn streams() -> Result<Vec<StreamInfo>>;
         fn allocated_ranges(range: Range, limit: usize) -> Result<Vec<Range>>;
         fn set_sparse(sparse: bool) -> Result<()>;
+        fn kernel_handle() -> Option<Vec<u8>>;
         fn extras() -> Option<&dyn FileExtras>;
     }
 }

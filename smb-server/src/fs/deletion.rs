@@ -13,7 +13,7 @@ use smb_backend::{BackendError, FileKind, RelPath, Stability};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::NtStatus;
 
-use super::{apple_double, parent_lease, recycle, vetoed_leftovers};
+use super::{apple_double, moved_stream, parent_lease, recycle, vetoed_leftovers};
 use crate::{
     access::Names,
     apple::AFP_RESOURCE,
@@ -241,6 +241,23 @@ async fn streams_are_removed(server: &Server, file: FileKey) -> bool {
     file != file.unnamed() || are_removed(server, STREAMS_WAIT, first).await
 }
 
+/// Waits until the deleted streams of files are removed, before the files are renamed or replaced.
+///
+/// # Errors
+/// FILE_NOT_AVAILABLE if that takes too long.
+pub(crate) async fn wait_for_streams(
+    server: &Server,
+    files: impl IntoIterator<Item = FileKey>,
+) -> Result<(), Refusal> {
+    for file in files {
+        if !streams_are_removed(server, file).await {
+            let because = "a deleted stream of the file is not removed yet";
+            return Err(Refusal::new(NtStatus::FILE_NOT_AVAILABLE, because));
+        }
+    }
+    Ok(())
+}
+
 /// Waits for the removal of a file that the open of a stream has kept until its CLOSE. Any node may
 /// have to do that.
 pub(crate) async fn wait_for_file_of(server: &Server, stream: FileKey) {
@@ -366,9 +383,13 @@ fn remove(
         return Ok(());
     }
     let unlink = || names.remove(delete, &seen, stream, backend_key(delete.file), stability);
-    let not_empty = match unlink() {
-        Err(error @ BackendError::NotEmpty { .. }) => error,
-        removed => return Ok(removed?),
+    let not_empty = match (unlink(), stream) {
+        (Err(error @ BackendError::NotEmpty { .. }), _) => error,
+        (Err(error), Some(stream)) if !error.is_failure_of_storage() => {
+            let is_removed = moved_stream::remove(server, delete, stream, stability)?;
+            return is_removed.then_some(()).ok_or(error.into());
+        }
+        (removed, _) => return Ok(removed?),
     };
     let leftovers = vetoed_leftovers::find(server, share, &*names.backend, &path)?;
     if leftovers.is_empty() {

@@ -22,6 +22,7 @@ pub mod home_folders;
 pub(crate) mod location;
 mod long_work;
 pub(crate) mod metadata;
+mod moved_stream;
 pub(crate) mod names;
 pub(crate) mod offload;
 mod op;

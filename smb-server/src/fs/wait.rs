@@ -36,6 +36,17 @@ pub(crate) async fn propose_and_wait(
     command: impl Fn() -> Command,
     ended: Option<(CancellationToken, NtStatus)>,
 ) -> Result<Outcome, Refusal> {
+    propose_and_wait_while(caller, command, ended, || true).await
+}
+
+/// [`propose_and_wait`] for a command that a wait can make obsolete. It returns the outcome that
+/// made it wait if `is_current` is false before a further try.
+pub(crate) async fn propose_and_wait_while(
+    caller: &mut dyn Caller,
+    command: impl Fn() -> Command,
+    ended: Option<(CancellationToken, NtStatus)>,
+    is_current: impl Fn() -> bool,
+) -> Result<Outcome, Refusal> {
     let mut watch: Option<(FileKey, _)> = None;
     let (mut since, mut _listed) = (None, None);
     loop {
@@ -47,7 +58,10 @@ pub(crate) async fn propose_and_wait(
         // may be another file that is in the way now.
         let Some((_, watch)) = watch.as_mut().filter(|(watched, _)| *watched == file) else {
             watch = Some((file, caller.server().file_watches.watch(file)));
-            continue;
+            if is_current() {
+                continue;
+            }
+            return Ok(outcome);
         };
         _listed = Some(caller.server().waits.enter(Wait {
             file,
@@ -66,6 +80,9 @@ pub(crate) async fn propose_and_wait(
             () = cancelled.cancelled() => return Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),
             () = watch.changed() => {}
             () = silence(caller.silent_until()) => caller.end_silence().await,
+        }
+        if !is_current() {
+            return Ok(outcome);
         }
     }
 }

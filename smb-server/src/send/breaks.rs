@@ -7,11 +7,13 @@
 
 use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
-use persistence_model::{BreakTarget, Command, FileKey, Lease, LeaseId, OpenId, SessionId};
+use persistence_model::{
+    BreakTarget, Command, FileKey, Lease, LeaseId, OpenId, Outcome, SessionId,
+};
 use smb_proto::message::oplock_break::{
     LEASE_BREAK_ACK_REQUIRED, LeaseBreakNotification, OplockBreak,
 };
-use smb_types::{LeaseState, OplockLevel};
+use smb_types::{CreateAction, LeaseState, OplockLevel};
 use tokio::time::Instant;
 
 use super::notification::notify;
@@ -157,7 +159,7 @@ pub(crate) async fn oplock_break(
     })
     .await
     else {
-        return undeliverable(&server, BreakTarget::Open(open_id)).await;
+        return not_answered_in_time(&server, open_id).await;
     };
     let session = server.session(session_id);
     let channels = || {
@@ -376,6 +378,21 @@ async fn until_known<T>(look: impl Fn() -> Option<T>) -> Option<T> {
             return None;
         }
         tokio::time::sleep(GRANT_POLL).await;
+    }
+}
+
+/// Ends the oplock break of an open whose CREATE has not been answered. If that closes the open, the
+/// CREATE fails or begins again, so it must not delete a file that it has only opened.
+async fn not_answered_in_time(server: &Server, open: OpenId) {
+    let would_delete = server.store.with_state(|state| {
+        let is_closed = |it: &persistence_model::Open| it.oplock.breaking && !it.is_persistent();
+        let record = state.open(open).filter(|it| is_closed(it));
+        record.is_some_and(|it| it.create_action != CreateAction::Created)
+            && state.is_withdrawn_by_abort(open)
+    });
+    let by = server.store.incarnation();
+    if !would_delete || server.propose(Command::AbortOpen { open, by }).await != Ok(Outcome::Done) {
+        undeliverable(server, BreakTarget::Open(open)).await;
     }
 }
 

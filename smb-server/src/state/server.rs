@@ -92,6 +92,7 @@ pub struct Server {
     pub(crate) backup_marks: BackupMarks,
     /// Reports which opens have unsynced writes.
     pub(crate) reporter: crate::cached_writes::Reporter,
+    pub(crate) kernel_handles: Mutex<crate::kernel_handles::Queue>,
     /// Breaks on their way to clients of this node.
     pub pending_breaks: Arc<PendingBreaks>,
     /// Kerberos authenticators that have been used.
@@ -185,6 +186,7 @@ impl Server {
             requests: crate::metrics::Requests::default(),
             backup_marks: BackupMarks::default(),
             reporter: Default::default(),
+            kernel_handles: Mutex::default(),
             pending_breaks: Arc::default(),
             failed_logons: Arc::clone(&config.failed_logons),
             config,

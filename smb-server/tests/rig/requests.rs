@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use bytes::Bytes;
 use persistence_model::Share;
-use smb_backend::{Backend, BackendError, PosixBackend};
+use smb_backend::{Backend, BackendError, FaultyBackend, PosixBackend};
 use smb_proto::message::{
     create::{CreateRequest, CreateResponse},
     ioctl::{IOCTL_FLAG_IS_FSCTL, IoctlRequest, IoctlResponse},
@@ -34,6 +34,16 @@ pub fn on_disk(directory: &Path) -> Rig {
     let directory = directory.to_owned();
     let backends = move |_: &Share| -> Result<Arc<dyn Backend>, BackendError> {
         Ok(Arc::new(open_to_all(PosixBackend::open_root(&directory)?)))
+    };
+    Rig::over(ServerConfig::default(), Arc::new(backends))
+}
+
+/// A rig on a directory whose moved files are found only by a search, however old their opens are.
+pub fn on_disk_without_kernel_handles(directory: &Path) -> Rig {
+    let directory = directory.to_owned();
+    let backends = move |_: &Share| -> Result<Arc<dyn Backend>, BackendError> {
+        let disk = Arc::new(open_to_all(PosixBackend::open_root(&directory)?));
+        Ok(Arc::new(FaultyBackend::new(disk).without_kernel_handles()))
     };
     Rig::over(ServerConfig::default(), Arc::new(backends))
 }

@@ -173,6 +173,9 @@ pub enum Output {
     /// A CREATE says that it has created the file with this id, while a program on the server gave
     /// the same name. A replay cannot tell an empty file of that program from its own.
     Adopted(u64),
+    /// A CREATE has created the file with this id, and a program on the server has moved it before
+    /// the answer. Until then, the CREATE's share mode need not hold under the new name.
+    Moved(u64),
     /// The value that was read; 0 beyond the end.
     Value(u64),
     /// OBJECT_NAME_NOT_FOUND or OBJECT_PATH_NOT_FOUND.

@@ -22,6 +22,8 @@ use crate::workload::{
 const ROOT: &str = "/files";
 /// A request that takes longer costs its client the session.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// Without faults no session may be lost, so a client waits as long as an answer may take.
+const PATIENCE_WITHOUT_FAULTS: Duration = Duration::from_secs(5);
 
 fn path(text: &str) -> RelPath {
     RelPath::parse_recorded(text).expect("the workload's names are valid")
@@ -54,7 +56,12 @@ pub(super) fn prepare(files: &MemoryBackend, run: &Run) -> Arc<Workload> {
         (share.add_symlink(&path(directory), name, path(target))).expect("it was just made");
     }
     let features = Features::of_seed(run.seed);
-    Workload::new(run.seed, features, run.has_faults(), PATIENCE)
+    let patience = if run.has_faults() {
+        PATIENCE
+    } else {
+        PATIENCE_WITHOUT_FAULTS
+    };
+    Workload::new(run.seed, features, run.has_faults(), patience)
 }
 
 /// The commands that add the workload's shares. The inner one is always continuously available.
@@ -155,7 +162,7 @@ pub(super) async fn run(
     let workload = &service.workload;
     // A healthy node may wait a second for the delivery of a break, and say nothing.
     if !workload.has_faults() {
-        identity.request_limit = PATIENCE;
+        identity.request_limit = PATIENCE_WITHOUT_FAULTS;
     }
     let files = service.files.subtree(&path(&home()));
     let site = Simulated {

@@ -107,6 +107,7 @@ impl Command {
             }
             | Self::StreamRenamed { open, .. } => of_open(open),
             Self::ReportWrites(reports) => super::cached_writes::class(reports),
+            Self::RecordKernelHandles(handles) => super::kernel_handle::class(state, handles),
             Self::SetOpenClass { .. } => Class::Volatile,
             // A delete on a continuously available share is a change of the name space that its
             // reply promises.
@@ -221,6 +222,8 @@ impl Command {
                 let opens = flush.opens.iter().map(|o| o.class);
                 opens.chain(locked).max().unwrap_or_default()
             }
+            // Forgotten, the open would delete its file at its timeout.
+            Self::AbortOpen { open, .. } if state.is_withdrawn_by_abort(*open) => of_open(open),
             Self::Delegate { .. }
             | Self::AbortOpen { .. }
             | Self::DeleteDone { .. }

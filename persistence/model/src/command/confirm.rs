@@ -7,12 +7,15 @@ use smb_types::{CreateAction, NtStatus};
 use crate::arbiter::create::{self, Verdict, arbitrate};
 use crate::arbiter::{close, grant};
 use crate::command::{OpenRequest, claim, open};
-use crate::effects::{CommandResult, Effects, refuse};
+use crate::effects::{CommandResult, Effects, owned, refuse};
 use crate::event::Event;
 use crate::id::{FileKey, Incarnation, OpenId};
 use crate::outcome::Outcome;
-use crate::record::{Link, OpenState};
+use crate::record::{Link, Open, OpenState};
 use crate::state::State;
+
+/// From this format level on, AbortOpen also takes back an open with delete-on-close.
+const WITHDRAWN_OPENS_LEVEL: u16 = 7;
 
 /// The reservation, if this incarnation made it (its session may have ended since).
 fn reservation(
@@ -96,13 +99,29 @@ fn leave(state: &mut State, fx: &mut Effects, id: OpenId, old: FileKey) {
     }
 }
 
-/// Gives the place back.
+impl State {
+    /// Tells whether an open has to be given back by AbortOpen, because CloseOpen would carry out
+    /// its delete-on-close.
+    #[must_use]
+    pub fn is_withdrawn_by_abort(&self, id: OpenId) -> bool {
+        let deletes = |open: &Open| open.state == OpenState::Open && open.delete_on_close;
+        self.level() >= WITHDRAWN_OPENS_LEVEL && self.open(id).is_some_and(deletes)
+    }
+}
+
+/// Gives back a reservation, or an open with delete-on-close that its client has not received.
 pub(crate) fn abort(
     state: &mut State,
     fx: &mut Effects,
     id: OpenId,
     by: Incarnation,
 ) -> CommandResult {
+    if state.is_withdrawn_by_abort(id) {
+        owned(state, fx, id, by)?;
+        state.edit_open(id, |open| open.delete_on_close = false);
+        close::take(state, fx, id);
+        return Ok(Outcome::Done);
+    }
     let r = reservation(state, fx, id, by)?;
     close::take_back(state, fx, id, r.node);
     Ok(Outcome::Done)

@@ -216,7 +216,7 @@ impl Command {
             | Self::ClientBlock { .. }
             | Self::ClientUnblock { .. } => everywhere(Subject::Configuration),
             // It changes no open and no file, and is ignored for an open that is local.
-            Self::ReportWrites(_) => plain(Subject::Configuration),
+            Self::ReportWrites(_) | Self::RecordKernelHandles(_) => plain(Subject::Configuration),
             Self::Consented { command, .. } => command.footprint(),
             Self::ClusterInit { .. }
             | Self::Address(_)

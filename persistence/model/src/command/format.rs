@@ -27,6 +27,7 @@ impl Command {
             | Self::ClusterKeyCreate(_)
             | Self::StreamRenamed { .. } => 6,
             Self::ReportWrites(_) => super::cached_writes::CACHED_WRITES_LEVEL,
+            Self::RecordKernelHandles(_) => crate::record::KERNEL_HANDLE_LEVEL,
             Self::Volume(..) => crate::record::VOLUME_OWNER_LEVEL,
             Self::ShareDefine(_) => super::share_definition::SHARE_DEFINITION_LEVEL,
             _ => FORMAT_VERSION,

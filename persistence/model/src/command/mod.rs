@@ -25,6 +25,7 @@ pub mod footprint;
 mod format;
 pub(crate) mod group;
 pub(crate) mod interrupted_rename;
+pub(crate) mod kernel_handle;
 pub(crate) mod lock;
 pub(crate) mod node;
 pub(crate) mod node_end;
@@ -154,9 +155,9 @@ pub enum Command {
         /// Proposer.
         by: Incarnation,
     },
-    /// The backend refused. → Done | Refused
+    /// The backend refused, or the CREATE cannot keep its open. Deletes nothing. → Done | Refused
     AbortOpen {
-        /// The reservation.
+        /// The reservation, or an open with delete-on-close that its client has not received.
         open: OpenId,
         /// Proposer.
         by: Incarnation,
@@ -275,8 +276,7 @@ pub enum Command {
         /// Proposer.
         by: Incarnation,
     },
-    /// An entry of a directory was added, removed, renamed or changed: breaks the directory's
-    /// leases. → Done
+    /// A directory's entry was added, removed, renamed or changed: breaks its leases. → Done
     DirectoryChanged {
         /// The directory.
         parent: FileKey,
@@ -506,8 +506,7 @@ pub enum Command {
         /// The user's name.
         name: String,
     },
-    /// A logon succeeded: failures are forgotten. An account that is locked out stays so. → Done |
-    /// Rejected
+    /// A logon succeeded: failures are forgotten, but a lockout stays. → Done | Rejected
     LogonSucceeded {
         /// The user's name.
         name: String,
@@ -596,4 +595,6 @@ pub enum Command {
     Volume(ShareId, volume::VolumeCommand),
     /// Adds or changes a share with all its options. → ShareAdded | Done | Rejected
     ShareDefine(Box<share_definition::ShareDefinition>),
+    /// Records how the files of opens are found without their names. → Done
+    RecordKernelHandles(Vec<crate::record::KernelHandle>),
 }

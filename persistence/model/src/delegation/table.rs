@@ -155,6 +155,7 @@ impl Command {
             | Self::Expire { .. }
             | Self::SetResilient { .. }
             | Self::ReportWrites(_)
+            | Self::RecordKernelHandles(_)
             | Self::SetOpenClass { .. }
             | Self::ShareAdd { .. }
             | Self::ShareChange { .. }

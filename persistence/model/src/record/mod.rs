@@ -14,6 +14,7 @@ pub mod domain;
 pub mod fence;
 pub mod file;
 pub mod group;
+pub mod kernel_handle;
 pub mod lease;
 pub mod lock;
 pub mod lock_page;
@@ -47,6 +48,7 @@ pub use fence::{
 };
 pub use file::{FileState, Link};
 pub use group::Group;
+pub use kernel_handle::{KERNEL_HANDLE_LEVEL, KernelHandle};
 pub use lease::{Lease, Leases};
 pub use lock::{ByteRangeLock, LockSequence, LockSequences};
 pub use lock_page::{LockPage, StackedLock};

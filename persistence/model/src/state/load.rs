@@ -13,9 +13,9 @@ use crate::codec::{self, DecodeError, Kind};
 use crate::record::cached_writes::CachedWrites;
 use crate::record::{
     AdminToken, ClientBlock, Cluster, ClusterKey, ClusterOptions, Dates, Delegation, Domain,
-    FenceSettings, FileState, FlushMark, Group, JoinToken, LockPage, Node, NodeFence, NodeMounts,
-    Open, PendingDelete, PublicAddress, Session, ShadowSet, Share, ShareOptions, ShareSnapshots,
-    User,
+    FenceSettings, FileState, FlushMark, Group, JoinToken, KernelHandle, LockPage, Node, NodeFence,
+    NodeMounts, Open, PendingDelete, PublicAddress, Session, ShadowSet, Share, ShareOptions,
+    ShareSnapshots, User,
 };
 
 /// A stored record that is decoded, and not yet part of a state.
@@ -53,6 +53,7 @@ enum Record {
     ClusterKey(ClusterKey),
     ClusterOptions(ClusterOptions),
     ShareVolume(crate::record::ShareVolume),
+    KernelHandle(KernelHandle),
 }
 
 /// A state in the making.
@@ -138,6 +139,8 @@ impl Record {
             Self::FlushMark(codec::decode(Kind::FlushMark, value)?)
         } else if kind == Kind::CachedWrites as u8 {
             Self::CachedWrites(codec::decode(Kind::CachedWrites, value)?)
+        } else if kind == Kind::KernelHandle as u8 {
+            Self::KernelHandle(codec::decode(Kind::KernelHandle, value)?)
         } else if kind == Kind::ClusterKey as u8 {
             Self::ClusterKey(codec::decode(Kind::ClusterKey, value)?)
         } else if kind == Kind::ClusterOptions as u8 {
@@ -180,6 +183,7 @@ impl Record {
             Self::ShareVolume(r) => RecordKey::ShareVolume(r.share),
             Self::FlushMark(r) => RecordKey::FlushMark(r.node),
             Self::CachedWrites(r) => RecordKey::CachedWrites(r.open),
+            Self::KernelHandle(r) => RecordKey::KernelHandle(r.open),
         }
     }
 }
@@ -241,6 +245,7 @@ impl Loader {
             Record::ShareVolume(r) => state.share_volumes.insert(r.share, r).is_none(),
             Record::FlushMark(r) => state.flush_marks.insert(r.node, r).is_none(),
             Record::CachedWrites(r) => state.cached_writes.insert(r.open, r).is_none(),
+            Record::KernelHandle(r) => state.kernel_handles.insert(r.open, r).is_none(),
         };
         if is_new {
             Ok(())

@@ -27,9 +27,9 @@ use crate::id::{FileKey, NodeId, OpenId, SessionId, ShareId};
 use crate::record::cached_writes::CachedWrites;
 use crate::record::{
     AdminToken, ClientBlock, Cluster, ClusterKey, ClusterOptions, Dates, Delegation, DeleteId,
-    Domain, FenceSettings, FileState, FlushMark, Group, JoinToken, Network, Node, NodeFence,
-    NodeMounts, Open, PendingDelete, PublicAddress, Session, ShadowSet, Share, ShareOptions,
-    ShareSnapshots, User, lock_page::LockPages,
+    Domain, FenceSettings, FileState, FlushMark, Group, JoinToken, KernelHandle, Network, Node,
+    NodeFence, NodeMounts, Open, PendingDelete, PublicAddress, Session, ShadowSet, Share,
+    ShareOptions, ShareSnapshots, User, lock_page::LockPages,
 };
 pub use accounts::Account;
 use hash::Table;
@@ -74,6 +74,7 @@ pub(crate) enum RecordKey {
     NodeMounts(NodeId),
     CachedWrites(OpenId),
     ShareVolume(ShareId),
+    KernelHandle(OpenId),
 }
 
 /// The replicated state. Changed by `apply` only.
@@ -110,6 +111,7 @@ pub struct State {
     pub(crate) share_volumes: BTreeMap<ShareId, crate::record::ShareVolume>,
     pub(crate) flush_marks: BTreeMap<NodeId, FlushMark>,
     pub(crate) cached_writes: BTreeMap<OpenId, CachedWrites>,
+    pub(crate) kernel_handles: BTreeMap<OpenId, KernelHandle>,
     /// Locks that do not fit into the records of their opens: see `locks.rs`.
     lock_pages: Table<OpenId, Box<LockPages>>,
     /// How many they are.
@@ -172,6 +174,7 @@ impl PartialEq for State {
             && self.share_volumes == o.share_volumes
             && self.flush_marks == o.flush_marks
             && self.cached_writes == o.cached_writes
+            && self.kernel_handles == o.kernel_handles
             && self.lock_pages == o.lock_pages
     }
 }
@@ -270,6 +273,12 @@ impl State {
                 self.share_volumes
                     .keys()
                     .map(|k| RecordKey::ShareVolume(*k)),
+            )
+            .chain(
+                self.kernel_handles
+                    .keys()
+                    .copied()
+                    .map(RecordKey::KernelHandle),
             );
         keys.filter_map(|k| self.encode_record(&k).map(|v| (k.to_bytes(), v)))
             .collect()
@@ -393,6 +402,10 @@ impl State {
                 .cached_writes
                 .get(k)
                 .map(|r| codec::encode(Kind::CachedWrites, r)),
+            RecordKey::KernelHandle(k) => self
+                .kernel_handles
+                .get(k)
+                .map(|r| codec::encode(Kind::KernelHandle, r)),
         }
     }
 }
@@ -443,6 +456,7 @@ impl RecordKey {
             Self::ShareVolume(k) => with(Kind::ShareVolume, &k.0.to_be_bytes()),
             Self::FlushMark(k) => with(Kind::FlushMark, &k.0.to_be_bytes()),
             Self::CachedWrites(k) => with(Kind::CachedWrites, &k.0.to_be_bytes()),
+            Self::KernelHandle(k) => with(Kind::KernelHandle, &k.0.to_be_bytes()),
             // IPv4 before IPv6, as addresses sort.
             Self::PublicAddress(IpAddr::V4(v4)) => {
                 with(Kind::PublicAddress, &[&[4], &v4.octets()[..]].concat())

@@ -45,6 +45,7 @@ impl State {
         let open = *self.opens.remove(&id)?;
         self.forget_lock_pages(id);
         self.forget_cached_writes(id);
+        self.forget_kernel_handle(id);
         self.index
             .open_changed(id, Some(&OpenKeys::of(&open)), None);
         self.touch(RecordKey::Open(id));

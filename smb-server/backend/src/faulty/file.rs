@@ -219,6 +219,10 @@ impl BackendFile for FaultyFile {
         self.inner.extras()
     }
 
+    fn kernel_handle(&self) -> Option<Vec<u8>> {
+        self.inner.kernel_handle()
+    }
+
     fn as_any(&self) -> &dyn Any {
         self
     }

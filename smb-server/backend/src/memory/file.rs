@@ -401,6 +401,13 @@ impl BackendFile for MemoryFile {
         copy_through(self, offset, source, source_offset, length)
     }
 
+    fn kernel_handle(&self) -> Option<Vec<u8>> {
+        let (number, mut known) = (self.inode.key.inode, self.volume.with_handles.lock());
+        known.retain(|_, inode| inode.strong_count() > 0);
+        known.insert(number, Arc::downgrade(&self.inode));
+        Some(number.to_le_bytes().into())
+    }
+
     fn as_any(&self) -> &dyn Any {
         self
     }

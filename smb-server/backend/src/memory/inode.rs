@@ -104,6 +104,10 @@ impl Inode {
             .map(|(n, i)| (n.clone(), i.clone()))
     }
 
+    pub(super) fn has_name(&self) -> bool {
+        self.contents.lock().links > 0
+    }
+
     /// Puts a child under a name without counting it.
     pub(super) fn attach(&self, name: &str, child: Arc<Self>, now: FileTime) {
         let mut contents = self.contents.lock();

@@ -13,9 +13,10 @@ mod symlinks;
 
 use self::inode::{Contents, Inode, furnish, new_inode, set_eas};
 use self::names::Slot;
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::SystemTime;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -49,6 +50,8 @@ pub struct MemoryBackend {
 struct Volume {
     names: Mutex<()>,
     next_inode: AtomicU64,
+    /// The files whose kernel file handle was asked for, by inode number.
+    with_handles: Mutex<BTreeMap<u64, Weak<Inode>>>,
     budget: Arc<Budget>,
     clock: Clock,
 }
@@ -97,6 +100,7 @@ impl MemoryBackend {
         let volume = Volume {
             names: Mutex::new(()),
             next_inode: AtomicU64::new(2),
+            with_handles: Mutex::default(),
             budget,
             clock: Arc::new(clock),
         };
@@ -367,6 +371,25 @@ impl Backend for MemoryBackend {
             action,
             metadata,
             path,
+        })
+    }
+
+    fn open_by_kernel_handle(&self, by: &crate::ByKernelHandle<'_>) -> Result<Opened> {
+        let number = by.handle.try_into().map(u64::from_le_bytes).ok();
+        let known = |number| self.volume.with_handles.lock().get(&number)?.upgrade();
+        let inode = number.and_then(known).filter(|inode| inode.has_name());
+        let inode = inode.ok_or_else(|| by.not_found())?;
+        let stream = (by.stream).map(|name| inode.find_stream(name).ok_or_else(|| by.not_found()));
+        let (stream, mut want) = (stream.transpose()?, by.want);
+        if inode.kind == FileKind::Directory && stream.is_none() {
+            (want.read, want.write) = (want.read || want.write, false);
+        }
+        let file = self.file(inode, by.was_at, stream, want);
+        Ok(Opened {
+            metadata: file.metadata()?,
+            file: Arc::new(file),
+            action: CreateAction::Opened,
+            path: by.was_at.clone(),
         })
     }
 

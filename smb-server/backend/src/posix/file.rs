@@ -525,6 +525,10 @@ impl BackendFile for PosixFile {
         Some(self.link.as_deref().map_or(self, |link| link))
     }
 
+    fn kernel_handle(&self) -> Option<Vec<u8>> {
+        self.shared.kernel_handle(&self.node, self.key().inode)
+    }
+
     fn as_any(&self) -> &dyn Any {
         self
     }

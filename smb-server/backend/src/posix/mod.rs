@@ -18,6 +18,7 @@ mod coherence;
 mod errno;
 mod file;
 mod give_name;
+mod kernel_handle;
 mod kernel_lease;
 mod large;
 mod lease;

@@ -145,6 +145,10 @@ impl Backend for PosixBackend {
         self.again(&[path], |now| now.open_stream(path, stream, how))
     }
 
+    fn open_by_kernel_handle(&self, handle: &crate::ByKernelHandle<'_>) -> Result<Opened> {
+        self.again(&[], |_| self.open_handle(handle))
+    }
+
     fn streams(&self, path: &RelPath) -> Result<Vec<StreamInfo>> {
         self.again(&[path], |now| now.streams(path))
     }

@@ -475,6 +475,10 @@ impl BackendFile for StreamFile {
         self.base.extras()
     }
 
+    fn kernel_handle(&self) -> Option<Vec<u8>> {
+        self.base.kernel_handle()
+    }
+
     fn as_any(&self) -> &dyn Any {
         self
     }

@@ -2,12 +2,15 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod former_shares;
+mod kernel_handles;
 mod large_values;
 mod leftovers;
 mod links;
 mod mapped_names;
 mod replacing;
 mod rewrite;
+#[path = "../../../../chaos/tests/skip.rs"]
+mod skip;
 mod snapshots;
 
 use std::sync::Arc;

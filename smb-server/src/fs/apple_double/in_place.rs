@@ -384,6 +384,10 @@ impl BackendFile for InPlaceStream {
         Ok(())
     }
 
+    fn kernel_handle(&self) -> Option<Vec<u8>> {
+        self.base.kernel_handle()
+    }
+
     fn as_any(&self) -> &dyn Any {
         self
     }

@@ -6,7 +6,7 @@ use persistence_model::{
     Command, Durability, FileKey, Grant, OpenId, RequestedOplock, ShareId, ShareOption, State,
     WriteState,
 };
-use smb_backend::{BackendError, BackendFile, RelPath, Stability};
+use smb_backend::{BackendError, BackendFile, ByKernelHandle, RelPath, Stability};
 use smb_types::{AccessMask, LeaseState, NtStatus};
 
 use super::{interrupted_rename, params::CreateParams, plan};
@@ -17,6 +17,7 @@ use crate::{
     error::Refusal,
     fs::view::with_lookup_rules,
     fs::{Caller, apple_double::InPlace, semantics, target::Target},
+    kernel_handles,
     local_programs::{self, Watch},
     state::{Open, OpenKind, Server, Share, TreeConnect, open::OpenParts},
     store::StoreExt as _,
@@ -203,6 +204,7 @@ pub(super) async fn attach(
         ));
     }
     cached_writes::report_when_quiet(caller.server(), &open);
+    kernel_handles::record_later(caller.server(), &open);
     local_programs::guard(caller.server(), &open, grant, below.watch);
     caller.opened(open.file_id);
     Ok(open)
@@ -238,8 +240,8 @@ pub(super) fn open_recorded(
     }
 }
 
-/// Opens a file that was moved outside SMB, within its share or into a share around that. The
-/// handle keeps its recorded name, as it did before.
+/// Opens a file that was moved outside SMB: by its kernel file handle, or else by a search of its
+/// share and the shares around that. The handle keeps its recorded name, as it did before.
 pub(super) fn find_moved(
     server: &Server,
     tree: &TreeConnect,
@@ -248,6 +250,9 @@ pub(super) fn find_moved(
     let was = Target::of_record(&record.path).filter(|was| was.path.snapshot().is_none());
     let Some(mut was) = was else { return Ok(None) };
     was.path = with_lookup_rules(&tree.share.features(), was.path, record.is_posix());
+    if let Some(found) = open_by_kernel_handle(server, &tree.share, record, &was)? {
+        return Ok(Some(found));
+    }
     let mut found = search(&tree.share, &tree.root, record, &was)?;
     // Home folders are private: nothing is found in another user's.
     let around = server.store.with_state(|state| {
@@ -282,6 +287,33 @@ pub(super) fn find_moved(
     Ok(found.map(|handle| BackendHandle {
         path: was.path,
         ..handle
+    }))
+}
+
+fn open_by_kernel_handle(
+    server: &Server,
+    share: &Share,
+    record: &persistence_model::Open,
+    was: &Target,
+) -> Result<Option<BackendHandle>, Refusal> {
+    let handle = (server.store).with_state(|state| state.kernel_handle(record.id).map(Vec::from));
+    let (Some(handle), Some(names), Some(file)) = (handle, share.names(), record.file) else {
+        return Ok(None);
+    };
+    let by = ByKernelHandle {
+        handle: &handle,
+        was_at: &was.path,
+        stream: was.stream.as_deref(),
+        want: want_of(share, record),
+    };
+    let opened = waiting(|| names.reopen_by_kernel_handle(record, &by)).map_err(|error| {
+        tracing::warn!(%error, "moved file of a disconnected handle not opened, its client tries again: check the share's file system");
+        NOT_VISIBLE
+    })?;
+    let same = opened.filter(|it| share.file_key(it.file.key()).unnamed() == file.unnamed());
+    Ok(same.map(|allowed| {
+        tracing::info!(share = share.name, from = %was.path, "the file of a disconnected handle was moved outside SMB");
+        BackendHandle::new(allowed, was.stream.clone())
     }))
 }
 

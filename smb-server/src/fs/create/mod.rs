@@ -85,7 +85,10 @@ async fn follow_and_open(
             recycle::announce(caller, open);
         }
         let Err(refusal) = answer else { return answer };
-        params.target.path = reparse::follow(caller, name, params, refusal)?;
+        params.target.path = match reparse::follow(caller, name, params, refusal) {
+            Ok(path) => path,
+            Err(refusal) => return Box::pin(open::refuse(caller, params, done, refusal)).await,
+        };
     }
     Err(Refusal::new(
         NtStatus::REPARSE_POINT_NOT_RESOLVED,

@@ -9,6 +9,7 @@ mod abandoned;
 mod completion;
 mod create_guid;
 mod new_stream;
+mod refused_replay;
 mod take_up;
 
 use std::sync::{Arc, OnceLock};
@@ -21,10 +22,12 @@ use smb_backend::{BackendError, FileKind};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::{AccessMask, CreateAction, CreateDisposition, LeaseState, NtStatus};
 
+pub(super) use self::refused_replay::refuse;
+
 use self::create_guid::{caching_of_first_try, is_known_replay, refuse_second};
 use super::{
     Opened,
-    backend_handle::{self, BackendHandle},
+    backend_handle::BackendHandle,
     obstacles::{
         Named, check_streams_share_delete, is_finished_soon, is_removed_soon, open_when_free,
     },
@@ -40,7 +43,7 @@ use crate::{
         change::may_have_changed,
         semantics,
         target::{Found, record_path},
-        wait::propose_and_wait,
+        wait::{propose_and_wait, propose_and_wait_while},
     },
     local_programs,
     store::StoreExt as _,
@@ -243,40 +246,6 @@ impl OpenAttempt<'_> {
         plan::decide(self.params, found, self.is_known)
     }
 
-    /// Tells whether a refusal may come from what the first try of this CREATE has done.
-    fn may_be_answered(&self, refusal: &Refusal, found: Option<&Found>) -> bool {
-        let is_repeated = self.caller.is_replay() && self.params.create_guid.is_some();
-        (self.is_known && found.is_none())
-            || (is_repeated && refusal.status == NtStatus::OBJECT_NAME_COLLISION)
-    }
-
-    /// What looks like a refusal may be the second try of what has succeeded, on a node that has
-    /// not heard of it: a reservation asks everybody.
-    async fn ask_for_replay(&mut self, otherwise: Refusal) -> Result<AttemptEnd, Refusal> {
-        let params = self.params;
-        let request = self.request(Wanted {
-            is_directory: params.is_directory(),
-            granted: params.access.without(AccessMask::MAXIMUM_ALLOWED),
-            ..Wanted::default()
-        })?;
-        match self.reserve(&request).await? {
-            Outcome::Replayed(grant) => self.replayed(grant).await,
-            Outcome::Reserved {
-                open,
-                resumed: true,
-            } => {
-                let target = TargetFile::reach(self.caller, params)?;
-                let change = self.take_up(&target, open);
-                self.complete(&target, open, change).await
-            }
-            Outcome::Reserved { open, .. } => {
-                self.abort(open).await;
-                Err(otherwise)
-            }
-            other => self.unexpected(None, other).await,
-        }
-    }
-
     /// The request to the records.
     ///
     /// # Errors
@@ -351,6 +320,15 @@ impl OpenAttempt<'_> {
     }
 
     async fn reserve(&mut self, request: &OpenRequest) -> Result<Outcome, Refusal> {
+        self.reserve_while(request, || true).await
+    }
+
+    /// MustWait: `is_current` was false after a wait.
+    async fn reserve_while(
+        &mut self,
+        request: &OpenRequest,
+        is_current: impl Fn() -> bool,
+    ) -> Result<Outcome, Refusal> {
         self.reserving = Some(Arc::clone(&self.caller.session()?.reserving));
         if let Some(open) = self.own_reservation(request).await? {
             return Ok(Outcome::Reserved {
@@ -359,7 +337,7 @@ impl OpenAttempt<'_> {
             });
         }
         let command = || Command::ReserveOpen(Box::new(request.clone()));
-        propose_and_wait(self.caller, command, None).await
+        propose_and_wait_while(self.caller, command, None, is_current).await
     }
 
     /// Opens or overwrites a file that exists. `file`: as it was opened to look at it.
@@ -430,7 +408,7 @@ impl OpenAttempt<'_> {
                     seen => seen,
                 };
                 let Some(metadata) = metadata else {
-                    backend_handle::close(self.caller.server(), grant.open).await;
+                    self.withdraw(grant.open).await;
                     return Ok(AttemptEnd::Again);
                 };
                 self.done(grant, handle, &metadata).await
@@ -512,7 +490,10 @@ impl OpenAttempt<'_> {
             ),
             ..Wanted::default()
         })?;
-        match self.reserve(&request).await? {
+        // A replay would take the empty file of the request that this one has waited for as its own.
+        let is_free = || !matches!(target.find(), Ok(Some(_)));
+        match self.reserve_while(&request, is_free).await? {
+            Outcome::MustWait { .. } => Ok(AttemptEnd::Again),
             Outcome::Reserved {
                 open,
                 resumed: true,

@@ -69,12 +69,13 @@ pub(super) async fn reconnect(
     result
 }
 
-/// Shared storage may hide a file while one of its servers is down. CephFS waits instead.
+/// Shared storage may hide a file while one of its servers is down. CephFS and NFS wait instead.
 fn may_hide_files(share: &Share) -> bool {
     share
         .names()
         .map(|names| names.capabilities())
-        .is_some_and(|can| can.shared && smb_backend::CephClient::of(&can.kind).is_none())
+        .filter(|can| can.shared && !matches!(&*can.kind, "nfs" | "nfs4"))
+        .is_some_and(|can| smb_backend::CephClient::of(&can.kind).is_none())
 }
 
 /// The current path of an open. None: a client is renaming its file.

@@ -12,7 +12,7 @@ use crate::{
     fs::{
         Caller, apple_double,
         change::{Change, Name, Step},
-        deletion::backend_key,
+        deletion::{self, backend_key},
         location, recycle,
     },
     state::Open,
@@ -99,6 +99,7 @@ async fn link(
                 "what has the new name cannot be replaced",
             ));
         }
+        deletion::wait_for_streams(caller.server(), [key]).await?;
     }
     if is_going(caller, open, &new_name) {
         return Err(Refusal::new(

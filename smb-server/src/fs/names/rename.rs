@@ -28,7 +28,7 @@ use crate::{
         change::{Change, Name, Step},
         conflicts,
         data_change::mark_for_backup,
-        deletion::backend_key,
+        deletion::{self, backend_key},
         location, recycle, semantics,
         target::Target,
         wait::propose_and_wait,
@@ -174,7 +174,10 @@ async fn try_rename(
         return Ok(false);
     }
     announced?;
-    let mut rename = || {
+    let files = [Some(open.file), replaced].into_iter().flatten();
+    let are_streams_removed = deletion::wait_for_streams(caller.server(), files).await;
+    let rename = || {
+        are_streams_removed?;
         if !is_unchanged(caller)? {
             return Ok(false);
         }

@@ -35,5 +35,6 @@ pub(super) async fn request(
     check_outcome(&ctx.server.propose(command).await?)?;
     open.is_resilient.store(true, Ordering::Release);
     cached_writes::report_when_quiet(&ctx.server, open);
+    crate::kernel_handles::record_later(&ctx.server, open);
     Ok(())
 }

@@ -119,6 +119,11 @@ impl Volume {
             }
             return after;
         }
+        if let (Input::Open(opening), Output::Moved(id)) = (input, output) {
+            let mut after = self.after(model, input, Output::Opened { created: true, id });
+            after.extend(self.after_opening_moved(model, opening, id));
+            return after;
+        }
         let is_refusal = !matches!(
             output,
             Output::Done | Output::Opened { .. } | Output::Value(_) | Output::Unknown
@@ -175,6 +180,35 @@ impl Volume {
             directory = self.entries.get(&(at, *name)).map(|entry| entry.object);
         }
         links
+    }
+
+    /// Opens the file with this id under the name that it has now. The handle keeps its own name.
+    fn after_opening_moved(&self, model: Namespace, opening: &Opening, id: u64) -> Vec<Self> {
+        let has_id = self.objects.iter().find(|(_, it)| it.id == Some(id));
+        let path = has_id.and_then(|(file, _)| self.path_of(*file));
+        let (Some(path), Some(link)) = (path, self.link_of(&opening.path)) else {
+            return Vec::new();
+        };
+        let there = Input::Open(Opening {
+            path,
+            disposition: Disposition::Open,
+            ..opening.clone()
+        });
+        let mut after = self.after(model, &there, Output::Opened { created: false, id });
+        let opens = after
+            .iter_mut()
+            .filter_map(|it| it.opens.get_mut(&opening.handle));
+        opens.for_each(|open| open.link = link);
+        after
+    }
+
+    /// One of the paths of a file or directory.
+    fn path_of(&self, object: Id) -> Option<Vec<Name>> {
+        if object == ROOT {
+            return Some(Vec::new());
+        }
+        let ((parent, name), _) = self.entries.iter().find(|(_, it)| it.object == object)?;
+        Some([self.path_of(*parent)?, vec![*name]].concat())
     }
 
     /// The last name of a path, if its directory exists.
@@ -488,12 +522,10 @@ impl Volume {
                 continue;
             }
             let is_lost = |other: &Open| other.is_lost && other.file == open.file;
-            // A stream is removed through the name of its file, which may have been moved outside.
-            let stays = has_entries || self.entry_of(open.link, open.file).is_none();
-            if model.has_faults || stays || self.opens.values().any(is_lost) {
+            if model.has_faults || has_entries || self.opens.values().any(is_lost) {
                 if let Some(entry) = self.entry_of(link, object) {
                     entry.is_doubtful = true;
-                    entry.is_marked &= !stays;
+                    entry.is_marked &= !has_entries;
                 }
             } else {
                 self.entries.remove(&link);

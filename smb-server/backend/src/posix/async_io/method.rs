@@ -87,6 +87,18 @@ impl FileSystem {
         !matches!(self.kind, Kind::Ceph | Kind::CephFuse | Kind::Gluster)
     }
 
+    /// Tells whether kernel file handles mean the same to every mount. Those of FUSE hold the
+    /// daemon's node id: the inode number in `ceph-fuse`, a memory address in GlusterFS.
+    pub(in crate::posix) const fn has_portable_handles(&self) -> bool {
+        !matches!(self.kind, Kind::Gluster | Kind::OtherFuse)
+    }
+
+    /// Tells whether the kernel file handle of this inode is portable. In `ceph-fuse`, the upper 16
+    /// bits of an inode number are the mount's own number for a snapshot.
+    pub(in crate::posix) fn has_portable_handle(&self, inode: u64) -> bool {
+        self.has_portable_handles() && (self.kind != Kind::CephFuse || inode >> 48 == 0)
+    }
+
     pub(super) fn method(&self, root: &OwnedFd, transfer: Transfer) -> Option<Method> {
         let probe = || *(self.is_asynchronous).get_or_init(|| is_asynchronous(root));
         self.kind.method(transfer, probe)

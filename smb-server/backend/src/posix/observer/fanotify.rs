@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd};
 
 use nix::sys::fanotify::{EventFFlags, Fanotify, InitFlags, MarkFlags, MaskFlags};
 
+use super::super::kernel_handle;
 use super::queue::{BUFFER_BYTES, Event, Located, MarkId, Queue};
 
 const WANTED: MaskFlags = MaskFlags::FAN_CREATE
@@ -16,9 +17,6 @@ const WANTED: MaskFlags = MaskFlags::FAN_CREATE
     .union(MaskFlags::FAN_ATTRIB)
     .union(MaskFlags::FAN_ONDIR)
     .union(MaskFlags::FAN_EVENT_ON_CHILD);
-/// `struct file_handle`: its length and type, and at most MAX_HANDLE_SZ bytes.
-const HANDLE_HEAD: usize = 8;
-const HANDLE_BYTES_MAX: u8 = 128;
 /// Since Linux 6.5: a handle that only names, which more file systems have.
 const AT_HANDLE_FID: libc::c_int = 0x200;
 
@@ -107,33 +105,12 @@ fn located(record: &[u8]) -> Option<Located> {
 
 fn split_handle(bytes: &[u8]) -> Option<(MarkId, &[u8])> {
     let length = usize::try_from(u32::from_ne_bytes(*bytes.first_chunk()?)).ok()?;
-    let (handle, rest) = bytes.split_at_checked(HANDLE_HEAD + length)?;
+    let (handle, rest) = bytes.split_at_checked(kernel_handle::HEAD_BYTES + length)?;
     Some((handle.into(), rest))
 }
 
-#[expect(unsafe_code, reason = "neither rustix nor nix has name_to_handle_at")]
 fn handle_of(directory: impl AsFd) -> io::Result<MarkId> {
-    for flags in [libc::AT_EMPTY_PATH | AT_HANDLE_FID, libc::AT_EMPTY_PATH] {
-        let mut handle = [0_u8; HANDLE_HEAD + HANDLE_BYTES_MAX as usize];
-        handle[..4].copy_from_slice(&u32::from(HANDLE_BYTES_MAX).to_ne_bytes());
-        let (fd, mut mount): (_, libc::c_int) = (directory.as_fd().as_raw_fd(), 0);
-        // SAFETY: the descriptor is open, and the kernel writes no more than the handle's first
-        // field allows, and one int. It copies bytes, so it needs no alignment.
-        let result = unsafe {
-            libc::syscall(
-                libc::SYS_name_to_handle_at,
-                fd,
-                c"".as_ptr(),
-                handle.as_mut_ptr(),
-                &raw mut mount,
-                flags,
-            )
-        };
-        if result == 0
-            && let Some((id, _)) = split_handle(&handle)
-        {
-            return Ok(id);
-        }
-    }
-    Err(io::Error::last_os_error())
+    let handle = kernel_handle::of(&directory, AT_HANDLE_FID);
+    let (handle, _) = handle.or_else(|_| kernel_handle::of(&directory, 0))?;
+    Ok(handle.into())
 }

@@ -95,7 +95,7 @@ impl OpenAttempt<'_> {
         let metadata = target.metadata(&handle)?;
         if metadata.links == 0 && target.is_gone(&handle)? {
             // Made, but not yet in the records: another client has opened and deleted it.
-            backend_handle::close(self.caller.server(), grant.open).await;
+            self.withdraw(grant.open).await;
             return Ok(AttemptEnd::Again);
         }
         self.done(grant, handle, &metadata).await
@@ -224,7 +224,7 @@ impl OpenAttempt<'_> {
                 let Some(handle) = found else {
                     // The file went while the first try was granted, and its node died before it
                     // noticed: no client has heard of this open.
-                    backend_handle::close(self.caller.server(), grant.open).await;
+                    self.withdraw(grant.open).await;
                     return Ok(AttemptEnd::NoReplay);
                 };
                 interrupted_rename::settle(self.caller, &mut grant, &handle).await?;
@@ -288,6 +288,17 @@ impl OpenAttempt<'_> {
                 NtStatus::INTERNAL_ERROR,
                 "an outcome that does not belong to a CREATE",
             )),
+        }
+    }
+
+    /// Gives back a granted open whose name has lost the file. The CREATE begins again, so this
+    /// open must delete nothing.
+    pub(super) async fn withdraw(&self, open: OpenId) {
+        let server = self.caller.server();
+        if (server.store).with_state(|state| state.is_withdrawn_by_abort(open)) {
+            self.abort(open).await;
+        } else {
+            backend_handle::close(server, open).await;
         }
     }
 

@@ -106,6 +106,10 @@ impl Backend for Overlay {
         self.upper.reuses_inode_numbers()
     }
 
+    fn open_by_kernel_handle(&self, handle: &crate::ByKernelHandle<'_>) -> Result<Opened> {
+        Err(handle.not_supported())
+    }
+
     fn capabilities(&self) -> Capabilities {
         self.upper.capabilities()
     }

@@ -380,6 +380,10 @@ impl BackendFile for OverlayFile {
         Ok(())
     }
 
+    fn kernel_handle(&self) -> Option<Vec<u8>> {
+        None
+    }
+
     fn as_any(&self) -> &dyn Any {
         self
     }

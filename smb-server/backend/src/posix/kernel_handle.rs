@@ -1,0 +1,126 @@
+//! File handles of the kernel: name_to_handle_at(2) and open_by_handle_at(2).
+
+use std::io;
+use std::os::fd::{AsFd, AsRawFd as _, FromRawFd as _, OwnedFd, RawFd};
+use std::sync::Arc;
+
+use rustix::fs::{FileType, OFlags};
+use rustix::io::Errno;
+use smb_types::CreateAction;
+
+use super::PosixBackend;
+use super::errno::error;
+use super::node::Node;
+use super::shared::Shared;
+use super::stream::StreamFile;
+use crate::{BackendFile as _, ByKernelHandle, OpenHow, Opened, Result, Want};
+
+/// `struct file_handle`: its length and type, and at most MAX_HANDLE_SZ bytes.
+pub(super) const HEAD_BYTES: usize = 8;
+const BYTES_MAX: u8 = 128;
+
+/// The `struct file_handle` of an open file, and the id of its mount.
+#[expect(unsafe_code, reason = "neither rustix nor nix has name_to_handle_at")]
+pub(super) fn of(file: impl AsFd, flags: libc::c_int) -> io::Result<(Vec<u8>, libc::c_int)> {
+    let mut handle = vec![0_u8; HEAD_BYTES + usize::from(BYTES_MAX)];
+    handle[..4].copy_from_slice(&u32::from(BYTES_MAX).to_ne_bytes());
+    let (fd, mut mount): (_, libc::c_int) = (file.as_fd().as_raw_fd(), 0);
+    // SAFETY: the descriptor is open, and the kernel writes no more than the handle's first field
+    // allows, and one int. It copies bytes, so it needs no alignment.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_name_to_handle_at,
+            fd,
+            c"".as_ptr(),
+            handle.as_mut_ptr(),
+            &raw mut mount,
+            flags | libc::AT_EMPTY_PATH,
+        )
+    };
+    if result != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    let length = u32::from_ne_bytes([handle[0], handle[1], handle[2], handle[3]]);
+    handle.truncate(HEAD_BYTES + length as usize);
+    Ok((handle, mount))
+}
+
+/// Opens a handle with O_PATH. `stored`: its type, little-endian, and its bytes.
+#[expect(unsafe_code, reason = "neither rustix nor nix has open_by_handle_at")]
+fn open(mount: impl AsFd, stored: &[u8]) -> Result<OwnedFd, Errno> {
+    let (kind, bytes) = stored.split_first_chunk().ok_or(Errno::INVAL)?;
+    let length = u32::try_from(bytes.len()).map_err(|_| Errno::INVAL)?;
+    let kind = i32::from_le_bytes(*kind);
+    let handle = [&length.to_ne_bytes(), &kind.to_ne_bytes(), bytes].concat();
+    // SAFETY: the descriptor is open, and the handle is as long as its first field says.
+    let fd = unsafe {
+        libc::syscall(
+            libc::SYS_open_by_handle_at,
+            mount.as_fd().as_raw_fd(),
+            handle.as_ptr(),
+            libc::O_PATH | libc::O_CLOEXEC,
+        )
+    };
+    let Ok(fd @ 0..) = RawFd::try_from(fd) else {
+        return Err(Errno::from_io_error(&io::Error::last_os_error()).unwrap_or(Errno::IO));
+    };
+    // SAFETY: the descriptor is new, and nothing else owns it.
+    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
+}
+
+impl Shared {
+    /// The handle of a file in the form that is stored; None if another node could not open it.
+    pub(super) fn kernel_handle(&self, node: &Node, inode: u64) -> Option<Vec<u8>> {
+        if node.home.snapshot.is_some() || !self.file_system.has_portable_handle(inode) {
+            return None;
+        }
+        let (handle, mount) = of(&*node.fd, 0).ok()?;
+        // It will be opened on the mount of the root.
+        let (_, of_root) = of(&*self.root, 0).ok()?;
+        let (kind, bytes) = handle.get(4..)?.split_first_chunk()?;
+        let kind = i32::from_ne_bytes(*kind).to_le_bytes();
+        (mount == of_root).then(|| [&kind, bytes].concat())
+    }
+}
+
+impl PosixBackend {
+    pub(super) fn open_handle(&self, by: &ByKernelHandle<'_>) -> Result<Opened> {
+        let (shared, path) = (&self.shared, by.was_at.as_str());
+        if !shared.file_system.has_portable_handles() {
+            return Err(by.not_supported());
+        }
+        let fd = open(&*shared.root, by.handle).map_err(|errno| match errno {
+            Errno::STALE | Errno::NOENT | Errno::INVAL => by.not_found(),
+            // The call needs CAP_DAC_READ_SEARCH.
+            Errno::PERM | Errno::NOTSUP | Errno::NOSYS => by.not_supported(),
+            errno => error("open_by_handle_at", path, errno),
+        })?;
+        let node = shared.node(fd, path, false, false);
+        let stat = node.statx()?;
+        // Another process keeps a deleted file open.
+        if stat.stx_nlink == 0 {
+            return Err(by.not_found());
+        }
+        if let Some(stream) = by.stream {
+            let how = OpenHow::existing(by.want);
+            let (file, _) = StreamFile::open(Arc::clone(shared), node, &stat, stream, &how)?;
+            return Ok(Opened {
+                metadata: file.metadata()?,
+                file: Arc::new(file),
+                action: CreateAction::Opened,
+                path: by.was_at.clone(),
+            });
+        }
+        let Want { read, write } = by.want;
+        let (flags, read, write) = match FileType::from_raw_mode(stat.stx_mode.into()) {
+            FileType::RegularFile if read && write => (OFlags::RDWR, true, true),
+            FileType::RegularFile if write => (OFlags::WRONLY, false, true),
+            FileType::RegularFile | FileType::Directory if read || write => {
+                (OFlags::RDONLY, true, false)
+            }
+            _ => return self.opened(node, &stat, by.was_at),
+        };
+        let node = shared.node(node.reopen(flags)?, path, read, write);
+        self.opened(node, &stat, by.was_at)
+    }
+}
