@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../.."
 # The libraries that have examples, and those that the examples import.
 LIBRARIES=(raftstore persistence persistence-model smb-types smb-server smb-auth smb-backend witness dcerpc-rs)
 # A new format level cannot do without new variants in these enums of the replicated log. They are listed, and are no failure.
-GROWING='ShareOption|Command|FenceCommand|Event|Kind'
+GROWING='ShareOption|ClusterOption|Command|FenceCommand|Event|Kind'
 
 commit=$(git rev-parse --verify --quiet "${1:?name the commit of a release}^{commit}") || {
   echo "semver: the history has no $1: clone the project whole (git fetch --unshallow), or name another commit" >&2

@@ -14,7 +14,7 @@ use chaos::client::{
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PLAIN_SHARE};
 use smb_types::{Guid, LeaseState};
 
-use crate::samba_tools::{has, operator, until};
+use crate::samba_tools::{has, node_log, operator, until};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -68,7 +68,9 @@ async fn certificates_are_renewed_required_and_denied_without_a_restart() {
         &cluster.command(0, &["status"]).await.unwrap().1,
         "quic_certificate_expiring",
     );
-    early.echo().await.unwrap();
+    pipes_are_closed_until_an_operator_opens_them(&cluster, &early).await;
+    let deny = ["cluster", "set", "quic-deny=issuer:CN=Laptops"];
+    has(&cluster.command(0, &deny).await.unwrap().1, "denies nobody");
 
     let [laptops, phones, strangers] = ["Laptops", "Phones", "Strangers"].map(Authority::new);
     let file = cluster.directory().join("clients.pem");
@@ -100,6 +102,7 @@ async fn certificates_are_renewed_required_and_denied_without_a_restart() {
         session.connection.closed().await;
         assert!(with(&cluster, Some(own)).await.is_none());
     }
+    until(async || node_log(&cluster).contains(&digits.concat().to_lowercase())).await;
     sessions[0].echo().await.unwrap();
     assert!(
         !operator(&cluster, 0, "audit --json")
@@ -109,6 +112,16 @@ async fn certificates_are_renewed_required_and_denied_without_a_restart() {
     operator(&cluster, 0, "quic off").await;
     sessions[0].connection.closed().await;
     cluster.stop().await.unwrap();
+}
+
+// MS-SMB2 3.3.5.9
+async fn pipes_are_closed_until_an_operator_opens_them(cluster: &Cluster, session: &Session) {
+    let tree = Tree::connect(session, SERVER_NAME, "IPC$").await.unwrap();
+    let request = OpenPlan::read_write("srvsvc").request();
+    let refused = tree.create(&request, Try::default()).await.unwrap_err();
+    assert_eq!(refused.status(), Some(smb_types::NtStatus::ACCESS_DENIED));
+    operator(cluster, 0, "cluster set quic-pipes=on").await;
+    tree.create(&request, Try::default()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -79,3 +79,8 @@ pub(crate) async fn until(is_so: impl AsyncFn() -> bool) {
 pub(crate) fn has(said: &str, expected: &str) {
     assert!(said.contains(expected), "{expected:?} is not in: {said}");
 }
+
+/// The log messages of the first node.
+pub(crate) fn node_log(cluster: &Cluster) -> String {
+    std::fs::read_to_string(cluster.directory().join("node-1/log")).unwrap()
+}

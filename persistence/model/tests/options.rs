@@ -115,3 +115,18 @@ fn thick_provisioning_needs_level_7() {
         [ShareOption::ThickProvisioning]
     );
 }
+
+#[test]
+fn the_choice_about_pipes_over_quic_needs_level_seven() {
+    let (mut w, mut lines) = (World::new(), String::new());
+    assert_eq!(w.state.quic_pipes(), None);
+    for are_open in [false, true] {
+        let command = Command::ClusterOptionSet(ClusterOption::QuicPipes(are_open), true);
+        assert_eq!(command.format(), 7);
+        writeln!(lines, "{}", hex::encode(codec::encode_command(&command))).unwrap();
+        w.run(command);
+        let stored = State::load(w.state.all_records()).unwrap();
+        assert_eq!(stored.quic_pipes(), Some(are_open));
+    }
+    assert_eq!(compare("quic-pipes.hex", &lines), lines);
+}

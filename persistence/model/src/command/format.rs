@@ -2,10 +2,12 @@
 
 use super::{Command, FenceCommand};
 use crate::codec::FORMAT_VERSION;
-use crate::record::{ShareOption, THICK_PROVISIONING_LEVEL};
+use crate::record::{ClusterOption, ShareOption, THICK_PROVISIONING_LEVEL};
 
 /// The format level from which nodes record the addresses of their CephFS mounts.
 const MOUNT_ADDRESSES_LEVEL: u16 = 7;
+/// The format level from which named pipes can be closed to QUIC clients.
+const QUIC_PIPES_LEVEL: u16 = 7;
 
 impl Command {
     /// The format in which it is written. Programs that know only lower ones do not understand it:
@@ -19,6 +21,7 @@ impl Command {
             Self::Snapshot(..) | Self::Shadow(..) => 5,
             Self::Fence(FenceCommand::Addresses { .. }) => MOUNT_ADDRESSES_LEVEL,
             Self::ShareOptionSet(_, ShareOption::ThickProvisioning, _) => THICK_PROVISIONING_LEVEL,
+            Self::ClusterOptionSet(ClusterOption::QuicPipes(_), _) => QUIC_PIPES_LEVEL,
             Self::Fence(_)
             | Self::ReclaimWaits(..)
             | Self::ShareOptionSet(..)

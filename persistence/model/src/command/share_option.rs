@@ -124,3 +124,13 @@ impl State {
         self.cluster_options().any(|on| on == option)
     }
 }
+
+impl State {
+    /// Whether QUIC clients may open named pipes. None: no choice is stored.
+    #[must_use]
+    pub fn quic_pipes(&self) -> Option<bool> {
+        [false, true]
+            .into_iter()
+            .find(|are_open| self.cluster_has(&ClusterOption::QuicPipes(*are_open)))
+    }
+}

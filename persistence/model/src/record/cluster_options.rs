@@ -41,6 +41,8 @@ pub enum ClusterOption {
     QuicAllow(Vec<String>),
     /// Client certificates that match one of these entries are refused.
     QuicDeny(Vec<String>),
+    /// Whether QUIC clients may open named pipes. Without this option they may. From level 7.
+    QuicPipes(bool),
 }
 
 /// The certificates and secrets of SMB over QUIC.

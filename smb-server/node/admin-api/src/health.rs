@@ -96,6 +96,8 @@ codes! {
     AccountsUnmapped "accounts_unmapped" Warning "Domain accounts that use a node have no uid or gid in the directory.";
     QuicCertificateExpiring "quic_certificate_expiring" Warning "The certificate of SMB over QUIC expires within 30 days.";
     TransportUnavailable "transport_unavailable" Warning "A node cannot listen for SMB over QUIC or SMB Direct.";
+    QuicDenyUnmatched "quic_deny_unmatched" Warning "An entry of quic-deny may match no client certificate.";
+    QuicPipesOpen "quic_pipes_open" Warning "QUIC clients can open management pipes, and no operator has chosen that.";
 }
 
 /// Something that is not as it should be.

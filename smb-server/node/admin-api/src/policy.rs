@@ -30,8 +30,7 @@ const PORT: Kind<u16> = Kind::form("NUMBER", |text| {
     text.parse()
         .map_err(|_| "write a port from 0 to 65535".to_owned())
 });
-const CERTIFICATES: Kind<Vec<String>> =
-    Kind::form("ENTRY,...", |text| list(text, EXCEPTIONS_MAX, certificate));
+const CERTIFICATES: Kind<Vec<String>> = Kind::form("ENTRY,...", certificates);
 
 option_table! {
     /// Further settings of a cluster.
@@ -70,6 +69,8 @@ option_table! {
         quic_allow "quic-allow": Vec<String> = [], CERTIFICATES, Access, "Allowed QUIC client certificates";
         /// Refuse these QUIC client certificates, and close their connections.
         quic_deny "quic-deny": Vec<String> = [], CERTIFICATES, Access, "Denied QUIC client certificates";
+        /// Let QUIC clients open named pipes, which list and manage shares, sessions and accounts.
+        quic_pipes "quic-pipes": bool = false, SWITCH, Access, "Named pipes over QUIC";
     }
 }
 
@@ -96,17 +97,93 @@ fn audit_size(text: &str) -> Result<u64, String> {
     bytes.ok_or_else(|| "write a size from 32M to 64G".to_owned())
 }
 
+/// The attribute and the value in a part of a distinguished name, such as `O=Example`.
+fn attribute(part: &str) -> Option<(&str, &str)> {
+    let (name, value) = part.split_once('=')?;
+    let name = name.trim();
+    let is_name = !name.is_empty() && name.bytes().all(|it| it.is_ascii_alphabetic());
+    is_name.then_some((name, value.trim()))
+}
+
+/// The common name of an issuer that is written as that alone, or as a distinguished name.
+#[must_use]
+pub fn common_name(issuer: &str) -> Option<&str> {
+    let issuer = issuer.trim();
+    let separator = if issuer.starts_with('/') { '/' } else { ',' };
+    let mut attributes = issuer.split(separator).filter_map(attribute).peekable();
+    let name = match attributes.peek() {
+        None => issuer,
+        Some(_) => {
+            attributes
+                .find(|(name, _)| name.eq_ignore_ascii_case("CN"))?
+                .1
+        }
+    };
+    Some(name).filter(|name| !name.is_empty())
+}
+
+fn issuer_of(entry: &str) -> Option<&str> {
+    let (start, name) = entry.trim().split_at_checked(ISSUER.len())?;
+    start.eq_ignore_ascii_case(ISSUER).then_some(name)
+}
+
+/// The commas of a distinguished name do not end an entry.
+fn certificates(text: &str) -> Result<Vec<String>, String> {
+    let mut entries: Vec<String> = Vec::new();
+    for part in text.split(',').filter(|part| !part.trim().is_empty()) {
+        let continues =
+            |last: &str| issuer_of(last).and_then(attribute).is_some() && attribute(part).is_some();
+        match entries.last_mut() {
+            Some(last) if continues(last) => last.extend([",", part]),
+            _ => entries.push(part.to_owned()),
+        }
+    }
+    let entries: Result<Vec<_>, _> = entries.iter().map(|it| certificate(it.trim())).collect();
+    list(&entries?.join(","), EXCEPTIONS_MAX, |it| Ok(it.to_owned()))
+}
+
 /// `issuer:NAME`, or a SHA-256 fingerprint as OpenSSL or Windows prints it.
 fn certificate(text: &str) -> Result<String, String> {
-    match text.split_at_checked(ISSUER.len()) {
-        Some((start, name)) if start.eq_ignore_ascii_case(ISSUER) && !name.trim().is_empty() => {
-            return Ok(format!("{ISSUER}{}", name.trim()));
-        }
-        _ => {}
+    if let Some(issuer) = issuer_of(text) {
+        let attributes = issuer.split([',', '/']).filter_map(attribute);
+        let names = attributes
+            .filter(|(name, _)| name.eq_ignore_ascii_case("CN"))
+            .count();
+        let name = common_name(issuer).filter(|_| names <= 1);
+        let name = name.ok_or("write issuer: and one common name (CN) for each authority")?;
+        return Ok(format!("{ISSUER}{name}"));
     }
     let digits = text.replace([':', ' ', '-'], "").to_ascii_lowercase();
     if digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Ok(digits);
     }
     Err("write SHA-256 fingerprints of 64 hex digits, or issuer:COMMON NAME".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_issuer_is_read_as_tools_print_it() {
+        for issuer in [
+            "Laptops CA",
+            "CN=Laptops CA",
+            "DC=com, DC=example, CN=Laptops CA",
+            "cn = Laptops CA, O = Example",
+            "/O=Example/CN=Laptops CA",
+        ] {
+            let read = certificates(&format!("Issuer: {issuer}, issuer:Phones")).unwrap();
+            assert_eq!(read, ["issuer:Laptops CA", "issuer:Phones"]);
+        }
+        for wrong in [
+            "issuer:",
+            "issuer:O=Example",
+            "issuer:CN=A,CN=B",
+            "issuer:A,CN=B",
+            "CN=A",
+        ] {
+            assert!(certificates(wrong).is_err(), "{wrong}");
+        }
+    }
 }

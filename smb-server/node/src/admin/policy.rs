@@ -6,6 +6,8 @@ use admin_api::policy::{CIPHERS, DIALECTS, Policy, PolicyChange};
 use persistence_model::{ClusterOption, Command, Network, State as Records};
 use smb_types::Dialect;
 
+use crate::network::quic::{access::Unmatched, keys};
+
 /// The settings that the records have.
 pub(crate) fn of_records(records: &Records) -> Policy {
     let mut all = Policy::default();
@@ -38,8 +40,9 @@ pub(crate) fn of_records(records: &Records) -> Policy {
             ClusterOption::QuicPort(port) => all.quic_port = *port,
             ClusterOption::QuicAllow(entries) => all.quic_allow.clone_from(entries),
             ClusterOption::QuicDeny(entries) => all.quic_deny.clone_from(entries),
-            // It has a secret, and routes of its own.
-            ClusterOption::Quic(_) => {}
+            // The keys are secret, and have routes of their own.
+            ClusterOption::Quic(_) => all.quic_pipes = records.quic_pipes().unwrap_or(true),
+            ClusterOption::QuicPipes(are_open) => all.quic_pipes = *are_open,
         }
     }
     all
@@ -122,9 +125,17 @@ pub(super) fn commands(change: &PolicyChange, records: &Records) -> Result<Vec<C
     let before = of_records(records);
     let wanted = before.clone().with(change.checked()?);
     let switches = switches(&to_records(&before)?, &to_records(&wanted)?).into_iter();
-    let commands: Vec<_> = switches
+    let mut commands: Vec<_> = switches
         .map(|(option, on)| Command::ClusterOptionSet(option, on))
         .collect();
+    check_new_denials(&before, &wanted, records)?;
+    // The first choice is stored even if it changes nothing: it ends the finding `quic_pipes_open`.
+    let pipes = change
+        .quic_pipes
+        .filter(|it| records.quic_pipes() != Some(*it));
+    let pipes = pipes.map(|it| Command::ClusterOptionSet(ClusterOption::QuicPipes(it), true));
+    let is_changed = before.quic_pipes != wanted.quic_pipes;
+    commands.extend(pipes.filter(|it| is_changed || records.level() >= it.format()));
     if commands
         .iter()
         .any(|command| records.level() < command.format())
@@ -132,4 +143,24 @@ pub(super) fn commands(change: &PolicyChange, records: &Records) -> Result<Vec<C
         return Err("these settings can be changed when all nodes run this version".to_owned());
     }
     Ok(commands)
+}
+
+/// Refuses a new entry of `quic-deny` that no client can match.
+fn check_new_denials(before: &Policy, wanted: &Policy, records: &Records) -> Result<(), String> {
+    let Some(keys) = keys::of_records(records) else {
+        return Ok(());
+    };
+    for entry in wanted
+        .quic_deny
+        .iter()
+        .filter(|it| !before.quic_deny.contains(it))
+    {
+        if let Some(certain @ (Unmatched::NoClientCa | Unmatched::NoSuchIssuer)) =
+            Unmatched::of(entry, keys)
+        {
+            let (cause, remedy) = certain.explained();
+            return Err(format!("quic-deny={entry} {cause}: {remedy}"));
+        }
+    }
+    Ok(())
 }

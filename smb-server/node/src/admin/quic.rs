@@ -8,13 +8,14 @@ use admin_api::{
 };
 use axum::{Json, extract::State, http::StatusCode};
 use persistence_model::{ClusterOption, Command, QuicKeys, State as Records};
+use rustls::pki_types::UnixTime;
 
 use super::{
     Admin, Problem,
     change::{Answer, carry_out},
     policy,
 };
-use crate::network::quic::keys;
+use crate::network::quic::{keys, server_chain};
 
 /// The PEM text of one setting.
 const PEM_BYTES_MAX: usize = 32 << 10;
@@ -55,9 +56,7 @@ pub(super) async fn set(
     }
     keys::tls(&keys, Vec::new(), Vec::new()).map_err(bad)?;
     let view = keys::view(&keys, port).map_err(bad)?;
-    if view.certificate.days < 0 {
-        return Err(bad("the certificate has expired: get a new one".into()));
-    }
+    server_chain::verify(&keys.chain, UnixTime::now()).map_err(bad)?;
     if view.names.is_empty() {
         return Err(bad(
             "the certificate has no DNS name in its subject alternative names, so no \
@@ -70,6 +69,13 @@ pub(super) async fn set(
         return Err(bad(
             "QUIC can be turned on when all nodes run this version".into()
         ));
+    }
+    // Without a stored choice, the pipes would be open as in version 0.3.0.
+    let close = Command::ClusterOptionSet(ClusterOption::QuicPipes(false), true);
+    let is_first =
+        |records: &Records| records.quic_pipes().is_none() && keys::of_records(records).is_none();
+    if level >= close.format() && admin.store.with_state(is_first) {
+        _ = carry_out(&admin, close).await?;
     }
     _ = carry_out(&admin, command).await?;
     Ok(Json(view))

@@ -3,6 +3,7 @@
 
 pub(crate) mod machine;
 mod nodes;
+mod quic;
 mod shares;
 
 use std::collections::BTreeMap;
@@ -57,7 +58,7 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     found.extend(shares::findings(facts));
     found.extend(floating_ips(facts));
     found.extend(ca_key(facts));
-    found.extend(quic_certificate(facts));
+    found.extend(quic::findings(facts));
     found.extend(upgrade(facts));
     found.extend(settings(facts));
     found.sort_by_key(|finding| Code::ALL.iter().position(|code| finding.is(*code)));
@@ -108,23 +109,6 @@ fn ca_key(facts: &Facts<'_>) -> Option<Finding> {
             "start a node that holds it, or restore it with `holdfast authority import`",
         ),
     })
-}
-
-fn quic_certificate(facts: &Facts<'_>) -> Option<Finding> {
-    let days = crate::admin::quic::view(facts.records)?.certificate.days;
-    let (code, message) = match days {
-        ..0 => (Code::QuicCertificateExpired, "has expired".to_owned()),
-        0..CERTIFICATE_LOW_DAYS => (
-            Code::QuicCertificateExpiring,
-            format!("expires in {days} days"),
-        ),
-        _ => return None,
-    };
-    Some(Finding::new(
-        code,
-        format!("the certificate of SMB over QUIC {message}"),
-        "install a new one with `holdfast quic set`",
-    ))
 }
 
 fn upgrade(facts: &Facts<'_>) -> Option<Finding> {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use persistence_model::ClusterOption;
 use smb_proto::message::create::{CreateRequest, CreateResponse};
 use smb_types::{
     AccessMask, CreateAction, CreateDisposition, FileAttributes, NtStatus, OplockLevel, ShareAccess,
@@ -13,7 +14,7 @@ use crate::{
     error::Refusal,
     receive::RequestContext,
     send::Response,
-    state::{Open, OpenKind, Pipe, open::OpenParts},
+    state::{Open, OpenKind, Pipe, Transport, open::OpenParts},
 };
 
 /// What Windows says a pipe instance has allocated.
@@ -36,6 +37,14 @@ pub(super) fn open(ctx: &mut RequestContext, request: &CreateRequest) -> Result<
         return Err(Refusal::new(
             NtStatus::OBJECT_NAME_NOT_FOUND,
             "no such pipe",
+        ));
+    }
+    if matches!(ctx.connection.transport, Transport::Quic)
+        && ctx.server.has_option(&ClusterOption::QuicPipes(false))
+    {
+        return Err(Refusal::new(
+            NtStatus::ACCESS_DENIED,
+            "the setting quic-pipes is off",
         ));
     }
     let session = Arc::clone(ctx.session()?);

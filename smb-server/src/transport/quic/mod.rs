@@ -7,6 +7,7 @@ mod stream;
 
 use std::{io, net::UdpSocket, sync::Arc, time::Duration};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use quinn::{
     Endpoint, EndpointConfig, Incoming, MtuDiscoveryConfig, TransportConfig,
     crypto::rustls::QuicServerConfig, rustls::pki_types::CertificateDer,
@@ -18,6 +19,7 @@ use self::handshakes::{Handshakes, Place};
 use super::connection::{self, Accepted, is_blocked};
 use crate::{
     executor::Spawner,
+    failed_logons::Logged,
     metrics as names,
     state::{Server, Transport},
 };
@@ -144,7 +146,7 @@ impl Listener {
         async move {
             // The handshake proves this address. A later one is not proved at once.
             let peer = incoming.remote_address();
-            let handshake = Box::pin(handshake(incoming, place, &mut tls));
+            let handshake = Box::pin(handshake(&server, incoming, place, &mut tls));
             let quic = ended.run_until_cancelled(handshake).await??;
             // From here on the limits before a logon apply, also if no stream is ever opened.
             let (messages, writer, outgoing, opening) = stream::halves(&quic, peer.ip());
@@ -157,12 +159,12 @@ impl Listener {
             };
             let serving = TaskTracker::new();
             let writer = connection::to_stream(writer);
-            spawner
-                .spawn(serving.track_future(connection::run(server, accepted, messages, writer)));
+            let run = connection::run(Arc::clone(&server), accepted, messages, writer);
+            spawner.spawn(serving.track_future(run));
             serving.close();
             let revoked = async {
                 while tls.changed().await.is_ok() {
-                    if !is_admitted(&quic, &mut tls) {
+                    if !is_admitted(&server, &quic, &mut tls) {
                         return Some(());
                     }
                 }
@@ -190,6 +192,7 @@ impl Listener {
 }
 
 async fn handshake(
+    server: &Server,
     incoming: Incoming,
     place: Place,
     tls: &mut watch::Receiver<Arc<Tls>>,
@@ -201,10 +204,15 @@ async fn handshake(
         () = tokio::time::sleep(HANDSHAKE_MAX) => ("failed", None),
         // In a block, so that one that is displaced already costs no signature.
         quic = async { incoming.await } => match quic {
-            Ok(quic) if is_admitted(&quic, tls) => ("ok", Some(quic)),
+            Ok(quic) if is_admitted(server, &quic, tls) => ("ok", Some(quic)),
             Ok(quic) => {
                 quic.close(0_u8.into(), b"the client certificate is not allowed");
                 ("denied", None)
+            }
+            // This side has found the error, such as a certificate that it does not trust.
+            Err(quinn::ConnectionError::TransportError(error)) => {
+                log_refusal(server, peer, &error.reason);
+                ("failed", None)
             }
             Err(error) => {
                 tracing::debug!(%peer, %error, "QUIC handshake failed");
@@ -216,8 +224,31 @@ async fn handshake(
     quic
 }
 
-fn is_admitted(quic: &quinn::Connection, tls: &mut watch::Receiver<Arc<Tls>>) -> bool {
+fn is_admitted(
+    server: &Server,
+    quic: &quinn::Connection,
+    tls: &mut watch::Receiver<Arc<Tls>>,
+) -> bool {
     let chain = quic.peer_identity().and_then(|any| any.downcast().ok());
     let chain: Box<Vec<CertificateDer<'static>>> = chain.unwrap_or_default();
-    (tls.borrow_and_update().admits)(&chain)
+    let is_admitted = (tls.borrow_and_update().admits)(&chain);
+    if !is_admitted {
+        let because = chain
+            .first()
+            .map_or("it has sent no certificate".to_owned(), |own| {
+                let fingerprint = hex::encode(digest(&SHA256, own));
+                format!(
+                    "quic-allow, quic-deny or the client CA excludes its certificate {fingerprint}"
+                )
+            });
+        log_refusal(server, quic.remote_address(), &because);
+    }
+    is_admitted
+}
+
+fn log_refusal(server: &Server, peer: std::net::SocketAddr, because: &str) {
+    let now = tokio::time::Instant::now();
+    if let Logged::Yes(left_out) = server.failed_logons.ticket_refused(now) {
+        tracing::warn!(address = %peer.ip(), because, left_out, "QUIC client refused");
+    }
 }

@@ -2,16 +2,20 @@
 
 use std::sync::Arc;
 
-use admin_api::{certificates::FactsView, policy::ISSUER, quic::QuicView};
-use aws_lc_rs::digest::{SHA256, digest};
+use admin_api::{certificates::FactsView, quic::QuicView};
 use persistence_model::{ClusterOption, QuicKeys, State as Records};
 use rustls::{
     RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject as _},
+    pki_types::{PrivateKeyDer, UnixTime, pem::PemObject as _},
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 use smb_server::transport::quic::{ALPN, Tls};
-use x509_parser::prelude::{GeneralName, X509Certificate};
+use x509_parser::prelude::GeneralName;
+
+use super::{
+    access::AccessLists,
+    pem::{authorities, certificates, fingerprint, parsed},
+};
 
 /// None: QUIC is off.
 pub(crate) fn of_records(records: &Records) -> Option<&QuicKeys> {
@@ -19,30 +23,6 @@ pub(crate) fn of_records(records: &Records) -> Option<&QuicKeys> {
         ClusterOption::Quic(keys) => Some(&**keys),
         _ => None,
     })
-}
-
-fn certificates(pem: &str, what: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    all.ok()
-        .filter(|all| !all.is_empty())
-        .ok_or_else(|| format!("{what} has no valid BEGIN CERTIFICATE block"))
-}
-
-fn parsed<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, String> {
-    let (_, certificate) = x509_parser::parse_x509_certificate(der)
-        .map_err(|error| format!("a certificate is malformed: {error}"))?;
-    Ok(certificate)
-}
-
-fn fingerprint(der: &CertificateDer<'_>) -> String {
-    hex::encode(digest(&SHA256, der))
-}
-
-fn authorities(keys: &QuicKeys) -> Result<Vec<CertificateDer<'static>>, String> {
-    match keys.client_authorities.as_str() {
-        "" => Ok(Vec::new()),
-        pem => certificates(pem, "the client CA file"),
-    }
 }
 
 /// What operators see.
@@ -81,23 +61,6 @@ fn verifier(keys: &QuicKeys) -> Result<Option<Arc<dyn ClientCertVerifier>>, Stri
     Ok(verifier.ok())
 }
 
-/// Tells whether an entry of a list names a certificate.
-fn is_listed(entries: &[String], der: &CertificateDer<'_>) -> bool {
-    let (own, certificate) = (fingerprint(der), parsed(der));
-    let issuers = certificate
-        .iter()
-        .flat_map(|c| c.issuer().iter_common_name());
-    let issuers: Vec<&str> = issuers.filter_map(|name| name.as_str().ok()).collect();
-    entries
-        .iter()
-        .any(|entry| match entry.strip_prefix(ISSUER) {
-            Some(name) => {
-                (issuers.iter()).any(|issuer| issuer.to_lowercase() == name.to_lowercase())
-            }
-            None => *entry == own,
-        })
-}
-
 /// The settings for these keys and lists.
 ///
 /// # Errors
@@ -114,9 +77,7 @@ pub(crate) fn tls(keys: &QuicKeys, allow: Vec<String>, deny: Vec<String>) -> Res
     let mut config = rustls::ServerConfig::builder_with_provider(provider.into())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|error| error.to_string())?
-        .with_client_cert_verifier(
-            (verifier.clone()).unwrap_or_else(WebPkiClientVerifier::no_client_auth),
-        )
+        .with_client_cert_verifier(verifier.unwrap_or_else(WebPkiClientVerifier::no_client_auth))
         .with_single_cert(chain, key)
         .map_err(|error| {
             format!("the key does not fit the first certificate of the file: {error}")
@@ -125,19 +86,9 @@ pub(crate) fn tls(keys: &QuicKeys, allow: Vec<String>, deny: Vec<String>) -> Res
     // Without resumption there is no 0-RTT, and every handshake checks the client's certificate.
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});
-    let admits = move |chain: &[CertificateDer<'static>]| match (&verifier, chain) {
-        // An allow list admits nobody while clients show no certificate.
-        (None, _) => allow.is_empty(),
-        (Some(_), []) => false,
-        (Some(verifier), [own, others @ ..]) => {
-            let verified = verifier.verify_client_cert(own, others, UnixTime::now());
-            verified.is_ok()
-                && !is_listed(&deny, own)
-                && (allow.is_empty() || is_listed(&allow, own))
-        }
-    };
+    let lists = AccessLists::new(authorities(keys)?, allow, deny);
     Ok(Tls {
         config: Arc::new(config.try_into().map_err(|_| "no cipher suite for QUIC")?),
-        admits: Box::new(admits),
+        admits: Box::new(move |chain| lists.admits(chain)),
     })
 }

@@ -1,6 +1,11 @@
 //! SMB over QUIC at the node's SMB addresses, while the cluster has a certificate for it.
 
+pub(crate) mod access;
 pub(crate) mod keys;
+mod pem;
+pub(crate) mod server_chain;
+#[cfg(test)]
+mod tests;
 
 use std::{
     io,

@@ -1,0 +1,30 @@
+//! Reads the certificates of QUIC.
+
+use aws_lc_rs::digest::{SHA256, digest};
+use persistence_model::QuicKeys;
+use rustls::pki_types::{CertificateDer, pem::PemObject as _};
+use x509_parser::prelude::X509Certificate;
+
+pub(super) fn certificates(pem: &str, what: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    all.ok()
+        .filter(|all| !all.is_empty())
+        .ok_or_else(|| format!("{what} has no valid BEGIN CERTIFICATE block"))
+}
+
+pub(super) fn parsed<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, String> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(der)
+        .map_err(|error| format!("a certificate is malformed: {error}"))?;
+    Ok(certificate)
+}
+
+pub(super) fn fingerprint(der: &CertificateDer<'_>) -> String {
+    hex::encode(digest(&SHA256, der))
+}
+
+pub(super) fn authorities(keys: &QuicKeys) -> Result<Vec<CertificateDer<'static>>, String> {
+    match keys.client_authorities.as_str() {
+        "" => Ok(Vec::new()),
+        pem => certificates(pem, "the client CA file"),
+    }
+}

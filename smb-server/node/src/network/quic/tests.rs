@@ -1,0 +1,141 @@
+//! Certificate chains against the lists, and against the check of a new server certificate.
+
+use persistence_model::QuicKeys;
+use rcgen::{
+    BasicConstraints, Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, date_time_ymd,
+};
+use rustls::pki_types::UnixTime;
+
+use super::{
+    access::{AccessLists, Unmatched},
+    pem::fingerprint,
+    server_chain,
+};
+
+struct Issued(Certificate, Issuer<'static, KeyPair>);
+
+fn issue(name: &str, by: Option<&Issued>, change: impl FnOnce(&mut CertificateParams)) -> Issued {
+    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    params.distinguished_name.push(DnType::CommonName, name);
+    change(&mut params);
+    let certificate = match by {
+        Some(by) => params.signed_by(&key, &by.1),
+        None => params.self_signed(&key),
+    };
+    Issued(certificate.unwrap(), Issuer::new(params, key))
+}
+
+fn authority(name: &str, by: Option<&Issued>) -> Issued {
+    issue(name, by, |it| {
+        it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)
+    })
+}
+
+fn admits(trusted: &[&Issued], allow: &[&str], deny: &[&str], sent: &[&Issued]) -> bool {
+    let [trusted, sent] =
+        [trusted, sent].map(|all| all.iter().map(|it| it.0.der().clone()).collect::<Vec<_>>());
+    let [allow, deny] = [allow, deny].map(|all| all.iter().map(|it| (*it).to_owned()).collect());
+    AccessLists::new(trusted, allow, deny).admits(&sent)
+}
+
+// MS-SMB2 3.3.1.18
+#[test]
+fn one_match_anywhere_in_the_chain_denies() {
+    let root = authority("Root", None);
+    let laptops = authority("Laptops CA", Some(&root));
+    let own = issue("laptop", Some(&laptops), |_| ());
+    let prints = [&root, &laptops, &own].map(|it| fingerprint(it.0.der()));
+    let names = ["issuer:root", "issuer:Laptops CA", "issuer:CN=Laptops CA"];
+    for (trusted, sent) in [
+        (&[&root][..], &[&own, &laptops][..]),
+        (&[&root, &laptops], &[&own]),
+    ] {
+        assert!(admits(trusted, &[], &["issuer:Phones"], sent));
+        for entry in prints.iter().map(String::as_str).chain(names) {
+            assert!(
+                !admits(trusted, &["issuer:Laptops CA"], &[entry], sent),
+                "{entry}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_certificate_outside_the_verified_path_allows_nothing() {
+    let root = authority("Root", None);
+    let [laptops, phones] = ["Laptops", "Phones"].map(|name| authority(name, Some(&root)));
+    let [laptop, phone] = [&laptops, &phones].map(|by| issue("device", Some(by), |_| ()));
+    let prints = [&laptops, &laptop].map(|it| fingerprint(it.0.der()));
+    for entry in [&*prints[0], &prints[1], "issuer:Laptops"] {
+        assert!(admits(&[&root], &[entry], &[], &[&laptop, &laptops]));
+        assert!(!admits(
+            &[&root],
+            &[entry],
+            &[],
+            &[&phone, &laptop, &laptops, &phones]
+        ));
+    }
+    assert!(!admits(&[&root], &[], &[], &[]));
+    assert!(!admits(&[&laptops], &[], &[], &[&phone, &phones]));
+}
+
+#[test]
+fn entries_that_may_deny_nobody_are_recognized() {
+    let last = issue("Last", None, |it| {
+        it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))
+    });
+    let root = authority("Root", None);
+    for (entry, client_authorities, expected) in [
+        ("issuer:Root", root.0.pem(), None),
+        ("issuer:Root", String::new(), Some(Unmatched::NoClientCa)),
+        ("issuer:Root", last.0.pem(), Some(Unmatched::NoSuchIssuer)),
+        ("issuer:Rot", root.0.pem(), Some(Unmatched::UnknownIssuer)),
+    ] {
+        let keys = QuicKeys {
+            chain: String::new(),
+            key: String::new(),
+            client_authorities,
+            reset_secret: [0; 32],
+        };
+        assert_eq!(Unmatched::of(entry, &keys), expected);
+    }
+}
+
+#[test]
+fn a_server_chain_that_clients_would_refuse_is_refused() {
+    let verify = |chain: &[&Issued]| {
+        let pem: String = chain.iter().map(|it| it.0.pem()).collect();
+        server_chain::verify(&pem, UnixTime::now())
+    };
+    let root = authority("Root", None);
+    let [middle, renewed] = [(); 2].map(|()| authority("Servers", Some(&root)));
+    let good = issue("files", Some(&middle), |_| ());
+    for chain in [
+        &[&good][..],
+        &[&good, &middle],
+        &[&good, &root, &middle],
+        &[&root],
+    ] {
+        assert_eq!(verify(chain), Ok(()));
+    }
+    let early = issue("files", Some(&middle), |it| {
+        it.not_before = date_time_ymd(3000, 1, 1)
+    });
+    let expired = issue("Servers", Some(&root), |it| {
+        it.not_after = date_time_ymd(2000, 1, 1)
+    });
+    let of_client = issue("files", Some(&middle), |it| {
+        it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]
+    });
+    for (chain, cause) in [
+        (&[&early][..], "not valid before"),
+        (&[&good, &expired], "CN=Servers has expired"),
+        (&[&of_client], "serverAuth"),
+        (&[&good, &root], "append that of CN=Servers"),
+        (&[&good, &renewed], "append that of CN=Servers"),
+    ] {
+        let error = verify(chain).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
+}
