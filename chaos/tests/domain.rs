@@ -381,6 +381,7 @@ async fn a_cluster_is_at_home_in_a_domain() {
 
     replay::is_refused_at_every_node(&domain, &cluster).await;
     tickets_and_groups(&domain, &cluster).await;
+    the_witness_takes_a_ticket_for_its_principal(&domain, &cluster).await;
     unix_ids::come_from_the_directory(&domain, &cluster).await;
     passwords::are_judged_by_the_domain(&mut domain, &cluster).await;
     keys_change_under_load(&domain, &cluster).await;
@@ -600,4 +601,35 @@ async fn a_handle_waits_for_its_owner(cluster: &Cluster) {
             Err(error) => assert!(is_late(&error), "{error}"),
         }
     }
+}
+
+/// Windows asks the witness for a name, and comes with a ticket for exactly that name.
+async fn the_witness_takes_a_ticket_for_its_principal(domain: &Domain, cluster: &Cluster) {
+    use dcerpc_rs::interface::mgmt::{MGMT, ManagementCalls};
+
+    let at = cluster.nodes[1].witness;
+    let management = ManagementCalls(dcerpc_rs::Client::connect(at, MGMT, None).await.unwrap());
+    let principal = management
+        .principal(dcerpc_rs::security::auth_type::SPNEGO)
+        .await
+        .unwrap();
+    assert_eq!(principal, format!("HOLDFAST$@{REALM}"));
+    let options =
+        format!("spnego,sign,target_hostname=unknown.hold.test,target_principal={principal}");
+    let mut torture = domain.client("smbtorture", "ann");
+    torture
+        .arg(format!("ncacn_ip_tcp:{}[{},{options}]", at.ip(), at.port()))
+        .arg(format!(
+            "--configfile={}",
+            domain.path("client.conf").display()
+        ))
+        .args(["--use-kerberos=required", &format!("-Uann%{PASSWORD}")])
+        .arg("rpc.witness.witness.GetInterfaceList");
+    let told = said(
+        &tokio::process::Command::from(torture)
+            .output()
+            .await
+            .unwrap(),
+    );
+    assert!(told.contains("success:"), "{told}");
 }

@@ -204,6 +204,21 @@ async fn end_tree_until(
     cached_writes::leave(server, &opens);
 }
 
+/// A floating IP has left this node. Closes all channels of the sessions that began there and use a
+/// continuously available share: their witness registrations now watch the address's next node, so
+/// nobody would notify them of this node's failure.
+pub fn drop_address(server: &Server, address: IpAddr) {
+    let must_follow = |session: &Arc<Session>| {
+        session.logon_address.get() == Some(&address.to_canonical())
+            && session.trees().iter().any(|tree| tree.share.is_ca)
+    };
+    let sessions = server.sessions().into_iter().filter(must_follow);
+    let channels = sessions.flat_map(|session| session.channel_connections());
+    for connection in channels.filter_map(|id| server.connection(id)) {
+        connection.disconnect(Disconnect::because("the session's floating IP has moved"));
+    }
+}
+
 /// Addresses of the clients with a tree connect to a share at this node.
 #[must_use]
 pub fn clients_of_share(server: &Server, share: ShareId) -> BTreeSet<IpAddr> {

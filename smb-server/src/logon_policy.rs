@@ -47,3 +47,13 @@ pub fn allows_ntlm(state: &State, user: &str, address: IpAddr) -> bool {
             _ => false,
         })
 }
+
+/// The name for which an RPC client gets its Kerberos ticket.
+// windows: its VSS provider and its witness client ask for this name before they bind.
+#[must_use]
+pub fn rpc_principal(state: &State, server_name: &str) -> String {
+    match state.domain() {
+        Some(domain) => format!("{}@{}", domain.account, domain.realm),
+        None => format!("host/{server_name}"),
+    }
+}

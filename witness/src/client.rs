@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 
 use dcerpc_rs::client::TypedCall;
+use dcerpc_rs::interface::mgmt::{MGMT, ManagementCalls};
 use dcerpc_rs::ndr::{NdrError, NoParameters};
+use dcerpc_rs::security::auth_type;
 use dcerpc_rs::{
     AuthLevel, Client, ClientConfig, ClientError, ClientSecurity, ContextHandle, TransferSyntax,
     epm,
@@ -56,6 +58,8 @@ pub struct Registration {
 /// A connection to a witness.
 pub struct WitnessClient {
     calls: WitnessCalls,
+    /// A second connection of the association, for the calls that may wait.
+    waiting: Option<WitnessCalls>,
 }
 
 impl WitnessClient {
@@ -85,9 +89,9 @@ impl WitnessClient {
             transfer,
             ..ClientConfig::default()
         };
-        Ok(Self {
-            calls: WitnessCalls(Client::connect_with(address, WITNESS, config).await?),
-        })
+        Ok(Self::of(
+            Client::connect_with(address, WITNESS, config).await?,
+        ))
     }
 
     /// As [`Self::connect`], on a connection that was made already: from a source address of its
@@ -107,16 +111,43 @@ impl WitnessClient {
             transfer: vec![TransferSyntax::Ndr20],
             ..ClientConfig::default()
         };
-        Ok(Self {
-            calls: WitnessCalls(Client::bind(stream, WITNESS, config).await?),
-        })
+        Ok(Self::of(Client::bind(stream, WITNESS, config).await?))
     }
 
     /// The calls of a connection that was bound to [`WITNESS`], with whatever security it has.
     pub fn of(client: Client) -> Self {
         Self {
             calls: WitnessCalls(client),
+            waiting: None,
         }
+    }
+
+    /// Connects as Windows Server 2016 does. It asks the mapper for the port, and the port for its
+    /// principal name, which `security` gets. It registers on that connection, and waits on a second
+    /// one of the same association.
+    pub async fn connect_as_windows(
+        mapper: SocketAddr,
+        security: impl Fn(&str) -> ClientSecurity,
+    ) -> Result<Self, WitnessError> {
+        let address = epm::resolve(mapper, WITNESS).await?;
+        let config = |security, association_group| ClientConfig {
+            security,
+            transfer: TransferSyntax::ALL.into(),
+            association_group,
+        };
+        let first = ManagementCalls(Client::connect_with(address, MGMT, config(None, 0)).await?);
+        let principal = first.principal(auth_type::SPNEGO).await?;
+        let calls = first.0.alter(WITNESS, Some(security(&principal))).await?;
+        let joining = config(Some(security(&principal)), calls.association_group());
+        let second = Client::connect_with(address, WITNESS, joining).await?;
+        Ok(Self {
+            calls: WitnessCalls(calls),
+            waiting: Some(WitnessCalls(second)),
+        })
+    }
+
+    fn waiting(&self) -> &WitnessCalls {
+        self.waiting.as_ref().unwrap_or(&self.calls)
     }
 
     /// Asks the endpoint mapper for the witness port, then connects to it.
@@ -130,7 +161,8 @@ impl WitnessClient {
 
     /// WitnessrGetInterfaceList.
     pub async fn interface_list(&self) -> Result<Vec<InterfaceInfo>, WitnessError> {
-        Result::from(self.calls.interface_list(&NoParameters).await?).map_err(WitnessError::Status)
+        Result::from(self.waiting().interface_list(&NoParameters).await?)
+            .map_err(WitnessError::Status)
     }
 
     /// WitnessrRegister.
@@ -193,7 +225,7 @@ impl WitnessClient {
 
     /// Starts a WitnessrAsyncNotify that can be cancelled; [`notification`] waits for its answer.
     pub fn start_async_notify(&self, handle: ContextHandle) -> TypedCall<NotifyAnswer> {
-        self.calls.async_notify(&HandleRequest { handle })
+        self.waiting().async_notify(&HandleRequest { handle })
     }
 
     /// WitnessrUnRegister.
@@ -213,7 +245,7 @@ impl WitnessClient {
 
     /// True once the connection has ended.
     pub fn is_closed(&self) -> bool {
-        self.calls.0.is_closed()
+        self.calls.0.is_closed() || self.waiting().0.is_closed()
     }
 }
 

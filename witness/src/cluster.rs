@@ -58,6 +58,12 @@ pub trait ClusterView: Send + Sync {
     /// a client may use another domain behind them.
     fn net_names(&self) -> Vec<String>;
 
+    /// The name for which clients get their Kerberos tickets.
+    fn principal(&self) -> String {
+        let name = self.net_names().into_iter().next();
+        format!("host/{}", name.unwrap_or_default())
+    }
+
     /// Interfaces of all nodes, those of dead nodes with their state. Must show a change before it
     /// is raised.
     fn interfaces(&self) -> Vec<Interface>;

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use dcerpc_rs::epm::{Endpoint, EndpointMapper, ServedAt};
-use dcerpc_rs::interface::mgmt::managed;
+use dcerpc_rs::interface::mgmt::{managed, managed_as_current};
 use dcerpc_rs::ndr::NoParameters;
 use dcerpc_rs::{
     Admission, AuthLevel, CallContext, ContextHandle, EndpointMap, Fault, InterfaceSet, Limits,
@@ -32,6 +32,9 @@ pub async fn serve(
     cancel: CancellationToken,
 ) -> io::Result<()> {
     let interfaces = InterfaceSet::from(interface(Arc::clone(&service)));
+    // windows: its client asks for the principal name before it binds to the witness.
+    let view = Arc::clone(&service.view);
+    let interfaces = managed_as_current(interfaces, move || view.principal());
     let timers = service.run(cancel.clone());
     let serving = dcerpc_rs::serve_admitted(
         listener,

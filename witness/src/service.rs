@@ -59,7 +59,7 @@ struct PendingMove {
 
 /// The witness service of one node.
 pub struct WitnessService {
-    view: Arc<dyn ClusterView>,
+    pub(crate) view: Arc<dyn ClusterView>,
     started: Instant,
     state: Mutex<State>,
     timer_changed: Notify,

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "tests stop at the first surprise")]
 
 mod one_node;
+mod windows_client;
 
 use std::io::{ErrorKind, Write};
 use std::net::{SocketAddr, UdpSocket};
@@ -358,6 +359,8 @@ async fn logons(realm: &Realm) {
         );
         is_told(&service, address, initiator.auth_type(), initiator, level).await;
     }
+    let ticket = || KerberosContext::spnego(&realm.cache(), &format!("host@{HOST}")).unwrap();
+    windows_client::is_notified(&service, address, ticket).await;
     for options in ["krb5,sign", "krb5,seal", "spnego,sign", "spnego,seal"] {
         let (good, text) = tokio::task::block_in_place(|| foreign(realm, address, options));
         assert!(good, "{options}: {text}");

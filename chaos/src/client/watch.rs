@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use dcerpc_rs::AuthLevel;
+use dcerpc_rs::{AuthLevel, Client, ClientSecurity, epm};
 use witness::client::Registration;
 use witness::{Notification, NtlmInitiator, ResourceState, WitnessClient, WitnessError};
 
@@ -58,15 +58,31 @@ impl Watch {
         }
     }
 
-    fn initiator(&self) -> NtlmInitiator {
-        NtlmInitiator::spnego(self.options.identity.credentials(), "CHAOS", "")
+    fn security(&self, principal: &str) -> ClientSecurity {
+        let initiator =
+            NtlmInitiator::spnego(self.options.identity.credentials(), "CHAOS", principal);
+        ClientSecurity {
+            auth_type: initiator.auth_type(),
+            level: AuthLevel::Integrity,
+            context: Box::new(initiator),
+        }
+    }
+
+    async fn connect(&self, mapper: std::net::SocketAddr) -> Result<WitnessClient, WitnessError> {
+        match WitnessClient::connect_as_windows(mapper, |name| self.security(name)).await {
+            // An upgrade test also meets released versions, which have no management interface.
+            Err(WitnessError::Rpc(dcerpc_rs::ClientError::InterfaceRefused(_))) => {
+                let address = epm::resolve(mapper, witness::WITNESS).await?;
+                let bound = Client::connect(address, witness::WITNESS, Some(self.security("")));
+                Ok(WitnessClient::of(bound.await?))
+            }
+            result => result,
+        }
     }
 
     async fn client(&self, node: usize) -> Option<WitnessClient> {
         let mapper = self.options.nodes.get(node)?.mapper?;
-        let made =
-            WitnessClient::connect_through_mapper(mapper, self.initiator(), AuthLevel::Integrity);
-        match tokio::time::timeout(CALL_LIMIT, made).await {
+        match tokio::time::timeout(CALL_LIMIT, self.connect(mapper)).await {
             Ok(Ok(client)) => Some(client),
             Ok(Err(error)) => {
                 tracing::debug!(%error, node, "no witness there");

@@ -2,6 +2,7 @@
 
 use std::process::Stdio;
 
+use chaos::client::{ClientIdentity, Session, Tree};
 use chaos::cluster::{CA_SHARE, PASSWORD, USER};
 use chaos::switch::{NET_NAME, Switch};
 use holdfast::config::{Config, FenceConfig};
@@ -48,6 +49,7 @@ pub(super) async fn answer_at_a_floating_ip() {
     let said = String::from_utf8(torture.output().await.unwrap().stdout).unwrap();
     assert_eq!(said.matches("success:").count(), 2, "{said}");
 
+    all_channels_follow_the_address(&switch).await;
     let writer = Writer::start(smb(FOUR));
     writer.pause().await;
     let mut client = Command::new("stdbuf")
@@ -97,6 +99,22 @@ pub(super) async fn answer_at_a_floating_ip() {
     a_failed_fence_keeps_the_address(&mut switch).await;
     writer.pause().await;
     writer.finish(&switch).await;
+}
+
+async fn all_channels_follow_the_address(switch: &Switch) {
+    let (identity, fixed) = (ClientIdentity::new(USER, PASSWORD), smb("10.99.0.2"));
+    let (first, _breaks) = Session::connect(smb(FOUR), &identity, 0).await.unwrap();
+    let (other, _breaks) = Session::connect(fixed, &identity, 0).await.unwrap();
+    for session in [&first, &other] {
+        Tree::connect(session, NET_NAME, CA_SHARE).await.unwrap();
+    }
+    let (second, _breaks) = first.bind(fixed, &identity).await.unwrap();
+    operator(switch, 0, &format!("ip move {FOUR} 3"));
+    let closed = tokio::time::timeout(PATIENCE, second.connection.closed());
+    closed.await.unwrap();
+    other.echo().await.unwrap();
+    operator(switch, 0, &format!("ip move {FOUR} 2"));
+    answered(smb(FOUR));
 }
 
 async fn a_failed_fence_keeps_the_address(switch: &mut Switch) {

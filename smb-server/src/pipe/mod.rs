@@ -31,6 +31,7 @@ use smb_types::NtStatus;
 use crate::{
     error::Refusal,
     fs::Caller,
+    logon_policy::rpc_principal,
     state::{Pipe, Server},
     store::StoreExt as _,
 };
@@ -88,15 +89,6 @@ fn announce(server: &Server, map: &EndpointMap) {
     }
 }
 
-/// For whom a client gets the ticket of a bind.
-// windows: its VSS provider asks for this name before it binds.
-fn principal(server: &Server) -> String {
-    server.store.with_state(|state| match state.domain() {
-        Some(domain) => format!("{}@{}", domain.account, domain.realm),
-        None => format!("host/{}", server.config.server_name),
-    })
-}
-
 /// What is behind the pipe; made at its first use.
 pub(crate) fn association<'a>(caller: &dyn Caller, pipe: &'a Pipe) -> &'a PipeAssociation {
     pipe.association.get_or_init(|| {
@@ -120,14 +112,17 @@ pub(crate) fn association<'a>(caller: &dyn Caller, pipe: &'a Pipe) -> &'a PipeAs
                 Arc::new(InUse::new(caller.server(), Arc::clone(&opener))),
             ))),
         };
-        PipeAssociation::new(PipeConfig {
+        let name = &caller.server().config.server_name;
+        let principal = (caller.server().store).with_state(|state| rpc_principal(state, name));
+        let config = PipeConfig {
             identity: opener.identity().cloned(),
             peer: Some(caller.connection().peer),
             local: Some(caller.connection().local),
             security: caller.server().pipe_security.get().cloned(),
             groups: Arc::clone(&caller.server().pipe_groups),
-            ..PipeConfig::new(&pipe.name, managed_as(services, principal(caller.server())))
-        })
+            ..PipeConfig::new(&pipe.name, managed_as(services, principal))
+        };
+        PipeAssociation::of_machine(config, &opener.machine)
     })
 }
 

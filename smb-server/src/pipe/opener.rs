@@ -7,6 +7,7 @@ use std::{
 };
 
 use dcerpc_rs::Identity;
+use smb_types::Guid;
 
 use crate::{
     audit::{ChangeResult, RemoteChange},
@@ -19,6 +20,8 @@ pub(super) struct Opener {
     server: Weak<Server>,
     session: Weak<Session>,
     pub(super) address: SocketAddr,
+    /// Identifies the client on all its network cards: its ClientGuid, or without one its address.
+    pub(super) machine: String,
     identity: Option<Arc<Identity>>,
 }
 
@@ -44,6 +47,10 @@ impl Opener {
             server: Arc::downgrade(caller.server()),
             session: caller.session().ok().map_or_else(Weak::new, Arc::downgrade),
             address: caller.connection().peer,
+            machine: match caller.connection().client_guid() {
+                Guid::ZERO => caller.connection().peer.ip().to_canonical().to_string(),
+                guid => guid.to_string(),
+            },
             identity,
         }
     }

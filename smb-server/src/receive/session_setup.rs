@@ -81,6 +81,9 @@ fn new_session(
         negotiated.client_guid,
         Arc::clone(negotiated),
     ));
+    _ = session
+        .logon_address
+        .set(ctx.connection.local.ip().to_canonical());
     let authentication = Authentication {
         conversation: Conversation::new(&ctx.server),
         preauth: *ctx.connection.preauth.lock(),

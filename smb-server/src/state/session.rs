@@ -156,6 +156,8 @@ pub struct Session {
     user: RwLock<Option<Arc<User>>>,
     /// The user of the first authentication, whose secret the keys come from.
     first_user: OnceLock<Sid>,
+    /// The server's address at which the client has logged on.
+    pub(crate) logon_address: OnceLock<std::net::IpAddr>,
     /// After a Kerberos logon, until the client has used the session key: PreviousSessionId.
     pub(crate) unconfirmed: tokio::sync::Mutex<Option<u64>>,
     /// `unconfirmed` is set. Every request reads this.
@@ -198,6 +200,7 @@ impl Session {
             security: OnceLock::new(),
             user: RwLock::new(None),
             first_user: OnceLock::new(),
+            logon_address: OnceLock::new(),
             unconfirmed: tokio::sync::Mutex::default(),
             is_unconfirmed: AtomicBool::new(false),
             is_by_ticket: AtomicBool::new(false),

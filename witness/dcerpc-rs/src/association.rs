@@ -121,10 +121,17 @@ pub struct AssociationGroups {
     pub(crate) stub_bytes: Arc<Budget>,
 }
 
+/// How a transport identifies a client's machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Machine {
+    Address(IpAddr),
+    Named(Arc<str>),
+}
+
 #[derive(Default)]
 struct Groups {
     last_id: u32,
-    by_id: BTreeMap<u32, (Option<IpAddr>, Weak<Association>)>,
+    by_id: BTreeMap<u32, (Option<Machine>, Weak<Association>)>,
 }
 
 impl AssociationGroups {
@@ -134,11 +141,11 @@ impl AssociationGroups {
     }
 
     /// Makes a group (id 0) or joins one.
-    // MS-RPCE 3.3.1.5.7: an unknown group, or one of another client address, is refused.
+    // MS-RPCE 3.3.1.5.7: an unknown group, or one of another client machine, is refused.
     pub(crate) fn join(
         self: &Arc<Self>,
         id: u32,
-        peer: Option<IpAddr>,
+        peer: Option<Machine>,
         limits: &crate::Limits,
     ) -> Option<Membership> {
         let mut groups = self.groups.lock();
@@ -228,16 +235,12 @@ mod tests {
     #[test]
     fn handles_run_down_with_the_last_connection() {
         let groups = AssociationGroups::new();
-        let peer = Some("127.0.0.1".parse().unwrap());
-        let first = groups.join(0, peer, &Limits::default()).unwrap();
+        let at = |last: u8| Some(Machine::Address([127, 0, 0, last].into()));
+        let first = groups.join(0, at(1), &Limits::default()).unwrap();
         let id = first.association.id();
-        assert!(
-            groups
-                .join(id, Some("127.0.0.2".parse().unwrap()), &Limits::default())
-                .is_none()
-        );
-        assert!(groups.join(id + 1, peer, &Limits::default()).is_none());
-        let second = groups.join(id, peer, &Limits::default()).unwrap();
+        assert!(groups.join(id, at(2), &Limits::default()).is_none());
+        assert!(groups.join(id + 1, at(1), &Limits::default()).is_none());
+        let second = groups.join(id, at(1), &Limits::default()).unwrap();
         let ran = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&ran);
         let kept = first

@@ -220,6 +220,15 @@ impl PipeAssociation {
         }
     }
 
+    /// A pipe of a client that may have several addresses. Pipes with the same `machine` may join
+    /// each other's association groups.
+    // MS-RPCE 3.3.1.5.7
+    pub fn of_machine(config: PipeConfig, machine: &str) -> Self {
+        let pipe = Self::new(config);
+        pipe.shared.state.lock().connection.machine = Some(machine.into());
+        pipe
+    }
+
     /// Takes bytes of the client: part of a PDU, one, or several. Calls start at once, each in a
     /// task of its own. A request that stays incomplete for `request_timeout` ends the pipe.
     pub fn write(&self, bytes: &[u8]) -> Result<(), PipeClosed> {

@@ -1,4 +1,4 @@
-//! A cluster for tests to which the cluster is nothing: one other node, no share.
+//! A cluster for tests to which the cluster is nothing: one other node, one share.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -29,6 +29,9 @@ impl ClusterView for OneNode {
     }
 
     fn shares(&self) -> Vec<Share> {
-        Vec::new()
+        vec![Share {
+            name: "share".into(),
+            sofs: false,
+        }]
     }
 }

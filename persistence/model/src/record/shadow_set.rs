@@ -10,7 +10,7 @@ use crate::id::{LogTime, ShareId};
 pub struct ShadowSet {
     /// ShadowCopySetId.
     pub id: Guid,
-    /// Address of the client that has begun it.
+    /// The client that has begun it: its ClientGuid, or its address.
     pub client: String,
     /// Its shares can be written until it is recovered.
     pub is_writable: bool,

@@ -211,9 +211,14 @@ impl SmbListeners {
         let (mut changes, mut public) = (self.wanted.subscribe(), self.public.subscribe());
         self.follow_record();
         self.quic.refresh(&self.store);
+        let mut floating = BTreeSet::new();
         while !ended.is_cancelled() {
             let fixed = changes.borrow_and_update().clone();
-            let wanted: BTreeSet<SocketAddr> = &fixed | &*public.borrow_and_update();
+            let before = std::mem::replace(&mut floating, public.borrow_and_update().clone());
+            let wanted: BTreeSet<SocketAddr> = &fixed | &floating;
+            for address in before.difference(&wanted) {
+                smb_server::connection_loss::drop_address(server, address.ip());
+            }
             served.retain(|address, token| {
                 let stays = wanted.contains(address);
                 if !stays {

@@ -44,6 +44,13 @@ impl ClusterView for Records {
         names
     }
 
+    fn principal(&self) -> String {
+        self.store.with_state(|state| {
+            let name = state.cluster().map(|cluster| &*cluster.net_name);
+            smb_server::logon_policy::rpc_principal(state, name.unwrap_or_default())
+        })
+    }
+
     fn interfaces(&self) -> Vec<Interface> {
         let own = self.store.node();
         self.store.with_state(|state| {

@@ -57,7 +57,7 @@ impl Agent {
     }
 
     fn client(&self) -> String {
-        self.opener.address.ip().to_canonical().to_string()
+        self.opener.machine.clone()
     }
 
     /// Answers a change, which the audit log gets.

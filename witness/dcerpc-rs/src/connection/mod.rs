@@ -123,6 +123,8 @@ pub struct Connection {
     config: ConnectionConfig,
     input: BytesMut,
     membership: Option<Membership>,
+    /// The transport's name for the client's machine. None: its address identifies it.
+    pub(crate) machine: Option<Arc<str>>,
     contexts: SmallMap<u16, Presentation>,
     /// By the number that their trailers carry.
     security: SmallMap<u32, Security>,
@@ -149,6 +151,7 @@ impl Connection {
             config,
             input: BytesMut::new(),
             membership: None,
+            machine: None,
             contexts: SmallMap::new(),
             security: SmallMap::new(),
             security_default: None,

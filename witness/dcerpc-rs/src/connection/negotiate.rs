@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::contexts::are_contradictory;
 use super::{Action, Connection, Security, SecurityState, respond};
+use crate::association::Machine;
 use crate::fault::Fault;
 use crate::limits::FRAGMENT_BYTES_MIN;
 use crate::pdu::{
@@ -49,7 +50,8 @@ impl Connection {
             );
         }
         let fragment_bytes = self.agreed_fragment(&bind);
-        let peer = self.peer_ip();
+        let named = self.machine.clone().map(Machine::Named);
+        let peer = named.or(self.peer_ip().map(Machine::Address));
         let Some(membership) =
             self.config
                 .groups

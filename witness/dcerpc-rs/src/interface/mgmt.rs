@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use uuid::{Uuid, uuid};
 
 use super::{CallContext, CallFuture, Interface, InterfaceSet};
+use crate::client::ClientError;
 use crate::fault::Fault;
 use crate::ndr::{Ndr, NdrError, NdrReader, NdrWriter, NoParameters};
 use crate::syntax::{SyntaxId, TransferSyntax};
@@ -20,6 +21,8 @@ const STATUS_ACCESS_DENIED: u32 = 5;
 const STATUS_STRING_TOO_LONG: u32 = 1_743;
 /// rpc__mgmt_inq_princ_name.
 const PRINCIPAL_OPNUM: u16 = 4;
+/// The buffer for that name which Windows offers.
+const PRINCIPAL_BYTES: u32 = 256;
 /// Interfaces of one answer that are read.
 const INTERFACES_MAX: usize = 1_024;
 
@@ -131,6 +134,21 @@ crate::interface! {
     3 => stop(NoParameters) -> StopAnswer;
 }
 
+impl ManagementCalls {
+    /// rpc__mgmt_inq_princ_name: the server's name in a security package.
+    pub async fn principal(&self, auth_type: u8) -> Result<String, ClientError> {
+        let request = [auth_type.into(), PRINCIPAL_BYTES].map(u32::to_le_bytes);
+        let answer = self.0.call(PRINCIPAL_OPNUM, request.concat()).await?;
+        let mut reader = NdrReader::new(&answer, self.0.transfer());
+        let (_size, _offset, length) = (reader.length()?, reader.length()?, reader.count(1)?);
+        let name = String::from_utf8_lossy(reader.bytes(length)?);
+        match reader.u32()? {
+            STATUS_OK => Ok(name.trim_end_matches('\0').to_owned()),
+            _ => Err(ClientError::Protocol("the principal name is refused")),
+        }
+    }
+}
+
 /// The management of one endpoint.
 pub struct Management {
     interfaces: Vec<InterfaceId>,
@@ -145,10 +163,18 @@ pub fn managed(interfaces: InterfaceSet) -> InterfaceSet {
 
 /// As [`managed`], and it tells the name for which callers get their Kerberos tickets.
 pub fn managed_as(interfaces: InterfaceSet, principal: String) -> InterfaceSet {
+    managed_as_current(interfaces, move || principal.clone())
+}
+
+/// As [`managed_as`], for a name that can change while the endpoint is served.
+pub fn managed_as_current(
+    interfaces: InterfaceSet,
+    principal: impl Fn() -> String + Send + Sync + 'static,
+) -> InterfaceSet {
     let management = management_of(&interfaces);
     interfaces.with(Arc::new(WithPrincipal {
         management,
-        principal,
+        principal: Box::new(principal),
     }))
 }
 
@@ -164,7 +190,7 @@ fn management_of(interfaces: &InterfaceSet) -> ManagementStub<Management> {
 
 struct WithPrincipal {
     management: ManagementStub<Management>,
-    principal: String,
+    principal: Box<dyn Fn() -> String + Send + Sync>,
 }
 
 impl WithPrincipal {
@@ -173,10 +199,11 @@ impl WithPrincipal {
     fn answer(&self, stub: &[u8], syntax: TransferSyntax) -> Result<Vec<u8>, Fault> {
         let mut reader = NdrReader::new(stub, syntax);
         let (_package, room) = (reader.u32()?, reader.u32()? as usize);
+        let principal = (self.principal)();
         let (name, status) = match room {
             0 => return Err(NdrError("no room for the end of a string").into()),
-            _ if room <= self.principal.len() => ("", STATUS_STRING_TOO_LONG),
-            _ => (self.principal.as_str(), STATUS_OK),
+            _ if room <= principal.len() => ("", STATUS_STRING_TOO_LONG),
+            _ => (principal.as_str(), STATUS_OK),
         };
         let mut out = NdrWriter::new(syntax);
         for length in [room, 0, name.len() + 1] {
