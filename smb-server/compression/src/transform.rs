@@ -16,6 +16,10 @@ const PATTERN_BYTES_MIN: usize = 64;
 /// Data are sampled once in so many bytes before they are compressed as a whole.
 const SAMPLE_DISTANCE: usize = 128 << 10;
 const SAMPLE_BYTES: usize = 2048;
+/// The search for unused space reads so many bytes at this distance. It is a prime, so that the
+/// probes meet all parts of pages of any size.
+const PROBE_DISTANCE: usize = 509;
+const PROBE_BYTES: usize = 16;
 
 impl Agreement {
     /// The message in a compressed one. Its size is compared with `bytes_max` before any memory is
@@ -88,7 +92,9 @@ impl Agreement {
         let counts = |run: usize| usize::from(has_patterns && run >= PATTERN_BYTES_MIN) * run;
         let (front, rest) = data.split_at(counts(run_of(data.iter())));
         let (middle, back) = rest.split_at(rest.len() - counts(run_of(rest.iter().rev())));
-        let encoder = self.encoder().filter(|encoder| shrinks(*encoder, middle));
+        let encoder = self
+            .encoder()
+            .filter(|encoder| has_unused_space(middle) || shrinks(*encoder, middle));
         let worthwhile = message.len() / 16;
         if encoder.is_none() && front.len() + back.len() < worthwhile {
             return false;
@@ -159,6 +165,17 @@ fn put_data(out: &mut Vec<u8>, encoder: Option<Algorithm>, data: &[u8]) {
 fn run_of<'a>(mut bytes: impl Iterator<Item = &'a u8>) -> usize {
     let first = bytes.next();
     first.map_or(0, |first| 1 + bytes.take_while(|b| *b == first).count())
+}
+
+/// Tells whether an eighth of the data seems to be runs of one byte, as between the rows and the
+/// slot array of a database page.
+fn has_unused_space(data: &[u8]) -> bool {
+    let probes = data.chunks_exact(PROBE_DISTANCE);
+    let all = probes.len();
+    8 * probes
+        .filter(|it| it[..PROBE_BYTES] == [it[0]; PROBE_BYTES])
+        .count()
+        > all
 }
 
 /// Tells whether any sample of the data shrinks by an eighth.

@@ -105,6 +105,26 @@ fn a_block_of_zeros_is_a_header_and_a_pattern() {
 }
 
 #[test]
+fn database_pages_with_an_empty_middle_are_compressed() {
+    let mut state = 1_u64;
+    let mut noise = || {
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
+        state.to_be_bytes()[0]
+    };
+    let agreement = Agreement::of(0, &[2]).unwrap();
+    for (page, length) in [(4096, 8192), (8192, 1 << 16), (16_384, 1 << 20)] {
+        let mut data: Vec<u8> = (0..length).map(|_| noise()).collect();
+        assert!(!agreement.compress(&data, 0, &mut Vec::new()));
+        for one in data.chunks_mut(page) {
+            one[page / 4..page * 3 / 4].fill(0);
+        }
+        assert!(agreement.compress(&data, 0, &mut Vec::new()), "{page}");
+    }
+}
+
+#[test]
 fn a_client_without_chaining_gets_one_algorithm() {
     let answer = |flags, offered| Agreement::of(flags, offered).map(|agreed| agreed.to_wire());
     assert_eq!(answer(0, &[4, 3, 2, 1]), Some((0, vec![2])));

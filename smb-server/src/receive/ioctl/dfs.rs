@@ -10,7 +10,8 @@ use smb_types::NtStatus;
 
 use super::Output;
 use crate::{
-    error::Refusal, receive::RequestContext, state::features::Features, store::StoreExt as _,
+    clock::random, error::Refusal, receive::RequestContext, state::features::Features,
+    store::StoreExt as _,
 };
 
 /// Windows' default for standalone roots.
@@ -49,7 +50,7 @@ pub(super) fn referral(ctx: &RequestContext, request: &IoctlRequest) -> Result<O
     let link = features.link_over(&path);
     let depth = 2 + link.map_or(0, |(link, _)| link.components().count());
     let leading = &asked.file_name[..asked.file_name.len() - rest.len()];
-    let response = DfsReferralResponse {
+    let mut response = DfsReferralResponse {
         path: format!("{leading}{}", names[..depth].join("\\")),
         is_root: link.is_none(),
         time_to_live_s: TIME_TO_LIVE_S,
@@ -58,10 +59,16 @@ pub(super) fn referral(ctx: &RequestContext, request: &IoctlRequest) -> Result<O
             None => vec![format!("\\{server}\\{share}")],
         },
     };
-    smb_proto::info::fit(
-        response.to_bytes(asked.max_referral_level),
-        0,
-        request.max_output_response,
-    )
-    .map_err(|status| Refusal::new(status, "the buffer is too small"))
+    // Clients use the first target that answers, so the order spreads the load.
+    response.targets.sort_by_cached_key(|_| random::<4>());
+    // MS-DFSC 3.2.5.1
+    // Only whole entries are sent.
+    while !response.targets.is_empty() {
+        let bytes = response.to_bytes(asked.max_referral_level);
+        if bytes.len() <= request.max_output_response as usize {
+            return Ok((bytes, NtStatus::SUCCESS));
+        }
+        response.targets.pop();
+    }
+    Ok((Vec::new(), NtStatus::BUFFER_OVERFLOW))
 }
