@@ -176,9 +176,12 @@ async fn fill(
         marked.push(settings);
         names.push(name);
     }
-    for (name, settings) in names.into_iter().zip(marked) {
+    for ((name, mut settings), share) in names.into_iter().zip(marked).zip(beginning.shares) {
         let what = format!("share {name:?}");
-        let options = store.with_state(State::options_of_new_share);
+        let mut options = store.with_state(State::options_of_new_share);
+        if let Some(preset) = share.preset {
+            options.extend(crate::admin::shares::apply_preset(preset, &mut settings));
+        }
         let definition = ShareDefinition::Add {
             name,
             config: ShareConfig::new(settings, options),

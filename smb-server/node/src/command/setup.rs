@@ -83,8 +83,11 @@ pub struct SetupArgs {
     /// Where their passwords come from.
     #[command(flatten)]
     pub passwords: PasswordArgs,
-    /// A share of the new cluster (repeatable)
-    #[arg(long = "share", value_name = "NAME=DIR[,ca][,scaleout][,encrypt]")]
+    /// A share of the new cluster (repeatable). USE: as for `share add --for`
+    #[arg(
+        long = "share",
+        value_name = "NAME=DIR[,for=USE][,ca][,scaleout][,encrypt]"
+    )]
     pub shares: Vec<ShareArg>,
     /// Do not start or enable the service
     #[arg(long)]
@@ -271,7 +274,7 @@ fn goal(args: &SetupArgs) -> Result<Goal, Failure> {
     let administrators = args.passwords.accounts(&users)?;
     let mut shares = args.shares.clone();
     if shares.is_empty() && std::io::stdin().is_terminal() {
-        let question = "Its first share, like files=/srv/files, or vms=/srv/vms,ca for virtual machines (empty: add one later)";
+        let question = "Its first share, like files=/srv/files,for=office or vms=/srv/vms,for=hyper-v (empty: add one later)";
         let share = ask_until(question, "--share NAME=DIR", |text| {
             if text.is_empty() {
                 return Ok(None);

@@ -5,7 +5,8 @@ use std::path::Path;
 use admin_api::{
     answer::{Done, Named},
     shares::{
-        AclChange, AclStep, Added, CoherenceView, EntryView, ShareOptions, ShareSet, ShareView,
+        AclChange, AclStep, Added, CoherenceView, EntryView, Preset, ShareOptions, ShareSet,
+        ShareView,
     },
 };
 use clap::{Args, Subcommand};
@@ -74,6 +75,10 @@ pub struct ShareArgs {
     /// The share; the directory must exist on every node
     #[arg(value_name = "NAME=DIR[,ca][,scaleout][,encrypt]")]
     pub share: ShareArg,
+    /// Set the options that suit a use: hyper-v, sql, office, homes or time-machine. --set overrides
+    /// them
+    #[arg(long = "for", value_name = "USE")]
+    pub preset: Option<Preset>,
     /// A description
     #[arg(long, default_value = "")]
     pub comment: String,
@@ -183,7 +188,7 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
     match command {
         ShareCommand::Add(args) => add(args),
         ShareCommand::Set(args) => {
-            let mut options = options(&args.options)?;
+            let mut options = options(None, &args.options)?;
             // The node checks directories of its own machine.
             if let Some(path) = options.path.as_mut().filter(|_| args.at.node.is_none()) {
                 *path = existing(Path::new(path))?.display().to_string();
@@ -276,8 +281,8 @@ fn coherence(found: &CoherenceView) -> String {
     )
 }
 
-fn options(words: &[String]) -> Result<ShareOptions, Failure> {
-    let mut options = ShareOptions::default();
+fn options(preset: Option<Preset>, words: &[String]) -> Result<ShareOptions, Failure> {
+    let mut options = preset.map(Preset::options).unwrap_or_default();
     for word in words {
         let (name, value) = word
             .split_once('=')
@@ -297,7 +302,7 @@ fn add(args: &ShareArgs) -> Result<(), Failure> {
     } else {
         settings(&args.share)?
     };
-    let options = options(&args.options)?;
+    let options = options(args.preset.or(args.share.preset), &args.options)?;
     if options.path.is_some() {
         let name = &args.share.name;
         return Err(Failure::new(

@@ -113,6 +113,9 @@ pub struct ShareArg {
     pub scaleout: bool,
     /// Sessions must encrypt.
     pub encrypt: bool,
+    /// `for=USE`: further options.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preset: Option<admin_api::shares::Preset>,
 }
 
 impl std::str::FromStr for ShareArg {
@@ -131,6 +134,7 @@ impl std::str::FromStr for ShareArg {
             ca: false,
             scaleout: false,
             encrypt: false,
+            preset: None,
         };
         let mut kept = rest.unwrap_or(name);
         while let Some((before, option)) = kept.rsplit_once(',') {
@@ -138,11 +142,14 @@ impl std::str::FromStr for ShareArg {
                 "ca" => share.ca = true,
                 "scaleout" => share.scaleout = true,
                 "encrypt" => share.encrypt = true,
+                _ if let Some(name) = option.strip_prefix("for=") => {
+                    share.preset = Some(name.parse()?)
+                }
                 _ if rest.is_some() => break,
                 other => {
                     return Err(format!(
-                        "{other:?} is not a share option: valid options are ca, scaleout and \
-                         encrypt"
+                        "{other:?} is not a share option: valid options are ca, scaleout, \
+                         encrypt and for=USE"
                     ));
                 }
             }
@@ -157,6 +164,10 @@ impl std::str::FromStr for ShareArg {
             return Err(
                 "the share has no name: write NAME[=DIR][,ca][,scaleout][,encrypt]".to_owned(),
             );
+        }
+        if let Some(options) = share.preset.map(admin_api::shares::Preset::options) {
+            share.ca |= options.ca == Some(true);
+            share.scaleout |= options.scaleout == Some(true);
         }
         if share.scaleout && !share.ca {
             return Err("scaleout needs ca: write NAME,ca,scaleout".to_owned());

@@ -172,7 +172,10 @@ pub struct InitArgs {
     #[arg(long, value_name = "FILE")]
     pub users_file: Option<PathBuf>,
     /// A share (repeatable)
-    #[arg(long = "share", value_name = "NAME=DIR[,ca][,scaleout][,encrypt]")]
+    #[arg(
+        long = "share",
+        value_name = "NAME=DIR[,for=USE][,ca][,scaleout][,encrypt]"
+    )]
     pub shares: Vec<ShareArg>,
     /// Print JSON
     #[arg(long)]

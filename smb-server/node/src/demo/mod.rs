@@ -233,6 +233,7 @@ async fn create(
             ca,
             scaleout: false,
             encrypt: false,
+            preset: None,
         };
         shares = vec![share("share", true), share("plain", false)];
     }

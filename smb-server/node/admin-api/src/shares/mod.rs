@@ -3,6 +3,7 @@
 mod basic;
 mod features;
 mod options;
+mod preset;
 
 pub use basic::{OPTION_NAMES, ShareOptions, ShareView, option_info};
 pub use features::{AUDITED, FeatureChange, OFFLINE_CACHING, ShareFeatures};
@@ -10,6 +11,7 @@ pub use options::{
     AclChange, AclStep, BreakTimeoutChoice, CA_TIMEOUT_S_MAX, EntryView, ShareSet, ShareUpdate,
     directory_mode_of, mode_of,
 };
+pub use preset::Preset;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};

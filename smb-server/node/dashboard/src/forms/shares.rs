@@ -4,7 +4,8 @@ use admin_api::{
     answer::Named,
     quotas::{QuotaSet, QuotasView},
     shares::{
-        AclChange, AclStep, EntryView, OPTION_NAMES, ShareOptions, ShareSet, ShareView, option_info,
+        AclChange, AclStep, EntryView, OPTION_NAMES, Preset, ShareOptions, ShareSet, ShareView,
+        option_info,
     },
     size,
     snapshots::{METHODS, SnapshotCreate, SnapshotRemove, SnapshotSchedule},
@@ -87,7 +88,11 @@ pub(super) async fn form(
 
 fn add() -> Form {
     let body = |values: &Values<'_>| {
-        let mut options = ShareOptions::default();
+        let preset = values
+            .optional("for")
+            .map(|name| name.parse())
+            .transpose()?;
+        let mut options = preset.map(Preset::options).unwrap_or_default();
         values.changed(&OPTION_NAMES, |name, value| options.set(name, value))?;
         Ok(ShareView {
             create_directory: values.optional("create").is_some(),
@@ -104,9 +109,15 @@ fn add() -> Form {
         1,
         create.help("All users may then write to it, as far as the share permissions allow."),
     );
+    let uses = [("", "Only the options below")]
+        .into_iter()
+        .chain(Preset::ALL.map(Preset::names));
+    let uses = uses.map(|(name, label)| (name.to_owned(), label.to_owned()));
+    let preset = Input::new("for", "Use", Kind::Choice(uses.collect()))
+        .help("Adds the options that suit this use, such as continuous availability for Hyper-V.");
     let form = Form::new("Add a share", ("Add", "/api/v1/shares"), body)
         .says("Every user may connect, unless you restrict access below.")
-        .asks([Input::new("name", "Name", Kind::Required)])
+        .asks([Input::new("name", "Name", Kind::Required), preset])
         .asks(inputs);
     Form {
         is_folded: true,

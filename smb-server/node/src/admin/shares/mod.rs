@@ -4,15 +4,18 @@ mod commit;
 mod directory;
 mod features;
 mod options;
+mod preset;
 mod remote;
 mod restripe;
 mod view;
 mod volume;
 
 pub(in crate::admin) use options::on_disk as user_on_disk;
+pub(crate) use preset::apply as apply_preset;
 pub use remote::RemoteShares;
 pub(in crate::admin) use restripe::{last_restripe, path_in_share, restripe};
 pub(in crate::admin) use view::troubles;
+
 use view::view;
 
 use std::{

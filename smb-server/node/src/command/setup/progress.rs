@@ -121,6 +121,7 @@ fn options<'a>(
         ] {
             line += if is_on { word } else { "" };
         }
+        line.extend(share.preset.map(|it| format!(",for={}", it.names().0)));
         lines.push(line);
     }
     lines.join("\n")

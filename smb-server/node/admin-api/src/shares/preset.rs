@@ -1,0 +1,111 @@
+//! The options that suit a kind of use: `share add --for`.
+
+use serde::{Deserialize, Serialize};
+
+use super::ShareOptions;
+
+/// What a new share is for. Only the options that it sets are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Preset {
+    /// Virtual machines.
+    HyperV,
+    /// Databases.
+    Sql,
+    /// Documents that people share.
+    Office,
+    /// A folder for each user.
+    Homes,
+    /// Backups of Macs.
+    TimeMachine,
+}
+
+impl Preset {
+    /// All of them.
+    pub const ALL: [Self; 5] = [
+        Self::HyperV,
+        Self::Sql,
+        Self::Office,
+        Self::Homes,
+        Self::TimeMachine,
+    ];
+
+    /// Its name on the command line, and its label.
+    #[must_use]
+    pub const fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Self::HyperV => ("hyper-v", "Hyper-V"),
+            Self::Sql => ("sql", "SQL Server"),
+            Self::Office => ("office", "Office files"),
+            Self::Homes => ("homes", "Home folders"),
+            Self::TimeMachine => ("time-machine", "Time Machine"),
+        }
+    }
+
+    /// The names and values of its options.
+    #[must_use]
+    pub const fn values(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            // A scale-out share grants only read leases, so no host waits for the cache of a host
+            // that has lost power.
+            Self::HyperV | Self::Sql => {
+                &[("ca", "on"), ("scaleout", "on"), ("offline-caching", "off")]
+            }
+            Self::Office => &[
+                ("access-based-enumeration", "on"),
+                ("recycle", "on"),
+                ("recycle-days", "30"),
+            ],
+            Self::Homes => &[
+                ("home-folders", "on"),
+                ("recycle", "on"),
+                ("recycle-days", "30"),
+            ],
+            Self::TimeMachine => &[("time-machine", "on"), ("home-folders", "on")],
+        }
+    }
+
+    /// Its options.
+    #[must_use]
+    pub fn options(self) -> ShareOptions {
+        let mut options = ShareOptions::default();
+        for (name, value) in self.values() {
+            options.set(name, value).expect("a test sets each preset");
+        }
+        options
+    }
+}
+
+impl std::str::FromStr for Preset {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let letters = |name: &str| name.replace(['-', '_', ' '], "").to_lowercase();
+        let found = Self::ALL
+            .into_iter()
+            .find(|it| letters(it.names().0) == letters(text));
+        let names = Self::ALL.map(|it| it.names().0).join(", ");
+        found.ok_or_else(|| format!("{text:?} is not a use of a share: write one of {names}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_preset_is_valid_and_in_the_manual() {
+        let page = include_str!("../../../../../docs/operations/shares.md");
+        for preset in Preset::ALL {
+            let name = preset.names().0;
+            assert_eq!(name.to_uppercase().replace('-', "").parse(), Ok(preset));
+            assert_ne!(preset.options(), ShareOptions::default());
+            let values = preset
+                .values()
+                .iter()
+                .map(|(name, value)| format!("{name}={value}"));
+            let row = format!("| `{name}` | `{}` |", values.collect::<Vec<_>>().join(" "));
+            assert!(page.contains(&row), "{row}");
+        }
+    }
+}
