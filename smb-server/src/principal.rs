@@ -39,13 +39,23 @@ pub enum PrincipalKind {
 }
 
 /// Accounts that exist on every server and are in no list of accounts (MS-DTYP 2.4.2.4).
-fn well_known() -> [(&'static str, &'static str, Sid); 8] {
+fn well_known() -> [(&'static str, &'static str, Sid); 18] {
     [
         ("", "Everyone", Sid::everyone()),
         (AUTHORITY, "Authenticated Users", Sid::authenticated_users()),
         (AUTHORITY, "Anonymous Logon", Sid::anonymous()),
         (AUTHORITY, "Network", Sid::network()),
         (AUTHORITY, "System", Sid::system()),
+        (AUTHORITY, "Dialup", Sid::new(5, &[1])),
+        (AUTHORITY, "Batch", Sid::new(5, &[3])),
+        (AUTHORITY, "Interactive", Sid::new(5, &[4])),
+        (AUTHORITY, "Service", Sid::new(5, &[6])),
+        (AUTHORITY, "Self", Sid::new(5, &[10])),
+        (AUTHORITY, "Restricted", Sid::new(5, &[12])),
+        (AUTHORITY, "Remote Interactive Logon", Sid::new(5, &[14])),
+        (AUTHORITY, "This Organization", Sid::new(5, &[15])),
+        (AUTHORITY, "Local Service", Sid::new(5, &[19])),
+        (AUTHORITY, "Network Service", Sid::new(5, &[20])),
         ("", "Creator Owner", Sid::creator_owner()),
         ("", "Creator Group", Sid::creator_group()),
         ("", "Owner Rights", Sid::owner_rights()),

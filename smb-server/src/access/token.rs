@@ -14,6 +14,8 @@ use crate::principal::RID_NONE;
 
 /// A group that an operator may add: its members make symbolic links and junctions.
 const LINK_CREATORS: &str = "link-creators";
+/// The members of a group with this name have SeSecurityPrivilege.
+const SACL_MANAGERS: &str = "sacl-managers";
 
 /// Privileges (MS-LSAD 3.1.1.2.1), as far as a file server asks for them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -309,10 +311,11 @@ fn privileges_of(groups: &BTreeSet<Sid>) -> Privileges {
 
 /// The privileges that an operator gives by the name of a group.
 fn granted_to(state: &State, groups: &BTreeSet<Sid>) -> Privileges {
-    match state.group_by_name(LINK_CREATORS) {
-        Some(group) if groups.contains(&group.sid) => Privileges::CREATE_SYMBOLIC_LINK,
+    let of = |name, privilege| match state.group_by_name(name) {
+        Some(group) if groups.contains(&group.sid) => privilege,
         _ => Privileges::NONE,
-    }
+    };
+    of(LINK_CREATORS, Privileges::CREATE_SYMBOLIC_LINK).and(of(SACL_MANAGERS, Privileges::SECURITY))
 }
 
 /// The group "None" of the account's domain.

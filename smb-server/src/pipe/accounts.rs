@@ -56,6 +56,23 @@ impl Accounts {
 }
 
 impl Accounts {
+    /// BUILTIN, the cluster or its domain: their own names can be looked up, too.
+    fn domain_itself(&self, is_wanted: impl Fn(&Domain) -> bool) -> Option<Account> {
+        let built_in = Domain {
+            name: "BUILTIN".to_owned(),
+            sid: to_rpc(&Sid::new(5, &[32])),
+        };
+        let domain = [built_in, self.account_domain(), self.primary_domain()]
+            .into_iter()
+            .find(is_wanted)?;
+        Some(Account {
+            name: domain.name.clone(),
+            sid: domain.sid.clone()?,
+            kind: AccountKind::Unknown,
+            domain,
+        })
+    }
+
     /// Asks the domain for what was not found here.
     async fn completed<T>(
         &self,
@@ -134,6 +151,11 @@ impl AccountProvider for Accounts {
         }
     }
 
+    fn dns_domain(&self) -> Option<String> {
+        self.store
+            .with_state(|state| Some(state.domain()?.realm.to_lowercase()))
+    }
+
     fn account_domain(&self) -> Domain {
         self.store.with_state(|state| {
             let cluster = state.cluster();
@@ -155,6 +177,7 @@ impl AccountProvider for Accounts {
                 self.store
                     .with_state(|state| principal::by_sid(state, sid))
                     .and_then(account)
+                    .or_else(|| self.domain_itself(|it| it.sid == to_rpc(sid)))
                     .or_else(|| self.with_session(|user| user.sid == *sid))
             };
             let found = sids.iter().map(|sid| here(sid.as_ref()?)).collect();
@@ -171,6 +194,11 @@ impl AccountProvider for Accounts {
                 self.store
                     .with_state(|state| principal::by_name(state, name))
                     .and_then(account)
+                    .or_else(|| {
+                        self.domain_itself(|it| {
+                            it.name.eq_ignore_ascii_case(name.trim_end_matches('\\'))
+                        })
+                    })
                     .or_else(|| self.with_session(|user| user.name.eq_ignore_ascii_case(name)))
             };
             let found = names.iter().map(here).collect();

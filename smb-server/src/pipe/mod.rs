@@ -1,5 +1,5 @@
-//! The pipes of IPC$ over the RPC runtime: `lsarpc`, `samr`, `srvsvc`, `wkssvc`, `FssagentRpc` and
-//! `epmapper`, fed by WRITE, READ and FSCTL_PIPE_TRANSCEIVE.
+//! The pipes of IPC$ over the RPC runtime: `lsarpc`, `samr`, `srvsvc`, `winreg`, `wkssvc`,
+//! `FssagentRpc` and `epmapper`, fed by WRITE, READ and FSCTL_PIPE_TRANSCEIVE.
 //!
 //! Knows nothing of NDR; the services are the runtime's, the shares come from the records.
 
@@ -17,11 +17,13 @@ use dcerpc_rs::{
     EndpointMap, InterfaceSet, PipeAssociation, PipeRead, SyntaxId,
     epm::{Endpoint, EndpointMapper, ServedAt},
     interface::{
+        dssetup::{self, DSSETUP},
         fsrvp::{FSRVP, FsrvpStub},
         lsarpc::{self, LSARPC},
         mgmt::managed_as,
         samr::{self, SAMR},
         srvsvc::{self, SRVSVC},
+        winreg::{Registry, WINREG},
         wkssvc::{self, WKSSVC},
     },
     pipe::PipeConfig,
@@ -47,11 +49,13 @@ pub use crate::share_maker::ShareMaker;
 const PATIENCE: Duration = Duration::from_millis(20);
 
 /// The services behind pipes: pipe, interface, and what the endpoint mapper says about it.
-const SERVICES: [(&str, SyntaxId, &str); 5] = [
+const SERVICES: [(&str, SyntaxId, &str); 7] = [
     ("FssagentRpc", FSRVP, "file server VSS agent"),
     ("lsarpc", LSARPC, "local security authority"),
+    ("lsarpc", DSSETUP, "directory services setup"),
     ("samr", SAMR, "security account manager"),
     ("srvsvc", SRVSVC, "server service"),
+    ("winreg", WINREG, "remote registry"),
     ("wkssvc", WKSSVC, "workstation service"),
 ];
 /// The pipe of the endpoint mapper.
@@ -96,9 +100,12 @@ pub(crate) fn association<'a>(caller: &dyn Caller, pipe: &'a Pipe) -> &'a PipeAs
         let provider = Arc::new(Provider::new(caller.server(), Arc::clone(&opener)));
         let services = match (pipe.name.as_str(), caller.server().endpoints.get()) {
             (MAPPER, Some(map)) => EndpointMapper::new(Arc::clone(map)).into(),
-            ("lsarpc", _) => InterfaceSet::new().with(Arc::new(lsarpc::interface(Arc::new(
-                Accounts::new(caller.server(), opener.clone()),
-            )))),
+            ("lsarpc", _) => {
+                let accounts = Arc::new(Accounts::new(caller.server(), opener.clone()));
+                InterfaceSet::from(lsarpc::interface(accounts.clone()))
+                    .with(Arc::new(dssetup::interface(accounts)))
+            }
+            ("winreg", _) => Registry.into(),
             ("samr", _) => InterfaceSet::new().with(Arc::new(samr::interface(Arc::new(
                 Accounts::new(caller.server(), opener.clone()),
             )))),

@@ -3,6 +3,7 @@
 //! [`AccountProvider`].
 
 pub mod declaration;
+mod policy;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -16,7 +17,7 @@ use self::declaration::{
     PolicyRequest, ReferencedDomains, Sids2Answer, SidsAnswer, SidsRequest, TranslatedName,
     TranslatedNameEx, TranslatedSid, TranslatedSidEx, TranslatedSidEx2, UserAnswer, UserRequest,
 };
-use super::{CallContext, Interface};
+use super::{CallContext, Extended, Interface};
 use crate::association::ContextHandle;
 use crate::fault::Fault;
 use crate::ndr::{CountedText, RpcSid, WireEnum};
@@ -37,6 +38,7 @@ const STATUS_NONE_MAPPED: u32 = 0xC000_0073;
 const ACCOUNTS_MAX: usize = 1000;
 /// No domain is referred to.
 const NO_DOMAIN: u32 = u32::MAX;
+const SID_TYPE_DOMAIN: WireEnum = WireEnum(3);
 
 /// SID_NAME_USE.
 // MS-LSAT 2.2.13
@@ -69,7 +71,7 @@ pub struct Domain {
     pub sid: Option<RpcSid>,
 }
 
-/// An account with its name.
+/// An account with its name. With the SID of its domain, it is that domain itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
     /// Where it belongs.
@@ -90,6 +92,11 @@ pub trait AccountProvider: Send + Sync {
     /// The domain that the server belongs to.
     fn primary_domain(&self) -> Domain;
 
+    /// The DNS name of that domain; None in a workgroup.
+    fn dns_domain(&self) -> Option<String> {
+        None
+    }
+
     /// The server as the domain of its own accounts.
     fn account_domain(&self) -> Domain;
 
@@ -102,7 +109,7 @@ pub trait AccountProvider: Send + Sync {
 
 /// The local security authority over a provider, as an interface.
 pub fn interface(provider: Arc<dyn AccountProvider>) -> impl Interface {
-    LsarpcStub(Arc::new(Service { provider }))
+    Extended(LsarpcStub(Arc::new(Service { provider })), policy::call)
 }
 
 struct Service {
@@ -175,25 +182,30 @@ fn information(domain: Domain) -> DomainInformation {
     }
 }
 
+fn is_domain(account: &Account) -> bool {
+    account.domain.sid.as_ref() == Some(&account.sid)
+}
+
 fn kind(account: Option<&Account>) -> WireEnum {
-    account
-        .map_or(AccountKind::Unknown, |account| account.kind)
-        .to_wire()
+    match account {
+        None => AccountKind::Unknown.to_wire(),
+        Some(account) if is_domain(account) => SID_TYPE_DOMAIN,
+        Some(account) => account.kind.to_wire(),
+    }
 }
 
 fn relative_id(account: Option<&Account>) -> u32 {
-    account.and_then(|account| account.sid.last()).unwrap_or(0)
+    match account {
+        Some(account) if is_domain(account) => u32::MAX,
+        _ => account.and_then(|account| account.sid.last()).unwrap_or(0),
+    }
 }
 
 impl Service {
     /// A policy for a caller that has said who it is.
     // windows: RestrictAnonymous, on since Windows Server 2003.
     fn opened(context: &CallContext) -> Result<HandleAnswer, Fault> {
-        let is_known = context
-            .identity
-            .as_ref()
-            .is_some_and(|identity| !identity.is_anonymous);
-        Ok(if is_known {
+        Ok(if context.is_authenticated() {
             HandleAnswer {
                 handle: context.association.open_handle(|| {})?,
                 status: STATUS_OK,

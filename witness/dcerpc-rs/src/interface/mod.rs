@@ -3,11 +3,13 @@
 //! servers have besides their own.
 
 mod declare;
+pub mod dssetup;
 pub mod fsrvp;
 pub mod lsarpc;
 pub mod mgmt;
 pub mod samr;
 pub mod srvsvc;
+pub mod winreg;
 pub mod wkssvc;
 
 use std::net::SocketAddr;
@@ -45,6 +47,13 @@ pub struct CallContext {
     pub peer: Option<SocketAddr>,
     /// Which of our addresses it came to.
     pub local: Option<SocketAddr>,
+}
+
+impl CallContext {
+    /// Tells whether the caller has authenticated as a user.
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.identity.as_ref().is_some_and(|it| !it.is_anonymous)
+    }
 }
 
 #[cfg(test)]
@@ -86,6 +95,25 @@ pub trait Interface: Send + Sync {
     /// Executes one operation: request stub in, response stub out, both in the transfer syntax of
     /// the context.
     fn call(&self, opnum: u16, stub: Vec<u8>, context: CallContext) -> CallFuture;
+}
+
+/// An interface with operations that its server trait lacks. A new method there would break those
+/// who implement the trait. The function answers first; None leaves the call to the interface.
+struct Extended<I>(I, fn(&I, u16, &[u8], CallContext) -> Option<CallFuture>);
+
+impl<I: Interface> Interface for Extended<I> {
+    fn syntax(&self) -> SyntaxId {
+        self.0.syntax()
+    }
+
+    fn speaks(&self, transfer: TransferSyntax) -> bool {
+        self.0.speaks(transfer)
+    }
+
+    fn call(&self, opnum: u16, stub: Vec<u8>, context: CallContext) -> CallFuture {
+        self.1(&self.0, opnum, &stub, context.clone())
+            .unwrap_or_else(|| self.0.call(opnum, stub, context))
+    }
 }
 
 /// The interfaces of one endpoint.

@@ -6,6 +6,7 @@
 mod change;
 pub mod declaration;
 mod in_use;
+mod new_share;
 mod share_info;
 pub mod use_declaration;
 
@@ -118,10 +119,11 @@ pub trait ShareProvider: Send + Sync {
 
 /// The server service over a provider, as an interface.
 pub fn interface(provider: Arc<dyn ShareProvider>) -> impl Interface {
-    SrvsvcStub(Arc::new(Service {
+    let service = Service {
         provider,
         uses: None,
-    }))
+    };
+    super::Extended(SrvsvcStub(Arc::new(service)), new_share::call)
 }
 
 /// The same; it also tells administrators who uses the server, and ends what they want ended.
@@ -129,10 +131,11 @@ pub fn interface_with_uses(
     provider: Arc<dyn ShareProvider>,
     uses: Arc<dyn UseProvider>,
 ) -> impl Interface {
-    SrvsvcStub(Arc::new(Service {
+    let service = Service {
         provider,
         uses: Some(uses),
-    }))
+    };
+    super::Extended(SrvsvcStub(Arc::new(service)), new_share::call)
 }
 
 struct Service {
