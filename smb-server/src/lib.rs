@@ -51,6 +51,7 @@ pub mod state;
 pub mod store;
 pub mod timer;
 pub mod transport;
+pub mod unsupported;
 
 pub use blocking::blocking;
 pub use clock::{Clock, SystemClock};

@@ -35,6 +35,8 @@ pub const COMPRESSION_SAVED: &str = "smb_compression_saved_bytes_total";
 pub const RDMA_BYTES: &str = "smb_rdma_transferred_bytes_total";
 /// QUIC handshakes, by result.
 pub const QUIC_HANDSHAKES: &str = "smb_quic_handshakes_total";
+/// Requests for something that this server lacks, by `kind`.
+pub const UNSUPPORTED: &str = "smb_unsupported_requests_total";
 /// Sessions that exist now.
 pub const SESSIONS: &str = "smb_sessions";
 /// Requests held because the node had lost its right to answer.

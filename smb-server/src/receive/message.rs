@@ -252,7 +252,7 @@ async fn one(ctx: &mut RequestContext, signature: Signature) -> Result<(), Disco
             return Err(Disconnect::because(refusal.because));
         }
         Err(refusal) => {
-            tracing::debug!(command = command.name(), status = %refusal.status, because = refusal.because, "refused");
+            ctx.log_refusal(&refusal);
             Response::refused(&refusal, ctx.connection.dialect())
         }
     };

@@ -24,6 +24,7 @@ pub mod query_info;
 mod quota;
 mod rdma;
 pub mod read;
+mod refusals;
 pub mod session_setup;
 pub mod set_info;
 mod storage_error;

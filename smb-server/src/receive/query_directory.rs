@@ -48,10 +48,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     // The POSIX class needs of an entry what this one does.
     let class = DirectoryClass::from_wire(request.information_class);
     let Some(class) = class.or(is_posix.then_some(DirectoryClass::Directory)) else {
-        return Err(Refusal::new(
-            NtStatus::INVALID_INFO_CLASS,
-            "no class of directories",
-        ));
+        return Err(ctx.unknown_class("directory", request.information_class));
     };
     if !open.is_directory {
         return Err(Refusal::invalid("not a directory"));

@@ -79,6 +79,7 @@ pub mod limits;
 pub mod ndr;
 pub mod pdu;
 pub mod syntax;
+pub mod unserved;
 
 mod budget;
 mod small_map;

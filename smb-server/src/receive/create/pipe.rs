@@ -15,6 +15,7 @@ use crate::{
     receive::RequestContext,
     send::Response,
     state::{Open, OpenKind, Pipe, Transport, open::OpenParts},
+    unsupported::Unsupported,
 };
 
 /// What Windows says a pipe instance has allocated.
@@ -33,7 +34,11 @@ pub(super) fn open(ctx: &mut RequestContext, request: &CreateRequest) -> Result<
         request.create_disposition,
         CreateDisposition::Open | CreateDisposition::OpenIf
     );
-    if !crate::pipe::is_served(&ctx.server, name) || !opens {
+    let is_served = crate::pipe::is_served(&ctx.server, name);
+    if !is_served {
+        Unsupported::Pipe.report(name, ctx.connection.peer);
+    }
+    if !is_served || !opens {
         return Err(Refusal::new(
             NtStatus::OBJECT_NAME_NOT_FOUND,
             "no such pipe",

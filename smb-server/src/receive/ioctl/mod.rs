@@ -30,7 +30,7 @@ use smb_proto::{
 use smb_types::{FileId, NtStatus};
 
 use super::RequestContext;
-use crate::{error::Refusal, fs, send::Response, state::Open};
+use crate::{error::Refusal, fs, send::Response, state::Open, unsupported::Unsupported};
 
 /// What a code answers: the output buffer and SUCCESS or BUFFER_OVERFLOW.
 type Output = (Vec<u8>, NtStatus);
@@ -85,7 +85,7 @@ async fn without_file(
         code::DFS_GET_REFERRALS | code::DFS_GET_REFERRALS_EX => {
             reply(request, dfs::referral(ctx, request)?)
         }
-        _ => Err(unknown()),
+        _ => Err(unsupported(ctx, request.ctl_code)),
     }
 }
 
@@ -103,7 +103,7 @@ async fn with_file(
         return match request.ctl_code {
             code::PIPE_TRANSCEIVE => pipe::transceive(ctx, open, request).await,
             code::PIPE_PEEK => pipe::peek(ctx, open, request),
-            _ => Err(unknown()),
+            _ => Err(unsupported(ctx, request.ctl_code)),
         };
     }
     let done = |result: Result<(), Refusal>| result.map(|()| (Vec::new(), NtStatus::SUCCESS));
@@ -137,15 +137,13 @@ async fn with_file(
         code::SET_INTEGRITY_INFORMATION | code::SET_INTEGRITY_INFORMATION_EX => {
             done(integrity::set(ctx, open, request).await)
         }
-        other => {
-            tracing::debug!(
-                code = other,
-                name = code::name(other),
-                "an unknown control code"
-            );
-            Err(unknown())
-        }
+        _ => Err(unsupported(ctx, request.ctl_code)),
     }
+}
+
+fn unsupported(ctx: &RequestContext, code: u32) -> Refusal {
+    Unsupported::Fsctl.report(format_args!("{code:#010x}"), ctx.connection.peer);
+    unknown()
 }
 
 /// Clients take this for "the feature is absent".

@@ -121,10 +121,7 @@ pub(super) fn query(
             whole(statvfs(&for_user()?).to_bytes(), request)
         }
         fs::FS_LABEL => Err(Refusal::new(NtStatus::NOT_SUPPORTED, "a class to set only")),
-        _ => Err(Refusal::new(
-            NtStatus::INVALID_INFO_CLASS,
-            "no such class of file systems",
-        )),
+        _ => Err(ctx.unknown_class("file system", request.information_class)),
     }
 }
 

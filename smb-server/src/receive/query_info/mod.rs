@@ -46,10 +46,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         }
         InfoType::File => {
             let Some(class) = FileClass::from_wire(request.information_class) else {
-                return Err(Refusal::new(
-                    NtStatus::INVALID_INFO_CLASS,
-                    "no such file class",
-                ));
+                return Err(ctx.unknown_class("file", request.information_class));
             };
             match open.pipe() {
                 Some(pipe) => pipe::query(&open, pipe, class, &request)?,

@@ -38,10 +38,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     match request.info_type {
         InfoType::File => {
             let Some(class) = FileClass::from_wire(request.information_class) else {
-                return Err(Refusal::new(
-                    NtStatus::INVALID_INFO_CLASS,
-                    "no such file class",
-                ));
+                return Err(ctx.unknown_class("file", request.information_class));
             };
             if open.pipe().is_some() {
                 set_pipe(class, &request.buffer)?;

@@ -56,6 +56,7 @@ impl Connection {
             return ContextResult::features(features & FEATURES);
         }
         let Some(interface) = self.config.interfaces.find(&element.abstract_syntax) else {
+            crate::unserved::report(element.abstract_syntax, None, self.config.peer);
             return ContextResult::refused(Reason::ABSTRACT_SYNTAX);
         };
         let Some(transfer) = self.choose_transfer(index, elements, interface.as_ref()) else {

@@ -39,6 +39,7 @@ pub fn run(
     let begun = catch_unwind(AssertUnwindSafe(|| {
         call.interface.call(call.opnum, call.stub, context)
     }));
+    let (interface, opnum, peer) = (call.interface.syntax(), call.opnum, config.peer);
     async move {
         let _reservation = reservation;
         let mut pending = begun.unwrap_or_else(|panic| resume_unwind(panic));
@@ -47,6 +48,9 @@ pub fn run(
             result = &mut pending => result,
             interruption = interruption.wait_unless_own() => Err(interruption.fault()),
         };
+        if result == Err(Fault::OPNUM_OUT_OF_RANGE) {
+            crate::unserved::report(interface, Some(opnum), peer);
+        }
         (call_id, result)
     }
 }

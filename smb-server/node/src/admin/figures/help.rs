@@ -251,6 +251,10 @@ pub const HELP: &[(&str, &str)] = &[
         "Bytes that SMB Direct has moved by RDMA READ and RDMA WRITE",
     ),
     (
+        smb::UNSUPPORTED,
+        "Unsupported requests, by kind: interface, opnum, pipe, fsctl or info_class",
+    ),
+    (
         smb::QUIC_HANDSHAKES,
         "QUIC handshakes, by result: ok, failed, denied, retry or overload",
     ),
