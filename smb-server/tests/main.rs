@@ -44,4 +44,5 @@ mod symlinks;
 mod tree_connect;
 mod vanished;
 mod versions;
-mod windows_recordings;
+mod windows_backup;
+mod windows_disks;

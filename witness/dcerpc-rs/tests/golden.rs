@@ -378,42 +378,39 @@ fn a_backup_between_sambas_client_and_server() {
     assert_eq!(same::<vss::DeleteRequest>("delete in").copy, copy);
 }
 
+/// Windows makes its backups in NDR64, where pointers and the lengths of strings have 64 bits.
+// MS-RPCE 2.2.5
 #[test]
-fn a_backup_between_windows_machines() {
+fn a_backup_in_ndr64() {
     use dcerpc_rs::interface::fsrvp as vss;
 
-    fn same<P: Parameters>(name: &str) -> P {
-        let stub = &vectors::named(include_str!("vectors/fsrvp-windows.hex"))[name];
-        let parameters = P::from_stub(stub, TransferSyntax::Ndr64).unwrap();
-        let mut ours = parameters.to_stub(TransferSyntax::Ndr64);
-        if name == "mapping out" {
-            // Windows gives all pointers one number; any but 0 will do.
-            (ours[48], ours[56]) = (0, 0);
-        }
-        assert_eq!(&ours, stub, "{name}");
+    fn same<P: Parameters>(parts: &[&[u8]]) -> P {
+        let parameters = P::from_stub(&parts.concat(), TransferSyntax::Ndr64).unwrap();
+        assert_eq!(parameters.to_stub(TransferSyntax::Ndr64), parts.concat());
         parameters
     }
+    let wide =
+        |numbers: &[u64]| -> Vec<u8> { numbers.iter().flat_map(|it| it.to_le_bytes()).collect() };
+    let text = &[&wide(&[4, 0, 4])[..], b"v\0m\0s\0\0\0"].concat();
+    let (set, copy, status, pointer) = (&[1; 16], &[2; 16], &[0; 4], 0x2_0000);
+    assert_eq!(same::<vss::PathRequest>(&[text]).share, "vms");
+    let supported: vss::SupportedAnswer = same(&[&wide(&[1, pointer]), text, status]);
+    assert_eq!(supported.owner.unwrap(), "vms");
     assert_eq!(
-        same::<vss::PathRequest>("supported in").share,
-        r"\\SUT\SHAREFOLDER\"
+        same::<vss::AddRequest>(&[copy, set, text]).set.as_bytes(),
+        set
     );
     assert_eq!(
-        same::<vss::SupportedAnswer>("supported out").owner.unwrap(),
-        "SUT"
+        same::<vss::MappingRequest>(&[copy, set, text, &[1, 0, 0, 0]])
+            .copy
+            .as_bytes(),
+        copy
     );
-    assert_eq!(same::<vss::VersionAnswer>("version out").max, 1);
-    assert_eq!(same::<vss::ContextRequest>("context in").context, 9);
-    let [set, copy] = ["start out", "add out"].map(|name| same::<vss::IdAnswer>(name).id);
-    assert_eq!(same::<vss::AddRequest>("add in").set, set);
-    assert_eq!(same::<vss::TimedRequest>("commit in").timeout_ms, 60_000);
-    assert_eq!(same::<vss::MappingRequest>("mapping in").copy, copy);
-    let vss::MappingDetail::Level1(Some(mapping)) =
-        same::<vss::MappingAnswer>("mapping out").mapping
-    else {
+    let fields = wide(&[pointer + 4, pointer + 8, 77]);
+    let answer: vss::MappingAnswer =
+        same(&[&wide(&[1, pointer]), set, copy, &fields, text, text, status]);
+    let vss::MappingDetail::Level1(Some(mapping)) = answer.mapping else {
         panic!("no mapping")
     };
-    assert_eq!(
-        mapping.exposed.unwrap().to_lowercase(),
-        format!("sharefolder@{{{copy}}}")
-    );
+    assert_eq!((mapping.set.as_bytes(), mapping.created), (set, 77));
 }
