@@ -3,11 +3,14 @@
 
 use std::{sync::Arc, time::Duration};
 
+use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use parking_lot::Mutex;
 use smb_proto::{
     Command,
     fsctl::{NetworkInterface, code, network_interface::InterfaceCapability},
     message::{
+        negotiate::{NegotiateContext, SecurityMode},
+        rdma_transform::{ENCRYPTION, RdmaTransform, SIGNING},
         read::{ReadRequest, ReadResponse},
         write::WriteRequest,
     },
@@ -22,13 +25,24 @@ use crate::rig::{
 
 /// Alice has a file open over SMB Direct, and two buffers with the keys 1 and 2.
 async fn connected(rig: &Rig) -> (Machine, FileId, Arc<Mutex<Memory>>) {
+    connected_with(rig, Vec::new()).await
+}
+
+async fn connected_with(
+    rig: &Rig,
+    contexts: Vec<NegotiateContext>,
+) -> (Machine, FileId, Arc<Mutex<Memory>>) {
     let memory = Arc::<Mutex<Memory>>::default();
     memory.lock().buffers = [(1, vec![1; 5000]), (2, vec![2; 5000])].into();
     let mut client = rig.connect_direct(&memory).await;
+    client.more_contexts.clone_from(&contexts);
     let sizes = client.negotiate(&[Dialect::Smb311]).await;
+    assert!(sizes.contexts.ends_with(&contexts));
+    // A signed READ has to fit into one message of the client, which has 128 KiB.
+    let is_signed = sizes.security_mode.contains(SecurityMode::SIGNING_REQUIRED);
     assert_eq!(
         (sizes.max_read_size, sizes.max_transact_size),
-        (1 << 20, 1 << 16)
+        (if is_signed { 1 << 16 } else { 1 << 20 }, 1 << 16)
     );
     client.log_on("alice", "secret", 0).await;
     client.tree("plain").await;
@@ -180,4 +194,82 @@ async fn a_session_of_tcp_finds_the_interface_and_binds_a_channel() {
     let mut rdma = Machine::over(channel);
     rdma.write(file_id, 0, &[7; 50_000]).await.unwrap();
     assert_eq!(rdma.read(file_id).await, [7; 50_000]);
+}
+
+/// AES-128-GCM of the data, or their GMAC, without the server's code.
+fn protect(key: &[u8], kind: u16, nonce: &[u8], data: &mut [u8]) -> [u8; 16] {
+    let key = LessSafeKey::new(UnboundKey::new(&AES_128_GCM, key).unwrap());
+    let nonce = Nonce::try_assume_unique_for_key(nonce).unwrap();
+    let tag = match kind {
+        SIGNING => key.seal_in_place_separate_tag(nonce, Aad::from(&*data), &mut []),
+        _ => key.seal_in_place_separate_tag(nonce, Aad::empty(), data),
+    };
+    tag.unwrap().as_ref().try_into().unwrap()
+}
+
+// MS-SMB2 3.3.5.12, 3.3.5.13
+#[tokio::test]
+async fn the_rdma_transform_signs_and_encrypts_the_transferred_data() {
+    for (kind, damaged) in [
+        (SIGNING, NtStatus::INVALID_SIGNATURE),
+        (ENCRYPTION, NtStatus::AUTH_TAG_MISMATCH),
+    ] {
+        let (rig, ids) = (Rig::new(), vec![ENCRYPTION, SIGNING]);
+        let (mut m, file_id, memory) =
+            connected_with(&rig, vec![NegotiateContext::RdmaTransform { ids }]).await;
+        m.client.encrypts = kind == ENCRYPTION;
+        let session = rig.server.sessions().remove(0);
+        let keys = &session.security().unwrap().keys;
+        let [to_server, to_client] = match keys.cipher.as_ref().filter(|_| kind == ENCRYPTION) {
+            Some(keys) => [
+                keys.client_to_server.expose(),
+                keys.server_to_client.expose(),
+            ],
+            None => [&keys.signing.expose()[..]; 2],
+        };
+        let (mut data, nonce) = (vec![7; 5000], vec![0xEE; 12]);
+        let signature = protect(to_server, kind, &nonce, &mut data);
+        let transform = RdmaTransform {
+            channel: 2,
+            descriptors: descriptors(),
+            kind,
+            signature,
+            nonce,
+        };
+        let request = WriteRequest {
+            file_id,
+            channel: 3,
+            remaining_bytes: 5000,
+            channel_info: transform.to_bytes(),
+            ..WriteRequest::default()
+        };
+        for expected in [NtStatus::SUCCESS, damaged] {
+            memory.lock().buffers.insert(1, data.clone());
+            let (header, _) = m.ask(Command::Write, body(|out| request.encode(out))).await;
+            assert_eq!(header.status(), expected);
+            data[4999] ^= 1;
+        }
+        assert_eq!(memory.lock().invalidated, [1, 1]);
+        let (unprotected, _) = m.ask(Command::Write, write(file_id, 1, 5000)).await;
+        assert_eq!(unprotected.status(), NtStatus::INVALID_PARAMETER);
+
+        let mut last_nonce = Vec::new();
+        for _ in 0..2 {
+            let (_, answer) = m.ask(Command::Read, read(file_id, 1, 10_000)).await;
+            let answer = ReadResponse::decode(&answer).unwrap();
+            let transform = RdmaTransform::decode(&answer.data).unwrap();
+            assert_eq!(
+                (answer.flags, answer.data_remaining, transform.kind),
+                (1, 5000, kind)
+            );
+            let mut expected = vec![7; 5000];
+            assert_eq!(
+                transform.signature,
+                protect(to_client, kind, &transform.nonce, &mut expected)
+            );
+            assert_eq!(memory.lock().buffers[&1], expected);
+            assert_ne!(transform.nonce, last_nonce);
+            last_nonce = transform.nonce;
+        }
+    }
 }

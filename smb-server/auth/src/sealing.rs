@@ -301,8 +301,44 @@ impl SealingKey {
     pub fn decrypt(&self, packet: &mut [u8]) -> Result<TransformHeader, SealError> {
         let parsed = TransformHeader::parse(packet)?;
         let (header, message) = packet.split_at_mut(TRANSFORM_HEADER_LENGTH);
-        self.open(&parsed, &header[AAD_START..], message)?;
+        self.open(
+            &parsed.nonce,
+            &parsed.signature,
+            &header[AAD_START..],
+            message,
+        )?;
         Ok(parsed)
+    }
+
+    /// Encrypts data that travel by RDMA, in place. Returns the nonce and the tag.
+    ///
+    /// # Errors
+    /// `BadLength`.
+    pub fn encrypt_payload(
+        &self,
+        data: &mut [u8],
+        nonce: SealNonce,
+    ) -> Result<(Vec<u8>, [u8; 16]), SealError> {
+        let tag = self.seal(&nonce.0, &[], data)?;
+        Ok((nonce.0[..self.cipher.nonce_length()].to_vec(), tag))
+    }
+
+    /// Decrypts data that have travelled by RDMA, in place.
+    ///
+    /// # Errors
+    /// `BadTag`, also for a nonce of the wrong length.
+    pub fn decrypt_payload(
+        &self,
+        data: &mut [u8],
+        nonce: &[u8],
+        tag: &[u8; 16],
+    ) -> Result<(), SealError> {
+        if nonce.len() != self.cipher.nonce_length() {
+            return Err(SealError::BadTag);
+        }
+        let mut field = [0; 16];
+        field[..nonce.len()].copy_from_slice(nonce);
+        self.open(&field, tag, &[], data)
     }
 
     /// Seals with a Nonce field that is filled beyond the cipher's part, as some published examples
@@ -343,12 +379,11 @@ impl SealingKey {
 
     fn open(
         &self,
-        header: &TransformHeader,
+        nonce: &[u8; 16],
+        tag: &[u8; 16],
         aad: &[u8],
         message: &mut [u8],
     ) -> Result<(), SealError> {
-        let nonce = &header.nonce;
-        let tag = &header.signature;
         match &self.prepared {
             Prepared::Gcm(key) => key
                 .open_in_place_separate_tag(gcm_nonce(nonce), aead::Aad::from(aad), tag, message)

@@ -161,13 +161,27 @@ impl SigningKey {
 
     /// The signature of a message whose Signature field is zero.
     fn compute_zeroed(&self, message: &[u8], sender: Role) -> Option<[u8; 16]> {
+        self.sign_payload(message, &gmac_nonce(message, sender)?)
+    }
+
+    /// Checks the signature of data that have travelled by RDMA.
+    #[must_use]
+    pub fn verify_payload(&self, data: &[u8], nonce: &[u8], signature: &[u8; 16]) -> bool {
+        self.sign_payload(data, nonce)
+            .is_some_and(|expected| equal(&expected, signature))
+    }
+
+    /// Signs data that have no SMB2 header. Only GMAC uses the nonce, which must be unique for this
+    /// key. None: it does not have 12 bytes.
+    #[must_use]
+    pub fn sign_payload(&self, data: &[u8], nonce: &[u8]) -> Option<[u8; 16]> {
         match &self.0 {
-            Prepared::Hmac(key) => Some(hmac_parts(key, &[message])),
-            Prepared::Cmac(key) => cmac_parts(key, &[message]),
+            Prepared::Hmac(key) => Some(hmac_parts(key, &[data])),
+            Prepared::Cmac(key) => cmac_parts(key, &[data]),
             Prepared::Gmac(key) => {
-                let nonce = aead::Nonce::assume_unique_for_key(gmac_nonce(message, sender)?);
+                let nonce = aead::Nonce::assume_unique_for_key(nonce.try_into().ok()?);
                 let tag = key
-                    .seal_in_place_separate_tag(nonce, aead::Aad::from(message), &mut [])
+                    .seal_in_place_separate_tag(nonce, aead::Aad::from(data), &mut [])
                     .ok()?;
                 tag.as_ref().try_into().ok()
             }

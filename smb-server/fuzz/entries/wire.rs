@@ -90,6 +90,7 @@ pub(crate) fn buffers(data: &[u8]) {
     let _ = fsctl::PipeWaitRequest::decode(data);
     let _ = fsctl::reparse_point::ReparseBuffer::decode(data).map(|buffer| buffer.junction());
     let _ = fsctl::offload::OffloadWriteRequest::decode(data);
+    let _ = m::rdma_transform::RdmaTransform::decode(data);
     let _ = info::quota::QuotaQuery::decode(data);
     let _ = info::quota::QuotaEntry::decode_list(data);
     let _ = fsctl::ReparseData::decode(data);

@@ -23,6 +23,7 @@ pub mod query_directory;
 pub mod query_info;
 mod quota;
 mod rdma;
+mod rdma_transform;
 pub mod read;
 mod refusals;
 pub mod session_setup;

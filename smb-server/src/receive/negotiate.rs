@@ -194,6 +194,7 @@ fn negotiate(
     }
     if dialect == Dialect::Smb311 {
         contexts.extend(compression(server, connection, &request)?);
+        contexts.extend(super::rdma_transform::negotiate(connection, &request)?);
     }
     let mut negotiated = fix(server, &request, dialect, cipher, signing);
     if let Some(rdma) = connection.transport.rdma() {
@@ -203,6 +204,10 @@ fn negotiate(
         let fitting = u32::try_from(rdma.payload_bytes_max() - 64).unwrap_or(u32::MAX);
         negotiated.transact_bytes_max =
             bulk.min(fitting / SMALL_TRANSFER_BYTES * SMALL_TRANSFER_BYTES);
+        // So does a READ that a client signs or encrypts without the RDMA transform.
+        if may_need_protection(server, &request) {
+            negotiated.read_bytes_max = negotiated.transact_bytes_max;
+        }
     }
     let mut response = base_response(server);
     response.dialect_revision = dialect.to_wire();
@@ -212,6 +217,13 @@ fn negotiate(
     response.max_write_size = negotiated.write_bytes_max;
     response.contexts = contexts;
     Ok((negotiated, response))
+}
+
+/// Tells whether a session of this connection may have to sign or to encrypt.
+fn may_need_protection(server: &Server, request: &NegotiateRequest) -> bool {
+    (security_mode(server) | request.security_mode).contains(SecurityMode::SIGNING_REQUIRED)
+        || server.settings().encryption_required
+        || (server.store).with_state(|state| state.shares().any(|share| share.settings.encrypt))
 }
 
 /// Answers the compression context; no common algorithm is answered with NONE.

@@ -98,6 +98,8 @@ pub struct Connection {
     pub(crate) has_guest: AtomicBool,
     /// The POSIX extensions were negotiated.
     pub(crate) has_posix: AtomicBool,
+    /// Connection.RDMATransformIds.
+    pub(crate) rdma_transforms: OnceLock<Vec<u16>>,
     requests: Mutex<Requests>,
     next_async_id: AtomicU64,
     writer: mpsc::Sender<Frame>,
@@ -159,6 +161,7 @@ impl Connection {
             sessions: RwLock::new(BTreeMap::new()),
             proved: AtomicBool::new(false),
             has_guest: AtomicBool::new(false),
+            rdma_transforms: OnceLock::new(),
             has_posix: AtomicBool::new(false),
             requests: Mutex::new(Requests::default()),
             next_async_id: AtomicU64::new(1),

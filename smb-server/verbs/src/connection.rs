@@ -45,6 +45,8 @@ pub struct Connection {
     sends_begun: usize,
     sends_complete: usize,
     is_armed: bool,
+    /// The device has SEND WITH INVALIDATE.
+    can_invalidate: bool,
 }
 
 fn broken(error: io::Error) -> Error {
@@ -89,6 +91,7 @@ impl Connection {
                 sends_begun: 0,
                 sends_complete: 0,
                 is_armed: false,
+                can_invalidate: false,
             }
         };
         // The first packet can arrive before the connection counts as established.
@@ -103,6 +106,8 @@ impl Connection {
         unsafe {
             let mut device: sys::ibv_device_attr = mem::zeroed();
             done(sys::ibv_query_device(id.get().verbs, &raw mut device))?;
+            let extensions = sys::ibv_device_cap_flags::IBV_DEVICE_MEM_MGT_EXTENSIONS;
+            self.can_invalidate = device.device_cap_flags & extensions.0 != 0;
             let within = |wanted: u8, most: i32| wanted.min(u8::try_from(most).unwrap_or(u8::MAX));
             let mut answer: sys::rdma_conn_param = mem::zeroed();
             answer.initiator_depth = within(self.request.depths.0, device.max_qp_init_rd_atom);
@@ -246,6 +251,7 @@ impl QueuePair for Connection {
     fn send(&mut self, length: usize, invalidate: Option<u32>) -> Result<(), Error> {
         let element = (self.packets).element(self.free_slot(), length.min(PACKET_BYTES));
         self.sends_begun += 1;
+        let invalidate = invalidate.filter(|_| self.can_invalidate);
         self.post(Some(SEND), element, |work| {
             work.opcode = opcode::IBV_WR_SEND;
             if let Some(key) = invalidate {

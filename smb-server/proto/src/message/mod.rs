@@ -18,6 +18,7 @@ pub mod negotiate;
 pub mod oplock_break;
 pub mod query_directory;
 pub mod query_info;
+pub mod rdma_transform;
 pub mod read;
 pub mod session_setup;
 pub mod set_info;
