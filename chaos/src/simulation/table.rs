@@ -66,12 +66,15 @@ pub fn run_series(series: &Series, mut tell: impl FnMut(String)) -> Totals {
             scope.spawn(move || {
                 loop {
                     let number = next.fetch_add(1, Ordering::Relaxed);
+                    if number >= series.seeds {
+                        return;
+                    }
                     let run = series.run(number);
-                    if number >= series.seeds
-                        || done
-                            .send((run, run.make_in_process(&series.program)))
-                            .is_err()
-                    {
+                    let report = run.make_in_process(&series.program);
+                    if series.until_broken && !report.broken.is_empty() {
+                        next.fetch_max(series.seeds, Ordering::Relaxed);
+                    }
+                    if done.send((run, report)).is_err() {
                         return;
                     }
                 }
@@ -88,9 +91,6 @@ pub fn run_series(series: &Series, mut tell: impl FnMut(String)) -> Totals {
                 ));
             }
             totals.add(run, &report);
-            if series.until_broken && !totals.failed.is_empty() {
-                next.fetch_max(series.seeds, Ordering::Relaxed);
-            }
             if told.elapsed() >= PROGRESS_PAUSE || totals.runs == series.seeds {
                 told = Instant::now();
                 let (failed, seconds) = (totals.failed.len(), start.elapsed().as_secs());
