@@ -46,6 +46,7 @@ mod simulation;
 mod skip;
 mod time_machine;
 mod volumes;
+mod windows_tools;
 mod witness;
 mod workload;
 

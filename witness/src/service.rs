@@ -176,6 +176,11 @@ impl WitnessService {
         self.state.lock().table.view_after(after, count)
     }
 
+    /// The address from which the client of a registration has registered.
+    pub fn client_address(&self, id: Uuid) -> Option<IpAddr> {
+        self.state.lock().table.client_address(id)
+    }
+
     /// How many registrations there are at this node.
     pub fn registration_count(&self) -> usize {
         self.state.lock().table.len()

@@ -278,3 +278,9 @@ impl Registration {
 pub fn folded(name: &str) -> String {
     name.to_lowercase()
 }
+
+impl super::Table {
+    pub(crate) fn client_address(&self, id: Uuid) -> Option<IpAddr> {
+        self.registrations.get(&id)?.peer
+    }
+}

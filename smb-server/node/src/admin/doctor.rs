@@ -14,5 +14,11 @@ pub(super) async fn examine(State(admin): State<Arc<Admin>>) -> Json<Vec<Examine
     let quorum = admin.store.quorum().await;
     let findings = health::report(&admin, &quorum).await.findings;
     let (store, config) = (&admin.store, &admin.config);
-    Json(doctor::examine(store, config, &admin.fencer, &views, (&quorum, &findings)).await)
+    let nodes = doctor::examine(store, config, &admin.fencer, &views, (&quorum, &findings));
+    let (mut nodes, registered) = tokio::join!(nodes, admin.registrations.list());
+    if let Some(own) = nodes.iter_mut().find(|it| it.node == store.node().0) {
+        let witness = store.with_state(|records| doctor::witness::examine(records, &registered));
+        own.findings.extend(witness);
+    }
+    Json(nodes)
 }

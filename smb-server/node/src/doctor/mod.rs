@@ -9,6 +9,7 @@ pub mod machine;
 mod mounts;
 mod node;
 mod shares;
+pub(crate) mod witness;
 
 use std::{
     sync::Arc,

@@ -272,7 +272,10 @@ impl Registrations {
         let views = self.service.registrations_after(after, PAGE_REGISTRATIONS);
         let is_full = views.len() == PAGE_REGISTRATIONS;
         let (mut registrations, mut bytes) = (Vec::new(), 0);
-        for view in views.into_iter().map(|view| registration_view(node, view)) {
+        for view in views
+            .into_iter()
+            .map(|view| registration_view(node, view, &self.service))
+        {
             bytes += serde_json::to_vec(&view).map_or(0, |text| text.len());
             if bytes > PAGE_BYTES && !registrations.is_empty() {
                 return Reply::Page {
@@ -353,7 +356,7 @@ fn addresses(words: &[AddressWord]) -> Vec<Address> {
         .collect()
 }
 
-fn registration_view(node: NodeId, view: TableView) -> RegistrationView {
+fn registration_view(node: NodeId, view: TableView, service: &WitnessService) -> RegistrationView {
     let state = match (view.is_moving, view.is_waiting) {
         (true, _) => "moving",
         (false, true) => "waiting",
@@ -375,5 +378,6 @@ fn registration_view(node: NodeId, view: TableView) -> RegistrationView {
         state: state.to_owned(),
         sent: view.sent,
         queued: view.queued,
+        client_address: service.client_address(view.id),
     }
 }
