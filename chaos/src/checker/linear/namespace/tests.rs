@@ -311,3 +311,20 @@ fn an_append_with_an_unknown_outcome_is_written_at_most_once() {
     judge(&history, &read, (content(&[5]), content(&[6])));
     judge(&history, &read, (content(&[5, 6]), content(&[5, 6, 6])));
 }
+
+#[test]
+fn an_interrupted_rename_may_find_its_file_moved_to_the_new_name() {
+    let rename = Input::Through(1, Request::Rename(vec![1], Replace::Never));
+    let history = [
+        (shared(1, &[0]), opened(true, 9)),
+        (Input::MoveOutside(vec![0], vec![1]), Output::Done),
+        (rename.clone(), Output::Unknown),
+        (rename.clone(), Output::Done),
+    ];
+    judge(&history[..2], &rename, (Output::NotFound, Output::Done));
+    judge(
+        &history,
+        &shared(2, &[1]),
+        (opened(false, 9), opened(true, 8)),
+    );
+}

@@ -44,6 +44,13 @@ impl Volume {
         replace: Replace,
         is_known: bool,
     ) -> Option<()> {
+        // A program on the server has moved the file to this very name. A node that finds it there
+        // after an interruption takes the rename as done, and on NTFS it would succeed, too.
+        let has_name = self.entry_of(open.link, open.file).is_some();
+        if !is_known && !has_name && self.object_at(to) == Some(open.file) {
+            self.move_opens(open, self.link_of(to)?);
+            return Some(());
+        }
         // MS-FSA 2.1.5.15.12
         // Another link of the same file may be replaced without being asked to.
         let is_own = replace == Replace::Never && self.object_at(to) == Some(open.file);
@@ -64,6 +71,12 @@ impl Volume {
         // A lost open by another link of the file may still delete the new name.
         entry.is_doubtful |= (self.entry_of(to, open.file)).is_some_and(|it| it.is_doubtful);
         self.entries.insert(to, entry);
+        self.move_opens(open, to);
+        Some(())
+    }
+
+    /// Gives a new name to all opens by the name of this one.
+    fn move_opens(&mut self, open: &Open, to: Link) {
         for other in self
             .opens
             .values_mut()
@@ -71,7 +84,6 @@ impl Volume {
         {
             other.link = to;
         }
-        Some(())
     }
 
     // MS-FSA 2.1.5.15.12.1
