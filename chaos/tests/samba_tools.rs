@@ -15,7 +15,7 @@ pub(crate) async fn samba(cluster: &Cluster, node: usize, user: &str, words: &[&
             format!("-U{user}%{PASSWORD}"),
         ])
         .args(
-            ["smbclient", "rpcclient"]
+            ["smbclient", "rpcclient", "net"]
                 .contains(&words[0])
                 .then(|| format!("-p{}", at.port())),
         )

@@ -9,7 +9,7 @@ use smb_proto::{
     Command,
     fsctl::{NetworkInterface, code, network_interface::InterfaceCapability},
     message::{
-        negotiate::{NegotiateContext, SecurityMode},
+        negotiate::NegotiateContext,
         rdma_transform::{ENCRYPTION, RdmaTransform, SIGNING},
         read::{ReadRequest, ReadResponse},
         write::WriteRequest,
@@ -38,11 +38,10 @@ async fn connected_with(
     client.more_contexts.clone_from(&contexts);
     let sizes = client.negotiate(&[Dialect::Smb311]).await;
     assert!(sizes.contexts.ends_with(&contexts));
-    // A signed READ has to fit into one message of the client, which has 128 KiB.
-    let is_signed = sizes.security_mode.contains(SecurityMode::SIGNING_REQUIRED);
+    // The rig has an encrypted share, so a READ has to fit into one message of the client: 128 KiB.
     assert_eq!(
         (sizes.max_read_size, sizes.max_transact_size),
-        (if is_signed { 1 << 16 } else { 1 << 20 }, 1 << 16)
+        (1 << 16, 1 << 16)
     );
     client.log_on("alice", "secret", 0).await;
     client.tree("plain").await;

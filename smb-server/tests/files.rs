@@ -1379,7 +1379,17 @@ async fn the_endpoint_mapper_has_a_pipe_where_there_is_one() {
     };
     assert_eq!(
         pipes,
-        ["FssagentRpc", "lsarpc", "samr", "srvsvc", "wkssvc"].map(pipe)
+        // The pipe lsarpc also has the interface dssetup.
+        [
+            "FssagentRpc",
+            "lsarpc",
+            "lsarpc",
+            "samr",
+            "srvsvc",
+            "winreg",
+            "wkssvc"
+        ]
+        .map(pipe)
     );
     let id = open_with(
         &mut client,

@@ -22,7 +22,7 @@ fn world() -> (World, At, OpenId) {
 #[test]
 fn the_first_handle_stays_until_the_open_is_closed() {
     let (mut w, at, open) = world();
-    assert_eq!(record(open, b"first").class(&w.state), Class::Volatile);
+    assert_eq!(record(open, b"first").class(&w.state), Class::Durable);
     w.run(record(open, b"first"));
     w.run(record(open, b"second"));
     assert_eq!(w.state.kernel_handle(open), Some(&b"first"[..]));

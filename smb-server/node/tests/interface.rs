@@ -196,9 +196,10 @@ fn serialized(variant: &str, attributes: &str) -> String {
     match rule.and_then(|rule| rule.split('"').next()) {
         None => variant.to_owned(),
         Some("lowercase") => variant.to_lowercase(),
-        Some("snake_case") => {
+        Some(rule @ ("snake_case" | "kebab-case")) => {
+            let gap = if rule == "snake_case" { "_" } else { "-" };
             let parts = variant.char_indices().map(|(at, c)| {
-                let gap = if at > 0 && c.is_uppercase() { "_" } else { "" };
+                let gap = if at > 0 && c.is_uppercase() { gap } else { "" };
                 format!("{gap}{}", c.to_lowercase())
             });
             parts.collect()
