@@ -350,15 +350,7 @@ impl SmbListeners {
             })
             .await;
         let because = match outcome {
-            Ok(Outcome::Done) => None,
-            Ok(Outcome::Rejected(Rejection::Exists)) => {
-                Some("another live node has one of these addresses".to_owned())
-            }
-            Ok(Outcome::Rejected(Rejection::LastAddress)) => Some(format!(
-                "node {node} would have no address left for its clients: add one, or drain it and stop it"
-            )),
-            Ok(Outcome::Rejected(rejection)) => Some(rejection.to_string()),
-            Ok(outcome) => Some(format!("unexpected response from the cluster: {outcome:?}")),
+            Ok(outcome) => self.refusal(outcome),
             Err(error) => Some(error.to_string()),
         };
         if let Some(because) = because {
@@ -376,6 +368,22 @@ impl SmbListeners {
         .is_ok();
         tracing::info!(?wanted, settled, "this node's SMB addresses have changed");
         Ok(wanted.into_iter().collect())
+    }
+
+    /// Tells why the cluster has refused a change of addresses.
+    fn refusal(&self, outcome: Outcome) -> Option<String> {
+        let node = self.store.node();
+        match outcome {
+            Outcome::Done => None,
+            Outcome::Rejected(Rejection::Exists) => {
+                Some("another live node has one of these addresses".to_owned())
+            }
+            Outcome::Rejected(Rejection::LastAddress) => Some(format!(
+                "node {node} would have no address left for its clients: add one, or drain it and stop it"
+            )),
+            Outcome::Rejected(rejection) => Some(rejection.to_string()),
+            outcome => Some(format!("unexpected response from the cluster: {outcome:?}")),
+        }
     }
 
     fn forget(&self, opened: &[SocketAddr]) {

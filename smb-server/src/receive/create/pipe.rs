@@ -44,14 +44,7 @@ pub(super) fn open(ctx: &mut RequestContext, request: &CreateRequest) -> Result<
             "no such pipe",
         ));
     }
-    if matches!(ctx.connection.transport, Transport::Quic)
-        && ctx.server.has_option(&ClusterOption::QuicPipes(false))
-    {
-        return Err(Refusal::new(
-            NtStatus::ACCESS_DENIED,
-            "the setting quic-pipes is off",
-        ));
-    }
+    check_transport(ctx)?;
     let session = Arc::clone(ctx.session()?);
     // windows: no pipe is one of NullSessionPipes; behind each of them something is listed.
     if session.is_anonymous() && !ctx.server.settings().list_anonymously {
@@ -100,6 +93,18 @@ pub(super) fn open(ctx: &mut RequestContext, request: &CreateRequest) -> Result<
         ..CreateResponse::default()
     };
     Ok(Response::success(|out| response.encode(out)))
+}
+
+fn check_transport(ctx: &RequestContext) -> Result<(), Refusal> {
+    if matches!(ctx.connection.transport, Transport::Quic)
+        && ctx.server.has_option(&ClusterOption::QuicPipes(false))
+    {
+        return Err(Refusal::new(
+            NtStatus::ACCESS_DENIED,
+            "the setting quic-pipes is off",
+        ));
+    }
+    Ok(())
 }
 
 /// A pipe has no descriptor: what the tree allows is what there is.
