@@ -133,6 +133,7 @@ mod tests {
             "4443",
             "Issuer: Laptops",
             "issuer:Lost",
+            "off",
         ]) {
             change.set(name, value).unwrap();
         }
