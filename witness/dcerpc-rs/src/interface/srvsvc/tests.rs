@@ -285,7 +285,7 @@ fn the_server_tells_of_itself_at_every_level() {
 fn what_is_not_served_and_what_contradicts_itself_is_a_fault() {
     let nothing = crate::ndr::NoParameters;
     // An operation that does not exist is not reported as forbidden, to any user.
-    for (is_administrator, opnum) in [(true, 23), (false, 23), (true, 77)] {
+    for (is_administrator, opnum) in [(true, 25), (false, 25), (true, 77)] {
         assert_eq!(
             ask_as::<_, crate::ndr::NoParameters>(is_administrator, opnum, &nothing),
             Err(Fault::OPNUM_OUT_OF_RANGE)
