@@ -67,9 +67,18 @@ beside=
 if [ -z "$quick${filters[*]}" ]; then
   IFS=$'\t' read -r manifest _ name program < <(grep -P '/chaos/Cargo.toml\ttest\tall\t' <<<"$list")
   (
+    series=$log.series
     log=/dev/null
     renice -n 19 -p "$BASHPID" >/dev/null
-    run "$manifest" "$name" "$program" --test-threads=1 simulation::
+    # Only the series use more than one processor, so the other simulations run at the same time.
+    (
+      run "$manifest" "$name" "$program" --test-threads=1 simulation::a_hundred
+      exit "$rc"
+    ) >"$series" &
+    job=$!
+    run "$manifest" "$name" "$program" --test-threads=1 simulation:: --skip simulation::a_hundred
+    wait "$job" || rc=1
+    cat "$series"
     exit "$rc"
   ) >"$log.beside" &
   beside=$!
