@@ -1,4 +1,4 @@
-//! Several opens with one lease key, on a share with `shared-use`.
+//! A client and its own kernel lease, on a share with `shared-use`.
 #![allow(missing_docs, reason = "a test")]
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -6,9 +6,10 @@ use persistence_model::ShareOption;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use smb_proto::{
     Command,
-    message::lock::{LockElement, LockFlags, LockRequest},
+    info::{FileRenameInformation, RenameFlags},
+    message::{lock::{LockElement, LockFlags, LockRequest}, set_info::SetInfoRequest},
 };
-use smb_types::{FileId, LeaseState, NtStatus};
+use smb_types::{AccessMask, FileId, LeaseState, NtStatus};
 
 use crate::rig::{
     machine::{Machine, body, kept},
@@ -54,4 +55,25 @@ async fn opens_with_one_lease_key_keep_their_lease_until_a_program_opens_the_fil
     assert!(fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).is_err());
     client.close(opens[1]).await;
     fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rename_of_the_unnamed_stream_waits_for_the_break_of_its_own_lease() {
+    let directory = tempfile::tempdir().unwrap();
+    let rig = on_disk(directory.path());
+    rig.set_option("plain", ShareOption::SharedUse);
+    let mut client = Machine::new(&rig, 1, "plain").await;
+    let mut create = kept("report", 5);
+    create.desired_access |= AccessMask::DELETE;
+    let file = client.open(&create).await;
+    let rename = FileRenameInformation {
+        flags: RenameFlags::NONE,
+        file_name: ":zone".to_owned(),
+    };
+    let request = SetInfoRequest::file(10, file, body(|out| rename.encode(out)));
+    let sent = client.send(vec![(Command::SetInfo, body(|out| request.encode(out)))]);
+    let ids = sent.await;
+    let notice = client.next_break().await;
+    client.acknowledge(&notice).await;
+    assert_eq!(client.statuses(&ids).await, [NtStatus::SUCCESS]);
 }

@@ -122,3 +122,17 @@ fn a_file_that_a_local_program_caches_can_be_opened_when_it_lets_go() {
     });
     assert_eq!(path_only.metadata().unwrap().size, 5);
 }
+
+#[test]
+fn an_append_does_not_break_the_lease_of_its_own_descriptor() {
+    let (dir, backend) = share();
+    let file = open(&backend, "f", Want::READ_WRITE).file;
+    let lease = file.extras().unwrap().take_lease(true, Box::new(|| {}));
+    assert!(lease.is_some());
+    assert_eq!(file.append(b"one", Stability::Stable).unwrap(), 0);
+    assert_eq!(file.append(b"two", Stability::Cached).unwrap(), 3);
+    // A sync through another open does not wait for the lease to end.
+    open(&backend, "f", Want::PATH_ONLY).file.flush().unwrap();
+    drop(lease);
+    assert_eq!(std::fs::read(dir.path().join("f")).unwrap(), b"onetwo");
+}

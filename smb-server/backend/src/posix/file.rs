@@ -11,11 +11,11 @@ mod writes;
 use std::any::Any;
 use std::fmt::Debug;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use rustix::buffer::spare_capacity;
-use rustix::fs::{self, OFlags, SeekFrom, Statx, Timespec, Timestamps};
+use rustix::fs::{self, OFlags, Statx, Timespec, Timestamps};
 use rustix::io::{self, Errno};
 use smb_types::{FileAttributes, FileTime};
 
@@ -46,6 +46,8 @@ pub(super) struct PosixFile {
     link: Option<Box<Symlink>>,
     /// The allocation size that was set through this open, where space cannot be reserved.
     unreserved: AtomicU64,
+    /// A kernel lease was taken on its descriptor. A second descriptor would break the lease.
+    is_leased: AtomicBool,
     /// In a writable layer: where its data are.
     layered: OnceLock<Option<LayeredFile>>,
 }
@@ -101,6 +103,7 @@ impl PosixFile {
             node,
             kind: kind_of(stat),
             unreserved: AtomicU64::new(0),
+            is_leased: AtomicBool::new(false),
             layered: OnceLock::new(),
         }
     }
@@ -297,19 +300,7 @@ impl BackendFile for PosixFile {
                 file.write(slots, end, data).map(|()| end)
             });
         }
-        let _held = self.shared.hold(&self.node)?;
-        // The file system finds the end, not this node, which may have an old idea of it.
-        let end_of = |fd: &OwnedFd| {
-            fs::seek(fd, SeekFrom::Current(0)).map_err(|e| self.node.error("lseek", e))
-        };
-        let fd = self.node.reopen(OFlags::WRONLY | OFlags::APPEND)?;
-        let _writing = self.buffered_write(size..u64::MAX);
-        self.write_with(fd.as_fd(), stability, |flags| {
-            self.write_on(fd.as_fd(), data, flags)
-        })?;
-        let end = end_of(&fd)?;
-        self.close(fd)?;
-        Ok(end.saturating_sub(data.len() as u64))
+        self.write_at_end(data, stability)
     }
 
     fn async_io(&self) -> Option<&dyn crate::AsyncIo> {

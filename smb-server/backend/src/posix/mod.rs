@@ -206,6 +206,7 @@ impl PosixBackend {
         if keep {
             shared.holds.keep_open(&shared.root);
         }
+        shared.outer_shares();
         Self {
             shared: Arc::new(shared),
         }

@@ -19,7 +19,7 @@ use super::node_file::NodeFile;
 use super::snapshot::OverlayState;
 use super::stream::OpenStreams;
 use super::symlink::is_symlink;
-use super::update_lock::{UpdateLock, UpdateLocks};
+use super::update_lock::{OuterShare, UpdateLock, UpdateLocks};
 use super::volumes::Claim;
 use crate::dosattrib::DosAttrib;
 use crate::{Capabilities, FileKind, Quotas, Result, Stability, ntacl};
@@ -169,7 +169,15 @@ impl Shared {
 
     /// Waits until no other thread or node changes the file.
     pub(super) fn hold(&self, node: &Node) -> Result<UpdateLock<'_>> {
-        self.holds.hold(&self.root, node)
+        self.holds.hold(&self.root, &self.outer_shares(), node)
+    }
+
+    /// The other shares through which clients reach all of these files.
+    pub(super) fn outer_shares(&self) -> Arc<[OuterShare]> {
+        self.holds.outer_shares(|| match self.origin {
+            Some(_) => Vec::new(),
+            None => self.home.large.shares_above(),
+        })
     }
 
     /// Puts the names of a directory on disk, and its attributes; its descriptor may be O_PATH.
@@ -198,6 +206,10 @@ impl Shared {
         match node.reopen(OFlags::RDONLY) {
             // A symbolic link cannot be opened to be synced.
             Err(_) if is_symlink(&node.statx()?) => self.node_file.sync(&self.root),
+            // The client behind a kernel lease may give it up only after this request.
+            Err(error) if error.is_in_use() => {
+                fs::syncfs(&self.root).map_err(|e| node.error("syncfs", e))
+            }
             file => fs::fsync(file?).map_err(|e| node.error("fsync", e)),
         }
     }

@@ -5,7 +5,8 @@
 //! the file that changes. The users' files are never locked: programs that lock those (`lockf`,
 //! `flock`) may keep the lock for days. A file system without locks between its mounts keeps
 //! changes of one node apart only. All nodes lock bytes of that one file, so it must never be
-//! replaced.
+//! replaced. A share inside other shares locks the same byte in their files too, from the inside
+//! outwards.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use rustix::io::Errno;
 
 use super::node::Node;
 use super::node_file::open_own;
+use super::volumes;
 use crate::Result;
 use crate::key::fnv1a;
 
@@ -40,26 +42,36 @@ const PAUSES: (Duration, Duration) = (Duration::from_micros(50), Duration::from_
 pub(super) struct UpdateLocks {
     /// Each serialises the changes of the files that hash to it.
     stripes: [Mutex<()>; STRIPES],
-    /// The lock file, where it is kept open. Threads share the descriptor and so its locks: the
-    /// same byte is always locked under the same mutex.
-    kept: Mutex<Option<Arc<OwnedFd>>>,
+    own: LockFile,
+    /// The shares around this one, and the version of the list of shares at which they were found.
+    outer: Mutex<Option<(u64, Arc<[OuterShare]>)>>,
+}
+
+/// The lock file of a share, where it is kept open. Threads share the descriptor and so its locks:
+/// the same byte is always locked under the same mutex.
+#[derive(Debug, Default)]
+struct LockFile(Mutex<Option<Arc<OwnedFd>>>);
+
+/// A share whose directory contains this share.
+#[derive(Debug)]
+pub(super) struct OuterShare {
+    root: OwnedFd,
+    file: LockFile,
 }
 
 /// A file that no other process changes until this is dropped.
 #[derive(Debug)]
 pub(super) struct UpdateLock<'a> {
-    /// The lock file and the byte that is locked.
-    held: Option<(Arc<OwnedFd>, i64)>,
+    files: Vec<Arc<OwnedFd>>,
+    byte: i64,
     _process: MutexGuard<'a, ()>,
 }
 
 impl Drop for UpdateLock<'_> {
     fn drop(&mut self) {
         // Closing the last descriptor unlocks, too. One that cannot unlock has lost its locks.
-        if let Some((file, byte)) = &self.held
-            && Arc::strong_count(file) > 1
-        {
-            let _ = set_lock(file, *byte, libc::F_UNLCK);
+        for file in self.files.iter().filter(|it| Arc::strong_count(it) > 1) {
+            let _ = set_lock(file, self.byte, libc::F_UNLCK);
         }
     }
 }
@@ -68,52 +80,88 @@ impl UpdateLocks {
     pub(super) fn new() -> Self {
         Self {
             stripes: std::array::from_fn(|_| Mutex::new(())),
-            kept: Mutex::default(),
+            own: LockFile::default(),
+            outer: Mutex::default(),
         }
     }
 
-    /// Keeps the lock file open from now on. To open it for writing would wait for a dead machine
+    /// Keeps the lock files open from now on. To open one for writing would wait for a dead machine
     /// that had it open; to lock a byte does not.
     pub(super) fn keep_open(&self, root: &OwnedFd) {
-        *self.kept.lock() = open_own(root, LOCK_FILE).ok().map(Arc::new);
+        self.own.keep_open(root);
     }
 
-    /// Locks a byte through the descriptor that is kept, if there is one and it still works.
-    fn lock_kept(&self, byte: i64, until: Instant) -> Result<Option<Arc<OwnedFd>>, Errno> {
-        let Some(file) = self.kept.lock().clone() else {
-            return Ok(None);
-        };
-        match lock(&file, byte, until) {
-            Ok(true) => Ok(Some(file)),
-            Err(Errno::AGAIN) => Err(Errno::AGAIN),
-            Ok(false) | Err(_) => {
-                *self.kept.lock() = None;
-                Ok(None)
-            }
+    /// The shares around this one. `find` gives their roots, after each change of the shares.
+    pub(super) fn outer_shares(&self, find: impl FnOnce() -> Vec<OwnedFd>) -> Arc<[OuterShare]> {
+        let version = volumes::version_of_shares();
+        if let Some((_, known)) = self.outer.lock().as_ref().filter(|it| it.0 == version) {
+            return Arc::clone(known);
         }
+        let keeps = self.own.0.lock().is_some();
+        let share = |root| {
+            let file = LockFile::default();
+            if keeps {
+                file.keep_open(&root);
+            }
+            OuterShare { root, file }
+        };
+        let found: Arc<[_]> = find().into_iter().map(share).collect();
+        *self.outer.lock() = Some((version, Arc::clone(&found)));
+        found
     }
 
     /// Waits until no other thread or node changes the file. Never take two. `root`: of the share.
     ///
     /// # Errors
     /// Another one does so for longer than [`WAIT_MAX`].
-    pub(super) fn hold(&self, root: &OwnedFd, node: &Node) -> Result<UpdateLock<'_>> {
+    pub(super) fn hold(
+        &self,
+        root: &OwnedFd,
+        outer: &[OuterShare],
+        node: &Node,
+    ) -> Result<UpdateLock<'_>> {
         let until = Instant::now() + WAIT_MAX;
         let hash = fnv1a(node.statx()?.stx_ino.to_le_bytes());
         let stripe = usize::try_from((hash >> 2) % STRIPES as u64).expect("less than STRIPES");
         let process = self.stripes[stripe]
             .try_lock_until(until)
             .ok_or_else(|| node.error("lock", Errno::AGAIN))?;
-        let byte = i64::try_from(hash >> 2).expect("62 bits");
-        let failed = |errno| node.error("lock", errno);
-        if let Some(file) = self.lock_kept(byte, until).map_err(failed)? {
-            return Ok(UpdateLock {
-                held: Some((file, byte)),
-                _process: process,
-            });
+        let mut held = UpdateLock {
+            files: Vec::new(),
+            byte: i64::try_from(hash >> 2).expect("62 bits"),
+            _process: process,
+        };
+        let outer = outer.iter().map(|share| (&share.root, &share.file));
+        for (root, file) in std::iter::once((root, &self.own)).chain(outer) {
+            let locked = file.lock(root, held.byte, until);
+            (held.files).extend(locked.map_err(|errno| node.error("lock", errno))?);
         }
-        let file = match open_own(root, LOCK_FILE) {
-            Ok(file) => lock(&file, byte, until).map_err(failed)?.then_some(file),
+        Ok(held)
+    }
+}
+
+impl LockFile {
+    fn keep_open(&self, root: &OwnedFd) {
+        *self.0.lock() = open_own(root, LOCK_FILE).ok().map(Arc::new);
+    }
+
+    /// Locks a byte, through the descriptor that is kept if that still works.
+    fn lock(
+        &self,
+        root: &OwnedFd,
+        byte: i64,
+        until: Instant,
+    ) -> Result<Option<Arc<OwnedFd>>, Errno> {
+        let kept = self.0.lock().clone();
+        if let Some(file) = kept {
+            match lock(&file, byte, until) {
+                Ok(true) => return Ok(Some(file)),
+                Err(Errno::AGAIN) => return Err(Errno::AGAIN),
+                Ok(false) | Err(_) => *self.0.lock() = None,
+            }
+        }
+        match open_own(root, LOCK_FILE) {
+            Ok(file) => Ok(lock(&file, byte, until)?.then(|| Arc::new(file))),
             // Without the file this node's own changes are still kept apart.
             Err(
                 Errno::ROFS
@@ -123,13 +171,9 @@ impl UpdateLocks {
                 | Errno::DQUOT
                 | Errno::NOSYS
                 | Errno::OPNOTSUPP,
-            ) => None,
-            Err(errno) => return Err(node.error("open the lock file", errno)),
-        };
-        Ok(UpdateLock {
-            held: file.map(|file| (Arc::new(file), byte)),
-            _process: process,
-        })
+            ) => Ok(None),
+            Err(errno) => Err(errno),
+        }
     }
 }
 
@@ -183,5 +227,27 @@ fn set_lock(file: &OwnedFd, byte: i64, how: i32) -> Result<(), Errno> {
             Err(Errno::INTR) => {}
             done => return done.map(drop),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{PosixBackend, RelPath};
+
+    #[test]
+    fn a_change_through_an_inner_share_excludes_changes_through_the_outer_share() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(dir.path().join("a/inner")).unwrap();
+        std::fs::write(dir.path().join(crate::name::MARKER), "").unwrap();
+        let inner = PosixBackend::open_root(&dir.path().join("a/inner")).unwrap();
+        let outer = std::fs::File::open(dir.path()).unwrap().into();
+        let file = open_own(&outer, LOCK_FILE).unwrap();
+        let (node, _) = inner.node(&RelPath::root()).unwrap();
+        let held = inner.shared.hold(&node).unwrap();
+        let byte = held.byte;
+        assert_eq!(try_lock(&file, byte), Err(Errno::AGAIN));
+        drop(held);
+        assert_eq!(lock(&file, byte, Instant::now() + WAIT_MAX), Ok(true));
     }
 }

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use parking_lot::RwLock;
 use rustix::fs::{self, AtFlags, Statx, StatxFlags};
@@ -47,6 +48,9 @@ struct Known {
 
 /// Paths of all shares with their volume ids.
 static SHARES: RwLock<Vec<(PathBuf, u64)>> = RwLock::new(Vec::new());
+
+/// Counts the changes of [`SHARES`].
+static SHARES_VERSION: AtomicU64 = AtomicU64::new(0);
 
 /// Shares that this process has seen removed, and whether [`take_removed`] has returned each.
 static REMOVED: RwLock<BTreeMap<(PathBuf, u64), bool>> = RwLock::new(BTreeMap::new());
@@ -94,11 +98,17 @@ pub(super) fn is_same(a: &Statx, b: &Statx) -> bool {
 /// outer share get the same key even before the inner share is opened.
 pub fn set_share_roots(shares: Vec<(PathBuf, u64)>) {
     let (mut all, mut removed) = (SHARES.write(), REMOVED.write());
+    SHARES_VERSION.fetch_add(u64::from(*all != shares), SeqCst);
     removed.extend(all.drain(..).map(|share| (share, false)));
     for share in &shares {
         removed.remove(share);
     }
     *all = shares;
+}
+
+/// A number that changes when a share is added or removed.
+pub(super) fn version_of_shares() -> u64 {
+    SHARES_VERSION.load(SeqCst)
 }
 
 /// Paths of the shares on a volume that were removed while this process ran.

@@ -15,6 +15,9 @@ use super::resolve::{Resolved, find_in, open_entry, open_listable_straight, open
 use super::symlink::is_symlink;
 use crate::{BackendError, BackendFile, FileKind, Metadata, RelPath, Result, Security, Walk};
 
+/// How often a path is followed while its file keeps being replaced.
+const LOOKUPS_MAX: usize = 32;
+
 /// The directories on the way to a path, the root first.
 fn above(path: &RelPath) -> Vec<RelPath> {
     let mut directories: Vec<_> = std::iter::successors(path.parent(), RelPath::parent).collect();
@@ -92,7 +95,7 @@ impl PosixBackend {
     /// The path of a file after every link below the root of resolution is followed.
     pub(super) fn path_behind_links(&self, path: &RelPath) -> Result<RelPath> {
         let top = root_of_resolution(path)?;
-        let real = self.path_of(&self.node(&path.clone().no_follow(false))?.0);
+        let real = self.follow(&path.clone().no_follow(false))?;
         let real_top = self.real_path(&top)?;
         let below = real.zip(real_top).and_then(|(real, top)| real.within(&top));
         let real = below.and_then(|below| below.looked_up_like(path).below(&top).ok());
@@ -267,15 +270,35 @@ impl PosixBackend {
         if path.is_root() || open_straight(self.shared.root.as_fd(), path.as_str()).is_ok() {
             return Ok(Some(path.clone()));
         }
-        let Ok((node, _)) = self.node(path) else {
+        let Ok(real) = self.follow(path) else {
             return Ok(None);
         };
-        let real = self
-            .path_of(&node)
-            .ok_or_else(|| BackendError::NameInvalid {
-                path: path.as_str().to_owned(),
-            });
-        real.map(Some)
+        real.map(Some).ok_or_else(|| BackendError::NameInvalid {
+            path: path.as_str().to_owned(),
+        })
+    }
+
+    /// The path without links of the file that a path leads to; None if clients cannot use it.
+    ///
+    /// The kernel tells where an open file is now. If the file was renamed or deleted since it was
+    /// opened, that is not where the path leads, so two lookups have to agree.
+    fn follow(&self, path: &RelPath) -> Result<Option<RelPath>> {
+        let mut last = None;
+        for _ in 0..LOOKUPS_MAX {
+            let (node, spelled) = self.node(path)?;
+            let real = self.path_of(&node);
+            if (real.as_ref()).is_some_and(|real| real.as_str() == spelled.as_str()) {
+                return Ok(real);
+            }
+            let seen = (node.key_of(&node.statx()?), real);
+            if last.as_ref() == Some(&seen) {
+                return Ok(seen.1);
+            }
+            last = Some(seen);
+        }
+        // The name has lost its file each time.
+        let path = path.as_str().to_owned();
+        Err(BackendError::NotFound { path })
     }
 
     pub(super) fn path_of(&self, node: &Node) -> Option<RelPath> {
@@ -367,6 +390,27 @@ mod tests {
             );
         }
         assert!(b.walk(&p("here")).is_ok() && b.walk(&p("here\\new")).is_ok());
+    }
+
+    #[test]
+    fn a_link_does_not_lead_to_where_its_file_is_moved_meanwhile() {
+        let dir = tempfile::tempdir().unwrap();
+        let (name, aside) = (dir.path().join("f"), dir.path().join(crate::name::SET_ASIDE));
+        std::fs::create_dir(&aside).unwrap();
+        symlink(".", dir.path().join("here")).unwrap();
+        let b = PosixBackend::open_root(dir.path()).unwrap();
+        let deleter = std::thread::spawn(move || {
+            for number in 0..2000 {
+                std::fs::write(&name, "").unwrap();
+                std::fs::rename(&name, aside.join(number.to_string())).unwrap();
+            }
+        });
+        while !deleter.is_finished() {
+            match b.path_behind_links(&p("here\\f")) {
+                Err(BackendError::NotFound { .. }) => {}
+                found => assert_eq!(found.unwrap().as_str(), "f"),
+            }
+        }
     }
 
     #[test]

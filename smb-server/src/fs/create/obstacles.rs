@@ -13,6 +13,7 @@ use crate::{
     error::Refusal,
     fs::{
         Caller,
+        kernel_lease::when_free,
         target::{Found, record_path},
     },
     store::StoreExt as _,
@@ -25,15 +26,6 @@ const REMOVAL_WAIT: Duration = Duration::from_secs(1);
 /// how often it looks.
 const MAKING_WAIT: Duration = Duration::from_secs(1);
 const MAKING_LOOK: Duration = Duration::from_millis(5);
-
-/// How long a CREATE waits for a program of this machine that caches the file, as an NFS server
-/// does for its clients. The kernel takes the file from it after 45 s
-/// (/proc/sys/fs/lease-break-time).
-const PROGRAM_WAIT: Duration = Duration::from_secs(50);
-/// After this time the client hears that its CREATE is pending.
-const PROGRAM_WAIT_SHORT: Duration = Duration::from_millis(500);
-/// First and longest pause between two tries.
-const PROGRAM_PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(250));
 
 /// A file that is being made lets no one in before it has its descriptor: waits for that. False
 /// when its maker seems to have died.
@@ -70,28 +62,7 @@ pub(super) async fn open_when_free(
     found: &Found,
     overwrites: bool,
 ) -> Result<Option<Unproven>, Refusal> {
-    let mut since = None;
-    let (mut pause, longest) = PROGRAM_PAUSES;
-    loop {
-        let error = match target.open(found, overwrites) {
-            Err(error) if error.is_in_use() => error,
-            done => return Ok(done?),
-        };
-        let waited = since
-            .get_or_insert_with(tokio::time::Instant::now)
-            .elapsed();
-        if waited >= PROGRAM_WAIT {
-            return Err(error.into());
-        }
-        if waited >= PROGRAM_WAIT_SHORT {
-            caller.begin_wait().await?;
-        }
-        let cancelled = caller.cancelled();
-        tokio::select! {
-            () = cancelled.cancelled() => return Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),
-            () = tokio::time::sleep(pause) => pause = (2 * pause).min(longest),
-        }
-    }
+    when_free(caller, || target.open(found, overwrites)).await
 }
 
 /// Who may delete a file may delete its streams: every open of one must share that. From format

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use persistence_model::{Command, FileKey, State};
-use smb_backend::{RelPath, name::eq_ignore_case};
+use smb_backend::{RelPath, Want, name::eq_ignore_case};
 use smb_proto::{
     info::{FileRenameInformation, NotifyAction},
     message::change_notify::CompletionFilter,
@@ -15,7 +15,7 @@ use smb_types::NtStatus;
 
 use super::new_name;
 use crate::{
-    access::{Asker, MayRenameStream, Reached},
+    access::{Asker, MayRenameStream, Reached, Unproven},
     blocking::blocking,
     error::{Refusal, check_outcome},
     fs::{
@@ -24,7 +24,7 @@ use crate::{
         create::reopen_as,
         data_change::mark_for_backup,
         deletion::backend_key,
-        location,
+        kernel_lease, location,
         target::record_path,
         wait::propose_and_wait,
     },
@@ -63,6 +63,7 @@ pub(super) async fn rename(
     .await?;
     let (id, by) = (open.open_id, caller.server().store.incarnation());
     let target = rename.replaced(&asker)?;
+    let _unleased = rename.end_kernel_leases(caller, open, &asker).await?;
     let new_path = record_path(rename.at.path(), rename.to.as_deref());
     let intent = || Command::RenameIntent {
         open: id,
@@ -158,6 +159,25 @@ impl Rename {
 
     const fn moves_data(&self) -> bool {
         self.from.is_none() || self.to.is_none()
+    }
+
+    /// Moving the data takes another descriptor of the file, which even the client's own kernel
+    /// lease refuses. No new lease is granted while the result is open.
+    async fn end_kernel_leases(
+        &self,
+        caller: &mut dyn Caller,
+        open: &Open,
+        asker: &Asker,
+    ) -> Result<Option<Unproven>, Refusal> {
+        if !self.moves_data() || !open.tree.share.features().shared_use {
+            return Ok(None);
+        }
+        let open = || match blocking(|| asker.names().open(&self.at, None, Want::READ_WRITE)) {
+            Err(error) if error.is_in_use() => Err(error),
+            // The rename itself reports the other errors.
+            opened => Ok(opened.ok()),
+        };
+        kernel_lease::when_free(caller, open).await
     }
 
     /// The key of the stream that has the new name now.

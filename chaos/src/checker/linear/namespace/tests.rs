@@ -328,3 +328,19 @@ fn an_interrupted_rename_may_find_its_file_moved_to_the_new_name() {
         (opened(false, 9), opened(true, 8)),
     );
 }
+
+#[test]
+fn a_lost_open_may_mark_its_name_after_another_has_taken_the_mark_back() {
+    let Input::Open(mut deleting) = shared(1, &[0]) else {
+        unreachable!()
+    };
+    deleting.deletes = true;
+    let history = [
+        (Input::Open(deleting), opened(true, 9)),
+        (shared(2, &[0]), opened(false, 9)),
+        done(1, Request::Lose),
+        done(2, Request::Undelete),
+    ];
+    let answers = (Output::DeletePending, Output::SharingViolation);
+    judge(&history, &shared(3, &[0]), answers);
+}

@@ -455,8 +455,12 @@ impl Volume {
                 }
             }
             Request::Undelete if !model.has_faults => {
+                // A lost open with delete-on-close may be closed later, and mark the name again.
+                let marks_again = (self.opens.values())
+                    .any(|it| it.is_lost && it.deletes && it.own_link() == open.own_link());
                 if let Some(entry) = self.entry_of(open.own_link(), open.object) {
                     entry.is_marked = false;
+                    entry.is_doubtful |= marks_again;
                 }
             }
             Request::Close

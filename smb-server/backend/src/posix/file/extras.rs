@@ -158,7 +158,9 @@ impl FileExtras for PosixFile {
         if self.shared.capabilities.shared || self.node.is_path_only {
             return None;
         }
-        KernelLease::take(&self.node.fd, exclusive || self.node.writable, on_break)
+        let lease = KernelLease::take(&self.node.fd, exclusive || self.node.writable, on_break)?;
+        (self.is_leased).store(true, std::sync::atomic::Ordering::Relaxed);
+        Some(lease)
     }
 
     fn room(&self) -> Result<(u64, u64)> {

@@ -1,9 +1,10 @@
 //! Blocking writes through the cache, and how they become stable.
 
 use std::io::IoSlice;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsFd as _, BorrowedFd};
+use std::sync::atomic::Ordering::Relaxed;
 
-use rustix::fs::{self, SeekFrom};
+use rustix::fs::{self, AtFlags, OFlags, SeekFrom, StatxFlags};
 use rustix::io::{self, Errno, ReadWriteFlags};
 
 use super::PosixFile;
@@ -48,6 +49,36 @@ impl PosixFile {
         synced.map_err(|e| self.node.error("fdatasync", e))
     }
 
+    /// Appends, and tells at which offset.
+    pub(super) fn write_at_end(&self, data: &[u8], stability: Stability) -> Result<u64> {
+        let own = self.for_writing()?;
+        let _held = self.shared.hold(&self.node)?;
+        // FUSE appends at the size that the kernel has cached, so that is renewed under the lock.
+        let fresh = AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC;
+        let stat = fs::statx(own, "", fresh, StatxFlags::SIZE);
+        let size = stat.map_err(|e| self.node.error("statx", e))?.stx_size;
+        let _writing = self.buffered_write(size..u64::MAX);
+        let through_own = |place: ReadWriteFlags| {
+            let write = |flags| self.write_all(own, size, data, flags | place);
+            self.write_with(own, stability, write).map(|()| size)
+        };
+        if self.is_leased.load(Relaxed) {
+            return through_own(ReadWriteFlags::APPEND);
+        }
+        // The answer to an older request may put an older size back into that cache.
+        if self.node.home.page_cache.is_on(own) {
+            return through_own(ReadWriteFlags::empty());
+        }
+        // Programs that append take no lock of ours, so the file system finds the end.
+        let fd = self.node.reopen(OFlags::WRONLY | OFlags::APPEND)?;
+        self.write_with(fd.as_fd(), stability, |flags| {
+            self.write_on(fd.as_fd(), data, flags)
+        })?;
+        let end = fs::seek(&fd, SeekFrom::Current(0)).map_err(|e| self.node.error("lseek", e))?;
+        self.close(fd)?;
+        Ok(end.saturating_sub(data.len() as u64))
+    }
+
     pub(super) fn write_all(
         &self,
         fd: BorrowedFd<'_>,
@@ -73,7 +104,7 @@ impl PosixFile {
     }
 
     /// Writes where the descriptor stands.
-    pub(super) fn write_on(
+    fn write_on(
         &self,
         fd: BorrowedFd<'_>,
         data: &[u8],

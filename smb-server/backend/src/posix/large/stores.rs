@@ -88,6 +88,13 @@ impl LargeStore {
         all
     }
 
+    /// The directories above the root that are or were shares, the nearest first.
+    pub(in crate::posix) fn shares_above(&self) -> Vec<OwnedFd> {
+        let mut roots = self.above();
+        roots.retain(|root| self.has_own(root, MARKER));
+        roots
+    }
+
     /// The roots of the other shares on the volume.
     fn shares(&self) -> impl Iterator<Item = OwnedFd> {
         let roots = self.volume.map(volumes::share_roots).unwrap_or_default();
