@@ -3,11 +3,8 @@
 set -uo pipefail
 cd "$(dirname "$0")/../.."
 if ! command -v etcd >/dev/null && command -v apt-get >/dev/null; then
-  sudo=(); [ "$(id -u)" = 0 ] || sudo=(sudo)
   echo "bench: installing etcd-server" >&2
-  # Debian starts it as a service where it can; the bench has members of its own.
-  { "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get update -qq &&
-    "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -y -qq --no-install-recommends etcd-server >/dev/null; } ||
+  chaos/scripts/apt-install.sh etcd-server ||
     echo "bench: etcd-server cannot be installed here; its rows will say that it is absent" >&2
 fi
 # smbd, for the rows beside it.

@@ -7,8 +7,7 @@ if [ -z "${HOLDFAST_LOGONS_INSIDE:-}" ]; then
   [ "$(id -u)" = 0 ] || { echo "logons: needs root, for namespaces of its own: run it with sudo" >&2; exit 77; }
   if ! command -v winbindd >/dev/null && command -v apt-get >/dev/null; then
     echo "logons: installing winbind" >&2
-    DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -y -qq --no-install-recommends winbind >/dev/null
-    systemctl disable --quiet winbind >/dev/null 2>&1 || true
+    "$scripts/apt-install.sh" winbind
   fi
   # Whatever is started in here ends with it.
   HOLDFAST_LOGONS_INSIDE=1 exec unshare --net --mount --pid --fork --kill-child --mount-proc "$scripts/logons.sh" "$@"

@@ -2,13 +2,13 @@
 # Installs what a fresh Debian or Ubuntu machine lacks: a C++ compiler and libclang (RocksDB), CMake (RDMA), MIT's Kerberos library, smbclient and
 # smbtorture (tests).
 # `setup.sh tests`: also a key distribution centre and a domain controller, ip and iptables, for tests in network namespaces, bindfs, for a mount of each node,
-# Chromium, promtool, strace and Ceph.
+# Chromium, promtool, tshark, strace and Ceph.
 # `setup.sh clusterfs`: also GlusterFS, bindfs and the programs that format file systems.
 # `setup.sh linux`: also QEMU, and what its guest is made of.
 # `setup.sh machines`: what `clusterfs` and `linux` need, Ceph, the NFS server, and what installs and boots a Debian in a container.
-# Says nothing and changes nothing when all of it is there.
+# Starts and enables no service. Says nothing and changes nothing when all of it is there.
 set -euo pipefail
-need=() idle=()
+need=()
 command -v clang++ >/dev/null || need+=(clang)
 command -v cc >/dev/null || need+=(gcc libc6-dev)
 command -v make >/dev/null || need+=(make)
@@ -28,27 +28,29 @@ if [ "${1:-}" = tests ]; then
   command -v setfattr >/dev/null || need+=(attr)
   command -v curl >/dev/null || need+=(curl)
   command -v lz4 >/dev/null || need+=(lz4)
+  command -v tshark >/dev/null || need+=(tshark)
   command -v strace >/dev/null || need+=(strace)
   command -v bindfs >/dev/null || need+=(bindfs)
   command -v mkfs.xfs >/dev/null || need+=(xfsprogs)
+  command -v mkfs.btrfs >/dev/null || need+=(btrfs-progs)
   # A browser that tests drive.
   command -v chromedriver >/dev/null || need+=(chromium chromium-driver)
-  command -v promtool >/dev/null || { need+=(prometheus); idle+=(prometheus); }
-  # A domain controller. Its package would start a file server with the machine.
+  command -v promtool >/dev/null || need+=(prometheus)
+  # A domain controller. Debian 13 has its program in samba-ad-dc.
   [ -e /usr/share/samba/setup/ad-schema ] || need+=(samba-ad-provision)
   [ -e /usr/lib/"$(uname -m)"-linux-gnu/samba/vfs/acl_xattr.so ] || need+=(samba-vfs-modules)
   [ -e /usr/lib/"$(uname -m)"-linux-gnu/samba/ldb/samba_dsdb.so ] || need+=(samba-dsdb-modules)
   command -v adcli >/dev/null || need+=(adcli)
   command -v ldapsearch >/dev/null || need+=(ldap-utils)
   ls /usr/lib/*/sasl2/libgssapiv2.so >/dev/null 2>&1 || need+=(libsasl2-modules-gssapi-mit)
-  command -v samba >/dev/null || { need+=(samba); idle+=(smbd nmbd samba-ad-dc); }
+  command -v samba >/dev/null || need+=(samba samba-ad-dc)
 fi
 if [[ ${1:-} =~ ^(tests|machines)$ ]]; then
   for program in ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse; do command -v $program >/dev/null || need+=($program); done
-  command -v ceph >/dev/null || { need+=(ceph-common); idle+=(ceph.target); }
+  command -v ceph >/dev/null || need+=(ceph-common)
 fi
 if [ "${1:-}" = machines ]; then
-  [ -e /usr/sbin/rpc.nfsd ] || { need+=(nfs-kernel-server); idle+=(nfs-server); }
+  [ -e /usr/sbin/rpc.nfsd ] || need+=(nfs-kernel-server)
   [ -e /usr/sbin/debootstrap ] || need+=(debootstrap)
   command -v systemd-nspawn >/dev/null || need+=(systemd-container)
   command -v expect >/dev/null || need+=(expect)
@@ -83,12 +85,8 @@ if ((${#need[@]})); then
     echo "setup: missing ${need[*]}, and there is no apt-get here: install them by hand, then run this again" >&2
     exit 69
   }
-  sudo=(); [ "$(id -u)" = 0 ] || sudo=(sudo)
   echo "setup: installing ${need[*]}" >&2
-  "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get update -qq
-  # RUNLEVEL: Debian starts services where it can; ours are started by those who need them.
-  "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -y -qq --no-install-recommends "${need[@]}" >/dev/null
-  ((${#idle[@]} == 0)) || "${sudo[@]}" systemctl disable --quiet "${idle[@]}" >/dev/null 2>&1 || true
+  "$(dirname "$0")/apt-install.sh" "${need[@]}"
 fi
 command -v cargo >/dev/null || {
   echo "setup: no Rust toolchain (cargo): install Rust 1.95 or newer with rustup, then run this again" >&2
