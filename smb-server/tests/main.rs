@@ -19,6 +19,7 @@ mod kerberos;
 mod layers;
 mod limits;
 mod logons;
+mod negotiate_changes;
 mod offload;
 mod permissions;
 mod posix_semantics;

@@ -7,7 +7,10 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use smb_proto::{
     Command,
     info::{FileRenameInformation, RenameFlags},
-    message::{lock::{LockElement, LockFlags, LockRequest}, set_info::SetInfoRequest},
+    message::{
+        lock::{LockElement, LockFlags, LockRequest},
+        set_info::SetInfoRequest,
+    },
 };
 use smb_types::{AccessMask, FileId, LeaseState, NtStatus};
 

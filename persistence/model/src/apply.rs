@@ -46,6 +46,7 @@ impl State {
         }
         self.clear_the_way(&mut fx, command);
         command::node_end::meet(self, &mut fx, command);
+        let offer = self.offer_before(command);
         let step = match command {
             Command::ClusterInit {
                 net_name,
@@ -310,6 +311,9 @@ impl State {
             } => command::node::listen(self, &mut fx, *node, *by, add, remove),
         };
         let (Ok(outcome) | Err(outcome)) = step;
+        if let Some(before) = offer {
+            self.keep_offers(&mut fx, before);
+        }
         #[cfg(debug_assertions)]
         if let Err(broken) = self.check_changed() {
             // Not the command itself: some hold hashes of passwords.

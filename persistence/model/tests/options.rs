@@ -130,3 +130,25 @@ fn the_choice_about_pipes_over_quic_needs_level_seven() {
     }
     assert_eq!(compare("quic-pipes.hex", &lines), lines);
 }
+
+#[test]
+fn a_connected_client_keeps_its_negotiate_response() {
+    let mut w = World::new();
+    w.session(1, 1);
+    let client = w.state.sessions().next().unwrap().client_guid;
+    let (share, before) = (
+        w.state.shares().next().unwrap().id,
+        w.state.negotiate_offer(),
+    );
+    w.run(Command::ShareOptionSet(share, ShareOption::DfsRoot, true));
+    let records = w.state.all_records();
+    let kind = [codec::Kind::ClusterOptions as u8];
+    let (_, value) = records.iter().find(|(key, _)| key[..] == kind).unwrap();
+    let lines = hex::encode(value) + "\n";
+    assert_eq!(compare("kept-offers.hex", &lines), lines);
+    let stored = State::load(records).unwrap();
+    assert!(stored.negotiate_offer().has_dfs);
+    assert_eq!(stored.kept_offer(client), Some(before));
+    w.run(Command::ShareOptionSet(share, ShareOption::DfsRoot, false));
+    assert_eq!(w.state.cluster_options().count(), 0);
+}

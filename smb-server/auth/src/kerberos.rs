@@ -10,6 +10,11 @@ use crate::secret::SessionKey;
 pub trait KerberosProvider: fmt::Debug + Send + Sync {
     /// Begins a logon; None: there are no keys to check tickets with at the moment.
     fn acceptor(&self) -> Option<Box<dyn KerberosAcceptor>>;
+
+    /// Tells whether it has keys without a membership of the cluster in a domain.
+    fn has_own_keys(&self) -> bool {
+        self.acceptor().is_some()
+    }
 }
 
 /// The server's end of one logon by ticket.

@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use persistence_model::{ClusterOption, ShareOption};
+use persistence_model::{ClusterOption, NegotiateOffer, ShareOption, State};
 use smb_auth::{CipherId, SigningAlgorithm, spnego::server_hint};
 use smb_compression::Agreement;
 use smb_proto::{
@@ -205,12 +205,13 @@ fn negotiate(
         negotiated.transact_bytes_max =
             bulk.min(fitting / SMALL_TRANSFER_BYTES * SMALL_TRANSFER_BYTES);
         // So does a READ that a client signs or encrypts without the RDMA transform.
-        if may_need_protection(server, &request) {
+        if may_need_protection(server, &negotiated) {
             negotiated.read_bytes_max = negotiated.transact_bytes_max;
         }
     }
     let mut response = base_response(server);
     response.dialect_revision = dialect.to_wire();
+    response.security_mode = negotiated.server_security_mode;
     response.capabilities = negotiated.server_capabilities;
     response.max_transact_size = negotiated.transact_bytes_max;
     response.max_read_size = negotiated.read_bytes_max;
@@ -220,8 +221,9 @@ fn negotiate(
 }
 
 /// Tells whether a session of this connection may have to sign or to encrypt.
-fn may_need_protection(server: &Server, request: &NegotiateRequest) -> bool {
-    (security_mode(server) | request.security_mode).contains(SecurityMode::SIGNING_REQUIRED)
+fn may_need_protection(server: &Server, negotiated: &Negotiated) -> bool {
+    (security_mode(server) | negotiated.server_security_mode | negotiated.client_security_mode)
+        .contains(SecurityMode::SIGNING_REQUIRED)
         || server.settings().encryption_required
         || (server.store).with_state(|state| state.shares().any(|share| share.settings.encrypt))
 }
@@ -294,13 +296,29 @@ fn base_response(server: &Server) -> NegotiateResponse {
     }
 }
 
+/// The security mode that a new client is told.
 fn security_mode(server: &Server) -> SecurityMode {
-    // Kerberos sessions must sign, and clients decide that from this answer.
-    if server.settings().signing_required || server.knows_tickets() {
+    mode_of(server, server.store.with_state(State::negotiate_offer))
+}
+
+fn mode_of(server: &Server, offer: NegotiateOffer) -> SecurityMode {
+    let has_keytab = || (server.config.kerberos.as_ref()).is_some_and(|it| it.has_own_keys());
+    if offer.requires_signing || has_keytab() {
         SecurityMode::SIGNING_ENABLED | SecurityMode::SIGNING_REQUIRED
     } else {
         SecurityMode::SIGNING_ENABLED
     }
+}
+
+/// What a client is told: the same as before a change that came while it was connected. If it does
+/// not learn that it must sign, its new sessions are encrypted instead, so it needs a cipher.
+fn offer_for(server: &Server, client: Guid, can_encrypt: bool) -> NegotiateOffer {
+    server.store.with_state(|state| {
+        let now = state.negotiate_offer();
+        let is_safe =
+            |kept: &NegotiateOffer| can_encrypt || kept.requires_signing || !now.requires_signing;
+        state.kept_offer(client).filter(is_safe).unwrap_or(now)
+    })
 }
 
 /// What the connection is from now on.
@@ -315,7 +333,8 @@ fn fix(
     signing: SigningAlgorithm,
 ) -> Negotiated {
     let mut capabilities = Capabilities::NONE;
-    if server.has_share_with(&ShareOption::DfsRoot) {
+    let offer = offer_for(server, request.client_guid, cipher.is_some());
+    if offer.has_dfs {
         capabilities |= Capabilities::DFS;
     }
     if dialect >= Dialect::Smb210 {
@@ -347,7 +366,7 @@ fn fix(
         client_capabilities: request.capabilities,
         server_capabilities: capabilities,
         client_security_mode: request.security_mode,
-        server_security_mode: security_mode(server),
+        server_security_mode: mode_of(server, offer),
         client_dialects: request.dialects.clone(),
         server_guid: server.server_guid,
         cipher,

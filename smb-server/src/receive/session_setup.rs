@@ -181,15 +181,19 @@ async fn establish(
         record::open(ctx, session, &user, previous).await?;
     }
     let settings = ctx.server.settings();
-    let encrypt_data = !anonymous && settings.encryption_required && sealing.is_some();
+    let must_sign = by_ticket || wants_signing || settings.signing_required;
+    // A client that NEGOTIATE has not told to sign can still be told to encrypt.
+    let signs =
+        wants_signing || (negotiated.server_security_mode).contains(SecurityMode::SIGNING_REQUIRED);
+    let must_encrypt = settings.encryption_required || (must_sign && !signs);
+    let encrypt_data = !anonymous && must_encrypt && sealing.is_some();
     tracing::debug!(user = user.name, session = session.session_id.0, peer = %ctx.connection.peer, "logged on");
     session.establish(
         user,
         proof.valid_for,
         Security {
             keys,
-            signing_required: !anonymous
-                && (by_ticket || wants_signing || settings.signing_required),
+            signing_required: !anonymous && must_sign,
             encrypt_data,
             signing_key: Arc::clone(&signing_key),
             sealing,

@@ -3,6 +3,7 @@
 use super::{Command, FenceCommand};
 use crate::codec::FORMAT_VERSION;
 use crate::record::{ClusterOption, ShareOption, THICK_PROVISIONING_LEVEL};
+use crate::state::negotiate_offer::KEPT_OFFERS_LEVEL;
 
 /// The format level from which nodes record the addresses of their CephFS mounts.
 const MOUNT_ADDRESSES_LEVEL: u16 = 7;
@@ -22,6 +23,7 @@ impl Command {
             Self::Fence(FenceCommand::Addresses { .. }) => MOUNT_ADDRESSES_LEVEL,
             Self::ShareOptionSet(_, ShareOption::ThickProvisioning, _) => THICK_PROVISIONING_LEVEL,
             Self::ClusterOptionSet(ClusterOption::QuicPipes(_), _) => QUIC_PIPES_LEVEL,
+            Self::ClusterOptionSet(ClusterOption::KeptOffers(_), _) => KEPT_OFFERS_LEVEL,
             Self::Fence(_)
             | Self::ReclaimWaits(..)
             | Self::ShareOptionSet(..)

@@ -1,8 +1,9 @@
 //! Options of the cluster that came after the format of its own record was released.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use smb_types::ClientGuid;
 
 use super::Network;
 
@@ -43,6 +44,18 @@ pub enum ClusterOption {
     QuicDeny(Vec<String>),
     /// Whether QUIC clients may open named pipes. Without this option they may. From level 7.
     QuicPipes(bool),
+    /// The clients that were connected when the NEGOTIATE response changed, with the response that
+    /// they keep. No command sets it. From level 7.
+    KeptOffers(BTreeMap<ClientGuid, NegotiateOffer>),
+}
+
+/// The part of a NEGOTIATE response that depends on the configuration, and that clients remember.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct NegotiateOffer {
+    /// SMB2_GLOBAL_CAP_DFS.
+    pub has_dfs: bool,
+    /// SMB2_NEGOTIATE_SIGNING_REQUIRED.
+    pub requires_signing: bool,
 }
 
 /// The certificates and secrets of SMB over QUIC.

@@ -9,6 +9,7 @@ mod load;
 mod local;
 mod locks;
 mod marks;
+pub(crate) mod negotiate_offer;
 mod nesting;
 mod pending_breaks;
 mod read;

@@ -73,6 +73,10 @@ impl KerberosProvider for ServiceKeys {
     fn acceptor(&self) -> Option<Box<dyn KerberosAcceptor>> {
         self.keytab()?.acceptor()
     }
+
+    fn has_own_keys(&self) -> bool {
+        self.0.of_file.is_some()
+    }
 }
 
 impl std::fmt::Debug for ServiceKeys {
