@@ -57,6 +57,24 @@ pub enum Command {
     Simulate(SimulateArgs),
     /// Holds a short conversation with any server that grants persistent handles
     Probe(ProbeArgs),
+    /// Sends the SMB requests of a trace or a capture to a new cluster, and compares the answers
+    Replay(ReplayArgs),
+}
+
+/// `chaos replay`.
+#[derive(Clone, Debug, Args)]
+pub struct ReplayArgs {
+    /// A file of `holdfast trace`, or a capture as pcap or pcapng
+    pub file: PathBuf,
+    /// The cluster.
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+    /// An option of `holdfast share set` for every share (may be given several times)
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub share_option: Vec<String>,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// `chaos workload`.

@@ -26,6 +26,7 @@ pub mod failover;
 pub mod garbage;
 pub mod machines;
 pub mod probe;
+pub mod replay;
 pub mod soak;
 pub mod storm;
 pub mod upgrade;

@@ -78,6 +78,7 @@ async fn run(command: Command) -> anyhow::Result<bool> {
         Command::Upgrade(args) => run_upgrade(args).await,
         Command::Soak(args) => run_soak(args).await,
         Command::Probe(args) => run_probe(args).await,
+        Command::Replay(args) => run_replay(args).await,
         Command::Simulate(args) => tokio::task::spawn_blocking(move || run_simulate(&args)).await?,
     }
 }
@@ -95,6 +96,17 @@ async fn run_workload(args: chaos::cli::WorkloadCommand) -> anyhow::Result<bool>
     chaos::workload::real::on_cluster(&args.cluster.options(3), &args.runs, args.kill, print)
         .await?;
     Ok(is_good)
+}
+
+async fn run_replay(args: chaos::cli::ReplayArgs) -> anyhow::Result<bool> {
+    let report =
+        chaos::replay::replay(&args.file, &args.cluster.options(3), &args.share_option).await?;
+    if args.json {
+        println!("{}", serde_json::json!(report));
+    } else {
+        println!("{report}");
+    }
+    Ok(report.is_good())
 }
 
 async fn run_failover(args: FailoverArgs) -> anyhow::Result<bool> {

@@ -13,6 +13,7 @@ use chaos::client::{ClientError, ClientIdentity, OpenPlan, Session, Tree, Try};
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PLAIN_SHARE};
 use smb_types::NtStatus;
 
+mod backup;
 mod passwords;
 mod replay;
 mod unix_ids;
@@ -362,6 +363,9 @@ async fn join(domain: &Domain, cluster: &Cluster) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_at_home_in_a_domain() {
+    if let Ok(node) = std::env::var(backup::NODE) {
+        return backup::converse(node.parse().unwrap()).await;
+    }
     if !super::can_mount(super::LOOP) {
         return;
     }
@@ -382,6 +386,7 @@ async fn a_cluster_is_at_home_in_a_domain() {
     replay::is_refused_at_every_node(&domain, &cluster).await;
     tickets_and_groups(&domain, &cluster).await;
     the_witness_takes_a_ticket_for_its_principal(&domain, &cluster).await;
+    backup::is_made_from_two_addresses(&domain, &cluster).await;
     unix_ids::come_from_the_directory(&domain, &cluster).await;
     passwords::are_judged_by_the_domain(&mut domain, &cluster).await;
     keys_change_under_load(&domain, &cluster).await;

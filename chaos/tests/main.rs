@@ -4,6 +4,7 @@
 mod addresses;
 mod apply;
 mod backups;
+mod bug_reports;
 mod clusterfs;
 mod costs;
 mod dashboard;

@@ -50,6 +50,7 @@ pub mod snapshots;
 pub mod state;
 pub mod store;
 pub mod timer;
+pub mod trace;
 pub mod transport;
 pub mod unsupported;
 

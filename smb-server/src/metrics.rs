@@ -37,6 +37,8 @@ pub const RDMA_BYTES: &str = "smb_rdma_transferred_bytes_total";
 pub const QUIC_HANDSHAKES: &str = "smb_quic_handshakes_total";
 /// Requests for something that this server lacks, by `kind`.
 pub const UNSUPPORTED: &str = "smb_unsupported_requests_total";
+/// Messages of a running trace that the collecting node does not have yet.
+pub const TRACE_BACKLOG: &str = "smb_trace_backlog_messages";
 /// Sessions that exist now.
 pub const SESSIONS: &str = "smb_sessions";
 /// Requests held because the node had lost its right to answer.

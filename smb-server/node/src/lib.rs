@@ -29,6 +29,7 @@ pub mod process;
 pub mod service;
 pub mod share_storage;
 mod storage;
+mod support;
 
 pub use exit::Failure;
 pub use smb_server::rate_limit;

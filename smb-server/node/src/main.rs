@@ -99,6 +99,8 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Token(args) => command::node::token(args),
         Command::Admin(command) => command::admin::run(command),
         Command::Audit(args) => command::audit::run(args),
+        Command::Trace(args) => command::trace::run(args),
+        Command::SupportBundle(args) => command::support_bundle::run(args),
         Command::Completions(args) => command::manual::completions(args),
         Command::KeepAddresses(args) => addresses::keep::run(args),
         Command::EvictCeph { check } => holdfast::fence::ceph::run_script(*check),

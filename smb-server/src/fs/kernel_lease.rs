@@ -49,4 +49,3 @@ pub(super) async fn when_free<T>(
         }
     }
 }
-

@@ -20,6 +20,7 @@ use crate::{
     error::Disconnect,
     executor, metrics as names,
     state::{Connection, Request, Server, Session},
+    trace,
 };
 
 /// Largest message without large MTU.
@@ -67,6 +68,12 @@ pub(crate) async fn take_in(
         bytes = decompress(connection, &bytes)?;
     }
     let headers = split(&bytes)?;
+    if let Some(mut traced) = trace::begin(connection) {
+        for (header, range) in &headers {
+            trace::add(&mut traced, connection, header, &bytes[range.clone()]);
+        }
+        trace::record(traced, connection, true);
+    }
     let Some((first, range)) = headers.first() else {
         return Ok(None);
     };

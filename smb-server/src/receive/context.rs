@@ -396,7 +396,7 @@ impl RequestContext {
             .as_ref()
             .map_or(self.header.session_id, |session| session.session_id.0);
         let outgoing = interim(&self.header, session_id, async_id, credits);
-        let frame = seal::frame(vec![outgoing], self.sealed_by.as_deref())
+        let frame = seal::frame(&self.connection, vec![outgoing], self.sealed_by.as_deref())
             .map_err(|because| self.disconnect(because.because))?;
         self.connection.send(frame).await.map_err(gone)
     }
@@ -427,7 +427,7 @@ impl RequestContext {
             return Ok(());
         }
         let finished = std::mem::take(&mut self.finished);
-        let frame = seal::frame(finished, self.sealed_by.as_deref())
+        let frame = seal::frame(&self.connection, finished, self.sealed_by.as_deref())
             .map_err(|because| self.disconnect(because.because))?;
         let sent = self.connection.send(frame).await;
         drop(std::mem::take(&mut self.changed_directories));

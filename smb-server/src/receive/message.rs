@@ -167,14 +167,14 @@ async fn respond(
         while finished.len() > 1
             && finished.iter().map(bytes).sum::<usize>() > rdma.payload_bytes_max()
         {
-            let frame = seal::frame(vec![finished.remove(0)], decrypted_by)?;
+            let frame = seal::frame(connection, vec![finished.remove(0)], decrypted_by)?;
             let _ = connection.send(frame).await;
         }
     }
     // MS-SMB2 3.3.4.1.4
     // The message decides, not its elements. Where encryption is demanded, plain requests get no
     // further than a plain refusal.
-    let frame = seal::frame(finished, decrypted_by)?;
+    let frame = seal::frame(connection, finished, decrypted_by)?;
     // A connection that has gone needs no answer.
     let _ = connection.send(frame).await;
     Ok(())

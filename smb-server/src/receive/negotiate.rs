@@ -144,6 +144,7 @@ async fn answer(
     let succeeded = response.status == NtStatus::SUCCESS;
     let header = request.response(response.status, credits);
     let frame = seal::frame(
+        connection,
         vec![Outgoing {
             header,
             response,

@@ -40,7 +40,7 @@ pub async fn notify(
         key: None,
         is_proof: false,
     };
-    match frame(vec![outgoing], seal) {
+    match frame(connection, vec![outgoing], seal) {
         Ok(mut frame) => {
             let receipt = frame.receipt();
             connection.send(frame).await.map(|()| receipt)

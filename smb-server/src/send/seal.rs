@@ -12,7 +12,11 @@ use super::{
     frame::{Frame, HEADROOM, PREFIX},
     response::Response,
 };
-use crate::{error::Disconnect, state::Session};
+use crate::{
+    error::Disconnect,
+    state::{Connection, Session},
+    trace,
+};
 
 /// A response with its header, ready to be framed.
 #[derive(Debug)]
@@ -29,11 +33,16 @@ pub(crate) struct Outgoing {
 
 /// Makes the frame of one message (a compound if there are several). With `seal` the whole is
 /// encrypted with that session's keys.
-pub(crate) fn frame(outgoing: Vec<Outgoing>, seal: Option<&Session>) -> Result<Frame, Disconnect> {
+pub(crate) fn frame(
+    connection: &Connection,
+    outgoing: Vec<Outgoing>,
+    seal: Option<&Session>,
+) -> Result<Frame, Disconnect> {
     assert!(!outgoing.is_empty(), "a message has at least one element");
     let last = outgoing.len() - 1;
     let mut parts = Vec::with_capacity(outgoing.len());
     let invalidate = outgoing.iter().find_map(|one| one.response.invalidate);
+    let mut traced = trace::begin(connection);
     for (index, element) in outgoing.into_iter().enumerate() {
         let Outgoing {
             mut header,
@@ -45,16 +54,10 @@ pub(crate) fn frame(outgoing: Vec<Outgoing>, seal: Option<&Session>) -> Result<F
         let compression = response.compression.clone().filter(|_| last == 0);
         let mut buffer = response.into_buffer();
         if last != 0 {
-            // MS-SMB2 3.3.4.1.3
-            // Each element is padded to 8; the padding belongs to it and is signed with it.
-            // windows: the last one too.
-            let length = (buffer.len() - HEADROOM).next_multiple_of(8);
-            buffer.resize(HEADROOM + length, 0);
-        }
-        if index != last {
-            let length = buffer.len() - HEADROOM;
-            header.next_command = u32::try_from(length)
-                .map_err(|_| Disconnect::because("a compound response is too long"))?;
+            let length = pad(&mut buffer)?;
+            if index != last {
+                header.next_command = length;
+            }
         }
         // MS-SMB2 3.3.4.1.1, 3.3.5.5.3
         // The tag of the envelope stands for the signature. The final SESSION_SETUP response is
@@ -70,6 +73,9 @@ pub(crate) fn frame(outgoing: Vec<Outgoing>, seal: Option<&Session>) -> Result<F
         let mut encoded = Vec::with_capacity(HEADER_SIZE);
         header.encode(&mut encoded);
         buffer[HEADROOM..HEADROOM + HEADER_SIZE].copy_from_slice(&encoded);
+        if let Some(traced) = &mut traced {
+            trace::add(traced, connection, &header, &buffer[HEADROOM..]);
+        }
         if let Some(key) = key {
             key.sign(&mut buffer[HEADROOM..], Role::Server);
         }
@@ -83,12 +89,25 @@ pub(crate) fn frame(outgoing: Vec<Outgoing>, seal: Option<&Session>) -> Result<F
         let compressed = compression.and_then(|agreement| compress(&agreement, &buffer));
         parts.push((compressed.unwrap_or(buffer), HEADROOM));
     }
+    if let Some(traced) = traced {
+        trace::record(traced, connection, false);
+    }
     let mut frame = match seal {
         None => Frame::new(parts),
         Some(session) => encrypt(parts, session)?,
     };
     frame.invalidate = invalidate;
     Ok(frame)
+}
+
+/// Pads an element of a compound, and gives its length.
+// MS-SMB2 3.3.4.1.3
+// Each element is padded to 8; the padding belongs to it and is signed with it.
+// windows: the last one too.
+fn pad(buffer: &mut Vec<u8>) -> Result<u32, Disconnect> {
+    let length = (buffer.len() - HEADROOM).next_multiple_of(8);
+    buffer.resize(HEADROOM + length, 0);
+    u32::try_from(length).map_err(|_| Disconnect::because("a compound response is too long"))
 }
 
 /// A READ response with its data compressed; None when that does not pay.

@@ -17,7 +17,7 @@ use crate::{
     },
     state::{Connection, Server, Transport, connection::Ways, outgoing::Outgoing},
     store::StoreExt as _,
-    timer,
+    timer, trace,
 };
 
 /// A connection that its transport has established.
@@ -98,6 +98,9 @@ pub(super) async fn run(
     tasks.close();
     // What is under way must have ended before its opens may go to another client.
     tasks.wait().await;
+    if let Some(end) = trace::begin(&connection) {
+        trace::record(end, &connection, false);
+    }
     Box::pin(connection_loss::connection_lost(&server, &connection)).await;
     server.remove_connection(connection.connection_id);
     metrics::gauge!(names::CONNECTIONS_OPEN).decrement(1.0);

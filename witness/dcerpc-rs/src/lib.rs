@@ -79,6 +79,7 @@ pub mod limits;
 pub mod ndr;
 pub mod pdu;
 pub mod syntax;
+pub mod trace;
 pub mod unserved;
 
 mod budget;

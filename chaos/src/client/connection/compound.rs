@@ -18,25 +18,48 @@ impl Connection {
         tree_id: u32,
         elements: Vec<(Command, Vec<u8>)>,
     ) -> Result<Vec<Reply>, ClientError> {
-        let security = self
-            .inner
-            .security
-            .get()
+        let with_header = |(index, (command, body))| {
+            let mut header = Header::request(command, 0);
+            header.set_tree_id(tree_id);
+            header.flags.set(HeaderFlags::RELATED_OPERATIONS, index > 0);
+            (header, body)
+        };
+        let elements = elements.into_iter().enumerate().map(with_header).collect();
+        let mut replies = Vec::new();
+        for (id, receiver) in self.send_compound(elements).await? {
+            replies.push(self.wait(id, receiver).await?);
+        }
+        Ok(replies)
+    }
+
+    /// Sends requests as one signed message, with this connection's session and message ids. Gives
+    /// the id of each, and the receiver of its final answer.
+    pub(crate) async fn send_compound(
+        &self,
+        elements: Vec<(Header, Vec<u8>)>,
+    ) -> Result<Vec<(u64, oneshot::Receiver<Reply>)>, ClientError> {
+        let security = (self.inner.security.get())
             .ok_or(ClientError::Protocol("a compound without a session"))?;
         let too_long = || ClientError::Protocol("message is too long");
         let (mut message, mut waiting) = (vec![0; PREFIX_SIZE], Vec::new());
         let last = elements.len().saturating_sub(1);
-        for (index, (command, body)) in elements.into_iter().enumerate() {
-            let id = self.acquire(1).await?;
-            let mut header = Header::request(command, id);
-            header.credit_charge = 1;
-            header.credits = CREDITS_WANTED;
-            header.session_id = security.session_id;
-            header.set_tree_id(tree_id);
-            header.flags |= HeaderFlags::SIGNED;
-            if index > 0 {
-                header.flags |= HeaderFlags::RELATED_OPERATIONS;
+        for (index, (mut header, body)) in elements.into_iter().enumerate() {
+            // A CANCEL has the id of its request, and gets no answer.
+            if header.command != Command::Cancel {
+                header.credit_charge = header.credit_charge.max(1);
+                header.message_id = self.acquire(header.credit_charge).await?;
+                let (answer, receiver) = oneshot::channel();
+                let pending = Pending {
+                    answer,
+                    sent: Bytes::new(),
+                    async_id: None,
+                };
+                self.table().pending.insert(header.message_id, pending);
+                waiting.push((header.message_id, receiver));
             }
+            (header.credits, header.session_id) = (CREDITS_WANTED, security.session_id);
+            (header.next_command, header.signature) = (0, [0; 16]);
+            header.flags |= HeaderFlags::SIGNED;
             let mut length = HEADER_SIZE + body.len();
             if index != last {
                 length = length.next_multiple_of(8);
@@ -47,22 +70,10 @@ impl Connection {
             message.extend_from_slice(&body);
             message.resize(start + length, 0);
             security.signing.sign(&mut message[start..], Role::Client);
-            let (answer, receiver) = oneshot::channel();
-            let pending = Pending {
-                answer,
-                sent: Bytes::new(),
-                async_id: None,
-            };
-            self.table().pending.insert(id, pending);
-            waiting.push((id, receiver));
         }
         let prefix = frame::prefix(message.len() - PREFIX_SIZE).ok_or_else(too_long)?;
         message[..PREFIX_SIZE].copy_from_slice(&prefix);
         self.send(&message).await?;
-        let mut replies = Vec::with_capacity(waiting.len());
-        for (id, receiver) in waiting {
-            replies.push(self.wait(id, receiver).await?);
-        }
-        Ok(replies)
+        Ok(waiting)
     }
 }

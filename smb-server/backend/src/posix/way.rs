@@ -395,7 +395,10 @@ mod tests {
     #[test]
     fn a_link_does_not_lead_to_where_its_file_is_moved_meanwhile() {
         let dir = tempfile::tempdir().unwrap();
-        let (name, aside) = (dir.path().join("f"), dir.path().join(crate::name::SET_ASIDE));
+        let (name, aside) = (
+            dir.path().join("f"),
+            dir.path().join(crate::name::SET_ASIDE),
+        );
         std::fs::create_dir(&aside).unwrap();
         symlink(".", dir.path().join("here")).unwrap();
         let b = PosixBackend::open_root(dir.path()).unwrap();

@@ -40,6 +40,7 @@ pub mod shares;
 pub mod size;
 pub mod snapshots;
 pub mod status;
+pub mod support;
 pub mod tokens;
 pub mod top;
 pub mod users;

@@ -34,6 +34,7 @@ use crate::{
         SnapshotSchedule, SnapshotView,
     },
     status::Status,
+    support::{NodeFiles, TraceLine, TraceRequest},
     tokens::{
         AdminTokenView, CallerView, CreateAdminToken, CreatedAdminToken, PasswordLogon, Role,
     },
@@ -183,6 +184,8 @@ pub const ROUTES: &[Route] = routes! {
     operator get "/api/v1/hooks" "The last runs of the node's hooks" => (json HooksView);
     operator get "/api/v1/doctor" "What keeps nodes from serving well" => (json Vec<Examined>);
     operator get "/api/v1/backup" "A backup of the cluster database" => (bytes);
+    operator get "/api/v1/support" "The version, configuration, events and log messages of each node" => (lines NodeFiles);
+    operator post "/api/v1/trace" "Records a client's messages at all nodes" [body TraceRequest] => (lines TraceLine);
     operator post "/api/v1/users" "Adds a user" [body UserChange] => (json Done);
     operator post "/api/v1/users/password" "Changes a password" [body UserChange] => (json Done);
     operator post "/api/v1/users/enable" "Lets a user log on, or not" [body UserEnable] => (json Done);

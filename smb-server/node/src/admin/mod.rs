@@ -39,6 +39,7 @@ mod request_id;
 pub mod settings;
 pub mod shares;
 mod snapshots;
+mod support;
 pub mod token;
 pub mod view;
 pub mod witness;
@@ -123,7 +124,7 @@ pub fn router(admin: &Arc<Admin>, stop: CancellationToken) -> Router {
             caller::check_role,
         ))
     };
-    let for_viewers = for_viewers().merge(events::router(Arc::clone(admin), stop));
+    let for_viewers = for_viewers().merge(events::router(Arc::clone(admin), stop.clone()));
     let for_viewers =
         for_viewers.route_layer(from_fn_with_state(Arc::clone(admin), majority::dated));
     let decisions =
@@ -149,7 +150,7 @@ pub fn router(admin: &Arc<Admin>, stop: CancellationToken) -> Router {
             },
         ))
         .merge(guarded(
-            changes().merge(decisions),
+            changes().merge(decisions).merge(support::router(stop)),
             Guard {
                 role: AdminRole::Operator,
                 is_audited: true,

@@ -122,9 +122,33 @@ impl AdminClient {
     pub fn get_lines(
         &self,
         path: &str,
+        each: impl FnMut(&str) -> Result<bool, Failure>,
+    ) -> Result<(), Failure> {
+        self.lines(self.stream(path)?, each)
+    }
+
+    /// An answer of JSON lines, until `each` returns false. With a body, the request is a POST.
+    pub(crate) fn values<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: Option<&impl Serialize>,
+        mut each: impl FnMut(T) -> bool,
+    ) -> Result<(), Failure> {
+        let method = body.map_or(Method::GET, |_| Method::POST);
+        let body = body.map(encode).transpose()?.unwrap_or_default();
+        let answer = self.limited(self.accepted(method, path, &body))?;
+        let reader = BodyReader::new(self.runtime(), answer.body, ANSWER_MAX);
+        self.lines(reader, |line| {
+            Ok(each(self.connection.decode(line.as_bytes())?))
+        })
+    }
+
+    fn lines(
+        &self,
+        body: BodyReader<'_>,
         mut each: impl FnMut(&str) -> Result<bool, Failure>,
     ) -> Result<(), Failure> {
-        for line in std::io::BufReader::new(self.stream(path)?).lines() {
+        for line in std::io::BufReader::new(body).lines() {
             let line = line.map_err(|e| {
                 Failure::new(
                     UNAVAILABLE,

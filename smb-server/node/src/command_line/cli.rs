@@ -23,7 +23,10 @@ const GROUPS: [(&str, &str); 7] = [
         "Shares and access",
         "share snapshot user group domain cluster apply export",
     ),
-    ("Health and monitoring", "status doctor top events audit"),
+    (
+        "Health and monitoring",
+        "status doctor top events audit trace support-bundle",
+    ),
     (
         "Clients",
         "sessions handles locks session handle client witness",
@@ -55,7 +58,7 @@ impl Cli {
             {
                 let about = one.get_about().map(ToString::to_string).unwrap_or_default();
                 let sentence = about.split(". ").next().unwrap_or_default();
-                list += &format!("  {:<12} {sentence}\n", one.get_name());
+                list += &format!("  {:<14} {sentence}\n", one.get_name());
             }
             list += "\n";
         }
@@ -163,6 +166,10 @@ pub enum Command {
     Admin(crate::command::admin::AdminCommand),
     /// Show the audit log
     Audit(crate::command::audit::AuditArgs),
+    /// Record a client's SMB and witness messages for Wireshark, without file data or keys
+    Trace(crate::command::trace::TraceArgs),
+    /// Collect versions, health, configuration and logs of all nodes for a bug report
+    SupportBundle(crate::command::support_bundle::SupportBundleArgs),
     /// Print a shell completion script
     Completions(crate::command::manual::CompletionsArgs),
     /// Remove a node's floating IPs when the node fails: started by the node

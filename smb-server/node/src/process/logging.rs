@@ -7,6 +7,7 @@
 mod style;
 
 use std::{
+    collections::VecDeque,
     io::{self, Write},
     sync::{
         Arc, OnceLock,
@@ -37,6 +38,11 @@ const LINES_WAITING_MAX: usize = 4096;
 const FLUSH_MAX: Duration = Duration::from_secs(1);
 /// Pause between two tries to have the last lines written.
 const FLUSH_PAUSE: Duration = Duration::from_millis(10);
+
+/// How much of the log stays in memory, for support bundles.
+const RECENT_BYTES_MAX: usize = 256 << 10;
+
+static RECENT: parking_lot::Mutex<VecDeque<u8>> = parking_lot::Mutex::new(VecDeque::new());
 
 /// The log of this process.
 static LOG: OnceLock<Log> = OnceLock::new();
@@ -131,6 +137,20 @@ fn count_lost(lost: &AtomicU64) {
     metrics::counter!("holdfast_log_lines_lost_total").increment(1);
 }
 
+fn remember(line: &[u8]) {
+    let mut recent = RECENT.lock();
+    let excess = (recent.len() + line.len())
+        .saturating_sub(RECENT_BYTES_MAX)
+        .min(recent.len());
+    recent.drain(..excess);
+    recent.extend(line);
+}
+
+/// The last log messages of this process.
+pub(crate) fn recent() -> String {
+    String::from_utf8_lossy(RECENT.lock().make_contiguous()).into_owned()
+}
+
 fn write_all(messages: &Receiver<Message>, lost: &AtomicU64, mut out: impl Write, style: Style) {
     let mut because = None;
     for message in messages {
@@ -142,6 +162,7 @@ fn write_all(messages: &Receiver<Message>, lost: &AtomicU64, mut out: impl Write
                 continue;
             }
         };
+        remember(&line);
         let missing = lost.load(Ordering::Relaxed);
         if missing > 0 {
             let because = because

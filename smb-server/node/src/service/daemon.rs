@@ -341,6 +341,7 @@ impl Services {
     /// Starts the witness and the endpoint mapper; what they share with the pipes.
     fn rpc(&self, service: &Arc<WitnessService>, ports: Option<RpcPorts>) -> Rpc {
         dcerpc_rs::unserved::observe(smb_server::unsupported::report_rpc);
+        dcerpc_rs::trace::set_tracer(&smb_server::trace::RpcTracer);
         let rpc = Rpc {
             endpoints: EndpointMap::new(),
             failed_logons: Arc::default(),

@@ -67,6 +67,10 @@ pub(crate) enum Request {
     ProbeStorage { share: ShareId, must_evict: bool },
     /// The node's busiest or slowest files, clients and users.
     Top(admin_api::top::TopOrder),
+    /// A step of a trace.
+    Trace(crate::support::trace::TraceStep),
+    /// A page of the node's files for a support bundle.
+    SupportFiles(crate::support::files::FilesPage),
 }
 
 /// Audit entries, newest first.
@@ -139,6 +143,8 @@ pub fn answer(
                     observer.map_or_else(Vec::new, |own| encode(&crate::admin::cluster_load::page(&own.load(), after_unix_s)))
                 }
                 (Request::Top(order), ..) => observer.map_or_else(Vec::new, |own| encode(&own.top(order))),
+                (Request::Trace(step), ..) => encode(&step.answer()),
+                (Request::SupportFiles(page), ..) => encode(&page.answer(&config, || observer.map(|own| own.journal().events()).unwrap_or_default()).await),
                 (Request::FloatingIp(wanted), ..) => encode(&crate::addresses::check(&config, &wanted)),
                 (Request::Failovers, ..) => observer.map_or_else(Vec::new, |own| encode(&newest(own.failovers()))),
                 (Request::FileAudit(search), ..) => encode(&search.run(&records, &config.data_dir, PAGE_BYTES).await),

@@ -7,6 +7,7 @@ mod negotiate;
 mod request;
 mod respond;
 mod run;
+mod trace;
 mod verification;
 
 use std::net::{IpAddr, SocketAddr};
@@ -114,6 +115,7 @@ struct Presentation {
 /// What an unanswered call's answer is made with.
 struct Unanswered {
     context_id: u16,
+    opnum: u16,
     /// The security context that its request came with.
     security: Option<u32>,
 }
@@ -140,6 +142,8 @@ pub struct Connection {
     active: SmallMap<u32, Unanswered>,
     /// A security leg that an inquiry is about.
     inquired: Option<Box<Frame>>,
+    /// The last trace that has recorded it.
+    trace: Option<std::num::NonZeroU32>,
     closed: bool,
 }
 
@@ -162,6 +166,7 @@ impl Connection {
             discarded: None,
             active: SmallMap::new(),
             inquired: None,
+            trace: None,
             closed: false,
         }
     }
@@ -297,6 +302,7 @@ impl Connection {
                 Err(error) => self.refuse_frame(error, actions),
             }
         }
+        self.trace_sent(actions);
         if self.input.is_empty() {
             self.input = BytesMut::new();
         }
@@ -328,6 +334,9 @@ impl Connection {
     }
 
     fn handle(&mut self, frame: Frame, actions: &mut Vec<Action>) {
+        if frame.header.packet_type != PacketType::Request {
+            self.trace_received(&frame);
+        }
         match frame.header.packet_type {
             PacketType::Bind => self.handle_bind(&frame, actions),
             PacketType::AlterContext => self.handle_alter_context(&frame, actions),

@@ -100,6 +100,7 @@ impl Connection {
                 return self.fatal(fault, "request is not protected as agreed", actions);
             }
         };
+        self.trace_received(&frame);
         let has_object = frame.header.flags & flags::OBJECT_UUID != 0;
         let Ok(request) = Request::decode(frame.body(), has_object) else {
             return self.protocol_error(call_id, 0, "request is malformed", actions);
@@ -146,6 +147,7 @@ impl Connection {
                 actions,
             );
         }
+        self.trace_received(&frame);
         let has_object = frame.header.flags & flags::OBJECT_UUID != 0;
         let Ok(request) = Request::decode(frame.body(), has_object) else {
             return self.protocol_error(
@@ -308,6 +310,7 @@ impl Connection {
             call_id,
             Unanswered {
                 context_id,
+                opnum,
                 security: origin.security,
             },
         );

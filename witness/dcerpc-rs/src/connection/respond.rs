@@ -1,6 +1,6 @@
 //! Answers: responses in fragments, each protected by itself, and faults.
 
-use super::{Connection, SecurityState, Unanswered};
+use super::{Connection, SecurityState, Unanswered, trace::Tap};
 use crate::fault::Fault;
 use crate::pdu::{FaultBody, PacketType, Response, encode, flags};
 
@@ -35,9 +35,11 @@ impl Connection {
     /// call was abandoned. The bytes must be sent in the order of these calls, because they are
     /// numbered.
     pub fn respond(&mut self, call_id: u32, result: Result<Vec<u8>, Fault>) -> Vec<u8> {
+        let tap = self.tap();
         let Some(Unanswered {
             context_id,
             security,
+            ..
         }) = self.active.remove(&call_id)
         else {
             return Vec::new();
@@ -45,18 +47,20 @@ impl Connection {
         if self.closed {
             return Vec::new();
         }
-        match result {
-            Ok(stub) => match self.response(call_id, context_id, security, &stub) {
-                Ok(bytes) => bytes,
-                Err(status) => fault(call_id, context_id, status, false),
-            },
-            Err(status) => fault(
+        let response =
+            |stub: Vec<u8>| self.response((call_id, context_id), security, &stub, tap.as_ref());
+        result.and_then(response).unwrap_or_else(|status| {
+            let pdu = fault(
                 call_id,
                 context_id,
                 status,
                 status == Fault::OPNUM_OUT_OF_RANGE,
-            ),
-        }
+            );
+            if let Some(tap) = tap {
+                tap.bytes(&pdu);
+            }
+            pdu
+        })
     }
 
     /// How many calls are unanswered.
@@ -66,10 +70,10 @@ impl Connection {
 
     fn response(
         &mut self,
-        call_id: u32,
-        context_id: u16,
+        (call_id, context_id): (u32, u16),
         security: Option<u32>,
         stub: &[u8],
+        tap: Option<&Tap>,
     ) -> Result<Vec<u8>, Fault> {
         let mut protection = match security.and_then(|id| self.security.get_mut(&id)) {
             Some(security)
@@ -108,6 +112,9 @@ impl Connection {
                 stub: chunk,
             }
             .encode();
+            if let Some(tap) = tap {
+                tap.pdu(PacketType::Response, position_flags, call_id, &body);
+            }
             let pdu = match &mut protection {
                 None => encode(PacketType::Response, position_flags, call_id, &body, None)
                     .map_err(|_| Fault::OUT_OF_RESOURCES)?,

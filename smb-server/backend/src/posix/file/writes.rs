@@ -104,12 +104,7 @@ impl PosixFile {
     }
 
     /// Writes where the descriptor stands.
-    fn write_on(
-        &self,
-        fd: BorrowedFd<'_>,
-        data: &[u8],
-        flags: ReadWriteFlags,
-    ) -> Result<()> {
+    fn write_on(&self, fd: BorrowedFd<'_>, data: &[u8], flags: ReadWriteFlags) -> Result<()> {
         let mut done = 0;
         while done < data.len() {
             match io::pwritev2(fd, &[IoSlice::new(&data[done..])], HERE, flags) {

@@ -251,6 +251,10 @@ pub const HELP: &[(&str, &str)] = &[
         "Bytes that SMB Direct has moved by RDMA READ and RDMA WRITE",
     ),
     (
+        smb::TRACE_BACKLOG,
+        "Messages of a running trace that are not collected yet",
+    ),
+    (
         smb::UNSUPPORTED,
         "Unsupported requests, by kind: interface, opnum, pipe, fsctl or info_class",
     ),

@@ -79,13 +79,19 @@ struct Applied<'a> {
 /// # Errors
 /// The node cannot be asked.
 pub fn export(args: &LookArgs) -> Result<(), Failure> {
-    let file = ClusterFile::of(&Present::read(&AdminClient::of(&args.at)?)?);
+    let client = AdminClient::of(&args.at)?;
     if args.json {
-        return say_json(&file);
+        return say_json(&ClusterFile::of(&Present::read(&client)?));
     }
-    let text = toml::to_string(&file).map_err(|error| Failure::new(DATA, error.to_string()))?;
+    let text = export_text(&client)?;
     text.lines().for_each(say);
     Ok(())
+}
+
+/// The cluster's configuration as TOML.
+pub(super) fn export_text(client: &AdminClient) -> Result<String, Failure> {
+    let file = ClusterFile::of(&Present::read(client)?);
+    toml::to_string(&file).map_err(|error| Failure::new(DATA, error.to_string()))
 }
 
 /// `holdfast apply`.

@@ -30,7 +30,8 @@ impl Overlay {
     /// in a directory that is being removed, or two directories could be moved into each other.
     pub(super) fn lock_names(&self) -> Result<UpdateLock<'_>> {
         let layer = &self.upper.shared;
-        self.name_lock.hold(&layer.root, &[], &layer.root_node(false))
+        self.name_lock
+            .hold(&layer.root, &[], &layer.root_node(false))
     }
 
     /// Makes the layer decide about the last name of a place, and returns its path there.

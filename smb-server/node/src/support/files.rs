@@ -1,0 +1,88 @@
+//! The files of one node in a support bundle. None of them comes from the cluster database, which
+//! holds the password hashes and keys.
+
+use std::{collections::BTreeMap, process::Stdio, sync::Arc, time::Duration};
+
+use admin_api::events::RecentEvent;
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::{config::Config, process::logging};
+
+/// The text of each file, by its name.
+pub(crate) type Files = BTreeMap<String, String>;
+
+/// With Base64, this much fits into an answer between nodes.
+const PAGE_BYTES: usize = 32 << 10;
+const JOURNAL_WAIT: Duration = Duration::from_secs(10);
+const JOURNAL_BYTES_MAX: usize = 4 << 20;
+
+/// The files that another node is fetching, as JSON, with the number of its request.
+static FETCHED: Mutex<Option<(u32, Arc<[u8]>)>> = Mutex::new(None);
+
+/// Asks for the next page of a node's files.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct FilesPage {
+    pub(crate) id: u32,
+    pub(crate) offset: usize,
+}
+
+impl FilesPage {
+    /// The page in Base64, which is empty at the end. None: another request has come between.
+    pub(crate) async fn answer(
+        &self,
+        config: &Config,
+        events: impl FnOnce() -> Vec<RecentEvent>,
+    ) -> Option<String> {
+        if self.offset == 0 {
+            let mut files = of_machine(Some(config)).await;
+            let events = serde_json::to_string_pretty(&events()).ok()?;
+            files.insert("events.json".to_owned(), events);
+            files.insert("log.txt".to_owned(), logging::recent());
+            *FETCHED.lock() = Some((self.id, serde_json::to_vec(&files).ok()?.into()));
+        }
+        let mut fetched = FETCHED.lock();
+        let (_, all) = fetched.clone().filter(|(id, _)| *id == self.id)?;
+        let rest = all.get(self.offset..)?;
+        fetched.take_if(|_| rest.is_empty());
+        Some(STANDARD.encode(&rest[..rest.len().min(PAGE_BYTES)]))
+    }
+}
+
+/// The files that need no running node.
+pub(crate) async fn of_machine(config: Option<&Config>) -> Files {
+    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    let (own, kernel) = (env!("CARGO_PKG_VERSION"), read("/proc/version"));
+    let versions = format!("holdfast {own}\n{kernel}{}", read("/etc/os-release"));
+    let config = config.and_then(|config| toml::to_string_pretty(config).ok());
+    let files = [
+        ("versions.txt", Some(versions)),
+        ("holdfast.toml", config),
+        ("journal.txt", Some(journal().await)),
+    ];
+    (files.into_iter())
+        .filter_map(|(name, text)| Some((name.to_owned(), text?)))
+        .collect()
+}
+
+/// The service's journal, which also has the messages of earlier processes.
+async fn journal() -> String {
+    let mut command = tokio::process::Command::new("journalctl");
+    command.args([
+        "--unit=holdfast",
+        "--lines=10000",
+        "--output=short-iso-precise",
+        "--no-pager",
+    ]);
+    let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
+    match tokio::time::timeout(JOURNAL_WAIT, output).await {
+        Ok(Ok(output)) => {
+            let all = [output.stdout, output.stderr].concat();
+            String::from_utf8_lossy(&all[all.len().saturating_sub(JOURNAL_BYTES_MAX)..])
+                .into_owned()
+        }
+        Ok(Err(error)) => format!("cannot run journalctl: {error}\n"),
+        Err(_) => "journalctl has timed out\n".to_owned(),
+    }
+}
