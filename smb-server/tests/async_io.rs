@@ -267,16 +267,14 @@ async fn overload_takes_credits_and_causes_no_error_and_a_log_writer_passes() {
         storage.extend(host.settle().await);
     }
     assert_eq!(completed, ids.len() + 1);
-    let (commit_frame, mut before_commit, mut without_credits) =
-        (host.client.answer(commit).await.0, 0, 0);
+    let (commit_frame, mut before_commit) = (host.client.answer(commit).await.0, 0);
     for id in ids {
         let (frame, (header, _)) = host.client.answer(id).await;
         assert_eq!(header.status(), NtStatus::SUCCESS);
         before_commit += usize::from(frame < commit_frame);
-        without_credits += usize::from(header.credits == 0 && !host.client.pending.contains(&id));
     }
     assert!(before_commit <= ahead + 50, "{before_commit}, {ahead}");
-    assert!(without_credits > 0);
+    assert!(host.client.without_credits > 0);
 }
 
 // MS-FSA 2.1.4.17

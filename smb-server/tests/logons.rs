@@ -416,7 +416,8 @@ async fn settings_hold_for_the_next_connection() {
     client.key = None;
     assert_eq!(echo(&mut client).await, NtStatus::SUCCESS);
     rig.set(|settings| settings.signing_required = true);
-    let mut client = rig.ready("plain").await;
+    // The machine that is still connected is the subject of `negotiate_changes`.
+    let mut client = rig.connect_as(smb_types::Guid([0x42; 16]), "plain").await;
     client.key = None;
     assert_eq!(echo(&mut client).await, NtStatus::ACCESS_DENIED);
     rig.set(|settings| settings.encryption_required = true);

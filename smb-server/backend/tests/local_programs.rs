@@ -18,6 +18,9 @@ use smb_types::{CreateDisposition, FileAttributes};
 /// Which signal tells of a break (fcntl.h of Linux).
 const F_SETSIG: libc::c_int = 10;
 
+/// `waits_for_program` sees the lease breaks of all tests on the file system.
+static BREAKS: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+
 fn p(path: &str) -> RelPath {
     RelPath::parse_smb(path).unwrap()
 }
@@ -102,6 +105,7 @@ impl Lease {
 
 #[test]
 fn a_file_that_a_local_program_caches_can_be_opened_when_it_lets_go() {
+    let _alone = BREAKS.lock();
     let (dir, backend) = share();
     let lease = || Lease::take(File::open(dir.path().join("f")).unwrap());
     let held = lease();
@@ -125,6 +129,7 @@ fn a_file_that_a_local_program_caches_can_be_opened_when_it_lets_go() {
 
 #[test]
 fn an_append_does_not_break_the_lease_of_its_own_descriptor() {
+    let _alone = BREAKS.lock();
     let (dir, backend) = share();
     let file = open(&backend, "f", Want::READ_WRITE).file;
     let lease = file.extras().unwrap().take_lease(true, Box::new(|| {}));

@@ -147,6 +147,24 @@ async fn first_leg(
     }
 }
 
+/// Tells whether a user's new session must sign, and whether it must encrypt.
+fn protection(
+    ctx: &RequestContext,
+    request: &SessionSetupRequest,
+    by_ticket: bool,
+) -> (bool, bool) {
+    let (negotiated, settings) = (ctx.negotiated(), ctx.server.settings());
+    let requires = |mode: SecurityMode| mode.contains(SecurityMode::SIGNING_REQUIRED);
+    let wants_signing = requires(request.security_mode | negotiated.client_security_mode);
+    let must_sign = by_ticket || wants_signing || settings.signing_required;
+    // A client that NEGOTIATE has not told to sign can still be told to encrypt.
+    let signs = wants_signing || requires(negotiated.server_security_mode);
+    (
+        must_sign,
+        settings.encryption_required || (must_sign && !signs),
+    )
+}
+
 /// The logon has succeeded: keys, record, tables.
 // MS-SMB2 3.3.5.5.3
 async fn establish(
@@ -169,8 +187,6 @@ async fn establish(
         negotiated.cipher,
     );
     let signing_key = Arc::new(keys.signing_key(negotiated.signing));
-    let wants_signing = (request.security_mode | negotiated.client_security_mode)
-        .contains(SecurityMode::SIGNING_REQUIRED);
     let sealing = sealing_with(&keys);
     let previous = authentication.previous_session_id;
     session.is_by_ticket.store(by_ticket, Ordering::Relaxed);
@@ -180,12 +196,7 @@ async fn establish(
     } else {
         record::open(ctx, session, &user, previous).await?;
     }
-    let settings = ctx.server.settings();
-    let must_sign = by_ticket || wants_signing || settings.signing_required;
-    // A client that NEGOTIATE has not told to sign can still be told to encrypt.
-    let signs =
-        wants_signing || (negotiated.server_security_mode).contains(SecurityMode::SIGNING_REQUIRED);
-    let must_encrypt = settings.encryption_required || (must_sign && !signs);
+    let (must_sign, must_encrypt) = protection(ctx, request, by_ticket);
     let encrypt_data = !anonymous && must_encrypt && sealing.is_some();
     tracing::debug!(user = user.name, session = session.session_id.0, peer = %ctx.connection.peer, "logged on");
     session.establish(

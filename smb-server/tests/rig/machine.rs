@@ -28,6 +28,8 @@ pub struct Machine {
     /// Message ids of interim answers.
     pub pending: Vec<u64>,
     pub breaks: Vec<LeaseBreakNotification>,
+    /// Requests whose first answer, interim or final, has granted no credits.
+    pub without_credits: usize,
     frames: usize,
 }
 
@@ -43,6 +45,7 @@ impl Machine {
             answers: BTreeMap::new(),
             pending: Vec::new(),
             breaks: Vec::new(),
+            without_credits: 0,
             frames: 0,
         }
     }
@@ -56,6 +59,9 @@ impl Machine {
         self.frames += 1;
         for element in smb_proto::frame::split(&frame).unwrap() {
             let header = element.header;
+            let is_first =
+                header.message_id != u64::MAX && !self.pending.contains(&header.message_id);
+            self.without_credits += usize::from(is_first && header.credits == 0);
             if header.message_id == u64::MAX {
                 let OplockBreakResponse::LeaseNotification(notice) =
                     OplockBreakResponse::decode(&element.bytes).unwrap()
