@@ -41,12 +41,7 @@ async fn record_failover(cluster: &Cluster, file: &Path) {
     let mount = Mount::connect(options, 0, Timeline::default())
         .await
         .unwrap();
-    until(async || {
-        operator(cluster, 0, "witness list --json")
-            .await
-            .contains("127.0.0.1\"")
-    })
-    .await;
+    let witness = crate::witness::listener(cluster, 1, cluster.nodes[0].smb.ip(), "HV1").await;
     let mut trace = Command::new(cluster.program())
         .args([
             "trace",
@@ -111,6 +106,7 @@ async fn record_failover(cluster: &Cluster, file: &Path) {
     until_collected(cluster, &[0]).await;
     cluster.kill(0).unwrap();
     assert_eq!(disk.read(0, 240_000).await.unwrap(), block);
+    until(async || !witness.told().is_empty()).await;
     disk.close().await.unwrap();
     until_collected(cluster, &[1, 2]).await;
     let pid = Pid::from_raw(trace.id().unwrap().cast_signed()).unwrap();

@@ -25,7 +25,12 @@ async fn start(loopback: &str) -> Cluster {
 }
 
 /// A client registered at one node about the address of another.
-async fn listener(cluster: &Cluster, at: usize, about: IpAddr, client: &str) -> Listener {
+pub(crate) async fn listener(
+    cluster: &Cluster,
+    at: usize,
+    about: IpAddr,
+    client: &str,
+) -> Listener {
     Listener::register(&listens(cluster, at, about, client))
         .await
         .unwrap()

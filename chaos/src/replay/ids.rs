@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dcerpc_rs::pdu::PacketType;
+use dcerpc_rs::pdu::{Bind, HEADER_BYTES, PacketType};
+use dcerpc_rs::{SyntaxId, TransferSyntax, Uuid};
 use smb_proto::context::CreateContextRequest as Context;
 use smb_proto::frame::Element;
 use smb_proto::fsctl::code;
@@ -32,6 +33,8 @@ pub(super) struct Ids {
     resume_keys: BTreeMap<[u8; 24], [u8; 24]>,
     groups: BTreeMap<Vec<u8>, Vec<u8>>,
     protected_pipes: BTreeSet<(u64, Id)>,
+    /// The presentation contexts of the calls on each pipe.
+    contexts: BTreeMap<(u64, Id), BTreeSet<u16>>,
 }
 
 fn id_at(bytes: &[u8], at: usize) -> Option<Id> {
@@ -55,6 +58,42 @@ fn file_id_offset(request: &Element) -> Option<usize> {
 }
 
 impl Ids {
+    /// Call it for each message before the replay.
+    pub(super) fn survey(&mut self, request: &Element) -> Option<()> {
+        let call =
+            pdu(&request.header, &request.bytes).filter(|it| it[2] == PacketType::Request as u8)?;
+        let pipe = id_at(&request.bytes, HEADER_SIZE + file_id_offset(request)?)?;
+        let used = self
+            .contexts
+            .entry((request.header.session_id, pipe))
+            .or_default();
+        used.insert(u16::from_le_bytes([call[20], call[21]]));
+        Some(())
+    }
+
+    /// Leaves in a bind only the transfer syntax that the recorded server has chosen.
+    fn narrow_bind(&self, pipe: (u64, Id), pdu: &mut [u8]) -> Option<()> {
+        let used = self
+            .contexts
+            .get(&pipe)
+            .filter(|_| pdu[2] == PacketType::Bind as u8)?;
+        let mut bind = Bind::decode(&pdu[HEADER_BYTES..]).ok()?;
+        let unused = bind
+            .contexts
+            .iter_mut()
+            .filter(|it| !used.contains(&it.context_id));
+        for syntax in unused.flat_map(|it| &mut it.transfer_syntaxes) {
+            if TransferSyntax::from_id(syntax).is_some() {
+                *syntax = SyntaxId::new(Uuid::nil(), 0, 0);
+            }
+        }
+        let body = bind.encode();
+        pdu[HEADER_BYTES..]
+            .get_mut(..body.len())?
+            .copy_from_slice(&body);
+        Some(())
+    }
+
     /// The body of a request for the cluster, or the reason to skip it.
     pub(super) fn translate(
         &mut self,
@@ -99,6 +138,9 @@ impl Ids {
             }
             if header.command != Command::Close && self.protected_pipes.contains(&key) {
                 return Err(PROTECTED_RPC);
+            }
+            if let Some(input) = data(header, &bytes).filter(|_| is_rpc) {
+                self.narrow_bind(key, &mut bytes[input]);
             }
             bytes[at..at + 16].copy_from_slice(self.files.get(&key).ok_or(UNKNOWN_HANDLE)?);
         }

@@ -86,7 +86,9 @@ pub(super) async fn play(
     };
     // A connection from before the recording has the ClientGuid of its machine's later ones.
     for event in messages {
-        if let Some(first) = event.elements().first()
+        let elements = event.elements();
+        elements.iter().for_each(|it| _ = player.ids.survey(it));
+        if let Some(first) = elements.first()
             && first.header.command == Command::Negotiate
             && let Ok(request) = NegotiateRequest::decode(&first.bytes)
         {

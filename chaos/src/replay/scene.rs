@@ -100,8 +100,26 @@ impl Share {
     }
 }
 
-fn survey(events: &[Event]) -> (Shares, BTreeMap<String, Share>) {
-    let (mut trees, mut shares) = (Shares::new(), BTreeMap::<String, Share>::new());
+fn share_name(request: &TreeConnectRequest, response: &TreeConnectResponse) -> String {
+    match response.share_type {
+        ShareType::Disk => request.share_name().to_lowercase(),
+        ShareType::Pipe | ShareType::Print => "ipc$".to_owned(),
+    }
+}
+
+/// The persistent id that a CREATE has got.
+fn persistent_id(response: &Element) -> Option<u64> {
+    let is_open =
+        response.header.command == Command::Create && response.header.status() == NtStatus::SUCCESS;
+    let opened = CreateResponse::decode(&response.bytes)
+        .ok()
+        .filter(|_| is_open)?;
+    Some(opened.file_id.persistent)
+}
+
+/// A tree connect from before the recording has the share in which its handles are reclaimed.
+fn survey(events: &[Event], mut trees: Shares) -> (Shares, BTreeMap<String, Share>) {
+    let (mut opened_in, mut shares) = (BTreeMap::new(), BTreeMap::<String, Share>::new());
     let (mut requests, mut pipes) = (BTreeMap::new(), BTreeSet::new());
     for event in events {
         let mut tree = (0, 0);
@@ -126,6 +144,13 @@ fn survey(events: &[Event]) -> (Shares, BTreeMap<String, Share>) {
             } else if header.status() != NtStatus::PENDING
                 && let Some((asked, request)) = requests.remove(&key)
             {
+                if let Some(first) =
+                    persistent_id(&element).and_then(|id| opened_in.insert(id, asked))
+                    && super::answer::describe(&request).0 == "Reconnect"
+                    && let Some(name) = trees.get(&asked).cloned()
+                {
+                    trees.entry(first).or_insert(name);
+                }
                 if header.command != Command::TreeConnect {
                     let name = trees.get(&asked).map_or(EARLIER_SHARE, String::as_str);
                     shares
@@ -135,12 +160,7 @@ fn survey(events: &[Event]) -> (Shares, BTreeMap<String, Share>) {
                 } else if let Ok(request) = TreeConnectRequest::decode(&request.bytes)
                     && let Ok(response) = TreeConnectResponse::decode(&element.bytes)
                 {
-                    let is_disk = response.share_type == ShareType::Disk;
-                    let name = if is_disk {
-                        request.share_name().to_lowercase()
-                    } else {
-                        "ipc$".to_owned()
-                    };
+                    let name = share_name(&request, &response);
                     shares.entry(name.clone()).or_default().capabilities =
                         Some(response.capabilities);
                     trees.insert(tree, name);
@@ -162,7 +182,7 @@ pub(super) async fn prepare(
     events: &[Event],
     options: &[String],
 ) -> anyhow::Result<Shares> {
-    let (trees, shares) = survey(events);
+    let (trees, shares) = survey(events, survey(events, Shares::new()).0);
     let (session, _) = Session::connect(cluster.nodes[0].smb, &cluster.identity(), 0).await?;
     for (number, (name, share)) in shares.iter().enumerate() {
         let is_plain = !name.starts_with('-') && !name.contains(['=', ',', '/']);
