@@ -1,9 +1,10 @@
 //! `holdfast apply` and `holdfast export`, with smbclient as the judge.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use chaos::cluster::{Cluster, ClusterOptions, PASSWORD};
+use chaos::client::{Mount, MountOptions, OpenPlan, PersistentFile, Timeline};
+use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD};
 
-use crate::samba_tools::{operator, samba};
+use crate::samba_tools::{has, operator, samba, until};
 
 const FILE: &str = r#"
 [settings]
@@ -15,6 +16,8 @@ members = ["ANN"]
 [shares.team]
 path = "DIR"
 hosts-allow = ["127.0.0.0/8"]
+veto-files = ["Smith, Jones*"]
+max-bandwidth = "1.5G"
 allow = { staff = "change", bob = "read" }
 snapshots = { daily = 7, method = "copies" }
 "#;
@@ -49,9 +52,24 @@ async fn a_cluster_matches_its_file() {
         ("DIR", "/nonexistent", "/nonexistent"),
         ("\"read\"", "\"reed\"", "reed"),
         ("daily", "dayly", "dayly"),
+        ("daily = 7", "daily = 60000", "snapshots of team"),
+        ("lockout-threshold", "break-timeout-ms", "settings"),
+        (
+            "[groups.staff]",
+            "[groups.a]\ngid = 9\n[groups.staff]\ngid = 9",
+            "group staff",
+        ),
+        ("ANN", "staff", "member staff"),
+        (
+            "[groups.staff]",
+            "[groups.bob]\n[groups.staff]",
+            "group bob",
+        ),
     ] {
-        let (code, said) = apply(&FILE.replace(right, wrong), &[]).await;
+        let text = FILE.replace(right, wrong);
+        let (code, said) = apply(&text, &[]).await;
         assert!(code == Some(65) && said.contains(named), "{said}");
+        assert_eq!(apply(&text, &["--dry-run"]).await, (code, said));
     }
     assert!(
         apply(FILE, &["--dry-run"])
@@ -87,5 +105,78 @@ async fn a_cluster_matches_its_file() {
     assert_eq!(apply(&before, &["--prune"]).await.0, Some(0));
     assert_eq!(operator(&cluster, 0, "export").await, before);
     assert!(dir.join("cluster.toml").exists());
+    assert_eq!(apply("", &["--prune"]).await.0, Some(65));
+    assert_eq!(apply(&exported, &[]).await.0, Some(0));
+    assert_eq!(operator(&cluster, 0, "export").await, exported);
+    has(&exported, "sid = \"S-1-5-21-");
+    has(&exported, "[\"Smith, Jones*\"]");
+    has(
+        &operator(&cluster, 0, "audit --json").await,
+        "groups/member",
+    );
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_tells_what_it_costs() {
+    let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let options = MountOptions::new(
+        cluster.endpoints(),
+        &cluster.net_name,
+        CA_SHARE,
+        cluster.identity(),
+    );
+    let mount = Mount::connect(options, 1, Timeline::default())
+        .await
+        .unwrap();
+    let disk = PersistentFile::open(&mount, OpenPlan::read_write("disk"))
+        .await
+        .unwrap();
+    let (program, config) = (cluster.program().display(), cluster.config_file(0).unwrap());
+    let on_terminal = |answer| {
+        let remove = format!(
+            "{program} share remove {CA_SHARE} --config {}",
+            config.display()
+        );
+        let line = format!("echo {answer} | script -qec '{remove}' /dev/null");
+        let output = std::process::Command::new("sh")
+            .args(["-c", &line])
+            .output()
+            .unwrap();
+        has(
+            &String::from_utf8_lossy(&output.stdout),
+            "handles of share (1) are closed",
+        );
+        output.status.code()
+    };
+    assert_eq!(on_terminal("n"), Some(65));
+    disk.flush().await.unwrap();
+    assert_eq!(on_terminal("y"), Some(0));
+
+    for (command, warning) in [
+        ("group add dashboard-operators", "no user can make changes"),
+        ("cluster set ntlm=off", "no user can log on"),
+        ("share set plain veto-files=*.exe;*.bat", "with commas"),
+        ("share set plain max-bandwidth=100", "means bytes"),
+        ("node drain 1", "safe to stop"),
+    ] {
+        has(&operator(&cluster, 0, command).await, warning);
+    }
+    operator(&cluster, 0, "node lead 2").await;
+    cluster.kill(2).unwrap();
+    until(async || {
+        cluster
+            .command(0, &["status"])
+            .await
+            .unwrap()
+            .1
+            .contains("systemctl start")
+    })
+    .await;
+    let (code, said) = cluster
+        .command(0, &["node", "drain", "1", "--wait", "1"])
+        .await
+        .unwrap();
+    assert!(code == Some(69) && said.contains("no quorum"), "{said}");
     cluster.stop().await.unwrap();
 }

@@ -10,7 +10,7 @@ use tokio::process::Command;
 const INSIDE: &str = "HOLDFAST_IMPORT_INSIDE";
 const USERS: [&str; 3] = ["ann", "bob", "cat"];
 /// Shares with their settings. Ann and Bob are in `team`; Ann alone is in `users`.
-const SHARES: [(&str, &str); 10] = [
+const SHARES: [(&str, &str); 11] = [
     ("open", ""),
     ("valid", "valid users = @team"),
     ("builtin", "valid users = @users"),
@@ -21,6 +21,7 @@ const SHARES: [(&str, &str); 10] = [
     ("forced", "force user = ann"),
     ("unixgroup", "create mask = 0660"),
     ("sharesec", ""),
+    ("guests", "guest ok = yes\nread list = nobody"),
 ];
 
 async fn shell(dir: &Path, script: &str) -> String {
@@ -167,5 +168,16 @@ async fn compare() {
     }
     assert!(before.iter().any(|row| row.contains("yes yes yes yes")));
     assert_eq!(before, after);
+    // By smb.conf(5), `read list` names those who get no write access, and guests are nobody.
+    let at = cluster.nodes[0].smb;
+    let guest = format!(
+        "smbclient //{}/guests -p {} -U% -c 'put text' || true",
+        at.ip(),
+        at.port()
+    );
+    crate::samba_tools::has(
+        &shell(dir, &guest).await,
+        "ACCESS_DENIED opening remote file",
+    );
     cluster.stop().await.unwrap();
 }

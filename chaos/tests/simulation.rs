@@ -93,7 +93,7 @@ fn a_hundred_seeds_of_the_workload_answer_as_one_server() {
 const NOT_OF_CLIENTS: &str = "ClusterInit NodeJoin NodeEnd NodeDrain NodeRemove NodeListen Expire \
     DateNote Delegate BringOpens Flush Consented Address Snapshot Shadow Fence ShareAdd ShareChange \
     ShareRemove ShareMove ShareReport ShareOptionSet UserAdd UserMap UserSetPassword UserEnable \
-    ShareDefine Volume \
+    ShareDefine Volume Configure \
     UserRemove UserUnlock GroupAdd GroupChange GroupRemove GroupMember TokenAdd TokenUse \
     AdminTokenAdd AdminTokenRemove SessionClose OpenClose ClientBlock ClientUnblock ClusterSet \
     DomainSet LogonFailed LogonSucceeded SetOpenClass ClusterKeyCreate ClusterOptionSet";

@@ -3,7 +3,7 @@
 use crate::class::Class;
 use crate::command::{self, Command};
 use crate::delegation;
-use crate::effects::{Effects, reject};
+use crate::effects::{CommandResult, Effects, reject};
 use crate::id::LogTime;
 use crate::outcome::{Applied, Outcome, Rejection};
 use crate::state::State;
@@ -47,7 +47,21 @@ impl State {
         self.clear_the_way(&mut fx, command);
         command::node_end::meet(self, &mut fx, command);
         let offer = self.offer_before(command);
-        let step = match command {
+        let (Ok(outcome) | Err(outcome)) = self.dispatch(&mut fx, command);
+        if let Some(before) = offer {
+            self.keep_offers(&mut fx, before);
+        }
+        #[cfg(debug_assertions)]
+        if let Err(broken) = self.check_changed() {
+            // Not the command itself: some hold hashes of passwords.
+            let subject = command.footprint().subject;
+            panic!("an invariant is broken by a command about {subject:?}: {broken}");
+        }
+        fx.into_applied(outcome)
+    }
+
+    pub(crate) fn dispatch(&mut self, fx: &mut Effects, command: &Command) -> CommandResult {
+        match command {
             Command::ClusterInit {
                 net_name,
                 server_guid,
@@ -58,13 +72,13 @@ impl State {
                 name,
                 addresses,
                 boot_id,
-            } => command::node::join(self, &mut fx, *node, name, addresses, boot_id),
+            } => command::node::join(self, fx, *node, name, addresses, boot_id),
             Command::NodeEnd {
                 node,
                 incarnation,
                 at_most,
-            } => command::node::end(self, &mut fx, *node, *incarnation, *at_most),
-            Command::NodeDrain { node, on } => command::node::drain(self, &mut fx, *node, *on),
+            } => command::node::end(self, fx, *node, *incarnation, *at_most),
+            Command::NodeDrain { node, on } => command::node::drain(self, fx, *node, *on),
             Command::NodeRemove { node } => command::node::remove(self, *node),
             Command::SessionOpen {
                 session,
@@ -84,12 +98,12 @@ impl State {
                     user: std::sync::Arc::new(user.clone()),
                     user_name: user_name.as_str().into(),
                     client_address: client_address.as_str().into(),
-                    opened_at: now,
+                    opened_at: fx.now,
                 };
-                command::session::open(self, &mut fx, record, *previous_session)
+                command::session::open(self, fx, record, *previous_session)
             }
-            Command::OpenFile(r) => command::open::open_file(self, &mut fx, r),
-            Command::ReserveOpen(r) => command::open::reserve(self, &mut fx, r),
+            Command::OpenFile(r) => command::open::open_file(self, fx, r),
+            Command::ReserveOpen(r) => command::open::reserve(self, fx, r),
             Command::ConfirmOpen {
                 open,
                 file,
@@ -98,18 +112,18 @@ impl State {
                 by,
             } => command::confirm::confirm(
                 self,
-                &mut fx,
+                fx,
                 *open,
                 *file,
                 *create_action,
                 *is_directory,
                 *by,
             ),
-            Command::AbortOpen { open, by } => command::confirm::abort(self, &mut fx, *open, *by),
-            Command::CloseOpen { open, by } => command::close::close(self, &mut fx, *open, *by),
-            Command::DeleteDone { delete } => command::delete::done(self, &mut fx, *delete),
+            Command::AbortOpen { open, by } => command::confirm::abort(self, fx, *open, *by),
+            Command::CloseOpen { open, by } => command::close::close(self, fx, *open, *by),
+            Command::DeleteDone { delete } => command::delete::done(self, fx, *delete),
             Command::SetDeletePending { open, on, by } => {
-                command::delete::set_pending(self, &mut fx, *open, *on, *by)
+                command::delete::set_pending(self, fx, *open, *on, *by)
             }
             Command::Lock {
                 open,
@@ -117,39 +131,31 @@ impl State {
                 fail_immediately,
                 sequence,
                 by,
-            } => command::lock::lock(
-                self,
-                &mut fx,
-                *open,
-                elements,
-                *fail_immediately,
-                *sequence,
-                *by,
-            ),
+            } => command::lock::lock(self, fx, *open, elements, *fail_immediately, *sequence, *by),
             Command::Unlock {
                 open,
                 ranges,
                 sequence,
                 by,
-            } => command::lock::unlock(self, &mut fx, *open, ranges, *sequence, *by),
+            } => command::lock::unlock(self, fx, *open, ranges, *sequence, *by),
             Command::BreakForIo {
                 file,
                 by_open,
                 kind,
-            } => command::caching::break_for_io(self, &mut fx, *file, *by_open, *kind),
+            } => command::caching::break_for_io(self, fx, *file, *by_open, *kind),
             Command::LeaseAck {
                 client_guid,
                 key,
                 state,
-            } => command::caching::lease_ack(self, &mut fx, *client_guid, *key, *state),
+            } => command::caching::lease_ack(self, fx, *client_guid, *key, *state),
             Command::OplockAck { open, level, by } => {
-                command::caching::oplock_ack(self, &mut fx, *open, *level, *by)
+                command::caching::oplock_ack(self, fx, *open, *level, *by)
             }
             Command::BreakUndeliverable { target } => {
-                command::caching::undeliverable(self, &mut fx, *target)
+                command::caching::undeliverable(self, fx, *target)
             }
             Command::DirectoryChanged { parent, by } => {
-                command::caching::directory_changed(self, &mut fx, *parent, *by)
+                command::caching::directory_changed(self, fx, *parent, *by)
             }
             Command::RenameIntent {
                 open,
@@ -165,30 +171,28 @@ impl State {
                     target: *target,
                     claim: *claim,
                 };
-                command::rename::intent(self, &mut fx, *open, &to, *by)
+                command::rename::intent(self, fx, *open, &to, *by)
             }
             Command::ClaimName { open, claim, by } => {
-                command::claim::claim(self, &mut fx, *open, *claim, *by)
+                command::claim::claim(self, fx, *open, *claim, *by)
             }
             Command::RenameDone { open, done, by } => {
-                command::rename::done(self, &mut fx, *open, *done, *by)
+                command::rename::done(self, fx, *open, *done, *by)
             }
             Command::StreamRenamed { open, file, by } => {
-                command::stream_rename::renamed(self, &mut fx, *open, *file, *by)
+                command::stream_rename::renamed(self, fx, *open, *file, *by)
             }
-            Command::ReclaimOpen(r) => command::reclaim::reclaim(self, &mut fx, r),
+            Command::ReclaimOpen(r) => command::reclaim::reclaim(self, fx, r),
             Command::DisconnectOpens { session, why } => {
-                command::disconnect::disconnect(self, &mut fx, *session, why)
+                command::disconnect::disconnect(self, fx, *session, why)
             }
-            Command::Expire { at_most } => command::expire::expire(self, &mut fx, *at_most),
+            Command::Expire { at_most } => command::expire::expire(self, fx, *at_most),
             Command::SetResilient {
                 open,
                 timeout_ms,
                 by,
-            } => command::durability::set_resilient(self, &mut fx, *open, *timeout_ms, *by),
-            Command::ReportWrites(reports) => {
-                command::cached_writes::report(self, &mut fx, reports)
-            }
+            } => command::durability::set_resilient(self, fx, *open, *timeout_ms, *by),
+            Command::ReportWrites(reports) => command::cached_writes::report(self, fx, reports),
             Command::RecordKernelHandles(handles) => {
                 Ok(command::kernel_handle::record(self, handles))
             }
@@ -196,73 +200,73 @@ impl State {
                 crate::effects::refuse(smb_types::NtStatus::NOT_SUPPORTED)
             }
             Command::EndReplay { open, by } => {
-                command::durability::end_replay(self, &mut fx, *open, *by)
+                command::durability::end_replay(self, fx, *open, *by)
             }
             Command::ShareAdd {
                 name,
                 settings,
                 placement,
-            } => command::share::add(self, &mut fx, name, settings, *placement),
+            } => command::share::add(self, fx, name, settings, *placement),
             Command::ShareChange {
                 share,
                 settings,
                 instead_of,
-            } => command::share::change(self, &mut fx, *share, settings, instead_of),
-            Command::ShareRemove { share } => command::share::remove(self, &mut fx, *share),
+            } => command::share::change(self, fx, *share, settings, instead_of),
+            Command::ShareRemove { share } => command::share::remove(self, fx, *share),
             Command::UserAdd {
                 name,
                 nt_hash,
                 sid,
                 unix,
-            } => command::user::add(self, &mut fx, name, *nt_hash, sid.as_ref(), *unix),
-            Command::UserMap { name, unix } => command::user::map(self, &mut fx, name, *unix),
+            } => command::user::add(self, fx, name, *nt_hash, sid.as_ref(), *unix),
+            Command::UserMap { name, unix } => command::user::map(self, fx, name, *unix),
             Command::UserSetPassword { name, nt_hash } => {
-                command::user::set_password(self, &mut fx, name, *nt_hash)
+                command::user::set_password(self, fx, name, *nt_hash)
             }
             Command::UserEnable { name, enabled } => {
-                command::user::enable(self, &mut fx, name, *enabled)
+                command::user::enable(self, fx, name, *enabled)
             }
-            Command::UserRemove { name } => command::user::remove(self, &mut fx, name),
+            Command::UserRemove { name } => command::user::remove(self, fx, name),
             Command::GroupAdd { name, comment, gid } => {
-                command::group::add(self, &mut fx, name, comment, *gid)
+                command::group::add(self, fx, (name, None), comment, *gid)
             }
             Command::GroupChange { name, comment, gid } => {
-                command::group::change(self, &mut fx, name, comment.as_deref(), *gid)
+                command::group::change(self, fx, name, comment.as_deref(), *gid)
             }
-            Command::GroupRemove { name } => command::group::remove(self, &mut fx, name),
+            Command::GroupRemove { name } => command::group::remove(self, fx, name),
             Command::GroupMember { group, member, on } => {
-                command::group::member(self, &mut fx, group, member, *on)
+                command::group::member(self, fx, group, member, *on)
             }
-            Command::TokenAdd { hash, ttl_ms } => command::token::add(self, &fx, *hash, *ttl_ms),
-            Command::TokenUse { hash } => command::token::spend(self, &fx, *hash),
+            Command::TokenAdd { hash, ttl_ms } => command::token::add(self, fx, *hash, *ttl_ms),
+            Command::TokenUse { hash } => command::token::spend(self, fx, *hash),
             Command::ShareMove {
                 share,
                 to,
                 instead_of,
-            } => command::share::give(self, &mut fx, *share, *to, *instead_of),
+            } => command::share::give(self, fx, *share, *to, *instead_of),
             Command::AdminTokenAdd(token) => command::admin_token::add(self, token),
             Command::AdminTokenRemove { name } => command::admin_token::remove(self, name),
             Command::SessionClose { session } => {
-                command::disconnect::end_by_operator(self, &mut fx, *session)
+                command::disconnect::end_by_operator(self, fx, *session)
             }
-            Command::OpenClose { open } => command::close::by_operator(self, &mut fx, *open),
+            Command::OpenClose { open } => command::close::by_operator(self, fx, *open),
             Command::ClientBlock { network, reason } => {
-                command::block::add(self, &mut fx, *network, reason)
+                command::block::add(self, fx, *network, reason)
             }
             Command::ClientUnblock { network } => command::block::remove(self, *network),
             Command::ClusterSet {
                 settings,
                 instead_of,
-            } => command::cluster::set(self, &mut fx, settings, instead_of),
+            } => command::cluster::set(self, fx, settings, instead_of),
             Command::DomainSet { domain, instead_of } => {
-                command::domain::set(self, &mut fx, domain.as_deref(), instead_of.as_deref())
+                command::domain::set(self, fx, domain.as_deref(), instead_of.as_deref())
             }
             Command::DateNote(mark) => command::dates::note(self, *mark),
             Command::Delegate {
                 node,
                 incarnation,
                 files,
-            } => delegation::apply::delegate(self, &mut fx, *node, *incarnation, files),
+            } => delegation::apply::delegate(self, fx, *node, *incarnation, files),
             Command::BringOpens {
                 node,
                 incarnation,
@@ -271,55 +275,43 @@ impl State {
                 back,
             } => {
                 let granted = delegation::apply::Granted { opens, files };
-                delegation::apply::bring(self, &mut fx, (*node, *incarnation), &granted, back)
+                delegation::apply::bring(self, fx, (*node, *incarnation), &granted, back)
             }
-            Command::Flush(flush) => delegation::apply::flush(self, &mut fx, flush),
-            Command::Address(change) => command::address::apply(self, &mut fx, change),
-            Command::Snapshot(share, change) => {
-                command::snapshot::apply(self, &mut fx, *share, change)
-            }
-            Command::Shadow(set, step) => command::shadow::apply(self, &mut fx, *set, step),
+            Command::Flush(flush) => delegation::apply::flush(self, fx, flush),
+            Command::Address(change) => command::address::apply(self, fx, change),
+            Command::Snapshot(share, change) => command::snapshot::apply(self, fx, *share, change),
+            Command::Shadow(set, step) => command::shadow::apply(self, fx, *set, step),
             Command::Fence(change) => command::fence::apply(self, change),
             Command::ReclaimWaits(session, share, open) => {
-                command::reclaim_wait::wait(self, &fx, *session, *share, *open)
+                command::reclaim_wait::wait(self, fx, *session, *share, *open)
             }
             Command::ShareOptionSet(share, option, on) => {
-                command::share_option::set(self, &mut fx, *share, option, *on)
+                command::share_option::set(self, fx, *share, option, *on)
             }
-            Command::ClusterOptionSet(option, on) => Ok(command::share_option::set_of_cluster(
-                self, &mut fx, option, *on,
-            )),
+            Command::ClusterOptionSet(option, on) => {
+                Ok(command::share_option::set_of_cluster(self, fx, option, *on))
+            }
             Command::ClusterKeyCreate(key) => Ok(command::cluster_key::create(self, *key)),
-            Command::Volume(share, change) => command::volume::apply(self, &mut fx, *share, change),
-            Command::ShareDefine(share) => command::share_definition::apply(self, &mut fx, share),
+            Command::Volume(share, change) => command::volume::apply(self, fx, *share, change),
+            Command::ShareDefine(share) => command::share_definition::apply(self, fx, share),
+            Command::Configure(change) => command::configure::apply(self, fx, change),
             // One consent goes with one command.
             Command::Consented { .. } => reject(Rejection::Changed),
-            Command::LogonFailed { name } => command::user::logon_failed(self, &mut fx, name),
+            Command::LogonFailed { name } => command::user::logon_failed(self, fx, name),
             Command::LogonSucceeded { name } => command::user::logon_succeeded(self, name),
-            Command::UserUnlock { name } => command::user::unlock(self, &mut fx, name),
+            Command::UserUnlock { name } => command::user::unlock(self, fx, name),
             Command::ShareReport {
                 node,
                 by,
                 share,
                 trouble,
-            } => command::share::report(self, &mut fx, *node, *by, *share, *trouble),
+            } => command::share::report(self, fx, *node, *by, *share, *trouble),
             Command::NodeListen {
                 node,
                 by,
                 add,
                 remove,
-            } => command::node::listen(self, &mut fx, *node, *by, add, remove),
-        };
-        let (Ok(outcome) | Err(outcome)) = step;
-        if let Some(before) = offer {
-            self.keep_offers(&mut fx, before);
+            } => command::node::listen(self, fx, *node, *by, add, remove),
         }
-        #[cfg(debug_assertions)]
-        if let Err(broken) = self.check_changed() {
-            // Not the command itself: some hold hashes of passwords.
-            let subject = command.footprint().subject;
-            panic!("an invariant is broken by a command about {subject:?}: {broken}");
-        }
-        fx.into_applied(outcome)
     }
 }

@@ -25,6 +25,7 @@ pub mod state;
 
 pub use class::Class;
 pub use command::cached_writes::WritesReport;
+pub use command::configure::{CONFIGURE_LEVEL, ConfigCommand};
 pub use command::share_definition::{SHARE_DEFINITION_LEVEL, ShareConfig, ShareDefinition};
 pub use command::volume::VolumeCommand;
 pub use command::{

@@ -8,6 +8,7 @@ mod cached_writes;
 mod caching;
 mod class;
 mod common;
+mod configure;
 mod dates;
 mod delegation;
 mod disconnected;

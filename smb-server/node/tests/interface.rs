@@ -133,7 +133,8 @@ fn routes(code: &str, lines: &mut BTreeSet<String>) {
             continue;
         };
         for method in ["get", "post"] {
-            if handlers.trim_start().starts_with(&format!("{method}(")) {
+            let handler = handlers.trim_start().trim_start_matches("planned::");
+            if handler.starts_with(&format!("{method}(")) {
                 lines.insert(format!("route {method} {path}"));
             }
         }

@@ -64,7 +64,10 @@ fn draw(random: &mut Random, state: &State, node: NodeId, outer: &str) -> Option
     let on = random.one_in(2);
     Some(match (random.below(5), named(ALIAS)) {
         (0, _) => Command::NodeDrain { node, on },
-        (1, Some(alias)) => Command::ShareRemove { share: alias.id },
+        (1, Some(alias)) => Command::Configure(persistence_model::ConfigCommand::Transaction {
+            version: state.configuration_version(),
+            commands: vec![Command::ShareRemove { share: alias.id }],
+        }),
         (1, None) => Command::ShareAdd {
             name: ALIAS.to_owned(),
             settings: ShareSettings {

@@ -60,7 +60,7 @@ impl Command {
             }
             Self::Address(change) => change.class(),
             Self::Fence(change) => change.class(),
-            Self::ShareDefine(_) => Class::Persistent,
+            Self::ShareDefine(_) | Self::Configure(_) => Class::Persistent,
             Self::ShareOptionSet(..) | Self::ClusterOptionSet(..) | Self::ClusterKeyCreate(_) => {
                 Class::Persistent
             }

@@ -188,6 +188,7 @@ impl Command {
             // They end sessions, and close what is open.
             Self::ShareRemove { .. }
             | Self::ShareDefine(_)
+            | Self::Configure(_)
             | Self::Snapshot(..)
             | Self::Shadow(..)
             | Self::UserSetPassword { .. }

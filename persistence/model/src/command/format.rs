@@ -35,6 +35,7 @@ impl Command {
             Self::RecordKernelHandles(_) => crate::record::KERNEL_HANDLE_LEVEL,
             Self::Volume(..) => crate::record::VOLUME_OWNER_LEVEL,
             Self::ShareDefine(_) => super::share_definition::SHARE_DEFINITION_LEVEL,
+            Self::Configure(_) => super::configure::CONFIGURE_LEVEL,
             _ => FORMAT_VERSION,
         }
     }

@@ -15,6 +15,8 @@ use crate::state::{RecordKey, State};
 const GROUPS_MAX: usize = 10_000;
 /// No group has more members.
 const MEMBERS_MAX: usize = 10_000;
+/// The highest relative id that a group can bring, so that later accounts still get one.
+const RID_MAX: u32 = 1 << 30;
 /// Longest comment.
 const COMMENT_CHARS_MAX: usize = 256;
 
@@ -60,7 +62,7 @@ pub(crate) fn make_built_in(state: &mut State) {
 pub(crate) fn add(
     state: &mut State,
     fx: &mut Effects,
-    name: &str,
+    (name, sid): (&str, Option<&Sid>),
     comment: &str,
     gid: Option<u32>,
 ) -> CommandResult {
@@ -69,7 +71,10 @@ pub(crate) fn add(
     if state.groups.len() >= GROUPS_MAX {
         return reject(Rejection::LimitReached);
     }
-    let sid = allot_sid(state);
+    let sid = match sid {
+        Some(sid) => claim_sid(state, sid)?,
+        None => allot_sid(state),
+    };
     let group = Group {
         name: name.to_owned(),
         sid: sid.clone(),
@@ -82,6 +87,25 @@ pub(crate) fn add(
         name: name.to_owned(),
     });
     Ok(Outcome::GroupAdded { sid })
+}
+
+/// Takes a free SID. One of the cluster's own is not allotted later, as it could be after a restore
+/// from an older backup.
+fn claim_sid(state: &mut State, sid: &Sid) -> CommandResult<Sid> {
+    if state.account_by_sid(sid).is_some() {
+        return reject(Rejection::Exists);
+    }
+    if let Some(cluster) = &mut state.cluster
+        && let Some((rid, domain)) = sid.sub_authorities.split_last()
+        && *domain == cluster.accounts_domain().sub_authorities[..]
+    {
+        if *rid > RID_MAX {
+            return reject(Rejection::LimitReached);
+        }
+        cluster.next_rid = cluster.next_rid.max(rid + 1);
+        state.touch(RecordKey::Cluster);
+    }
+    Ok(sid.clone())
 }
 
 pub(crate) fn change(

@@ -1,5 +1,4 @@
 //! The commands: every change of the shared state, one variant each.
-//!
 //! `by` is the incarnation of the node that proposes. A command about an open is refused with
 //! FILE_CLOSED when that open is not, or no longer, that incarnation's.
 
@@ -13,6 +12,7 @@ mod class;
 pub(crate) mod close;
 pub(crate) mod cluster;
 pub(crate) mod cluster_key;
+pub mod configure;
 pub(crate) mod confirm;
 pub(crate) mod dates;
 pub(crate) mod delete;
@@ -550,8 +550,7 @@ pub enum Command {
         /// Delegations that the node has no use for.
         back: Vec<Grip>,
     },
-    /// A command that another node's delegation was in the way of, with that node's consent. → as
-    /// the command
+    /// A command with the consent of the node whose delegation was in its way. → as the command
     Consented {
         /// The delegation, which ends.
         grip: Grip,
@@ -577,8 +576,7 @@ pub enum Command {
     Flush(Box<Flush>),
     /// Sets the cluster key, unless there is one. → Done
     ClusterKeyCreate(crate::record::ClusterKey),
-    /// In the place of `RenameDone`, for the only open of a stream: it has this key from now on. →
-    /// Done | Refused
+    /// `RenameDone` for the only open of a stream, which has this key from now on. → Done | Refused
     StreamRenamed {
         /// Through which open.
         open: OpenId,
@@ -597,4 +595,6 @@ pub enum Command {
     ShareDefine(Box<share_definition::ShareDefinition>),
     /// Records how the files of opens are found without their names. → Done
     RecordKernelHandles(Vec<crate::record::KernelHandle>),
+    /// Changes the configuration. → Done | GroupAdded | Rejected
+    Configure(configure::ConfigCommand),
 }

@@ -164,7 +164,7 @@ pub(crate) fn change(
 
 /// Tells whether a share can get another directory. Programs of the first format level refuse that
 /// in any case.
-fn may_move(state: &State, id: ShareId) -> bool {
+pub(super) fn may_move(state: &State, id: ShareId) -> bool {
     state.level() >= 2
         && state.opens_of_share(id).is_empty()
         && !state.pending_deletes().any(|delete| delete.share == id)

@@ -122,7 +122,8 @@ impl ShareConfig {
     }
 
     /// Whether clients get home folders, and the user as whom they all work.
-    fn root_and_identity(&self) -> (bool, Option<UnixUser>) {
+    #[must_use]
+    pub fn root_and_identity(&self) -> (bool, Option<UnixUser>) {
         let forces = self.options.contains(&ShareOption::ForceIdentity);
         (
             self.options.contains(&ShareOption::HomeFolders),

@@ -160,6 +160,7 @@ impl Command {
             | Self::ShareAdd { .. }
             | Self::ShareChange { .. }
             | Self::ShareDefine(_)
+            | Self::Configure(_)
             | Self::ShareRemove { .. }
             | Self::UserAdd { .. }
             | Self::UserMap { .. }

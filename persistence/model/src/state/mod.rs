@@ -2,6 +2,7 @@
 
 mod accounts;
 mod addresses;
+mod configuration;
 mod delegations;
 mod hash;
 mod index;

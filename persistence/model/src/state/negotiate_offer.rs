@@ -42,6 +42,7 @@ impl State {
             Command::ShareOptionSet(..)
                 | Command::ShareDefine(_)
                 | Command::ShareRemove { .. }
+                | Command::Configure(_)
                 | Command::Shadow(..)
                 | Command::ClusterSet { .. }
                 | Command::DomainSet { .. }

@@ -36,6 +36,9 @@ pub struct GroupRequest {
     /// Changed: it has no group on disk any more.
     #[serde(default)]
     pub no_gid: bool,
+    /// For a new group: the SID that it had before, so that it keeps its files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sid: Option<String>,
 }
 
 /// Membership.

@@ -64,6 +64,8 @@ macro_rules! codes {
 codes! {
     NoQuorum "no_quorum" Critical "The node does not reach a quorum of the voters.";
     NoLeader "no_leader" Critical "No leader is elected, or the node has not been admitted yet.";
+    NoFileServer "no_file_server" Critical "The cluster has only voters, and no node that serves clients.";
+    NoLogonMethod "no_logon_method" Critical "NTLM is off, and the cluster has no Kerberos keys.";
     NodeDown "node_down" Critical "A node is down.";
     FenceFailed "fence_failed" Critical "An unresponsive node cannot be fenced, so its handles stay blocked.";
     NodeUnreachable "node_unreachable" Critical "A node is listed as up, but does not answer this node.";
@@ -96,6 +98,7 @@ codes! {
     AccountsUnmapped "accounts_unmapped" Warning "Domain accounts that use a node have no uid or gid in the directory.";
     QuicCertificateExpiring "quic_certificate_expiring" Warning "The certificate of SMB over QUIC expires within 30 days.";
     TransportUnavailable "transport_unavailable" Warning "A node cannot listen for SMB over QUIC or SMB Direct.";
+    NoDashboardOperator "no_dashboard_operator" Warning "The group dashboard-operators exists, and has no member who can log on.";
     QuicDenyUnmatched "quic_deny_unmatched" Warning "An entry of quic-deny may match no client certificate.";
     QuicPipesOpen "quic_pipes_open" Warning "QUIC clients can open management pipes, and no operator has chosen that.";
 }

@@ -10,6 +10,7 @@ pub mod answer;
 pub mod apple_double;
 pub mod audit;
 pub mod certificates;
+pub mod changes;
 pub mod client;
 pub mod doctor;
 pub mod domain;

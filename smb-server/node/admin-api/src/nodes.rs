@@ -69,6 +69,9 @@ pub struct Drained {
     /// Nothing is at the node any more, and it does not lead: stopping it interrupts no client.
     #[serde(default)]
     pub safe_to_stop: bool,
+    /// What the cluster would lose if the node stopped now.
+    #[serde(default)]
+    pub risks: Vec<String>,
 }
 
 /// A node to be removed.

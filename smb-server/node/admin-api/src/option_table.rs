@@ -154,7 +154,7 @@ macro_rules! option_table {
             pub fn checked(&self) -> Result<Self, String> {
                 let mut checked = Self::default();
                 $(if let Some(value) = &self.$field {
-                    checked.set($name, &$crate::option_table::Shown::shown(value).to_string())?;
+                    checked.set($name, &$crate::option_table::Shown::shown(value).text_for($name))?;
                 })*
                 Ok(checked)
             }

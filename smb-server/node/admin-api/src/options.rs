@@ -159,6 +159,24 @@ pub enum OptionValue {
     List(Vec<String>),
 }
 
+/// The form of the options whose entries may have commas.
+pub(crate) const PATTERN_LIST: &str = "PATTERN,...";
+
+impl OptionValue {
+    /// The text that gives an option this value.
+    #[must_use]
+    pub fn text_for(&self, option: &str) -> String {
+        let has_patterns =
+            |info: &OptionInfo| info.name == option && info.syntax == Syntax::Form(PATTERN_LIST);
+        match self {
+            Self::List(list) if crate::shares::ShareFeatures::INFO.iter().any(has_patterns) => {
+                Vec::from_iter(list.iter().map(|it| it.replace(',', "\\,"))).join(",")
+            }
+            value => value.to_string(),
+        }
+    }
+}
+
 impl fmt::Display for OptionValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

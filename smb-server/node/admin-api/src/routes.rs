@@ -9,6 +9,7 @@ use crate::{
     apple_double::{AppleDoubleRequest, AppleDoubleView},
     audit::{CommandNote, Entries},
     certificates::{Authorities, CertificateView, RenewalView, Retired},
+    changes::{Change, ChangePlan, Planned},
     doctor::Examined,
     domain::{DomainView, JoinBody, LeaveBody},
     events::{EventLine, RecentEvent},
@@ -186,26 +187,28 @@ pub const ROUTES: &[Route] = routes! {
     operator get "/api/v1/backup" "A backup of the cluster database" => (bytes);
     operator get "/api/v1/support" "The version, configuration, events and log messages of each node" => (lines NodeFiles);
     operator post "/api/v1/trace" "Records a client's messages at all nodes" [body TraceRequest] => (lines TraceLine);
+    operator post "/api/v1/changes/plan" "Checks changes, and tells their consequences" [body Change] => (json ChangePlan);
+    operator post "/api/v1/changes" "Makes all of some changes, or none" [query Planned] [body Change] => (json ChangePlan);
     operator post "/api/v1/users" "Adds a user" [body UserChange] => (json Done);
     operator post "/api/v1/users/password" "Changes a password" [body UserChange] => (json Done);
-    operator post "/api/v1/users/enable" "Lets a user log on, or not" [body UserEnable] => (json Done);
+    operator post "/api/v1/users/enable" "Lets a user log on, or not" [query Planned] [body UserEnable] => (json Added);
     operator post "/api/v1/users/unlock" "Ends a lockout" [body Named] => (json Done);
-    operator post "/api/v1/users/remove" "Removes a user" [body Named] => (json Done);
-    operator post "/api/v1/users/map" "Says what a user is on disk" [body UserMapping] => (json Done);
-    operator post "/api/v1/settings" "Changes settings" [body SettingsChange] => (json Done);
-    operator post "/api/v1/groups" "Adds a group" [body GroupRequest] => (json Done);
-    operator post "/api/v1/groups/set" "Changes a group" [body GroupRequest] => (json Done);
-    operator post "/api/v1/groups/remove" "Removes a group" [body Named] => (json Done);
-    operator post "/api/v1/groups/member" "Changes a membership" [body MemberRequest] => (json Done);
-    operator post "/api/v1/shares" "Adds a share" [body ShareView] => (json Added);
+    operator post "/api/v1/users/remove" "Removes a user" [query Planned] [body Named] => (json Added);
+    operator post "/api/v1/users/map" "Says what a user is on disk" [query Planned] [body UserMapping] => (json Added);
+    operator post "/api/v1/settings" "Changes settings" [query Planned] [body SettingsChange] => (json Added);
+    operator post "/api/v1/groups" "Adds a group" [query Planned] [body GroupRequest] => (json Added);
+    operator post "/api/v1/groups/set" "Changes a group" [query Planned] [body GroupRequest] => (json Added);
+    operator post "/api/v1/groups/remove" "Removes a group" [query Planned] [body Named] => (json Added);
+    operator post "/api/v1/groups/member" "Changes a membership" [query Planned] [body MemberRequest] => (json Added);
+    operator post "/api/v1/shares" "Adds a share" [query Planned] [body ShareView] => (json Added);
     operator post "/api/v1/shares/validate" "Checks whether a share could be added" [body ShareView] => (json Done);
     viewer get "/api/v1/shares/quotas" "The quotas of a share's users" [query Named] => (json QuotasView);
     operator post "/api/v1/shares/quotas" "Sets a user's quota" [body QuotaSet] => (json Done);
-    operator post "/api/v1/shares/set" "Changes a share" [body ShareUpdate] => (json Added);
+    operator post "/api/v1/shares/set" "Changes a share" [query Planned] [body ShareUpdate] => (json Added);
     operator post "/api/v1/shares/verify" "Checks whether nodes see each other's changes" [body Named] => (json CoherenceView);
-    operator post "/api/v1/shares/acl" "Changes the permissions of a share" [body AclChange] => (json Done);
+    operator post "/api/v1/shares/acl" "Changes the permissions of a share" [query Planned] [body AclChange] => (json Added);
     operator post "/api/v1/shares/adopt" "Makes the directory there the share's" [body Named] => (json Added);
-    operator post "/api/v1/shares/remove" "Removes a share" [body Named] => (json Done);
+    operator post "/api/v1/shares/remove" "Removes a share" [query Planned] [body Named] => (json Added);
     operator post "/api/v1/shares/check" "Begins a check of large streams and attributes" [body CheckRequest] => (json CheckView);
     operator get "/api/v1/shares/check" "The node's last check of them" [query Named] => (json CheckView);
     operator post "/api/v1/shares/convert-apple-double" "Starts to convert the Apple metadata that Samba has stored" [body AppleDoubleRequest] => (json AppleDoubleView);
@@ -218,7 +221,7 @@ pub const ROUTES: &[Route] = routes! {
     operator post "/api/v1/shares/snapshots" "Starts a snapshot; a slow one continues after the response" [body SnapshotCreate] => (json SnapshotView);
     operator post "/api/v1/shares/snapshots/add" "Registers a snapshot that another tool has created" [body SnapshotAdd] => (json SnapshotView);
     operator post "/api/v1/shares/snapshots/remove" "Removes a snapshot" [body SnapshotRemove] => (json Done);
-    operator post "/api/v1/shares/snapshots/schedule" "Sets the snapshot method and schedule" [body SnapshotSchedule] => (json ShareSnapshotsView);
+    operator post "/api/v1/shares/snapshots/schedule" "Sets the snapshot method and schedule" [query Planned] [body SnapshotSchedule] => (json ShareSnapshotsView);
     operator post "/api/v1/sessions/close" "Ends sessions" [body Ending] => (json Ended);
     operator post "/api/v1/handles/close" "Closes handles" [body Ending] => (json Ended);
     operator post "/api/v1/addresses" "Adds a public address" [body AddressAdd] => (json PublicAddressView);

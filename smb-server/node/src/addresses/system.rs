@@ -306,8 +306,20 @@ pub(crate) fn check(config: &Config, wanted: &AddressAdd) -> Option<Objection> {
         prefix: wanted.prefix,
     };
     let placed = || interface_of(subnet, wanted.interface.as_deref(), &all).err();
-    let in_use = in_use(wanted.address, &all).map(Objection::InUse);
+    let in_use =
+        in_use(wanted.address, &all).or_else(|| too_wide(subnet, all.iter().filter_map(subnet_of)));
+    let in_use = in_use.map(Objection::InUse);
     in_use.or_else(|| unable(config).or_else(placed).map(Objection::Unable))
+}
+
+/// A shorter prefix than that of the network would take the routes to the networks around it.
+fn too_wide(wanted: Network, own: impl Iterator<Item = Network>) -> Option<String> {
+    let widest = own
+        .filter(|own| own.contains(wanted.address))
+        .map(|own| own.prefix)
+        .min()?;
+    let Network { address, prefix } = wanted;
+    (prefix < widest).then(|| format!("its network has the prefix /{widest}, and /{prefix} would replace routes: write {address}/{widest}"))
 }
 
 /// Why an address is not free: an interface has it, or it is the first or last of its subnet.
@@ -409,4 +421,20 @@ fn interface_of(
         return Err(format!("{name} has no link"));
     }
     Ok(name.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prefix_may_not_be_shorter_than_that_of_the_network() {
+        let network = |host, prefix| Network {
+            address: [10, 1, 2, host].into(),
+            prefix,
+        };
+        let is_refused =
+            |prefix| too_wide(network(50, prefix), [network(11, 24)].into_iter()).is_some();
+        assert_eq!([16, 24, 32].map(is_refused), [true, false, false]);
+    }
 }

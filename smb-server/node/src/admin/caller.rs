@@ -310,7 +310,13 @@ pub(super) async fn check_role(
 async fn change(admin: Arc<Admin>, requester: Requester, request: Request, next: Next) -> Response {
     let line = request_line(&request);
     let (parts, body) = request.into_parts();
-    let bytes = match read_body(body).await {
+    let has_steps = line.1 == admin_api::changes::COMMIT;
+    let most = if has_steps {
+        super::planned::BODY_BYTES_MAX
+    } else {
+        BODY_BYTES_MAX
+    };
+    let bytes = match read_at_most(body, most).await {
         Ok(bytes) => bytes,
         Err(problem) => {
             admin
@@ -330,16 +336,20 @@ async fn change(admin: Arc<Admin>, requester: Requester, request: Request, next:
     // A separate task: a disconnecting client neither cancels the change nor loses its audit line.
     let change = async move {
         let response = next
-            .run(Request::from_parts(parts, Body::from(bytes)))
+            .run(Request::from_parts(parts, Body::from(bytes.clone())))
             .await;
         let error = response
             .extensions()
             .get::<ErrorText>()
             .map(|said| said.0.clone());
-        admin
-            .audit
-            .write(requester.entry(&line, body, response.status(), error))
-            .await;
+        let requests = match body {
+            _ if has_steps && response.status().is_success() => steps_of(&bytes),
+            body => vec![(line, body.filter(|_| !has_steps))],
+        };
+        for (line, body) in requests {
+            let entry = requester.entry(&line, body, response.status(), error.clone());
+            admin.audit.write(entry).await;
+        }
         response
     };
     let carried_out = tasks.spawn(tracing::Instrument::in_current_span(change));
@@ -354,11 +364,15 @@ async fn change(admin: Arc<Admin>, requester: Requester, request: Request, next:
 
 /// Reads the body of a request within its limits.
 pub(super) async fn read_body(body: Body) -> Result<Bytes, Problem> {
-    match tokio::time::timeout(BODY_MAX, to_bytes(body, BODY_BYTES_MAX)).await {
+    read_at_most(body, BODY_BYTES_MAX).await
+}
+
+async fn read_at_most(body: Body, most: usize) -> Result<Bytes, Problem> {
+    match tokio::time::timeout(BODY_MAX, to_bytes(body, most)).await {
         Ok(Ok(bytes)) => Ok(bytes),
         Ok(Err(_)) => Err(Problem::new(
             StatusCode::PAYLOAD_TOO_LARGE,
-            format!("a request may have at most {BODY_BYTES_MAX} bytes"),
+            format!("a request may have at most {most} bytes"),
         )),
         Err(_) => Err(Problem::new(
             StatusCode::REQUEST_TIMEOUT,
@@ -376,6 +390,25 @@ fn unauthorized(because: &str) -> Response {
 }
 
 /// Method and path.
+/// Each step of a change has the audit entry that its own request would have.
+fn steps_of(body: &[u8]) -> Vec<((Method, String), Option<serde_json::Value>)> {
+    // What the handler has read, which accepts more than one spelling.
+    let change = serde_json::from_slice::<admin_api::changes::Change>(body);
+    let request = |step| {
+        let mut step = serde_json::json!(step);
+        let route = step["route"].as_str().unwrap_or_default().to_owned();
+        (
+            (Method::POST, route),
+            redacted(step["body"].take().to_string().as_bytes()),
+        )
+    };
+    change
+        .iter()
+        .flat_map(|change| &change.steps)
+        .map(request)
+        .collect()
+}
+
 fn request_line(request: &Request) -> (Method, String) {
     (request.method().clone(), request.uri().path().to_owned())
 }

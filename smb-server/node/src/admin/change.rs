@@ -9,10 +9,10 @@ use admin_api::{
         CreateTokenRequest, DRAIN_SECONDS_MAX, Drain, Drained, Moved, NodeWord, Remove, Replace,
         Token,
     },
-    users::{UserChange, UserEnable},
+    users::UserChange,
 };
 use axum::{Json, extract::State, http::StatusCode};
-use persistence_model::{Command, NodeId, OpenId, Outcome, Rejection};
+use persistence_model::{Command, NodeId, OpenId, Outcome};
 use smb_auth::NtHash;
 use smb_types::Sid;
 use tokio::time::Instant;
@@ -21,6 +21,8 @@ use super::{Admin, Problem, groups::unix_user};
 
 /// Pause between two looks at the handles of a node that is being drained.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
+/// How long a drain waits for the other nodes to be able to take over.
+const OTHERS_WAIT: Duration = Duration::from_secs(5);
 /// Handles that are looked at while nothing is applied.
 const OPENS_AT_ONCE: usize = 1000;
 /// Longest validity of a join token, s.
@@ -51,21 +53,7 @@ fn check_seconds(seconds: u64) -> Result<(), Problem> {
 
 pub(super) async fn carry_out(admin: &Admin, command: Command) -> Answer<Done> {
     match admin.store.propose(command).await? {
-        Outcome::Rejected(Rejection::NoSuchUser) => Err(Problem::new(
-            StatusCode::NOT_FOUND,
-            "there is no user of that name",
-        )),
-        Outcome::Rejected(Rejection::NoSuchShare) => Err(Problem::new(
-            StatusCode::NOT_FOUND,
-            "there is no share of that name",
-        )),
-        Outcome::Rejected(Rejection::NoSuchGroup) => Err(Problem::new(
-            StatusCode::NOT_FOUND,
-            "there is no group of that name",
-        )),
-        Outcome::Rejected(rejection) => {
-            Err(Problem::new(StatusCode::CONFLICT, rejection.to_string()))
-        }
+        Outcome::Rejected(rejection) => Err(rejection.into()),
         _ => Ok(Json(Done { done: true })),
     }
 }
@@ -138,32 +126,11 @@ pub(super) async fn user_password(
     .await
 }
 
-pub(super) async fn user_enable(
-    State(admin): State<Arc<Admin>>,
-    Json(user): Json<UserEnable>,
-) -> Answer<Done> {
-    carry_out(
-        &admin,
-        Command::UserEnable {
-            name: user.name,
-            enabled: user.enabled,
-        },
-    )
-    .await
-}
-
 pub(super) async fn user_unlock(
     State(admin): State<Arc<Admin>>,
     Json(user): Json<Named>,
 ) -> Answer<Done> {
     carry_out(&admin, Command::UserUnlock { name: user.name }).await
-}
-
-pub(super) async fn user_remove(
-    State(admin): State<Arc<Admin>>,
-    Json(user): Json<Named>,
-) -> Answer<Done> {
-    carry_out(&admin, Command::UserRemove { name: user.name }).await
 }
 
 pub(super) async fn token_create(
@@ -197,6 +164,17 @@ pub(super) async fn node_drain(
     while leaving.update_and_count(&admin) > 0 && Instant::now() < deadline {
         tokio::time::sleep(LOOK_PAUSE).await;
     }
+    // A node that has just been restarted needs a moment.
+    let deadline = deadline.min(Instant::now() + OTHERS_WAIT);
+    let risks = loop {
+        let quorum = admin.store.quorum().await;
+        let risks = (admin.store)
+            .with_state(|records| crate::health::stopping::risks(&quorum, records, node));
+        if risks.is_empty() || Instant::now() >= deadline {
+            break risks;
+        }
+        tokio::time::sleep(LOOK_PAUSE).await;
+    };
     let leader = admin.store.leader();
     Ok(Json(Drained {
         node: drain.id,
@@ -204,7 +182,11 @@ pub(super) async fn node_drain(
         leader: leader.map(|leader| leader.0),
         handles: leaving.opens.len(),
         waited_ms: u64::try_from(from.elapsed().as_millis()).unwrap_or(u64::MAX),
-        safe_to_stop: drain.on && leaving.opens.is_empty() && leader != Some(node),
+        safe_to_stop: drain.on
+            && leaving.opens.is_empty()
+            && leader != Some(node)
+            && risks.is_empty(),
+        risks,
     }))
 }
 

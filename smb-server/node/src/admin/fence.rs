@@ -26,15 +26,13 @@ pub(super) async fn detect(State(admin): State<Arc<Admin>>) -> Json<Added> {
 
 /// The command for the part of a change of settings that is about the fence, if it has one.
 pub(super) fn command_for(
-    admin: &Admin,
+    records: &persistence_model::State,
     change: &SettingsChange,
 ) -> Result<Option<Command>, Problem> {
     if change.fence.is_none() && change.fence_timeout_ms.is_none() {
         return Ok(None);
     }
-    let instead_of = admin
-        .store
-        .with_state(|state| state.fence_settings().cloned());
+    let instead_of = records.fence_settings().cloned();
     let mut settings = instead_of.clone().unwrap_or_default();
     settings.levels = change.fence.clone().unwrap_or(settings.levels);
     settings.timeout_ms = change.fence_timeout_ms.unwrap_or(settings.timeout_ms);
@@ -46,6 +44,6 @@ pub(super) fn command_for(
         instead_of,
     });
     // The output of `cluster show` may be set again, also while the cluster is being upgraded.
-    let is_early = admin.store.status().level < command.format();
+    let is_early = records.level() < command.format();
     Ok((!(is_default && is_early)).then_some(command))
 }

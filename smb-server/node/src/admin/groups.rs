@@ -2,18 +2,12 @@
 
 use std::sync::Arc;
 
-use admin_api::{
-    answer::{Done, Named},
-    groups::{GroupRequest, GroupView, MemberRequest},
-    users::UserMapping,
-};
+use admin_api::groups::{GroupRequest, GroupView, MemberRequest};
 use axum::{Json, extract::State, http::StatusCode};
-use persistence_model::{Command, Group, UnixUser};
+use persistence_model::{Command, ConfigCommand, Group, State as Records, UnixUser};
+use smb_types::Sid;
 
-use super::{
-    Admin, Problem,
-    change::{Answer, carry_out},
-};
+use super::{Admin, Problem, shares::bad};
 use smb_server::principal::{name_of, sid_of};
 
 /// # Errors
@@ -49,78 +43,60 @@ pub(super) async fn list(State(admin): State<Arc<Admin>>) -> Json<Vec<GroupView>
     Json(groups)
 }
 
-pub(super) async fn add(
-    State(admin): State<Arc<Admin>>,
-    Json(request): Json<GroupRequest>,
-) -> Answer<Done> {
-    let command = Command::GroupAdd {
-        name: request.name,
-        comment: request.comment.unwrap_or_default(),
-        gid: request.gid,
+pub(super) fn add(records: &Records, request: &GroupRequest) -> Result<Command, Problem> {
+    let (name, comment, gid) = (
+        request.name.clone(),
+        request.comment.clone().unwrap_or_default(),
+        request.gid,
+    );
+    let Some(text) = &request.sid else {
+        return Ok(Command::GroupAdd { name, comment, gid });
     };
-    carry_out(&admin, command).await
-}
-
-pub(super) async fn set(
-    State(admin): State<Arc<Admin>>,
-    Json(request): Json<GroupRequest>,
-) -> Answer<Done> {
-    if request.no_gid && request.gid.is_some() {
-        return Err(Problem::new(
-            StatusCode::BAD_REQUEST,
-            "gid and no_gid are mutually exclusive",
-        ));
+    let domain = records.domain().and_then(|domain| domain.name.as_ref());
+    let is_local = |sid: &Sid| {
+        sid.is_of_domain()
+            && domain.is_none_or(|(_, of)| !sid.sub_authorities.starts_with(&of.sub_authorities))
+    };
+    let sid = text
+        .parse()
+        .ok()
+        .filter(is_local)
+        .ok_or_else(|| bad(format!("{text} is not the SID of a local group")))?;
+    if let Some(owner) = records.account_by_sid(&sid) {
+        return Err(bad(format!(
+            "{} has the SID {sid}: leave the sid out to get a new one",
+            owner.name()
+        )));
     }
-    let gid = if request.no_gid {
-        Some(None)
-    } else {
-        request.gid.map(Some)
-    };
-    let command = Command::GroupChange {
-        name: request.name,
-        comment: request.comment,
+    Ok(Command::Configure(ConfigCommand::GroupRestore {
+        name,
+        sid,
+        comment,
         gid,
+    }))
+}
+
+pub(super) fn set(request: &GroupRequest) -> Result<Command, Problem> {
+    if request.sid.is_some() {
+        return Err(bad("the SID of a group cannot be changed"));
+    }
+    let gid = match (request.no_gid, request.gid) {
+        (true, Some(_)) => return Err(bad("gid and no_gid are mutually exclusive")),
+        (true, None) => Some(None),
+        (false, gid) => gid.map(Some),
     };
-    carry_out(&admin, command).await
+    Ok(Command::GroupChange {
+        name: request.name.clone(),
+        comment: request.comment.clone(),
+        gid,
+    })
 }
 
-pub(super) async fn remove(
-    State(admin): State<Arc<Admin>>,
-    Json(group): Json<Named>,
-) -> Answer<Done> {
-    carry_out(&admin, Command::GroupRemove { name: group.name }).await
-}
-
-pub(super) async fn member(
-    State(admin): State<Arc<Admin>>,
-    Json(request): Json<MemberRequest>,
-) -> Answer<Done> {
-    let member = admin.meant(&request.member).await;
-    let member = admin
-        .store
-        .with_state(|state| sid_of(state, &member))
-        .map_err(|unknown| Problem::new(StatusCode::BAD_REQUEST, unknown))?;
-    carry_out(
-        &admin,
-        Command::GroupMember {
-            group: request.group,
-            member,
-            on: request.on,
-        },
-    )
-    .await
-}
-
-pub(super) async fn user_map(
-    State(admin): State<Arc<Admin>>,
-    Json(request): Json<UserMapping>,
-) -> Answer<Done> {
-    carry_out(
-        &admin,
-        Command::UserMap {
-            unix: unix_user(request.uid, request.gid)?,
-            name: request.name,
-        },
-    )
-    .await
+pub(super) fn member(records: &Records, request: &MemberRequest) -> Result<Command, Problem> {
+    let member = sid_of(records, &request.member).map_err(bad)?;
+    Ok(Command::GroupMember {
+        group: request.group.clone(),
+        member,
+        on: request.on,
+    })
 }

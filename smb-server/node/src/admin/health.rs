@@ -30,6 +30,7 @@ pub(super) async fn report(admin: &Admin, quorum: &Quorum) -> Report {
     let findings = admin.store.with_state(|records| {
         health::findings(&Facts {
             own: &own,
+            config: &admin.config,
             quorum,
             records,
             nodes: &nodes,

@@ -32,10 +32,8 @@ use super::{
     change::Answer,
     token::{TokenText, hash_of, view_of},
 };
-use crate::service::rpc_logons::RpcLogons;
+use crate::{health::access::OPERATORS, service::rpc_logons::RpcLogons};
 
-/// If this group exists, its members are the operators instead of the Administrators.
-const OPERATORS: &str = "dashboard-operators";
 /// The members of this group are viewers.
 const VIEWERS: &str = "dashboard-viewers";
 const LIFETIME: Duration = Duration::from_hours(8);

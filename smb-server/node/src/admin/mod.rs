@@ -30,6 +30,7 @@ mod logon;
 pub mod majority;
 mod names;
 mod observed;
+mod planned;
 pub(crate) mod policy;
 mod problem;
 pub mod public_addresses;
@@ -47,10 +48,10 @@ pub mod witness;
 use std::sync::Arc;
 
 use ::witness::WitnessService;
-use admin_api::hooks::HooksView;
+use admin_api::{changes::Step, hooks::HooksView};
 use axum::{
     Extension, Json, Router,
-    extract::{Query, State},
+    extract::{DefaultBodyLimit, Query, State},
     http::{Extensions, StatusCode},
     middleware::from_fn_with_state,
     response::{IntoResponse as _, Response},
@@ -106,6 +107,8 @@ pub struct Admin {
     pub(crate) invalid_tokens: Mutex<PerMinute>,
     /// When the health metric was last set.
     pub(crate) health_judged: Mutex<Option<std::time::Instant>>,
+    /// Held while a change is committed, so that this node's changes do not outdate each other.
+    pub(crate) committing: tokio::sync::Mutex<()>,
     /// Logons by password.
     pub(crate) logons: Logons,
 }
@@ -129,6 +132,7 @@ pub fn router(admin: &Arc<Admin>, stop: CancellationToken) -> Router {
         for_viewers.route_layer(from_fn_with_state(Arc::clone(admin), majority::dated));
     let decisions =
         decisions().route_layer(from_fn_with_state(Arc::clone(admin), majority::required));
+    let decisions = decisions.layer(DefaultBodyLimit::max(planned::BODY_BYTES_MAX));
     Router::new()
         .route("/healthz", get(health))
         .route("/metrics", get(figures::metrics))
@@ -143,7 +147,7 @@ pub fn router(admin: &Arc<Admin>, stop: CancellationToken) -> Router {
             },
         ))
         .merge(guarded(
-            for_operators(),
+            for_operators().layer(DefaultBodyLimit::max(planned::BODY_BYTES_MAX)),
             Guard {
                 role: AdminRole::Operator,
                 is_audited: false,
@@ -214,6 +218,7 @@ fn for_operators() -> Router<Arc<Admin>> {
         )
         .route("/api/v1/shares/assign-home", get(home_folders::last))
         .route("/api/v1/shares/validate", post(shares::validate))
+        .route("/api/v1/changes/plan", post(planned::post_plan))
         .route("/api/v1/hooks", get(hooks))
         .route("/api/v1/doctor", get(doctor::examine))
 }
@@ -221,26 +226,27 @@ fn for_operators() -> Router<Arc<Admin>> {
 /// What is decided by a majority.
 fn decisions() -> Router<Arc<Admin>> {
     Router::new()
+        .route("/api/v1/changes", post(planned::post_commit))
         .route("/api/v1/users", post(change::user_add))
         .route("/api/v1/users/password", post(change::user_password))
-        .route("/api/v1/users/enable", post(change::user_enable))
+        .route("/api/v1/users/enable", planned::post(Step::UserEnable))
         .route("/api/v1/users/unlock", post(change::user_unlock))
-        .route("/api/v1/users/remove", post(change::user_remove))
-        .route("/api/v1/settings", post(settings::set))
-        .route("/api/v1/users/map", post(groups::user_map))
-        .route("/api/v1/groups", post(groups::add))
-        .route("/api/v1/groups/set", post(groups::set))
-        .route("/api/v1/groups/remove", post(groups::remove))
-        .route("/api/v1/groups/member", post(groups::member))
+        .route("/api/v1/users/remove", planned::post(Step::UserRemove))
+        .route("/api/v1/settings", planned::post(Step::Settings))
+        .route("/api/v1/users/map", planned::post(Step::UserMap))
+        .route("/api/v1/groups", planned::post(Step::GroupAdd))
+        .route("/api/v1/groups/set", planned::post(Step::GroupSet))
+        .route("/api/v1/groups/remove", planned::post(Step::GroupRemove))
+        .route("/api/v1/groups/member", planned::post(Step::GroupMember))
         .route("/api/v1/addresses", post(public_addresses::add))
         .route("/api/v1/addresses/move", post(public_addresses::relocate))
         .route("/api/v1/addresses/remove", post(public_addresses::remove))
-        .route("/api/v1/shares", post(shares::add))
-        .route("/api/v1/shares/set", post(shares::set))
+        .route("/api/v1/shares", planned::post(Step::ShareAdd))
+        .route("/api/v1/shares/set", planned::post(Step::ShareSet))
         .route("/api/v1/shares/verify", post(shares::check))
-        .route("/api/v1/shares/acl", post(shares::change_acl))
+        .route("/api/v1/shares/acl", planned::post(Step::ShareAcl))
         .route("/api/v1/shares/adopt", post(shares::adopt))
-        .route("/api/v1/shares/remove", post(shares::remove))
+        .route("/api/v1/shares/remove", planned::post(Step::ShareRemove))
         .route("/api/v1/shares/check", post(large_values::check))
         .route("/api/v1/shares/restripe", post(shares::restripe))
         .route(

@@ -7,6 +7,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use persistence::StoreError;
+use persistence_model::Rejection;
 
 /// An error answer of this server.
 #[derive(Debug, Clone)]
@@ -55,5 +56,23 @@ impl From<StoreError> for Problem {
         let mut problem = Self::new(status, error.to_string());
         problem.0.no_majority = matches!(error, StoreError::NoMajority(_));
         problem
+    }
+}
+
+impl From<Rejection> for Problem {
+    fn from(rejection: Rejection) -> Self {
+        let missing = |kind| {
+            Self::new(
+                StatusCode::NOT_FOUND,
+                format!("there is no {kind} of that name"),
+            )
+        };
+        match rejection {
+            Rejection::NoSuchUser => missing("user"),
+            Rejection::NoSuchShare => missing("share"),
+            Rejection::NoSuchGroup => missing("group"),
+            Rejection::InvalidSetting => Self::new(StatusCode::BAD_REQUEST, rejection.to_string()),
+            _ => Self::new(StatusCode::CONFLICT, rejection.to_string()),
+        }
     }
 }

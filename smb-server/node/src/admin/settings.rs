@@ -3,21 +3,11 @@
 
 use std::sync::Arc;
 
-use admin_api::{
-    answer::Done,
-    settings::{Demand, SettingsChange, SettingsView},
-};
+use admin_api::settings::{Demand, SettingsChange, SettingsView};
 use axum::{Json, extract::State, http::StatusCode};
-use persistence_model::{ClusterSettings, Command, Outcome, Rejection};
+use persistence_model::{ClusterSettings, Command};
 
-use super::{
-    Admin, Problem,
-    change::{Answer, carry_out},
-    policy,
-};
-
-/// How often a change is made anew because another command changed the settings.
-const TRIES: usize = 8;
+use super::{Admin, Problem, planned::Draft, policy};
 
 /// The settings with these options.
 fn applied(change: &SettingsChange, before: &ClusterSettings) -> ClusterSettings {
@@ -62,42 +52,20 @@ pub(super) async fn show(State(admin): State<Arc<Admin>>) -> Json<SettingsView> 
     })
 }
 
-/// Makes other settings from those that there are, until no other command changes them in between.
-pub(super) async fn set(
-    State(admin): State<Arc<Admin>>,
-    Json(change): Json<SettingsChange>,
-) -> Answer<Done> {
-    let fence = super::fence::command_for(&admin, &change)?;
-    let further = admin
-        .store
-        .with_state(|state| policy::commands(&change.policy, state));
+/// Adds a change of settings to a draft.
+pub(super) fn plan(draft: &mut Draft, change: &SettingsChange) -> Result<(), Problem> {
+    let fence = super::fence::command_for(&draft.records, change)?;
+    let further = policy::commands(&change.policy, &draft.records);
     let further = further.map_err(|because| Problem::new(StatusCode::BAD_REQUEST, because))?;
-    for _ in 0..TRIES {
-        let before = admin.store.with_state(|state| state.settings());
-        let command = Command::ClusterSet {
-            settings: applied(&change, &before),
-            instead_of: Box::new(before),
-        };
-        match admin.store.propose(command).await? {
-            Outcome::Rejected(Rejection::Changed) => {}
-            Outcome::Rejected(rejection @ Rejection::InvalidSetting) => {
-                return Err(Problem::new(StatusCode::BAD_REQUEST, rejection.to_string()));
-            }
-            Outcome::Rejected(rejection) => {
-                return Err(Problem::new(StatusCode::CONFLICT, rejection.to_string()));
-            }
-            _ => {
-                for command in fence.into_iter().chain(further) {
-                    _ = carry_out(&admin, command).await?;
-                }
-                return Ok(Json(Done { done: true }));
-            }
-        }
-    }
-    Err(Problem::new(
-        StatusCode::CONFLICT,
-        Rejection::Changed.to_string(),
-    ))
+    let before = draft.records.settings();
+    draft.run(Command::ClusterSet {
+        settings: applied(change, &before),
+        instead_of: Box::new(before),
+    })?;
+    fence
+        .into_iter()
+        .chain(further)
+        .try_for_each(|command| draft.run(command).map(drop))
 }
 
 #[cfg(test)]

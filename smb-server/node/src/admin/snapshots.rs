@@ -7,6 +7,7 @@ use std::{
 };
 
 use admin_api::answer::Done;
+use admin_api::changes::{Planned, Step};
 use admin_api::snapshots::{
     METHODS, OfSnapshots, ShareSnapshotsView, SnapshotAdd, SnapshotCreate, SnapshotRemove,
     SnapshotSchedule, SnapshotView,
@@ -19,8 +20,8 @@ use axum::{
 use persistence_model::CEPHFS_SNAPSHOTS_KEPT;
 use persistence_model::SnapshotMethod::{self, Btrfs, Cephfs, Copies, Program, Zfs};
 use persistence_model::{
-    Rejection, Retention, SCHEDULED_MAX, SNAPSHOTS_MAX, Share, ShareSnapshots, Snapshot,
-    SnapshotCommand, SnapshotOrigin, SnapshotState,
+    Command, Rejection, Retention, SCHEDULED_MAX, SNAPSHOTS_MAX, Share, ShareSnapshots, Snapshot,
+    SnapshotCommand, SnapshotOrigin, SnapshotState, State as Records,
 };
 use smb_backend::SnapshotTool;
 use smb_server::{
@@ -32,7 +33,7 @@ use tokio::{sync::Semaphore, time::timeout};
 use super::{
     Admin, Problem,
     change::Answer,
-    shares::{bad, named},
+    shares::{bad, named, planning::id_of},
 };
 
 /// In the order of [`METHODS`].
@@ -324,12 +325,24 @@ pub(super) async fn remove(
 
 pub(super) async fn schedule(
     State(admin): State<Arc<Admin>>,
+    Query(planned): Query<Planned>,
     Json(body): Json<SnapshotSchedule>,
 ) -> Answer<ShareSnapshotsView> {
     let share = named(&admin, &body.share)?;
-    let ShareSnapshots {
-        mut method, keep, ..
-    } = record(&admin, &share);
+    super::planned::commit(&admin, vec![Step::Schedule(body).into()], planned.version).await?;
+    Ok(Json(share_view(&admin, &share)))
+}
+
+pub(super) fn schedule_command(
+    admin: &Admin,
+    records: &Records,
+    body: &SnapshotSchedule,
+) -> Result<Command, Problem> {
+    let share = id_of(records, &body.share)?;
+    let (mut method, keep) = records
+        .snapshots_of(share)
+        .map(|it| (it.method, it.keep))
+        .unwrap_or_default();
     if let Some(wanted) = &body.method {
         let place = METHODS
             .iter()
@@ -345,23 +358,43 @@ pub(super) async fn schedule(
         daily: body.daily.unwrap_or(keep.daily),
         weekly: body.weekly.unwrap_or(keep.weekly),
     };
-    if keep.total() > CEPHFS_SNAPSHOTS_KEPT {
-        let used = match method {
-            Some(method) => method,
-            None => snapshots::method_of(&*server(&admin)?, share.id).await?,
-        };
-        if used == Cephfs {
-            return Err(bad(format!(
-                "CephFS allows 100 snapshots of one directory: keep at most {CEPHFS_SNAPSHOTS_KEPT} in all, not {}",
-                keep.total()
-            )));
-        }
-    }
-    snapshots::change(
-        &*server(&admin)?,
-        share.id,
+    Ok(Command::Snapshot(
+        share,
         SnapshotCommand::Configure(method, keep),
-    )
-    .await?;
-    Ok(Json(share_view(&admin, &share)))
+    ))
+}
+
+/// Refuses a planned schedule that the share's file system cannot keep.
+pub(super) async fn check_schedule(
+    admin: &Admin,
+    planned: &Records,
+    name: &str,
+) -> Result<(), Problem> {
+    let Some((share, schedule)) = (planned.share_by_name(name))
+        .and_then(|share| Some((share, planned.snapshots_of(share.id)?)))
+        .filter(|(_, schedule)| schedule.keep.total() > CEPHFS_SNAPSHOTS_KEPT)
+    else {
+        return Ok(());
+    };
+    let is_cephfs = match schedule.method {
+        Some(method) => method == Cephfs,
+        None if named(admin, name).is_ok() => {
+            snapshots::method_of(&*server(admin)?, share.id).await? == Cephfs
+        }
+        None => {
+            let path = share.settings.path.clone();
+            // Only CephFS has this attribute.
+            let has_it =
+                move || rustix::fs::getxattr(path, "ceph.dir.entries", &mut [0; 32]).is_ok();
+            admin.config.programs.snapshot.is_none()
+                && crate::share_storage::directories::on_thread(has_it).await == Some(true)
+        }
+    };
+    if is_cephfs {
+        return Err(bad(format!(
+            "CephFS allows 100 snapshots of one directory: keep at most {CEPHFS_SNAPSHOTS_KEPT} in all, not {}",
+            schedule.keep.total()
+        )));
+    }
+    Ok(())
 }

@@ -1,6 +1,7 @@
 //! The client of the admin API as commands use it: blocking, for the node that arguments name.
 
 mod body;
+mod confirm;
 mod endpoint;
 
 use std::{
@@ -25,6 +26,7 @@ use crate::{
 };
 
 pub use body::BodyReader;
+pub(crate) use confirm::confirm;
 pub use endpoint::{endpoint_of, tls_to};
 
 /// Timeout for an answer: a change may wait for a leader election.
@@ -79,6 +81,11 @@ impl AdminClient {
             limit,
             runtime: Some(runtime),
         })
+    }
+
+    /// Adds to the timeout of each request.
+    pub(crate) fn wait_longer(&mut self, more: Duration) {
+        self.limit += more;
     }
 
     /// GET.

@@ -1,7 +1,6 @@
 //! `holdfast cluster`.
 
 use admin_api::{
-    answer::Done,
     policy::Policy,
     settings::{SettingsChange, SettingsView},
 };
@@ -60,7 +59,7 @@ pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
             Ok(())
         }
         ClusterCommand::Set(args) => {
-            AdminClient::of(&args.at)?.post::<Done>("/api/v1/settings", &change(&args.options)?)?;
+            AdminClient::of(&args.at)?.change("/api/v1/settings", &change(&args.options)?)?;
             say("changed");
             Ok(())
         }

@@ -1,7 +1,7 @@
 //! `holdfast group`.
 
 use admin_api::{
-    answer::{Done, Named},
+    answer::Named,
     groups::{GroupRequest, GroupView, MemberRequest},
 };
 use clap::{Args, Subcommand};
@@ -103,8 +103,9 @@ pub fn run(command: &GroupCommand) -> Result<(), Failure> {
                 comment: comment.clone(),
                 gid: *gid,
                 no_gid: false,
+                sid: None,
             };
-            AdminClient::of(at)?.post::<Done>("/api/v1/groups", &request)?;
+            AdminClient::of(at)?.change("/api/v1/groups", &request)?;
             say(&format!("added {name}"));
         }
         GroupCommand::Set(SetArgs {
@@ -119,12 +120,13 @@ pub fn run(command: &GroupCommand) -> Result<(), Failure> {
                 comment: comment.clone(),
                 gid: *gid,
                 no_gid: *no_gid,
+                sid: None,
             };
-            AdminClient::of(at)?.post::<Done>("/api/v1/groups/set", &request)?;
+            AdminClient::of(at)?.change("/api/v1/groups/set", &request)?;
             say(&format!("changed {name}"));
         }
         GroupCommand::Remove(args) => {
-            AdminClient::of(&args.at)?.post::<Done>(
+            AdminClient::of(&args.at)?.change(
                 "/api/v1/groups/remove",
                 &Named {
                     name: args.name.clone(),
@@ -164,7 +166,7 @@ fn member(args: &MemberArgs, on: bool) -> Result<(), Failure> {
         member: member.clone(),
         on,
     };
-    AdminClient::of(at)?.post::<Done>("/api/v1/groups/member", &request)?;
+    AdminClient::of(at)?.change("/api/v1/groups/member", &request)?;
     say(&if on {
         format!("{member} is a member of {group}")
     } else {

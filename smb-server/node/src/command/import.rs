@@ -12,7 +12,6 @@ use std::{
 
 use admin_api::shares::{Added, ShareView};
 use admin_api::{
-    answer::Done,
     policy::{Policy, PolicyChange},
     settings::{SettingsChange, SettingsView},
 };
@@ -167,7 +166,7 @@ fn settings(
         }
     }
     if !is_dry_run && !texts.is_empty() {
-        client.post::<Done>("/api/v1/settings", &change)?;
+        client.change("/api/v1/settings", &change)?;
     }
     Ok(texts)
 }

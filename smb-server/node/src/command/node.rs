@@ -344,6 +344,17 @@ fn drain(args: &DrainArgs) -> Result<(), Failure> {
             ));
         }
     }
+    if !drained.risks.is_empty() {
+        let risks = drained.risks.join("; ");
+        let because = format!(
+            "do not stop node {}: {risks}. `holdfast status` shows the other nodes",
+            args.id
+        );
+        if args.wait > 0 {
+            return Err(Failure::new(UNAVAILABLE, because));
+        }
+        super::warn(&because);
+    }
     if drained.safe_to_stop || args.wait == 0 {
         if leads && !args.json {
             say("attention: it is still the leader, because no other node is available");

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use admin_api::{
-    answer::{Done, Named},
+    answer::Named,
     shares::{
         AclChange, AclStep, Added, CoherenceView, EntryView, Preset, ShareOptions, ShareSet,
         ShareView,
@@ -195,10 +195,8 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
             }
             let name = args.name.clone();
             let set = ShareSet { name, options };
-            let changed: Added =
-                AdminClient::patient(&args.at)?.post("/api/v1/shares/set", &set)?;
+            AdminClient::patient(&args.at)?.change("/api/v1/shares/set", &set)?;
             say(&format!("changed {}", args.name));
-            changed.warnings.iter().for_each(|warning| warn(warning));
             Ok(())
         }
         ShareCommand::Acl(command) => acl(command),
@@ -214,7 +212,7 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
             Ok(())
         }
         ShareCommand::Remove(args) => {
-            AdminClient::of(&args.at)?.post::<Done>(
+            AdminClient::of(&args.at)?.change(
                 "/api/v1/shares/remove",
                 &Named {
                     name: args.name.clone(),
@@ -357,7 +355,7 @@ fn acl(command: &AclCommand) -> Result<(), Failure> {
         ),
         AclCommand::Reset(args) => (&args.at, &args.name, AclStep::Reset),
     };
-    AdminClient::of(at)?.post::<Done>(
+    AdminClient::of(at)?.change(
         "/api/v1/shares/acl",
         &AclChange {
             name: name.clone(),

@@ -103,7 +103,7 @@ pub fn run(command: &UserCommand) -> Result<(), Failure> {
                 uid: args.uid,
                 gid: args.gid,
             };
-            AdminClient::of(&args.at)?.post::<Done>("/api/v1/users/map", &mapping)?;
+            AdminClient::of(&args.at)?.change("/api/v1/users/map", &mapping)?;
             say(&args.uid.map_or_else(
                 || format!("{} has no Unix uid", args.name),
                 |uid| format!("{} is user {uid} on disk", args.name),
@@ -126,7 +126,7 @@ pub fn run(command: &UserCommand) -> Result<(), Failure> {
             let named = Named {
                 name: args.name.clone(),
             };
-            AdminClient::of(&args.at)?.post::<Done>("/api/v1/users/remove", &named)?;
+            AdminClient::of(&args.at)?.change("/api/v1/users/remove", &named)?;
             say(&format!("removed {}", args.name));
             Ok(())
         }
@@ -190,7 +190,7 @@ fn enable(args: &NameArgs, enabled: bool) -> Result<(), Failure> {
         name: args.name.clone(),
         enabled,
     };
-    AdminClient::of(&args.at)?.post::<Done>("/api/v1/users/enable", &body)?;
+    AdminClient::of(&args.at)?.change("/api/v1/users/enable", &body)?;
     say(&format!(
         "{} {}",
         if enabled { "enabled" } else { "disabled" },

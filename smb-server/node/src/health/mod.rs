@@ -1,10 +1,12 @@
 //! The cluster's health: one pure function from facts to findings, with all thresholds. `status`,
 //! `doctor`, the dashboard and the metric `holdfast_health_findings` only show its result.
 
+pub(crate) mod access;
 pub(crate) mod machine;
 mod nodes;
 mod quic;
 mod shares;
+pub(crate) mod stopping;
 
 use std::collections::BTreeMap;
 
@@ -31,6 +33,7 @@ const WAIT_LONG_S: u64 = 10;
 /// Everything that health is judged by, as one node sees it.
 pub(crate) struct Facts<'a> {
     pub(crate) own: &'a StoreStatus,
+    pub(crate) config: &'a crate::config::Config,
     pub(crate) quorum: &'a Quorum,
     pub(crate) records: &'a Records,
     /// Of the nodes that answer, this one included.
@@ -57,6 +60,7 @@ pub(crate) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = nodes::findings(facts);
     found.extend(shares::findings(facts));
     found.extend(floating_ips(facts));
+    found.extend(access::findings(facts));
     found.extend(ca_key(facts));
     found.extend(quic::findings(facts));
     found.extend(upgrade(facts));

@@ -18,6 +18,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     if facts.quorum.is_confirmed {
         found.extend(facts.records.nodes().filter_map(|node| state(facts, node)));
         found.extend(not_started(facts));
+        found.extend(no_file_server(facts));
     }
     for node in facts.nodes {
         let (name, id) = (facts.name(node.node), node.node);
@@ -43,6 +44,17 @@ fn quorum(facts: &Facts<'_>) -> Option<Finding> {
             Finding::new(Code::NoLeader, message, hint)
         },
     )
+}
+
+fn no_file_server(facts: &Facts<'_>) -> Option<Finding> {
+    (facts.config.voter_only && facts.records.nodes().all(Node::is_voter_only)).then(|| {
+        let hint = "join a node without voter_only: docs/operations/nodes.md";
+        Finding::new(
+            Code::NoFileServer,
+            "no node of the cluster is a file server",
+            hint,
+        )
+    })
 }
 
 /// What to do about a node that does not answer. None: it answers.

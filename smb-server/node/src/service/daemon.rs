@@ -191,11 +191,8 @@ impl Services {
         let registrations = Registrations::new(store.clone(), Arc::clone(&witness));
         let spawner = smb_runtime.connections();
         let smb_listeners = SmbListeners::new(store.clone(), ports.smb, config, spawner.clone());
-        let rpc_ports = ports.rpc.as_ref();
-        self.keep_addresses(
-            &smb_listeners,
-            addresses::beside_smb(config, rpc_ports, &listeners.network),
-        );
+        let beside = addresses::beside_smb(config, ports.rpc.as_ref(), &listeners.network);
+        self.keep_addresses(&smb_listeners, beside);
         let hooks = self.hooks();
         let rpc = self.rpc(&witness, ports.rpc);
         let (domain, remote_shares) = (Arc::clone(&rpc.domain), rpc.shares.clone());
@@ -246,6 +243,7 @@ impl Services {
             audit: self.audit,
             tasks: tasks.clone(),
             invalid_tokens: admin::invalid_token_lines().into(),
+            committing: tokio::sync::Mutex::default(),
             health_judged: None.into(),
             logons,
         });

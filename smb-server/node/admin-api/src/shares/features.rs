@@ -18,7 +18,7 @@ pub const AUDITED: &[&str] = &[
 const PATTERNS_MAX: usize = 256;
 const LINKS_MAX: usize = 1000;
 
-const PATTERNS: Kind<Vec<String>> = Kind::form("PATTERN,...", patterns);
+const PATTERNS: Kind<Vec<String>> = Kind::form(crate::options::PATTERN_LIST, patterns);
 const CACHING: Kind<String> = Kind::words(OFFLINE_CACHING, |text| word(text, OFFLINE_CACHING));
 const PROVISIONING_WORDS: &[&str] = &["default", "thick", "thin"];
 const PROVISIONING: Kind<String> =
@@ -81,12 +81,17 @@ option_table! {
     }
 }
 
+/// A comma within a pattern is written `\,`.
 fn patterns(text: &str) -> Result<Vec<String>, String> {
-    list(text, PATTERNS_MAX, |pattern| {
-        match pattern.contains(['/', '\\']) {
-        true => Err("write patterns of names without slashes, separated by commas, like *.tmp,.DS_Store".to_owned()),
-        false => Ok(pattern.to_owned()),
+    let marked = text.replace("\\,", "/");
+    if text.contains('/') || marked.contains('\\') {
+        return Err(
+            "write patterns of names without slashes, separated by commas, like *.tmp,.DS_Store"
+                .to_owned(),
+        );
     }
+    list(&marked, PATTERNS_MAX, |pattern| {
+        Ok(pattern.replace('/', ","))
     })
 }
 

@@ -103,6 +103,9 @@ async fn drain(api: &Api, node: u64, on: bool) -> Result<String, Failed> {
     let drained: Drained = api.post("/api/v1/nodes/drain", &body).await?;
     Ok(match (on, drained.safe_to_stop) {
         (false, _) => format!("Node {node} is back in service."),
+        _ if !drained.risks.is_empty() => {
+            format!("Do not stop node {node}: {}.", drained.risks.join("; "))
+        }
         (true, true) => format!("Node {node} has no clients left and can be stopped."),
         (true, false) => format!(
             "Node {node} has asked its clients to move. Remaining: {}. The overview shows the progress.",

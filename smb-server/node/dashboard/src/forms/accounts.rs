@@ -166,5 +166,6 @@ fn new_group(values: &Values<'_>) -> Result<GroupRequest, String> {
         comment: values.optional("comment"),
         gid: values.parsed("gid")?,
         no_gid: false,
+        sid: None,
     })
 }

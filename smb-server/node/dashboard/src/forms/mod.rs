@@ -3,6 +3,7 @@
 
 mod accounts;
 mod cluster;
+mod review;
 mod shares;
 
 use std::sync::Arc;
@@ -85,7 +86,7 @@ impl Input {
             let input = Self::new(info.name, info.label, kind).help(info.help);
             Some(Self {
                 group: info.group,
-                ..input.value(value)
+                ..input.value(&value.text_for(info.name))
             })
         };
         all.iter().filter_map(input).collect()
@@ -245,17 +246,11 @@ pub(crate) async fn submit(
 ) -> Result<Response, Response> {
     let (extensions, headers) = (request.extensions().clone(), request.headers().clone());
     let api = dashboard.api_of_operator(&extensions, &headers).await?;
-    let fields = logon::fields_of(request).await?;
+    let mut fields = logon::fields_of(request).await?;
     let form = form_of(&api, &name, &fields)
         .await
         .map_err(Failed::into_response)?;
-    let answer = match (form.body)(&Values(&fields)) {
-        Ok(body) => api.post::<Value>(form.route, &body).await,
-        Err(text) => Err(Failed {
-            status: StatusCode::BAD_REQUEST,
-            text,
-        }),
-    };
+    let answer = review::send(&api, &form, &mut fields).await;
     let answer = answer.map_err(|failed| {
         (
             failed.status,

@@ -4,14 +4,12 @@ use std::{os::unix::fs::DirBuilderExt as _, path::Path, time::Duration};
 
 use admin_api::shares::ShareView;
 use axum::http::StatusCode;
-use persistence_model::{
-    Coherence, NodeId, Share, ShareId, ShareSettings, State as Records, Volume,
-};
+use persistence_model::{Coherence, NodeId, Share, ShareId, ShareSettings, State as Records};
 use smb_backend::{Backend as _, OpenHow, PosixBackend, RelPath, Want};
 use smb_server::access::share_acl;
 use smb_types::Guid;
 
-use super::{bad, no_such_share};
+use super::bad;
 use crate::{
     admin::{Admin, Problem},
     share_storage::{
@@ -82,80 +80,8 @@ pub(super) async fn create(path: &str) -> Result<(), Problem> {
     created.map_err(|because| bad(format!("{path} cannot be created: {because}")))
 }
 
-/// Another directory for a share.
-pub(super) struct OtherDirectory {
-    path: String,
-    volume: Volume,
-    coherence: Option<Coherence>,
-}
-
-/// Makes another directory ready for a share. None: it has this one already.
-pub(super) async fn other(
-    admin: &Admin,
-    name: &str,
-    path: &str,
-) -> Result<Option<OtherDirectory>, Problem> {
-    let found = admin
-        .store
-        .with_state(|state| state.share_by_name(name).cloned());
-    let share = found.ok_or_else(|| no_such_share(name))?;
-    if share.settings.path == path {
-        return Ok(None);
-    }
-    check(path).await?;
-    // Before a marker is written there.
-    admin
-        .store
-        .with_state(|state| check_unused(state, &share))
-        .map_err(|because| Problem::new(StatusCode::CONFLICT, because))?;
-    let coherence = if share.settings.ca {
-        coherent(admin, path, false).await?
-    } else {
-        None
-    };
-    let others = directories::ask_peers(&admin.store, path).await;
-    let volume = directories::identify_on_thread(
-        path,
-        directories::new_marker(),
-        served_shares(admin, Some(share.id)),
-        &others,
-    )
-    .await
-    .map_err(bad)?;
-    Ok(Some(OtherDirectory {
-        path: path.to_owned(),
-        volume,
-        coherence,
-    }))
-}
-
-impl OtherDirectory {
-    /// The settings with this directory, if nothing is open in the old one.
-    pub(super) fn applied(
-        &self,
-        records: &Records,
-        name: &str,
-        settings: ShareSettings,
-    ) -> Result<ShareSettings, String> {
-        if let Some(share) = records.share_by_name(name) {
-            check_unused(records, share)?;
-        }
-        Ok(ShareSettings {
-            path: self.path.clone(),
-            volume: self.volume,
-            coherence: self.coherence.clone(),
-            ..settings
-        })
-    }
-
-    /// A warning for each node that does not have it.
-    pub(super) async fn missing(&self, admin: &Admin) -> Vec<String> {
-        missing_at(admin, &self.path, self.volume.marker).await
-    }
-}
-
 /// Handles, and files that are to be deleted, are of one directory.
-fn check_unused(records: &Records, share: &Share) -> Result<(), String> {
+pub(super) fn check_unused(records: &Records, share: &Share) -> Result<(), String> {
     let name = &share.name;
     if records.level() < 2 {
         return Err(

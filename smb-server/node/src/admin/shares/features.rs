@@ -168,7 +168,18 @@ fn links(texts: &[String]) -> Result<BTreeMap<String, Vec<String>>, String> {
 pub(super) fn warnings(before: &BTreeSet<ShareOption>, now: &ShareConfig) -> Vec<String> {
     let features = |options| of_records(ShareView::default(), options).features;
     let (before, settings, now) = (features(before), &now.settings, features(&now.options));
+    let mut patterns = [&now.veto_files, &now.hide_files, &now.recycle_exclude]
+        .into_iter()
+        .flatten();
     let all = [
+        (
+            patterns.any(|pattern| pattern.contains(';')),
+            "a pattern has a semicolon, which only matches a semicolon: separate patterns with commas",
+        ),
+        (
+            (1..10 << 10).contains(&now.max_bandwidth),
+            "max-bandwidth is below 10 KiB a second, because a number without a unit means bytes: write 100M for 100 MiB",
+        ),
         (
             now.guest && !before.guest,
             "anyone who reaches the server can use this share without a password. Guest sessions are neither signed nor encrypted, and Windows refuses them by default. While the cluster has signing=required, Linux must mount with -o guest,signloosely; the alternative is `holdfast cluster set signing=offered`, for all users",

@@ -1,9 +1,9 @@
 //! Shares: what they are, and what they allow.
 
-mod commit;
 mod directory;
 mod features;
 mod options;
+pub(super) mod planning;
 mod preset;
 mod remote;
 mod restripe;
@@ -18,15 +18,12 @@ pub(in crate::admin) use view::troubles;
 
 use view::view;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use admin_api::{
     answer::{Done, Named},
-    shares::{AclChange, AclStep, Added, CoherenceView, EntryView, ShareUpdate, ShareView},
+    changes::Step,
+    shares::{Added, CoherenceView, EntryView, ShareView},
 };
 use axum::{
     Json,
@@ -34,19 +31,13 @@ use axum::{
     http::StatusCode,
 };
 use futures::future::join_all;
-use persistence_model::{
-    Command, NodeId, Rejection, Share, ShareConfig, ShareId, SharePlacement, ShareSettings,
-    State as Records,
-};
+use persistence_model::{Command, Outcome, Rejection, Share, ShareId, ShareSettings};
 
-use super::{
-    Admin, Problem,
-    change::{Answer, carry_out},
-};
+use super::{Admin, Problem, change::Answer};
 use crate::share_storage::{
     admission::exchange::compare_everywhere,
     coherence::{self, verify},
-    directories, layout,
+    directories,
 };
 
 /// Longest wait for the file system of a share that an operator asks about.
@@ -108,109 +99,8 @@ pub(super) async fn validate(
     State(admin): State<Arc<Admin>>,
     Json(share): Json<ShareView>,
 ) -> Answer<Done> {
-    config_of_new(&admin, &share).await?;
-    directory::check_new(&share).await?;
+    super::planned::check(&admin, &mut [Step::ShareAdd(Box::new(share)).into()], None).await?;
     Ok(Json(Done { done: true }))
-}
-
-/// The settings and options of a new share, if it can be added. Changes nothing.
-async fn config_of_new(admin: &Admin, share: &ShareView) -> Result<ShareConfig, Problem> {
-    if admin.config.voter_only {
-        return Err(bad(
-            "this node is voter-only and mounts no shares: use a node that serves clients",
-        ));
-    }
-    if share.name.eq_ignore_ascii_case("IPC$") {
-        return Err(bad("IPC$ is a built-in share"));
-    }
-    let mut update = ShareUpdate::new(
-        share.name.clone(),
-        share.as_change(),
-        share.initial_acl.clone(),
-    );
-    resolve_accounts(admin, &mut update).await;
-    let settings = ShareSettings {
-        path: share.path.clone(),
-        ..ShareSettings::default()
-    };
-    let plain = ShareConfig::new(settings.clone(), []);
-    let config = admin.store.with_state(|state| {
-        let new = ShareConfig::new(settings, state.options_of_new_share());
-        let config = options::applied(&update.options, update.acl.as_deref(), state, &new)?;
-        commit::check_level(state, &config, &plain).map(|()| config)
-    });
-    let config = config.map_err(bad)?;
-    if share.asymmetric || share.owner.is_some() {
-        check_owned(&config.settings)?;
-        if let Some(owner) = share.owner {
-            super::witness::destinations(admin, owner)?;
-        }
-    }
-    let refusal = match named(admin, &share.name) {
-        Ok(_) => Rejection::Exists,
-        Err(_) if Share::is_valid_name(&share.name) => return Ok(config),
-        Err(_) => Rejection::InvalidName,
-    };
-    Err(Problem::new(StatusCode::CONFLICT, refusal.to_string()))
-}
-
-/// Replaces the names of domain accounts by their SIDs.
-async fn resolve_accounts(admin: &Admin, update: &mut ShareUpdate) {
-    for user in update.options.valid_users.iter_mut().flatten() {
-        *user = admin.meant(user).await;
-    }
-    for entry in update.acl.iter_mut().flatten() {
-        entry.who = admin.meant(&entry.who).await;
-    }
-}
-
-pub(super) async fn add(
-    State(admin): State<Arc<Admin>>,
-    Json(share): Json<ShareView>,
-) -> Answer<Added> {
-    let config = config_of_new(&admin, &share).await?;
-    add_as(&admin, &share, config).await
-}
-
-/// Prepares the directory of a new share, and adds the share with this configuration.
-async fn add_as(admin: &Admin, share: &ShareView, mut config: ShareConfig) -> Answer<Added> {
-    if !directory::check_new(share).await? {
-        directory::create(&share.path).await?;
-    }
-    let settings = &mut config.settings;
-    if settings.ca {
-        settings.coherence = directory::coherent(admin, &settings.path, share.force).await?;
-    }
-    let path = settings.path.clone();
-    let others = directories::ask_peers(&admin.store, &path).await;
-    settings.volume = directories::identify_on_thread(
-        &path,
-        directories::new_marker(),
-        directory::served_shares(admin, None),
-        &others,
-    )
-    .await
-    .map_err(bad)?;
-    let (marker, is_ca) = (settings.volume.marker, settings.ca);
-    // Before a client can create a file.
-    let layout = layout::set_default(settings).await;
-    let placement = if share.asymmetric || share.owner.is_some() {
-        SharePlacement::Owner(share.owner.map(NodeId))
-    } else {
-        SharePlacement::AllNodes
-    };
-    let mut warnings = features::warnings(&BTreeSet::new(), &config);
-    commit::add(admin, share.name.clone(), config, placement).await?;
-    warnings.extend(directory::missing_at(admin, &path, marker).await);
-    warnings.extend(volume::owner_warning(admin, &share.name, &path).await);
-    warnings.extend(layout);
-    if is_ca {
-        warnings.extend(admin.fencer.adopt_cephfs().await);
-    }
-    Ok(Json(Added {
-        done: true,
-        warnings,
-    }))
 }
 
 /// Creates the marker for the directory at a share's path, after a restore or a change of the file
@@ -252,13 +142,7 @@ pub(super) async fn adopt(
     .await
     .map_err(bad)?;
     if new != *volume {
-        _ = change(&admin, &body.name, |_, before| {
-            Ok(ShareSettings {
-                volume: new,
-                ..before.clone()
-            })
-        })
-        .await?;
+        note(&admin, &body.name, |settings| settings.volume = new).await?;
     }
     let mut warnings = volume::adopt(&admin, &share).await?;
     warnings.extend(directory::missing_at(&admin, path, new.marker).await);
@@ -281,13 +165,10 @@ pub(super) async fn check(
     }
     let found = found.map_err(|because| Problem::new(StatusCode::CONFLICT, because))?;
     let view = coherence::view(&found);
-    let keep = |_: &Records, before: &ShareSettings| {
-        Ok(ShareSettings {
-            coherence: Some(found.clone()),
-            ..before.clone()
-        })
-    };
-    drop(change(&admin, &share.name, keep).await?);
+    note(&admin, &share.name, |settings| {
+        settings.coherence = Some(found.clone())
+    })
+    .await?;
     Ok(Json(view))
 }
 
@@ -300,57 +181,6 @@ fn check_owned(settings: &ShareSettings) -> Result<(), Problem> {
     } else {
         Err(bad("an asymmetric share must be ca and scaleout"))
     }
-}
-
-pub(super) async fn remove(
-    State(admin): State<Arc<Admin>>,
-    Json(share): Json<Named>,
-) -> Answer<Done> {
-    let id = admin
-        .store
-        .with_state(|state| state.share_by_name(&share.name).map(|share| share.id));
-    carry_out(
-        &admin,
-        Command::ShareRemove {
-            share: id.ok_or_else(|| no_such_share(&share.name))?,
-        },
-    )
-    .await
-}
-
-pub(super) async fn set(
-    State(admin): State<Arc<Admin>>,
-    Json(mut request): Json<ShareUpdate>,
-) -> Answer<Added> {
-    resolve_accounts(&admin, &mut request).await;
-    let moved = match &request.options.path {
-        Some(path) => directory::other(&admin, &request.name, path).await?,
-        None => None,
-    };
-    let (before, now) = commit::change(&admin, &request.name, |records, before| {
-        let acl = request.acl.as_deref();
-        let mut config = options::applied(&request.options, acl, records, before)?;
-        if let Some(new) = &moved {
-            config.settings = new.applied(records, &request.name, config.settings)?;
-        }
-        Ok(config)
-    })
-    .await?;
-    let mut warnings = features::warnings(&before.options, &now);
-    if let Some(new) = moved {
-        warnings.extend(new.missing(&admin).await);
-        let path = named(&admin, &request.name)?.settings.path;
-        warnings.extend(volume::owner_warning(&admin, &request.name, &path).await);
-    }
-    if request.options.ca == Some(true) || request.options.path.is_some() {
-        let settings = named(&admin, &request.name)?.settings;
-        warnings.extend(layout::set_default(&settings).await);
-        warnings.extend(admin.fencer.adopt_cephfs().await);
-    }
-    Ok(Json(Added {
-        done: true,
-        warnings,
-    }))
 }
 
 pub(super) async fn acl(
@@ -368,36 +198,30 @@ pub(super) async fn acl(
     Ok(Json(entries))
 }
 
-pub(super) async fn change_acl(
-    State(admin): State<Arc<Admin>>,
-    Json(mut request): Json<AclChange>,
-) -> Answer<Done> {
-    let accounts = match &mut request.change {
-        AclStep::Put(EntryView { who, .. }) | AclStep::Remove { who } => vec![who],
-        AclStep::Replace(entries) => entries.iter_mut().map(|entry| &mut entry.who).collect(),
-        AclStep::Reset => Vec::new(),
-    };
-    for who in accounts {
-        *who = admin.meant(who).await;
+/// Records what a node has found out about a share's directory.
+async fn note(admin: &Admin, name: &str, edit: impl Fn(&mut ShareSettings)) -> Result<(), Problem> {
+    const TRIES: usize = 8;
+    for _ in 0..TRIES {
+        let Share {
+            id, mut settings, ..
+        } = named(admin, name)?;
+        let instead_of = Box::new(settings.clone());
+        edit(&mut settings);
+        match admin
+            .store
+            .propose(Command::ShareChange {
+                share: id,
+                settings,
+                instead_of,
+            })
+            .await?
+        {
+            Outcome::Rejected(Rejection::Changed) => {}
+            Outcome::Rejected(rejection) => return Err(rejection.into()),
+            _ => return Ok(()),
+        }
     }
-    change(&admin, &request.name, |records, before| {
-        options::acl_applied(&request.change, records, before)
-    })
-    .await
-}
-
-/// Changes the settings of a share, and keeps its options.
-async fn change(
-    admin: &Admin,
-    name: &str,
-    applied: impl Fn(&Records, &ShareSettings) -> Result<ShareSettings, String>,
-) -> Answer<Done> {
-    let edit = |records: &Records, before: &ShareConfig| {
-        let settings = applied(records, &before.settings)?;
-        Ok(ShareConfig::new(settings, before.options.clone()))
-    };
-    commit::change(admin, name, edit).await?;
-    Ok(Json(Done { done: true }))
+    Err(Rejection::Changed.into())
 }
 
 pub(super) fn bad(error: impl Into<String>) -> Problem {

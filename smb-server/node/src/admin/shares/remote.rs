@@ -5,11 +5,14 @@ use std::{
     sync::{Arc, OnceLock, Weak},
 };
 
-use admin_api::shares::ShareView;
+use admin_api::{changes::Step, shares::ShareView};
 use futures::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use smb_server::ShareMaker;
 
-use super::Admin;
+use crate::admin::{
+    Admin,
+    planned::{self, Item},
+};
 
 /// Adds shares as the admin API does, once that is there.
 #[derive(Clone, Default)]
@@ -37,12 +40,11 @@ impl RemoteShares {
             comment,
             ..ShareView::default()
         };
-        let added = async {
-            let mut config = super::config_of_new(&admin, &share).await?;
-            config.settings.security = security;
-            super::add_as(&admin, &share, config).await
+        let item = Item {
+            security,
+            ..Step::ShareAdd(Box::new(share)).into()
         };
-        added
+        planned::commit(&admin, vec![item], None)
             .await
             .map(drop)
             .map_err(|problem| problem.text().to_owned())

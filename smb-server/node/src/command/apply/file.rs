@@ -31,6 +31,9 @@ pub(super) struct Group {
     pub(super) comment: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) gid: Option<u32>,
+    /// For a group that does not exist. None: it gets a new SID.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) sid: Option<String>,
     pub(super) members: Vec<String>,
 }
 
@@ -136,6 +139,7 @@ impl ClusterFile {
             comment: Some(view.comment.clone())
                 .filter(|comment| !comment.is_empty() && !view.built_in),
             gid: view.gid,
+            sid: (!view.built_in).then(|| view.sid.clone()),
             members: view.members.clone(),
         };
         let settings = present.settings.options().into_iter();

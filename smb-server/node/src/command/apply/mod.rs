@@ -3,10 +3,14 @@
 mod file;
 mod plan;
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use admin_api::{
-    groups::GroupView, settings::SettingsView, shares::ShareView, snapshots::ShareSnapshotsView,
+    changes::{COMMIT, ChangePlan, PLAN},
+    groups::GroupView,
+    settings::SettingsView,
+    shares::ShareView,
+    snapshots::ShareSnapshotsView,
     users::UserView,
 };
 use clap::Args;
@@ -14,7 +18,7 @@ use serde::Serialize;
 
 use super::{say, say_json, warn};
 use crate::{
-    client::AdminClient,
+    client::{AdminClient, confirm},
     command_line::args::{At, LookArgs},
     exit::{DATA, Failure},
     input::text_file::Text,
@@ -28,7 +32,7 @@ pub struct ApplyArgs {
     /// Which node.
     #[command(flatten)]
     pub at: At,
-    /// A file as `holdfast export` prints it
+    /// A file as `holdfast export` prints it, or - for standard input
     pub file: PathBuf,
     /// Show the changes, and make none
     #[arg(long)]
@@ -36,6 +40,9 @@ pub struct ApplyArgs {
     /// Also remove the shares and groups that the file does not name. No file is deleted
     #[arg(long)]
     pub prune: bool,
+    /// Let --prune remove all shares
+    #[arg(long, requires = "prune")]
+    pub force: bool,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -71,6 +78,7 @@ struct Applied<'a> {
     changes: Vec<&'a str>,
     /// Shares and groups that `--prune` would remove.
     not_in_file: &'a [String],
+    consequences: &'a [String],
     dry_run: bool,
 }
 
@@ -97,7 +105,7 @@ pub(super) fn export_text(client: &AdminClient) -> Result<String, Failure> {
 /// `holdfast apply`.
 ///
 /// # Errors
-/// The file is wrong, and nothing was changed; or a change has failed, and those before it stay.
+/// The file is wrong, or the cluster refuses the change.
 pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
     let wrong = |because: String| {
         Failure::new(
@@ -105,37 +113,48 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
             format!("{}: {because}\nnothing was changed", args.file.display()),
         )
     };
-    let text = Text::of_file(&args.file)?.text;
+    let path = if args.file.as_os_str() == "-" {
+        "/dev/stdin".as_ref()
+    } else {
+        args.file.as_path()
+    };
+    let text = Text::of_file(path)?.text;
     let file: ClusterFile = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
     let client = AdminClient::patient(&args.at)?;
-    let plan = Plan::new(&file, &Present::read(&client)?, args.prune).map_err(wrong)?;
-    for (name, share) in &plan.to_validate {
-        match super::new_share::validate(&client, share, &plan.new_groups) {
-            Err(failure) if failure.code == DATA => {
-                return Err(wrong(format!("share {name}: {failure}")));
-            }
-            checked => checked?,
-        }
+    let present = Present::read(&client)?;
+    if args.prune && !args.force && file.shares.is_empty() && !present.shares.is_empty() {
+        return Err(wrong(
+            "it names no share, so --prune would remove all of them; add --force if you mean that"
+                .to_owned(),
+        ));
     }
-    for request in &plan.requests {
-        if !args.dry_run {
-            let answer = client.post::<serde_json::Value>(request.route, &request.body).map_err(|failure| {
-                let text = request.texts.join(" and ");
-                Failure::new(failure.code, format!("cannot {text}: {failure}; the changes before it stay, so apply the file again"))
+    let plan = Plan::new(&file, &present, args.prune).map_err(wrong)?;
+    let change = serde_json::json!({ "steps": plan.requests });
+    let mut planned: ChangePlan =
+        client
+            .post(PLAN, &change)
+            .map_err(|failure| match failure.code {
+                DATA => wrong(failure.message),
+                _ => failure,
             })?;
-            let warnings = answer["warnings"].as_array().into_iter().flatten();
-            warnings.filter_map(|text| text.as_str()).for_each(warn);
-        }
-        if !args.json {
-            request.texts.iter().for_each(|text| say(text));
-        }
-    }
     let changes = plan.requests.iter().flat_map(|request| &request.texts);
     let changes: Vec<&str> = changes.map(String::as_str).collect();
+    changes
+        .iter()
+        .filter(|_| !args.json)
+        .for_each(|text| say(text));
+    if args.dry_run {
+        planned.consequences.iter().for_each(|line| warn(line));
+    } else if !changes.is_empty() {
+        confirm(&planned)?;
+        planned = commit(client, &change, (&planned, changes.len()))?;
+    }
+    planned.warnings.iter().for_each(|line| warn(line));
     if args.json {
         return say_json(&Applied {
             changes,
             not_in_file: &plan.not_in_file,
+            consequences: &planned.consequences,
             dry_run: args.dry_run,
         });
     }
@@ -150,4 +169,17 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
         count => format!("changes made: {count}"),
     });
     Ok(())
+}
+
+/// Each new directory is checked at every node, so a large change gets more time.
+fn commit(
+    mut client: AdminClient,
+    change: &serde_json::Value,
+    (planned, steps): (&ChangePlan, usize),
+) -> Result<ChangePlan, Failure> {
+    let progress = indicatif::ProgressBar::new_spinner()
+        .with_message("checking the directories, and committing");
+    progress.enable_steady_tick(Duration::from_millis(200));
+    client.wait_longer(Duration::from_secs(5 * steps as u64));
+    client.post(&format!("{COMMIT}?version={}", planned.version), change)
 }

@@ -19,8 +19,11 @@ use super::{
     file::{ClusterFile, Group, Schedule, Share},
 };
 
+/// A step of the change.
+#[derive(Serialize)]
 pub(super) struct Request {
     /// Its changes in words.
+    #[serde(skip)]
     pub(super) texts: Vec<String>,
     pub(super) route: &'static str,
     pub(super) body: serde_json::Value,
@@ -29,10 +32,6 @@ pub(super) struct Request {
 #[derive(Default)]
 pub(super) struct Plan {
     pub(super) requests: Vec<Request>,
-    /// New and changed shares by their names, each as a new share.
-    pub(super) to_validate: Vec<(String, ShareView)>,
-    /// In upper case.
-    pub(super) new_groups: BTreeSet<String>,
     pub(super) not_in_file: Vec<String>,
 }
 
@@ -55,7 +54,10 @@ impl Plan {
         let shares = by_name(&present.shares, |share| &share.name);
         let mut plan = Self::default();
         plan.settings(file, present)?;
-        for (name, group) in &file.groups {
+        // A new SID must not be one that a later group brings.
+        let (with_sid, others): (Vec<_>, Vec<_>) =
+            file.groups.iter().partition(|(_, it)| it.sid.is_some());
+        for (name, group) in with_sid.into_iter().chain(others) {
             plan.group(name, group, groups.get(&upcase(name)).copied());
         }
         let mut accounts = folded(present.users.iter().map(|user| &user.name));
@@ -133,9 +135,9 @@ impl Plan {
             comment: group.comment.clone(),
             gid: group.gid,
             no_gid: before.is_some() && group.gid.is_none(),
+            sid: group.sid.clone().filter(|_| before.is_none()),
         };
         let Some(before) = before else {
-            self.new_groups.insert(upcase(name));
             return self.add(format!("add group {name}"), "/api/v1/groups", &request);
         };
         if before.gid != group.gid
@@ -197,7 +199,7 @@ impl Plan {
         before: Option<&ShareView>,
         present: &Present,
     ) -> Result<(), String> {
-        let (wanted, planned) = (view_of(name, share, present)?, self.requests.len());
+        let wanted = view_of(name, share, present)?;
         match before {
             None => self.add(
                 format!("add share {name}: {}", wanted.path),
@@ -210,16 +212,6 @@ impl Plan {
                 );
             }
             Some(before) => self.change_share(before, &wanted, share.acl())?,
-        }
-        if self.requests.len() > planned {
-            let free = before.map_or_else(|| name.to_owned(), |_| uuid::Uuid::new_v4().to_string());
-            self.to_validate.push((
-                name.to_owned(),
-                ShareView {
-                    name: free,
-                    ..wanted
-                },
-            ));
         }
         let Schedule {
             method,
@@ -306,7 +298,7 @@ fn changed_options(
             _ => old == new,
         };
         if !is_same {
-            options.set(name, &new.to_string())?;
+            options.set(name, &new.text_for(name))?;
             texts.push(format!("{name}={new} (was {old})"));
         }
     }
@@ -323,7 +315,7 @@ fn view_of(name: &str, share: &Share, present: &Present) -> Result<ShareView, St
                 "write the mode in quotes, like {option} = \"0660\""
             ));
         }
-        options.set(option, &value.to_string())?;
+        options.set(option, &value.text_for(option))?;
     }
     if options.path.is_none() {
         return Err("it has no path".to_owned());

@@ -149,6 +149,7 @@ impl<'a> Accounts<'a> {
             comment: None,
             gid: Some(gid.as_raw()),
             no_gid: false,
+            sid: None,
         };
         self.post("/api/v1/groups", &request)?;
         for (member, _) in self.users.iter().filter(|(_, gids)| gids.contains(&gid)) {

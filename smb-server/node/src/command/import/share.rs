@@ -114,6 +114,23 @@ fn with_dfs_links(share: &SambaShare) -> ShareFeatures {
     features
 }
 
+/// BUILTIN\Guests, to which every guest session belongs.
+const GUESTS: &str = "S-1-5-32-546";
+
+/// Tells whether a name in a list stands for Samba's guest account, or for one of its groups.
+fn includes_nobody(name: &str, is_group: bool) -> bool {
+    if !is_group {
+        return name.eq_ignore_ascii_case("nobody");
+    }
+    let (group, nobody) = (
+        Group::from_name(name).ok().flatten(),
+        User::from_name("nobody").ok().flatten(),
+    );
+    group
+        .zip(nobody)
+        .is_some_and(|(group, nobody)| group.gid == nobody.gid || group.mem.contains(&nobody.name))
+}
+
 fn entries(accounts: &[String], rights: &str, denies: bool) -> Vec<EntryView> {
     let entry = |who: &String| EntryView {
         who: who.clone(),
@@ -166,8 +183,11 @@ impl Translation<'_, '_> {
         let mut accounts = Vec::new();
         for name in names {
             let is_group = self.share.groups.contains(name);
+            let has_guests = self.share.features.guest && includes_nobody(name, is_group);
+            accounts.extend(has_guests.then(|| GUESTS.to_owned()));
             match self.accounts.of_name(name, is_group)? {
                 Some(account) => accounts.push(account),
+                None if has_guests => {}
                 None if is_group && denies => {
                     let because = format!(
                         "{setting}: this machine has no group {name}, so its members are not known"

@@ -1,0 +1,100 @@
+//! Changes of the configuration that are planned first, and committed together.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    answer::Named,
+    groups::{GroupRequest, MemberRequest},
+    settings::SettingsChange,
+    shares::{AclChange, ShareUpdate, ShareView},
+    snapshots::SnapshotSchedule,
+    users::{UserEnable, UserMapping},
+};
+
+/// The route that commits a [`Change`].
+pub const COMMIT: &str = "/api/v1/changes";
+/// The route that only plans it.
+pub const PLAN: &str = "/api/v1/changes/plan";
+
+/// One request, as its own route takes it.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "route", content = "body")]
+pub enum Step {
+    /// Changes settings.
+    #[serde(rename = "/api/v1/settings")]
+    Settings(Box<SettingsChange>),
+    /// Lets a user log on, or not.
+    #[serde(rename = "/api/v1/users/enable")]
+    UserEnable(UserEnable),
+    /// Sets a user's Unix ids.
+    #[serde(rename = "/api/v1/users/map")]
+    UserMap(UserMapping),
+    /// Removes a user.
+    #[serde(rename = "/api/v1/users/remove")]
+    UserRemove(Named),
+    /// Adds a group.
+    #[serde(rename = "/api/v1/groups")]
+    GroupAdd(GroupRequest),
+    /// Changes a group.
+    #[serde(rename = "/api/v1/groups/set")]
+    GroupSet(GroupRequest),
+    /// Changes a membership.
+    #[serde(rename = "/api/v1/groups/member")]
+    GroupMember(MemberRequest),
+    /// Removes a group.
+    #[serde(rename = "/api/v1/groups/remove")]
+    GroupRemove(Named),
+    /// Adds a share.
+    #[serde(rename = "/api/v1/shares")]
+    ShareAdd(Box<ShareView>),
+    /// Changes a share.
+    #[serde(rename = "/api/v1/shares/set")]
+    ShareSet(Box<ShareUpdate>),
+    /// Changes the permissions of a share.
+    #[serde(rename = "/api/v1/shares/acl")]
+    ShareAcl(AclChange),
+    /// Removes a share.
+    #[serde(rename = "/api/v1/shares/remove")]
+    ShareRemove(Named),
+    /// Sets a snapshot schedule.
+    #[serde(rename = "/api/v1/shares/snapshots/schedule")]
+    Schedule(SnapshotSchedule),
+}
+
+/// Steps that take effect together.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Change {
+    /// Each step sees the result of those before it.
+    pub steps: Vec<Step>,
+}
+
+impl Change {
+    /// The change that consists of one request. None: its route cannot be planned.
+    #[must_use]
+    pub fn of(route: &str, body: &impl Serialize) -> Option<Self> {
+        let step = serde_json::from_value(serde_json::json!({ "route": route, "body": body }));
+        Some(Self {
+            steps: vec![step.ok()?],
+        })
+    }
+}
+
+/// The query of a route that commits steps.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Planned {
+    /// The version of a plan. The request is refused if the configuration has changed since then.
+    pub version: Option<u32>,
+}
+
+/// What a change does.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ChangePlan {
+    /// Identifies the configuration before the change.
+    pub version: u32,
+    /// What clients or operators lose by it. Ask before you commit such a change.
+    pub consequences: Vec<String>,
+    /// Other things to know.
+    pub warnings: Vec<String>,
+}

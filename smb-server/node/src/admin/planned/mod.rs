@@ -1,0 +1,129 @@
+//! Every change of settings, groups and shares: it runs on a copy of the records, its consequences
+//! are computed, and it is committed whole if the configuration is still the same. A dry run is the
+//! same code without the commit.
+
+mod consequences;
+mod draft;
+mod steps;
+
+use std::sync::Arc;
+
+use admin_api::{
+    changes::{Change, ChangePlan, Planned, Step},
+    shares::Added,
+};
+use axum::{
+    Json,
+    extract::{Query, State},
+    http::StatusCode,
+    routing::MethodRouter,
+};
+use persistence_model::{Rejection, State as Records};
+use serde::de::DeserializeOwned;
+
+pub(super) use self::{draft::Draft, steps::Item};
+use super::{Admin, Problem, change::Answer, shares::planning};
+
+/// The largest request with several steps.
+pub(super) const BODY_BYTES_MAX: usize = 16 << 20;
+/// How often a change is planned again because another one came between.
+const TRIES: usize = 16;
+
+/// The route of one kind of step.
+pub(super) fn post<T: DeserializeOwned + Send + 'static>(
+    step: fn(T) -> Step,
+) -> MethodRouter<Arc<Admin>> {
+    axum::routing::post(
+        move |State(admin): State<Arc<Admin>>, Query(planned): Query<Planned>, Json(body)| async move {
+            let plan = commit(&admin, vec![step(body).into()], planned.version).await?;
+            Ok::<_, Problem>(Json(Added {
+                done: true,
+                warnings: [plan.consequences, plan.warnings].concat(),
+            }))
+        },
+    )
+}
+
+/// POST /api/v1/changes/plan.
+pub(super) async fn post_plan(
+    State(admin): State<Arc<Admin>>,
+    Json(change): Json<Change>,
+) -> Answer<ChangePlan> {
+    let mut items: Vec<_> = change.steps.into_iter().map(Item::from).collect();
+    check(&admin, &mut items, None).await.map(Json)
+}
+
+/// POST /api/v1/changes.
+pub(super) async fn post_commit(
+    State(admin): State<Arc<Admin>>,
+    Query(planned): Query<Planned>,
+    Json(change): Json<Change>,
+) -> Answer<ChangePlan> {
+    let items = change.steps.into_iter().map(Item::from).collect();
+    commit(&admin, items, planned.version).await.map(Json)
+}
+
+/// Runs the steps on a copy of the records.
+fn draft(admin: &Admin, items: &[Item], version: Option<u32>) -> Result<Draft, Problem> {
+    let mut draft = Draft::new(admin.store.with_state(Records::configuration));
+    if version.is_some_and(|version| version != draft.version) {
+        let because =
+            "the configuration was changed after this change was planned: check it, and try again";
+        return Err(Problem::new(StatusCode::CONFLICT, because));
+    }
+    for item in items {
+        item.plan(admin, &mut draft)
+            .map_err(item.blame(items.len()))?;
+    }
+    Ok(draft)
+}
+
+/// The dry run. It writes nothing, neither to the records nor to the storage.
+pub(super) async fn check(
+    admin: &Admin,
+    items: &mut [Item],
+    version: Option<u32>,
+) -> Result<ChangePlan, Problem> {
+    steps::resolve_accounts(admin, items).await;
+    let mut draft = draft(admin, items, version)?;
+    if items.len() > 1 {
+        draft.warn_of_steps();
+    }
+    for item in &*items {
+        item.check_storage(admin, &draft)
+            .await
+            .map_err(item.blame(items.len()))?;
+    }
+    Ok(ChangePlan {
+        consequences: consequences::of(admin, &draft),
+        version: draft.version,
+        warnings: draft.warnings,
+    })
+}
+
+/// Makes a change. `version`: that of a plan which an operator has seen.
+pub(super) async fn commit(
+    admin: &Admin,
+    mut items: Vec<Item>,
+    version: Option<u32>,
+) -> Result<ChangePlan, Problem> {
+    let mut plan = check(admin, &mut items, version).await?;
+    plan.warnings
+        .extend(planning::prepare_storage(admin, &mut items).await?);
+    for _ in 0..TRIES {
+        let turn = admin.committing.lock().await;
+        if draft(admin, &items, version)?
+            .commit(&admin.store, version.is_some())
+            .await?
+        {
+            drop(turn);
+            plan.warnings
+                .extend(planning::after_commit(admin, &items).await);
+            return Ok(plan);
+        }
+    }
+    Err(Problem::new(
+        StatusCode::CONFLICT,
+        Rejection::Changed.to_string(),
+    ))
+}
