@@ -678,7 +678,8 @@ async fn a_share_moves_with_its_owner_and_is_told_once() {
         .command(last, &["node", "drain", &id])
         .await
         .unwrap();
-    assert_eq!(code, Some(0), "{said}");
+    // With the third node down, it is drained but not safe to stop.
+    assert_eq!(code, Some(69), "{said}");
     let elsewhere = Notification::ClientMove(addresses(&[(ip(&cluster, last), true)]));
     assert_eq!(
         told_until_the_end(&of_heir, 2).await,
