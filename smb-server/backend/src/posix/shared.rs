@@ -207,12 +207,18 @@ impl Shared {
             // A symbolic link cannot be opened to be synced.
             Err(_) if is_symlink(&node.statx()?) => self.node_file.sync(&self.root),
             // The client behind a kernel lease may give it up only after this request.
-            Err(error) if error.is_in_use() => {
+            Err(error) if error.is_in_use() && supports_syncfs(&self.root) => {
                 fs::syncfs(&self.root).map_err(|e| node.error("syncfs", e))
             }
             file => fs::fsync(file?).map_err(|e| node.error("fsync", e)),
         }
     }
+}
+
+/// FUSE reports success without passing `syncfs` on to its file system.
+fn supports_syncfs(root: &OwnedFd) -> bool {
+    use nix::sys::statfs::{FUSE_SUPER_MAGIC, fstatfs};
+    fstatfs(root).is_ok_and(|it| it.filesystem_type() != FUSE_SUPER_MAGIC)
 }
 
 /// The attributes and the creation time that `user.DOSATTRIB` keeps, changed under the file's lock.
