@@ -183,7 +183,8 @@ impl Translation<'_, '_> {
         let mut accounts = Vec::new();
         for name in names {
             let is_group = self.share.groups.contains(name);
-            let has_guests = self.share.features.guest && includes_nobody(name, is_group);
+            // Only to restrict guests: with `guest account`, they may not have been nobody.
+            let has_guests = denies && self.share.features.guest && includes_nobody(name, is_group);
             accounts.extend(has_guests.then(|| GUESTS.to_owned()));
             match self.accounts.of_name(name, is_group)? {
                 Some(account) => accounts.push(account),
