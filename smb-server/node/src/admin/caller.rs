@@ -389,7 +389,6 @@ fn unauthorized(because: &str) -> Response {
     response
 }
 
-/// Method and path.
 /// Each step of a change has the audit entry that its own request would have.
 fn steps_of(body: &[u8]) -> Vec<((Method, String), Option<serde_json::Value>)> {
     // What the handler has read, which accepts more than one spelling.
@@ -409,6 +408,7 @@ fn steps_of(body: &[u8]) -> Vec<((Method, String), Option<serde_json::Value>)> {
         .collect()
 }
 
+/// Method and path.
 fn request_line(request: &Request) -> (Method, String) {
     (request.method().clone(), request.uri().path().to_owned())
 }

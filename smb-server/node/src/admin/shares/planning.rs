@@ -109,8 +109,9 @@ pub(in crate::admin) fn add(
     else {
         return Err(Rejection::Changed.into());
     };
-    replace(draft, share, &first, &with_options)?;
-    replace(draft, share, &with_options, &config)
+    let mut steps = with_options.steps_from(share, &first);
+    steps.extend(config.steps_from(share, &with_options));
+    (steps.into_iter()).try_for_each(|command| draft.run(command).map(drop))
 }
 
 pub(in crate::admin) fn set(
