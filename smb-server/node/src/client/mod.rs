@@ -113,6 +113,23 @@ impl AdminClient {
             .decode(&self.whole(Method::POST, path, &body)?)?)
     }
 
+    /// POST to a route that a node of an earlier version does not have: it answers None.
+    pub(crate) fn post_if_known<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<Option<T>, Failure> {
+        let body = encode(body)?;
+        self.limited(async {
+            let answer = self.connection.ask(Method::POST, path, &body).await?;
+            if answer.status == axum::http::StatusCode::NOT_FOUND {
+                return Ok(None);
+            }
+            let body = answer.accepted().await?.whole().await?;
+            self.connection.decode(&body).map(Some)
+        })
+    }
+
     /// GET of a streamed answer. Fails only after a longer silence.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! `holdfast apply` and `holdfast export`: the cluster's configuration as one TOML file.
 
 mod file;
+mod older_node;
 mod plan;
 
 use std::{path::PathBuf, time::Duration};
@@ -25,6 +26,9 @@ use crate::{
 };
 use file::ClusterFile;
 use plan::Plan;
+
+/// How often the configuration is read while other operators change it.
+const READ_TRIES: usize = 8;
 
 /// `apply`.
 #[derive(Debug, Args)]
@@ -121,22 +125,11 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
     let text = Text::of_file(path)?.text;
     let file: ClusterFile = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
     let client = AdminClient::patient(&args.at)?;
-    let present = Present::read(&client)?;
-    if args.prune && !args.force && file.shares.is_empty() && !present.shares.is_empty() {
-        return Err(wrong(
-            "it names no share, so --prune would remove all of them; add --force if you mean that"
-                .to_owned(),
-        ));
-    }
-    let plan = Plan::new(&file, &present, args.prune).map_err(wrong)?;
-    let change = serde_json::json!({ "steps": plan.requests });
-    let mut planned: ChangePlan =
-        client
-            .post(PLAN, &change)
-            .map_err(|failure| match failure.code {
-                DATA => wrong(failure.message),
-                _ => failure,
-            })?;
+    let checked = check(&client, &file, args);
+    let (plan, mut planned, can_plan) = checked.map_err(|failure| match failure.code {
+        DATA => wrong(failure.message),
+        _ => failure,
+    })?;
     let changes = plan.requests.iter().flat_map(|request| &request.texts);
     let changes: Vec<&str> = changes.map(String::as_str).collect();
     changes
@@ -145,9 +138,11 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
         .for_each(|text| say(text));
     if args.dry_run {
         planned.consequences.iter().for_each(|line| warn(line));
+    } else if !can_plan {
+        older_node::commit(&client, &plan)?;
     } else if !changes.is_empty() {
         confirm(&planned)?;
-        planned = commit(client, &change, (&planned, changes.len()))?;
+        planned = commit(client, &plan.change(), (&planned, changes.len()))?;
     }
     planned.warnings.iter().for_each(|line| warn(line));
     if args.json {
@@ -169,6 +164,36 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
         count => format!("changes made: {count}"),
     });
     Ok(())
+}
+
+/// Compares the file with the cluster, and has the node check the differences. False: the node is
+/// too old to plan.
+fn check(
+    client: &AdminClient,
+    file: &ClusterFile,
+    args: &ApplyArgs,
+) -> Result<(Plan, ChangePlan, bool), Failure> {
+    let wrong = |because: &str| Failure::new(DATA, because);
+    for _ in 0..READ_TRIES {
+        let before: Option<ChangePlan> = client.post_if_known(PLAN, &Plan::default().change())?;
+        let present = Present::read(client)?;
+        if args.prune && !args.force && file.shares.is_empty() && !present.shares.is_empty() {
+            return Err(wrong(
+                "it names no share, so --prune would remove all of them; add --force if you mean that",
+            ));
+        }
+        let plan = Plan::new(file, &present, args.prune).map_err(|because| wrong(&because))?;
+        let Some(before) = before else {
+            return older_node::check(client, &plan).map(|planned| (plan, planned, false));
+        };
+        let planned: ChangePlan = client.post(PLAN, &plan.change())?;
+        if planned.version == before.version {
+            return Ok((plan, planned, true));
+        }
+    }
+    Err(wrong(
+        "the configuration keeps changing while it is read; try again later",
+    ))
 }
 
 /// Each new directory is checked at every node, so a large change gets more time.

@@ -33,6 +33,8 @@ pub(super) struct Request {
 pub(super) struct Plan {
     pub(super) requests: Vec<Request>,
     pub(super) not_in_file: Vec<String>,
+    /// The new and the changed shares as they will be, each with whether it exists.
+    pub(super) shares: Vec<(ShareView, bool)>,
 }
 
 /// Names in any case and order.
@@ -92,6 +94,11 @@ impl Plan {
             }
         }
         Ok(plan)
+    }
+
+    /// The body for the routes that plan and commit.
+    pub(super) fn change(&self) -> serde_json::Value {
+        serde_json::json!({ "steps": self.requests })
     }
 
     fn add(&mut self, text: String, route: &'static str, body: &impl Serialize) {
@@ -199,7 +206,7 @@ impl Plan {
         before: Option<&ShareView>,
         present: &Present,
     ) -> Result<(), String> {
-        let wanted = view_of(name, share, present)?;
+        let (wanted, planned) = (view_of(name, share, present)?, self.requests.len());
         match before {
             None => self.add(
                 format!("add share {name}: {}", wanted.path),
@@ -212,6 +219,9 @@ impl Plan {
                 );
             }
             Some(before) => self.change_share(before, &wanted, share.acl())?,
+        }
+        if self.requests.len() > planned {
+            self.shares.push((wanted, before.is_some()));
         }
         let Schedule {
             method,
