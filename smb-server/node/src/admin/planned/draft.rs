@@ -1,9 +1,11 @@
 //! A change in the making: its commands, and a copy of the configuration that they were applied to.
 
 use axum::http::StatusCode;
+use futures::FutureExt as _;
 use persistence::Store;
 use persistence_model::{
-    CONFIGURE_LEVEL, Command, ConfigCommand, LogTime, Outcome, Rejection, State as Records, codec,
+    CONFIGURE_LEVEL, Command, ConfigCommand, LogTime, Outcome, Rejection, ShareId,
+    State as Records, codec,
 };
 
 use crate::admin::Problem;
@@ -75,26 +77,103 @@ impl Draft {
                 Outcome::Done,
             )];
         }
-        let count = self.commands.len();
-        for (done, (command, planned)) in self.commands.into_iter().enumerate() {
-            let problem: Problem = match (store.propose(command).await, done) {
-                (Ok(Outcome::Rejected(Rejection::Changed)), 0) => return Ok(false),
-                (Ok(Outcome::Rejected(rejection)), 0) => return Err(rejection.into()),
-                (Err(error), 0) => return Err(error.into()),
-                (Ok(Outcome::Rejected(rejection)), _) => rejection.into(),
-                (Err(error), _) => error.into(),
-                // The later commands name the id that the share or the group was to get.
-                (Ok(outcome), _) if outcome != planned && done + 1 < count => {
-                    Rejection::Changed.into()
-                }
-                (Ok(_), _) => continue,
-            };
-            let because = format!(
-                "{}. Only a part of the change was made, and a share may refuse all clients: check `holdfast export`, and make the rest of the change",
-                problem.text()
-            );
-            return Err(Problem::new(StatusCode::CONFLICT, because));
+        let propose = |command| async { Ok(store.propose(command).await?) }.boxed();
+        one_by_one(self.commands, propose).await
+    }
+}
+
+/// Proposes commands until one fails. A new share that has not got all its options is removed.
+async fn one_by_one<F: Future<Output = Result<Outcome, Problem>>>(
+    commands: Vec<(Command, Outcome)>,
+    mut propose: impl FnMut(Command) -> F,
+) -> Result<bool, Problem> {
+    // The share that is being added, with the position of its first command.
+    let mut unfinished = None;
+    for (at, (command, planned)) in commands.iter().enumerate() {
+        let next = commands.get(at + 1).map(|(command, _)| command);
+        let result = propose(command.clone()).await;
+        if let (Ok(Outcome::ShareAdded { share }), Outcome::ShareAdded { share: named }) =
+            (&result, planned)
+        {
+            unfinished = sets_up(next, *named).then_some((*share, at));
         }
-        Ok(true)
+        let (mut kept, problem) = match result {
+            Ok(Outcome::Rejected(Rejection::Changed)) => (at, None),
+            Ok(Outcome::Rejected(rejection)) => (at, Some(rejection.into())),
+            Err(problem) => (at, Some(problem)),
+            // The later commands name the id that the share or the group was to get.
+            Ok(outcome) if outcome != *planned && next.is_some() => (at + 1, None),
+            Ok(_) => {
+                unfinished = unfinished.filter(|(share, _)| sets_up(next, *share));
+                continue;
+            }
+        };
+        if let Some((share, first)) = unfinished
+            && matches!(
+                propose(Command::ShareRemove { share }).await,
+                Ok(Outcome::Done)
+            )
+        {
+            kept = first;
+        }
+        if kept == 0 {
+            return problem.map_or(Ok(false), Err);
+        }
+        let because = format!(
+            "{}. Only a part of the change was made, and a share may refuse all clients: check `holdfast export`, and make the rest of the change",
+            problem.unwrap_or_else(|| Rejection::Changed.into()).text()
+        );
+        return Err(Problem::new(StatusCode::CONFLICT, because));
+    }
+    Ok(true)
+}
+
+fn sets_up(command: Option<&Command>, new: ShareId) -> bool {
+    matches!(command, Some(Command::ShareOptionSet(share, ..) | Command::ShareChange { share, .. }) if *share == new)
+}
+
+#[cfg(test)]
+mod tests {
+    use persistence_model::{ShareOption, SharePlacement, ShareSettings};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_new_share_without_its_options_is_removed() {
+        let added = |id| Outcome::ShareAdded { share: ShareId(id) };
+        let removal = |id| Command::ShareRemove { share: ShareId(id) };
+        let add = Command::ShareAdd {
+            name: "new".to_owned(),
+            settings: ShareSettings::default(),
+            placement: SharePlacement::AllNodes,
+        };
+        let option = Command::ShareOptionSet(ShareId(1), ShareOption::HomeFolders, true);
+        let other = Command::GroupRemove {
+            name: "old".to_owned(),
+        };
+        let refused = || Outcome::Rejected(Rejection::LimitReached);
+        for (outcomes, last, result) in [
+            // Another operator's share has got the id: the change is planned again.
+            (vec![added(2), Outcome::Done], removal(2), Some(false)),
+            (vec![added(1), refused(), Outcome::Done], removal(1), None),
+            (
+                vec![added(1), Outcome::Done, refused()],
+                other.clone(),
+                None,
+            ),
+        ] {
+            let commands = vec![
+                (add.clone(), added(1)),
+                (option.clone(), Outcome::Done),
+                (other.clone(), Outcome::Done),
+            ];
+            let (mut outcomes, mut sent) = (outcomes.into_iter(), None);
+            let propose = |command| {
+                sent = Some(command);
+                std::future::ready(Ok(outcomes.next().unwrap()))
+            };
+            assert_eq!(one_by_one(commands, propose).await.ok(), result);
+            assert_eq!(sent, Some(last));
+        }
     }
 }
