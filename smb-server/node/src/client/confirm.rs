@@ -6,7 +6,7 @@ use admin_api::{
     changes::{Change, ChangePlan, PLAN},
     shares::Added,
 };
-use serde::Serialize;
+use serde::{Serialize, de::DeserializeOwned};
 
 use super::AdminClient;
 use crate::{
@@ -38,20 +38,39 @@ pub(crate) fn confirm(plan: &ChangePlan) -> Result<(), Failure> {
 impl AdminClient {
     /// Sends a request that changes the configuration, and prints its warnings.
     pub(crate) fn change(&self, route: &str, body: &impl Serialize) -> Result<(), Failure> {
+        let (added, shown) = self.change_quietly(route, body)?;
+        let warnings = added.warnings.iter().filter(|line| !shown.contains(line));
+        warnings.for_each(|line| warn(line));
+        Ok(())
+    }
+
+    /// Sends such a request. Returns its answer, and the consequences that a terminal has shown.
+    pub(crate) fn change_quietly(
+        &self,
+        route: &str,
+        body: &impl Serialize,
+    ) -> Result<(Added, Vec<String>), Failure> {
+        if can_ask() {
+            return self.post_confirmed(route, body);
+        }
+        Ok((self.post(route, body)?, Vec::new()))
+    }
+
+    /// Shows the consequences of a request, and then sends it. Returns its answer, and the
+    /// consequences.
+    pub(crate) fn post_confirmed<T: DeserializeOwned>(
+        &self,
+        route: &str,
+        body: &impl Serialize,
+    ) -> Result<(T, Vec<String>), Failure> {
         // The request itself reports a refusal, and works with a node that cannot plan.
-        let plan = Change::of(route, body)
-            .filter(|_| can_ask())
-            .and_then(|change| self.post(PLAN, &change).ok());
+        let plan = Change::of(route, body).and_then(|change| self.post(PLAN, &change).ok());
         let plan: ChangePlan = plan.unwrap_or_default();
         confirm(&plan)?;
         let mut path = route.to_owned();
-        if !plan.consequences.is_empty() {
+        if can_ask() && !plan.consequences.is_empty() {
             path += &format!("?version={}", plan.version);
         }
-        let warnings = self.post::<Added>(&path, body)?.warnings.into_iter();
-        warnings
-            .filter(|line| !plan.consequences.contains(line))
-            .for_each(|line| warn(&line));
-        Ok(())
+        Ok((self.post(&path, body)?, plan.consequences))
     }
 }

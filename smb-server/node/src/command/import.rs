@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use admin_api::shares::{Added, ShareView};
+use admin_api::shares::ShareView;
 use admin_api::{
     policy::{Policy, PolicyChange},
     settings::{SettingsChange, SettingsView},
@@ -180,8 +180,7 @@ fn add(
     // Also in the real run: an older node, which would ignore the permissions, has no such route.
     new_share::validate(client, share, &accounts.pending)?;
     if !is_dry_run {
-        let added: Added = client.post("/api/v1/shares", share)?;
-        added.warnings.iter().for_each(|warning| warn(warning));
+        client.change("/api/v1/shares", share)?;
     }
     Ok(())
 }

@@ -322,12 +322,13 @@ fn add(args: &ShareArgs) -> Result<(), Failure> {
         owner: args.owner,
         ..ShareView::new(&name, options)
     };
-    let added: Added = client.post("/api/v1/shares", &share)?;
+    let (added, shown) = client.change_quietly("/api/v1/shares", &share)?;
     if args.json {
         return say_json(&added);
     }
     say(&format!("added {}", share.name));
-    added.warnings.iter().for_each(|warning| warn(warning));
+    let warnings = added.warnings.iter().filter(|line| !shown.contains(line));
+    warnings.for_each(|warning| warn(warning));
     Ok(())
 }
 

@@ -152,7 +152,9 @@ pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
                 daily,
                 weekly,
             };
-            show(&of.ask, &of.post("/schedule", &request)?, heading)
+            let client = AdminClient::patient(&of.ask.at)?;
+            let (view, _) = client.post_confirmed(&format!("{ROUTE}/schedule"), &request)?;
+            show(&of.ask, &view, heading)
         }
         SnapshotCommand::Add { of, time, path } => {
             let request = SnapshotAdd {
