@@ -48,6 +48,9 @@ pub struct SambaShare {
     pub read_list: Vec<String>,
     /// Those that may write although the share is read-only.
     pub write_list: Vec<String>,
+    /// The system's user that guests are, if it is not `nobody`.
+    #[serde(skip)]
+    pub guest_account: Option<String>,
     /// The group of `force_user`.
     pub force_group: Option<String>,
     /// Permission bits of new files, in octal.
@@ -204,7 +207,12 @@ impl Of<'_> {
         let of_server = self.global.get("smbencrypt").map(String::as_str);
         let is_guest_only = self.is_on("guestok", false) && self.is_on("guestonly", false);
         let encrypt = [of_server, self.said("smbencrypt")];
+        let guest_account = self
+            .global
+            .get("guestaccount")
+            .map(|name| unquoted(name).to_owned());
         SambaShare {
+            guest_account: guest_account.filter(|name| !name.is_empty() && name != "nobody"),
             name: self.section.name.clone(),
             comment: text("comment").unwrap_or_default(),
             read_only: self.is_on("readonly", true),

@@ -118,17 +118,18 @@ fn with_dfs_links(share: &SambaShare) -> ShareFeatures {
 const GUESTS: &str = "S-1-5-32-546";
 
 /// Tells whether a name in a list stands for Samba's guest account, or for one of its groups.
-fn includes_nobody(name: &str, is_group: bool) -> bool {
+fn includes_guests(share: &SambaShare, name: &str, is_group: bool) -> bool {
+    let guest = share.guest_account.as_deref().unwrap_or("nobody");
     if !is_group {
-        return name.eq_ignore_ascii_case("nobody");
+        return name.eq_ignore_ascii_case(guest);
     }
-    let (group, nobody) = (
+    let (group, guest) = (
         Group::from_name(name).ok().flatten(),
-        User::from_name("nobody").ok().flatten(),
+        User::from_name(guest).ok().flatten(),
     );
     group
-        .zip(nobody)
-        .is_some_and(|(group, nobody)| group.gid == nobody.gid || group.mem.contains(&nobody.name))
+        .zip(guest)
+        .is_some_and(|(group, guest)| group.gid == guest.gid || group.mem.contains(&guest.name))
 }
 
 fn entries(accounts: &[String], rights: &str, denies: bool) -> Vec<EntryView> {
@@ -183,8 +184,9 @@ impl Translation<'_, '_> {
         let mut accounts = Vec::new();
         for name in names {
             let is_group = self.share.groups.contains(name);
-            // Only to restrict guests: with `guest account`, they may not have been nobody.
-            let has_guests = denies && self.share.features.guest && includes_nobody(name, is_group);
+            // The import restricts guests, and grants them nothing.
+            let has_guests =
+                denies && self.share.features.guest && includes_guests(self.share, name, is_group);
             accounts.extend(has_guests.then(|| GUESTS.to_owned()));
             match self.accounts.of_name(name, is_group)? {
                 Some(account) => accounts.push(account),
@@ -231,5 +233,20 @@ impl Translation<'_, '_> {
             }
         }
         Ok(Some(acl))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::input::samba_conf::SambaConf;
+
+    #[test]
+    fn guests_are_the_guest_account_and_its_groups() {
+        let text = "[pub]\npath = /srv\nguest ok = yes\n[global]\nguest account = root\n";
+        let conf = SambaConf::parse_ignoring(text, &[]).unwrap();
+        let (named, usual) = (&conf.shares[0], &SambaShare::default());
+        assert!(includes_guests(named, "root", false) && includes_guests(named, "root", true));
+        assert!(includes_guests(usual, "Nobody", false) && !includes_guests(usual, "root", true));
     }
 }
