@@ -152,3 +152,45 @@ fn a_connected_client_keeps_its_negotiate_response() {
     w.run(Command::ShareOptionSet(share, ShareOption::DfsRoot, false));
     assert_eq!(w.state.cluster_options().count(), 0);
 }
+
+#[test]
+fn a_keytab_changes_the_negotiate_response_of_new_clients_only() {
+    let report = |node, has_one| Command::Configure(ConfigCommand::Keytab(NodeId(node), has_one));
+    for at_first in [true, false] {
+        let mut w = World::new();
+        let before = w.state.settings();
+        w.run(Command::ClusterSet {
+            settings: ClusterSettings {
+                signing_required: false,
+                ..w.state.settings()
+            },
+            instead_of: Box::new(before),
+        });
+        w.session(1, 1);
+        let (client, version) = (
+            w.state.sessions().next().unwrap().client_guid,
+            w.state.configuration_version(),
+        );
+        // The end of an upgrade, and then a rolling restart with another configuration.
+        for (node, has_one) in [(1, at_first), (2, at_first), (1, !at_first), (2, !at_first)] {
+            w.run(report(node, has_one));
+            let told = w
+                .state
+                .kept_offer(client)
+                .unwrap_or(w.state.negotiate_offer());
+            assert_eq!(told.requires_signing, at_first);
+        }
+        assert_eq!(w.state.negotiate_offer().requires_signing, !at_first);
+        assert_eq!(w.state.configuration_version(), version);
+    }
+    let mut w = World::new();
+    w.run(report(2, true));
+    let (records, kind) = (w.state.all_records(), [codec::Kind::ClusterOptions as u8]);
+    let (_, value) = records.iter().find(|(key, _)| key[..] == kind).unwrap();
+    let lines = format!(
+        "{}\n{}\n",
+        hex::encode(codec::encode_command(&report(2, true))),
+        hex::encode(value)
+    );
+    assert_eq!(compare("keytabs.hex", &lines), lines);
+}

@@ -177,7 +177,9 @@ fn opens_differ(old: &State, new: &State, file: Option<&FileState>) -> bool {
 }
 
 fn names(old: &State, new: &State, events: &mut Vec<Event>) {
-    if old.settings() != new.settings() || !old.cluster_options().eq(new.cluster_options()) {
+    let [before, after] =
+        [old, new].map(|state| state.cluster_options().filter(|it| it.is_setting()));
+    if old.settings() != new.settings() || !before.eq(after) {
         events.push(Event::SettingsChanged);
     }
     if old.domain() != new.domain() {

@@ -304,7 +304,14 @@ fn security_mode(server: &Server) -> SecurityMode {
 
 fn mode_of(server: &Server, offer: NegotiateOffer) -> SecurityMode {
     let has_keytab = || (server.config.kerberos.as_ref()).is_some_and(|it| it.has_own_keys());
-    if offer.requires_signing || has_keytab() {
+    // Below format level 7 the offer does not include the keytab.
+    let node = server.store.node();
+    let is_in_offer = || {
+        server
+            .store
+            .with_state(|state| state.has_keytab(node) == Some(true))
+    };
+    if offer.requires_signing || (has_keytab() && !is_in_offer()) {
         SecurityMode::SIGNING_ENABLED | SecurityMode::SIGNING_REQUIRED
     } else {
         SecurityMode::SIGNING_ENABLED

@@ -6,6 +6,7 @@ use smb_types::Sid;
 use super::share_definition::ShareDefinition;
 use super::{Command, FenceCommand, SnapshotCommand, group, share};
 use crate::effects::{CommandResult, Effects, reject};
+use crate::id::NodeId;
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 
@@ -34,6 +35,8 @@ pub enum ConfigCommand {
         /// Its Unix group.
         gid: Option<u32>,
     },
+    /// A node reports whether it has a Kerberos keytab of its own.
+    Keytab(NodeId, bool),
 }
 
 pub(crate) fn apply(state: &mut State, fx: &mut Effects, command: &ConfigCommand) -> CommandResult {
@@ -46,6 +49,7 @@ pub(crate) fn apply(state: &mut State, fx: &mut Effects, command: &ConfigCommand
         } => {
             return group::add(state, fx, (name, Some(sid)), comment, *gid);
         }
+        ConfigCommand::Keytab(node, has_one) => return Ok(state.report_keytab(fx, *node, *has_one)),
         ConfigCommand::Transaction { version, commands } => (*version, commands),
     };
     if version != state.configuration_version()

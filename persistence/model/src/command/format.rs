@@ -23,7 +23,7 @@ impl Command {
             Self::Fence(FenceCommand::Addresses { .. }) => MOUNT_ADDRESSES_LEVEL,
             Self::ShareOptionSet(_, ShareOption::ThickProvisioning, _) => THICK_PROVISIONING_LEVEL,
             Self::ClusterOptionSet(ClusterOption::QuicPipes(_), _) => QUIC_PIPES_LEVEL,
-            Self::ClusterOptionSet(ClusterOption::KeptOffers(_), _) => KEPT_OFFERS_LEVEL,
+            Self::ClusterOptionSet(option, _) if !option.is_setting() => KEPT_OFFERS_LEVEL,
             Self::Fence(_)
             | Self::ReclaimWaits(..)
             | Self::ShareOptionSet(..)

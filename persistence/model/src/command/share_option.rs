@@ -67,7 +67,9 @@ pub(crate) fn set_of_cluster(
         switch(&mut options.on, option, on);
         state.cluster_options = Some(options).filter(|options| !options.on.is_empty());
         state.touch(RecordKey::ClusterOptions);
-        fx.event(Event::SettingsChanged);
+        if option.is_setting() {
+            fx.event(Event::SettingsChanged);
+        }
     }
     Outcome::Done
 }

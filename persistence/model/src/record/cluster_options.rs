@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use smb_types::ClientGuid;
 
 use super::Network;
+use crate::id::NodeId;
 
 /// An option that is on. New ones are added at the end: the position is part of the format.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -47,6 +48,16 @@ pub enum ClusterOption {
     /// The clients that were connected when the NEGOTIATE response changed, with the response that
     /// they keep. No command sets it. From level 7.
     KeptOffers(BTreeMap<ClientGuid, NegotiateOffer>),
+    /// Whether each node has a Kerberos keytab of its own, as it has last reported. From level 7.
+    Keytabs(BTreeMap<NodeId, bool>),
+}
+
+impl ClusterOption {
+    /// False for what the cluster records by itself.
+    #[must_use]
+    pub const fn is_setting(&self) -> bool {
+        !matches!(self, Self::KeptOffers(_) | Self::Keytabs(_))
+    }
 }
 
 /// The part of a NEGOTIATE response that depends on the configuration, and that clients remember.

@@ -45,9 +45,13 @@ impl State {
         let shares: Vec<_> = (self.shares.iter())
             .map(|(id, it)| (id, &it.name, &it.settings, schedule(id)))
             .collect();
+        let options: Vec<_> = self
+            .cluster_options()
+            .filter(|it| it.is_setting())
+            .collect();
         let settings = (
             cluster,
-            &self.cluster_options,
+            Some(options).filter(|all| !all.is_empty()),
             &self.fence_settings,
             self.domain.is_some(),
         );

@@ -7,13 +7,17 @@ use std::collections::BTreeMap;
 use smb_types::{ClientGuid, Guid};
 
 use super::State;
-use crate::command::{Command, share_option};
+use crate::command::{Command, configure::ConfigCommand, share_option};
 use crate::effects::Effects;
+use crate::id::NodeId;
+use crate::outcome::Outcome;
 use crate::record::cluster_options::NegotiateOffer;
 use crate::record::{ClusterOption, ShareOption};
 
 /// The format level from which on clients keep their response.
 pub(crate) const KEPT_OFFERS_LEVEL: u16 = 7;
+/// So many clients take less than a quarter of the largest record.
+const KEPT_MAX: usize = 50_000;
 
 impl State {
     /// What a new client is told.
@@ -22,8 +26,41 @@ impl State {
         NegotiateOffer {
             has_dfs: self.shares_with(&ShareOption::DfsRoot).next().is_some(),
             // Kerberos sessions must sign, and clients decide that from the response.
-            requires_signing: self.settings().signing_required || self.domain().is_some(),
+            requires_signing: self.settings().signing_required
+                || self.domain().is_some()
+                || self.keytabs().any(|(_, has_one)| has_one),
         }
+    }
+
+    /// The reports of the cluster's nodes.
+    fn keytabs(&self) -> impl Iterator<Item = (NodeId, bool)> {
+        let reports = self.cluster_options().find_map(|option| match option {
+            ClusterOption::Keytabs(reports) => Some(reports),
+            _ => None,
+        });
+        let reports = reports
+            .into_iter()
+            .flatten()
+            .map(|(node, has_one)| (*node, *has_one));
+        reports.filter(|(node, _)| self.node(*node).is_some())
+    }
+
+    /// Whether a node has a Kerberos keytab of its own. None: it has not reported that yet.
+    #[must_use]
+    pub fn has_keytab(&self, node: NodeId) -> Option<bool> {
+        self.keytabs()
+            .find_map(|(id, has_one)| (id == node).then_some(has_one))
+    }
+
+    pub(crate) fn report_keytab(
+        &mut self,
+        fx: &mut Effects,
+        node: NodeId,
+        has_one: bool,
+    ) -> Outcome {
+        let mut reports: BTreeMap<_, _> = self.keytabs().collect();
+        reports.insert(node, has_one);
+        share_option::set_of_cluster(self, fx, &ClusterOption::Keytabs(reports), true)
     }
 
     /// What a client was told, if that differs from [`Self::negotiate_offer`].
@@ -37,6 +74,10 @@ impl State {
 
     /// The offer, if a command may change it.
     pub(crate) fn offer_before(&self, command: &Command) -> Option<NegotiateOffer> {
+        // The first report after an upgrade states what clients have been told all along.
+        if matches!(command, Command::Configure(ConfigCommand::Keytab(..))) {
+            self.keytabs().next()?;
+        }
         let may_change = matches!(
             command,
             Command::ShareOptionSet(..)
@@ -46,6 +87,7 @@ impl State {
                 | Command::Shadow(..)
                 | Command::ClusterSet { .. }
                 | Command::DomainSet { .. }
+                | Command::NodeRemove { .. }
         );
         (may_change && self.level() >= KEPT_OFFERS_LEVEL).then(|| self.negotiate_offer())
     }
@@ -60,10 +102,13 @@ impl State {
         let disconnected = self.opens().filter(|open| open.away.is_some());
         let clients = (self.sessions().map(|session| session.client_guid))
             .chain(disconnected.map(|open| open.client_guid));
-        let kept: BTreeMap<_, _> = clients
+        let mut kept: BTreeMap<_, _> = clients
             .map(|client| (client, self.kept_offer(client).unwrap_or(before)))
             .filter(|(client, offer)| *client != Guid::ZERO && *offer != now)
             .collect();
+        while kept.len() > KEPT_MAX {
+            kept.pop_last();
+        }
         let is_kept = |option: &&ClusterOption| matches!(option, ClusterOption::KeptOffers(_));
         let old = self.cluster_options().find(is_kept).cloned();
         if !kept.is_empty() {

@@ -2,6 +2,7 @@
 
 pub mod cluster_view;
 pub mod daemon;
+mod keytab_report;
 pub mod peer;
 pub mod registrations;
 pub mod rpc_logons;

@@ -19,7 +19,7 @@ use crate::{
     fence::sessions::StorageSessions,
     network::{links::SystemLinks, smb_listeners::SmbListeners},
     process::{descriptors, service_manager},
-    service::{daemon::Rpc, store_adapter::IncarnationStore},
+    service::{daemon::Rpc, keytab_report, store_adapter::IncarnationStore},
     share_storage::{admission::Admission, share_monitor::ShareMonitor},
     storage::{self, Storage},
 };
@@ -222,12 +222,28 @@ async fn serve_incarnation(
             .clone()
             .run_until_cancelled_owned(storage::check::free_deleted(store.clone())),
     );
+    report_keytab(parts, &tasks, &ended).await;
     tasks.close();
     // Its addresses take connections already.
     service_manager::serving();
     smb_listeners.serve(&server, ended).await;
     service_manager::waiting();
     tasks.wait().await;
+}
+
+/// A new keytab is recorded before the first client is answered.
+async fn report_keytab(parts: &Parts, tasks: &TaskTracker, ended: &CancellationToken) {
+    if parts.config.voter_only {
+        return;
+    }
+    let has_keytab = parts.rpc.smb_kerberos().is_some_and(|it| it.has_own_keys());
+    if has_keytab {
+        ended
+            .run_until_cancelled(keytab_report::try_once(&parts.store, true))
+            .await;
+    }
+    let report = keytab_report::run(parts.store.clone(), has_keytab);
+    tasks.spawn(ended.clone().run_until_cancelled_owned(report));
 }
 
 /// The tasks of the SMB service itself.
