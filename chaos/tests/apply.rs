@@ -102,12 +102,28 @@ async fn a_cluster_matches_its_file() {
         "{said}"
     );
     assert!(may_write("bob").await && !may_write("ann").await);
+    operator(&cluster, 0, "snapshot create team").await;
     assert_eq!(apply(&before, &["--prune"]).await.0, Some(0));
     assert_eq!(operator(&cluster, 0, "export").await, before);
     assert!(dir.join("cluster.toml").exists());
     assert_eq!(apply("", &["--prune"]).await.0, Some(65));
     assert_eq!(apply(&exported, &[]).await.0, Some(0));
     assert_eq!(operator(&cluster, 0, "export").await, exported);
+    let taken = cluster
+        .command(0, &["share", "rename", "team", "PLAIN"])
+        .await;
+    assert_eq!(taken.unwrap().0, Some(65));
+    operator(&cluster, 0, "share rename team work").await;
+    assert_eq!(
+        operator(&cluster, 0, "export").await,
+        exported.replace("shares.team", "shares.work")
+    );
+    let versions = ["smbclient", "//HOST/work", "-c", "allinfo cluster.toml"];
+    has(&samba(&cluster, 0, "ann", &versions).await, "@GMT-");
+    has(
+        &operator(&cluster, 0, "snapshot list work --json").await,
+        "operator",
+    );
     has(&exported, "sid = \"S-1-5-21-");
     has(&exported, "[\"Smith, Jones*\"]");
     has(
@@ -150,6 +166,10 @@ async fn a_change_tells_what_it_costs() {
         output.status.code()
     };
     assert_eq!(on_terminal("n"), Some(65));
+    let renamed = cluster
+        .command(0, &["share", "rename", CA_SHARE, "other"])
+        .await;
+    has(&renamed.unwrap().1, "open handles would be lost");
     disk.flush().await.unwrap();
     assert_eq!(on_terminal("y"), Some(0));
 

@@ -43,7 +43,7 @@ pub use id::{
 pub use outcome::{Applied, DurableGrant, Grant, LeaseGrant, Outcome, Rejection};
 pub use record::block::client_ip;
 pub use record::cached_writes::{CachedWrites, WriteCache, WriteState};
-pub use record::cluster_options::NegotiateOffer;
+pub use record::cluster_options::{NegotiateOffer, RemovedShare};
 pub use record::kernel_handle::{KERNEL_HANDLE_LEVEL, KernelHandle};
 pub use record::share_options::THICK_PROVISIONING_LEVEL;
 pub use record::share_volume::{ShareVolume, VOLUME_OWNER_LEVEL, VolumeOwnership, VolumeRefusal};

@@ -245,6 +245,54 @@ fn the_bytes_of_level_five_stay() {
     assert_eq!(compare("snapshots.hex", &lines), lines);
 }
 
+#[test]
+fn the_next_share_of_a_directory_gets_its_snapshots() {
+    let w = &mut World::new();
+    let config = w.state.share_config(SHARE).unwrap();
+    let made = |time_s| begin(time_s, SnapshotOrigin::Operator, 1);
+    all(
+        w,
+        &[
+            schedule(1, 0, 0),
+            made(5),
+            finish(5),
+            made(6),
+            Command::ShareRemove { share: SHARE },
+        ],
+    );
+    assert_eq!(w.state.all_snapshots().count(), 0);
+    let (records, kind) = (w.state.all_records(), [codec::Kind::ClusterOptions as u8]);
+    let (_, value) = records.iter().find(|(key, _)| key[..] == kind).unwrap();
+    let lines = hex::encode(value) + "\n";
+    assert_eq!(compare("removed-shares.hex", &lines), lines);
+    assert_eq!(State::load(records).unwrap(), w.state);
+    for (name, below, ready) in [
+        ("inner", "/a", &[][..]),
+        ("same", "/", &[true, false]),
+        ("alias", "", &[]),
+    ] {
+        let mut config = config.clone();
+        config.settings.path += below;
+        let (name, placement) = (name.to_owned(), SharePlacement::AllNodes);
+        let add = ShareDefinition::Add {
+            name,
+            config,
+            placement,
+        };
+        let Outcome::ShareAdded { share } = w.run(Command::ShareDefine(Box::new(add))) else {
+            panic!("the share is not added");
+        };
+        let list = w.state.snapshots_of(share).cloned().unwrap_or_default();
+        let found: Vec<_> = list
+            .snapshots
+            .values()
+            .map(|it| it.content().is_some())
+            .collect();
+        assert_eq!((&found[..], list.keep.total()), (ready, 0));
+    }
+    assert_eq!(w.state.cluster_options().count(), 0);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, rng_seed: prop::test_runner::RngSeed::Fixed(37), ..ProptestConfig::default() })]
 

@@ -33,6 +33,7 @@ pub(crate) mod open;
 mod posix_lock;
 pub(crate) mod reclaim;
 pub(crate) mod reclaim_wait;
+mod removed_share;
 pub(crate) mod rename;
 mod replay;
 pub mod request;
@@ -524,8 +525,7 @@ pub enum Command {
         /// What it is made from: a record that is another one by now stays as it is.
         instead_of: Option<Box<Domain>>,
     },
-    /// The leader says what date it is: the cluster had no leader for a while, or its clock was
-    /// set. → Done
+    /// The leader records the date, after a time without a leader or a change of its clock. → Done
     DateNote(DateMark),
     /// A node wants to decide by itself about files that are open nowhere; it gets those that are
     /// free. → Done | Rejected

@@ -260,7 +260,4 @@ pub(super) fn forget_share(state: &mut State, fx: &mut Effects, share: ShareId) 
     for id in sets {
         remove_copies(state, fx, id, goes);
     }
-    if state.snapshots.remove(&share).is_some() {
-        state.touch(RecordKey::Snapshots(share));
-    }
 }

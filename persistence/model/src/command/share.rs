@@ -242,11 +242,12 @@ fn hand_out_deletes(state: &mut State, fx: &mut Effects, share: ShareId) {
 }
 
 pub(crate) fn remove(state: &mut State, fx: &mut Effects, id: ShareId) -> CommandResult {
-    if state.share(id).is_none() {
+    let Some(share) = state.share(id).cloned() else {
         return reject(Rejection::NoSuchShare);
-    }
+    };
     discard(state, fx, id);
     super::shadow::forget_share(state, fx, id);
+    super::removed_share::keep_snapshots(state, fx, &share);
     super::share_option::forget_share(state, id);
     Ok(Outcome::Done)
 }

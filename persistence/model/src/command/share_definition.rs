@@ -67,6 +67,7 @@ pub(crate) fn apply(
             let outcome = share::add(state, fx, name, &config.settings, *placement)?;
             if let Outcome::ShareAdded { share } = outcome {
                 share_option::replace(state, share, &config.options);
+                super::removed_share::inherit_snapshots(state, fx, share);
             }
             Ok(outcome)
         }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use smb_types::ClientGuid;
+use smb_types::{ClientGuid, Guid};
 
 use super::Network;
-use crate::id::NodeId;
+use crate::id::{NodeId, ShareId};
 
 /// An option that is on. New ones are added at the end: the position is part of the format.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -50,13 +50,27 @@ pub enum ClusterOption {
     KeptOffers(BTreeMap<ClientGuid, NegotiateOffer>),
     /// Whether each node has a Kerberos keytab of its own, as it has last reported. From level 7.
     Keytabs(BTreeMap<NodeId, bool>),
+    /// Removed shares whose lists of snapshots are kept, the oldest first. From level 7.
+    RemovedShares(Vec<RemovedShare>),
+}
+
+/// A removed share that had snapshots.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct RemovedShare {
+    pub(crate) id: ShareId,
+    pub(crate) name: String,
+    /// The marker of its directory, and the CRC-32 of the path.
+    pub(crate) directory: (Guid, u32),
 }
 
 impl ClusterOption {
     /// False for what the cluster records by itself.
     #[must_use]
     pub const fn is_setting(&self) -> bool {
-        !matches!(self, Self::KeptOffers(_) | Self::Keytabs(_))
+        !matches!(
+            self,
+            Self::KeptOffers(_) | Self::Keytabs(_) | Self::RemovedShares(_)
+        )
     }
 }
 

@@ -9,19 +9,21 @@ use crate::record::{ShadowSet, ShareSnapshots, Snapshot, SnapshotOrigin, Snapsho
 impl State {
     /// Of all shares that have any, or a rule for them.
     pub fn all_snapshots(&self) -> impl Iterator<Item = &ShareSnapshots> {
-        self.snapshots.values()
+        self.snapshots
+            .values()
+            .filter(|all| self.shares.contains_key(&all.share))
     }
 
     /// Of one share.
     #[must_use]
     pub fn snapshots_of(&self, share: ShareId) -> Option<&ShareSnapshots> {
-        self.snapshots.get(&share)
+        self.share(share).and(self.snapshots.get(&share))
     }
 
     /// One snapshot, in any state.
     #[must_use]
     pub fn snapshot_at(&self, share: ShareId, time_s: u64) -> Option<&Snapshot> {
-        self.snapshots.get(&share)?.snapshots.get(&time_s)
+        self.snapshots_of(share)?.snapshots.get(&time_s)
     }
 
     /// Tells whether the incarnation that was making a snapshot has ended.

@@ -54,12 +54,25 @@ pub enum Step {
     /// Changes the permissions of a share.
     #[serde(rename = "/api/v1/shares/acl")]
     ShareAcl(AclChange),
+    /// Renames a share.
+    #[serde(rename = "/api/v1/shares/rename")]
+    ShareRename(ShareRename),
     /// Removes a share.
     #[serde(rename = "/api/v1/shares/remove")]
     ShareRemove(Named),
     /// Sets a snapshot schedule.
     #[serde(rename = "/api/v1/shares/snapshots/schedule")]
     Schedule(SnapshotSchedule),
+}
+
+/// Another name for a share.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShareRename {
+    /// The present name.
+    pub name: String,
+    /// The new name.
+    pub to: String,
 }
 
 /// Steps that take effect together.

@@ -9,7 +9,7 @@ use crate::{
     apple_double::{AppleDoubleRequest, AppleDoubleView},
     audit::{CommandNote, Entries},
     certificates::{Authorities, CertificateView, RenewalView, Retired},
-    changes::{Change, ChangePlan, Planned},
+    changes::{Change, ChangePlan, Planned, ShareRename},
     doctor::Examined,
     domain::{DomainView, JoinBody, LeaveBody},
     events::{EventLine, RecentEvent},
@@ -208,6 +208,7 @@ pub const ROUTES: &[Route] = routes! {
     operator post "/api/v1/shares/verify" "Checks whether nodes see each other's changes" [body Named] => (json CoherenceView);
     operator post "/api/v1/shares/acl" "Changes the permissions of a share" [query Planned] [body AclChange] => (json Added);
     operator post "/api/v1/shares/adopt" "Makes the directory there the share's" [body Named] => (json Added);
+    operator post "/api/v1/shares/rename" "Renames a share" [query Planned] [body ShareRename] => (json Added);
     operator post "/api/v1/shares/remove" "Removes a share" [query Planned] [body Named] => (json Added);
     operator post "/api/v1/shares/check" "Begins a check of large streams and attributes" [body CheckRequest] => (json CheckView);
     operator get "/api/v1/shares/check" "The node's last check of them" [query Named] => (json CheckView);

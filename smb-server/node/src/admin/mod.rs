@@ -246,6 +246,7 @@ fn decisions() -> Router<Arc<Admin>> {
         .route("/api/v1/shares/verify", post(shares::check))
         .route("/api/v1/shares/acl", planned::post(Step::ShareAcl))
         .route("/api/v1/shares/adopt", post(shares::adopt))
+        .route("/api/v1/shares/rename", planned::post(Step::ShareRename))
         .route("/api/v1/shares/remove", planned::post(Step::ShareRemove))
         .route("/api/v1/shares/check", post(large_values::check))
         .route("/api/v1/shares/restripe", post(shares::restripe))

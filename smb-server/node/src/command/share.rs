@@ -4,6 +4,7 @@ use std::path::Path;
 
 use admin_api::{
     answer::Named,
+    changes::ShareRename,
     shares::{
         AclChange, AclStep, Added, CoherenceView, EntryView, Preset, ShareOptions, ShareSet,
         ShareView,
@@ -46,6 +47,9 @@ pub enum ShareCommand {
     /// Make the directory at a share's path that share's: create a missing marker, accept a copy,
     /// or take the volume from another cluster, which then stops serving it
     Adopt(NameArgs),
+    /// Rename a share that has no open handles. Its options, permissions and snapshots stay;
+    /// clients must connect to the new name
+    Rename(RenameArgs),
     /// Remove a share and close its handles; its files stay
     Remove(NameArgs),
     /// List shares
@@ -97,6 +101,16 @@ pub struct ShareArgs {
     /// Print JSON
     #[arg(long)]
     pub json: bool,
+}
+
+/// `share rename`.
+#[derive(Debug, Args)]
+pub struct RenameArgs {
+    /// The share.
+    #[command(flatten)]
+    pub share: NameArgs,
+    /// The new name
+    pub new_name: String,
 }
 
 /// A share to look at.
@@ -209,6 +223,13 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
             )?;
             say(&format!("adopted the directory of {}", args.name));
             added.warnings.iter().for_each(|warning| warn(warning));
+            Ok(())
+        }
+        ShareCommand::Rename(RenameArgs { share, new_name }) => {
+            let (name, to) = (share.name.clone(), new_name.clone());
+            AdminClient::patient(&share.at)?
+                .change("/api/v1/shares/rename", &ShareRename { name, to })?;
+            say(&format!("renamed {} to {new_name}", share.name));
             Ok(())
         }
         ShareCommand::Remove(args) => {

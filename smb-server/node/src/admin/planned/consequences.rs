@@ -90,7 +90,18 @@ fn of_share(before: &Records, after: &Records, share: &Share) -> Vec<String> {
             .values()
             .any(|it| matches!(it.origin, SnapshotOrigin::Schedule));
         if configs.is_none() {
-            lines.push(format!("the snapshots of {name} ({}) are no longer listed, even if the share is added again", old.snapshots.len()));
+            let is_listed = after
+                .all_snapshots()
+                .any(|it| it.snapshots == old.snapshots);
+            let until = if before.level() < CONFIGURE_LEVEL {
+                "even if the share is added again"
+            } else {
+                "until the directory is shared again"
+            };
+            let count = old.snapshots.len();
+            lines.extend((!is_listed).then(|| {
+                format!("the snapshots of {name} ({count}) are no longer listed, {until}")
+            }));
         } else if keeps_fewer && is_scheduled && is.total() > 0 {
             lines.push(format!(
                 "the scheduled snapshots of {name} beyond the new numbers are deleted"

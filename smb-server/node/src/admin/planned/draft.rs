@@ -19,6 +19,8 @@ pub(in crate::admin) struct Draft {
     /// The configuration after the commands so far.
     pub(in crate::admin) records: Records,
     pub(in crate::admin) warnings: Vec<String>,
+    /// A part of the change must not be committed alone.
+    pub(in crate::admin) needs_transaction: bool,
     commands: Vec<(Command, Outcome)>,
 }
 
@@ -28,6 +30,7 @@ impl Draft {
             version: records.configuration_version(),
             records,
             warnings: Vec::new(),
+            needs_transaction: false,
             commands: Vec::new(),
         }
     }
@@ -51,7 +54,7 @@ impl Draft {
         }
     }
 
-    fn fits_transaction(&self) -> bool {
+    pub(super) fn fits_transaction(&self) -> bool {
         let sizes = (self.commands.iter()).map(|(command, _)| codec::encode_command(command).len());
         self.records.level() >= CONFIGURE_LEVEL && sizes.sum::<usize>() <= TRANSACTION_BYTES_MAX
     }

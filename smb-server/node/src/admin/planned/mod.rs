@@ -75,6 +75,10 @@ fn draft(admin: &Admin, items: &[Item], version: Option<u32>) -> Result<Draft, P
         item.plan(admin, &mut draft)
             .map_err(item.blame(items.len()))?;
     }
+    if draft.needs_transaction && !draft.fits_transaction() {
+        let because = "the change is too large to be committed at once: rename shares separately";
+        return Err(Problem::new(StatusCode::CONFLICT, because));
+    }
     Ok(draft)
 }
 

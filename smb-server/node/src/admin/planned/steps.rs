@@ -12,7 +12,10 @@ use smb_types::upcase::upcase;
 use super::Draft;
 use crate::admin::{
     Admin, Problem, groups, settings,
-    shares::planning::{self, Directory},
+    shares::{
+        planning::{self, Directory},
+        rename,
+    },
     snapshots,
 };
 
@@ -44,6 +47,7 @@ impl Item {
                 return planning::set(admin, draft, update, self.directory.as_ref());
             }
             Step::ShareAcl(change) => return planning::set_acl(draft, change),
+            Step::ShareRename(request) => return rename::plan(admin, draft, request),
             Step::ShareRemove(share) => Command::ShareRemove {
                 share: planning::id_of(&draft.records, &share.name)?,
             },
@@ -94,6 +98,7 @@ impl Item {
             Step::ShareAdd(it) => format!("share {}", it.name),
             Step::ShareSet(it) => format!("share {}", it.name),
             Step::ShareAcl(it) => format!("share {}", it.name),
+            Step::ShareRename(it) => format!("share {}", it.name),
             Step::ShareRemove(it) => format!("share {}", it.name),
             Step::Schedule(it) => format!("snapshots of {}", it.share),
         };

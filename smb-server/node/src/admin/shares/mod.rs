@@ -6,6 +6,7 @@ mod options;
 pub(super) mod planning;
 mod preset;
 mod remote;
+pub(super) mod rename;
 mod restripe;
 mod view;
 mod volume;
