@@ -257,7 +257,10 @@ impl Keeper {
 
     fn renew(&mut self) {
         self.renewed = Instant::now();
-        for at in self.present.values() {
+        let all: Vec<_> = self.present.values().copied().collect();
+        // It is tried again at the next renewal.
+        _ = self.netlink.make_secondary(&all, LIFETIME);
+        for at in &all {
             // It is tried again, and the kernel removes what is not renewed.
             _ = self.netlink.renew(*at, LIFETIME);
         }

@@ -151,6 +151,37 @@ impl Netlink {
         self.order(DELETE_ADDRESS, 0, &head(present.at))
     }
 
+    /// Moves these addresses behind the machine's own IPv4 address in their subnet, if that was
+    /// added later. The first address of a subnet is the source of new connections. Existing
+    /// connections survive the moment without their address.
+    ///
+    /// # Errors
+    /// The kernel refuses.
+    pub(super) fn make_secondary(&mut self, floating: &[At], lifetime: Duration) -> io::Result<()> {
+        let subnet = |at: &At| match at.address {
+            IpAddr::V4(v4) => Some((
+                at.interface,
+                at.prefix,
+                u64::from(v4.to_bits()) >> 32_u8.saturating_sub(at.prefix),
+            )),
+            IpAddr::V6(_) => None,
+        };
+        // Within a subnet, the kernel lists addresses in the order in which it promotes them.
+        let all: Vec<At> = self.list()?.into_iter().map(|present| present.at).collect();
+        for (position, at) in all.iter().enumerate() {
+            let is_static = |other: &At| subnet(other) == subnet(at) && !floating.contains(other);
+            if at.address.is_ipv4()
+                && floating.contains(at)
+                && all.iter().position(is_static) > Some(position)
+            {
+                self.promote_secondaries(at.interface)?;
+                self.order(DELETE_ADDRESS, 0, &head(*at))?;
+                self.renew(*at, lifetime)?;
+            }
+        }
+        Ok(())
+    }
+
     /// The addresses that were added here, by this program or an earlier one.
     ///
     /// # Errors
@@ -275,6 +306,53 @@ mod tests {
             assert!(read.at == at && read.is_ours());
             (0..body.len()).for_each(|cut| _ = present(&body[..cut]));
         }
+    }
+
+    #[test]
+    fn a_static_address_that_comes_late_becomes_the_source() {
+        use std::process::Command;
+        let run = |line: &str| {
+            Command::new("sh")
+                .args(["-c", line])
+                .status()
+                .unwrap()
+                .success()
+        };
+        if std::env::var_os("IN_OWN_NETWORK").is_none() {
+            if !run("unshare --net true") {
+                return println!("SKIPPED: a network namespace needs root");
+            }
+            let mut again = Command::new("unshare");
+            again.arg("--net").arg(std::env::current_exe().unwrap());
+            let output = again
+                .arg("comes_late_becomes")
+                .env("IN_OWN_NETWORK", "1")
+                .output()
+                .unwrap();
+            let said = String::from_utf8_lossy(&output.stdout);
+            return assert!(said.contains("ok. 1 passed"), "{said}");
+        }
+        assert!(run(
+            "ip link add one index 70 type veth peer name two && ip link set one up && ip link set two up"
+        ));
+        let (mut netlink, lifetime) = (Netlink::open().unwrap(), Duration::from_secs(3600));
+        let floating = [100, 101].map(|host| At {
+            address: [192, 0, 2, host].into(),
+            prefix: 24,
+            interface: 70,
+        });
+        floating
+            .iter()
+            .for_each(|at| netlink.add(*at, lifetime).unwrap());
+        assert!(run(
+            "ip address add 192.0.2.1/24 dev one && ip route add default via 192.0.2.254"
+        ));
+        let is_source =
+            |of: &str, source: &str| run(&format!("ip route get {of} | grep -qw 'src {source}'"));
+        assert!(is_source("192.0.2.9", "192.0.2.100"));
+        netlink.make_secondary(&floating, lifetime).unwrap();
+        assert!(is_source("192.0.2.9", "192.0.2.1") && is_source("198.51.100.9", "192.0.2.1"));
+        assert_eq!(netlink.marked().unwrap(), floating);
     }
 
     #[test]
