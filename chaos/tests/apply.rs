@@ -200,3 +200,43 @@ async fn a_change_tells_what_it_costs() {
     assert!(code == Some(69) && said.contains("no quorum"), "{said}");
     cluster.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_can_run_twice() {
+    let options = ClusterOptions {
+        nodes: 1,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let password =
+        chaos::cluster::write_secret(&cluster.directory(), "password", PASSWORD).unwrap();
+    let json = async |line: &str| {
+        let said = operator(&cluster, 0, &format!("{line} --json")).await;
+        let line = said.lines().find(|line| line.starts_with('{'));
+        serde_json::from_str::<serde_json::Value>(line.unwrap()).unwrap()
+    };
+    let add = format!(
+        "user add ann --if-missing --password-file {} --uid",
+        password.display()
+    );
+    let first = json(&format!("{add} 1500")).await;
+    assert!(
+        first["done"] == true && first["existed"].is_null(),
+        "{first}"
+    );
+    assert_eq!(json(&format!("{add} 1500")).await["existed"], true);
+    let setup = "setup --if-missing --net-name";
+    assert_eq!(
+        json(&format!("{setup} {}", cluster.net_name)).await["existed"],
+        true
+    );
+    for (line, code) in [(format!("{add} 1501"), 65), (format!("{setup} OTHER"), 73)] {
+        let words: Vec<_> = line.split(' ').collect();
+        assert_eq!(cluster.command(0, &words).await.unwrap().0, Some(code));
+    }
+    has(
+        &json("share set plain max-bandwidth=100").await["warnings"].to_string(),
+        "means bytes",
+    );
+    cluster.stop().await.unwrap();
+}

@@ -32,7 +32,7 @@ fn main() -> ExitCode {
             return ExitCode::from(code);
         }
     };
-    match run(&cli.command).and_then(|()| command::output_written()) {
+    match run(&cli.command).and_then(|()| command::finish()) {
         Ok(()) => {
             logging::flush();
             ExitCode::SUCCESS
@@ -61,6 +61,9 @@ fn run(command: &Command) -> Result<(), Failure> {
             jemalloc::configure();
             holdfast::process::descriptors::exceed_limits(false);
             block_on(daemon::serve(args))
+        }
+        Command::Setup(args) if command::setup::repeated::applies(args) => {
+            block_on(command::setup::repeated::run(args))
         }
         Command::Setup(args) => {
             let plan = command::setup::Plan::make(args)?;

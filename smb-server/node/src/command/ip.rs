@@ -12,6 +12,7 @@ use super::{say, say_json};
 use crate::{
     client::AdminClient,
     command_line::args::{At, LookArgs},
+    command_line::output::say_exists,
     exit::Failure,
 };
 
@@ -67,6 +68,9 @@ pub struct AddArgs {
     /// The preferred node. Default: automatic
     #[arg(long, value_name = "ID")]
     pub to: Option<u64>,
+    /// Succeed if the address exists with this prefix and interface; it then stays at its node
+    #[arg(long)]
+    pub if_missing: bool,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -101,22 +105,42 @@ pub struct RemoveArgs {
     pub json: bool,
 }
 
+fn add(args: &AddArgs) -> Result<(), Failure> {
+    let (Subnet { address, prefix }, interface) = (args.address, args.interface.clone());
+    let client = AdminClient::patient(&args.at)?;
+    let all: Vec<PublicAddressView> = if args.if_missing {
+        client.get("/api/v1/addresses")?
+    } else {
+        Vec::new()
+    };
+    let is_same = |it: &&PublicAddressView| {
+        (it.address, it.prefix, &it.interface) == (address, prefix, &interface) && !it.removing
+    };
+    let Some(existing) = all.iter().find(is_same) else {
+        let request = AddressAdd {
+            address,
+            prefix,
+            interface,
+            node: args.to,
+        };
+        return show(&client.post("/api/v1/addresses", &request)?, args.json);
+    };
+    if args.json {
+        let mut view = serde_json::json!(existing);
+        view["existed"] = true.into();
+        return say_json(&view);
+    }
+    say_exists(&address.to_string());
+    Ok(())
+}
+
 /// Carries it out.
 ///
 /// # Errors
 /// The node cannot be asked, or refuses.
 pub fn run(command: &IpCommand) -> Result<(), Failure> {
     match command {
-        IpCommand::Add(args) => {
-            let request = AddressAdd {
-                address: args.address.address,
-                prefix: args.address.prefix,
-                interface: args.interface.clone(),
-                node: args.to,
-            };
-            let client = AdminClient::patient(&args.at)?;
-            show(&client.post("/api/v1/addresses", &request)?, args.json)
-        }
+        IpCommand::Add(args) => add(args),
         IpCommand::Move(args) => {
             let request = AddressMove {
                 address: args.address,

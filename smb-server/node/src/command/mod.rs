@@ -41,4 +41,6 @@ pub mod user;
 pub mod user_import;
 pub mod witness;
 
-pub use crate::command_line::output::{is_output_open, output_written, say, say_json, warn};
+pub use crate::command_line::output::{
+    finish, is_output_open, output_written, say, say_json, warn,
+};

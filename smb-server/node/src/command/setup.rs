@@ -3,6 +3,7 @@
 //! command goes on from there.
 
 mod progress;
+pub mod repeated;
 mod service;
 
 use std::{
@@ -89,6 +90,9 @@ pub struct SetupArgs {
         value_name = "NAME=DIR[,for=USE][,ca][,scaleout][,encrypt]"
     )]
     pub shares: Vec<ShareArg>,
+    /// Succeed if this machine is a node already; only its service is then started
+    #[arg(long)]
+    pub if_missing: bool,
     /// Do not start or enable the service
     #[arg(long)]
     pub no_start: bool,

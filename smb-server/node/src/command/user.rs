@@ -5,6 +5,7 @@ use admin_api::{
     users::{UserChange, UserEnable, UserMapping, UserView},
 };
 use clap::{Args, Subcommand};
+use smb_types::upcase::eq_ignore_case;
 
 use super::{
     say, say_json,
@@ -13,7 +14,8 @@ use super::{
 use crate::{
     client::AdminClient,
     command_line::args::{At, LookArgs, NameArgs},
-    exit::{Failure, USAGE},
+    command_line::output::say_exists,
+    exit::{DATA, Failure, USAGE},
     input::secret::{self, PasswordArgs},
 };
 
@@ -66,6 +68,9 @@ pub struct AddArgs {
     /// The Unix gid of the primary group
     #[arg(long, requires = "uid")]
     pub gid: Option<u32>,
+    /// Succeed if the user exists; its password then stays as it is
+    #[arg(long)]
+    pub if_missing: bool,
 }
 
 /// A user and a user on disk.
@@ -94,9 +99,16 @@ pub struct MapArgs {
 /// The node cannot be asked, or refuses.
 pub fn run(command: &UserCommand) -> Result<(), Failure> {
     match command {
-        UserCommand::Add(args) => change(&args.user, args.uid, args.gid, "/api/v1/users", "added"),
+        UserCommand::Add(args) => add(args),
         UserCommand::Import(args) => user_import::run(args),
-        UserCommand::Passwd(args) => change(args, None, None, "/api/v1/users/password", "changed"),
+        UserCommand::Passwd(args) => change(
+            &client_for(args)?,
+            args,
+            None,
+            None,
+            "/api/v1/users/password",
+            "changed",
+        ),
         UserCommand::Map(args) => {
             let mapping = UserMapping {
                 name: args.name.clone(),
@@ -153,13 +165,34 @@ pub fn run(command: &UserCommand) -> Result<(), Failure> {
     }
 }
 
-fn change(
-    args: &UserArgs,
-    uid: Option<u32>,
-    gid: Option<u32>,
-    path: &str,
-    done: &str,
-) -> Result<(), Failure> {
+fn add(args: &AddArgs) -> Result<(), Failure> {
+    let (client, name) = (client_for(&args.user)?, &args.user.user);
+    let users: Vec<UserView> = if args.if_missing {
+        client.get("/api/v1/users")?
+    } else {
+        Vec::new()
+    };
+    let Some(user) = users.iter().find(|it| eq_ignore_case(&it.name, name)) else {
+        return change(
+            &client,
+            &args.user,
+            args.uid,
+            args.gid,
+            "/api/v1/users",
+            "added",
+        );
+    };
+    if (args.uid.or(user.uid), args.gid.or(user.gid)) != (user.uid, user.gid) {
+        let because = format!(
+            "user {name} exists with another uid or gid: change it with `holdfast user map`"
+        );
+        return Err(Failure::new(DATA, because));
+    }
+    say_exists(&format!("user {name}"));
+    Ok(())
+}
+
+fn client_for(args: &UserArgs) -> Result<AdminClient, Failure> {
     if args.password.password_stdin && args.at.token_stdin {
         return Err(Failure::new(
             USAGE,
@@ -167,7 +200,17 @@ fn change(
         ));
     }
     secret::check_name(&args.user)?;
-    let client = AdminClient::of(&args.at)?;
+    AdminClient::of(&args.at)
+}
+
+fn change(
+    client: &AdminClient,
+    args: &UserArgs,
+    uid: Option<u32>,
+    gid: Option<u32>,
+    path: &str,
+    done: &str,
+) -> Result<(), Failure> {
     for account in args.password.accounts(std::slice::from_ref(&args.user))? {
         let nt_hash = hex::encode(account.nt_hash.expose());
         client.post::<Done>(

@@ -9,7 +9,7 @@ use crate::command_line::args::{
 
 /// Holdfast is a clustered SMB3 file server whose clients keep their open files when a node fails.
 #[derive(Debug, Parser)]
-#[command(name = "holdfast", version, propagate_version = true)]
+#[command(name = "holdfast", version, propagate_version = true, mut_subcommands = super::summary::add_option)]
 pub struct Cli {
     /// What to do.
     #[command(subcommand)]
@@ -64,7 +64,9 @@ impl Cli {
         }
         let template =
             format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{list}Options:\n{{options}}\n");
-        Self::from_arg_matches(&command.help_template(template).try_get_matches()?)
+        let matches = command.help_template(template).try_get_matches()?;
+        super::summary::begin_if_asked(&matches);
+        Self::from_arg_matches(&matches)
     }
 }
 

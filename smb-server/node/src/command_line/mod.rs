@@ -4,3 +4,4 @@ pub mod arg_types;
 pub mod args;
 pub mod cli;
 pub mod output;
+mod summary;

@@ -7,6 +7,7 @@ use std::{
 
 use admin_api::printable::printable;
 
+use super::summary::SUMMARY;
 use crate::exit::{Failure, IO};
 
 /// Why standard output took a line no more.
@@ -15,7 +16,29 @@ static OUTPUT_ENDED: OnceLock<io::Error> = OnceLock::new();
 /// Prints a line to standard output. What a command changes does not depend on it: a failure shows
 /// in [`is_output_open`] and [`output_written`].
 pub fn say(line: &str) {
-    say_after("", line);
+    match &mut *SUMMARY.lock() {
+        Some(summary) => summary.messages.push(line.to_owned()),
+        None => say_after("", line),
+    }
+}
+
+/// Reports that `--if-missing` has found what it was to add.
+pub(crate) fn say_exists(what: &str) {
+    SUMMARY
+        .lock()
+        .iter_mut()
+        .for_each(|summary| summary.existed = true);
+    say(&format!("{what} already exists and was not changed"));
+}
+
+/// Prints what was collected for `--json`, after a command has succeeded.
+///
+/// # Errors
+/// As [`output_written`].
+pub fn finish() -> Result<(), Failure> {
+    let summary = SUMMARY.lock().take();
+    summary.iter().try_for_each(say_json)?;
+    output_written()
 }
 
 /// [`say`], after an escape sequence of the program's own.
@@ -50,6 +73,9 @@ pub fn output_written() -> Result<(), Failure> {
 
 /// Prints a line to standard error.
 pub fn warn(line: &str) {
+    if let Some(summary) = &mut *SUMMARY.lock() {
+        summary.warnings.push(line.to_owned());
+    }
     let _ = writeln!(std::io::stderr(), "holdfast: {}", printable(line));
 }
 

@@ -62,7 +62,7 @@ pub(super) async fn start_service(file: &Path) -> Result<bool, Failure> {
     Ok(true)
 }
 
-fn connection(config: &Config) -> Connection {
+pub(super) fn connection(config: &Config) -> Connection {
     Connection {
         endpoint: Endpoint::local(&config.data_dir),
         token: None,
