@@ -240,3 +240,60 @@ async fn a_script_can_run_twice() {
     );
     cluster.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_health_finding_reaches_a_webhook() {
+    use std::os::unix::fs::PermissionsExt as _;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let options = ClusterOptions {
+        nodes: 1,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let config = cluster.config_file(0).unwrap();
+    let (hooks, conf) = (
+        config.with_file_name("data/hooks"),
+        config.with_file_name("webhook.conf"),
+    );
+    std::fs::create_dir_all(&hooks).unwrap();
+    std::fs::write(
+        &conf,
+        format!(
+            "noproxy = *\nurl = http://{}/\n",
+            listener.local_addr().unwrap()
+        ),
+    )
+    .unwrap();
+    let packaged = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../smb-server/node/package/hooks/webhook"
+    );
+    let script = format!(
+        "#!/bin/sh\nWEBHOOK_CONF='{}' exec sh '{packaged}' \"$@\"\n",
+        conf.display()
+    );
+    std::fs::write(hooks.join("webhook"), script).unwrap();
+    for path in [hooks.join("webhook"), hooks] {
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    operator(&cluster, 0, "cluster set ntlm=off").await;
+    let alert = async {
+        loop {
+            let (mut stream, mut request) = (listener.accept().await.unwrap().0, String::new());
+            while !request.ends_with('}') {
+                request.push(stream.read_u8().await.unwrap().into());
+            }
+            _ = stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await;
+            if request.contains("no user can log on") {
+                return request;
+            }
+        }
+    };
+    let request = tokio::time::timeout(std::time::Duration::from_secs(180), alert)
+        .await
+        .unwrap();
+    has(&request, "\"state\":\"started\"");
+    cluster.stop().await.unwrap();
+}

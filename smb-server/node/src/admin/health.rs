@@ -1,4 +1,4 @@
-//! Gathers the facts for [`crate::health`], and exports its findings as a metric.
+//! Gathers the facts for [`crate::health`], and exports its findings as a metric and to hooks.
 
 use std::time::{Duration, Instant};
 
@@ -9,10 +9,18 @@ use admin_api::{
 use persistence::Quorum;
 
 use super::{Admin, observed};
-use crate::health::{self, Facts};
+use crate::{
+    health::{self, Facts},
+    hooks::{
+        HookEvent,
+        findings::{Change, Reported},
+    },
+};
 
 /// Findings of this age are exported again: scrapes need no token, and must not load the cluster.
 const EXPORTED_MAX: Duration = Duration::from_secs(10);
+/// Pause between two checks for the hooks.
+const HOOKS_PAUSE: Duration = Duration::from_secs(10);
 
 pub(super) struct Report {
     pub(super) findings: Vec<Finding>,
@@ -58,5 +66,35 @@ pub(super) async fn export(admin: &Admin) {
     };
     if is_due {
         report(admin, &*admin.store.quorum().await).await;
+    }
+}
+
+/// Runs the hooks when a finding starts or ends. A node without hooks asks no other node.
+pub(super) async fn report_to_hooks(admin: std::sync::Arc<Admin>) {
+    let mut reported = Reported::default();
+    loop {
+        tokio::time::sleep(HOOKS_PAUSE).await;
+        if !admin.hooks.are_installed() {
+            continue;
+        }
+        let quorum = admin.store.quorum().await;
+        let Report { findings, nodes } = report(&admin, &quorum).await;
+        let members = quorum.members.keys().map(|id| id.0);
+        let silent: Vec<u64> = members
+            .filter(|id| nodes.iter().all(|it| it.node != *id))
+            .collect();
+        let is_reporter = nodes.iter().all(|it| it.node >= quorum.node.0);
+        for (finding, has_started) in reported.update(findings, &silent) {
+            let change = Change {
+                finding,
+                has_started,
+                is_reporter,
+                cluster: admin.cluster_name(),
+            };
+            admin
+                .hooks
+                .trigger_in_turn(HookEvent::Finding(Box::new(change)))
+                .await;
+        }
     }
 }

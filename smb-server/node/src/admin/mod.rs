@@ -113,10 +113,30 @@ pub struct Admin {
     pub(crate) logons: Logons,
 }
 
+impl Admin {
+    /// The name that clients use.
+    fn cluster_name(&self) -> String {
+        let name = self
+            .store
+            .with_state(|state| Some(state.cluster()?.net_name.clone()));
+        name.unwrap_or_default()
+    }
+}
+
 /// The limit of log lines about invalid tokens.
 #[must_use]
 pub fn invalid_token_lines() -> PerMinute {
     PerMinute::new(caller::INVALID_TOKEN_LINES_PER_MINUTE)
+}
+
+/// Serves the API and the dashboard, and reports health findings to hooks, until `stop` fires.
+pub(crate) fn start(admin: Arc<Admin>, listeners: listen::Listeners, stop: &CancellationToken) {
+    let (app, tasks) = (with_pages(&admin, stop.clone()), admin.tasks.clone());
+    tasks.spawn(listen::serve(listeners, app, stop.clone()));
+    tasks.spawn(
+        stop.clone()
+            .run_until_cancelled_owned(health::report_to_hooks(admin)),
+    );
 }
 
 /// All routes. Endless answers end when `stop` fires.

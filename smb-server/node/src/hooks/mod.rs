@@ -4,6 +4,7 @@
 //! Events are handled one after the other; for each one all programs run in the order of their
 //! names, each with a timeout. The node does not wait for them.
 
+pub(crate) mod findings;
 mod nodes;
 mod roster;
 
@@ -68,6 +69,8 @@ pub enum HookEvent {
         /// Names that no node has any more.
         former_names: Vec<String>,
     },
+    /// A health finding started or ended.
+    Finding(Box<findings::Change>),
 }
 
 impl HookEvent {
@@ -83,6 +86,7 @@ impl HookEvent {
             Self::Drain { .. } => "drain",
             Self::Addresses(_) => "addresses",
             Self::Nodes { .. } => "nodes",
+            Self::Finding(_) => "finding",
         }
     }
 
@@ -101,6 +105,7 @@ impl HookEvent {
                 variables.push(("HOLDFAST_TROUBLE_TEXT", trouble.to_string()));
                 variables
             }
+            Self::Finding(change) => change.variables(),
             Self::Failover { node } => vec![("HOLDFAST_SUBJECT_NODE", node.to_string())],
             Self::Addresses(all) => {
                 let all: Vec<String> = all.iter().map(IpAddr::to_string).collect();
@@ -128,6 +133,8 @@ pub struct Hooks {
     node: (u64, NodeName),
     sender: mpsc::Sender<HookEvent>,
     queue: Mutex<Option<mpsc::Receiver<HookEvent>>>,
+    /// An event has left the queue.
+    taken: tokio::sync::Notify,
     last: Mutex<BTreeMap<String, HookView>>,
 }
 
@@ -142,6 +149,7 @@ impl Hooks {
             node,
             sender,
             queue: Mutex::new(Some(queue)),
+            taken: tokio::sync::Notify::new(),
             last: Mutex::default(),
         })
     }
@@ -151,6 +159,20 @@ impl Hooks {
         if let Err(error) = self.sender.try_send(event) {
             tracing::warn!(%error, "event hooks skipped: earlier ones take too long");
         }
+    }
+
+    /// Queues one of many events. It waits for its turn, so that other events are not delayed or
+    /// dropped.
+    pub(crate) async fn trigger_in_turn(&self, event: HookEvent) {
+        while self.sender.capacity() < QUEUE_MAX {
+            self.taken.notified().await;
+        }
+        self.trigger(event);
+    }
+
+    /// Tells whether the directory has any entry.
+    pub(crate) fn are_installed(&self) -> bool {
+        std::fs::read_dir(&self.directory).is_ok_and(|mut all| all.next().is_some())
     }
 
     /// The last runs.
@@ -173,6 +195,7 @@ impl Hooks {
                 event = queue.recv() => event,
             };
             let Some(event) = event else { return };
+            self.taken.notify_one();
             for program in self.programs() {
                 if stop
                     .run_until_cancelled(self.run_one(&program, &event))

@@ -248,8 +248,7 @@ impl Services {
             logons,
         });
         remote_shares.through(&admin);
-        let app = admin::with_pages(&admin, stop.clone());
-        tasks.spawn(admin::listen::serve(listeners, app, stop.clone()));
+        admin::start(admin, listeners, stop);
     }
 
     fn share_monitor(
