@@ -124,7 +124,7 @@ async fn an_operator_looks_after_a_cluster_in_a_browser() {
     browser.sees(SCRIPT).await;
     assert_eq!(
         browser.script("return document.title").await,
-        "Overview – Holdfast"
+        "Overview – HOLDFAST – Holdfast"
     );
     done(&cluster, &["share", "set", PLAIN_SHARE, "comment="]).await;
     assert_eq!(browser.script("return document.cookie").await, "");

@@ -65,15 +65,42 @@ async fn an_operator_sets_up_a_share_in_a_browser() {
     fill(&browser, &[("address", "192.0.2.255/24")], "Add").await;
     browser.sees("broadcast address").await;
     browser.click("", "Audit log").await;
-    browser.sees("shares/snapshots/schedule").await;
+    browser
+        .sees("set the snapshot schedule of the share team")
+        .await;
     pictures(&browser, "audit").await;
+    fill(&browser, &[("q", "no such change")], "Search").await;
+    browser.sees("Nothing matches").await;
+    browser.click("", "File audit").await;
+    fill(&browser, &[("operation", "delete")], "Search").await;
+    browser.sees("draft.txt").await;
+    pictures(&browser, "file-audit").await;
+
+    browser.open(&format!("{address}edit/group-add")).await;
+    fill(&browser, &[("group", "dashboard-operators")], "Add").await;
+    browser.sees("no user can make changes").await;
+    assert!(
+        !done(&cluster, &["group", "list"])
+            .await
+            .contains("dashboard-operators")
+    );
+    done(&cluster, &["group", "add", "staff"]).await;
+    done(&cluster, &["group", "member", "add", "staff", "bob"]).await;
+    browser
+        .open(&format!("{address}edit/group-remove?group=staff"))
+        .await;
+    browser.click("", "Remove").await;
+    browser.sees("the members of staff lose").await;
+    browser.click("", "Remove").await;
+    browser.sees("Add a group").await;
+    assert!(!done(&cluster, &["group", "list"]).await.contains("staff"));
 
     browser.click("", "Log off").await;
     log_on(&browser, "bob", PASSWORD).await;
     browser.sees("it has no role").await;
     log_on(&browser, "ann", PASSWORD).await;
     browser.sees("Last events").await;
-    for page in ["edit/share-remove?share=team", "audit"] {
+    for page in ["edit/share-remove?share=team", "audit", "file-audit"] {
         browser.open(&format!("{address}{page}")).await;
         browser.sees("needs the role operator").await;
     }
@@ -98,6 +125,7 @@ async fn add_a_share(browser: &Browser, cluster: &Cluster) {
     pictures(browser, "share-add").await;
     fill(browser, &[("create", " ")], "Add").await;
     browser.sees("% of").await;
+    browser.sees(r"\\HOLDFAST\team").await;
     pictures(browser, "shares").await;
     browser.click("team", "team").await;
     browser.click("", "Add a permission").await;
@@ -147,7 +175,7 @@ async fn add_a_share(browser: &Browser, cluster: &Cluster) {
 async fn use_the_share(browser: &Browser, cluster: &Cluster) {
     std::fs::write(cluster.directory().join("plan"), "a plan").unwrap();
     let long = "long".repeat(60);
-    let commands = format!("put plan {long}; get {long} -");
+    let commands = format!("put plan draft.txt; rm draft.txt; put plan {long}; get {long} -");
     let words = ["smbclient", "//HOST/team", "-c", &commands];
     assert!(samba(cluster, 1, "ann", &words).await.contains("a plan"));
     assert!(

@@ -67,6 +67,9 @@ pub struct CallerView {
     pub name: String,
     /// What the caller may do.
     pub role: Role,
+    /// The name under which clients reach the cluster.
+    #[serde(default)]
+    pub net_name: String,
 }
 
 /// A logon with the password of a user of the cluster or of its domain. Without `Debug`.

@@ -98,9 +98,13 @@ impl Api {
         } else {
             Role::Viewer
         };
-        let name = String::new();
+        let (name, net_name) = Default::default();
         Self {
-            caller: Some(CallerView { name, role }),
+            caller: Some(CallerView {
+                name,
+                role,
+                net_name,
+            }),
             ..self.clone()
         }
     }
@@ -114,6 +118,11 @@ impl Api {
     /// The caller's name; empty for the node itself.
     pub(crate) fn name(&self) -> &str {
         self.caller.as_ref().map_or("", |caller| &caller.name)
+    }
+
+    /// The cluster's name; empty until [`Self::know_caller`].
+    pub(crate) fn net_name(&self) -> &str {
+        self.caller.as_ref().map_or("", |caller| &caller.net_name)
     }
 
     /// The caller may change things.

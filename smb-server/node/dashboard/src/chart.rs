@@ -5,6 +5,8 @@ use maud::{Markup, html};
 /// Size of a chart in its own units.
 const WIDTH: u64 = 600;
 const HEIGHT: u64 = 140;
+/// Intervals of the time axis.
+const TICKS: u64 = 4;
 
 /// One curve.
 pub(crate) struct Curve<'a> {
@@ -37,6 +39,14 @@ fn points(curve: &Curve<'_>, (from, to): (u64, u64), most: u64) -> String {
     places.join(" ")
 }
 
+/// A label of the time axis. The script shows it in local time.
+fn time_of_day(unix_s: u64) -> Markup {
+    let at = time::OffsetDateTime::from_unix_timestamp(unix_s.cast_signed());
+    let at = at.unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
+    let short = format!("{:02}:{:02}", at.hour(), at.minute());
+    html! { time .minute datetime={ (at.date()) "T" (short) "Z" } { (short) " UTC" } }
+}
+
 /// Curves over the same time and with the same scale, with their newest values in words.
 pub(crate) fn chart(
     title: &str,
@@ -61,10 +71,14 @@ pub(crate) fn chart(
                 aria-label={ (title) ", " (words(highest)) " at most" } {
                 line .grid x1="0" x2=(WIDTH) y1=(HEIGHT / 2) y2=(HEIGHT / 2) {}
                 line .grid x1="0" x2=(WIDTH) y1=(HEIGHT) y2=(HEIGHT) {}
+                @for x in (1..TICKS).map(|tick| WIDTH * tick / TICKS) {
+                    line .grid x1=(x) x2=(x) y1="0" y2=(HEIGHT) {}
+                }
                 @for (at, curve) in curves.iter().enumerate() {
                     polyline class={ "curve" (at) } points=(points(curve, (from, to), most)) {}
                 }
             }
+            div .axis { @for tick in 0..=TICKS { (time_of_day(from + (to - from) * tick / TICKS)) } }
         }
     }
 }
@@ -98,6 +112,7 @@ mod tests {
         }
         let text = chart("Requests", (100, 200), &[curve], |value| value.to_string()).into_string();
         assert!(text.contains("Requests, 10 at most"), "{text}");
+        assert!(text.contains("1970-01-01T00:03Z"), "{text}");
         assert!(
             !text.contains("style="),
             "the policy lets no inline style through"

@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// The pages in the order of the menu.
-pub(crate) const MENU: [(&str, &str); 12] = [
+pub(crate) const MENU: [(&str, &str); 13] = [
     ("/", "Overview"),
     ("/shares", "Shares"),
     ("/users", "Users"),
@@ -20,6 +20,7 @@ pub(crate) const MENU: [(&str, &str); 12] = [
     ("/load", "Load"),
     ("/top", "Top"),
     ("/audit", "Audit log"),
+    ("/file-audit", "File audit"),
     ("/settings", "Settings"),
 ];
 
@@ -73,8 +74,9 @@ pub(crate) fn with_menu(api: &Api, title: &str, path: &str, content: &Markup) ->
         a .skip href="#main" { "Skip to content" }
         header {
             nav aria-label="Pages" {
+                strong { (api.net_name()) }
                 @for (to, name) in MENU {
-                    @if to != "/audit" || api.is_operator() {
+                    @if !["/audit", "/file-audit"].contains(&to) || api.is_operator() {
                         a href=(to) aria-current=[(to == path).then_some("page")] { (name) }
                     }
                 }
@@ -88,7 +90,7 @@ pub(crate) fn with_menu(api: &Api, title: &str, path: &str, content: &Markup) ->
         main #main { (content) }
     };
     let head = html! { script src="/script.js" defer {} };
-    document(title, &head, &body)
+    document(&format!("{title} – {}", api.net_name()), &head, &body)
 }
 
 /// A page whose sections follow what happens.

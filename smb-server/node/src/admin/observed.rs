@@ -30,7 +30,10 @@ use crate::{
 const ASK_MAX: Duration = Duration::from_millis(500);
 
 /// GET /api/v1/caller.
-pub(super) async fn caller(Extension(requester): Extension<Requester>) -> Answer<CallerView> {
+pub(super) async fn caller(
+    State(admin): State<Arc<Admin>>,
+    Extension(requester): Extension<Requester>,
+) -> Answer<CallerView> {
     // The layer around this route has refused everyone without a role.
     let caller = requester.caller.as_ref().ok_or_else(|| {
         Problem::new(
@@ -41,6 +44,7 @@ pub(super) async fn caller(Extension(requester): Extension<Requester>) -> Answer
     Ok(Json(CallerView {
         name: requester.name().to_owned(),
         role: view_of(caller.role),
+        net_name: admin.cluster_name(),
     }))
 }
 

@@ -12,6 +12,10 @@ function showLocalTime(root) {
   for (const time of root.querySelectorAll("time[datetime]")) {
     const at = new Date(time.dateTime);
     if (isNaN(at)) continue;
+    if (time.matches(".minute")) {
+      time.textContent = at.toLocaleTimeString([], { timeStyle: "short" });
+      continue;
+    }
     const isToday = at.toDateString() === new Date().toDateString();
     time.textContent = isToday && !time.matches(".date") ? at.toLocaleTimeString() : at.toLocaleString();
   }

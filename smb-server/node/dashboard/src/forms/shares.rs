@@ -2,6 +2,7 @@
 
 use admin_api::{
     answer::Named,
+    changes::ShareRename,
     quotas::{QuotaSet, QuotasView},
     shares::{
         AclChange, AclStep, EntryView, OPTION_NAMES, Preset, ShareOptions, ShareSet, ShareView,
@@ -26,6 +27,7 @@ pub(super) async fn form(
     let form = match name {
         "share-add" => add(),
         "share-set" => set(&named(api, &share).await?),
+        "share-rename" => rename(&share),
         "share-remove" => remove(api, &share).await?,
         "permission-add" => permission(api, &share).await?,
         "permission-remove" => {
@@ -80,7 +82,7 @@ pub(super) async fn form(
         _ => return Ok(None),
     };
     let back = match name {
-        "share-add" | "share-remove" => "/shares".to_owned(),
+        "share-add" | "share-rename" | "share-remove" => "/shares".to_owned(),
         _ => address(&share),
     };
     Ok(Some(Form { back, ..form }))
@@ -141,6 +143,22 @@ fn set(share: &ShareView) -> Form {
     )
     .says("Options apply to connected clients, too. Changing home folders or the forced identity closes all handles.")
     .asks(Input::of_options(&option_info(), &share.options()))
+}
+
+fn rename(share: &str) -> Form {
+    let body = |values: &Values<'_>| {
+        Ok(ShareRename {
+            name: values.raw("share"),
+            to: values.text("to"),
+        })
+    };
+    Form::new(
+        format!("Rename the share {share}"),
+        ("Rename", "/api/v1/shares/rename"),
+        body,
+    )
+    .warns("Clients must connect to the new name. Options, permissions and snapshots stay.")
+    .asks([Input::new("to", "New name", Kind::Required)])
 }
 
 async fn remove(api: &Api, name: &str) -> Result<Form, Failed> {

@@ -1,40 +1,34 @@
 //! The newest lines of all nodes' audit logs.
 
-use admin_api::audit::{AuditResult, Entries, Entry};
-use maud::{Markup, html};
+use admin_api::audit::{Entries, Entry};
+use maud::html;
 
-use super::{Section, date, table, text};
+use super::{Key, Listing, Section, audit_text::sentence, date, text};
 use crate::api::{Api, Failed};
 
-pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
+pub(super) async fn sections(api: &Api, listing: &Listing) -> Result<Vec<Section>, Failed> {
     api.require_operator()?;
-    let log: Entries = api.get("/api/v1/audit?all_nodes=true").await?;
+    let log: Entries = api.get("/api/v1/audit?all_nodes=true&limit=1000").await?;
+    let lines: Vec<_> = log
+        .entries
+        .iter()
+        .rev()
+        .map(|entry| [entry.time.clone(), sentence(entry), origin(entry)])
+        .collect();
+    let table = ("audit", ["Time", "Change", "From"], "The log is empty.");
+    let row = |[time, change, from]: &[String; 3]| [date(time), text(change), text(from)];
     let markup = html! {
         p .quiet { "The newest changes and refusals. " code { "holdfast audit" } " shows older ones." }
         @if !log.unanswered.is_empty() { p .bad { "The entries of " (log.unanswered.len()) " nodes are missing: they do not answer." } }
-        (table(["Time", "Who", "Request", "Result"], log.entries.iter().rev().map(row), "The log is empty."))
+        (listing.table(table, &lines, |line| line.each_ref().map(Key::text), row))
     };
-    Ok(vec![Section::new("audit", markup)])
+    Ok(vec![listing.search(), Section::new("audit", markup)])
 }
 
-fn row(entry: &Entry) -> [Markup; 4] {
-    let result = match entry.result {
-        AuditResult::Done => "done",
-        AuditResult::Forbidden => "refused",
-        AuditResult::Failed => "failed",
-    };
-    [
-        date(&entry.time),
-        html! { (entry.who) @if let Some(from) = entry.from.address { " " span .quiet { (from.ip()) } } },
-        html! {
-            (entry.route.trim_start_matches("/api/v1/"))
-            @if let Some(body) = &entry.body { " " small .quiet { (body) } }
-        },
-        text(
-            entry
-                .error
-                .as_ref()
-                .map_or_else(|| result.to_owned(), |error| format!("{result}: {error}")),
-        ),
-    ]
+fn origin(entry: &Entry) -> String {
+    let local = || format!("node {}", entry.node);
+    entry
+        .from
+        .address
+        .map_or_else(local, |from| from.ip().to_string())
 }

@@ -6,13 +6,13 @@ use admin_api::{
 };
 use maud::{Markup, html};
 
-use super::{Section, action, clock};
+use super::{Key, Listing, Section, action, clock, some_names, text};
 use crate::api::{Api, Failed};
 
 /// The page shows no more sessions.
 const SESSIONS_MAX: usize = 100;
 
-pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
+pub(super) async fn sections(api: &Api, listing: &Listing) -> Result<Vec<Section>, Failed> {
     let sessions = format!("/api/v1/sessions?limit={SESSIONS_MAX}");
     let (activity, sessions, blocks, witness) = tokio::join!(
         api.activity(),
@@ -22,59 +22,62 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     );
     let is_operator = api.is_operator();
     Ok(vec![
-        Section::new("clients", of_clients(&activity?, is_operator)),
+        listing.search(),
+        Section::new("clients", of_clients(listing, &activity?, is_operator)),
         Section::new("sessions", of_sessions(&sessions?)),
         Section::new("blocked", of_blocks(&blocks?, is_operator)),
         Section::new("witness", of_witness(&witness?, is_operator)),
     ])
 }
 
-fn of_clients(activity: &Activity, is_operator: bool) -> Markup {
+fn of_clients(listing: &Listing, activity: &Activity, is_operator: bool) -> Markup {
     let shown = activity.clients.len();
+    let columns = [
+        "Client", "Users", "At", "Sessions", "Handles", "Away", "Actions",
+    ];
+    let keys = |it: &ClientView| {
+        let [sessions, handles, away] =
+            [it.sessions, it.handles, it.away].map(|count| Key::Number(count as u64));
+        let node = it
+            .nodes
+            .first()
+            .map_or(Key::None, |node| Key::Number(*node));
+        [
+            Key::text(&it.client),
+            Key::text(it.users.join(" ")),
+            node,
+            sessions,
+            handles,
+            away,
+            Key::None,
+        ]
+    };
+    let table = ("clients", columns, "No client is connected.");
     html! {
         @if activity.clients_all > shown {
             p .quiet { "The " (shown) " clients with the most handles, of " (activity.clients_all) "." }
         }
-        @if shown == 0 {
-            p .quiet { "No client is connected." }
-        } @else {
-            table {
-                thead {
-                    tr {
-                        th { "Client" } th { "Users" } th { "At" } th { "Sessions" }
-                        th { "Handles" } th { "Away" }
-                        @if is_operator { th { "Actions" } }
-                    }
-                }
-                tbody { @for client in &activity.clients { (of_client(client, is_operator)) } }
-            }
-        }
+        (listing.table(table, &activity.clients, keys, |it| of_client(it, is_operator)))
     }
 }
 
-fn of_client(client: &ClientView, is_operator: bool) -> Markup {
+fn of_client(client: &ClientView, is_operator: bool) -> [Markup; 7] {
     let nodes: Vec<String> = client.nodes.iter().map(u64::to_string).collect();
     let address = client.client.as_str();
-    html! {
-        tr {
-            th scope="row" data-label="Client" { (address) }
-            td data-label="Users" { (client.users.join(", ")) }
-            td data-label="At" {
-                @if nodes.is_empty() { "–" } @else { "node " (nodes.join(", ")) }
-            }
-            td data-label="Sessions" { (client.sessions) }
-            td data-label="Handles" {
-                a href={ "/handles?client=" (admin_api::escaped(address)) } { (client.handles) }
-            }
-            td data-label="Away" { (client.away) }
+    [
+        text(address),
+        some_names(&client.users),
+        html! { @if nodes.is_empty() { "–" } @else { "node " (nodes.join(", ")) } },
+        text(client.sessions),
+        html! { a href={ "/handles?client=" (admin_api::escaped(address)) } { (client.handles) } },
+        text(client.away),
+        html! {
             @if is_operator {
-                td data-label="Actions" {
-                    (action("log-off", &[("client", address)], "Close sessions …")) " "
-                    (action("block", &[("client", address)], "Block …"))
-                }
+                (action("log-off", &[("client", address)], "Close sessions …")) " "
+                (action("block", &[("client", address)], "Block …"))
             }
-        }
-    }
+        },
+    ]
 }
 
 fn of_sessions(sessions: &[SessionView]) -> Markup {

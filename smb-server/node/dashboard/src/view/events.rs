@@ -3,41 +3,43 @@
 use admin_api::events::RecentEvent;
 use maud::{Markup, html};
 
-use super::{Section, clock};
+use super::{Key, Listing, Section, clock, link};
 use crate::api::{Api, Failed};
 
-pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
+const COLUMNS: [&str; 3] = ["Time", "Event", "What"];
+const NONE: &str = "No events since this node was started.";
+
+pub(super) async fn sections(api: &Api, listing: &Listing) -> Result<Vec<Section>, Failed> {
     let events: Vec<RecentEvent> = api.get("/api/v1/events/recent").await?;
+    let keys = |it: &RecentEvent| [&it.time, &it.event.kind, &it.event.text].map(Key::text);
     let markup = html! {
         p .quiet {
             "The last events that this node has seen since it was started. "
             code { "holdfast events --follow" } " shows all of them."
         }
-        (table(&events))
+        (listing.table(("events", COLUMNS, NONE), &events, keys, |it| row(api, it)))
     };
-    Ok(vec![Section::new("events", markup)])
+    Ok(vec![listing.search(), Section::new("events", markup)])
 }
 
-pub(super) fn table(events: &[RecentEvent]) -> Markup {
-    html! {
-        @if events.is_empty() {
-            p .quiet { "No events since this node was started." }
-        } @else {
-            table {
-                thead { tr { th { "Time" } th { "Event" } th { "What" } } }
-                tbody {
-                    @for recent in events {
-                        tr {
-                            td data-label="Time" { (clock(&recent.time)) }
-                            td data-label="Event" {
-                                (recent.event.kind.replace('_', " "))
-                                @if recent.count > 1 { " ×" (recent.count) }
-                            }
-                            td data-label="What" { (recent.event.text) }
-                        }
-                    }
-                }
-            }
-        }
-    }
+pub(super) fn table(api: &Api, events: &[RecentEvent]) -> Markup {
+    super::table(COLUMNS, events.iter().map(|it| row(api, it)), NONE)
+}
+
+fn row(api: &Api, recent: &RecentEvent) -> [Markup; 3] {
+    let event = &recent.event;
+    // Only the audit log knows the operator.
+    let search = match event.kind.as_str() {
+        "share_changed" => event.share_name.as_deref(),
+        "user_changed" | "group_changed" | "settings_changed" => event.kind.split('_').next(),
+        _ => None,
+    };
+    let who = search
+        .filter(|_| api.is_operator())
+        .map(|search| link("/audit", &[("q", search)], "By whom?"));
+    [
+        clock(&recent.time),
+        html! { (event.kind.replace('_', " ")) @if recent.count > 1 { " ×" (recent.count) } },
+        html! { (event.text) @if let Some(who) = who { " " (who) } },
+    ]
 }

@@ -2,10 +2,13 @@
 
 mod addresses;
 mod audit;
+mod audit_text;
 mod clients;
 mod events;
 mod failovers;
+mod file_audit;
 mod handles;
+mod listing;
 mod load;
 mod overview;
 mod settings;
@@ -19,6 +22,7 @@ use admin_api::{escaped, in_use::Filter, top::TopOrder};
 use axum::{extract::Query, http::Uri};
 use maud::{Markup, html};
 
+use self::listing::{Key, Listing};
 use crate::{
     Fields,
     api::{Api, Failed},
@@ -40,18 +44,19 @@ impl Section {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum View {
     Overview,
-    Clients,
+    Clients(Listing),
     Handles(Filter),
-    Events,
+    Events(Listing),
     Failovers,
     Load { is_cluster: bool },
     Top(TopOrder),
-    Shares,
+    Shares(Listing),
     Share(String),
-    Users,
+    Users(Listing),
     Addresses,
     Settings,
-    Audit,
+    Audit(Listing),
+    FileAudit(Fields),
 }
 
 impl View {
@@ -59,9 +64,9 @@ impl View {
     pub(crate) fn of(path: &str, fields: &Fields) -> Option<Self> {
         Some(match path {
             "/" => Self::Overview,
-            "/clients" => Self::Clients,
+            "/clients" => Self::Clients(Listing::of(fields)),
             "/handles" => Self::Handles(filter_of(fields)),
-            "/events" => Self::Events,
+            "/events" => Self::Events(Listing::of(fields)),
             "/failovers" => Self::Failovers,
             "/load" => Self::Load {
                 is_cluster: !fields.contains_key("here"),
@@ -71,12 +76,13 @@ impl View {
                 let chosen = top::ORDERS.iter().find(|(_, word, _)| is_chosen(word));
                 Self::Top(chosen.map(|(order, ..)| *order).unwrap_or_default())
             }
-            "/shares" => Self::Shares,
+            "/shares" => Self::Shares(Listing::of(fields)),
             "/share" => Self::Share(fields.get("name")?.clone()),
-            "/users" => Self::Users,
+            "/users" => Self::Users(Listing::of(fields)),
             "/addresses" => Self::Addresses,
             "/settings" => Self::Settings,
-            "/audit" => Self::Audit,
+            "/audit" => Self::Audit(Listing::of(fields)),
+            "/file-audit" => Self::FileAudit(fields.clone()),
             _ => return None,
         })
     }
@@ -93,24 +99,25 @@ impl View {
     pub(crate) fn is_live(&self) -> bool {
         !matches!(
             self,
-            Self::Share(_) | Self::Users | Self::Settings | Self::Audit
+            Self::Share(_) | Self::Users(_) | Self::Settings | Self::Audit(_) | Self::FileAudit(_)
         )
     }
 
     pub(crate) fn path(&self) -> &'static str {
         match self {
             Self::Overview => "/",
-            Self::Clients => "/clients",
+            Self::Clients(_) => "/clients",
             Self::Handles(_) => "/handles",
-            Self::Events => "/events",
+            Self::Events(_) => "/events",
             Self::Failovers => "/failovers",
             Self::Load { .. } => "/load",
             Self::Top(_) => "/top",
-            Self::Shares | Self::Share(_) => "/shares",
-            Self::Users => "/users",
+            Self::Shares(_) | Self::Share(_) => "/shares",
+            Self::Users(_) => "/users",
             Self::Addresses => "/addresses",
             Self::Settings => "/settings",
-            Self::Audit => "/audit",
+            Self::Audit(_) => "/audit",
+            Self::FileAudit(_) => "/file-audit",
         }
     }
 
@@ -120,6 +127,9 @@ impl View {
             Self::Handles(filter) => filter.applied_to(self.path()),
             Self::Load { is_cluster: false } => "/load?here=true".to_owned(),
             Self::Top(order) => format!("/top{}", top::query(*order)),
+            Self::Shares(listing) | Self::Events(listing) | Self::Clients(listing) => {
+                self.path().to_owned() + &listing.query(&[])
+            }
             _ => self.path().to_owned(),
         }
     }
@@ -138,18 +148,19 @@ impl View {
     pub(crate) async fn sections(&self, api: &Api) -> Result<Vec<Section>, Failed> {
         match self {
             Self::Overview => overview::sections(api).await,
-            Self::Clients => clients::sections(api).await,
+            Self::Clients(listing) => clients::sections(api, listing).await,
             Self::Handles(filter) => handles::sections(api, filter).await,
-            Self::Events => events::sections(api).await,
+            Self::Events(listing) => events::sections(api, listing).await,
             Self::Failovers => failovers::sections(api).await,
             Self::Load { is_cluster } => load::sections(api, *is_cluster).await,
             Self::Top(order) => top::sections(api, *order).await,
-            Self::Shares => shares::list(api).await,
+            Self::Shares(listing) => shares::list(api, listing).await,
             Self::Share(name) => shares::one(api, name).await,
-            Self::Users => users::sections(api).await,
+            Self::Users(listing) => users::sections(api, listing).await,
             Self::Addresses => addresses::sections(api).await,
             Self::Settings => settings::sections(api).await,
-            Self::Audit => audit::sections(api).await,
+            Self::Audit(listing) => audit::sections(api, listing).await,
+            Self::FileAudit(fields) => file_audit::sections(api, fields).await,
         }
     }
 }
@@ -200,13 +211,23 @@ fn table<const N: usize>(
     rows: impl IntoIterator<Item = [Markup; N]>,
     if_empty: &str,
 ) -> Markup {
+    table_with_headings(columns, |at| text(columns[at]), rows, if_empty)
+}
+
+/// A [`table`] whose headings are more than the names of its columns.
+fn table_with_headings<const N: usize>(
+    columns: [&str; N],
+    heading: impl Fn(usize) -> Markup,
+    rows: impl IntoIterator<Item = [Markup; N]>,
+    if_empty: &str,
+) -> Markup {
     let rows: Vec<[Markup; N]> = rows.into_iter().collect();
     let is_shown = |at: usize| rows.iter().any(|row| !row[at].0.is_empty());
     let shown: Vec<usize> = (0..N).filter(|at| is_shown(*at)).collect();
     html! {
         @if rows.is_empty() { p .quiet { (if_empty) } } @else {
             table {
-                thead { tr { @for at in &shown { th { (columns[*at]) } } } }
+                thead { tr { @for at in &shown { th { (heading(*at)) } } } }
                 tbody {
                     @for row in &rows {
                         tr {
@@ -233,6 +254,15 @@ fn option_rows(all: &[OptionInfo], values: &[(&str, OptionValue)]) -> Vec<[Marku
         Some([text(info.label), text(value)])
     };
     all.iter().filter_map(row).collect()
+}
+
+/// Names with commas; of a long list only the first ones.
+fn some_names(names: &[String]) -> Markup {
+    let (first, more) = names.split_at(names.len().min(10));
+    html! {
+        (first.join(", "))
+        @if !more.is_empty() { details { summary { "and " (more.len()) " more" } (more.join(", ")) } }
+    }
 }
 
 /// The time of a day, of a date and time in RFC 3339. The script shows it in local time.

@@ -1,5 +1,7 @@
 //! Everything at one look.
 
+use std::{cmp::Reverse, collections::BTreeSet};
+
 use admin_api::{
     events::RecentEvent,
     in_use::{Activity, ShareUse},
@@ -16,6 +18,8 @@ use crate::{
 
 /// Events that are shown here.
 const EVENTS: usize = 8;
+/// Shares that are shown here.
+const SHARES: usize = 20;
 
 pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     let (status, nodes, activity, recent) = tokio::join!(
@@ -36,7 +40,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
         Section::new("waits", handles::waits(&nodes, is_operator)),
         Section::new(
             "events",
-            html! { h2 { "Last events" } (events::table(&recent)) },
+            html! { h2 { "Last events" } (events::table(api, &recent)) },
         ),
     ])
 }
@@ -155,8 +159,22 @@ fn of_shares(
     is_operator: bool,
 ) -> Markup {
     let has_owners = activity.shares.iter().any(|share| share.owner.is_some());
+    let mut shown: Vec<&ShareUse> = activity.shares.iter().collect();
+    if shown.len() > SHARES {
+        let troubled: BTreeSet<_> = status.troubles.iter().map(|it| &it.share).collect();
+        shown.sort_by_key(|it| {
+            Reverse((troubled.contains(&it.share), it.owner.is_some(), it.handles))
+        });
+        shown.truncate(SHARES);
+    }
     html! {
         h2 { "Shares" }
+        @if shown.len() < activity.shares.len() {
+            p .quiet {
+                "Shares with problems, asymmetric shares and the busiest come first. "
+                a href="/shares" { "All " (activity.shares.len()) " shares" }
+            }
+        }
         @if activity.shares.is_empty() {
             p .quiet { "There are no shares. " @if is_operator { (edit("share-add", &[], "Add a share …")) } }
         } @else {
@@ -170,7 +188,7 @@ fn of_shares(
                     }
                 }
                 tbody {
-                    @for share in &activity.shares {
+                    @for share in shown {
                         (of_share(share, status, nodes, (has_owners, is_operator)))
                     }
                 }

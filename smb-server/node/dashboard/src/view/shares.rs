@@ -6,11 +6,12 @@ use admin_api::{
     quotas::{QuotaView, QuotasView},
     shares::{EntryView, ShareView, option_info},
     snapshots::{ShareSnapshotsView, SnapshotView},
+    tokens::CallerView,
 };
 use axum::http::StatusCode;
 use maud::{Markup, html};
 
-use super::{Section, bytes, date, offer, option_rows, table, text};
+use super::{Key, Listing, Section, bytes, date, offer, option_rows, table, text};
 use crate::api::{Api, Failed};
 
 /// The page of a share.
@@ -49,7 +50,12 @@ pub(super) fn used(space: Option<&ShareSpace>) -> Markup {
     }
 }
 
-pub(super) async fn list(api: &Api) -> Result<Vec<Section>, Failed> {
+fn unc_path(cluster: &str, share: &ShareView) -> String {
+    format!(r"\\{cluster}\{}", share.name)
+}
+
+pub(super) async fn list(api: &Api, listing: &Listing) -> Result<Vec<Section>, Failed> {
+    let cluster = api.get::<CallerView>("/api/v1/caller").await?.net_name;
     let shares: Vec<ShareView> = api.get("/api/v1/shares").await?;
     let row = |share: &ShareView| {
         let tags = [
@@ -62,6 +68,7 @@ pub(super) async fn list(api: &Api) -> Result<Vec<Section>, Failed> {
                 a href=(address(&share.name)) { (share.name) }
                 @for (_, tag) in tags.iter().filter(|(is, _)| *is) { " " span .tag { (tag) } }
             },
+            text(unc_path(&cluster, share)),
             text(&share.path),
             used(share.space.as_ref()),
             text(
@@ -73,11 +80,24 @@ pub(super) async fn list(api: &Api) -> Result<Vec<Section>, Failed> {
             text(&share.comment),
         ]
     };
+    let keys = |it: &ShareView| {
+        let space =
+            |of: fn(&ShareSpace) -> u64| it.space.as_ref().map(of).map_or(Key::None, Key::Number);
+        [
+            Key::text(&it.name),
+            Key::text(unc_path(&cluster, it)),
+            Key::text(&it.path),
+            space(ShareSpace::used_percent),
+            space(|it| it.free_bytes),
+            Key::text(&it.comment),
+        ]
+    };
+    let columns = ["Share", "UNC path", "Directory", "Used", "Free", "Comment"];
     let markup = html! {
         p { (offer(api, "share-add", &[], "Add a share …")) }
-        (table(["Share", "Directory", "Used", "Free", "Comment"], shares.iter().map(row), "There is no share."))
+        (listing.table(("shares", columns, "There is no share."), &shares, keys, row))
     };
-    Ok(vec![Section::new("shares", markup)])
+    Ok(vec![listing.search(), Section::new("shares", markup)])
 }
 
 pub(super) async fn one(api: &Api, name: &str) -> Result<Vec<Section>, Failed> {
@@ -102,11 +122,16 @@ fn options(api: &Api, share: &ShareView) -> Markup {
     let chosen: Vec<_> = chosen.map(|(option, _)| option).collect();
     let rows = option_rows(&option_info(), &chosen);
     html! {
+        p { code { (unc_path(api.net_name(), share)) } }
         p { (used(share.space.as_ref())) }
         @for trouble in &share.troubles { p .bad { "Node " (trouble.node) ": " (trouble.text) } }
         h2 { "Options" }
         (table(["Option", "Value"], rows, ""))
-        p { (offer(api, "share-set", &of, "Change options …")) (offer(api, "share-remove", &of, "Remove the share …")) }
+        p {
+            (offer(api, "share-set", &of, "Change options …"))
+            (offer(api, "share-rename", &of, "Rename …"))
+            (offer(api, "share-remove", &of, "Remove the share …"))
+        }
     }
 }
 

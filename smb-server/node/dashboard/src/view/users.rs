@@ -3,38 +3,68 @@
 use admin_api::{groups::GroupView, users::UserView};
 use maud::{Markup, html};
 
-use super::{Section, offer, table, text};
+use super::{Key, Listing, Section, offer, some_names, text};
 use crate::api::{Api, Failed};
 
-pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
+pub(super) async fn sections(api: &Api, listing: &Listing) -> Result<Vec<Section>, Failed> {
     let users: Vec<UserView> = api.get("/api/v1/users").await?;
     let groups: Vec<GroupView> = api.get("/api/v1/groups").await?;
-    let (users, groups) = (
-        users.iter().map(|one| user(api, one)),
-        groups.iter().map(|one| group(api, one)),
+    let table = (
+        "users",
+        ["User", "State", "Groups", "Actions"],
+        "There is no user.",
     );
+    let keys = |it: &UserView| {
+        [
+            Key::text(&it.name),
+            Key::text(state_of(it).0),
+            Key::text(it.groups.join(" ")),
+            Key::None,
+        ]
+    };
+    let users = listing.table(table, &users, keys, |it| user(api, it));
+    let table = (
+        "groups",
+        ["Group", "Members", "Comment", "Actions"],
+        "There is no group.",
+    );
+    let keys = |it: &GroupView| {
+        [
+            Key::text(&it.name),
+            Key::text(it.members.join(" ")),
+            Key::text(&it.comment),
+            Key::None,
+        ]
+    };
+    let groups = listing.table(table, &groups, keys, |it| group(api, it));
     let users = html! {
         p { (offer(api, "user-add", &[], "Add a user …")) }
-        (table(["User", "State", "Groups", "Actions"], users, "There is no user."))
+        (users)
     };
     let groups = html! {
         h2 { "Groups" }
         p { (offer(api, "group-add", &[], "Add a group …")) }
-        (table(["Group", "Members", "Comment", "Actions"], groups, "There is no group."))
+        (groups)
     };
     Ok(vec![
+        listing.search(),
         Section::new("users", users),
         Section::new("groups", groups),
     ])
 }
 
-fn user(api: &Api, user: &UserView) -> [Markup; 4] {
-    let of = [("user", user.name.as_str())];
-    let (state, form, action) = match (user.disabled, user.locked_out) {
+/// A user's state, with the form that changes it and the text of its link.
+fn state_of(user: &UserView) -> (&'static str, &'static str, &'static str) {
+    match (user.disabled, user.locked_out) {
         (true, _) => ("disabled", "user-enable", "Enable …"),
         (false, true) => ("locked out", "user-unlock", "Unlock …"),
         (false, false) => ("enabled", "user-disable", "Disable …"),
-    };
+    }
+}
+
+fn user(api: &Api, user: &UserView) -> [Markup; 4] {
+    let of = [("user", user.name.as_str())];
+    let (state, form, action) = state_of(user);
     let actions = html! {
         (offer(api, "user-password", &of, "Set password …"))
         (offer(api, form, &of, action))
@@ -43,7 +73,7 @@ fn user(api: &Api, user: &UserView) -> [Markup; 4] {
     [
         text(&user.name),
         text(state),
-        text(user.groups.join(", ")),
+        some_names(&user.groups),
         actions,
     ]
 }
@@ -57,7 +87,7 @@ fn group(api: &Api, group: &GroupView) -> [Markup; 4] {
     };
     [
         text(&group.name),
-        text(group.members.join(", ")),
+        some_names(&group.members),
         text(&group.comment),
         actions,
     ]
