@@ -80,3 +80,39 @@ async fn cached_writes_arrive_before_a_local_read(cluster: &Cluster, root: &std:
     tree.acknowledge_lease(ack).await.unwrap();
     assert_eq!(program.await.unwrap(), b"cached");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handle_outlasts_the_kernel_lock_of_its_frozen_node() {
+    let cluster = start("127.0.145").await;
+    let root = share(&cluster, "both", "ca=on shared-use=on").await;
+    let options = MountOptions::new(
+        cluster.endpoints(),
+        &cluster.net_name,
+        "both",
+        cluster.identity(),
+    );
+    let mount = Mount::connect(options, 0, Timeline::default())
+        .await
+        .unwrap();
+    let timeout = std::time::Duration::from_secs(10);
+    let file = PersistentFile::open(
+        &mount,
+        OpenPlan {
+            timeout,
+            ..OpenPlan::read_write("db")
+        },
+    )
+    .await
+    .unwrap();
+    file.lock(LOCK).await.unwrap();
+    cluster.signal(0, rustix::process::Signal::STOP).unwrap();
+    let mut write = std::pin::pin!(file.write(0, Bytes::from_static(b"x")));
+    // The lock cannot be told from a local program's, so the client is told to retry.
+    assert!(tokio::time::timeout(2 * timeout, &mut write).await.is_err());
+    // As a fence does.
+    cluster.kill(0).unwrap();
+    write.await.unwrap();
+    let local = File::options().write(true).open(root.join("db")).unwrap();
+    assert!(fcntl_lock(&local, FlockOperation::NonBlockingLockExclusive).is_err());
+    cluster.stop().await.unwrap();
+}
