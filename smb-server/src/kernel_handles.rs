@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use persistence_model::{Command, KERNEL_HANDLE_LEVEL, KernelHandle, OpenId};
+use persistence_model::{Command, KernelHandle, OpenId, level};
 use tokio::time::Instant;
 
 use crate::{
@@ -80,7 +80,7 @@ fn take_due(server: &Server) -> Option<Vec<OpenId>> {
 fn lacks(server: &Server, open: OpenId) -> bool {
     server.open(open).is_some()
         && (server.store).with_state(|state| {
-            state.level() >= KERNEL_HANDLE_LEVEL && state.lacks_kernel_handle(open)
+            state.level() >= level::KERNEL_HANDLE && state.lacks_kernel_handle(open)
         })
 }
 

@@ -18,6 +18,7 @@ mod effects;
 pub mod event;
 pub mod id;
 mod invariant;
+pub mod level;
 pub mod outcome;
 pub mod record;
 mod restore;
@@ -25,8 +26,8 @@ pub mod state;
 
 pub use class::Class;
 pub use command::cached_writes::WritesReport;
-pub use command::configure::{CONFIGURE_LEVEL, ConfigCommand};
-pub use command::share_definition::{SHARE_DEFINITION_LEVEL, ShareConfig, ShareDefinition};
+pub use command::configure::ConfigCommand;
+pub use command::share_definition::{ShareConfig, ShareDefinition};
 pub use command::volume::VolumeCommand;
 pub use command::{
     AddressCommand, Barrier, BreakTarget, Command, DisconnectReason, FenceCommand, Flush,
@@ -44,9 +45,8 @@ pub use outcome::{Applied, DurableGrant, Grant, LeaseGrant, Outcome, Rejection};
 pub use record::block::client_ip;
 pub use record::cached_writes::{CachedWrites, WriteCache, WriteState};
 pub use record::cluster_options::{NegotiateOffer, RemovedShare};
-pub use record::kernel_handle::{KERNEL_HANDLE_LEVEL, KernelHandle};
-pub use record::share_options::THICK_PROVISIONING_LEVEL;
-pub use record::share_volume::{ShareVolume, VOLUME_OWNER_LEVEL, VolumeOwnership, VolumeRefusal};
+pub use record::kernel_handle::KernelHandle;
+pub use record::share_volume::{ShareVolume, VolumeOwnership, VolumeRefusal};
 pub use record::{
     AddressFinding, AddressHolder, AdminRole, AdminToken, AppInstance, Audited, Away,
     ByteRangeLock, CEPH_FENCE, CEPHFS_SNAPSHOTS_KEPT, CephSession, ClientBlock, Cluster,

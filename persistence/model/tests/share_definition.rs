@@ -126,7 +126,7 @@ fn every_step_of_an_older_cluster_stays_within_the_old_or_the_new_share() {
         let reset = change(&w, |config| config.clone_from(&before));
         assert_eq!(w.run(reset), Outcome::Done);
         for step in after.steps_from(CA, &before) {
-            assert!(step.format() < SHARE_DEFINITION_LEVEL);
+            assert!(step.format() < level::SHARE_DEFINITION);
             assert_eq!(w.run(step), Outcome::Done);
             let now = allowed(&w.state.share_config(CA).unwrap());
             let is_within = |end| now.iter().zip(allowed(end)).all(|(now, end)| end || !now);
@@ -141,7 +141,7 @@ fn the_bytes_of_definitions_stay() {
     let (mut w, mut lines) = (World::new(), String::new());
     let hidden = change(&w, |config| _ = config.options.insert(ShareOption::Hidden));
     for command in [hidden, add(&[ShareOption::HomeFolders, veto("*.exe")])] {
-        assert_eq!(command.format(), SHARE_DEFINITION_LEVEL);
+        assert_eq!(command.format(), level::SHARE_DEFINITION);
         lines += &format!("{}\n", hex::encode(codec::encode_command(&command)));
         assert!(!matches!(w.run(command), Outcome::Rejected(_)));
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use persistence_model::{Incarnation, NodeId};
+use persistence_model::{Incarnation, NodeId, level};
 use raftstore::{Leader, Passed, Point};
 
 use crate::barrier::propose::Proposer;
@@ -20,8 +20,6 @@ use crate::peer::rpc::Answer;
 
 /// Longest wait for the entry that takes authority.
 const TAKE_MAX: Duration = Duration::from_secs(2);
-/// Below this format level, nodes of releases with a longer default lease may be members.
-const SHORT_LEASE_LEVEL: u16 = 7;
 /// The default lease of those releases.
 const EARLIER_LEASE_MS: u64 = 2000;
 
@@ -90,7 +88,7 @@ impl LeaseGrantor {
                 let (lease_ms, margin_ms) = (ms(node.config.lease), ms(node.config.margin));
                 let mut table = LeaseTable::new(index, lease_ms, margin_ms, node.now_ms());
                 let may_have_old_nodes = node.with_state(|state| {
-                    state.cluster().is_some() && state.level() < SHORT_LEASE_LEVEL
+                    state.cluster().is_some() && state.level() < level::SHORT_LEASE
                 });
                 if may_have_old_nodes {
                     table.respect_earlier_leases(node.now_ms().saturating_add(EARLIER_LEASE_MS));

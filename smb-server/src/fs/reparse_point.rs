@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use persistence_model::level;
 use smb_proto::fsctl::reparse_point::{ReparseBuffer, ReparseData, TAG_MOUNT_POINT, TAG_SYMLINK};
 use smb_types::NtStatus;
 
@@ -17,8 +18,6 @@ use crate::{
     access::Privileges, blocking::blocking, error::Refusal, state::Open, store::StoreExt as _,
 };
 
-/// Nodes below this format level would take one for an empty file.
-const LEVEL: u16 = 5;
 pub(crate) const NONE: Refusal = Refusal::new(NtStatus::NOT_A_REPARSE_POINT, "no reparse point");
 const INVALID: Refusal = Refusal::new(
     NtStatus::IO_REPARSE_DATA_INVALID,
@@ -51,7 +50,7 @@ fn check_new(
     new: &ReparseBuffer<'_>,
     input: &[u8],
 ) -> Result<(), Refusal> {
-    if caller.server().store.with_state(|state| state.level()) < LEVEL {
+    if caller.server().store.with_state(|state| state.level()) < level::REPARSE_POINTS {
         return Err(NOT_OFFERED);
     }
     let is_valid = match new.tag {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use persistence_model::{
     Rejection, Share, ShareId, Snapshot, SnapshotCommand, SnapshotContent, SnapshotMethod,
-    SnapshotOrigin, SnapshotState, State,
+    SnapshotOrigin, SnapshotState, State, level,
 };
 use smb_backend::SnapshotProgress;
 use tokio::task::JoinHandle;
@@ -17,8 +17,6 @@ use crate::{Server, StoreExt as _, clock::random};
 pub const CACHE_WAIT: Duration = Duration::from_secs(10);
 /// For a question to the file system.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
-/// The format level from which all nodes read writable layers and clones.
-const WRITABLE_LEVEL: u16 = 6;
 /// The records keep no more of a snapshot.
 const FLAWS_MAX: usize = 10;
 
@@ -73,7 +71,7 @@ pub(crate) async fn check_backup(
     let method = method_of(server, share).await?;
     let is_new_format =
         is_written && matches!(method, SnapshotMethod::Cephfs | SnapshotMethod::Zfs);
-    if is_new_format && server.store.with_state(State::level) < WRITABLE_LEVEL {
+    if is_new_format && server.store.with_state(State::level) < level::WRITABLE {
         return Err(SnapshotError::Unavailable(
             "auto-recovery on CephFS and ZFS needs this version at every node: finish the upgrade"
                 .to_owned(),

@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use persistence_model::{
     Command, Outcome, Rejection, Share, ShareId, SnapshotCommand, SnapshotContent, SnapshotMethod,
+    level,
 };
 use smb_backend::SnapshotProgress;
 use tokio::sync::Notify;
@@ -26,7 +27,7 @@ pub use token::{token, typed_time};
 pub use upkeep::{is_caretaker, run};
 
 /// The format level that has their records.
-pub const LEVEL: u16 = 5;
+pub const LEVEL: u16 = level::SNAPSHOTS;
 /// For walks of deep trees.
 const STACK_BYTES: usize = 32 << 20;
 

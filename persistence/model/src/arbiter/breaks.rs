@@ -7,10 +7,10 @@ use smb_types::{LeaseState, OplockLevel};
 use crate::arbiter::close;
 use crate::class::Class;
 use crate::command::IoKind;
-use crate::command::rename::STEADY_CREATES_LEVEL;
 use crate::effects::Effects;
 use crate::event::{BreakFailure, Event};
 use crate::id::{FileKey, LeaseId, LogTime, NodeId, OpenId};
+use crate::level;
 use crate::record::{Durability, Lease, Open, Oplock};
 use crate::state::State;
 
@@ -122,7 +122,7 @@ fn would_undo(state: &State, open: &Open, kind: IoKind) -> bool {
     matches!(kind, IoKind::Write | IoKind::SetSize | IoKind::ZeroData)
         && open.request.as_ref().is_some_and(|it| it.overwrites)
         && open.class == Class::Persistent
-        && state.level() >= STEADY_CREATES_LEVEL
+        && state.level() >= level::STEADY_CREATES
 }
 
 /// Breaks what an operation makes untrue for others; tells whether the operation has to wait.

@@ -8,6 +8,7 @@ use crate::arbiter::{close, share_mode};
 use crate::command::{OpenRequest, RequestedOplock, stream_rename};
 use crate::effects::Effects;
 use crate::id::{FileKey, LeaseId, OpenId};
+use crate::level;
 use crate::record::open::{LEASE_STAT_ACCESS, OPLOCK_STAT_ACCESS};
 use crate::record::{Durability, Open, OpenState};
 use crate::state::State;
@@ -179,9 +180,6 @@ fn others(state: &State, key: FileKey, own: Option<OpenId>) -> impl Iterator<Ite
         .chain(state.opens_beside(key))
 }
 
-/// From this format level on, a disconnected open is protected by all locks under its lease.
-const LOCKS_OF_LEASE_LEVEL: u16 = 7;
-
 /// A persistent open whose client is away must be found as it was left.
 // MS-SMB2 3.3.5.9
 // Without H its client may come back at any time and rely on everything: newcomers try later. With
@@ -223,7 +221,7 @@ fn meet_disconnected(
         // windows: the locks of another handle of the lease count, too.
         let is_locked = || {
             let lease = o.lease.and_then(|id| state.lease(&key, id));
-            let lease = lease.filter(|_| state.level() >= LOCKS_OF_LEASE_LEVEL);
+            let lease = lease.filter(|_| state.level() >= level::LOCKS_OF_LEASE);
             let ids = lease.into_iter().flat_map(|lease| &lease.opens);
             ids.chain([&o.id])
                 .any(|id| state.open(*id).is_some_and(|it| !it.locks.is_empty()))

@@ -9,12 +9,10 @@ use crate::class::Class;
 use crate::effects::{CommandResult, Effects, refuse};
 use crate::event::Event;
 use crate::id::{OpenId, SessionId};
+use crate::level;
 use crate::outcome::Outcome;
 use crate::record::{CachedWrites, Open, Owner, WriteCache, WriteState};
 use crate::state::{RecordKey, State};
-
-/// The format level from which on the records know about cached writes.
-pub(crate) const CACHED_WRITES_LEVEL: u16 = 7;
 
 /// A statement about the writes that one session has made through an open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -153,7 +151,9 @@ impl State {
             Some(writes) => writes.clone(),
             None => CachedWrites {
                 open: id,
-                writer: open.owner.filter(|_| self.level() >= CACHED_WRITES_LEVEL)?,
+                writer: open
+                    .owner
+                    .filter(|_| self.level() >= level::CACHED_WRITES)?,
                 report: 0,
                 state: WriteState::Unsynced,
                 cache: None,

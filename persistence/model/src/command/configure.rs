@@ -10,9 +10,6 @@ use crate::id::NodeId;
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 
-/// The format level of [`Command::Configure`].
-pub const CONFIGURE_LEVEL: u16 = 7;
-
 /// A change of the configuration. The position is part of the format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]

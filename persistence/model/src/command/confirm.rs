@@ -10,12 +10,10 @@ use crate::command::{OpenRequest, claim, open};
 use crate::effects::{CommandResult, Effects, owned, refuse};
 use crate::event::Event;
 use crate::id::{FileKey, Incarnation, OpenId};
+use crate::level;
 use crate::outcome::Outcome;
 use crate::record::{Link, Open, OpenState};
 use crate::state::State;
-
-/// From this format level on, AbortOpen also takes back an open with delete-on-close.
-const WITHDRAWN_OPENS_LEVEL: u16 = 7;
 
 /// The reservation, if this incarnation made it (its session may have ended since).
 fn reservation(
@@ -105,7 +103,7 @@ impl State {
     #[must_use]
     pub fn is_withdrawn_by_abort(&self, id: OpenId) -> bool {
         let deletes = |open: &Open| open.state == OpenState::Open && open.delete_on_close;
-        self.level() >= WITHDRAWN_OPENS_LEVEL && self.open(id).is_some_and(deletes)
+        self.level() >= level::WITHDRAWN_OPENS && self.open(id).is_some_and(deletes)
     }
 }
 

@@ -2,13 +2,8 @@
 
 use super::{Command, FenceCommand};
 use crate::codec::FORMAT_VERSION;
-use crate::record::{ClusterOption, ShareOption, THICK_PROVISIONING_LEVEL};
-use crate::state::negotiate_offer::KEPT_OFFERS_LEVEL;
-
-/// The format level from which nodes record the addresses of their CephFS mounts.
-const MOUNT_ADDRESSES_LEVEL: u16 = 7;
-/// The format level from which named pipes can be closed to QUIC clients.
-const QUIC_PIPES_LEVEL: u16 = 7;
+use crate::level;
+use crate::record::{ClusterOption, ShareOption};
 
 impl Command {
     /// The format in which it is written. Programs that know only lower ones do not understand it:
@@ -16,26 +11,28 @@ impl Command {
     #[must_use]
     pub const fn format(&self) -> u16 {
         match self {
-            Self::DateNote(_) => 2,
-            Self::Delegate { .. } | Self::BringOpens { .. } | Self::Consented { .. } => 3,
-            Self::Address(_) => 4,
-            Self::Snapshot(..) | Self::Shadow(..) => 5,
-            Self::Fence(FenceCommand::Addresses { .. }) => MOUNT_ADDRESSES_LEVEL,
-            Self::ShareOptionSet(_, ShareOption::ThickProvisioning, _) => THICK_PROVISIONING_LEVEL,
-            Self::ClusterOptionSet(ClusterOption::QuicPipes(_), _) => QUIC_PIPES_LEVEL,
-            Self::ClusterOptionSet(option, _) if !option.is_setting() => KEPT_OFFERS_LEVEL,
+            Self::DateNote(_) => level::DATES,
+            Self::Delegate { .. } | Self::BringOpens { .. } | Self::Consented { .. } => {
+                level::DELEGATIONS
+            }
+            Self::Address(_) => level::FLOATING_IPS,
+            Self::Snapshot(..) | Self::Shadow(..) => level::SNAPSHOTS,
+            Self::Fence(FenceCommand::Addresses { .. }) => level::MOUNT_ADDRESSES,
+            Self::ShareOptionSet(_, ShareOption::ThickProvisioning, _) => level::THICK_PROVISIONING,
+            Self::ClusterOptionSet(ClusterOption::QuicPipes(_), _) => level::QUIC_PIPES,
+            Self::ClusterOptionSet(option, _) if !option.is_setting() => level::KEPT_OFFERS,
             Self::Fence(_)
             | Self::ReclaimWaits(..)
             | Self::ShareOptionSet(..)
             | Self::ClusterOptionSet(..)
             | Self::Flush(_)
             | Self::ClusterKeyCreate(_)
-            | Self::StreamRenamed { .. } => 6,
-            Self::ReportWrites(_) => super::cached_writes::CACHED_WRITES_LEVEL,
-            Self::RecordKernelHandles(_) => crate::record::KERNEL_HANDLE_LEVEL,
-            Self::Volume(..) => crate::record::VOLUME_OWNER_LEVEL,
-            Self::ShareDefine(_) => super::share_definition::SHARE_DEFINITION_LEVEL,
-            Self::Configure(_) => super::configure::CONFIGURE_LEVEL,
+            | Self::StreamRenamed { .. } => level::OPTIONS_AND_FENCES,
+            Self::ReportWrites(_) => level::CACHED_WRITES,
+            Self::RecordKernelHandles(_) => level::KERNEL_HANDLE,
+            Self::Volume(..) => level::VOLUME_OWNER,
+            Self::ShareDefine(_) => level::SHARE_DEFINITION,
+            Self::Configure(_) => level::CONFIGURE,
             _ => FORMAT_VERSION,
         }
     }

@@ -4,11 +4,9 @@
 use crate::arbiter::close::goes_with_its_node;
 use crate::effects::Effects;
 use crate::event::Event;
+use crate::level;
 use crate::record::{Open, OpenState, Owner};
 use crate::state::State;
-
-/// The format level from which announcements are passed on.
-pub(super) const LEVEL: u16 = 7;
 
 /// Passes the announcement of a removed open on, with its claim of the new name.
 pub(crate) fn pass_on(state: &mut State, fx: &mut Effects, ended: &Open) {
@@ -16,7 +14,7 @@ pub(crate) fn pass_on(state: &mut State, fx: &mut Effects, ended: &Open) {
         return;
     };
     let is_of_stream = file != file.unnamed() || new.contains(':');
-    if state.level() < LEVEL || is_of_stream {
+    if state.level() < level::INTERRUPTED_RENAMES || is_of_stream {
         return;
     }
     let can_report = |other: &&Open| {

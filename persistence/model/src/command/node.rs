@@ -9,6 +9,7 @@ use crate::arbiter::close::{self, Loss, Lost};
 use crate::effects::{CommandResult, Effects, live, reject};
 use crate::event::Event;
 use crate::id::{Incarnation, NodeId, OpenId, SessionId};
+use crate::level;
 use crate::outcome::{Outcome, Rejection};
 use crate::record::{DeleteId, Node, NodeAddresses, NodeState, PendingDelete};
 use crate::state::{RecordKey, State};
@@ -34,7 +35,7 @@ pub(crate) fn join(
         return reject(Rejection::InvalidName);
     }
     // Programs of level 1 let everything pass, so all do until none is left.
-    let is_checked = state.level() >= 2;
+    let is_checked = state.level() >= level::CHECKED_NODES;
     if is_checked && is_address_taken(state, id, &new_addresses(state, id, &addresses.smb)) {
         return reject(Rejection::Exists);
     }

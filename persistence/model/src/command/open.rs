@@ -7,6 +7,7 @@ use crate::arbiter::{close, grant};
 use crate::command::{OpenRequest, claim, rename, replay};
 use crate::effects::{CommandResult, Effects, live, refuse};
 use crate::id::{FileKey, OpenId, fold_path};
+use crate::level;
 use crate::outcome::Outcome;
 use crate::record::{AppInstance, Open, OpenState};
 use crate::state::{RecordKey, State};
@@ -15,8 +16,6 @@ use crate::state::{RecordKey, State};
 pub(crate) const OPENS_MAX: usize = 1 << 20;
 /// MS-FSCC allows no longer path.
 pub(crate) const PATH_BYTES_MAX: usize = 4 * 32_760;
-/// From this format level on, the reservation of a new stream holds its key and its file's name.
-const RESERVED_STREAMS_LEVEL: u16 = 7;
 
 /// Opens what exists: one command.
 pub(crate) fn open_file(state: &mut State, fx: &mut Effects, r: &OpenRequest) -> CommandResult {
@@ -112,7 +111,7 @@ fn reservation(
     placed: &OpenRequest,
 ) -> Open {
     let creates = r.file.is_none_or(|key| {
-        key != key.unnamed() && !r.overwrites && state.level() >= RESERVED_STREAMS_LEVEL
+        key != key.unnamed() && !r.overwrites && state.level() >= level::RESERVED_STREAMS
     });
     Open {
         claim: r.claim.filter(|_| creates),
@@ -209,7 +208,7 @@ fn move_app_instance(
     }
     // The proposer names an instance only of a client that may read the file; programs of level 1
     // left that to the rights of the open.
-    if state.level() >= 2 || r.granted_access.intersects(AccessMask::READ_DATA) {
+    if state.level() >= level::APP_INSTANCES || r.granted_access.intersects(AccessMask::READ_DATA) {
         old.into_iter().for_each(|id| close::take(state, fx, id));
     }
     Ok(())

@@ -6,12 +6,10 @@ use crate::arbiter::{breaks, close, grant};
 use crate::command::{ReclaimKind, ReclaimRequest, cached_writes};
 use crate::effects::{CommandResult, Effects, file_of, live, refuse};
 use crate::id::fold_path;
+use crate::level;
 use crate::outcome::Outcome;
 use crate::record::{Durability, Lease, Open, OpenState, Owner};
 use crate::state::State;
-
-/// From this format level on, a persistent or resilient handle is reclaimed by any name.
-const ANY_NAME_LEVEL: u16 = 7;
 
 pub(crate) fn reclaim(state: &mut State, fx: &mut Effects, r: &ReclaimRequest) -> CommandResult {
     live(state, fx, r.node, r.incarnation)?;
@@ -143,7 +141,7 @@ fn check_caching(state: &State, r: &ReclaimRequest, o: &Open) -> CommandResult<(
             // MS-SMB2 3.3.5.9.12
             // deviation: a client does not know the name after another client's rename, or after
             // one of its own whose response was lost.
-            if !needs_cache && state.level() >= ANY_NAME_LEVEL {
+            if !needs_cache && state.level() >= level::ANY_NAME {
                 return Ok(());
             }
             let deleted = state.is_marked(o) || o.delete_on_close;
@@ -178,7 +176,7 @@ fn renew_lease(state: &mut State, r: &ReclaimRequest, o: &Open) {
         let mut opens = lease.opens.iter().filter_map(|id| state.open(*id));
         opens.any(|other| other.id != o.id && !other.is_detached())
     };
-    if state.level() >= 2 && state.lease(&key, id).is_some_and(is_back) {
+    if state.level() >= level::RECLAIMED_LEASES && state.lease(&key, id).is_some_and(is_back) {
         return;
     }
     let scaleout = state.share(o.share).is_some_and(|s| s.settings.scaleout);

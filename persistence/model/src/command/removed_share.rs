@@ -6,12 +6,11 @@ use smb_types::{Guid, upcase::eq_ignore_case};
 use super::share_option::set_of_cluster;
 use crate::effects::Effects;
 use crate::id::ShareId;
+use crate::level;
 use crate::record::cluster_options::RemovedShare;
 use crate::record::{ClusterOption, Share, ShareSnapshots, SnapshotState};
 use crate::state::{RecordKey, State};
 
-/// The format level from which a removed share's list of snapshots is kept.
-const REMOVED_SHARES_LEVEL: u16 = 7;
 /// The lists of earlier shares are dropped.
 const REMOVED_MAX: usize = 1000;
 
@@ -51,7 +50,7 @@ fn put_list(state: &mut State, share: ShareId, list: ShareSnapshots) {
 /// After the removal of a share.
 pub(super) fn keep_snapshots(state: &mut State, fx: &mut Effects, share: &Share) {
     let list = take_list(state, share.id).filter(|list| !list.snapshots.is_empty());
-    let Some(mut list) = list.filter(|_| state.level() >= REMOVED_SHARES_LEVEL) else {
+    let Some(mut list) = list.filter(|_| state.level() >= level::REMOVED_SHARES) else {
         return;
     };
     for unfinished in list

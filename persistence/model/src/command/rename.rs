@@ -11,14 +11,10 @@ use crate::command::{IoKind, claim, open::PATH_BYTES_MAX};
 use crate::effects::{CommandResult, Effects, file_of, owned, refuse};
 use crate::event::Event;
 use crate::id::{FileKey, Incarnation, LeaseId, NameClaim, OpenId, ShareId, path_below};
+use crate::level;
 use crate::outcome::Outcome;
 use crate::record::{Link, Open, OpenState, PendingDelete};
 use crate::state::State;
-
-/// From this format level on, a POSIX rename tells directories apart that differ only in case.
-const EXACT_NAMES_LEVEL: u16 = 7;
-/// From this format level on, a file is not renamed or written while a CREATE changes it.
-pub(crate) const STEADY_CREATES_LEVEL: u16 = 7;
 
 /// Where a file is to be.
 pub(crate) struct NewPlace<'a> {
@@ -49,7 +45,7 @@ pub(crate) fn intent(
     }
     half_done(state, id, key)?;
     // It has taken an interrupted rename over while it waited.
-    if open.pending_path.is_some() && state.level() >= super::interrupted_rename::LEVEL {
+    if open.pending_path.is_some() && state.level() >= level::INTERRUPTED_RENAMES {
         return refuse(NtStatus::FILE_NOT_AVAILABLE);
     }
     wait_for_rename(super::stream_rename::under_way(state, key, Some(id)))?;
@@ -147,7 +143,7 @@ fn check_no_change_reserved(state: &State, file: FileKey) -> CommandResult<()> {
     wait_for_rename(
         opens
             .find(changes)
-            .filter(|_| state.level() >= STEADY_CREATES_LEVEL),
+            .filter(|_| state.level() >= level::STEADY_CREATES),
     )
 }
 
@@ -159,7 +155,7 @@ pub(crate) fn check_not_renamed(state: &State, file: FileKey) -> CommandResult<(
         .flat_map(|it| &it.opens);
     let mut opens = ids.filter_map(|id| state.open(*id));
     let renaming = opens.find(|open| open.pending_path.is_some());
-    wait_for_rename(renaming.filter(|_| state.level() >= STEADY_CREATES_LEVEL))
+    wait_for_rename(renaming.filter(|_| state.level() >= level::STEADY_CREATES))
 }
 
 fn wait_for_rename(renaming: Option<&Open>) -> CommandResult<()> {
@@ -251,7 +247,7 @@ fn settle_children(state: &mut State, fx: &mut Effects, directory: &Open) -> Com
 
 /// Tells whether an open seems to be beneath a POSIX open's directory only if case is ignored.
 fn is_spelled_otherwise(state: &State, child: &Open, directory: &Open) -> bool {
-    state.level() >= EXACT_NAMES_LEVEL
+    state.level() >= level::EXACT_NAMES
         && directory.is_posix()
         && child.share == directory.share
         && path_below(&directory.path, &child.path).is_some()

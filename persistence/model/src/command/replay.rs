@@ -7,12 +7,10 @@ use crate::arbiter::{close, grant};
 use crate::command::{OpenRequest, RequestedDurability};
 use crate::effects::{CommandResult, Effects, refuse};
 use crate::id::OpenId;
+use crate::level;
 use crate::outcome::Outcome;
 use crate::record::{Node, Open, OpenState, Owner};
 use crate::state::State;
-
-/// From this format level on, a node announces the creation of a name as I/O in progress.
-const GUARDED_CREATES_LEVEL: u16 = 7;
 
 /// The outcome if the CREATE is known; None if it is new.
 pub(crate) fn answer(
@@ -67,7 +65,7 @@ fn of_reservation(
     let level = if request.node == r.node {
         6
     } else {
-        GUARDED_CREATES_LEVEL
+        level::GUARDED_CREATES
     };
     if living && !(o.is_detached() && state.level() >= level) {
         let owner = Owner {

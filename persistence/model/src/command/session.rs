@@ -5,14 +5,13 @@ use crate::command::disconnect::end_session;
 use crate::effects::{CommandResult, Effects, live, reject};
 use crate::event::Event;
 use crate::id::{FileKey, SessionId};
+use crate::level;
 use crate::outcome::{Outcome, Rejection};
 use crate::record::Session;
 use crate::state::State;
 
 /// No cluster has more sessions.
 const SESSIONS_MAX: usize = 1 << 20;
-/// From this format level on, a previous session may finish its rename.
-const LAST_RENAME_LEVEL: u16 = 7;
 
 // MS-SMB2 3.3.5.5.3
 // The client names the session it had before, usually on a node that it lost. If the user is the
@@ -28,7 +27,7 @@ pub(crate) fn open(
     previous: Option<SessionId>,
 ) -> CommandResult {
     live(state, fx, session.node, session.incarnation)?;
-    let may_wait = state.level() >= LAST_RENAME_LEVEL;
+    let may_wait = state.level() >= level::LAST_RENAME;
     let is_repeated = match state.session(session.id) {
         Some(known) if may_wait && previous.is_some() && known.user == session.user => true,
         Some(_) => return reject(Rejection::Exists),

@@ -5,6 +5,7 @@ use crate::arbiter::close;
 use crate::effects::{CommandResult, Effects, live, reject};
 use crate::event::Event;
 use crate::id::{Incarnation, NodeId, ShareId};
+use crate::level;
 use crate::outcome::{Outcome, Rejection};
 use crate::record::{
     DeleteId, NodeState, PendingDelete, Share, SharePlacement, ShareSettings, ShareTrouble,
@@ -165,7 +166,7 @@ pub(crate) fn change(
 /// Tells whether a share can get another directory. Programs of the first format level refuse that
 /// in any case.
 pub(super) fn may_move(state: &State, id: ShareId) -> bool {
-    state.level() >= 2
+    state.level() >= level::MOVED_SHARES
         && state.opens_of_share(id).is_empty()
         && !state.pending_deletes().any(|delete| delete.share == id)
 }
@@ -206,7 +207,7 @@ pub(crate) fn report(
 /// one that can.
 fn hand_out_deletes(state: &mut State, fx: &mut Effects, share: ShareId) {
     // Nodes of the first level leave it to the node that cannot.
-    let minds_read_only = state.level() >= 2;
+    let minds_read_only = state.level() >= level::READ_ONLY_DELETES;
     let can_remove = move |node: &crate::record::Node| {
         let is_read_only = node.troubles.get(&share) == Some(&ShareTrouble::ReadOnly);
         node.serves(share) && !(minds_read_only && is_read_only)

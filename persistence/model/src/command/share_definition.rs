@@ -15,9 +15,6 @@ use crate::outcome::{Outcome, Rejection};
 use crate::record::{ShareOption, SharePlacement, ShareSettings, UnixUser};
 use crate::state::State;
 
-/// The format level from which one command sets a share's settings and options.
-pub const SHARE_DEFINITION_LEVEL: u16 = 7;
-
 /// Everything that an operator has chosen for a share.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -132,7 +129,7 @@ impl ShareConfig {
         )
     }
 
-    /// These settings with the null SID as the only valid user. Below [`SHARE_DEFINITION_LEVEL`], a
+    /// These settings with the null SID as the only valid user. Below format level 7, a
     /// new share has them until its options are set.
     #[must_use]
     pub fn closed_settings(&self) -> ShareSettings {
@@ -142,7 +139,7 @@ impl ShareConfig {
         }
     }
 
-    /// The commands that change a share from `before` to this below [`SHARE_DEFINITION_LEVEL`].
+    /// The commands that change a share from `before` to this below format level 7.
     /// Restrictions are added first and lifted last, so that no state in between allows what both
     /// ends refuse.
     #[must_use]

@@ -6,8 +6,9 @@ use std::mem::discriminant;
 use crate::effects::{CommandResult, Effects, reject};
 use crate::event::Event;
 use crate::id::ShareId;
+use crate::level;
 use crate::outcome::{Outcome, Rejection};
-use crate::record::{ClusterOption, ShareOption, ShareOptions, THICK_PROVISIONING_LEVEL};
+use crate::record::{ClusterOption, ShareOption, ShareOptions};
 use crate::state::{RecordKey, State};
 
 pub(crate) fn set(
@@ -97,7 +98,7 @@ impl State {
     /// The options that a new share gets unless its operator chooses otherwise.
     #[must_use]
     pub fn options_of_new_share(&self) -> Vec<ShareOption> {
-        let is_known = self.level() >= THICK_PROVISIONING_LEVEL;
+        let is_known = self.level() >= level::THICK_PROVISIONING;
         Vec::from_iter(is_known.then_some(ShareOption::ThickProvisioning))
     }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::effects::{CommandResult, Effects, live, reject};
 use crate::id::ShareId;
+use crate::level;
 use crate::outcome::{Outcome, Rejection};
 use crate::record::{
     Retention, ShadowStatus, ShareSnapshots, Snapshot, SnapshotContent, SnapshotMethod,
@@ -134,7 +135,11 @@ fn finish(
         Err(because) => (SnapshotState::Removing, Some((time_s, cut(because)))),
     };
     // Nodes of earlier versions count snapshots that are dated in the future.
-    let now_s = if state.level() >= 6 { time_s } else { u64::MAX };
+    let now_s = if state.level() >= level::FUTURE_SNAPSHOTS {
+        time_s
+    } else {
+        u64::MAX
+    };
     edit(state, share, |all| {
         set_state(all, time_s, next);
         for old in failure

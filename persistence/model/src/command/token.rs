@@ -1,6 +1,7 @@
 //! TokenAdd and TokenUse.
 
 use crate::effects::{CommandResult, Effects, reject};
+use crate::level;
 use crate::outcome::{Outcome, Rejection};
 use crate::record::JoinToken;
 use crate::state::{RecordKey, State};
@@ -24,7 +25,7 @@ pub(crate) fn add(state: &mut State, fx: &Effects, hash: [u8; 32], ttl_ms: u64) 
         },
     );
     state.touch(RecordKey::Token(hash));
-    if state.level() >= 2 {
+    if state.level() >= level::DATES {
         state.dates.join_tokens.insert(hash, fx.now);
         state.touch(RecordKey::Dates);
     }

@@ -5,9 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::OpenId;
 
-/// The format level from which on the records hold kernel file handles.
-pub const KERNEL_HANDLE_LEVEL: u16 = 7;
-
 /// The file system's own identifier of the file of an open.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KernelHandle {

@@ -48,7 +48,7 @@ pub use fence::{
 };
 pub use file::{FileState, Link};
 pub use group::Group;
-pub use kernel_handle::{KERNEL_HANDLE_LEVEL, KernelHandle};
+pub use kernel_handle::KernelHandle;
 pub use lease::{Lease, Leases};
 pub use lock::{ByteRangeLock, LockSequence, LockSequences};
 pub use lock_page::{LockPage, StackedLock};
@@ -61,10 +61,8 @@ pub use shadow_set::{ShadowCopy, ShadowSet, ShadowStatus};
 pub use share::{
     Coherence, Network, OnBreakTimeout, Share, SharePlacement, ShareSettings, ShareTrouble, Volume,
 };
-pub use share_options::{
-    Audited, OfflineCaching, ShareOption, ShareOptions, THICK_PROVISIONING_LEVEL,
-};
-pub use share_volume::{ShareVolume, VOLUME_OWNER_LEVEL, VolumeOwnership, VolumeRefusal};
+pub use share_options::{Audited, OfflineCaching, ShareOption, ShareOptions};
+pub use share_volume::{ShareVolume, VolumeOwnership, VolumeRefusal};
 pub use small_list::SmallList;
 pub use snapshots::{
     CEPHFS_SNAPSHOTS_KEPT, Retention, ShareSnapshots, Snapshot, SnapshotContent, SnapshotMethod,

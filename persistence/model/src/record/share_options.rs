@@ -61,9 +61,6 @@ pub enum ShareOption {
     ThickProvisioning,
 }
 
-/// The format level from which a share can have [`ShareOption::ThickProvisioning`].
-pub const THICK_PROVISIONING_LEVEL: u16 = 7;
-
 /// A mode of Windows' offline files.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum OfflineCaching {

@@ -7,9 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{NodeId, ShareId};
 
-/// The format level from which markers name their cluster, and this record is written.
-pub const VOLUME_OWNER_LEVEL: u16 = 7;
-
 /// What the cluster may do with a share's marker. The position is part of the format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]

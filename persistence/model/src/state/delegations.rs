@@ -2,17 +2,11 @@
 
 use super::{RecordKey, State};
 use crate::id::{FileKey, Incarnation, LogTime, NodeId};
+use crate::level;
 use crate::record::{Delegation, FlushMark, Grip, Holder, Node};
 
 /// No cluster has more of them.
 const DELEGATIONS_MAX: usize = 1 << 16;
-
-/// Format level from which on no node gets a file while another one has all files, and that one
-/// gives names.
-const COVERED_LEVEL: u16 = 4;
-/// Format level from which on flushes are numbered and delegations expire. Below it this version
-/// decides nothing locally.
-const FLUSH_LEVEL: u16 = 6;
 
 impl State {
     /// The node that decides about a file, and by which delegation.
@@ -42,7 +36,7 @@ impl State {
             file: None,
             grant: holder.grant,
         };
-        (self.level() >= COVERED_LEVEL && self.holds(&holder)).then_some((grip, holder))
+        (self.level() >= level::COVERED && self.holds(&holder)).then_some((grip, holder))
     }
 
     /// Whether this very grant is still in force.
@@ -70,7 +64,7 @@ impl State {
     /// Whether the cluster's format level lets this version take and use delegations.
     #[must_use]
     pub fn delegates(&self) -> bool {
-        self.level() >= FLUSH_LEVEL
+        self.level() >= level::FLUSH
     }
 
     /// How many delegations are recorded, with and without a holder.
@@ -181,7 +175,7 @@ impl State {
             },
         );
         // From this level on all nodes know that a file goes with all files.
-        let is_covered = self.level() >= COVERED_LEVEL
+        let is_covered = self.level() >= level::COVERED
             && file.is_some_and(|file| {
                 self.holder_of(file)
                     .is_some_and(|(grip, holder)| grip.file.is_none() && holder.node != to)

@@ -3,13 +3,12 @@
 
 use super::{RecordKey, State};
 use crate::id::OpenId;
+use crate::level;
 use crate::record::lock_page::{LockPages, Which};
 use crate::record::{ByteRangeLock, LockPage};
 
 /// Locks in the record of an open. Most programs hold fewer.
 const IN_RECORD_MAX: usize = 8;
-/// Format level from which on there are pages.
-const PAGES_LEVEL: u16 = 2;
 /// Locks of one open.
 const PER_OPEN_MAX: usize = 1 << 16;
 /// The same before there are pages, and what every open may have however many others hold.
@@ -56,7 +55,7 @@ impl State {
 
     /// How many locks an open may have at present.
     pub(crate) fn locks_max(&self) -> usize {
-        if self.level() < PAGES_LEVEL || self.locks_in_pages >= IN_PAGES_MAX {
+        if self.level() < level::PAGES || self.locks_in_pages >= IN_PAGES_MAX {
             PER_OPEN_ALWAYS
         } else {
             PER_OPEN_MAX
@@ -85,7 +84,7 @@ impl State {
         if let Some(now) = self.local.deciding {
             return self.add_local_locks(now, open, new);
         }
-        let has_pages = self.level() >= PAGES_LEVEL;
+        let has_pages = self.level() >= level::PAGES;
         let rest = self.edit_open(open, |o| {
             let mut held = std::mem::take(&mut o.locks).into_vec();
             held.extend_from_slice(new);

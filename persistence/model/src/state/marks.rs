@@ -2,10 +2,8 @@
 
 use super::State;
 use crate::id::{FileKey, fold_path};
+use crate::level;
 use crate::record::Link;
-
-/// From this format level on, the hard links of a file are told apart across nested shares.
-const NESTED_LINKS_LEVEL: u16 = 7;
 
 impl State {
     /// Tells whether two names of one file may be the same name.
@@ -13,7 +11,7 @@ impl State {
     pub fn is_same_link(&self, key: FileKey, a: &Link, b: &Link) -> bool {
         let is_nested = a.share != b.share
             && key == key.unnamed()
-            && self.level() >= NESTED_LINKS_LEVEL
+            && self.level() >= level::NESTED_LINKS
             && self.nested_with(a.share).any(|share| share == b.share);
         if !is_nested {
             return a.is_same(key, b);

@@ -26,6 +26,7 @@ use smb_types::Guid;
 
 use crate::codec::{self, DecodeError, Kind};
 use crate::id::{FileKey, NodeId, OpenId, SessionId, ShareId};
+use crate::level;
 use crate::record::cached_writes::CachedWrites;
 use crate::record::{
     AdminToken, ClientBlock, Cluster, ClusterKey, ClusterOptions, Dates, Delegation, DeleteId,
@@ -41,9 +42,6 @@ use local::LocalLayer;
 pub use local::LocalRecords;
 use nesting::Nesting;
 pub use recent::Party;
-
-/// The format level of [`State::holds_names`].
-const HELD_NAMES_LEVEL: u16 = 6;
 
 /// A record's place in the tables.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -200,7 +198,7 @@ impl State {
     /// and renames follow into nested shares.
     #[must_use]
     pub fn holds_names(&self) -> bool {
-        self.level() >= HELD_NAMES_LEVEL
+        self.level() >= level::HELD_NAMES
     }
 
     /// The cluster has agreed on a format level. It is no record: it comes from the cluster

@@ -10,12 +10,11 @@ use super::State;
 use crate::command::{Command, configure::ConfigCommand, share_option};
 use crate::effects::Effects;
 use crate::id::NodeId;
+use crate::level;
 use crate::outcome::Outcome;
 use crate::record::cluster_options::NegotiateOffer;
 use crate::record::{ClusterOption, ShareOption};
 
-/// The format level from which on clients keep their response.
-pub(crate) const KEPT_OFFERS_LEVEL: u16 = 7;
 /// So many clients take less than a quarter of the largest record.
 const KEPT_MAX: usize = 50_000;
 
@@ -89,7 +88,7 @@ impl State {
                 | Command::DomainSet { .. }
                 | Command::NodeRemove { .. }
         );
-        (may_change && self.level() >= KEPT_OFFERS_LEVEL).then(|| self.negotiate_offer())
+        (may_change && self.level() >= level::KEPT_OFFERS).then(|| self.negotiate_offer())
     }
 
     /// After a change of the offer: records the clients that have a session or a disconnected

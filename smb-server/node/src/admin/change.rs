@@ -12,7 +12,7 @@ use admin_api::{
     users::UserChange,
 };
 use axum::{Json, extract::State, http::StatusCode};
-use persistence_model::{Command, NodeId, OpenId, Outcome};
+use persistence_model::{Command, NodeId, OpenId, Outcome, level};
 use smb_auth::NtHash;
 use smb_types::Sid;
 use tokio::time::Instant;
@@ -30,7 +30,7 @@ const TOKEN_SECONDS_MAX: u64 = 7 * 24 * 3600;
 
 /// With check digits as soon as every program that may join reads them.
 fn written(admin: &Admin, token: &persistence::JoinToken) -> Token {
-    let is_read = admin.store.status().level >= 2;
+    let is_read = admin.store.status().level >= level::CHECKED_TOKENS;
     let token = if is_read {
         token.checked()
     } else {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use persistence::Store;
-use persistence_model::{CONFIGURE_LEVEL, Command, ConfigCommand};
+use persistence_model::{Command, ConfigCommand, level};
 
 /// Pause between two tries during a rolling upgrade, or without quorum.
 const RETRY: Duration = Duration::from_secs(2);
@@ -14,7 +14,7 @@ pub(super) async fn try_once(store: &Store, has_keytab: bool) -> bool {
     let node = store.node();
     let (level, known) = store.with_state(|state| (state.level(), state.has_keytab(node)));
     let report = Command::Configure(ConfigCommand::Keytab(node, has_keytab));
-    known == Some(has_keytab) || (level >= CONFIGURE_LEVEL && store.propose(report).await.is_ok())
+    known == Some(has_keytab) || (level >= level::CONFIGURE && store.propose(report).await.is_ok())
 }
 
 /// Tries until the records are right.

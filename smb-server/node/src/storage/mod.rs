@@ -8,7 +8,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use persistence_model::{
-    Share, ShareId, ShareSettings, SnapshotContent, SnapshotMethod, WriteCache,
+    Share, ShareId, ShareSettings, SnapshotContent, SnapshotMethod, WriteCache, level,
 };
 use smb_backend::{
     Backend, BackendError, PosixBackend, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool,
@@ -22,10 +22,6 @@ use crate::{
     config::Programs, fence::sessions::StorageSessions, share_storage::admission::Admission,
 };
 
-/// The format level from which all nodes read large values.
-const LARGE_LEVEL: u16 = 5;
-/// The format level from which all nodes read writable layers that start empty.
-const LAZY_LAYER_LEVEL: u16 = 7;
 /// Longer than a write takes on a file system that does not hang.
 const QUIET_AFTER: Duration = Duration::from_secs(30);
 pub(crate) const NO_PROGRAM: &str =
@@ -67,7 +63,7 @@ impl BackendFactory for Storage {
             source: std::io::Error::other(error),
         })?;
         backend
-            .keep_large_values_if(move || store.with_state(|state| state.level()) >= LARGE_LEVEL);
+            .keep_large_values_if(move || store.with_state(|state| state.level()) >= level::LARGE);
         Ok(Arc::new(match &self.programs.quota {
             Some(program) => backend.with_quota_program(program, &share.settings.path),
             None => backend,
@@ -85,7 +81,7 @@ impl BackendFactory for Storage {
 
 impl Storage {
     fn has_lazy_layers(&self) -> bool {
-        self.store.with_state(|state| state.level()) >= LAZY_LAYER_LEVEL
+        self.store.with_state(|state| state.level()) >= level::LAZY_LAYER
     }
 
     /// Opens a share's directory if this node may serve it. Nothing is written there before.

@@ -7,7 +7,7 @@
 
 use persistence_model::{
     Command, FileKey, Link, OpenId, OpenRequest, Outcome, PendingDelete, RequestedDurability,
-    RequestedOplock, State,
+    RequestedOplock, State, level,
 };
 use smb_backend::{FileKind, RelPath};
 use smb_proto::info::NotifyAction;
@@ -33,9 +33,6 @@ use crate::{
     state::Open,
     store::{IoGuard, StoreExt as _},
 };
-
-/// Format level from which all nodes know where files are that were set aside.
-const LEVEL: u16 = 2;
 
 /// Who makes way, and through which open of it.
 struct Leaving {
@@ -159,7 +156,7 @@ pub(super) async fn make_way(
 ) -> Result<Way, Refusal> {
     let (node, store) = (caller.server().store.node(), &caller.server().store);
     let may_be_open = |state: &State| {
-        state.level() >= LEVEL
+        state.level() >= level::SET_ASIDE
             && (state.has_record_of(occupant) || state.may_be_open_elsewhere(occupant, node))
     };
     if !store.with_state(may_be_open) {
@@ -299,7 +296,7 @@ pub(super) fn is_shared(caller: &dyn Caller, open: &Open) -> bool {
             is_directory: open.is_directory,
             node: caller.server().store.node(),
         };
-        state.level() >= LEVEL
+        state.level() >= level::SET_ASIDE
             && (others
                 .any(|other| state.is_same_link(open.file, &link, &Link::of(open.file, other)))
                 || !state.is_due(&removal))

@@ -1,7 +1,7 @@
 //! What clients and operators lose by a change.
 
 use persistence::Quorum;
-use persistence_model::{CONFIGURE_LEVEL, Share, SnapshotOrigin, State as Records};
+use persistence_model::{Share, SnapshotOrigin, State as Records, level};
 
 use super::Draft;
 use crate::{
@@ -46,7 +46,7 @@ pub(super) fn of(admin: &Admin, draft: &Draft) -> Vec<String> {
 /// Nodes of earlier versions cannot keep a connected client's NEGOTIATE response.
 fn of_negotiate(before: &Records, after: &Records) -> Option<String> {
     let changes =
-        before.level() < CONFIGURE_LEVEL && before.negotiate_offer() != after.negotiate_offer();
+        before.level() < level::CONFIGURE && before.negotiate_offer() != after.negotiate_offer();
     let text = "connected Windows clients can lose their handles at their next failover, unless the rolling upgrade is finished first";
     (changes && before.sessions().next().is_some()).then(|| text.to_owned())
 }
@@ -93,7 +93,7 @@ fn of_share(before: &Records, after: &Records, share: &Share) -> Vec<String> {
             let is_listed = after
                 .all_snapshots()
                 .any(|it| it.snapshots == old.snapshots);
-            let until = if before.level() < CONFIGURE_LEVEL {
+            let until = if before.level() < level::CONFIGURE {
                 "even if the share is added again"
             } else {
                 "until the directory is shared again"

@@ -4,8 +4,7 @@ use axum::http::StatusCode;
 use futures::FutureExt as _;
 use persistence::Store;
 use persistence_model::{
-    CONFIGURE_LEVEL, Command, ConfigCommand, LogTime, Outcome, Rejection, ShareId,
-    State as Records, codec,
+    Command, ConfigCommand, LogTime, Outcome, Rejection, ShareId, State as Records, codec, level,
 };
 
 use crate::admin::Problem;
@@ -56,7 +55,7 @@ impl Draft {
 
     pub(super) fn fits_transaction(&self) -> bool {
         let sizes = (self.commands.iter()).map(|(command, _)| codec::encode_command(command).len());
-        self.records.level() >= CONFIGURE_LEVEL && sizes.sum::<usize>() <= TRANSACTION_BYTES_MAX
+        self.records.level() >= level::CONFIGURE && sizes.sum::<usize>() <= TRANSACTION_BYTES_MAX
     }
 
     /// Adds a warning if the commands cannot be committed together.

@@ -4,7 +4,9 @@ use std::{os::unix::fs::DirBuilderExt as _, path::Path, time::Duration};
 
 use admin_api::shares::ShareView;
 use axum::http::StatusCode;
-use persistence_model::{Coherence, NodeId, Share, ShareId, ShareSettings, State as Records};
+use persistence_model::{
+    Coherence, NodeId, Share, ShareId, ShareSettings, State as Records, level,
+};
 use smb_backend::{Backend as _, OpenHow, PosixBackend, RelPath, Want};
 use smb_server::access::share_acl;
 use smb_types::Guid;
@@ -83,7 +85,7 @@ pub(super) async fn create(path: &str) -> Result<(), Problem> {
 /// Handles, and files that are to be deleted, are of one directory.
 pub(super) fn check_unused(records: &Records, share: &Share) -> Result<(), String> {
     let name = &share.name;
-    if records.level() < 2 {
+    if records.level() < level::MOVED_SHARES {
         return Err(
             "the directory of a share can only be changed when all nodes run this version: \
             `holdfast status` shows which do not"

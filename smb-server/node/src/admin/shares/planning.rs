@@ -9,8 +9,8 @@ use admin_api::{
 };
 use axum::http::StatusCode;
 use persistence_model::{
-    Coherence, Command, NodeId, Outcome, Rejection, SHARE_DEFINITION_LEVEL, ShareConfig,
-    ShareDefinition, ShareId, SharePlacement, ShareSettings, State as Records, Volume,
+    Coherence, Command, NodeId, Outcome, Rejection, ShareConfig, ShareDefinition, ShareId,
+    SharePlacement, ShareSettings, State as Records, Volume, level,
 };
 
 use super::{bad, check_owned, directory, features, named, no_such_share, options, volume};
@@ -84,7 +84,7 @@ pub(in crate::admin) fn add(
     draft
         .warnings
         .extend(warnings.iter().map(|text| format!("{name}: {text}")));
-    if draft.records.level() >= SHARE_DEFINITION_LEVEL {
+    if draft.records.level() >= level::SHARE_DEFINITION {
         let definition = ShareDefinition::Add {
             name,
             config,
@@ -178,7 +178,7 @@ fn replace(
     before: &ShareConfig,
     config: &ShareConfig,
 ) -> Result<(), Problem> {
-    let commands = if draft.records.level() >= SHARE_DEFINITION_LEVEL {
+    let commands = if draft.records.level() >= level::SHARE_DEFINITION {
         let (config, instead_of) = (config.clone(), Box::new(before.clone()));
         vec![Command::ShareDefine(Box::new(ShareDefinition::Change {
             share,

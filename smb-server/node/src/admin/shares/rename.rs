@@ -4,8 +4,8 @@
 use admin_api::changes::ShareRename;
 use axum::http::StatusCode;
 use persistence_model::{
-    CONFIGURE_LEVEL, Command, Outcome, Share, ShareConfig, ShareDefinition, SharePlacement,
-    SnapshotCommand, State as Records, VolumeOwnership,
+    Command, Outcome, Share, ShareConfig, ShareDefinition, SharePlacement, SnapshotCommand,
+    State as Records, VolumeOwnership, level,
 };
 
 use super::no_such_share;
@@ -45,7 +45,7 @@ pub(in crate::admin) fn plan(
 /// What the share would lose with its id.
 fn obstacle(records: &Records, share: &Share) -> Option<&'static str> {
     let (id, mut copies) = (share.id, records.shadow_sets().flat_map(|set| &set.copies));
-    Some(if records.level() < CONFIGURE_LEVEL {
+    Some(if records.level() < level::CONFIGURE {
         "finish the rolling upgrade first"
     } else if !records.opens_of_share(id).is_empty() {
         "its open handles would be lost; `holdfast handles` shows them"

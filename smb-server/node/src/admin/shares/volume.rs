@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 
 use axum::http::StatusCode;
 use persistence_model::{
-    Command, Node, Share, VOLUME_OWNER_LEVEL, VolumeCommand, VolumeOwnership, VolumeRefusal,
+    Command, Node, Share, VolumeCommand, VolumeOwnership, VolumeRefusal, level,
 };
 use smb_backend::Marker;
 use tokio::time::Instant;
@@ -74,7 +74,7 @@ pub(super) async fn adopt(admin: &Admin, share: &Share) -> Result<Vec<String>, P
             marker_inode: marker.inode,
         }
     };
-    if level >= VOLUME_OWNER_LEVEL {
+    if level >= level::VOLUME_OWNER {
         _ = carry_out(admin, Command::Volume(share.id, command)).await?;
     } else if command == VolumeCommand::TakeOver {
         return Err(conflict(

@@ -20,8 +20,7 @@ use std::{
 use parking_lot::Mutex;
 use persistence::Store;
 use persistence_model::{
-    Command, Incarnation, Share, ShareId, ShareTrouble, VOLUME_OWNER_LEVEL, VolumeCommand,
-    VolumeRefusal,
+    Command, Incarnation, Share, ShareId, ShareTrouble, VolumeCommand, VolumeRefusal, level,
 };
 use smb_backend::{RootId, VolumeStatus};
 use smb_server::Server;
@@ -313,7 +312,7 @@ impl Admission {
     fn report(&self, share: ShareId) -> Option<VolumeCommand> {
         let (node, by) = (self.store.node(), self.incarnation);
         let mut volume = self.store.with_state(|state| {
-            (state.level() >= VOLUME_OWNER_LEVEL).then(|| state.share_volume(share))
+            (state.level() >= level::VOLUME_OWNER).then(|| state.share_volume(share))
         })?;
         let recorded = volume.refusals.remove(&node);
         let entry = self.entry(share);

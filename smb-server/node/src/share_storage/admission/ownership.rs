@@ -3,9 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use persistence::Store;
-use persistence_model::{
-    Command, Share, VOLUME_OWNER_LEVEL, VolumeCommand, VolumeOwnership, VolumeRefusal,
-};
+use persistence_model::{Command, Share, VolumeCommand, VolumeOwnership, VolumeRefusal, level};
 use smb_backend::{Marker, VolumeOwner, VolumeStatus};
 use smb_server::snapshots::on_thread;
 
@@ -32,7 +30,7 @@ pub(crate) fn takeover_wait(store: &Store) -> Duration {
 /// nodes of the older version ignore the owner.
 pub(crate) fn other_owner<'a>(store: &Store, marker: &'a Marker) -> Option<&'a VolumeOwner> {
     let owner = marker.owner.as_ref()?;
-    let counts = marker.is_taken_over || store.with_state(|s| s.level()) >= VOLUME_OWNER_LEVEL;
+    let counts = marker.is_taken_over || store.with_state(|s| s.level()) >= level::VOLUME_OWNER;
     (counts && owner.id != store.cluster_id()).then_some(owner)
 }
 
@@ -51,7 +49,7 @@ impl Admission {
         match ownership {
             VolumeOwnership::ByMarker => {
                 if marker.owner.is_none()
-                    && level >= VOLUME_OWNER_LEVEL
+                    && level >= level::VOLUME_OWNER
                     && !volume.root.is_read_only
                 {
                     self.mark(share, entry);
