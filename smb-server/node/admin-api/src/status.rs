@@ -105,6 +105,35 @@ pub struct Status {
     pub addresses: Vec<PublicAddressView>,
 }
 
+/// Whether a node is in service.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum NodeState {
+    /// It takes clients.
+    Up,
+    /// Its clients move to other nodes.
+    Draining,
+    /// It has stopped, or was declared dead.
+    Down,
+    /// There is no quorum, or a later version has another state.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+impl NodeState {
+    /// As it is written.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Up => "up",
+            Self::Draining => "draining",
+            Self::Down => "down",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
 /// One node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeView {
@@ -113,7 +142,7 @@ pub struct NodeView {
     /// Name.
     pub name: String,
     /// up, draining or down; unknown while no majority answers.
-    pub state: String,
+    pub state: NodeState,
     /// Whether the answering node reaches it now: answers, or why not.
     pub reach: String,
     /// Its incarnation.

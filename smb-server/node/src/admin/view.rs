@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use admin_api::{
     health::{Code, Finding},
-    status::{BriefStatus, NodeView, Status},
+    status::{self, BriefStatus, NodeView, Status},
     users::UserView,
 };
 use axum::{
@@ -139,12 +139,11 @@ fn node_views(state: &Records, own: &StoreStatus, quorum: &Quorum) -> Vec<NodeVi
             id: node.id.0,
             name: node.name.clone(),
             state: match node.state {
-                _ if !quorum.is_confirmed => "unknown",
-                NodeState::Up => "up",
-                NodeState::Draining => "draining",
-                NodeState::Down => "down",
-            }
-            .to_owned(),
+                _ if !quorum.is_confirmed => status::NodeState::Unknown,
+                NodeState::Up => status::NodeState::Up,
+                NodeState::Draining => status::NodeState::Draining,
+                NodeState::Down => status::NodeState::Down,
+            },
             reach: reach(quorum, node.id),
             fence_failure: state.fence_failure(node.id).map(str::to_owned),
             incarnation: node.incarnation.0,

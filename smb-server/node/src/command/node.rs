@@ -173,7 +173,11 @@ pub fn run(command: &NodeCommand) -> Result<(), Failure> {
                 let votes = if node.voter { "votes" } else { "" };
                 say(&format!(
                     "{:<4} {:<12} {:<9} {:<6} {:<22} {leads}",
-                    node.id, node.name, node.state, votes, node.raft
+                    node.id,
+                    node.name,
+                    node.state.word(),
+                    votes,
+                    node.raft
                 ));
             }
             Ok(())

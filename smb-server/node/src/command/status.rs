@@ -6,7 +6,7 @@ use admin_api::{
     health::{Code, Finding, Severity},
     hooks::HooksView,
     size::bytes,
-    status::{BriefStatus, NodeView, Status},
+    status::{BriefStatus, NodeState, NodeView, Status},
 };
 use serde::{Deserialize as _, Serialize};
 
@@ -90,7 +90,10 @@ fn findings_of(status: &Status) -> Vec<Finding> {
             format!("node {} is out of service", status.node),
         )),
     }
-    let down = status.nodes.iter().filter(|node| node.state == "down");
+    let down = status
+        .nodes
+        .iter()
+        .filter(|node| node.state == NodeState::Down);
     found.extend(down.map(|node| new(Code::NodeDown, format!("node {} is down", node.name))));
     found.extend(status.troubles.iter().map(|at| {
         let code = if at.served {
@@ -167,7 +170,12 @@ fn print_cluster(status: &Status) {
 
 fn node_line(node: &NodeView) -> String {
     let smb: Vec<String> = node.smb.iter().map(ToString::to_string).collect();
-    let mut line = format!("  node {} {:<12} {:<9} ", node.id, node.name, node.state);
+    let mut line = format!(
+        "  node {} {:<12} {:<9} ",
+        node.id,
+        node.name,
+        node.state.word()
+    );
     if smb.is_empty() {
         line += "voter only";
     } else {

@@ -142,7 +142,7 @@ fn screen(status: &Status, nodes: &[NodeCondition], top: &TopView) -> Vec<String
             ""
         };
         let load = row(&known.name, node.shares.iter());
-        let state = node.error.as_ref().unwrap_or(&known.state);
+        let state = node.error.as_deref().unwrap_or(known.state.word());
         lines.push(format!(
             "{load}  {:>5}  {:>5}  {state}{leads}",
             node.connections, known.opens

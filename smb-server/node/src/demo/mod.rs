@@ -17,7 +17,7 @@ use admin_api::{
     client::{Connection, Endpoint},
     nodes::{CreateTokenRequest, Token},
     shares::ShareView,
-    status::Status,
+    status::{NodeState, Status},
     users::UserView,
 };
 use tokio::signal::unix::{SignalKind, signal};
@@ -301,7 +301,7 @@ async fn start(
         status
             .nodes
             .iter()
-            .filter(|n| n.voter && n.state == "up")
+            .filter(|n| n.voter && n.state == NodeState::Up)
             .count()
             == plans.len()
     };

@@ -2,7 +2,7 @@
 
 use admin_api::{
     in_use::{ClientView, Filter, HandleView, SessionView},
-    status::Status,
+    status::{NodeState, Status},
 };
 use maud::{Markup, html};
 
@@ -84,7 +84,7 @@ async fn destinations(api: &Api) -> Result<Markup, Failed> {
     Ok(html! {
         label for="to" { "To node" }
         select #to name="to" {
-            @for node in status.nodes.iter().filter(|node| node.state == "up") {
+            @for node in status.nodes.iter().filter(|node| node.state == NodeState::Up) {
                 option value=(node.id) { (node.name) " (" (node.id) ")" }
             }
         }
@@ -103,7 +103,7 @@ async fn drain(api: &Api, node: u64) -> Result<Preview, Failed> {
     let clients = activity.clients.iter();
     let clients: Vec<&ClientView> = clients.filter(|c| c.nodes.contains(&node)).collect();
     let others = status.nodes.iter();
-    let others = others.filter(|other| other.id != node && other.state == "up");
+    let others = others.filter(|other| other.id != node && other.state == NodeState::Up);
     let others: Vec<&str> = others.map(|other| other.name.as_str()).collect();
     let opens = status.nodes.iter().find(|known| known.id == node);
     let opens = opens.map_or(0, |known| known.opens);

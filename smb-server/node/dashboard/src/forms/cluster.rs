@@ -6,7 +6,7 @@ use admin_api::{
     addresses::{AddressAdd, AddressMove, AddressWord},
     domain::{JoinBody, LeaveBody, LoginBody},
     settings::{OPTION_NAMES, SettingsChange, SettingsView, option_info},
-    status::Status,
+    status::{NodeState, Status},
 };
 
 use super::{Form, Input, Kind, Values};
@@ -144,7 +144,7 @@ fn nodes(status: &Status) -> Kind {
     let servers = status
         .nodes
         .iter()
-        .filter(|node| node.state == "up" && !node.smb.is_empty());
+        .filter(|node| node.state == NodeState::Up && !node.smb.is_empty());
     let servers = servers.map(|node| (node.id.to_string(), node.name.clone()));
     Kind::Choice(
         servers

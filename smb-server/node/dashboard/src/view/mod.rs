@@ -279,7 +279,7 @@ fn date(time: &str) -> Markup {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use admin_api::status::{NodeView, Status};
+    use admin_api::status::{NodeState, NodeView, Status};
 
     use super::*;
 
@@ -289,7 +289,7 @@ pub(crate) mod tests {
             fence_failure: None,
             id,
             name: format!("fs{id}"),
-            state: "up".to_owned(),
+            state: NodeState::Up,
             reach: "answers".to_owned(),
             incarnation: 1,
             smb: vec![([192, 0, 2, 1], 445).into()],

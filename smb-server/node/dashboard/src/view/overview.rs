@@ -6,7 +6,7 @@ use admin_api::{
     events::RecentEvent,
     in_use::{Activity, ShareUse},
     nodes::{NodeCondition, ShareRate},
-    status::{NodeView, Status},
+    status::{NodeState, NodeView, Status},
 };
 use maud::{Markup, html};
 
@@ -94,7 +94,7 @@ fn of_node(
     is_operator: bool,
 ) -> Markup {
     let id = node.id.to_string();
-    let is_good = node.state == "up" && node.reach == "answers";
+    let is_good = node.state == NodeState::Up && node.reach == "answers";
     let behind = told.map(|told| newest.unwrap_or_default() - told.applied);
     let free = told.and_then(|told| told.disk_free_bytes);
     let days = told.and_then(|told| told.certificate_days);
@@ -105,8 +105,8 @@ fn of_node(
                 " " span .quiet { "(" (id) ")" }
             }
             td data-label="State" {
-                span .state .good[is_good] .bad[node.state == "down"] .doubtful[!is_good] {
-                    (node.state)
+                span .state .good[is_good] .bad[node.state == NodeState::Down] .doubtful[!is_good] {
+                    (node.state.word())
                 }
                 @if node.smb.is_empty() { " " span .tag { "voter only" } }
                 @if leader == Some(node.id) { " " span .tag { "leader" } }
@@ -120,13 +120,13 @@ fn of_node(
             td data-label="Traffic" { (or_dash(told.map(|told| rate(told.shares.iter())))) }
             @if is_operator {
                 td data-label="Actions" {
-                    @match node.state.as_str() {
+                    @match node.state {
                         _ if node.fence_failure.is_some() => {
                             (action("confirm-dead", &[("node", &id)], "Confirm dead …"))
                         },
                         _ if node.smb.is_empty() => "–",
-                        "up" => (action("drain", &[("node", &id)], "Drain …")),
-                        "draining" => (action("undrain", &[("node", &id)], "Return to service …")),
+                        NodeState::Up => (action("drain", &[("node", &id)], "Drain …")),
+                        NodeState::Draining => (action("undrain", &[("node", &id)], "Return to service …")),
                         _ => "–",
                     }
                 }
