@@ -12,7 +12,6 @@ pub mod admin;
 pub mod audit;
 pub mod client;
 pub mod command;
-pub mod command_line;
 pub mod config;
 pub mod data;
 pub mod demo;
@@ -29,8 +28,7 @@ pub mod network;
 pub mod observer;
 pub mod process;
 pub mod service;
-pub mod share_storage;
-mod storage;
+pub mod storage;
 mod support;
 
 pub use exit::Failure;

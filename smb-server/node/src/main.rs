@@ -5,7 +5,7 @@ use std::{backtrace::Backtrace, process::ExitCode};
 use holdfast::{
     Failure, addresses,
     command::{self, say},
-    command_line::{
+    command::{
         args::{InitArgs, JoinArgs},
         cli::{Cli, Command},
     },

@@ -11,7 +11,7 @@ use std::{
 
 use clap::CommandFactory as _;
 use holdfast::{
-    command_line::cli::Cli,
+    command::cli::Cli,
     config::{AdminConfig, Config, FenceConfig, Kerberos, Ports},
 };
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use admin_api::health::Code;
 use clap::{Command, CommandFactory as _};
-use holdfast::{command_line::cli::Cli, config::Config};
+use holdfast::{command::cli::Cli, config::Config};
 
 fn here(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)

@@ -18,7 +18,7 @@ use super::{
     change::Answer,
     shares::{bad, named, user_on_disk},
 };
-use crate::share_storage::directories::on_thread;
+use crate::storage::directories::on_thread;
 
 /// Users in a list.
 const USERS_MAX: usize = 1000;

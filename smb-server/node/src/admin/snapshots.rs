@@ -387,7 +387,7 @@ pub(super) async fn check_schedule(
             let has_it =
                 move || rustix::fs::getxattr(path, "ceph.dir.entries", &mut [0; 32]).is_ok();
             admin.config.programs.snapshot.is_none()
-                && crate::share_storage::directories::on_thread(has_it).await == Some(true)
+                && crate::storage::directories::on_thread(has_it).await == Some(true)
         }
     };
     if is_cephfs {

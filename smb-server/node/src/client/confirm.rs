@@ -10,7 +10,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::AdminClient;
 use crate::{
-    command_line::output::warn,
+    command::output::warn,
     exit::{DATA, Failure},
 };
 

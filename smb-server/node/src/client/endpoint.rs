@@ -4,7 +4,7 @@ use admin_api::client::{Endpoint, Tls};
 use persistence::{any_node_name, cluster_of_authority, node_name};
 
 use crate::{
-    command_line::{arg_types::NodeAddress, args::At},
+    command::{arg_types::NodeAddress, args::At},
     config::Config,
     exit::{CONFIG, Failure, USAGE},
 };

@@ -20,7 +20,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::runtime::Runtime;
 
 use crate::{
-    command_line::{args::At, output::warn},
+    command::{args::At, output::warn},
     exit::{Failure, UNAVAILABLE},
     input::secret,
 };

@@ -18,7 +18,7 @@ use serde::Serialize;
 use super::{say, say_json, warn};
 use crate::{
     client::AdminClient,
-    command_line::args::{At, LookArgs, NameArgs},
+    command::args::{At, LookArgs, NameArgs},
     exit::Failure,
 };
 

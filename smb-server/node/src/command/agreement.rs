@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::{
     client::AdminClient,
-    command_line::{
+    command::{
         args::LookArgs,
         output::{say, say_json},
     },

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use super::{say, say_json};
 use crate::{
     client::AdminClient,
-    command_line::args::At,
+    command::args::At,
     exit::{Failure, UNAVAILABLE},
 };
 

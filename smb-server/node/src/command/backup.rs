@@ -17,7 +17,7 @@ use smb_types::Guid;
 use super::{init, local_audit, say, say_json};
 use crate::{
     client::AdminClient,
-    command_line::args::{BackupArgs, BackupCommand, RestoreArgs, VerifyArgs},
+    command::args::{BackupArgs, BackupCommand, RestoreArgs, VerifyArgs},
     config::Config,
     data::{
         data_dir::{self, Draft},

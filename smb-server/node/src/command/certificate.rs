@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::{local_audit, say, say_json};
 use crate::{
     client::AdminClient,
-    command_line::args::{Local, LookArgs},
+    command::args::{Local, LookArgs},
     config::Config,
     data::identity,
     exit::{CONFIG, DATA, Failure, NO_INPUT},

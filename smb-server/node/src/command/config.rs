@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::{say, say_json};
 use crate::{
-    command_line::args::Local,
+    command::args::Local,
     config::{Config, Setting},
     exit::Failure,
 };

@@ -7,7 +7,7 @@ use admin_api::doctor::{Examined, Finding, Verdict};
 use super::{say, say_json, setup, warn};
 use crate::{
     client::AdminClient,
-    command_line::args::LookArgs,
+    command::args::LookArgs,
     config::Config,
     doctor::machine,
     exit::{CONFIG, Failure, UNAVAILABLE},

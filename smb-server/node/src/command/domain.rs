@@ -14,7 +14,7 @@ use clap::{Args, Subcommand};
 use super::{say, say_json};
 use crate::{
     client::AdminClient,
-    command_line::args::{At, LookArgs},
+    command::args::{At, LookArgs},
     exit::Failure,
     input::secret::PasswordArgs,
 };

@@ -12,7 +12,7 @@ use clap::Args;
 use super::{is_output_open, say, say_json};
 use crate::{
     client::{ANSWER_MAX, AdminClient, endpoint_of, tls_to, token_of},
-    command_line::{arg_types::NodeAddress, args::At},
+    command::{arg_types::NodeAddress, args::At},
     config::Config,
     data::identity,
     exit::{DATA, Failure, NO_PERMISSION, UNAVAILABLE},

@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use super::{say, say_json};
 use crate::{
     client::AdminClient,
-    command_line::args::{At, LookArgs, NameArgs},
+    command::args::{At, LookArgs, NameArgs},
     exit::Failure,
 };
 

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     client::AdminClient,
-    command_line::args::At,
+    command::args::At,
     exit::{DATA, Failure},
     input::{
         samba_conf::{self, LeftOut, SambaConf, SambaShare},

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use super::{say, say_json};
 use crate::{
     client::AdminClient,
-    command_line::args::{At, LookArgs},
+    command::args::{At, LookArgs},
     exit::{Failure, USAGE},
 };
 

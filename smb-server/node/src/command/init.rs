@@ -14,7 +14,7 @@ use smb_types::{Guid, Sid};
 
 use super::{local_audit, warn};
 use crate::{
-    command_line::{arg_types::ShareArg, args::InitArgs},
+    command::{arg_types::ShareArg, args::InitArgs},
     config::Config,
     data::{
         data_dir::{self, Draft},
@@ -23,7 +23,7 @@ use crate::{
     exit::{CANNOT_CREATE, CONFIG, DATA, Failure, UNAVAILABLE},
     input::{secret::Account, typed_path, user_list::UserList},
     service::daemon,
-    share_storage::{directories, layout},
+    storage::{directories, layout},
 };
 
 /// Longest wait for an outcome.

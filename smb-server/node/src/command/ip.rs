@@ -11,8 +11,8 @@ use clap::{Args, Subcommand};
 use super::{say, say_json};
 use crate::{
     client::AdminClient,
-    command_line::args::{At, LookArgs},
-    command_line::output::say_exists,
+    command::args::{At, LookArgs},
+    command::output::say_exists,
     exit::Failure,
 };
 

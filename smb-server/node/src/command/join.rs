@@ -8,7 +8,7 @@ use super::{
     local_audit,
 };
 use crate::{
-    command_line::args::JoinArgs,
+    command::args::JoinArgs,
     config::Config,
     data::{data_dir, identity},
     exit::{DATA, Failure, UNAVAILABLE},

@@ -7,8 +7,8 @@ use clap_complete::Shell;
 
 use super::say;
 use crate::{
+    command::cli::Cli,
     command::setup,
-    command_line::cli::Cli,
     exit::{CANNOT_CREATE, Failure},
 };
 

@@ -1,11 +1,14 @@
-//! One file per command.
+//! The command line: its arguments, its output, and one file per command.
 
 pub mod admin;
 mod agreement;
 pub mod apply;
+pub mod arg_types;
+pub mod args;
 pub mod audit;
 pub mod backup;
 pub mod certificate;
+pub mod cli;
 pub mod cluster;
 pub mod config;
 pub mod dns;
@@ -23,6 +26,7 @@ pub mod manual;
 mod new_file;
 mod new_share;
 pub mod node;
+pub mod output;
 pub mod quic;
 pub mod setup;
 pub mod share;
@@ -33,6 +37,7 @@ pub mod share_restripe;
 pub mod snapshot;
 pub mod status;
 pub mod store;
+mod summary;
 pub mod support_bundle;
 pub mod top;
 pub mod top_io;
@@ -41,6 +46,4 @@ pub mod user;
 pub mod user_import;
 pub mod witness;
 
-pub use crate::command_line::output::{
-    finish, is_output_open, output_written, say, say_json, warn,
-};
+pub use crate::command::output::{finish, is_output_open, output_written, say, say_json, warn};

@@ -15,7 +15,7 @@ use clap::{Args, Subcommand};
 use super::{say, say_json, warn};
 use crate::{
     client::AdminClient,
-    command_line::{
+    command::{
         arg_types::{raft_address, smb_address},
         args::{At, LookArgs, NodeArgs, TokenArgs},
     },

@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use super::{say, say_json};
 use crate::{
     client::AdminClient,
-    command_line::args::LookArgs,
+    command::args::LookArgs,
     exit::{DATA, Failure},
     input::text_file::Text,
 };

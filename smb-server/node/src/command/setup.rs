@@ -25,7 +25,7 @@ use super::{
     join, say, say_json, warn,
 };
 use crate::{
-    command_line::{arg_types::ShareArg, args::Local},
+    command::{arg_types::ShareArg, args::Local},
     config::{Config, Ports},
     data::{data_dir, identity},
     doctor::machine,

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     client::AdminClient,
-    command_line::{
+    command::{
         arg_types::ShareArg,
         args::{At, LookArgs, NameArgs},
     },

@@ -13,7 +13,7 @@ use indicatif::{HumanBytes, HumanCount, ProgressBar};
 use super::{say, say_json};
 use crate::{
     client::AdminClient,
-    command_line::args::LookArgs,
+    command::args::LookArgs,
     exit::{Failure, UNAVAILABLE},
 };
 

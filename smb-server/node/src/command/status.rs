@@ -13,7 +13,7 @@ use serde::{Deserialize as _, Serialize};
 use super::{say, say_json};
 use crate::{
     client::AdminClient,
-    command_line::args::{LookArgs, StatusArgs},
+    command::args::{LookArgs, StatusArgs},
     exit::{DATA, Failure, NO_MAJORITY, UNAVAILABLE},
 };
 

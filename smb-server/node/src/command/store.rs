@@ -17,7 +17,7 @@ use serde::Serialize;
 
 use super::{local_audit, say, say_json};
 use crate::{
-    command_line::arg_types::raft_address,
+    command::arg_types::raft_address,
     data::{
         identity::{self, RECORDS},
         moved,

@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::{apply, new_file::NewFile};
 use crate::{
     client::AdminClient,
-    command_line::{
+    command::{
         args::LookArgs,
         output::{say, say_json, warn},
     },

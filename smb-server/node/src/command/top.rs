@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     client::AdminClient,
-    command_line::{
+    command::{
         args::LookArgs,
         output::{is_output_open, say, say_json, warn},
     },
@@ -105,7 +105,7 @@ fn show(lines: &[String]) {
     });
     let text = fitted(lines, rows, columns);
     if out.is_terminal() {
-        crate::command_line::output::say_after(CLEAR, &text);
+        crate::command::output::say_after(CLEAR, &text);
     } else {
         say(&(text + "\n"));
     }

@@ -17,7 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::new_file::NewFile;
 use crate::{
     client::AdminClient,
-    command_line::{
+    command::{
         args::LookArgs,
         output::{say, say_json, warn},
     },

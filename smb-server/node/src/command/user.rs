@@ -13,8 +13,8 @@ use super::{
 };
 use crate::{
     client::AdminClient,
-    command_line::args::{At, LookArgs, NameArgs},
-    command_line::output::say_exists,
+    command::args::{At, LookArgs, NameArgs},
+    command::output::say_exists,
     exit::{DATA, Failure, USAGE},
     input::secret::{self, PasswordArgs},
 };

@@ -18,7 +18,7 @@ use smb_types::upcase::upcase;
 use super::{say, say_json, warn};
 use crate::{
     client::AdminClient,
-    command_line::args::At,
+    command::args::At,
     exit::{DATA, Failure, USAGE},
     input::{secret::Account, user_list::UserList},
 };

@@ -8,7 +8,7 @@ use std::{
 use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::{Config, FenceConfig};
-use crate::command_line::arg_types::{service_address, smb_address};
+use crate::command::arg_types::{service_address, smb_address};
 
 /// An address; the port is the one of the example when it is none.
 pub(super) fn address<'de, const PORT: u16, D: Deserializer<'de>>(

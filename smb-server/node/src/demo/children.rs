@@ -12,7 +12,7 @@ use tokio::process::{Child, Command};
 
 use super::layout::NodePlan;
 use crate::exit::{Failure, UNAVAILABLE};
-use crate::share_storage::admission::ownership::TEMPORARY_VARIABLE;
+use crate::storage::admission::ownership::TEMPORARY_VARIABLE;
 
 /// How long a node may take to stop before it is killed.
 const STOP_MAX: Duration = Duration::from_secs(10);

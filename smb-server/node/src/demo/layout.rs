@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    command_line::args::DemoArgs,
+    command::args::DemoArgs,
     config::{Config, Kerberos, Ports, Silence},
     data::identity,
     exit::{CANNOT_CREATE, CONFIG, Failure, UNAVAILABLE},

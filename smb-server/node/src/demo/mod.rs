@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     command::{self, init::Beginning, say_json},
-    command_line::{arg_types::ShareArg, args::DemoArgs},
+    command::{arg_types::ShareArg, args::DemoArgs},
     data::identity,
     exit::{CANNOT_CREATE, CONFIG, Failure, UNAVAILABLE, USAGE},
     input::{

@@ -4,7 +4,7 @@ use persistence::Store;
 use smb_backend::FuseLimits;
 
 use super::Finding;
-use crate::share_storage::directories::on_thread;
+use crate::storage::directories::on_thread;
 
 /// A host sends 32 requests to each of its disks.
 const REQUESTS_MIN: u32 = 64;

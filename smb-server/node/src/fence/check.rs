@@ -19,7 +19,7 @@ use crate::{
     config::{Config, FenceConfig},
     doctor::Finding,
     service::peer::{self, Request},
-    share_storage::directories::on_thread,
+    storage::directories::on_thread,
 };
 
 /// Longest check of one level; another node waits for `doctor`'s answer a little longer.

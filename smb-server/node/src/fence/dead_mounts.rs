@@ -11,7 +11,7 @@ use persistence_model::{Event, Incarnation, Node, NodeId};
 use tokio::task::JoinSet;
 
 use super::{Fencer, ceph::Mount, eviction::with_addresses, journal};
-use crate::share_storage::directories::on_thread;
+use crate::storage::directories::on_thread;
 
 /// A mount that lives answers within milliseconds.
 const ANSWER_MAX: Duration = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use clap::Args;
 use smb_auth::NtHash;
 
 use crate::{
-    command_line::output::warn,
+    command::output::warn,
     exit::{DATA, Failure, USAGE},
     input::text_file::Text,
 };

@@ -24,7 +24,7 @@ use crate::{
         shares::RemoteShares,
     },
     audit::AuditLog,
-    command_line::args::ServeArgs,
+    command::args::ServeArgs,
     config::Config,
     data::{data_dir, disk_space, identity, moved},
     discovery,
@@ -45,14 +45,14 @@ use crate::{
     },
     service::{
         cluster_view::{Carrier, Records},
-        peer,
+        peer_dispatch,
         registrations::Registrations,
         rpc_logons::RpcLogons,
         smb_service,
         startup::{self, Ports, Prepared, RpcPorts},
         voter,
     },
-    share_storage::share_monitor::ShareMonitor,
+    storage::share_monitor::ShareMonitor,
 };
 
 /// Reads a configuration and runs its node until SIGTERM or SIGINT.
@@ -207,7 +207,7 @@ impl Services {
             journal,
         });
         let (audit, fencer) = (&self.audit, &self.fencer);
-        peer::answer(
+        peer_dispatch::answer(
             store,
             config,
             &registrations,

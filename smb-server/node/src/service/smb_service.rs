@@ -20,8 +20,8 @@ use crate::{
     network::{links::SystemLinks, smb_listeners::SmbListeners},
     process::{descriptors, service_manager},
     service::{daemon::Rpc, keytab_report, store_adapter::IncarnationStore},
-    share_storage::{admission::Admission, share_monitor::ShareMonitor},
     storage::{self, Storage},
+    storage::{admission::Admission, share_monitor::ShareMonitor},
 };
 
 /// Service of the present incarnation.

@@ -11,7 +11,7 @@ use persistence_model::{NodeId, Share, State};
 use smb_backend::{LargeValues, check_large_values, has_retired_values};
 use smb_server::snapshots::{is_caretaker, on_thread};
 
-use super::{open, text};
+use super::backends::{open, text};
 
 const PAUSE: Duration = Duration::from_hours(6);
 /// A check walks all files, so it is rare.

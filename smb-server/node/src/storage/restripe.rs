@@ -8,7 +8,7 @@ use persistence_model::{Share, ShareId};
 use smb_backend::{Backend as _, BackendError, FileKey, PosixBackend, RelPath, Rewrite};
 use smb_server::{Refusal, Server, exclusive_open::ExclusiveOpen, snapshots::on_thread};
 
-use super::{open, text};
+use super::backends::{open, text};
 
 /// Finished jobs whose result is kept.
 const FINISHED_MAX: usize = 100;

@@ -14,7 +14,7 @@ use smb_types::Guid;
 use super::bad;
 use crate::{
     admin::{Admin, Problem},
-    share_storage::{
+    storage::{
         coherence::{self, verify},
         directories::{self, DirectoryView},
     },

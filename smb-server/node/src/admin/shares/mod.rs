@@ -35,7 +35,7 @@ use futures::future::join_all;
 use persistence_model::{Command, Outcome, Rejection, Share, ShareId, ShareSettings};
 
 use super::{Admin, Problem, change::Answer};
-use crate::share_storage::{
+use crate::storage::{
     admission::exchange::compare_everywhere,
     coherence::{self, verify},
     directories,

@@ -20,7 +20,7 @@ use crate::{
         planned::{Draft, Item},
         witness,
     },
-    share_storage::{directories, layout},
+    storage::{directories, layout},
 };
 
 /// What was found when a directory got its marker.

@@ -5,7 +5,7 @@ use persistence_model::{Network, Node, Share, ShareId, ShareTrouble, State as Re
 use smb_server::access::share_acl::{ShareAcl, ShareEntry};
 
 use super::{features, options};
-use crate::share_storage::coherence;
+use crate::storage::coherence;
 use smb_server::principal::name_of;
 
 /// Troubles of all shares, or of one, at live nodes.

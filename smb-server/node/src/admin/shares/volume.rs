@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::{
     admin::{Admin, Problem, change::carry_out},
-    share_storage::{
+    storage::{
         admission::ownership::{other_owner, takeover_wait},
         directories::on_thread,
     },

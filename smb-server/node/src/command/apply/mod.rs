@@ -20,7 +20,7 @@ use serde::Serialize;
 use super::{say, say_json, warn};
 use crate::{
     client::{AdminClient, confirm},
-    command_line::args::{At, LookArgs},
+    command::args::{At, LookArgs},
     exit::{DATA, Failure},
     input::text_file::Text,
 };

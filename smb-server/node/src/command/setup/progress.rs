@@ -9,7 +9,7 @@ use std::{
 
 use super::{Goal, SetupArgs};
 use crate::{
-    command_line::arg_types::ShareArg,
+    command::arg_types::ShareArg,
     data::data_dir,
     exit::{CANNOT_CREATE, Failure},
 };

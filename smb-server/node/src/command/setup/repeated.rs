@@ -7,7 +7,7 @@ use super::{
     service::{connection, start_service, wait_until_it_serves},
 };
 use crate::{
-    command_line::output::{say_exists, say_json},
+    command::output::{say_exists, say_json},
     config::Config,
     data::identity,
     exit::{CANNOT_CREATE, Failure},

@@ -16,7 +16,7 @@ use tokio::process::Command;
 
 use super::CONFIG_FILE;
 use crate::{
-    command_line::output::warn,
+    command::output::warn,
     config::Config,
     exit::{Failure, UNAVAILABLE},
 };

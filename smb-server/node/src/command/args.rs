@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::{
-    command_line::arg_types::{NodeAddress, ShareArg},
+    command::arg_types::{NodeAddress, ShareArg},
     input::secret::PasswordArgs,
 };
 

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     service::peer::{self, Request},
-    share_storage::directories::on_thread,
+    storage::directories::on_thread,
 };
 
 /// Longest wait for other nodes while clients may be waiting for this one.

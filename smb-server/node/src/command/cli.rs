@@ -2,7 +2,7 @@
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use crate::command_line::args::{
+use crate::command::args::{
     BackupArgs, DemoArgs, InitArgs, JoinArgs, LookArgs, RestoreArgs, ServeArgs, StatusArgs,
     TokenArgs,
 };

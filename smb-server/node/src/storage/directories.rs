@@ -210,7 +210,8 @@ mod tests {
 
     #[test]
     fn shares_of_one_file_system_have_one_volume() {
-        let dir = tempfile::tempdir().unwrap();
+        // Another test gives the temporary directory's file system its id for the whole process.
+        let dir = tempfile::tempdir_in("/dev/shm").unwrap();
         let (outer, inner, copy) = (
             dir.path().join("outer"),
             dir.path().join("outer/inner"),
