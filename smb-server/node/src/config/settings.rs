@@ -59,6 +59,11 @@ impl Config {
         if let Some(Value::Table(smb)) = all.get_mut("smb") {
             smb.insert("announce".to_owned(), self.smb.announce.into());
             smb.insert("change_notify".to_owned(), self.smb.change_notify.into());
+            smb.insert("direct".to_owned(), self.smb.direct.into());
+            smb.insert(
+                "direct_memory_mib".to_owned(),
+                i64::from(self.smb.direct_memory_mib).into(),
+            );
             smb.insert("limits".to_owned(), limits.into());
         }
         Ok(all)
