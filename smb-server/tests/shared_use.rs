@@ -80,3 +80,24 @@ async fn the_rename_of_the_unnamed_stream_waits_for_the_break_of_its_own_lease()
     client.acknowledge(&notice).await;
     assert_eq!(client.statuses(&ids).await, [NtStatus::SUCCESS]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_kernel_lock_that_is_not_recorded_refuses_no_client_at_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let rig = on_disk(directory.path());
+    rig.set_option("plain", ShareOption::SharedUse);
+    let other = std::fs::File::create(directory.path().join("db")).unwrap();
+    other
+        .set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o666))
+        .unwrap();
+    let mut client = Machine::new(&rig, 1, "plain").await;
+    let first = client.open(&kept("db", 5)).await;
+    client.open(&kept("db", 5)).await;
+    // As the LOCK of another open does before the records refuse it.
+    fcntl_lock(&other, FlockOperation::NonBlockingLockExclusive).unwrap();
+    let mut lock = std::pin::pin!(lock_shared(&mut client, first));
+    let commit = std::time::Duration::from_millis(200);
+    assert!(tokio::time::timeout(commit, &mut lock).await.is_err());
+    drop(other);
+    lock.await;
+}

@@ -153,6 +153,28 @@ impl<'a> KernelLocks<'a> {
         }
         Ok(true)
     }
+
+    /// After the kernel has refused locks: tells whether the LOCK of another open, at any node, may
+    /// have taken a range that it has not recorded yet, or not yet freed one that it has unlocked.
+    pub(crate) fn may_be_in_progress(&self, wanted: &[ByteRangeLock]) -> bool {
+        self.server.store.with_state(|state| {
+            let opens = state
+                .file(&self.open.file)
+                .into_iter()
+                .flat_map(|file| file.opens.iter());
+            let mut others = opens.filter(|id| **id != self.open.open_id).peekable();
+            let refuses = |other: &OpenId, new: &ByteRangeLock| {
+                let conflicts = |held: &ByteRangeLock| {
+                    (held.exclusive || new.exclusive) && held.overlaps(new.offset, new.length)
+                };
+                state
+                    .locks_near(*other, new.offset, new.length)
+                    .any(conflicts)
+            };
+            others.peek().is_some()
+                && !others.any(|other| wanted.iter().any(|new| refuses(other, new)))
+        })
+    }
 }
 
 fn turn_of(open: &Open) -> &tokio::sync::Mutex<()> {

@@ -27,6 +27,8 @@ const SEQUENCE_INDEX_MAX: u32 = 64;
 
 /// The first and the longest pause of a lock that waits on a share with `shared-use`.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(250));
+/// How long a kernel lock that the records do not show may be that of another client's request.
+const UNRECORDED_MAX: Duration = Duration::from_secs(1);
 
 /// What one element is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -181,9 +183,15 @@ async fn lock_beside_programs(
         .map(|lock| (lock.offset, lock.length))
         .collect();
     let (server, (mut pause, longest)) = (Arc::clone(&ctx.server), RETRY_PAUSES);
+    let until = tokio::time::Instant::now() + UNRECORDED_MAX;
     loop {
         let kernel = KernelLocks::begin(&server, open).await?;
-        let result = match kernel.set(&ranges, &elements).await {
+        let taken = kernel.set(&ranges, &elements).await;
+        // Such a lock does not stop a WRITE, and may yet be refused itself.
+        let is_undecided = matches!(taken, Ok(false))
+            && tokio::time::Instant::now() < until
+            && kernel.may_be_in_progress(&elements);
+        let result = match taken {
             Ok(true) => propose_lock(ctx, open, elements.clone(), true, sequence).await,
             Ok(false) => Err(Refusal::new(
                 NtStatus::LOCK_NOT_GRANTED,
@@ -196,14 +204,16 @@ async fn lock_beside_programs(
             _ = kernel.set(&ranges, &[]).await;
         }
         drop(kernel);
-        if fail_immediately
+        if (fail_immediately && !is_undecided)
             || !result
                 .as_ref()
                 .is_err_and(|refusal| refusal.status == NtStatus::LOCK_NOT_GRANTED)
         {
             return result;
         }
-        ctx.go_async().await?;
+        if !fail_immediately {
+            ctx.go_async().await?;
+        }
         tokio::select! {
             () = ctx.request.cancel.cancelled() => return Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),
             () = open.ended.cancelled() => return Err(Refusal::new(NtStatus::RANGE_NOT_LOCKED, "closed while it waited")),
