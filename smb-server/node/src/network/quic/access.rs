@@ -6,7 +6,10 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use x509_parser::prelude::{X509Certificate, X509Name};
 
-use super::pem::{authorities, fingerprint, parsed};
+use super::{
+    ecdsa::other_forms,
+    pem::{authorities, fingerprint, parsed},
+};
 
 type Certificate = CertificateDer<'static>;
 
@@ -41,7 +44,10 @@ impl AccessLists {
         let Some(path) = self.verified_path(sent) else {
             return false;
         };
-        let is_denied = |der| has_fingerprint(&self.deny, der) || has_issuer(&self.deny, der);
+        let is_denied = |der: &Certificate| {
+            let is_listed = |form: &Certificate| has_fingerprint(&self.deny, form);
+            has_issuer(&self.deny, der) || other_forms(der).iter().chain([der]).any(is_listed)
+        };
         let is_allowed = self.allow.is_empty()
             || has_issuer(&self.allow, &path[0])
             || path.iter().any(|der| has_fingerprint(&self.allow, der));

@@ -1,6 +1,7 @@
 //! SMB over QUIC at the node's SMB addresses, while the cluster has a certificate for it.
 
 pub(crate) mod access;
+mod ecdsa;
 pub(crate) mod keys;
 mod pem;
 pub(crate) mod server_chain;

@@ -62,6 +62,34 @@ fn one_match_anywhere_in_the_chain_denies() {
 }
 
 #[test]
+fn the_other_ecdsa_signature_of_a_denied_certificate_is_denied() {
+    for curve in [
+        &rcgen::PKCS_ECDSA_P256_SHA256,
+        &rcgen::PKCS_ECDSA_P384_SHA384,
+        &rcgen::PKCS_ECDSA_P521_SHA512,
+    ] {
+        let (params, key) = (
+            CertificateParams::default(),
+            KeyPair::generate_for(curve).unwrap(),
+        );
+        let root = Issued(params.self_signed(&key).unwrap(), Issuer::new(params, key));
+        let lost = issue("laptop", Some(&root), |_| ()).0.der().clone();
+        let admitted = |deny| {
+            let lists = AccessLists::new(vec![root.0.der().clone()], Vec::new(), deny);
+            let forms = super::ecdsa::other_forms(&lost);
+            forms
+                .chunks(1)
+                .filter(|sent| sent[0] != lost && lists.admits(sent))
+                .count()
+        };
+        assert_eq!(
+            (admitted(Vec::new()), admitted(vec![fingerprint(&lost)])),
+            (1, 0)
+        );
+    }
+}
+
+#[test]
 fn a_certificate_outside_the_verified_path_allows_nothing() {
     let root = authority("Root", None);
     let [laptops, phones] = ["Laptops", "Phones"].map(|name| authority(name, Some(&root)));
