@@ -202,3 +202,41 @@ async fn hardening_locks_out_only_whom_it_names() {
     drop(session);
     cluster.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_hyper_v_host_keeps_no_other_from_an_iso() {
+    use chaos::client::{OpenPlan, Session, Tree, Try};
+    use smb_types::{AccessMask, Guid, LeaseState};
+
+    let cluster = start("127.0.145").await;
+    let root = cluster.directory().join("shares/vms");
+    std::fs::create_dir(&root).unwrap();
+    std::fs::write(root.join("setup.iso"), "an image").unwrap();
+    operator(
+        &cluster,
+        0,
+        &format!("share add vms={} --for hyper-v", root.display()),
+    )
+    .await;
+    // This host never answers a lease break.
+    let (host, mut breaks) = Session::connect(cluster.nodes[0].smb, &cluster.identity(), 0)
+        .await
+        .unwrap();
+    let tree = Tree::connect(&host, &cluster.net_name, "vms")
+        .await
+        .unwrap();
+    let plan = OpenPlan {
+        desired_access: AccessMask::READ_DATA,
+        lease: Some((Guid([1; 16]), LeaseState::RWH)),
+        ..OpenPlan::read_write("setup.iso")
+    };
+    tree.create(&plan.durable_request(true), Try::default())
+        .await
+        .unwrap();
+    has(
+        &at(&cluster, USER, "vms", "get setup.iso -").await,
+        "an image",
+    );
+    assert!(breaks.try_recv().is_err());
+    cluster.stop().await.unwrap();
+}
