@@ -31,7 +31,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long one try to remove a file waits for the removal of its streams.
 const STREAMS_WAIT: Duration = Duration::from_secs(10);
-/// How long the CLOSE of a stream waits for the removal of its file.
+/// How long a request waits for the removal of a name of its file.
 const FILE_WAIT: Duration = Duration::from_secs(1);
 
 /// The backend's name of a file that the records know.
@@ -264,6 +264,22 @@ pub(crate) async fn wait_for_file_of(server: &Server, stream: FileKey) {
     let due = |state: &State| {
         let mut deletes = state.deletes_of(stream.unnamed());
         deletes.find(|it| state.is_due(it)).map(|it| it.file)
+    };
+    are_removed(server, FILE_WAIT, due).await;
+}
+
+/// Waits until the removal of a name is recorded, before its file gets that name again. A CLOSE is
+/// answered earlier.
+pub(crate) async fn wait_for_name(server: &Server, open: &crate::state::Open, path: &RelPath) {
+    let (file, share) = (open.file, open.tree.share.share_id);
+    let due = |state: &State| {
+        let is_named = |it: &PendingDelete| {
+            state.is_same_link(file, &it.link(), &Link::new(file, share, &path.to_smb()))
+        };
+        state
+            .deletes_of(file)
+            .find(|it| is_named(it) && state.is_due(it))
+            .map(|it| it.file)
     };
     are_removed(server, FILE_WAIT, due).await;
 }

@@ -43,7 +43,7 @@ use crate::{
         change::may_have_changed,
         semantics,
         target::{Found, record_path},
-        wait::{propose_and_wait, propose_and_wait_while},
+        wait::propose_and_wait_while,
     },
     local_programs,
     store::StoreExt as _,
@@ -391,15 +391,18 @@ impl OpenAttempt<'_> {
             overwrites,
             caching: handle.take_kernel_lease(share, self.params),
         })?;
+        // An open of a file that has lost the name during a wait would be in the way of others.
+        let has_name = || !matches!(target.look_again(found, &handle), Ok(None));
         // A supposed replay may be none. Others wait for its reservation; an open that is taken
         // back would have refused them.
         let outcome = if overwrites || self.is_known {
-            self.reserve(&request).await?
+            self.reserve_while(&request, has_name).await?
         } else {
             let command = || Command::OpenFile(Box::new(request.clone()));
-            propose_and_wait(self.caller, command, None).await?
+            propose_and_wait_while(self.caller, command, None, has_name).await?
         };
         match outcome {
+            Outcome::MustWait { .. } => Ok(AttemptEnd::Again),
             Outcome::Opened(grant) => {
                 let metadata = match target.look_again(found, &handle)? {
                     None if self.was_renamed(grant.open, &request) => {

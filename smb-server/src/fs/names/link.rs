@@ -68,6 +68,7 @@ async fn link(
     replace: bool,
 ) -> Result<(), Refusal> {
     let open = change.open;
+    deletion::wait_for_name(caller.server(), open, to).await;
     let new_name = new_name::find_new_name(asker, to)?;
     let occupant = new_name.replaced(backend_key(open.file), replace);
     let from = location::current_path(caller.server(), open);

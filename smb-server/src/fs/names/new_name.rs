@@ -157,6 +157,12 @@ pub(super) async fn check_directory_sharing(
     ))
 }
 
+/// Tells whether the open's file or stream is to lose this name.
+pub(super) fn is_going(caller: &dyn Caller, open: &Open, path: &str) -> bool {
+    let (store, share) = (&caller.server().store, open.tree.share.share_id);
+    store.with_state(|state| state.is_delete_pending(&open.file, share, path))
+}
+
 /// Holds a name until the open gives it back: no other request gives it, or opens a file by it.
 ///
 /// # Errors

@@ -141,6 +141,7 @@ async fn try_rename(
     is_last: bool,
 ) -> Result<bool, Refusal> {
     let open = change.open;
+    deletion::wait_for_name(caller.server(), open, to).await;
     let from = present_name(caller, open)?;
     let new_name = new_name::find_new_name(asker, to)?;
     let occupant = new_name.replaced(backend_key(open.file), info.replaces());
@@ -172,6 +173,21 @@ async fn try_rename(
     };
     if !is_last && way.is_outdated(&announced) {
         return Ok(false);
+    }
+    if !is_last
+        && replaced.is_none()
+        && announced
+            .as_ref()
+            .is_err_and(|it| it.status == NtStatus::DELETE_PENDING)
+    {
+        // This node may not have known of that removal before.
+        deletion::wait_for_name(caller.server(), open, to).await;
+        if ![&from, to]
+            .iter()
+            .any(|it| new_name::is_going(caller, open, &it.to_smb()))
+        {
+            return Ok(false);
+        }
     }
     announced?;
     let files = [Some(open.file), replaced].into_iter().flatten();

@@ -23,7 +23,7 @@ use crate::{
         change::{Change, Name},
         create::reopen_as,
         data_change::mark_for_backup,
-        deletion::backend_key,
+        deletion::{self, backend_key},
         kernel_lease, location,
         target::record_path,
         wait::propose_and_wait,
@@ -220,6 +220,8 @@ impl Rename {
         asker: &Asker,
     ) -> Result<bool, Refusal> {
         let open = change.open;
+        // After a failover, the removal of a stream that had the new name would be repeated.
+        deletion::wait_for_streams(caller.server(), [open.file.unnamed()]).await?;
         let is_taken = self.key != open.file && is_open(caller, open, self.key).await?;
         let is_alone = |state: &State| {
             state.holds_names()
@@ -233,6 +235,17 @@ impl Rename {
             return Err(Refusal::new(
                 NtStatus::SHARING_VIOLATION,
                 "another open has one of the two streams",
+            ));
+        }
+        // A handle that was open at the announcement may have closed with delete-on-close.
+        if new_name::is_going(
+            caller,
+            open,
+            &record_path(self.path(), self.from.as_deref()),
+        ) {
+            return Err(Refusal::new(
+                NtStatus::DELETE_PENDING,
+                "the file or stream is marked for deletion",
             ));
         }
         let deletes = self.replaced(asker)?.is_some() && self.to.is_some();

@@ -1,0 +1,117 @@
+//! Requests that meet a name while the records and the file system disagree about it.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::{fs, pin::pin, time::Duration};
+
+use persistence_model::{Command, OpenId, Outcome};
+use smb_proto::info::{FileClass, FileRenameInformation, RenameFlags};
+use smb_proto::message::{create::CreateRequest, set_info::SetInfoRequest};
+use smb_server::Store as _;
+use smb_types::{AccessMask, CreateOptions, FileId, NtStatus};
+
+use crate::rig::{
+    Rig,
+    machine::{Machine, body, kept, plain},
+    requests::on_disk,
+};
+
+fn movable(name: &str) -> CreateRequest {
+    CreateRequest {
+        desired_access: AccessMask::FILE_ALL,
+        ..plain(name)
+    }
+}
+
+fn temporary(name: &str) -> CreateRequest {
+    CreateRequest {
+        create_options: CreateOptions::DELETE_ON_CLOSE,
+        ..movable(name)
+    }
+}
+
+/// A link has the same layout as a rename.
+fn new_name(class: FileClass, file: FileId, to: &str) -> SetInfoRequest {
+    let info = FileRenameInformation {
+        flags: RenameFlags::REPLACE_IF_EXISTS,
+        file_name: to.to_owned(),
+    };
+    SetInfoRequest::file(class.to_wire(), file, body(|out| info.encode(out)))
+}
+
+/// Closes a temporary file in the records alone. Returns the command that reports its removal.
+fn close_record(rig: &Rig, file: FileId) -> Command {
+    let (open, by) = (OpenId(file.persistent), rig.store.incarnation());
+    match rig.store.apply(&Command::CloseOpen { open, by }) {
+        Outcome::Closed {
+            delete: Some(delete),
+        } => Command::DeleteDone {
+            delete: delete.id(),
+        },
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The paused clock moves on only when the server has nothing left to do.
+async fn assert_waits(request: impl Future) {
+    assert!(
+        tokio::time::timeout(Duration::from_millis(100), request)
+            .await
+            .is_err()
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_gets_the_name_of_its_deleted_hard_link() {
+    for class in [FileClass::Link, FileClass::Rename] {
+        let dir = tempfile::tempdir().unwrap();
+        let (rig, link) = (on_disk(dir.path()), dir.path().join("b"));
+        let mut client = Machine::new(&rig, 1, "plain").await;
+        let request = new_name(class, client.open(&movable("a")).await, "b");
+        fs::hard_link(dir.path().join("a"), &link).unwrap();
+        let report = close_record(&rig, client.open(&temporary("b")).await);
+        fs::remove_file(&link).unwrap();
+        let mut answer = pin!(client.set(&request));
+        assert_waits(&mut answer).await;
+        rig.store.apply(&report);
+        assert_eq!((answer.await, link.exists()), (Ok(()), true));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_does_not_become_the_data_of_a_deleted_file() {
+    let rig = Rig::new();
+    let mut client = Machine::new(&rig, 1, "plain").await;
+    let mut other = Machine::new(&rig, 2, "plain").await;
+    let request = new_name(
+        FileClass::Rename,
+        client.open(&movable("f:s")).await,
+        "::$DATA",
+    );
+    let file = other.open(&temporary("f")).await;
+    // The rename waits for this removal after its announcement.
+    let report = close_record(&rig, other.open(&temporary("f:old")).await);
+    let mut answer = pin!(client.set(&request));
+    assert_waits(&mut answer).await;
+    other.close(file).await;
+    rig.store.apply(&report);
+    assert_eq!(answer.await, Err(NtStatus::DELETE_PENDING));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_create_that_has_waited_does_not_open_the_former_file_of_its_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let rig = on_disk(dir.path());
+    let mut client = Machine::new(&rig, 1, "plain").await;
+    let mut holder = Machine::new(&rig, 2, "plain").await;
+    let (held, request) = (holder.open(&kept("f", 5)).await, plain("f"));
+    let mut answer = pin!(client.open(&request));
+    assert_waits(&mut answer).await;
+    fs::rename(dir.path().join("f"), dir.path().join("g")).unwrap();
+    let notice = holder.next_break().await;
+    holder.acknowledge(&notice).await;
+    assert_eq!(
+        answer.await.persistent,
+        held.persistent + 1,
+        "no open in between"
+    );
+}
