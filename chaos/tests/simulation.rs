@@ -24,13 +24,12 @@ fn run(nodes: u64, seed: u64) -> Run {
 fn first_seed(bug: Bug) -> u64 {
     match bug {
         Bug::Address | Bug::Rewrite | Bug::Refusal => 1,
-        Bug::SharedLock => 3,
+        Bug::SharedLock | Bug::PosixUnlock => 3,
         Bug::ShareMode | Bug::Timeout => 4,
         Bug::Rename => 5,
         Bug::Reclaim => 7,
         Bug::Break | Bug::DeleteOnClose => 10,
         Bug::Consent => 15,
-        Bug::PosixUnlock => 21,
         Bug::ReplayWaits => 33,
         Bug::LockReplay => 36,
         Bug::Cache => 42,
