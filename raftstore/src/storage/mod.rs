@@ -153,13 +153,7 @@ impl Database {
                 }
             }
         }
-        for folder in [
-            dir.to_owned(),
-            dir.join(snapshot::FOLDER),
-            dir.join(log::FOLDER),
-        ] {
-            disk.create_dir_all(&folder).map_err(data_dir)?;
-        }
+        prepare_directories(disk.as_ref(), dir).map_err(data_dir)?;
         let claim = disk.claim(dir).map_err(|err| match err.kind() {
             io::ErrorKind::WouldBlock => StartError::DataDirInUse { path: path() },
             _ => data_dir(err),
@@ -553,6 +547,16 @@ impl Database {
             }
         }
     }
+}
+
+/// Creates the directories, and syncs the names in them. An earlier process may have ended between
+/// a rename and its sync, and this one relies on every file that it finds.
+fn prepare_directories(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    for folder in [dir.join(snapshot::FOLDER), dir.join(log::FOLDER)] {
+        disk.create_dir_all(&folder)?;
+        disk.sync_dir(&folder)?;
+    }
+    disk.sync_dir(dir)
 }
 
 fn incomplete(dir: &Path, node: u64, missing: &[Part]) -> StartError {

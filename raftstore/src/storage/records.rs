@@ -326,6 +326,7 @@ impl Journal {
                 }),
             });
         }
+        disk.sync_dir(dir)?;
         let file = disk.open(&path, OpenFile::Write)?;
         let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
         file.read_exact_at(&mut bytes, 0)?;

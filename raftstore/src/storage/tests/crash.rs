@@ -313,6 +313,30 @@ async fn the_log_survives_an_end_at_every_change() {
     );
 }
 
+/// The first process may end between the rename of a file and the sync of its directory.
+#[tokio::test(start_paused = true)]
+async fn the_log_files_that_a_start_finds_survive_a_power_loss() {
+    let whole = SimulatedDisk::new(0);
+    story(&whole, &Mutex::default()).await.unwrap();
+    for (at, seed) in (0..whole.changes()).flat_map(|at| (0..4).map(move |seed| (at, seed))) {
+        let disk = SimulatedDisk::new(seed);
+        let log_files = || {
+            let mut files = disk.files();
+            files.retain(|(path, _)| log::scan::is_segment(path));
+            files
+        };
+        disk.stop_after(at);
+        _ = story(&disk, &Mutex::default()).await;
+        tokio::task::yield_now().await;
+        disk.kill();
+        drop(opening_of(&disk, "first").unwrap());
+        tokio::task::yield_now().await;
+        let found = log_files();
+        disk.power_loss();
+        assert_eq!(log_files(), found, "change {at}, seed {seed}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_loss_of_power_takes_what_is_not_persistent_and_nothing_else() {
     let mut lost = 0;
