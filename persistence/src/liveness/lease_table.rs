@@ -14,6 +14,9 @@ use persistence_model::{Incarnation, NodeId};
 
 use crate::liveness::progress::Progress;
 
+/// For so many leases after its first refusal, a stalled node that keeps asking is not silent.
+const REFUSAL_LEASES: u64 = 3;
+
 /// The leases of one authority.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LeaseTable {
@@ -36,8 +39,8 @@ struct Given {
     renewed_ms: u64,
     standing: Standing,
     progress: Progress,
-    /// Its last renewal was refused because it applies nothing.
-    is_stalled: bool,
+    /// Since then its renewals are refused because it applies nothing.
+    refused_ms: Option<u64>,
     /// Its last renewal under this authority was granted, and it has not been silent since.
     is_well: bool,
 }
@@ -52,6 +55,15 @@ enum Standing {
 }
 
 impl Given {
+    /// A node that has received its refusal asks no more, and needs time to stop by itself. One that
+    /// asks again has missed the answer, so that time begins again.
+    fn asks(&mut self, now_ms: u64, lease_ms: u64) {
+        let refused_for = self.refused_ms.map_or(0, |since| now_ms.saturating_sub(since));
+        if refused_for <= REFUSAL_LEASES * lease_ms {
+            self.restart_silence(now_ms);
+        }
+    }
+
     /// Counts its silence from now on, and withdraws a verdict that rests on earlier silence.
     fn restart_silence(&mut self, now_ms: u64) {
         self.renewed_ms = self.renewed_ms.max(now_ms);
@@ -138,7 +150,7 @@ impl LeaseTable {
                     renewed_ms: now_ms,
                     standing: Standing::Alive,
                     progress: Progress::default(),
-                    is_stalled: false,
+                    refused_ms: None,
                     is_well: false,
                 }),
             );
@@ -169,10 +181,9 @@ impl LeaseTable {
 
     /// A node's request for its lease has arrived: it is not silent, whatever comes of the request.
     pub(crate) fn heard(&mut self, node: NodeId, incarnation: Incarnation, now_ms: u64) {
-        if let Some(given) = self.given(node, incarnation)
-            && !given.is_stalled
-        {
-            given.restart_silence(now_ms);
+        let lease_ms = self.lease_ms;
+        if let Some(given) = self.given(node, incarnation) {
+            given.asks(now_ms, lease_ms);
         }
     }
 
@@ -200,13 +211,11 @@ impl LeaseTable {
         let stalled_ms = position.map_or(0, |Position { applied, log }| {
             given.progress.update(applied, log, now_ms, lease_ms / 2)
         });
-        let was_stalled = std::mem::replace(&mut given.is_stalled, stalled_ms > lease_ms);
-        given.is_well = !given.is_stalled;
-        // From its first refusal on, a node has the time to stop by itself before it is fenced.
-        if !(was_stalled && given.is_stalled) {
-            given.restart_silence(now_ms);
-        }
-        if given.is_stalled {
+        let is_stalled = stalled_ms > lease_ms;
+        given.refused_ms = is_stalled.then(|| given.refused_ms.unwrap_or(now_ms));
+        given.is_well = !is_stalled;
+        given.asks(now_ms, lease_ms);
+        if is_stalled {
             Renewal::Stalled
         } else {
             Renewal::Granted
@@ -386,10 +395,13 @@ mod tests {
         assert_eq!(renew(9000, 9001, 10_500), Renewal::Granted);
         assert_eq!(renew(9000, 9001, 11_000), Renewal::Granted);
         assert_eq!(renew(9000, 9001, 11_400), Renewal::Stalled);
-        assert_eq!(renew(9000, 9001, 11_900), Renewal::Stalled);
-        assert_eq!(look_until(&mut table, 11_900, 13_600), []);
-        table.heard(A.0, A.1, 13_600);
-        assert_eq!(look_until(&mut table, 13_600, 13_601), [A]);
+        // The answers are lost. The last request that counts is that at 17,400.
+        for now_ms in (11_900..=18_400).step_by(500) {
+            assert_eq!(renew(9000, 9001, now_ms), Renewal::Stalled);
+        }
+        assert_eq!(look_until(&mut table, 18_400, 19_600), []);
+        table.heard(A.0, A.1, 19_600);
+        assert_eq!(look_until(&mut table, 19_600, 19_601), [A]);
     }
 
     #[test]
