@@ -115,3 +115,29 @@ async fn a_create_that_has_waited_does_not_open_the_former_file_of_its_name() {
         "no open in between"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_posix_rename_replaces_an_open_file_that_was_marked_for_a_moment() {
+    let rig = Rig::new();
+    let mut client = Machine::new(&rig, 1, "plain").await;
+    let mut holder = Machine::new(&rig, 2, "plain").await;
+    client.open(&movable("target")).await;
+    let source = client.open(&movable("source")).await;
+    // Each of the two announcements waits for one of these leases.
+    let target = holder.open(&kept("target", 5)).await;
+    holder.open(&kept("source", 6)).await;
+    let info = FileRenameInformation {
+        flags: RenameFlags::REPLACE_IF_EXISTS | RenameFlags::POSIX_SEMANTICS,
+        file_name: "target".to_owned(),
+    };
+    let request = SetInfoRequest::file(FileClass::RenameEx.to_wire(), source, body(|out| info.encode_ex(out)));
+    let mut answer = pin!(client.set(&request));
+    for on in [true, false] {
+        assert_waits(&mut answer).await;
+        let notice = holder.next_break().await;
+        let (open, by) = (OpenId(target.persistent), rig.store.incarnation());
+        assert_eq!(rig.store.apply(&Command::SetDeletePending { open, on, by }), Outcome::Done);
+        holder.acknowledge(&notice).await;
+    }
+    assert_eq!(answer.await, Ok(()));
+}

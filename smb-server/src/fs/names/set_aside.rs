@@ -220,14 +220,15 @@ async fn announce_and_link(
     if is_own_first {
         rename::announce(caller, open, new_name, true, None).await?;
     }
-    let may_leave = announce(caller, open, &leaving).await?;
+    let refusal = announce(caller, open, &leaving).await?;
     if !is_own_first {
         rename::announce(caller, open, new_name, true, None).await?;
     }
     let renaming = caller.server().store.begin_io(leaving.file, leaving.open);
-    let way = if !is_unchanged(caller)? {
+    // The file was marked after it was opened here, and may lose the mark or the name at any time.
+    let way = if !is_unchanged(caller)? || refusal == Some(NtStatus::DELETE_PENDING) {
         Way::NamesChanged
-    } else if may_leave && move_aside(caller, open, &leaving) {
+    } else if refusal.is_none() && move_aside(caller, open, &leaving) {
         return Ok(Way::Made(Replaced { leaving, renaming }));
     } else {
         Way::NotMade
@@ -310,7 +311,7 @@ async fn set_aside(
     open: &Open,
     leaving: &Leaving,
 ) -> Result<bool, Refusal> {
-    if !announce(caller, open, leaving).await? {
+    if announce(caller, open, leaving).await?.is_some() {
         return Ok(false);
     }
     let renaming = caller.server().store.begin_io(leaving.file, leaving.open);
@@ -320,12 +321,12 @@ async fn set_aside(
     Ok(done)
 }
 
-/// Announces the move. False: the records refuse it.
+/// Announces the move. Returns the status with which the records refuse it.
 async fn announce(
     caller: &mut dyn Caller,
     open: &Open,
     leaving: &Leaving,
-) -> Result<bool, Refusal> {
+) -> Result<Option<NtStatus>, Refusal> {
     let by = caller.server().store.incarnation();
     let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
     let announcement = || Command::RenameIntent {
@@ -338,8 +339,8 @@ async fn announce(
     };
     match propose_and_wait(caller, announcement, ended).await? {
         // ACCESS_DENIED: it is open through a share that does not contain the new place.
-        Outcome::Refused(NtStatus::DELETE_PENDING | NtStatus::ACCESS_DENIED) => Ok(false),
-        outcome => check_outcome(&outcome).map(|()| true),
+        Outcome::Refused(status @ (NtStatus::DELETE_PENDING | NtStatus::ACCESS_DENIED)) => Ok(Some(status)),
+        outcome => check_outcome(&outcome).map(|()| None),
     }
 }
 
