@@ -181,3 +181,59 @@ async fn compare() {
     );
     cluster.stop().await.unwrap();
 }
+
+#[tokio::test]
+async fn an_import_leaves_out_the_same_in_its_dry_run_and_in_its_commit() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let (conf, users, data, missing) = (
+        path("smb.conf"),
+        path("users"),
+        path("data"),
+        path("missing"),
+    );
+    std::fs::create_dir(&data).unwrap();
+    // No user can have the name of a built-in group.
+    std::fs::write(&users, "erin:Only-a-test-1\nAdministrators:Only-a-test-1\n").unwrap();
+    let text = format!(
+        "[good]\npath = {data}\nvalid users = erin Administrators\n\
+         [lonely]\npath = {data}\nvalid users = Administrators\n[gone]\npath = {missing}\n"
+    );
+    std::fs::write(&conf, text).unwrap();
+    let options = ClusterOptions {
+        nodes: 1,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let run = async |words: &[&str]| cluster.command(0, words).await.unwrap();
+    let import = [
+        "import",
+        "samba",
+        "--smb-conf",
+        &conf,
+        "--users",
+        &users,
+        "--ignore",
+        "sharesec",
+    ];
+    assert_eq!(
+        run(&["user", "import", &users, "--dry-run"]).await.0,
+        Some(65)
+    );
+    for more in [&["--dry-run"][..], &[]] {
+        assert!(!run(&["user", "list"]).await.1.contains("erin"));
+        let (code, said) = run(&[&import, more].concat()).await;
+        assert_eq!(code, Some(65), "{said}");
+        for part in [
+            "refused: user Administrators",
+            "refused: [lonely]",
+            "refused: [gone]",
+            "share good ",
+        ] {
+            assert!(said.contains(part), "{part}: {said}");
+        }
+    }
+    let export = run(&["export"]).await.1;
+    assert!(export.contains(r#"valid-users = ["erin"]"#), "{export}");
+    cluster.stop().await.unwrap();
+}

@@ -87,6 +87,8 @@ fn is_decided_by_configuration(state: &State, command: &Command) -> bool {
                 | Command::GroupChange { .. }
                 | Command::GroupRemove { .. }
                 | Command::GroupMember { .. }
+                | Command::UserAdd { .. }
+                | Command::UserSetPassword { .. }
                 | Command::UserMap { .. }
                 | Command::UserEnable { .. }
                 | Command::UserRemove { .. }

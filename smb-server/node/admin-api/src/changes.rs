@@ -9,13 +9,15 @@ use crate::{
     settings::SettingsChange,
     shares::{AclChange, ShareUpdate, ShareView},
     snapshots::SnapshotSchedule,
-    users::{UserEnable, UserMapping},
+    users::{UserChange, UserEnable, UserMapping},
 };
 
 /// The route that commits a [`Change`].
 pub const COMMIT: &str = "/api/v1/changes";
 /// The route that only plans it.
 pub const PLAN: &str = "/api/v1/changes/plan";
+/// The route that lists all of its steps that would be refused.
+pub const REFUSALS: &str = "/api/v1/changes/refusals";
 
 /// One request, as its own route takes it.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -24,6 +26,12 @@ pub enum Step {
     /// Changes settings.
     #[serde(rename = "/api/v1/settings")]
     Settings(Box<SettingsChange>),
+    /// Adds a user.
+    #[serde(rename = "/api/v1/users")]
+    UserAdd(UserChange),
+    /// Changes a password.
+    #[serde(rename = "/api/v1/users/password")]
+    UserPassword(UserChange),
     /// Lets a user log on, or not.
     #[serde(rename = "/api/v1/users/enable")]
     UserEnable(UserEnable),
@@ -63,6 +71,18 @@ pub enum Step {
     /// Sets a snapshot schedule.
     #[serde(rename = "/api/v1/shares/snapshots/schedule")]
     Schedule(SnapshotSchedule),
+}
+
+impl Step {
+    /// The route and the body of the request that makes this step alone.
+    #[must_use]
+    pub fn request(&self) -> (String, serde_json::Value) {
+        let mut step = serde_json::json!(self);
+        (
+            step["route"].as_str().unwrap_or_default().to_owned(),
+            step["body"].take(),
+        )
+    }
 }
 
 /// Another name for a share.
@@ -110,4 +130,13 @@ pub struct ChangePlan {
     pub consequences: Vec<String>,
     /// Other things to know.
     pub warnings: Vec<String>,
+}
+
+/// A step that the cluster would refuse. The steps after it are checked without it.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RefusedStep {
+    /// Its position in the change, from 0.
+    pub step: usize,
+    /// The cause, and what to do.
+    pub because: String,
 }

@@ -9,7 +9,7 @@ use crate::{
     apple_double::{AppleDoubleRequest, AppleDoubleView},
     audit::{CommandNote, Entries},
     certificates::{Authorities, CertificateView, RenewalView, Retired},
-    changes::{Change, ChangePlan, Planned, ShareRename},
+    changes::{Change, ChangePlan, Planned, RefusedStep, ShareRename},
     doctor::Examined,
     domain::{DomainView, JoinBody, LeaveBody},
     events::{EventLine, RecentEvent},
@@ -188,6 +188,7 @@ pub const ROUTES: &[Route] = routes! {
     operator get "/api/v1/support" "The version, configuration, events and log messages of each node" => (lines NodeFiles);
     operator post "/api/v1/trace" "Records a client's messages at all nodes" [body TraceRequest] => (lines TraceLine);
     operator post "/api/v1/changes/plan" "Checks changes, and tells their consequences" [body Change] => (json ChangePlan);
+    operator post "/api/v1/changes/refusals" "Lists the steps of a change that would be refused" [body Change] => (json Vec<RefusedStep>);
     operator post "/api/v1/changes" "Makes all of some changes, or none" [query Planned] [body Change] => (json ChangePlan);
     operator post "/api/v1/users" "Adds a user" [body UserChange] => (json Done);
     operator post "/api/v1/users/password" "Changes a password" [body UserChange] => (json Done);

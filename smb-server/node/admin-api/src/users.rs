@@ -47,6 +47,14 @@ pub struct UserChange {
     pub gid: Option<u32>,
 }
 
+impl std::fmt::Debug for UserChange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("UserChange")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
 /// A user is allowed to log on, or not.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct UserEnable {

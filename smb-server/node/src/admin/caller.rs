@@ -393,13 +393,9 @@ fn unauthorized(because: &str) -> Response {
 fn steps_of(body: &[u8]) -> Vec<((Method, String), Option<serde_json::Value>)> {
     // What the handler has read, which accepts more than one spelling.
     let change = serde_json::from_slice::<admin_api::changes::Change>(body);
-    let request = |step| {
-        let mut step = serde_json::json!(step);
-        let route = step["route"].as_str().unwrap_or_default().to_owned();
-        (
-            (Method::POST, route),
-            redacted(step["body"].take().to_string().as_bytes()),
-        )
+    let request = |step: &admin_api::changes::Step| {
+        let (route, body) = step.request();
+        ((Method::POST, route), redacted(body.to_string().as_bytes()))
     };
     change
         .iter()

@@ -91,39 +91,35 @@ fn foreign_sid(admin: &Admin, text: &str) -> Result<Sid, Problem> {
     text.parse().ok().filter(is_foreign).ok_or_else(because)
 }
 
+pub(super) fn add_user(admin: &Admin, user: &UserChange) -> Result<Command, Problem> {
+    let sid = user.sid.as_deref().map(|sid| foreign_sid(admin, sid));
+    Ok(Command::UserAdd {
+        unix: unix_user(user.uid, user.gid)?,
+        nt_hash: hash(&user.nt_hash)?,
+        name: user.name.clone(),
+        sid: sid.transpose()?,
+    })
+}
+
+pub(super) fn set_password(user: &UserChange) -> Result<Command, Problem> {
+    Ok(Command::UserSetPassword {
+        nt_hash: hash(&user.nt_hash)?,
+        name: user.name.clone(),
+    })
+}
+
 pub(super) async fn user_add(
     State(admin): State<Arc<Admin>>,
     Json(user): Json<UserChange>,
 ) -> Answer<Done> {
-    let unix = unix_user(user.uid, user.gid)?;
-    carry_out(
-        &admin,
-        Command::UserAdd {
-            nt_hash: hash(&user.nt_hash)?,
-            name: user.name,
-            sid: user
-                .sid
-                .as_deref()
-                .map(|sid| foreign_sid(&admin, sid))
-                .transpose()?,
-            unix,
-        },
-    )
-    .await
+    carry_out(&admin, add_user(&admin, &user)?).await
 }
 
 pub(super) async fn user_password(
     State(admin): State<Arc<Admin>>,
     Json(user): Json<UserChange>,
 ) -> Answer<Done> {
-    carry_out(
-        &admin,
-        Command::UserSetPassword {
-            nt_hash: hash(&user.nt_hash)?,
-            name: user.name,
-        },
-    )
-    .await
+    carry_out(&admin, set_password(&user)?).await
 }
 
 pub(super) async fn user_unlock(

@@ -239,6 +239,7 @@ fn for_operators() -> Router<Arc<Admin>> {
         .route("/api/v1/shares/assign-home", get(home_folders::last))
         .route("/api/v1/shares/validate", post(shares::validate))
         .route("/api/v1/changes/plan", post(planned::post_plan))
+        .route("/api/v1/changes/refusals", post(planned::post_refusals))
         .route("/api/v1/hooks", get(hooks))
         .route("/api/v1/doctor", get(doctor::examine))
 }

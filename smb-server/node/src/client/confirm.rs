@@ -1,9 +1,9 @@
 //! Shows what a change costs: on a terminal as a question before it, otherwise as warnings after it.
 
-use std::io::IsTerminal as _;
+use std::{io::IsTerminal as _, time::Duration};
 
 use admin_api::{
-    changes::{Change, ChangePlan, PLAN},
+    changes::{COMMIT, Change, ChangePlan, PLAN},
     shares::Added,
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -72,5 +72,20 @@ impl AdminClient {
             path += &format!("?version={}", plan.version);
         }
         Ok((self.post(&path, body)?, plan.consequences))
+    }
+
+    /// Commits a planned change. Each new directory is checked at every node, so a change with many
+    /// steps gets more time.
+    pub(crate) fn commit(
+        &mut self,
+        change: &impl Serialize,
+        planned: &ChangePlan,
+        steps: usize,
+    ) -> Result<ChangePlan, Failure> {
+        let progress = indicatif::ProgressBar::new_spinner()
+            .with_message("checking the directories, and committing");
+        progress.enable_steady_tick(Duration::from_millis(200));
+        self.wait_longer(Duration::from_secs(5 * steps as u64));
+        self.post(&format!("{COMMIT}?version={}", planned.version), change)
     }
 }

@@ -2,6 +2,7 @@
 //! What is there already stays as it is, so that the same command can be given again.
 
 mod accounts;
+mod batch;
 mod share;
 mod tools;
 
@@ -12,6 +13,7 @@ use std::{
 
 use admin_api::shares::ShareView;
 use admin_api::{
+    changes::Step,
     policy::{Policy, PolicyChange},
     settings::{SettingsChange, SettingsView},
 };
@@ -20,7 +22,7 @@ use serde::Serialize;
 use smb_types::upcase::upcase;
 
 use super::{
-    new_share, say, say_json, setup,
+    say, say_json, setup,
     user_import::{self, Imported},
     warn,
 };
@@ -29,12 +31,14 @@ use crate::{
     command::args::At,
     exit::{DATA, Failure},
     input::{
-        samba_conf::{self, LeftOut, SambaConf, SambaShare},
+        samba_conf::{self, LeftOut, SambaConf, SambaShare, sharesec::Permissions},
+        secret::Account,
         text_file::Text,
         user_list::UserList,
     },
 };
 use accounts::Accounts;
+use batch::{Batch, Kind};
 
 /// Where Samba keeps its configuration.
 const SMB_CONF: &str = "/etc/samba/smb.conf";
@@ -92,6 +96,16 @@ struct Taken {
     refused: Vec<LeftOut>,
     /// Nothing was changed.
     dry_run: bool,
+    #[serde(skip)]
+    warnings: Vec<String>,
+}
+
+/// What was read from Samba.
+struct Source {
+    conf: SambaConf,
+    users: Option<UserList>,
+    permissions: Option<Permissions>,
+    sids: BTreeMap<String, String>,
 }
 
 /// Carries it out. Exit code 65 when shares were refused.
@@ -103,24 +117,57 @@ pub fn run(command: &ImportCommand) -> Result<(), Failure> {
     let (file, at) = source_and_node(args);
     let conf = SambaConf::parse_ignoring(&tools::settings(&file)?, &args.ignore)
         .map_err(|because| Failure::new(DATA, format!("{}: {because}", file.display())))?;
-    let list = args.users.as_deref().map(read_users).transpose()?;
-    let (permissions, sids) = (tools::permissions(args, &file)?, tools::user_sids(&file));
-    let client = AdminClient::patient(&at)?;
+    let source = Source {
+        conf,
+        users: args.users.as_deref().map(read_users).transpose()?,
+        permissions: tools::permissions(args, &file)?,
+        sids: tools::user_sids(&file),
+    };
+    let mut client = AdminClient::patient(&at)?;
+    let mut batch = Batch::new(&client, args.dry_run)?;
+    loop {
+        let taken = translate(&client, &source, &mut batch, args.dry_run)?;
+        if batch.finish(&mut client)? {
+            taken.warnings.iter().for_each(|line| warn(line));
+            return report(&taken, args.json);
+        }
+    }
+}
+
+/// Adds the steps of the import to the batch.
+fn translate(
+    client: &AdminClient,
+    source: &Source,
+    batch: &mut Batch,
+    dry_run: bool,
+) -> Result<Taken, Failure> {
+    let Source {
+        conf,
+        users,
+        permissions,
+        sids,
+    } = source;
     let mut taken = Taken {
-        dry_run: args.dry_run,
-        settings: settings(&client, conf.policy, args.dry_run)?,
-        left_out: conf.left_out,
-        refused: conf.refused,
-        users: list
-            .map(|list| user_import::import(&client, list, &sids, args.dry_run))
-            .transpose()?,
+        dry_run,
+        settings: settings(client, conf.policy.clone(), batch)?,
+        left_out: conf.left_out.clone(),
+        refused: conf.refused.clone(),
         ..Taken::default()
     };
+    if let Some(list) = users {
+        let add = |user: &&Account| {
+            let mut steps = user_import::steps(user, sids.get(&user.name)).into_iter();
+            steps.try_for_each(|step| batch.add(client, (Kind::User, &user.name), step))
+        };
+        taken.users = Some(user_import::import(client, list, dry_run, |new| {
+            Ok(new.iter().map(add).collect())
+        })?);
+    }
     let added = taken.users.as_ref().map_or(&[][..], |users| &users.added);
-    let mut accounts = Accounts::new(&client, added, sids, args.dry_run)?;
+    let mut accounts = Accounts::new(client, added, sids.clone(), batch)?;
     let known: Vec<ShareView> = client.get("/api/v1/shares")?;
     let known: BTreeSet<String> = known.iter().map(|share| upcase(&share.name)).collect();
-    for share in conf.shares {
+    for share in conf.shares.clone() {
         if known.contains(&upcase(&share.name)) {
             taken.existing.push(share.name);
             continue;
@@ -131,7 +178,9 @@ pub fn run(command: &ImportCommand) -> Result<(), Failure> {
             &mut accounts,
             &mut taken.left_out,
         );
-        match view.and_then(|view| add(&client, &view, &accounts, args.dry_run)) {
+        match view.and_then(|view| {
+            accounts.add((Kind::Share, &share.name), Step::ShareAdd(Box::new(view)))
+        }) {
             Ok(()) => taken.shares.push(share),
             Err(failure) if failure.code == DATA => taken.refused.push(LeftOut {
                 share: share.name,
@@ -141,15 +190,15 @@ pub fn run(command: &ImportCommand) -> Result<(), Failure> {
             Err(failure) => return Err(failure),
         }
     }
-    taken.groups = accounts.new_groups;
-    report(&taken, args.json)
+    (taken.groups, taken.warnings) = (accounts.new_groups, accounts.warnings);
+    Ok(taken)
 }
 
 /// Changes the settings of the cluster that still have their defaults; gives those.
 fn settings(
     client: &AdminClient,
     wanted: PolicyChange,
-    is_dry_run: bool,
+    batch: &mut Batch,
 ) -> Result<Vec<String>, Failure> {
     let present = client.get::<SettingsView>("/api/v1/settings")?.policy;
     let pairs = present
@@ -165,24 +214,14 @@ fn settings(
             texts.push(format!("{name}={new}"));
         }
     }
-    if !is_dry_run && !texts.is_empty() {
-        client.change("/api/v1/settings", &change)?;
+    if !texts.is_empty() {
+        batch.add(
+            client,
+            (Kind::Settings, ""),
+            Step::Settings(Box::new(change)),
+        )?;
     }
     Ok(texts)
-}
-
-fn add(
-    client: &AdminClient,
-    share: &ShareView,
-    accounts: &Accounts<'_>,
-    is_dry_run: bool,
-) -> Result<(), Failure> {
-    // Also in the real run: an older node, which would ignore the permissions, has no such route.
-    new_share::validate(client, share, &accounts.pending)?;
-    if !is_dry_run {
-        client.change("/api/v1/shares", share)?;
-    }
-    Ok(())
 }
 
 /// An empty list is the trace of an export that has failed.

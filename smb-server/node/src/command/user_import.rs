@@ -1,13 +1,11 @@
 //! `holdfast user import`: adds the users of a list to a running cluster. Who is there already
 //! stays as he is, so that the same list can be given again after a failure.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-};
+use std::{collections::BTreeSet, path::PathBuf};
 
 use admin_api::{
     answer::Done,
+    changes::{Change, REFUSALS, RefusedStep, Step},
     client::Connection,
     users::{UserChange, UserEnable, UserView},
 };
@@ -82,24 +80,26 @@ pub fn run(args: &ImportArgs) -> Result<(), Failure> {
         ));
     }
     let left_out = list.tell_left_out();
-    let imported = import(
-        &AdminClient::patient(&args.at)?,
-        list,
-        &BTreeMap::new(),
-        args.dry_run,
-    )?;
+    let client = AdminClient::patient(&args.at)?;
+    let imported = import(&client, &list, args.dry_run, |new| {
+        if args.dry_run {
+            check(&client, new)
+        } else {
+            Ok(client.for_each(new.iter().copied(), add))
+        }
+    })?;
     report(&imported, left_out, args.json)
 }
 
-/// Adds those whom the cluster does not know, with the SIDs that they had, by name.
+/// Adds those whom the cluster does not know, with a function that has a result for each.
 ///
 /// # Errors
 /// The node cannot be asked any more.
 pub(super) fn import(
     client: &AdminClient,
-    list: UserList,
-    sids: &BTreeMap<String, String>,
+    list: &UserList,
     is_dry_run: bool,
+    add_all: impl FnOnce(&[&Account]) -> Result<Vec<Result<(), Failure>>, Failure>,
 ) -> Result<Imported, Failure> {
     let known: Vec<UserView> = client.get("/api/v1/users")?;
     let known: BTreeSet<String> = known.iter().map(|user| upcase(&user.name)).collect();
@@ -115,14 +115,7 @@ pub(super) fn import(
         dry_run: is_dry_run,
         ..Imported::default()
     };
-    let added: Vec<Result<(), Failure>> = if is_dry_run {
-        new.iter().map(|_| Ok(())).collect()
-    } else {
-        client.for_each(new.iter().copied(), |node, account| {
-            add(node, account, sids.get(&account.name))
-        })
-    };
-    for (account, added) in new.iter().zip(added) {
+    for (account, added) in new.iter().zip(add_all(&new)?) {
         match added {
             Ok(()) => imported.added.push(account.name.clone()),
             Err(failure) if failure.code == DATA => imported.refused.push(Refused {
@@ -140,13 +133,37 @@ pub(super) fn import(
             }
         }
     }
-    imported.left_out = list.left_out;
+    imported.left_out.clone_from(&list.left_out);
     Ok(imported)
 }
 
-/// Adds a user. One that may not log on has his password only when he is forbidden to: a command
-/// that is interrupted lets no user in.
-async fn add(node: &Connection, account: &Account, sid: Option<&String>) -> Result<(), Failure> {
+/// The dry run. A node of version 0.3 checks nothing.
+fn check(client: &AdminClient, new: &[&Account]) -> Result<Vec<Result<(), Failure>>, Failure> {
+    let steps = new
+        .iter()
+        .flat_map(|account| steps(account, None).into_iter().take(1))
+        .collect();
+    let refused: Option<Vec<RefusedStep>> = client.post_if_known(REFUSALS, &Change { steps })?;
+    let mut results: Vec<_> = new.iter().map(|_| Ok(())).collect();
+    for RefusedStep { step, because } in refused.into_iter().flatten() {
+        if let Some(result) = results.get_mut(step) {
+            *result = Err(Failure::new(DATA, because));
+        }
+    }
+    Ok(results)
+}
+
+async fn add(node: &Connection, account: &Account) -> Result<(), Failure> {
+    for step in steps(account, None) {
+        let (route, body) = step.request();
+        node.post::<Done>(&route, &body).await?;
+    }
+    Ok(())
+}
+
+/// The steps that add a user. A disabled user gets the password last, so that an interrupted
+/// command lets no such user in.
+pub(super) fn steps(account: &Account, sid: Option<&String>) -> Vec<Step> {
     let with_hash = |nt_hash: &[u8; 16]| UserChange {
         name: account.name.clone(),
         nt_hash: hex::encode(nt_hash),
@@ -156,24 +173,16 @@ async fn add(node: &Connection, account: &Account, sid: Option<&String>) -> Resu
     };
     let hash = account.nt_hash.expose();
     if !account.disabled {
-        return node
-            .post::<Done>("/api/v1/users", &with_hash(hash))
-            .await
-            .map(drop)
-            .map_err(Failure::from);
+        return vec![Step::UserAdd(with_hash(hash))];
     }
-    let nobody_knows = *uuid::Uuid::new_v4().as_bytes();
-    node.post::<Done>("/api/v1/users", &with_hash(&nobody_knows))
-        .await?;
-    let forbidden = UserEnable {
-        name: account.name.clone(),
-        enabled: false,
-    };
-    node.post::<Done>("/api/v1/users/enable", &forbidden)
-        .await?;
-    node.post::<Done>("/api/v1/users/password", &with_hash(hash))
-        .await?;
-    Ok(())
+    vec![
+        Step::UserAdd(with_hash(uuid::Uuid::new_v4().as_bytes())),
+        Step::UserEnable(UserEnable {
+            name: account.name.clone(),
+            enabled: false,
+        }),
+        Step::UserPassword(with_hash(hash)),
+    ]
 }
 
 fn report(imported: &Imported, left_out: Option<String>, is_json: bool) -> Result<(), Failure> {

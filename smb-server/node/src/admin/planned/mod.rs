@@ -9,7 +9,7 @@ mod steps;
 use std::sync::Arc;
 
 use admin_api::{
-    changes::{Change, ChangePlan, Planned, Step},
+    changes::{Change, ChangePlan, Planned, RefusedStep, Step},
     shares::Added,
 };
 use axum::{
@@ -51,6 +51,27 @@ pub(super) async fn post_plan(
 ) -> Answer<ChangePlan> {
     let mut items: Vec<_> = change.steps.into_iter().map(Item::from).collect();
     check(&admin, &mut items, None).await.map(Json)
+}
+
+/// POST /api/v1/changes/refusals.
+pub(super) async fn post_refusals(
+    State(admin): State<Arc<Admin>>,
+    Json(change): Json<Change>,
+) -> Answer<Vec<RefusedStep>> {
+    let mut items: Vec<_> = change.steps.into_iter().map(Item::from).collect();
+    steps::resolve_accounts(&admin, &mut items).await;
+    let (mut draft, mut refused) = (draft(&admin, &[], None)?, Vec::new());
+    for (step, item) in items.iter().enumerate() {
+        let checked = item.check_storage(&admin, &draft).await;
+        match checked.and_then(|()| item.plan(&admin, &mut draft)) {
+            Err(problem) if problem.status().is_client_error() => {
+                let because = problem.text().to_owned();
+                refused.push(RefusedStep { step, because });
+            }
+            planned => planned?,
+        }
+    }
+    Ok(Json(refused))
 }
 
 /// POST /api/v1/changes.

@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 
 use admin_api::{
     changes::Step,
+    groups::GroupRequest,
     shares::{AclStep, EntryView},
+    users::UserChange,
 };
 use persistence_model::Command;
 use smb_types::upcase::upcase;
 
 use super::Draft;
 use crate::admin::{
-    Admin, Problem, groups, settings,
+    Admin, Problem, change, groups, settings,
     shares::{
         planning::{self, Directory},
         rename,
@@ -60,6 +62,8 @@ impl Item {
             Step::GroupRemove(group) => Command::GroupRemove {
                 name: group.name.clone(),
             },
+            Step::UserAdd(user) => change::add_user(admin, user)?,
+            Step::UserPassword(user) => change::set_password(user)?,
             Step::UserEnable(user) => Command::UserEnable {
                 name: user.name.clone(),
                 enabled: user.enabled,
@@ -89,6 +93,7 @@ impl Item {
     pub(in crate::admin) fn blame(&self, steps: usize) -> impl FnOnce(Problem) -> Problem + use<> {
         let subject = match &self.step {
             Step::Settings(_) => "settings".to_owned(),
+            Step::UserAdd(it) | Step::UserPassword(it) => format!("user {}", it.name),
             Step::UserEnable(it) => format!("user {}", it.name),
             Step::UserMap(it) => format!("user {}", it.name),
             Step::UserRemove(it) => format!("user {}", it.name),
@@ -109,16 +114,18 @@ impl Item {
     }
 }
 
-/// Replaces the names of domain accounts by their SIDs. A group that the change adds is local, even
-/// if the domain has one of that name.
+/// Replaces the names of domain accounts by their SIDs. An account that the change adds is local,
+/// even if the domain has one of that name.
 pub(super) async fn resolve_accounts(admin: &Admin, items: &mut [Item]) {
-    let mut new_groups = BTreeSet::new();
+    let mut new_accounts = BTreeSet::new();
     for item in items {
-        if let Step::GroupAdd(group) = &item.step {
-            new_groups.insert(upcase(&group.name));
+        if let Step::GroupAdd(GroupRequest { name, .. }) | Step::UserAdd(UserChange { name, .. }) =
+            &item.step
+        {
+            new_accounts.insert(upcase(name));
         }
         for who in accounts(&mut item.step) {
-            if !new_groups.contains(&upcase(who)) {
+            if !new_accounts.contains(&upcase(who)) {
                 *who = admin.meant(who).await;
             }
         }

@@ -4,10 +4,10 @@ mod file;
 mod older_node;
 mod plan;
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use admin_api::{
-    changes::{COMMIT, ChangePlan, PLAN},
+    changes::{ChangePlan, PLAN},
     groups::GroupView,
     settings::SettingsView,
     shares::ShareView,
@@ -124,7 +124,7 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
     };
     let text = Text::of_file(path)?.text;
     let file: ClusterFile = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
-    let client = AdminClient::patient(&args.at)?;
+    let mut client = AdminClient::patient(&args.at)?;
     let checked = check(&client, &file, args);
     let (plan, mut planned, can_plan) = checked.map_err(|failure| match failure.code {
         DATA => wrong(failure.message),
@@ -142,7 +142,7 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
         older_node::commit(&client, &plan)?;
     } else if !changes.is_empty() {
         confirm(&planned)?;
-        planned = commit(client, &plan.change(), (&planned, changes.len()))?;
+        planned = client.commit(&plan.change(), &planned, changes.len())?;
     }
     planned.warnings.iter().for_each(|line| warn(line));
     if args.json {
@@ -194,17 +194,4 @@ fn check(
     Err(wrong(
         "the configuration keeps changing while it is read; try again later",
     ))
-}
-
-/// Each new directory is checked at every node, so a large change gets more time.
-fn commit(
-    mut client: AdminClient,
-    change: &serde_json::Value,
-    (planned, steps): (&ChangePlan, usize),
-) -> Result<ChangePlan, Failure> {
-    let progress = indicatif::ProgressBar::new_spinner()
-        .with_message("checking the directories, and committing");
-    progress.enable_steady_tick(Duration::from_millis(200));
-    client.wait_longer(Duration::from_secs(5 * steps as u64));
-    client.post(&format!("{COMMIT}?version={}", planned.version), change)
 }

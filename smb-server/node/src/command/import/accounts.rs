@@ -6,24 +6,23 @@ use std::{
 };
 
 use admin_api::{
-    answer::Done,
+    changes::Step,
     domain::DomainView,
     groups::{GroupRequest, GroupView, MemberRequest},
     users::{UserMapping, UserView},
 };
 use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
-use serde::Serialize;
 use smb_types::upcase::upcase;
 
+use super::batch::{Batch, Kind};
 use crate::{
     client::AdminClient,
-    command::warn,
     exit::{DATA, Failure},
 };
 
 pub(super) struct Accounts<'a> {
     client: &'a AdminClient,
-    is_dry_run: bool,
+    batch: &'a mut Batch,
     is_in_domain: bool,
     /// The cluster's users with their Unix groups.
     users: BTreeMap<String, Vec<Gid>>,
@@ -33,8 +32,7 @@ pub(super) struct Accounts<'a> {
     groups: BTreeMap<u32, String>,
     /// The names of all users and groups, in upper case.
     names: BTreeSet<String>,
-    /// Those of them that a dry run has not added.
-    pub(super) pending: BTreeSet<String>,
+    pub(super) warnings: Vec<String>,
     pub(super) new_groups: Vec<String>,
 }
 
@@ -49,7 +47,7 @@ impl<'a> Accounts<'a> {
         client: &'a AdminClient,
         added: &[String],
         sids: BTreeMap<String, String>,
-        is_dry_run: bool,
+        batch: &'a mut Batch,
     ) -> Result<Self, Failure> {
         let users: Vec<UserView> = client.get("/api/v1/users")?;
         let groups: Vec<GroupView> = client.get("/api/v1/groups")?;
@@ -60,7 +58,7 @@ impl<'a> Accounts<'a> {
             .chain(groups.iter().map(|group| &group.name));
         let mut accounts = Self {
             client,
-            is_dry_run,
+            batch,
             is_in_domain: client
                 .get::<Option<DomainView>>("/api/v1/domain")?
                 .is_some(),
@@ -73,18 +71,16 @@ impl<'a> Accounts<'a> {
                 .iter()
                 .filter_map(|group| Some((group.gid?, group.name.clone())))
                 .collect(),
-            pending: added
-                .iter()
-                .filter(|_| is_dry_run)
-                .map(|name| upcase(name))
-                .collect(),
+            warnings: Vec::new(),
             sids,
             new_groups: Vec::new(),
         };
         for name in added {
             match accounts.map(name) {
                 Err(failure) if failure.code == DATA => {
-                    warn(&format!("{name} lacks its Unix user or a group: {failure}"))
+                    accounts
+                        .warnings
+                        .push(format!("{name} lacks its Unix user or a group: {failure}"));
                 }
                 mapped => mapped?,
             }
@@ -92,11 +88,8 @@ impl<'a> Accounts<'a> {
         Ok(accounts)
     }
 
-    fn post(&self, route: &str, body: &impl Serialize) -> Result<(), Failure> {
-        if !self.is_dry_run {
-            self.client.post::<Done>(route, body)?;
-        }
-        Ok(())
+    pub(super) fn add(&mut self, subject: (Kind, &str), step: Step) -> Result<(), Failure> {
+        self.batch.add(self.client, subject, step)
     }
 
     fn map(&mut self, name: &str) -> Result<(), Failure> {
@@ -108,27 +101,29 @@ impl<'a> Accounts<'a> {
             uid: Some(user.uid.as_raw()),
             gid: Some(user.gid.as_raw()),
         };
-        self.post("/api/v1/users/map", &mapping)?;
+        // A share may deny one of the groups, so a refused uid does not keep the user out of them.
+        let mapped = self.add((Kind::UnixUser, name), Step::UserMap(mapping));
         for gid in self.users.get(name).cloned().unwrap_or_default() {
-            match self.groups.get(&gid.as_raw()) {
-                Some(group) => self.add_member(group, name)?,
+            match self.groups.get(&gid.as_raw()).cloned() {
+                Some(group) if self.new_groups.contains(&group) => {}
+                Some(group) => self.add_member(&group, name)?,
                 // The mapping has the primary group.
                 None if gid == user.gid => {}
                 None => _ = self.of_unix_group(Group::from_gid(gid).ok().flatten())?,
             }
         }
-        Ok(())
+        mapped
     }
 
-    fn add_member(&self, group: &str, member: &str) -> Result<(), Failure> {
-        let (group, member) = (group.to_owned(), member.to_owned());
-        self.post(
-            "/api/v1/groups/member",
-            &MemberRequest {
-                group,
-                member,
-                on: true,
-            },
+    fn add_member(&mut self, group: &str, member: &str) -> Result<(), Failure> {
+        let request = MemberRequest {
+            group: group.to_owned(),
+            member: member.to_owned(),
+            on: true,
+        };
+        self.add(
+            (Kind::Member, &format!("{group}/{member}")),
+            Step::GroupMember(request),
         )
     }
 
@@ -151,12 +146,13 @@ impl<'a> Accounts<'a> {
             no_gid: false,
             sid: None,
         };
-        self.post("/api/v1/groups", &request)?;
-        for (member, _) in self.users.iter().filter(|(_, gids)| gids.contains(&gid)) {
+        self.add((Kind::Group, &name), Step::GroupAdd(request))?;
+        let members = self.users.iter().filter(|(_, gids)| gids.contains(&gid));
+        let members: Vec<String> = members.map(|(member, _)| member.clone()).collect();
+        for member in &members {
             self.add_member(&name, member)?;
         }
         self.names.insert(upcase(&name));
-        self.pending.extend(self.is_dry_run.then(|| upcase(&name)));
         self.groups.insert(gid.as_raw(), name.clone());
         self.new_groups.push(name.clone());
         Ok(Some(name))
