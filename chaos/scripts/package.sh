@@ -1,5 +1,5 @@
 #!/bin/bash
-# Builds the Debian package of the program, and prints where it is, its size, what it needs at run time, how long the compiler took
+# Builds the Debian package and the RPM. Prints where the Debian package is, its size, what it needs at run time, how long the compiler took
 # and what systemd makes of the rights of its service.
 # Runs on the oldest distribution that is to have it: the C library is that of the machine. Installs cargo-deb beside the builds where it
 # is missing.
@@ -31,6 +31,8 @@ if command -v systemd-analyze >/dev/null; then
   systemd-analyze security --offline=true --no-pager smb-server/node/package/deb/holdfast.service ||
     echo "  this systemd-analyze cannot judge the unit"
 fi
+# 69: this machine's libraries are too new for an RPM.
+chaos/scripts/rpm.sh "$deb" || [ $? = 69 ]
 
 # The same for arm64, where Rust's target, Debian's cross compiler and libkrb5-dev:arm64 are installed.
 arm=aarch64-unknown-linux-gnu

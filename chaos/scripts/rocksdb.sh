@@ -22,6 +22,10 @@ if [ ! -f "$out/librocksdb.a" ]; then
     -I"$sys/rocksdb/include" -I"$sys/rocksdb" -I"$sys" -I"$lz4/liblz4/lib" -I"$lz4/liblz4")
   echo "rocksdb: compiling $(wc -l <"$sys/rocksdb_lib_sources.txt") files, once: three to seven minutes on two cores" >&2
   find "$work" -name '*.cc' -print0 | xargs -0 -P "$(nproc)" -I{} clang++ "${flags[@]}" -c {} -o {}.o >&2
+  # GCC 12 gave condition_variable::wait a symbol version that RHEL 9 lacks, so it is linked statically. All of libstdc++
+  # would need a newer glibc.
+  (cd "$work" && ar x "$(clang++ -print-file-name=libstdc++.a)" condition_variable.o) ||
+    echo "rocksdb: there is no static libstdc++, so the program may not run on RHEL 9" >&2
   mkdir -p "$out"
   ar rcs "$work/librocksdb.a" "$work"/*.o
   mv "$work/librocksdb.a" "$out/librocksdb.a"
