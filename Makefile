@@ -13,11 +13,11 @@ PROGRAM := $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && exec $$C
 OPTIMISED := $(ENV) && CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo build -p holdfast -p chaos && \
   install -D -t $$CARGO_TARGET_DIR/optimised $$CARGO_TARGET_DIR/debug/{holdfast,chaos}
 
-.PHONY: help demo check test package upgrade clusterfs machines systemd failover linux quic rdma conformance garbage soak chaos bench logons lint deny semver
+.PHONY: help demo check test package upgrade clusterfs machines systemd failover linux quic rdma conformance garbage soak chaos bench logons lint deny semver release-check
 .DEFAULT_GOAL := demo
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "make %-12s %s\n", $$1, $$2}' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "make %-14s %s\n", $$1, $$2}' Makefile
 
 demo: ## three nodes, one continuously available share, until Ctrl-C
 	@$(PROGRAM) demo $(ARGS)
@@ -28,7 +28,7 @@ check: ## format, clippy, and the tests that need no cluster; ARGS filters the t
 test: ## everything that must hold before landing; ARGS filters the tests by name
 	@chaos/scripts/setup.sh tests && $(ENV) && chaos/scripts/test.sh $(ARGS)
 
-package: ## the Debian package of the program, optimised
+package: ## the Debian package and the RPM of the program, optimised
 	@$(ENV) && exec chaos/scripts/package.sh
 
 failover: ## kill nodes under writing clients and compare every acknowledged block
@@ -46,7 +46,8 @@ machines: ## three machines on CephFS, GlusterFS and NFS lose power, networks an
 	@chaos/scripts/setup.sh machines && $(ENV) && chaos/scripts/machines/all.sh $(ARGS)
 
 systemd: ## the package under systemd in containers: late addresses, a boot without quorum, a machine replaced; as root
-	@chaos/scripts/setup.sh machines && $(ENV) && chaos/scripts/machines/systemd.sh "$$(chaos/scripts/package.sh | sed -n 1p)"
+	@chaos/scripts/setup.sh machines && $(ENV) && chaos/scripts/machines/systemd.sh "$$(chaos/scripts/package.sh | sed -n 1p)" \
+	  "$$(chaos/scripts/released-package.sh $(lastword $(RELEASES)))"
 
 linux: ## the SMB client of Debian's kernel, under QEMU, against three nodes; as root
 	@chaos/scripts/setup.sh linux && $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && \
@@ -91,3 +92,7 @@ deny: ## licences, sources and known vulnerabilities of everything that the prog
 
 semver: ## compare the libraries' interfaces with those of the last release (or FROM=COMMIT)
 	@$(ENV) && exec chaos/scripts/semver.sh $(or $(FROM),$(lastword $(RELEASES)))
+
+release-check: ## build the package, and run all long checks on its program; resumes, and prints one table; as root
+	@{ $(if $(filter --help --table,$(ARGS)),$(ENV),chaos/scripts/setup.sh tests && chaos/scripts/setup.sh machines && $(OPTIMISED)); } >&2 && \
+	  RELEASES='$(RELEASES)' exec chaos/scripts/release-check.sh $(ARGS)

@@ -12,12 +12,13 @@ commit=$(git rev-parse --verify --quiet "${1:?name the commit of a release}^{com
   echo "semver: the history has no $1: clone the project whole (git fetch --unshallow), or name another commit" >&2
   exit 66
 }
-PATH=$PATH:$CARGO_TARGET_DIR/tools/bin
+tools=$CARGO_TARGET_DIR/tools
+PATH=$PATH:$tools/bin
 command -v cargo-semver-checks >/dev/null || {
   echo "semver: compiling cargo-semver-checks, once" >&2
-  CARGO_TARGET_DIR=$CARGO_TARGET_DIR/tools/target CARGO_PROFILE_DEV_DEBUG=false \
-    cargo install --quiet --debug --locked --root "$CARGO_TARGET_DIR/tools" cargo-semver-checks@0.51.0
-  rm -rf "$CARGO_TARGET_DIR/tools/target"
+  CARGO_TARGET_DIR=$tools/target CARGO_PROFILE_DEV_DEBUG=false \
+    cargo install --quiet --debug --locked --root "$tools" cargo-semver-checks@0.51.0
+  rm -rf "$tools/target"
 }
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Sourced by ceph.sh: what an operator does on CephFS, with the result that the manual promises. Each check fails with a reason.
 
 expect_text() { # TEXT COMMAND...

@@ -1,7 +1,7 @@
 #!/bin/bash
 # The package under a real systemd, on two file servers and a voter in containers: late addresses and ports, a boot
-# without quorum, the first machine replaced, rollback and upgrade, a moved data directory, and disaster recovery.
-# As root: systemd.sh PACKAGE
+# without quorum, the first machine replaced, a moved data directory, disaster recovery, and upgrade and rollback.
+# As root: systemd.sh PACKAGE PACKAGE-OF-THE-LAST-RELEASE
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C.UTF-8
@@ -9,10 +9,10 @@ if [ -z "${LAB:-}" ]; then
   "$here/debian.sh" >/dev/null
   LAB=$(mktemp -d)
   trap 'rm -rf "$LAB"' EXIT
-  LAB=$LAB unshare --net --mount --pid --fork --kill-child --mount-proc "$0" "$(realpath "$1")"
+  LAB=$LAB unshare --net --mount --pid --fork --kill-child --mount-proc "$0" "$(realpath "$1")" "$(realpath "$2")"
   exit
 fi
-PACKAGE=$1 PASSWORD=Only-a-test-1
+PACKAGE=$1 RELEASED=$2 PASSWORD=Only-a-test-1
 declare -A NETWORK=([clients]=192.0.2 [storage]=)
 link_of() { echo "port$2"; }
 await() { # WHAT COMMAND...
@@ -26,16 +26,25 @@ await() { # WHAT COMMAND...
 . "$here/namespace.sh"
 . "$here/installed.sh"
 
-install() {
+apt_install() { at "$1" "apt-get install -y -qq --no-install-recommends --allow-downgrades ./${2:-holdfast_*.deb} >/dev/null 2>&1"; }
+install() { # MACHINE [PACKAGE]
   install_machine "$1"
+  cp "$RELEASED" "$LAB/m$1/upper/root/released.deb"
   boot "$1"
-  at "$1" 'apt-get install -y -qq --no-install-recommends ./holdfast_*.deb >/dev/null 2>&1'
+  apt_install "$@"
 }
 # The voter mounts no share.
 start() { if (($2 == 3)); then SHARED='' "$@"; else SHARED=$LAB/shared "$@"; fi; }
 healthy() { await "healthy cluster" at "$1" 'holdfast status --check' && cat "$LAB/await.out"; }
 waits_for() { await "wait for $2" at "$1" "systemctl is-active holdfast && systemctl show -p StatusText holdfast | grep '$2'" && tail -n 1 "$LAB/await.out"; }
 reads_at() { smbclient "//192.0.2.1$1/data" -U "ann%$PASSWORD" -c 'get hostname -' 2>/dev/null | grep -c .; }
+new_cluster() { # [PACKAGE]
+  for n in 1 2 3; do start install "$n" "$@"; done
+  at 1 "echo $PASSWORD | holdfast setup --net-name FILES --user ann --password-stdin --share data=/srv/shared/data,ca" >/dev/null
+  at 2 "echo $(at 1 'holdfast token') | holdfast setup --token-stdin" >/dev/null
+  at 3 "echo $(at 2 'holdfast token') | holdfast setup --token-stdin --voter-only" >/dev/null
+  healthy 3
+}
 trap 'for n in 1 2 3; do ! is_on $n || node_log $n | tail -n 15; done' ERR
 
 ip link set lo up
@@ -45,11 +54,7 @@ mkdir -p "$LAB/shared/data"
 export SHARED
 
 echo "== two file servers and a voter"
-for n in 1 2 3; do start install "$n"; done
-at 1 "echo $PASSWORD | holdfast setup --net-name FILES --user ann --password-stdin --share data=/srv/shared/data,ca" >/dev/null
-at 2 "echo $(at 1 'holdfast token') | holdfast setup --token-stdin" >/dev/null
-at 3 "echo $(at 2 'holdfast token') | holdfast setup --token-stdin --voter-only" >/dev/null
-healthy 3
+new_cluster
 at 1 'holdfast ip add 192.0.2.20/24 && holdfast status && holdfast doctor'
 smbclient //192.0.2.20/data -U "ann%$PASSWORD" -c 'put /etc/hostname hostname'
 at 3 '! ss -ltn | grep -E ":(445|135) "'
@@ -99,21 +104,6 @@ healthy 1
 reads_at 1
 at 1 'holdfast status'
 
-echo "== rollback of a node and its rolling upgrade, as in docs/operations/upgrades.md"
-# The same program under a lower version: `make upgrade` has the released programs.
-at 1 'dpkg-deb -R holdfast_*.deb older && sed -i "s/^Version: .*/Version: 0.0.1-1/" older/DEBIAN/control
-  dpkg-deb -Znone -b older older.deb' >/dev/null
-id_of_1() { at 1 'holdfast status --json' | jq .node; }
-at 2 "holdfast node remove $(id_of_1)"
-at 1 'systemctl disable --now holdfast; mv /var/lib/holdfast /var/lib/holdfast.older
-  apt-get install -y -qq --allow-downgrades ./older.deb >/dev/null; holdfast config check'
-at 1 "echo $(at 2 'holdfast token') | holdfast setup --join --token-stdin" >/dev/null
-await "new certificates" at 2 'holdfast certificate rotate'
-healthy 1
-at 1 "holdfast node drain $(id_of_1); apt-get install -y -qq ./holdfast_*.deb >/dev/null; holdfast status --wait 120"
-healthy 1
-reads_at 1
-
 echo "== a moved data directory, as in docs/operations/trouble.md"
 at 1 'systemctl stop holdfast; mkdir /mnt/ssd; cp -a /var/lib/holdfast /mnt/ssd/holdfast; cp /etc/holdfast/holdfast.toml .
   sed -i "/^data_dir/d; 1i data_dir = \"/mnt/ssd/holdfast\"" /etc/holdfast/holdfast.toml
@@ -136,4 +126,49 @@ done
 healthy 1
 reads_at 1
 at 3 'holdfast status'
+
+echo "== the last release: upgrade and rollback of one node, as in docs/operations/upgrades.md"
+id_of() { at "$1" 'holdfast status --json' | jq .node; }
+upgrade() {
+  at "$1" "holdfast node drain $(id_of "$1")"
+  apt_install "$1"
+  at "$1" 'holdfast status --wait 120'
+}
+runs() { # MACHINE PACKAGE
+  local version
+  version=$(dpkg-deb --field "$2" Version)
+  at "$1" '/proc/$(systemctl show -P MainPID holdfast)/exe --version' | grep -F "${version%-*}"
+}
+for n in 1 2 3; do power_off "$n" && rm -rf "$LAB/m$n"; done
+rm -r "$LAB/shared/data" && mkdir "$LAB/shared/data"
+new_cluster released.deb
+smbclient //192.0.2.11/data -U "ann%$PASSWORD" -c 'put /etc/hostname hostname'
+upgrade 1
+runs 1 "$PACKAGE"
+await "mixed versions" at 2 'holdfast status | grep upgrade_incomplete'
+await "file" reads_at 1
+at 2 "holdfast node remove $(id_of 1)"
+at 1 'systemctl disable --now holdfast; mv /var/lib/holdfast /var/lib/holdfast.newer'
+apt_install 1 released.deb
+at 1 "holdfast config check; echo $(at 2 'holdfast token') | holdfast setup --join --token-stdin" >/dev/null
+healthy 1
+runs 1 "$RELEASED"
+reads_at 1
+
+echo "== the rolling upgrade of all nodes, and its rollback from a backup"
+at 2 'holdfast backup --to /var/backups/before'
+for n in 1 2 3; do upgrade "$n"; done
+healthy 1
+runs 2 "$PACKAGE"
+reads_at 2
+for n in 1 2 3; do
+  at "$n" 'systemctl disable --now holdfast; mv /var/lib/holdfast /var/lib/holdfast.old'
+  apt_install "$n" released.deb
+done
+at 2 'holdfast restore --from /var/backups/before; systemctl enable --now holdfast; holdfast status --wait 60'
+at 1 "echo $(at 2 'holdfast token') | holdfast setup --join --token-stdin" >/dev/null
+at 3 "echo $(at 2 'holdfast token') | holdfast setup --voter-only --token-stdin" >/dev/null
+healthy 1
+runs 1 "$RELEASED"
+reads_at 1
 echo "all held"

@@ -1,0 +1,37 @@
+# shellcheck shell=bash
+# Sourced in the project's folder: the runs of `make machines` and of `make release-check`.
+
+# Runs `chaos machines`: CHAOS ARGUMENTS... The guests' kernel and Debian are fetched first: the lab has no network but its own.
+machines() {
+  # shellcheck source=/dev/null
+  case "${*:2}" in *ceph-kernel* | *nfs*) . chaos/scripts/linux/guest.sh && guest_image >/dev/null ;; esac
+  case "${*:2}" in *--package*) chaos/scripts/machines/debian.sh >/dev/null ;; esac
+  "$1" machines "${@:2}"
+}
+
+# Calls the function `run` with the arguments of each run: PACKAGE
+each_run() {
+  local lease power_loss size on check
+  run --on ceph-fuse
+  for lease in 1000 2000; do
+    power_loss=(--on ceph-fuse --fault power-loss --lease-ms "$lease")
+    run "${power_loss[@]}" --runs 9
+    for size in 127 900; do run "${power_loss[@]}" --runs 6 --disks 1 --disk-gib $size; done
+    run "${power_loss[@]}" --runs 3 --disks 20
+  done
+  for on in ceph-fuse glusterfs; do run --on $on --disks 1 --depth 32; done
+  run --on ceph-fuse --fault freeze --runs 3
+  for check in remount interrupted_restripe shadow_copy full_load; do run --on ceph-fuse --exec "\$LAB_SH check $check"; done
+  run --on ceph-fuse --random 3600 --disks 20
+  run --on ceph-fuse --fault switch --runs 50
+  run --on ceph-fuse --workload 100
+  run --on ceph-fuse --quic
+  run --on ceph-fuse --fence none
+  run --on glusterfs
+  run --on ceph-kernel --fence ceph
+  run --on ceph-kernel --fence none
+  run --on nfs
+  for on in ceph-kernel nfs; do run --on $on --speed 1000; done
+  run --package "$1"
+  run --package "$1" --quic
+}

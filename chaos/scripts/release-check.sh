@@ -1,0 +1,135 @@
+#!/bin/bash
+# The release gate. `make release-check` sets RELEASES, and builds the optimised chaos first.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+# shellcheck source=chaos/scripts/machines/runs.sh
+. chaos/scripts/machines/runs.sh
+
+usage() {
+  cat <<'END'
+make release-check [ARGS="[--table] [--json] [TEXT...]"]
+
+Builds the package of the current commit, runs the checks that `make test` lacks on its program, and prints one table.
+Another run continues with the checks that have not passed. Needs root.
+
+  TEXT     run only the checks with one of these texts in their name
+  --table  run nothing
+  --json   print the table as JSON lines
+
+Exit code 0: all checks have passed. 1: a check has failed. 75: none has failed, and some have not run.
+END
+}
+fail() { echo "release-check: $2" >&2 && exit "$1"; }
+
+# Calls `check NAME COMMAND...` for each check, the short ones first.
+each_check() {
+  local nodes commit name from
+  check rpm chaos/scripts/rpm.sh "$deb"
+  check shellcheck lint_scripts
+  check licences chaos/scripts/deny.sh
+  check advisories chaos/scripts/deny.sh advisories
+  check "library interfaces" chaos/scripts/semver.sh "${releases[-1]}"
+  for nodes in 1 3; do check "conformance --nodes $nodes" "$chaos" conformance --nodes "$nodes"; done
+  for commit in "${releases[@]}"; do check "upgrade from $commit" upgrade_from "$commit"; done
+  check systemd under_systemd
+  check linux chaos/scripts/linux/run.sh "$holdfast"
+  for name in samba failover garbage conformance; do check "quic $name" chaos/scripts/transports/quic.sh "$state/bin" "$name"; done
+  check rdma chaos/scripts/transports/rdma.sh "$holdfast"
+  check soak "$chaos" soak --plot "$state/soak.svg"
+  check "real seeds 1 to 400" "$chaos" workload --kill --seeds 400
+  check "store seeds 1 to 2000" "$chaos" simulate --program store --seeds 2000
+  for from in $(seq 1 2000 10000); do
+    check "simulated seeds $from to $((from + 1999))" \
+      "$chaos" simulate --program workload --nodes 3,3,3,3,3,3,5 --from "$from" --seeds 2000
+  done
+  each_run "$deb"
+}
+run() { check "machines ${*/"$deb"/DEB}" machines "$chaos" "$@"; }
+
+upgrade_from() {
+  local program
+  program=$(chaos/scripts/released.sh "$1")
+  "$chaos" upgrade --from "$program"
+}
+
+under_systemd() {
+  local released
+  released=$(chaos/scripts/released-package.sh "${releases[-1]}")
+  chaos/scripts/machines/systemd.sh "$deb" "$released"
+}
+
+# The shell scripts that are new since the last release.
+lint_scripts() {
+  command -v shellcheck >/dev/null || chaos/scripts/apt-install.sh shellcheck
+  git diff -z --name-only --diff-filter=A "${releases[-1]}" HEAD |
+    xargs -0 -r awk '/^#!\/bin\/(ba)?sh/ || FILENAME ~ /\.sh$/ {print FILENAME} {nextfile}' |
+    xargs -r -t shellcheck --external-sources --severity=warning
+}
+
+is_selected() {
+  local text
+  for text in "${texts[@]:-}"; do [[ $1 != *"$text"* ]] || return 0; done
+  return 1
+}
+
+# Runs a check if it is due, and adds its row to the table.
+check() {
+  local name=$1 file result=not-run seconds=0 began=$SECONDS code
+  file=$state/$(printf %s "$name" | tr -cs 'A-Za-z0-9' -)
+  [ ! -f "$file.result" ] || read -r result seconds <"$file.result"
+  if [ -z "$table_only" ] && [ "$result" != passed ] && is_selected "$name"; then
+    echo "== $name" >&2
+    # In a condition, the check itself would ignore `set -e`.
+    set +e
+    (set -e && "${@:2}") </dev/null 2>&1 | tee -a "$file.log" >&2
+    code=${PIPESTATUS[0]}
+    set -e
+    result=passed seconds=$((SECONDS - began))
+    ((code == 0)) || { result=FAILED && echo "exit code $code" >>"$file.failures"; }
+    echo "$result $seconds" >"$file.result"
+  fi
+  touch "$file.failures"
+  rows+=$(jq -cn --arg check "$name" --arg result "$result" --argjson seconds "$seconds" \
+    --argjson failures "$(wc -l <"$file.failures")" --arg log "$file.log" '$ARGS.named')
+}
+
+# Later builds do not change what the checks run.
+prepare() {
+  local built
+  [ "$(id -u)" = 0 ] || fail 77 "the checks make networks and mounts: run this as root"
+  [ -z "$(git status --porcelain)" ] || fail 65 "the results belong to a commit: commit or stash your changes"
+  [ ! -f "$deb" ] || return 0
+  built=$(chaos/scripts/package.sh | sed -n 1p)
+  dpkg-deb --extract "$built" "$state/files"
+  install -D -t "$state/bin" "$state/files/usr/bin/holdfast" "$CARGO_TARGET_DIR/optimised/chaos"
+  cp "$built" "$deb.part"
+  mv "$deb.part" "$deb"
+}
+
+table_only='' json='' rows='' texts=()
+for argument; do
+  case $argument in
+    --help | -h) usage && exit ;;
+    --table) table_only=yes ;;
+    --json) json=yes ;;
+    -*) usage >&2 && exit 64 ;;
+    *) texts+=("$argument") ;;
+  esac
+done
+read -ra releases <<<"${RELEASES:?run make release-check}"
+state=$CARGO_TARGET_DIR/release-check/$(git rev-parse --short=12 HEAD)
+version=$(cargo pkgid -p holdfast)
+deb=$state/holdfast_${version##*@}-1_$(dpkg --print-architecture).deb chaos=$state/bin/chaos holdfast=$state/bin/holdfast
+mkdir -p "$state"
+trap 'exit 130' INT
+[ -n "$table_only" ] || prepare
+each_check
+
+if [ -n "$json" ]; then
+  jq -c . <<<"$rows"
+else
+  echo "release check of ${state##*/}; the package and the logs are in $state"
+  printf '%-8s %8s %9s  %s\n' result seconds failures check
+  jq -r '[.result, .seconds, .failures, .check] | @tsv' <<<"$rows" | awk -F'\t' '{printf "%-8s %8d %9d  %s\n", $1, $2, $3, $4}'
+fi
+exit "$(jq -s 'if any(.result == "FAILED") then 1 elif all(.result == "passed") then 0 else 75 end' <<<"$rows")"
