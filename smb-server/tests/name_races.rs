@@ -130,13 +130,20 @@ async fn a_posix_rename_replaces_an_open_file_that_was_marked_for_a_moment() {
         flags: RenameFlags::REPLACE_IF_EXISTS | RenameFlags::POSIX_SEMANTICS,
         file_name: "target".to_owned(),
     };
-    let request = SetInfoRequest::file(FileClass::RenameEx.to_wire(), source, body(|out| info.encode_ex(out)));
+    let request = SetInfoRequest::file(
+        FileClass::RenameEx.to_wire(),
+        source,
+        body(|out| info.encode_ex(out)),
+    );
     let mut answer = pin!(client.set(&request));
     for on in [true, false] {
         assert_waits(&mut answer).await;
         let notice = holder.next_break().await;
         let (open, by) = (OpenId(target.persistent), rig.store.incarnation());
-        assert_eq!(rig.store.apply(&Command::SetDeletePending { open, on, by }), Outcome::Done);
+        assert_eq!(
+            rig.store.apply(&Command::SetDeletePending { open, on, by }),
+            Outcome::Done
+        );
         holder.acknowledge(&notice).await;
     }
     assert_eq!(answer.await, Ok(()));

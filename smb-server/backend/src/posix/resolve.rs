@@ -28,6 +28,12 @@ const REMOTE_LIST_BYTES: usize = 4096;
 /// Most bytes of a directory entry besides its name.
 const ENTRY_BYTES: usize = 32;
 
+#[cfg(test)]
+thread_local! {
+    /// The names that this thread has had the kernel look up.
+    pub(super) static LOOKUPS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
 /// Opens a path in its own spelling, under its rules for symbolic links. A link that is not
 /// followed can only be opened with O_PATH: ELOOP else.
 pub(super) fn open_path(
@@ -85,6 +91,8 @@ fn open_resolved(
     resolve: ResolveFlags,
 ) -> Result<OwnedFd, Errno> {
     let path = if path.is_empty() { "." } else { path };
+    #[cfg(test)]
+    LOOKUPS.set(LOOKUPS.get() + path.split('/').count());
     let path = path_on_disk(root, path);
     let mut tries = 0;
     loop {
@@ -160,29 +168,48 @@ pub(super) fn open_listable_straight(
     open_resolved(root, directory, LISTABLE, Mode::empty(), STRAIGHT)
 }
 
+/// Opens a path from its directory, if that is open: each name that is looked up is a round trip on
+/// a network file system. A link is followed from the root, under the rules of the path.
+fn open_next(
+    root: BorrowedFd<'_>,
+    directory: Option<&OwnedFd>,
+    path: &RelPath,
+) -> Result<OwnedFd, Errno> {
+    match (directory.zip(path.file_name())).map(|(at, name)| open_straight(at.as_fd(), name)) {
+        Some(done @ (Ok(_) | Err(Errno::NOENT))) => done,
+        _ => open_path(root, path, OFlags::PATH),
+    }
+}
+
 /// Finds the spelling of one component after the other.
 fn spell_each(root: BorrowedFd<'_>, known: &KnownNames, path: &RelPath) -> Result<Resolved> {
     let mut components = path.components().peekable();
     let mut found = RelPath::root().looked_up_like(path);
+    let mut at = None;
     while let Some(component) = components.next() {
         let exact = found
             .join_again(component)
             .map_err(|e| BackendError::from_path(e, path.as_str()))?;
-        match open_path(root, &exact, OFlags::PATH) {
-            Ok(_) => {
-                found = exact;
+        match open_next(root, at.as_ref(), &exact) {
+            Ok(fd) => {
+                (found, at) = (exact, Some(fd));
                 continue;
             }
             Err(Errno::NOENT) => {}
             Err(e) => return Err(walk_error("openat2", path.as_str(), e)),
         }
-        let directory =
-            open_listable(root, &found).map_err(|e| walk_error("openat2", found.as_str(), e))?;
+        let directory = at.and_then(|at| open_listable_straight(at.as_fd(), "").ok());
+        let directory = directory
+            .map_or_else(|| open_listable(root, &found), Ok)
+            .map_err(|e| walk_error("openat2", found.as_str(), e))?;
         match find_in(directory.as_fd(), known, &found, component)? {
             Some(spelling) => {
                 found = found
                     .join_again(&spelling)
-                    .map_err(|e| BackendError::from_path(e, path.as_str()))?
+                    .map_err(|e| BackendError::from_path(e, path.as_str()))?;
+                at = components
+                    .peek()
+                    .and_then(|_| open_next(root, Some(&directory), &found).ok());
             }
             None if components.peek().is_none() => return Ok(Resolved::Missing(found)),
             None => {

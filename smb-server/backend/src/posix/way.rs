@@ -40,13 +40,18 @@ impl PosixBackend {
 
     fn walk_with_links(&self, path: &RelPath) -> Result<Walk> {
         self.shared.check_not_reserved(path)?;
-        let mut directories = above(path);
         // A link leads there by another way: the directories on that one count, too.
         // What is not there yet is going to be where its directory is.
         let mut real = self.real_path(path)?;
         if let (None, Some(parent), Some(name)) = (&real, path.parent(), path.file_name()) {
             real = (self.real_path(&parent)?).and_then(|parent| parent.join_again(name).ok());
         }
+        let mut directories = if real.as_ref() == Some(path) {
+            above(path)
+        } else {
+            self.spelled_above(path)?
+        };
+        let parent = directories.last().cloned();
         if let Some(real) = real.filter(|real| real != path) {
             self.shared.check_not_reserved(&real)?;
             directories.extend(
@@ -55,7 +60,19 @@ impl PosixBackend {
                     .filter(|directory| !path.starts_with(directory)),
             );
         }
-        self.walk_through(path, path.parent().as_ref(), &directories)
+        self.walk_through(path, parent.as_ref(), &directories)
+    }
+
+    /// The directories on the way to a path as they are spelled on disk, the root first.
+    fn spelled_above(&self, path: &RelPath) -> Result<Vec<RelPath>> {
+        match path.parent().map(|parent| self.spelled(&parent)) {
+            Some(Ok(parent)) => Ok([above(&parent), vec![parent]].concat()),
+            Some(Err(BackendError::NotFound { .. })) => Err(BackendError::ParentNotFound {
+                path: path.as_str().to_owned(),
+            }),
+            Some(Err(error)) => Err(error),
+            None => Ok(Vec::new()),
+        }
     }
 
     /// The walk along a path that is spelled otherwise than on disk, or has a link.
@@ -157,22 +174,27 @@ impl PosixBackend {
         let mut node = self.shared.root_node(false);
         let (mut stat, mut on_the_way) = (node.statx().ok()?, Vec::new());
         for directory in above(path) {
-            if let Some(name) = directory.file_name() {
-                // See `directory`.
-                let readable = self.shared.capabilities.silent_close;
-                let open = if readable {
-                    open_listable_straight
-                } else {
-                    open_straight
-                };
-                let fd = open(node.fd.as_fd(), name).ok()?;
-                node = self.shared.node(fd, directory.as_str(), readable, false);
+            if !directory.is_root() {
+                node = self.directory_in(&node, &directory)?;
                 stat = node.statx().ok()?;
             }
             let security = node.security_of(&stat, self.shared.descriptors.xattr());
             on_the_way.push(security.ok().filter(|of| of.kind == FileKind::Directory)?);
         }
         Some((on_the_way, node, stat))
+    }
+
+    /// Opens a directory from its parent. None if it is a link, spelled otherwise, or in trouble.
+    fn directory_in(&self, parent: &Node, path: &RelPath) -> Option<Node> {
+        // See `directory`.
+        let readable = self.shared.capabilities.silent_close;
+        let open = if readable {
+            open_listable_straight
+        } else {
+            open_straight
+        };
+        let fd = open(parent.fd.as_fd(), path.file_name()?).ok()?;
+        Some(self.shared.node(fd, path.as_str(), readable, false))
     }
 
     /// Looks for a name that was not found in its directory in this spelling.
@@ -206,8 +228,15 @@ impl PosixBackend {
             is_missing: false,
             directory: None,
         };
+        let mut last: Option<(&RelPath, Node)> = None;
         for directory in directories {
-            let node = match self.directory(directory) {
+            let above = last.take().filter(|(it, _)| {
+                directory
+                    .parent()
+                    .is_some_and(|own| own.as_str() == it.as_str())
+            });
+            let near = above.and_then(|(_, node)| self.directory_in(&node, directory));
+            let node = match near.map_or_else(|| self.directory(directory), Ok) {
                 Err(BackendError::NotFound { .. }) => return Err(missing()),
                 node => node?,
             };
@@ -223,6 +252,8 @@ impl PosixBackend {
             walk.on_the_way.push(security);
             if parent == Some(directory) {
                 walk.directory = Some(Arc::new(PosixFile::new(self.shared.clone(), node, &stat)));
+            } else {
+                last = Some((directory, node));
             }
         }
         Ok(walk)
@@ -331,6 +362,33 @@ mod tests {
 
     fn p(path: &str) -> RelPath {
         RelPath::parse_smb(path).unwrap()
+    }
+
+    #[test]
+    fn lookups_grow_no_faster_than_the_depth_of_a_path() {
+        use crate::posix::resolve::LOOKUPS;
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(dir.path().join("dir/".repeat(41))).unwrap();
+        let backend = PosixBackend::open_root(dir.path()).unwrap();
+        for name in ["dir\\", "DIR\\"] {
+            for (end, is_reached) in [("dir", true), ("new", true), ("missing\\new", false)] {
+                let [short, long] = [10, 40].map(|depth| {
+                    let (path, passed) = (
+                        p(&(name.repeat(depth) + end)),
+                        is_reached.then_some(depth + 1),
+                    );
+                    LOOKUPS.set(0);
+                    assert_eq!(
+                        backend.security_on_the_way(&path).ok().map(|it| it.len()),
+                        passed
+                    );
+                    let walk = backend.walk(&path.no_follow(true));
+                    assert_eq!(walk.ok().map(|it| it.on_the_way.len()), passed);
+                    LOOKUPS.get()
+                });
+                assert!(long < 5 * short, "{name}{end}: {short} and {long} lookups");
+            }
+        }
     }
 
     #[test]

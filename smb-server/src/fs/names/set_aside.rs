@@ -339,7 +339,9 @@ async fn announce(
     };
     match propose_and_wait(caller, announcement, ended).await? {
         // ACCESS_DENIED: it is open through a share that does not contain the new place.
-        Outcome::Refused(status @ (NtStatus::DELETE_PENDING | NtStatus::ACCESS_DENIED)) => Ok(Some(status)),
+        Outcome::Refused(status @ (NtStatus::DELETE_PENDING | NtStatus::ACCESS_DENIED)) => {
+            Ok(Some(status))
+        }
         outcome => check_outcome(&outcome).map(|()| None),
     }
 }
