@@ -96,7 +96,9 @@ impl Load {
                         }
                         Ok(())
                     }
-                }
+                }?;
+                session.connection.sever();
+                Ok(())
             }
         }
     }

@@ -58,7 +58,9 @@ impl Given {
     /// A node that has received its refusal asks no more, and needs time to stop by itself. One that
     /// asks again has missed the answer, so that time begins again.
     fn asks(&mut self, now_ms: u64, lease_ms: u64) {
-        let refused_for = self.refused_ms.map_or(0, |since| now_ms.saturating_sub(since));
+        let refused_for = self
+            .refused_ms
+            .map_or(0, |since| now_ms.saturating_sub(since));
         if refused_for <= REFUSAL_LEASES * lease_ms {
             self.restart_silence(now_ms);
         }
