@@ -31,13 +31,15 @@ check_remount() {
 
 smb() { smbclient "//${NETWORK[clients]}.1$1/$2" -U "$USER_NAME%$PASSWORD" -c "$3"; }
 
-# A new share is striped, an operator's layout stays, and an old disk is reported and rewritten.
+# A new share has large objects, an operator's layout stays, and an old disk is reported and rewritten.
 check_layouts() {
   local old=$MOUNT/old before
-  expect_text stripe_count=16 at 1 "getfattr -n ceph.dir.layout $MOUNT/share"
+  expect_text object_size=67108864 at 1 "getfattr -n ceph.dir.layout $MOUNT/share"
   at 1 "mkdir -m 777 $old && setfattr -n ceph.dir.layout.pool -v data $old"
   expect_text 'keeps its CephFS layout' at 1 "holdfast share add old=$old,ca"
-  expect_text stripe_count=1\  at 1 "getfattr -n ceph.dir.layout $old"
+  expect_text object_size=4194304 at 1 "getfattr -n ceph.dir.layout $old"
+  at 1 "mkdir $MOUNT/striped && setfattr -n ceph.dir.layout.stripe_count -v 4 $MOUNT/striped"
+  expect_text 'can append zeros' at 1 "holdfast share add striped=$MOUNT/striped,ca && holdfast share remove striped"
   head -c 200000 /dev/urandom >"$LAB/data"
   await "share at node 2" smb 2 old "put $LAB/data disk; put $LAB/data disk:stream"
   at 2 "dd if=$LAB/data of=$old/disk bs=1M seek=200 conv=notrunc,fsync status=none"
@@ -52,10 +54,22 @@ check_layouts() {
   exec 7>&-
 
   expect_text 'now has the layout' at 1 "holdfast share restripe old '\\DISK'"
-  expect_text stripe_count=16 at 3 "getfattr -n ceph.file.layout $old/disk"
+  expect_text object_size=67108864 at 3 "getfattr -n ceph.file.layout $old/disk"
   [ "$(look)" = "$before" ] || { echo "lab: the rewritten file was $before and is $(look)" >&2; return 1; }
   expect_text 'already has the layout' at 2 "holdfast share restripe old $old/disk"
   at 1 "holdfast share remove old && rm $old/large"
+}
+
+# Files that are open for writing keep their sizes when their machine loses power.
+check_sizes() {
+  local sizes="5000 5242881 67108864 134217728 1153433607" directory=$MOUNT/share/sizes found
+  at 2 "mkdir $directory && cd $directory && for size in $sizes; do
+    { echo | dd bs=1 seek=\$((size - 1)) conv=fsync status=none; sleep 600 2>/dev/null & } >\$size; done"
+  unplug 2 && power_off 2
+  found=$(at 3 "cd $directory && stat -c %s $sizes" | xargs)
+  [ "$found" = "$sizes" ] || { echo "lab: files of $sizes bytes now have $found" >&2; return 1; }
+  recover 2
+  at 1 "rm -r $directory"
 }
 
 # A machine loses power while it rewrites a disk. The disk is unchanged, and another node rewrites it.
@@ -69,7 +83,7 @@ check_interrupted_restripe() {
   at 2 "holdfast share restripe share old" >/dev/null 2>&1 &
   await "partial copy" at 3 "find $share -maxdepth 1 -name '*.rewrite.*' -size +0 | grep ."
   unplug 2 && power_off 2
-  expect_text stripe_count=1\  at 3 "getfattr -n ceph.file.layout $share/old"
+  expect_text object_size=4194304 at 3 "getfattr -n ceph.file.layout $share/old"
   [ "$(copies)" = 1 ] || { echo "lab: the copy had ended before the power loss" >&2; return 1; }
   await "rewrite at node 1" expect_text 'now has the layout' at 1 "holdfast share restripe share old"
   [ "$(at 3 "cksum <$share/old")" = "$before" ] || { echo "lab: the rewritten disk has other data" >&2; return 1; }

@@ -21,7 +21,7 @@ row() { printf '%-9s %11s %11s %12s %12s %14s %12s\n' "$@"; }
 
 row layout 'write MiB/s' 'read MiB/s' '4K reads/s' '4K writes/s' 'after snapshot' 'small files/s'
 for round in $(seq "${ROUNDS:-3}"); do
-  for layout in ${LAYOUTS:-4:1:4 4:32:4 4:16:64}; do
+  for layout in ${LAYOUTS:-4:1:4 4:1:64}; do
     IFS=: read -r unit count object <<<"$layout"
     directory=/srv/shared/layout-$round-${layout//:/-}
     at "mkdir $directory && setfattr -n ceph.dir.layout \

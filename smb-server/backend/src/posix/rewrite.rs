@@ -110,10 +110,11 @@ impl Rewrite {
     }
 
     /// The file's striping and the one that it should have: its directory's, or
-    /// [`Striping::FOR_DISKS`] if that is Ceph's default. None unless the file is on CephFS.
+    /// [`Striping::FOR_DISKS`] if that is Ceph's default or unsafe. None unless it is on CephFS.
     #[must_use]
     pub fn stripings(&self) -> Option<(Striping, Striping)> {
-        let inherited = Some(Striping::of(&self.new.fd)?).filter(|s| *s != Striping::DEFAULT);
+        let inherited =
+            Some(Striping::of(&self.new.fd)?).filter(|s| *s != Striping::DEFAULT && s.keeps_size());
         let wanted = inherited.unwrap_or(Striping::FOR_DISKS);
         Some((Striping::of(&self.old.fd)?, wanted))
     }

@@ -41,10 +41,11 @@ impl Striping {
         count: 1,
         object_bytes: 4 << 20,
     };
-    /// The one for virtual disks and databases.
+    /// The one for virtual disks and databases. A write of a whole object stays below the default
+    /// of `osd_max_write_size`.
     pub const FOR_DISKS: Self = Self {
         unit_bytes: 4 << 20,
-        count: 16,
+        count: 1,
         object_bytes: 64 << 20,
     };
 
@@ -71,6 +72,13 @@ impl Striping {
 
     pub(super) fn of(file: impl AsFd) -> Option<Self> {
         Self::parse(&text(file, FILE_LAYOUT)?)
+    }
+
+    /// Tells whether the MDS recovers the right size. With several objects in a stripe, it can extend
+    /// a file to the start of the stripe's last object.
+    #[must_use]
+    pub const fn keeps_size(self) -> bool {
+        self.count == 1
     }
 
     /// Estimates how long the MDS needs to recover a file of this size.
@@ -192,9 +200,11 @@ mod tests {
         // 127 GiB and 1,024 spare objects, one at a time.
         let slow = Striping::DEFAULT.recovery_time(127 << 30);
         assert_eq!(slow, (ROUND_TIME + OBJECT_TIME) * (127 * 256 + 1024));
-        // 127 and 64 rounds of 1 GiB.
-        let round = ROUND_TIME + OBJECT_TIME * 16;
-        assert_eq!(Striping::FOR_DISKS.recovery_time(127 << 30), round * 191);
+        let round = ROUND_TIME + OBJECT_TIME;
+        assert_eq!(
+            Striping::FOR_DISKS.recovery_time(127 << 30),
+            round * (127 * 16 + 1024)
+        );
         assert_eq!(Striping::FOR_DISKS.recovery_time(0), round);
         assert!(Striping::DEFAULT.recovery_time(u64::MAX) > slow);
     }

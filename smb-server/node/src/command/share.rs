@@ -59,7 +59,7 @@ pub enum ShareCommand {
     /// Check the store of large streams, attributes and ACLs on a share's file system. Exit code 65
     /// if some are lost
     Check(super::share_check::CheckArgs),
-    /// Rewrite a closed file on CephFS with a striped layout, so that it fails over quickly. Holes,
+    /// Rewrite a closed file on CephFS with larger objects, so that it fails over quickly. Holes,
     /// ACLs and streams are kept; the file's data needs its disk space twice meanwhile
     Restripe(super::share_restripe::RestripeArgs),
     /// Give a home folder and its files to another account, such as a user who was removed and added

@@ -147,9 +147,7 @@ fn slow(file: &SlowFile) -> Finding {
     let hint = if file.restriped_s < file.estimate_s {
         format!("close the file, then run: {command}")
     } else {
-        format!(
-            "raise stripe_count and object_size in the ceph.dir.layout of its directory, close the file, then run: {command}"
-        )
+        "divide its data among several smaller virtual disks or database files".to_owned()
     };
     Finding::new(Code::SlowFailover, message, hint).of(share)
 }

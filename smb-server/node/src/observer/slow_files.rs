@@ -14,6 +14,8 @@ use smb_types::AccessMask;
 
 /// A file is reported if its recovery would take this long.
 const SLOW: Duration = Duration::from_secs(5);
+/// The limit for a file that no other layout would help: half of what Windows waits.
+const SLOW_AT_BEST: Duration = Duration::from_secs(30);
 /// Files that a node reports.
 const FILES_MAX: usize = 10;
 /// Longest wait for a look; the last result is shown instead.
@@ -72,13 +74,19 @@ fn slow(open: &Open) -> Option<SlowFile> {
     let file = file.ok()?.as_ref();
     let striping = Striping::of_file(file)?;
     let size_bytes = file.metadata().ok()?.size;
-    let estimate = Some(striping.recovery_time(size_bytes)).filter(|time| *time >= SLOW)?;
-    Some(SlowFile {
+    let [estimate, restriped] =
+        [striping, Striping::FOR_DISKS].map(|it| it.recovery_time(size_bytes));
+    let limit = if restriped < estimate {
+        SLOW
+    } else {
+        SLOW_AT_BEST
+    };
+    (estimate >= limit).then(|| SlowFile {
         share: share.name.clone(),
         path: open.path.read().as_str().to_owned(),
         size_bytes,
         estimate_s: estimate.as_secs(),
-        restriped_s: Striping::FOR_DISKS.recovery_time(size_bytes).as_secs(),
+        restriped_s: restriped.as_secs(),
     })
 }
 

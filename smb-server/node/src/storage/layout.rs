@@ -17,6 +17,10 @@ pub(crate) async fn set_default(settings: &ShareSettings) -> Option<String> {
     let directory = PathBuf::from(path);
     let found = on_thread(move || smb_backend::stripe_directory(&directory)).await;
     let layout = Striping::FOR_DISKS;
+    let command = format!(
+        "setfattr -n ceph.dir.layout -v '{layout}' {}",
+        shell_word(path)
+    );
     let because = match found {
         Some(Ok(DirectoryStriping::Set)) => {
             return Some(format!(
@@ -24,14 +28,18 @@ pub(crate) async fn set_default(settings: &ShareSettings) -> Option<String> {
             ));
         }
         Some(Ok(DirectoryStriping::Kept(Striping::DEFAULT))) => {
-            "the directory keeps its CephFS layout, which has no striping".to_owned()
+            "the directory keeps its CephFS layout, which has small objects".to_owned()
+        }
+        Some(Ok(DirectoryStriping::Kept(kept))) if !kept.keeps_size() => {
+            return Some(format!(
+                "the directory has the CephFS layout {kept}, with which Ceph can append zeros to open files when a machine fails; run: {command}"
+            ));
         }
         Some(Ok(_)) => return None,
         Some(Err(error)) => format!("the CephFS layout could not be set ({error})"),
         None => "the file system has not answered, so no CephFS layout was set".to_owned(),
     };
     Some(format!(
-        "{because}; large files will fail over slowly unless you run: setfattr -n ceph.dir.layout -v '{layout}' {}",
-        shell_word(path)
+        "{because}; large files will fail over slowly unless you run: {command}"
     ))
 }
