@@ -1,17 +1,22 @@
 //! Requests that meet a name while the records and the file system disagree about it.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::{fs, pin::pin, time::Duration};
+use std::{fs, pin::pin, sync::Arc, time::Duration};
 
-use persistence_model::{Command, OpenId, Outcome};
+use persistence_model::{Command, OpenId, Outcome, Share};
+use smb_backend::{
+    Backend, BackendError, Fault, FaultyBackend, FileKind, MemoryBackend, Op, OpenHow, RelPath,
+    UNFINISHED_MODE, Want,
+};
 use smb_proto::info::{FileClass, FileRenameInformation, RenameFlags};
 use smb_proto::message::{create::CreateRequest, set_info::SetInfoRequest};
-use smb_server::Store as _;
+use smb_server::{ServerConfig, Store as _};
 use smb_types::{AccessMask, CreateOptions, FileId, NtStatus};
 
 use crate::rig::{
     Rig,
     machine::{Machine, body, kept, plain},
+    open_to_all,
     requests::on_disk,
 };
 
@@ -147,4 +152,33 @@ async fn a_posix_rename_replaces_an_open_file_that_was_marked_for_a_moment() {
         holder.acknowledge(&notice).await;
     }
     assert_eq!(answer.await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_is_created_while_its_directory_and_then_its_file_are_finished() {
+    let memory = Arc::new(open_to_all(MemoryBackend::new()));
+    let disk = FaultyBackend::new(memory.clone());
+    let backend = disk.clone();
+    let backends = move |_: &Share| -> Result<Arc<dyn Backend>, BackendError> {
+        Ok(Arc::new(backend.clone()))
+    };
+    let rig = Rig::over(ServerConfig::default(), Arc::new(backends));
+    let mut client = Machine::new(&rig, 1, "plain").await;
+    // A step of another node's CREATE, when this one next checks a path.
+    let step = |checked: &str, path: &str, new: Option<FileKind>| {
+        let (memory, path) = (memory.clone(), RelPath::parse_smb(path).unwrap());
+        let hook = move |_: Op, _: &str| {
+            let how = new.map_or(OpenHow::existing(Want::PATH_ONLY), OpenHow::create_new);
+            let mode = new.map_or(0o777, |_| UNFINISHED_MODE);
+            let file = memory.open(&path, &how).unwrap().file;
+            file.set_owner(None, None, Some(mode)).unwrap();
+        };
+        Fault::hook(Op::Security, hook).on(checked)
+    };
+    disk.inject(step("q/doc", "q", Some(FileKind::Directory)));
+    disk.inject(step("q", "q", None));
+    disk.inject(step("q/doc", "q\\doc", Some(FileKind::File)).after_passing(1));
+    disk.inject(step("q", "q\\doc", None));
+    client.open(&plain("q\\doc:zone")).await;
+    assert_eq!(disk.waiting(), 0);
 }

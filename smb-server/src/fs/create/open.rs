@@ -139,6 +139,7 @@ pub(super) async fn open(
         done,
         is_known,
         checked: None,
+        denied: None,
         reserving: None,
     };
     // A stream takes several lookups, and its file may be renamed or deleted between two of them.
@@ -180,6 +181,8 @@ struct OpenAttempt<'a> {
     is_known: bool,
     /// The unfinished file that it has looked for last; `Some(None)`: there was none.
     checked: Option<Option<smb_backend::FileKey>>,
+    /// The new stream that it was denied last.
+    denied: Option<persistence_model::FileKey>,
     /// Held from its first reservation on.
     reserving: Option<Arc<()>>,
 }

@@ -19,16 +19,19 @@ impl OpenAttempt<'_> {
         target: &TargetFile<'_>,
         kind: FileKind,
     ) -> Result<Option<MayCreate>, Refusal> {
-        match target.may_create(kind) {
-            Err(refusal)
-                if refusal.status == NtStatus::ACCESS_DENIED
-                    && target.key_of_new_stream().is_some()
-                    && Box::pin(self.finish_path()).await? =>
-            {
-                Ok(None)
+        let may = target.may_create(kind);
+        if may
+            .as_ref()
+            .is_err_and(|it| it.status == NtStatus::ACCESS_DENIED)
+            && let Some(stream) = target.key_of_new_stream()
+        {
+            // Each file gets a second check, also after one for a new directory on the way.
+            let is_first = self.denied.replace(stream) != Some(stream);
+            if Box::pin(self.finish_path()).await? || is_first {
+                return Ok(None);
             }
-            may => may.map(Some),
         }
+        may.map(Some)
     }
 
     /// The opens of its file may refuse a new stream. The refusal counts only if the stream is

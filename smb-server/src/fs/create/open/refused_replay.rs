@@ -50,6 +50,7 @@ pub(in crate::fs::create) async fn refuse(
         done,
         is_known: true,
         checked: None,
+        denied: None,
         reserving: None,
     };
     let end = match attempt.ask_records().await? {
