@@ -274,7 +274,7 @@ fn read_bytes(root: &OwnedFd, flags: OFlags) -> Result<Option<(Vec<u8>, u64)>> {
         Err(Errno::NOENT) => return Ok(None),
         Err(e) => return Err(error("open", MARKER, e)),
     };
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(BYTES_MAX);
     let io = |source| BackendError::Io {
         op: "read",
         path: MARKER.to_owned(),

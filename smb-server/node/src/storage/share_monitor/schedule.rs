@@ -16,7 +16,7 @@ use persistence_model::ShareId;
 /// Time between two looks at a share.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// With many shares the interval grows by this much for each of them.
-const INTERVAL_PER_SHARE: Duration = Duration::from_millis(5);
+const INTERVAL_PER_SHARE: Duration = Duration::from_millis(10);
 /// Least time between two looks at one share.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// Looks that are due may wait for so long for others, so that one wake-up does for many.
