@@ -34,3 +34,16 @@ fn a_machine_on_cephfs_loses_power_and_its_session_is_evicted() {
     // `share add` has chosen the fence by itself.
     assert_eq!(row["fenced"], 1, "{row}");
 }
+
+#[test]
+fn files_on_cephfs_keep_their_hard_links_and_their_sizes() {
+    if !crate::can_mount(&format!("{} && {OVERLAY}", crate::FUSE)) {
+        return;
+    }
+    let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
+        .args(["machines", "--lease-ms", "2000", "--exec"])
+        .arg("$LAB_SH check hard_links && $LAB_SH check sizes")
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+}

@@ -31,6 +31,26 @@ check_remount() {
 
 smb() { smbclient "//${NETWORK[clients]}.1$1/$2" -U "$USER_NAME%$PASSWORD" -c "$3"; }
 
+# A file keeps its other hard links at the node that has replaced one of them.
+check_hard_links() {
+  local node directory links=$MOUNT/share/links
+  echo old data >"$LAB/old" && echo new data >"$LAB/new"
+  smb 2 share "mkdir links; cd links; put $LAB/old target; put $LAB/new source"
+  # The MDS moves the inode to one of the directories, which refreshes the cache of that one.
+  for directory in a b c; do
+    smb 2 share "cd links; mkdir $directory; hardlink target $directory/other; ls $directory/*" >/dev/null
+  done
+  smb 2 share "cd links; rename source target -f"
+  # ceph-fuse drops the names when the rename is in the journal of the MDS.
+  at 2 "sync $links"
+  for node in 2 3; do
+    for directory in a b c; do expect_text 'old data' smb $node share "get links/$directory/other -"; done
+    expect_text 'new data' smb $node share "get links/target -"
+  done
+  expect_text '[a b c target]' at 2 "echo [\$(ls -A $links)]"
+  at 2 "rm -r $links"
+}
+
 # A new share has large objects, an operator's layout stays, and an old disk is reported and rewritten.
 check_layouts() {
   local old=$MOUNT/old before

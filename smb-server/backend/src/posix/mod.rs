@@ -37,6 +37,7 @@ mod page_cache;
 mod program;
 mod quota;
 mod rename;
+mod replace;
 mod reserved_names;
 mod resolve;
 mod rewrite;
@@ -154,7 +155,8 @@ impl PosixBackend {
         let capabilities = capabilities::probe(&root);
         let descriptors = Descriptors::probe(&root);
         let attribute_bytes = attribute_bytes(&root, descriptors);
-        let names = KnownNames::new();
+        let mut names = KnownNames::new();
+        names.is_ceph_fuse = CephClient::of(&capabilities.kind) == Some(CephClient::Fuse);
         let streams = OpenStreams::default();
         let holds = UpdateLocks::new();
         let (root, (claim, volume)) = (Arc::new(root), claim.unzip());

@@ -10,7 +10,7 @@ use super::give_name::{self, rename_to_free};
 use super::mapped_names::{on_disk, shown_path};
 use super::node::{Node, STATX, key_of, kind_of};
 use super::resolve::{Resolved, open_straight, spell};
-use super::{Attempt, PosixBackend, large, rewrite, volumes};
+use super::{Attempt, PosixBackend, large, replace, rewrite, volumes};
 use crate::{Backend as _, BackendError, FileKey, FileKind, RelPath, Result, Stability};
 
 /// Who has a name: the name as spelled on disk, the file, its kind.
@@ -78,15 +78,7 @@ impl PosixBackend {
             Some((spelled, _, FileKind::File)) => {
                 // One atomic step replaces the file under the spelling it has; the new spelling
                 // comes after.
-                pair(
-                    fs::renameat(
-                        &old_parent,
-                        &*on_disk(&old_parent, &old_name),
-                        &new_parent,
-                        &*on_disk(&new_parent, &spelled),
-                    ),
-                    to,
-                )?;
+                self.rename_over((&old_parent, &old_name), (&new_parent, &spelled), to)?;
                 self.free_values(&new_parent, replaced);
                 unspelled = Some(spelled).filter(|s| *s != new_name);
             }
@@ -94,16 +86,7 @@ impl PosixBackend {
                 && !self.shared.capabilities.rename_without_replacing
                 && kind_of(&stat) == FileKind::File =>
             {
-                let old_name = on_disk(&old_parent, &old_name);
-                pair(
-                    fs::renameat(
-                        &old_parent,
-                        &*old_name,
-                        &new_parent,
-                        &*on_disk(&new_parent, &new_name),
-                    ),
-                    to,
-                )?;
+                self.rename_over((&old_parent, &old_name), (&new_parent, &new_name), to)?;
             }
             None => self.rename_to_free((&old_parent, &old_name), (&new_parent, &new_name), to)?,
         }
@@ -156,10 +139,9 @@ impl PosixBackend {
                 // A link cannot replace a file. A rename can, and never leaves the name missing.
                 let hidden = format!("{}link.{}", rewrite::copy_prefix(), large::random_name());
                 link(hidden.as_bytes())?;
-                let taken = on_disk(&new_parent, &spelled);
-                let renamed = fs::renameat(&new_parent, &hidden, &new_parent, &*taken);
+                let renamed = self.rename_over((&new_parent, &hidden), (&new_parent, &spelled), to);
                 let undo = |_: &_| _ = fs::unlinkat(&new_parent, &hidden, AtFlags::empty());
-                pair(renamed.inspect_err(undo), to)?;
+                renamed.inspect_err(undo)?;
                 self.free_values(&new_parent, replaced);
                 if spelled != new_name {
                     self.rename_to_free((&new_parent, &spelled), (&new_parent, &new_name), to)?;
@@ -311,6 +293,19 @@ impl PosixBackend {
         let fd = fs::openat(parent, &*on_disk(parent, name), flags, Mode::empty()).ok()?;
         let node = self.shared.node(fd, name, false, false);
         node.annex_of_last_name(&node.statx().ok()?)
+    }
+
+    /// Renames, and replaces the file that has the new name.
+    fn rename_over(
+        &self,
+        from: (&OwnedFd, &str),
+        to: (&OwnedFd, &str),
+        path: &RelPath,
+    ) -> Result<()> {
+        let (old_name, new_name) = (on_disk(from.0, from.1), on_disk(to.0, to.1));
+        let place = |parent, name| give_name::NameInDirectory { parent, name };
+        let (from, to) = (place(from.0, &old_name), place(to.0, &new_name));
+        pair(replace::rename(from, to, self.shared.home.page_cache), path)
     }
 
     /// Gives what has a name another one, which must be free.

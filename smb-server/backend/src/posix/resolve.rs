@@ -12,6 +12,7 @@ use rustix::io::Errno;
 use super::errno::{error, walk_error};
 use super::mapped_names::{has_stand_ins, path_on_disk, shown};
 use super::names::{KnownNames, Names, STAMP};
+use super::replace;
 use crate::{BackendError, RelPath, Result, name};
 
 const RESOLVE: ResolveFlags = ResolveFlags::BENEATH.union(ResolveFlags::NO_MAGICLINKS);
@@ -231,7 +232,10 @@ pub(super) fn find_in(
     wanted: &str,
 ) -> Result<Option<String>> {
     if directory.is_exact() {
-        return Ok(None);
+        let find = || replace::find_exact(fd, &path_on_disk(fd, wanted));
+        let found = known.is_ceph_fuse.then(find).flatten();
+        let found = found.filter(|kind| *kind != FileType::Symlink || directory.is_no_follow());
+        return Ok(found.map(|_| wanted.to_owned()));
     }
     let before = match search(fd, known, directory, wanted)? {
         Search::Found(name) => return Ok(Some(name)),
@@ -298,7 +302,7 @@ fn search(
     let mut best: Option<String> = None;
     let mut short: Option<String> = None;
     let (mut bytes, mut has_appeared) = (0, false);
-    for_each_raw(fd, directory.as_str(), |raw, kind| {
+    replace::for_each_entry(fd, directory.as_str(), |raw, kind| {
         names.add(raw);
         bytes += ENTRY_BYTES + raw.len();
         let mapped = may_be_mapped.then(|| shown(raw));
@@ -345,13 +349,13 @@ fn search(
 }
 
 /// Calls `each` with the names a client can speak until it returns false. `fd` must be open for
-/// reading and not be shared.
+/// reading and not be shared. True: `each` got some names twice.
 pub(super) fn for_each_name(
     fd: BorrowedFd<'_>,
     path: &str,
     mut each: impl FnMut(&str, FileType) -> bool,
-) -> Result<()> {
-    for_each_raw(fd, path, |raw, file_type| {
+) -> Result<bool> {
+    replace::for_each_entry(fd, path, |raw, file_type| {
         let name = shown(raw);
         let is_covered =
             name.len() != raw.len() && fs::statat(fd, &*name, AtFlags::SYMLINK_NOFOLLOW).is_ok();

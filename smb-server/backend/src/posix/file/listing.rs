@@ -28,7 +28,7 @@ impl PosixFile {
         )
         .map_err(|e| self.node.error("open", e))?;
         let mut names = Vec::new();
-        for_each_name(fd.as_fd(), &self.node.path, |name, file_type| {
+        let has_duplicates = for_each_name(fd.as_fd(), &self.node.path, |name, file_type| {
             let special = matches!(
                 file_type,
                 FileType::Fifo
@@ -46,6 +46,10 @@ impl PosixFile {
                 path: self.node.path.clone(),
                 what: "directory",
             });
+        }
+        if has_duplicates {
+            names.sort_unstable();
+            names.dedup();
         }
         Ok(names)
     }

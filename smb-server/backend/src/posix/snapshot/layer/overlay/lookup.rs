@@ -137,13 +137,17 @@ fn listable(below: &OwnedFd, path: &str) -> Result<OwnedFd> {
 
 fn names_in(directory: &OwnedFd, path: &str) -> Result<Vec<String>> {
     let mut names = Vec::new();
-    for_each_name(directory.as_fd(), path, |name, kind| {
+    let has_duplicates = for_each_name(directory.as_fd(), path, |name, kind| {
         use FileType::{Directory, RegularFile, Symlink, Unknown};
         if matches!(kind, RegularFile | Directory | Symlink | Unknown) {
             names.push(name.to_owned());
         }
         true
     })?;
+    if has_duplicates {
+        names.sort_unstable();
+        names.dedup();
+    }
     Ok(names)
 }
 
