@@ -154,6 +154,22 @@ fn a_connected_client_keeps_its_negotiate_response() {
 }
 
 #[test]
+fn the_negotiate_response_is_fixed_while_clients_are_connected_during_an_upgrade() {
+    let mut w = World::new();
+    let ids: Vec<_> = w.state.shares().map(|share| share.id).collect();
+    w.run(Command::ShareOptionSet(ids[0], ShareOption::DfsRoot, true));
+    let refused = |w: &World| {
+        [ids[0], ids[1]].map(|share| w.state.changes_fixed_offer(&Command::ShareRemove { share }))
+    };
+    w.state.set_level(6);
+    assert_eq!(refused(&w), [false, false]);
+    w.session(1, 1);
+    assert_eq!(refused(&w), [true, false]);
+    w.state.set_level(7);
+    assert_eq!(refused(&w), [false, false]);
+}
+
+#[test]
 fn a_keytab_changes_the_negotiate_response_of_new_clients_only() {
     let report = |node, has_one| Command::Configure(ConfigCommand::Keytab(NodeId(node), has_one));
     for at_first in [true, false] {

@@ -18,6 +18,13 @@ use crate::record::{ClusterOption, ShareOption};
 /// So many clients take less than a quarter of the largest record.
 const KEPT_MAX: usize = 50_000;
 
+impl NegotiateOffer {
+    /// Why a change is refused while [`State::is_offer_fixed`].
+    pub const FIXED: &str = "a change of signing, domain membership or DFS support would make \
+        connected Windows clients lose their handles at their next failover: finish the rolling \
+        upgrade first, or disconnect all clients";
+}
+
 impl State {
     /// What a new client is told.
     #[must_use]
@@ -28,6 +35,25 @@ impl State {
             requires_signing: self.settings().signing_required
                 || self.domain().is_some()
                 || self.keytabs().any(|(_, has_one)| has_one),
+        }
+    }
+
+    /// Tells whether the offer must not change: clients remember it, and nodes of an earlier
+    /// version cannot keep it for them.
+    #[must_use]
+    pub fn is_offer_fixed(&self) -> bool {
+        self.level() < level::KEPT_OFFERS
+            && (self.sessions().next().is_some() || self.opens().any(|open| open.away.is_some()))
+    }
+
+    /// Tells whether a command would change an offer that is fixed. The proposer must check this,
+    /// because earlier versions apply such a command.
+    #[must_use]
+    pub fn changes_fixed_offer(&self, command: &Command) -> bool {
+        self.is_offer_fixed() && {
+            let mut after = self.configuration();
+            _ = after.apply(crate::LogTime::default(), command);
+            after.negotiate_offer() != self.negotiate_offer()
         }
     }
 

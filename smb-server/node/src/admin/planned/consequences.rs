@@ -38,17 +38,8 @@ pub(super) fn of(admin: &Admin, draft: &Draft) -> Vec<String> {
         (new.iter().map(|finding| finding.line()))
             .chain(shares)
             .chain(of_accounts(before, after))
-            .chain(of_negotiate(before, after))
             .collect()
     })
-}
-
-/// Nodes of earlier versions cannot keep a connected client's NEGOTIATE response.
-fn of_negotiate(before: &Records, after: &Records) -> Option<String> {
-    let changes =
-        before.level() < level::CONFIGURE && before.negotiate_offer() != after.negotiate_offer();
-    let text = "connected Windows clients can lose their handles at their next failover, unless the rolling upgrade is finished first";
-    (changes && before.sessions().next().is_some()).then(|| text.to_owned())
 }
 
 fn of_share(before: &Records, after: &Records, share: &Share) -> Vec<String> {

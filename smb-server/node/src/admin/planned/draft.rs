@@ -4,7 +4,8 @@ use axum::http::StatusCode;
 use futures::FutureExt as _;
 use persistence::Store;
 use persistence_model::{
-    Command, ConfigCommand, LogTime, Outcome, Rejection, ShareId, State as Records, codec, level,
+    Command, ConfigCommand, LogTime, NegotiateOffer, Outcome, Rejection, ShareId, State as Records,
+    codec, level,
 };
 
 use crate::admin::Problem;
@@ -20,12 +21,15 @@ pub(in crate::admin) struct Draft {
     pub(in crate::admin) warnings: Vec<String>,
     /// A part of the change must not be committed alone.
     pub(in crate::admin) needs_transaction: bool,
+    is_offer_fixed: bool,
     commands: Vec<(Command, Outcome)>,
 }
 
 impl Draft {
-    pub(super) fn new(records: Records) -> Self {
+    pub(super) fn new(current: &Records) -> Self {
+        let records = current.configuration();
         Self {
+            is_offer_fixed: current.is_offer_fixed(),
             version: records.configuration_version(),
             records,
             warnings: Vec::new(),
@@ -41,11 +45,15 @@ impl Draft {
                 "this is possible when all nodes run this version: finish the upgrade first";
             return Err(Problem::new(StatusCode::CONFLICT, because));
         }
+        let fixed = self.is_offer_fixed.then(|| self.records.negotiate_offer());
         match self.records.apply(LogTime::default(), &command).outcome {
             Outcome::Rejected(rejection) if matches!(command, Command::Snapshot(..)) => {
                 Err(smb_server::snapshots::SnapshotError::Rejected(rejection).into())
             }
             Outcome::Rejected(rejection) => Err(rejection.into()),
+            _ if fixed.is_some_and(|offer| offer != self.records.negotiate_offer()) => {
+                Err(Problem::new(StatusCode::CONFLICT, NegotiateOffer::FIXED))
+            }
             outcome => {
                 self.commands.push((command, outcome.clone()));
                 Ok(outcome)

@@ -18,7 +18,7 @@ use axum::{
     http::StatusCode,
     routing::MethodRouter,
 };
-use persistence_model::{Rejection, State as Records};
+use persistence_model::Rejection;
 use serde::de::DeserializeOwned;
 
 pub(super) use self::{draft::Draft, steps::Item};
@@ -86,7 +86,7 @@ pub(super) async fn post_commit(
 
 /// Runs the steps on a copy of the records.
 fn draft(admin: &Admin, items: &[Item], version: Option<u32>) -> Result<Draft, Problem> {
-    let mut draft = Draft::new(admin.store.with_state(Records::configuration));
+    let mut draft = admin.store.with_state(Draft::new);
     if version.is_some_and(|version| version != draft.version) {
         let because =
             "the configuration was changed after this change was planned: check it, and try again";
