@@ -117,7 +117,8 @@ for argument; do
   esac
 done
 read -ra releases <<<"${RELEASES:?run make release-check}"
-state=$CARGO_TARGET_DIR/release-check/$(git rev-parse --short=12 HEAD)
+# These two pages are written from the results.
+state=$CARGO_TARGET_DIR/release-check/$(git log -1 --abbrev=12 --format=%h -- . ':!README.md' ':!docs/figures.md')
 version=$(cargo pkgid -p holdfast)
 deb=$state/holdfast_${version##*@}-1_$(dpkg --print-architecture).deb chaos=$state/bin/chaos holdfast=$state/bin/holdfast
 mkdir -p "$state"
