@@ -51,6 +51,25 @@ check_hard_links() {
   at 2 "rm -r $links"
 }
 
+# Opens and listings at other nodes never miss a hard link that is being replaced.
+check_replacements() {
+  local writer round said
+  echo data >"$LAB/source"
+  smb 2 share "mkdir saves; cd saves; put $LAB/source target"
+  repeat() { for round in $(seq "$1"); do printf '%s; ' "${2//@/$round}"; done; }
+  smb 2 share "cd saves; lcd $LAB; $(repeat 150 'put source; hardlink target old@; rename source target -f')" >"$LAB/saves" 2>&1 &
+  writer=$!
+  while kill -0 $writer 2>/dev/null; do
+    said=$(smb 3 share "cd saves; $(repeat 20 'ls targ*; ls target; get target -; ls TARGET')" 2>&1) || true
+    ! grep -E 'NOT_FOUND|NO_SUCH_FILE' <<<"$said" >&2 || return 1
+    expect_text '  target  ' echo "$said"
+  done
+  # A file that is open is not replaced.
+  said=$(grep -c NT_STATUS "$LAB/saves") || true
+  ((said < 120)) || { echo "lab: $said of 150 replacements were refused" >&2; return 1; }
+  at 2 "rm -r $MOUNT/share/saves"
+}
+
 # A new share has large objects, an operator's layout stays, and an old disk is reported and rewritten.
 check_layouts() {
   local old=$MOUNT/old before

@@ -4,10 +4,10 @@
 //! file is therefore moved away first. A lookup that finds the name free completes the replacement,
 //! so it stays atomic for clients, also if the node dies (docs/design/files.md, Replacing a name).
 
-use std::os::fd::{AsFd as _, BorrowedFd};
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::time::{Duration, UNIX_EPOCH};
 
-use rustix::fs::{self, AtFlags, FileType, SeekFrom};
+use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, SeekFrom};
 use rustix::io::Errno;
 
 use super::errno::error;
@@ -174,17 +174,36 @@ impl<'a> Replacement<'a> {
     }
 }
 
-/// Looks again for an exact name that was missing, and completes a replacement of it.
-pub(super) fn find_exact(directory: BorrowedFd<'_>, name: &[u8]) -> Option<FileType> {
+/// Opens an entry for its attributes, by its name on disk.
+pub(super) fn open_entry(directory: BorrowedFd<'_>, name: &[u8]) -> Result<OwnedFd, Errno> {
+    fs::openat(
+        directory,
+        name,
+        OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC,
+        Mode::empty(),
+    )
+}
+
+/// Opens an entry that was missing, and completes a replacement of it first.
+pub(super) fn open_again(directory: BorrowedFd<'_>, name: &[u8]) -> Result<OwnedFd, Errno> {
     let intent = intent_of(name);
     for _ in 0..TRIES {
         let met = Replacement::read(directory, intent.as_bytes()).inspect(Replacement::complete);
-        let found = fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW).ok();
-        if found.is_some() || met.is_none() {
-            return found.as_ref().map(kind);
+        match open_entry(directory, name) {
+            Err(Errno::NOENT) if met.is_some() => {}
+            opened => return opened,
         }
     }
-    None
+    Err(Errno::NOENT)
+}
+
+/// The type of the entry that [`open_again`] finds.
+pub(super) fn find_exact(directory: BorrowedFd<'_>, name: &[u8]) -> Option<FileType> {
+    open_again(directory, name)
+        .and_then(fs::fstat)
+        .ok()
+        .as_ref()
+        .map(kind)
 }
 
 /// Reads a directory and completes its replacements. True: it was read more than once, so `each`
@@ -217,8 +236,6 @@ pub(super) fn for_each_entry(
 
 #[cfg(test)]
 mod tests {
-    use std::os::fd::OwnedFd;
-
     use super::*;
     use crate::RelPath;
     use crate::posix::{names::KnownNames, resolve, rewrite};

@@ -7,6 +7,7 @@ use rustix::io::Errno;
 
 use super::super::mapped_names::{on_disk, shown_path};
 use super::super::node::{Node, STATX, read_growing};
+use super::super::replace::{open_again, open_entry};
 use super::super::resolve::{DIRECTORY_NAMES_MAX, for_each_name, open_beneath};
 use super::PosixFile;
 use crate::dosattrib::DosAttrib;
@@ -72,13 +73,12 @@ impl PosixFile {
         if !crate::name::is_speakable(name) || self.shared.is_reserved(name) {
             return Ok(None);
         }
-        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let fd = match fs::openat(
-            &self.node.fd,
-            &*on_disk(&self.node.fd, name),
-            flags,
-            Mode::empty(),
-        ) {
+        let (directory, raw) = (self.node.fd.as_fd(), on_disk(&self.node.fd, name));
+        let opened = match open_entry(directory, &raw) {
+            Err(Errno::NOENT) if self.shared.names.is_ceph_fuse => open_again(directory, &raw),
+            opened => opened,
+        };
+        let fd = match opened {
             Ok(fd) => fd,
             Err(Errno::NOENT | Errno::STALE) => return Ok(None),
             Err(e) => return Err(self.node.error("open", e)),
