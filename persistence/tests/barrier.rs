@@ -17,14 +17,14 @@ use tokio::time::timeout;
 type Answer = Pin<Box<dyn Future<Output = Result<Outcome, StoreError>> + Send>>;
 
 /// Leases that no test outlives: no node is declared dead for its silence.
-fn patient() -> ClusterOptions {
+pub(crate) fn patient() -> ClusterOptions {
     ClusterOptions {
         lease: Duration::from_secs(60),
         ..ClusterOptions::default()
     }
 }
 
-fn asked(store: &Store, command: Command) -> Answer {
+pub(crate) fn asked(store: &Store, command: Command) -> Answer {
     let store = store.clone();
     // It goes on while the test does not poll it, as it does in a server: the connection that it
     // may be making is everybody's.
@@ -88,13 +88,13 @@ async fn withheld(
 }
 
 /// Two followers that both have the file open: one that will not hear, one that asks.
-async fn two_followers(cluster: &Cluster) -> (u64, u64) {
+pub(crate) async fn two_followers(cluster: &Cluster) -> (u64, u64) {
     let leader = cluster.authority().await;
     let mut rest = cluster.ids().into_iter().filter(|id| *id != leader);
     (rest.next().unwrap(), rest.next().unwrap())
 }
 
-async fn answer(answer: Answer) -> Outcome {
+pub(crate) async fn answer(answer: Answer) -> Outcome {
     timeout(SOON, answer).await.unwrap().unwrap()
 }
 
@@ -254,7 +254,7 @@ async fn what_was_taken_from_a_node_is_not_given_on_before_it_knows() {
 }
 
 /// The client of a session logs on at another node, which ends that session.
-fn comes_back(cluster: &Cluster, via: u64, from: At) -> (Command, At) {
+pub(crate) fn comes_back(cluster: &Cluster, via: u64, from: At) -> (Command, At) {
     let incarnation = cluster.store(via).incarnation().unwrap();
     let session = SessionId::of(incarnation, 7000 + u32::from(from.client));
     let command = Command::SessionOpen {

@@ -51,7 +51,7 @@ async fn close(cluster: &Cluster, at: At, open: OpenId) {
 }
 
 /// Opens and closes a file until its node decides about it.
-async fn until_delegated(cluster: &Cluster, at: At, inode: u64) {
+pub(crate) async fn until_delegated(cluster: &Cluster, at: At, inode: u64) {
     let store = cluster.store(at.node.0);
     let by_itself = async {
         let before = store.opened_locally();

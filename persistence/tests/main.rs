@@ -15,6 +15,7 @@ mod delegation;
 mod fence;
 mod former_leader;
 mod joining;
+mod late_changes;
 mod members;
 mod processes;
 mod share_placement;

@@ -10,7 +10,7 @@ use smb_backend::{
 };
 use smb_proto::info::{FileClass, FileRenameInformation, RenameFlags};
 use smb_proto::message::{create::CreateRequest, set_info::SetInfoRequest};
-use smb_server::{ServerConfig, Store as _};
+use smb_server::{ServerConfig, Store as _, StoreExt as _};
 use smb_types::{AccessMask, CreateOptions, FileId, NtStatus};
 
 use crate::rig::{
@@ -181,4 +181,31 @@ async fn a_stream_is_created_while_its_directory_and_then_its_file_are_finished(
     disk.inject(step("q", "q\\doc", None));
     client.open(&plain("q\\doc:zone")).await;
     assert_eq!(disk.waiting(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_counts_as_io_in_progress_while_the_file_system_changes_it() {
+    let disk = FaultyBackend::new(Arc::new(open_to_all(MemoryBackend::new())));
+    let backend = disk.clone();
+    let backends = move |_: &Share| -> Result<Arc<dyn Backend>, BackendError> {
+        Ok(Arc::new(backend.clone()))
+    };
+    let rig = Rig::over(ServerConfig::default(), Arc::new(backends));
+    let mut client = Machine::new(&rig, 1, "plain").await;
+    let file = client.open(&movable("a")).await;
+    let open = OpenId(file.persistent);
+    for (op, class, to) in [
+        (Op::Link, FileClass::Link, "b"),
+        (Op::Rename, FileClass::Rename, "c"),
+    ] {
+        let (store, (sender, seen)) = (rig.store.clone(), std::sync::mpsc::channel());
+        disk.inject(Fault::hook(op, move |_, _| {
+            let claim = store.with_state(|state| state.open(open)?.claim).unwrap();
+            sender
+                .send(store.in_flight().contains(&(claim.key(), open)))
+                .unwrap();
+        }));
+        client.set(&new_name(class, file, to)).await.unwrap();
+        assert_eq!((seen.try_recv(), rig.store.in_flight()), (Ok(true), vec![]));
+    }
 }

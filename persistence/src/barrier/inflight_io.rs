@@ -14,6 +14,7 @@
 //! anything. It is answered when everything that was announced before it is done, whatever its
 //! file, or hangs: a dead file system must not keep an operator from shutting a user out.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -298,14 +299,18 @@ impl InflightIo {
         .await;
     }
 
-    /// Counts the accesses to a volume as done, though their guards live on.
+    /// Counts the accesses to a volume as done, though their guards live on. A name has no volume:
+    /// it goes with the other accesses of its open.
     pub(crate) fn abandon(&self, volume: u64) {
-        for shard in &self.shards {
-            let mut accesses = shard.lock().inflight.clone();
-            accesses.retain(|access| access.file.volume == volume);
-            for access in accesses {
-                self.end(&access.file, access.ticket);
-            }
+        let all: Vec<_> = self
+            .shards
+            .iter()
+            .flat_map(|it| it.lock().inflight.clone())
+            .collect();
+        let on_volume = all.iter().filter(|access| access.file.volume == volume);
+        let opens: BTreeSet<_> = on_volume.map(|access| access.open).collect();
+        for access in all.iter().filter(|access| opens.contains(&access.open)) {
+            self.end(&access.file, access.ticket);
         }
     }
 
@@ -505,6 +510,19 @@ mod tests {
         drop(late);
         assert!(!inflight.hold_up(9));
         assert_eq!(inflight.ending.load(Ordering::SeqCst), 0);
+    }
+
+    #[test]
+    fn an_abandoned_volume_releases_the_names_of_its_opens() {
+        let inflight = Arc::new(InflightIo::default());
+        let [a, b] = ["a", "b"].map(|it| persistence_model::NameClaim::new(file(1), it).key());
+        let _guards =
+            [(file(2), X), (a, X), (b, Y)].map(|(key, open)| inflight.announce(key, open));
+        inflight.abandon(file(2).volume);
+        assert_eq!(
+            [file(2), a, b].map(|key| inflight.is_idle(key)),
+            [true, true, false]
+        );
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use persistence_model::{
-    Command, FileKey, Grip, LocalRule, NodeId, OpenId, Outcome, Permit, State,
+    Command, FileKey, Grip, LocalRule, NameClaim, NodeId, OpenId, Outcome, Permit, State,
 };
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -194,6 +194,10 @@ impl Proposer {
         let books = self.local.books.lock();
         let files = self.node.with_state(|state| state.files_met_by(command));
         if files.iter().any(|file| books.forbids(rule, file)) {
+            return None;
+        }
+        let name = command.awaited_name().map(NameClaim::key);
+        if name.is_some_and(|name| !replica.is_settled(name)) {
             return None;
         }
         let permit = Permit {

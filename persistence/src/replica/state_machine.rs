@@ -8,8 +8,8 @@ use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use persistence_model::codec::DecodeError;
 use persistence_model::{
-    Applied, Barrier, Class, Command, Event, FileKey, LogTime, NodeAddresses, NodeId, Outcome,
-    Rejection, State, Subject,
+    Applied, Barrier, Class, Command, Event, FileKey, LogTime, NameClaim, NodeAddresses, NodeId,
+    Outcome, Rejection, State, Subject,
 };
 use raftstore::environment::Clock;
 use raftstore::{KeyChange, Machine};
@@ -185,8 +185,14 @@ impl StateMachine {
             self.with_state(|state| state.node(*node).is_some_and(|node| node.is_live()))
         });
         let events: Vec<Arc<Event>> = events.into_iter().map(Arc::new).collect();
-        self.track_revocations(index, command, &events, &mut interested);
-        self.hold_for_inflight_io(index, command, &events);
+        // A rename, link or CREATE that has lost its claim may still change this name on disk.
+        let must_wait = matches!(outcome, Outcome::MustWait { .. });
+        let name = command
+            .awaited_name()
+            .filter(|_| !must_wait)
+            .map(NameClaim::key);
+        self.track_revocations(index, command, &events, name, &mut interested);
+        self.hold_for_inflight_io(index, command, &events, name);
         self.notify(&events);
         self.history.add(index, &events);
         let news = events
@@ -218,10 +224,18 @@ impl StateMachine {
         index: u64,
         command: &Command,
         events: &[Arc<Event>],
+        name: Option<FileKey>,
         interested: &mut Vec<NodeId>,
     ) {
         let mut unconfirmed = self.unconfirmed.lock();
-        if interested.is_empty() && unconfirmed.is_empty() {
+        // A flush changes a file only if it ends a local open whose session is gone.
+        let flusher = match command {
+            Command::Flush(flush) if flush.node != self.node && !events.is_empty() => {
+                Some(flush.node)
+            }
+            _ => None,
+        };
+        if interested.is_empty() && unconfirmed.is_empty() && flusher.is_none() {
             return;
         }
         let changed = |event: &Arc<Event>| {
@@ -247,10 +261,15 @@ impl StateMachine {
                 *node != self.node
                     && (lost_an_open(*node) || files.iter().any(|file| !has(*node, file)))
             };
-            interested.iter().copied().filter(lost).collect::<Vec<_>>()
+            interested
+                .iter()
+                .copied()
+                .filter(lost)
+                .chain(flusher)
+                .collect::<Vec<_>>()
         });
         if command.footprint().barrier == Barrier::HoldersAndIo {
-            unconfirmed.add_unconfirmed(&files, interested);
+            unconfirmed.add_unconfirmed(files.iter().chain(&name), interested);
         }
         if !lost.is_empty() {
             unconfirmed.record(index, &files, &lost);
@@ -259,7 +278,13 @@ impl StateMachine {
 
     /// What clients do here to the entry's files at this moment has to land before any client hears
     /// of the entry.
-    fn hold_for_inflight_io(&self, index: u64, command: &Command, events: &[Arc<Event>]) {
+    fn hold_for_inflight_io(
+        &self,
+        index: u64,
+        command: &Command,
+        events: &[Arc<Event>],
+        name: Option<FileKey>,
+    ) {
         let files = events.iter().filter_map(|event| {
             if let Event::FileChanged { file } = &**event {
                 Some(*file)
@@ -274,7 +299,8 @@ impl StateMachine {
                     .is_some_and(|open| open.owner.is_some_and(|owner| owner.node == self.node))
             })
         };
-        self.inflight.applied(index, command, files, is_open);
+        self.inflight
+            .applied(index, command, files.chain(name), is_open);
     }
 
     /// Another node has applied everything up to `index`, and nothing goes on there that did not

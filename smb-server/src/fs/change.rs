@@ -26,7 +26,7 @@ use crate::{
     error::Refusal,
     notify::{self, NamedChange},
     state::{Open, Server, Share},
-    store::IoGuard,
+    store::{IoGuard, StoreExt as _},
 };
 
 /// One operation on one open file.
@@ -40,7 +40,7 @@ pub(super) struct Change<'a> {
     pub(super) notify: CompletionFilter,
     /// The share that a copy reads from, if it is another one.
     source_share: Option<Arc<Share>>,
-    /// The announcements of this step's access to the file, and to the source of a copy.
+    /// The announcements of this step's access to the file, and to a copy's source or a new name.
     guards: [Option<IoGuard>; 2],
     work: Option<LongWork>,
     kept_time: Option<FileTime>,
@@ -301,6 +301,7 @@ impl<'a> Change<'a> {
         caller: &dyn Caller,
         work: impl FnOnce(&Arc<dyn BackendFile>) -> Result<R, Refusal>,
     ) -> Result<R, Refusal> {
+        let _guards = std::mem::take(&mut self.guards);
         let (open, file) = (self.open, self.file()?);
         conflicts::check_still_owned(caller, open)?;
         let result = blocking(|| match self.duties().effect {
@@ -315,7 +316,6 @@ impl<'a> Change<'a> {
         });
         self.is_changed |=
             result.is_ok() || (self.duties().effect != Effect::Name && has_changed(&result));
-        self.leave();
         result
     }
 
@@ -409,10 +409,20 @@ impl<'a> Change<'a> {
         caller: &dyn Caller,
         name: (&RelPath, Option<&str>),
         is_taken: bool,
-    ) {
+    ) -> Result<(), Refusal> {
+        let (store, id) = (&caller.server().store, self.open.open_id);
+        let (naming, by) = (conflicts::begin_naming(caller, id), store.incarnation());
+        if !store.with_state(|state| state.open(id).is_some_and(|it| it.is_owned_by(by))) {
+            return Err(Refusal::new(
+                NtStatus::FILE_CLOSED,
+                "the open was taken away",
+            ));
+        }
+        self.guards[1] = naming.map(IoGuard::new);
         if let Some(audit) = &mut self.audit {
             audit.gives_name(caller, name, is_taken);
         }
+        Ok(())
     }
 
     /// States a change that only the records hold so far.

@@ -1,7 +1,7 @@
 //! Conflicts of an operation with other clients: their byte-range locks and caches, and whether this
 //! node still owns the open.
 
-use persistence_model::{Command, IoKind, State};
+use persistence_model::{Command, FileKey, IoKind, OpenId, State};
 use smb_backend::Range;
 use smb_types::NtStatus;
 
@@ -113,6 +113,22 @@ pub(crate) async fn clear_source(
 ) -> Result<IoGuard, Refusal> {
     let look = |state: &State| (!is_locked(state, source, range, false)).then_some(());
     Ok(begin_unlocked(caller, source, look).await?.0)
+}
+
+/// Announces that the name which an open has claimed is about to change on disk. Requests for that
+/// name wait for the result, also after the open has lost its session and its claim. Check
+/// afterwards that this node still owns the open.
+pub(super) fn begin_naming(caller: &dyn Caller, open: OpenId) -> Option<[IoGuard; 2]> {
+    let store = &caller.server().store;
+    let (name, volume) = store.with_state(|state| {
+        let record = state.open(open)?;
+        Some((
+            record.claim?.key(),
+            state.share(record.share)?.settings.volume.id,
+        ))
+    })?;
+    // The first key lets both end when this node is evicted from the volume.
+    Some([FileKey { volume, ..name }, name].map(|key| store.begin_io(key, open)))
 }
 
 /// Makes sure that no other node may speak for this open by now.

@@ -161,6 +161,11 @@ impl Command {
             | Self::BreakUndeliverable {
                 target: BreakTarget::Open(open),
             } => plain(Subject::Open(*open)),
+            Self::ClaimName {
+                open,
+                claim: Some(_),
+                ..
+            } => grants(Subject::OwnOpen(*open)),
             Self::SetResilient { open, .. }
             | Self::SetOpenClass { open, .. }
             | Self::EndReplay { open, .. }

@@ -108,6 +108,12 @@ impl Command {
         self.delegation_row().weighs_locks
     }
 
+    /// The name that the command opens or claims. No other open may be changing it.
+    #[must_use]
+    pub fn awaited_name(&self) -> Option<NameClaim> {
+        self.delegation_row().awaits
+    }
+
     pub(super) fn delegation_row(&self) -> Row<'_> {
         let naming = |claim: &Option<NameClaim>, by: &Incarnation, row| Row {
             gives: claim.map(|name| (name, *by)),

@@ -511,7 +511,7 @@ impl OpenAttempt<'_> {
                 if target.key_of_new_stream() != stream {
                     return (self.complete(target, open, Ok(FileChange::NameChanged))).await;
                 }
-                let making = self.begin_making(request.claim, open);
+                let making = crate::fs::conflicts::begin_naming(self.caller, open);
                 self.check_reserved(open)?;
                 let change = match target.make(&may) {
                     Ok(handle) => Ok(self.created(target, handle, is_directory)),

@@ -46,6 +46,7 @@ pub(super) async fn set(
     // A name that another request is about to give is looked at when that is over.
     new_name::claim(caller, open, &asker.reach(&target.path)?).await?;
     let linked = link(caller, change, &asker, &target.path, info.replace_if_exists).await;
+    change.leave();
     let by = caller.server().store.incarnation();
     let given_back = caller
         .server()
@@ -114,7 +115,7 @@ async fn link(
     location::check_path(open, &from, open.file)?;
     let replaced = new_name.occupant.as_ref().map(|_| to);
     let link = || asker.names().link(&may, open.stability());
-    change.gives_name(caller, (to, None), replaced.is_some());
+    change.gives_name(caller, (to, None), replaced.is_some())?;
     change.apply(caller, |_| recycle::replacing(caller, open, replaced, link))?;
     change.names_changed(vec![Name::of(
         open,

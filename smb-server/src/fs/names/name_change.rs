@@ -65,7 +65,9 @@ pub(crate) async fn report_interrupted(server: Arc<Server>, id: OpenId) {
         // Its CREATE may not be answered yet.
         if let Some(open) = server.open(id) {
             let _turn = open.name_change.lock().await;
-            if release(&server, &open).await.is_ok() {
+            if wait_for_first_node(&server, id).await.is_ok()
+                && release(&server, &open).await.is_ok()
+            {
                 return;
             }
         }
@@ -74,6 +76,18 @@ pub(crate) async fn report_interrupted(server: Arc<Server>, id: OpenId) {
             return;
         }
     }
+}
+
+/// The rename may still be in the file system. A claim of its name waits for that at the barrier.
+async fn wait_for_first_node(server: &Server, open: OpenId) -> Result<(), Refusal> {
+    let claim = server.store.with_state(|state| state.open(open)?.claim);
+    if claim.is_some() {
+        let by = server.store.incarnation();
+        server
+            .propose(Command::ClaimName { open, claim, by })
+            .await?;
+    }
+    Ok(())
 }
 
 async fn release(server: &Server, open: &Open) -> Result<(), Refusal> {

@@ -198,7 +198,7 @@ async fn try_rename(
             return Ok(false);
         }
         let rename = || asker.names().rename(&may, open.stability());
-        change.gives_name(caller, (to, None), replaced.is_some());
+        change.gives_name(caller, (to, None), replaced.is_some())?;
         change.apply(caller, |file| {
             recycle::replacing(caller, open, replaced.map(|_| to), rename)?;
             if !open.is_directory {

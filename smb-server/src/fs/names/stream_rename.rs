@@ -251,7 +251,7 @@ impl Rename {
         let deletes = self.replaced(asker)?.is_some() && self.to.is_some();
         let _io = caller.server().store.begin_io(open.file, open.open_id);
         location::check_path(open, self.path(), open.file)?;
-        change.gives_name(caller, (self.path(), self.to.as_deref()), deletes);
+        change.gives_name(caller, (self.path(), self.to.as_deref()), deletes)?;
         let file = change.apply(caller, |file| {
             asker.names().rename_stream(&self.may)?;
             Ok(Arc::clone(file))

@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
-use persistence_model::{Command, Grant, LeaseId, NameClaim, Open, OpenId, OpenRequest, Outcome};
+use persistence_model::{Command, Grant, LeaseId, Open, OpenId, OpenRequest, Outcome};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::{CreateAction, NtStatus};
 
@@ -25,7 +25,7 @@ use crate::{
         wait::{Freed, Holder, propose_and_wait, wait_for_holder},
     },
     notify,
-    store::{IoGuard, StoreExt as _},
+    store::StoreExt as _,
 };
 
 impl OpenAttempt<'_> {
@@ -128,16 +128,6 @@ impl OpenAttempt<'_> {
             }
             left => Ok(left.map(|(open, _)| open)),
         }
-    }
-
-    /// While the result lives, a replay at another node waits: the name may still appear.
-    pub(super) fn begin_making(
-        &self,
-        name: Option<NameClaim>,
-        reservation: OpenId,
-    ) -> Option<IoGuard> {
-        let name = name.filter(|_| self.params.create_guid.is_some());
-        name.map(|name| self.caller.server().store.begin_io(name.key(), reservation))
     }
 
     /// Makes sure that a reservation still protects a change of the file system.

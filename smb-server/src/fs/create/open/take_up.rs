@@ -52,7 +52,7 @@ impl OpenAttempt<'_> {
         if purpose == Purpose::Inquiry {
             return Ok(FileChange::NameChanged);
         }
-        let _making = self.begin_making(record.claim, reservation);
+        let _making = crate::fs::conflicts::begin_naming(self.caller, reservation);
         self.check_reserved(reservation).map_err(Failure::kept)?;
         // A file system that fails now may work at the next replay.
         let Some(found) = target.find().map_err(Failure::kept)? else {
