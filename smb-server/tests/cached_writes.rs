@@ -18,6 +18,7 @@ use smb_proto::{
     context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2},
     info::{FileClass, FileEndOfFileInformation},
     message::{
+        close::CloseRequest,
         create::{CreateRequest, CreateResponse},
         flush::FlushRequest,
         set_info::SetInfoRequest,
@@ -313,4 +314,26 @@ async fn a_write_that_hangs_in_a_dropped_share_keeps_no_handle() {
         gate.open();
         assert_eq!(is_reclaimed.unwrap(), is_durable);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handle_whose_session_ends_during_its_close_is_reclaimed() {
+    let (rig, disk) = rig(false, None);
+    let (mut client, file_id) = open(&rig).await;
+    write(&mut client, file_id).await;
+    let store = Arc::clone(&rig.store);
+    // As a logon at another node does.
+    disk.inject(Fault::hook(Op::Finish, move |_, _| {
+        let session = store.with_state(|state| state.sessions().next().unwrap().id);
+        let why = persistence_model::DisconnectReason::Logoff;
+        store.apply(&Record::DisconnectOpens { session, why });
+    }));
+    let close = CloseRequest {
+        file_id,
+        ..CloseRequest::default()
+    };
+    client
+        .request(Command::Close, |out| close.encode(out))
+        .await;
+    assert_eq!(reclaim(&rig, file_id).await.err(), None);
 }

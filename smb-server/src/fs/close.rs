@@ -52,7 +52,12 @@ pub(crate) async fn close(caller: &mut dyn Caller, open: &Arc<Open>) -> Result<(
         local_programs::release(caller.server(), open).await;
         let is_kept =
             open.is_persistent || open.is_durable || open.is_resilient.load(Ordering::Acquire);
-        match close_record(caller.server(), open).await {
+        let closed = close_record(caller.server(), open).await;
+        if is_kept {
+            // The record remains if the session has ended first, or the store has not answered.
+            cached_writes::leave(caller.server(), std::slice::from_ref(open));
+        }
+        match closed {
             Some(deleted) => {
                 let synced = sync_deletion(caller.server(), open).await;
                 finished = finished.and(deleted).and(synced);
@@ -62,7 +67,6 @@ pub(crate) async fn close(caller: &mut dyn Caller, open: &Arc<Open>) -> Result<(
             }
             None if is_kept => {
                 // Its client comes back for it, here or at another node, and closes it again.
-                cached_writes::leave(caller.server(), std::slice::from_ref(open));
                 return Err(crate::StoreError::Unknown.into());
             }
             None => {}

@@ -189,6 +189,7 @@ pub(super) async fn attach(
         // What becomes of the record is decided with the session: a replay may come for it.
         open.revoke();
         caller.server().forget_open(&session, &open);
+        cached_writes::leave(caller.server(), std::slice::from_ref(&open));
         return Err(Refusal::new(
             NtStatus::USER_SESSION_DELETED,
             "the session ended meanwhile",
