@@ -1,6 +1,7 @@
 #!/bin/bash
 # Compares what the program is made of with .deny.toml: licences, sources, wildcards. `deny.sh advisories`: also known vulnerabilities,
-# which are asked for on the network. Installs cargo-deny beside the builds where it is missing.
+# which are asked for on the network (with CARGO_NET_OFFLINE=true: in the copy under ~/.cargo/advisory-dbs).
+# Installs cargo-deny beside the builds where it is missing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 PATH=$PATH:$CARGO_TARGET_DIR/tools/bin
@@ -12,5 +13,7 @@ command -v cargo-deny >/dev/null || {
   }
   rm -rf "$CARGO_TARGET_DIR/tools/target"
 }
+offline=()
+[ "${CARGO_NET_OFFLINE:-}" != true ] || offline=(--offline)
 # Several versions of one crate are listed by `cargo tree --duplicates`; they come from dependencies.
-exec cargo deny --log-level error check --hide-inclusion-graph --allow duplicate licenses bans sources "$@"
+exec cargo deny "${offline[@]}" --log-level error check --hide-inclusion-graph --allow duplicate licenses bans sources "$@"
