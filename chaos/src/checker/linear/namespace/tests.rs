@@ -313,6 +313,34 @@ fn an_append_with_an_unknown_outcome_is_written_at_most_once() {
 }
 
 #[test]
+fn a_moved_file_is_delete_pending_only_if_it_returns_to_the_deleted_name() {
+    let deleting = Input::Open(Opening {
+        is_posix: false,
+        handle: 2,
+        path: vec![0],
+        disposition: Disposition::Open,
+        access: 7,
+        share: 7,
+        deletes: true,
+    });
+    for deletion in [Request::Close, Request::Delete { posix: false }] {
+        for (name, answers) in [
+            (0, (Output::DeletePending, Output::SharingViolation)),
+            (2, (opened(false, 9), Output::DeletePending)),
+        ] {
+            let history = [
+                (shared(1, &[0]), opened(true, 9)),
+                (deleting.clone(), opened(false, 9)),
+                (Input::MoveOutside(vec![0], vec![1]), Output::Done),
+                done(2, deletion.clone()),
+                (Input::MoveOutside(vec![1], vec![name]), Output::Done),
+            ];
+            judge(&history, &shared(3, &[name]), answers);
+        }
+    }
+}
+
+#[test]
 fn an_interrupted_rename_may_find_its_file_moved_to_the_new_name() {
     let rename = Input::Through(1, Request::Rename(vec![1], Replace::Never));
     let history = [

@@ -5,7 +5,7 @@ mod new_names;
 mod refusals;
 mod values;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use self::values::Values;
 use super::{
@@ -33,6 +33,8 @@ struct Object {
     /// The file id that clients have seen.
     id: Option<u64>,
     values: Values,
+    /// Names that were marked for deletion after a program on the server had moved it away.
+    marked_former_names: BTreeSet<Link>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -279,6 +281,17 @@ impl Volume {
         }
     }
 
+    /// Remembers a deletion through an open whose file no longer has its name.
+    fn mark_former_name(&mut self, open: &Open) {
+        if !open.is_stream()
+            && open.link.0 != Id::MAX
+            && self.entry_of(open.link, open.file).is_none()
+            && let Some(object) = self.objects.get_mut(&open.file)
+        {
+            object.marked_former_names.insert(open.link);
+        }
+    }
+
     /// The entry of a name, if it still belongs to this object.
     fn entry_of(&mut self, link: Link, object: Id) -> Option<&mut Entry> {
         self.entries
@@ -307,6 +320,8 @@ impl Volume {
                 let mut entry = self.entries.remove(&from)?;
                 // It may come back to the name that is marked.
                 entry.is_doubtful |= std::mem::take(&mut entry.is_marked);
+                let object = self.objects.get(&entry.object)?;
+                entry.is_doubtful |= object.marked_former_names.contains(&to);
                 ensure(self.entries.insert(to, entry).is_none())
             }
             Input::CreateOutside(handle, path) => {
@@ -449,6 +464,7 @@ impl Volume {
                 }
             }
             Request::Delete { posix } => {
+                self.mark_former_name(&open);
                 if let Some(entry) = self.entry_of(open.own_link(), open.object) {
                     entry.is_marked |= is_known;
                     entry.is_doubtful |= posix || !is_known;
@@ -501,6 +517,7 @@ impl Volume {
         };
         if std::mem::take(&mut open.deletes) {
             self.doubt(open.own_link(), open.object);
+            self.mark_former_name(&open);
         }
         self.let_go(model, &open);
     }
@@ -508,6 +525,9 @@ impl Volume {
     // MS-FSA 2.1.5.5
     // A marked name goes with its last open. A directory with entries stays, and loses its mark.
     fn let_go(&mut self, model: Namespace, open: &Open) {
+        if open.deletes {
+            self.mark_former_name(open);
+        }
         let has_entries = self.has_entries(open.object);
         if let Some(entry) = self.entry_of(open.own_link(), open.object) {
             entry.is_marked |= open.deletes;
