@@ -31,6 +31,30 @@ check_remount() {
 
 smb() { smbclient "//${NETWORK[clients]}.1$1/$2" -U "$USER_NAME%$PASSWORD" -c "$3"; }
 
+# A mount that resumes later than the others after a long outage of Ceph stays. One that hangs alone is evicted.
+check_late_recovery() {
+  local began
+  evictions() { for n in 1 2 3; do node_log "$n"; done | grep -E 'sessions? evicted'; }
+  write_at() { smb "$1" share "put /etc/hostname late$1"; }
+  ceph osd pause
+  write_at 2 >/dev/null 2>&1 &
+  sleep 50
+  at 2 'pkill -STOP -x ceph-fuse'
+  ceph osd unpause
+  sleep 10
+  at 2 'pkill -CONT -x ceph-fuse'
+  await "write at node 2" write_at 2
+  ! evictions >&2 || { echo "lab: a mount was evicted while it recovered" >&2; return 1; }
+  await "healthy cluster" at 2 "holdfast status --check"
+  at 2 'pkill -STOP -x ceph-fuse'
+  began=$SECONDS
+  write_at 2 >/dev/null 2>&1 &
+  await "eviction" evictions
+  echo "late recovery: no eviction; a mount that hung alone was evicted after $((SECONDS - began)) s"
+  at 2 'pkill -CONT -x ceph-fuse'
+  await "write at node 2" write_at 2
+}
+
 # A file keeps its other hard links at the node that has replaced one of them.
 check_hard_links() {
   local node directory links=$MOUNT/share/links

@@ -3,6 +3,8 @@
 //! The only evidence that the storage works elsewhere is a write that another node has just made
 //! while it held its lease. The records are none: a dead node reports no trouble.
 
+mod hang;
+
 use std::{
     collections::BTreeSet,
     path::Path,
@@ -19,6 +21,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+use self::hang::Hang;
 use super::{
     ShareMonitor,
     check::{Check, probe_of},
@@ -42,9 +45,8 @@ const OTHER_PROBE_MAX: Duration = Duration::from_secs(2);
 const CONTACT_MAX: Duration = Duration::from_millis(2500);
 /// The node asks the monitors itself when the mount has not reached them in this time.
 const MOUNT_CONTACT_MAX: Duration = Duration::from_millis(500);
-/// A node that reaches the monitors may still have lost an OSD or the MDS. By this time Ceph reports
-/// a slow or dead OSD (`osd_op_complaint_time` is 30 s), if that is the cause.
-const UNEXPLAINED_MAX: Duration = Duration::from_secs(45);
+/// Pause after an eviction that has failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(45);
 
 impl ShareMonitor {
     /// Watches the CephFS mounts of one incarnation.
@@ -93,12 +95,14 @@ impl ShareMonitor {
         let probe = on_own_thread(probe_of(server, &share));
         let mut probe = std::pin::pin!(probe.map(drop));
         let isolated = async {
-            let mut statfs = None;
+            let (mut statfs, mut hang) = (None, Hang::new(began));
             loop {
                 sleep(OWN_PROBE_MAX).await;
-                if let Some(other) = self.serves_elsewhere(&share, true).await
-                    && self.is_alone(&share, &mut statfs, began).await
-                {
+                let Some(other) = self.serves_elsewhere(&share, true).await else {
+                    hang.explain(Instant::now());
+                    continue;
+                };
+                if self.is_alone(&share, &mut statfs, &mut hang).await {
                     return other;
                 }
             }
@@ -121,20 +125,26 @@ impl ShareMonitor {
                     "this node's CephFS session was not evicted: handles with a write in progress stay blocked until the storage answers"
                 );
                 // The next probe would hang too, and keep another thread.
-                drop(timeout(UNEXPLAINED_MAX, probe).await);
+                drop(timeout(RETRY_PAUSE, probe).await);
             }
         }
     }
 
-    /// Tells whether the writes that hang `since` do so through a fault of this node.
+    /// Tells whether the writes that hang do so through a fault of this node.
     async fn is_alone(
         &self,
         share: &Share,
         statfs: &mut Option<Receiver<()>>,
-        since: Instant,
+        hang: &mut Hang,
     ) -> bool {
-        !self.reaches_monitors(share, statfs).await
-            || (since.elapsed() >= UNEXPLAINED_MAX && self.fencer.ceph_reports_no_stall().await)
+        if !self.reaches_monitors(share, statfs).await {
+            return true;
+        }
+        // It may still have lost an OSD or the MDS.
+        if hang.may_be_reported(Instant::now()) && !self.fencer.ceph_reports_no_stall().await {
+            hang.explain(Instant::now());
+        }
+        hang.is_own_fault(Instant::now())
     }
 
     /// `statfs`: a question to the monitors through the mount that has not returned yet.
