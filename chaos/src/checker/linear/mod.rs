@@ -229,5 +229,14 @@ pub fn check_within<M: Model>(
     operations: &[Operation<M::Input, M::Output>],
     steps_max: u64,
 ) -> Verdict {
-    search::search(model, initial, operations, steps_max)
+    use search::Preference::{FirstCalled, FirstReturned};
+
+    let search =
+        |steps, preference| search::search(model, initial.clone(), operations, steps, preference);
+    // A long operation that is placed too early or too late takes the search long to take back.
+    [(FirstCalled, 100), (FirstReturned, 10)]
+        .into_iter()
+        .map(|(preference, part)| search(steps_max / part, preference))
+        .find(|verdict| !matches!(verdict, Verdict::Undecided(..)))
+        .unwrap_or_else(|| search(steps_max, FirstCalled))
 }

@@ -26,6 +26,13 @@ struct Event {
 /// Both ends of the list.
 const END: usize = 0;
 
+/// Which of the operations in progress is tried first.
+#[derive(Clone, Copy)]
+pub(super) enum Preference {
+    FirstCalled,
+    FirstReturned,
+}
+
 struct Events(Vec<Event>);
 
 impl Events {
@@ -72,6 +79,22 @@ impl Events {
 
     fn first(&self) -> usize {
         self.0[END].after
+    }
+
+    /// The call to try after this one, or the first to try. After the last comes the first return.
+    fn next(&self, preference: Preference, tried: Option<usize>) -> usize {
+        if let Preference::FirstCalled = preference {
+            return self.0[tried.unwrap_or(END)].after;
+        }
+        let tried = tried.and_then(|at| self.0[at].returns);
+        let (mut at, mut best) = (self.first(), None);
+        while let Some(returns) = self.0[at].returns {
+            if Some(returns) > tried && best.is_none_or(|(earliest, _)| returns < earliest) {
+                best = Some((returns, at));
+            }
+            at = self.0[at].after;
+        }
+        best.map_or(at, |(_, call)| call)
     }
 
     fn take_one(&mut self, at: usize) {
@@ -191,6 +214,7 @@ pub(super) fn search<M: Model>(
     initial: M::State,
     operations: &[Operation<M::Input, M::Output>],
     steps_max: u64,
+    preference: Preference,
 ) -> Verdict {
     let mut events = Events::of(operations);
     let unknown = unknown_of(operations);
@@ -208,7 +232,7 @@ pub(super) fn search<M: Model>(
         state: initial,
         stuck: Vec::new(),
     };
-    let mut cursor = Cursor::Event(events.first());
+    let mut cursor = Cursor::Event(events.next(preference, None));
     let mut steps = 0;
     while missing > 0 {
         steps += 1;
@@ -229,7 +253,7 @@ pub(super) fn search<M: Model>(
                 (
                     event.operation,
                     Some((at, returns)),
-                    Cursor::Event(event.after),
+                    Cursor::Event(events.next(preference, Some(at))),
                 )
             }
             Cursor::Unknown(number) => match number.checked_sub(1) {
@@ -293,7 +317,7 @@ pub(super) fn search<M: Model>(
             events.take(call, returns);
             missing -= 1;
         }
-        cursor = Cursor::Event(events.first());
+        cursor = Cursor::Event(events.next(preference, None));
     }
     Verdict::Linearizable
 }

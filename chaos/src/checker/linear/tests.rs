@@ -290,6 +290,9 @@ fn agrees_with_a_search_through_every_order() {
     for seed in 0..3000 {
         let history = random_history(&mut Rng::new(seed), 7, 10, 3, seed % 2 == 0);
         let expected = every_order(NEW, &history);
+        let preference = search::Preference::FirstReturned;
+        let verdict = search::search(&Records, NEW, &history, STEPS_MAX, preference);
+        assert_eq!(verdict == Verdict::Linearizable, expected, "seed {seed}");
         match check(&Records, NEW, &history) {
             Verdict::Linearizable => {
                 linearizable += 1;
@@ -326,7 +329,47 @@ fn long_histories_are_decided() {
 fn a_search_has_a_limit() {
     let history = random_history(&mut Rng::new(1), 200, 10, 3, false);
     assert!(matches!(
-        search::search(&Records, NEW, &history, 10),
+        check_within(&Records, NEW, &history, 10),
         Verdict::Undecided(10, _)
     ));
+}
+
+/// A list to which operations append. An output is a value that the list does not contain.
+struct List;
+
+impl Model for List {
+    type State = Vec<u64>;
+    type Input = u64;
+    type Output = Option<u64>;
+
+    fn step(&self, list: &Vec<u64>, value: &u64, output: Option<&Option<u64>>) -> Option<Vec<u64>> {
+        let absent = output.copied().flatten();
+        (absent.is_none_or(|it| !list.contains(&it))).then(|| [&list[..], &[*value]].concat())
+    }
+}
+
+#[test]
+fn a_long_operation_that_takes_effect_at_its_end_is_decided() {
+    let append = |called, returned, absent| Operation {
+        client: called,
+        called,
+        input: called,
+        returned: Some((returned, absent)),
+    };
+    let mut history = vec![append(0, 1000, None), append(998, 999, Some(0))];
+    for at in (10..400).step_by(10) {
+        history.extend([append(at, at + 2, None), append(at + 1, at + 3, None)]);
+    }
+    let by_call = search::search(
+        &List,
+        vec![],
+        &history,
+        10_000,
+        search::Preference::FirstCalled,
+    );
+    assert!(matches!(by_call, Verdict::Undecided(..)));
+    assert_eq!(
+        check_within(&List, vec![], &history, 10_000),
+        Verdict::Linearizable
+    );
 }
