@@ -5,9 +5,9 @@
 //! so it stays atomic for clients, also if the node dies (docs/design/files.md, Replacing a name).
 
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, SeekFrom};
+use rustix::fs::{self, AtFlags, FileType, FlockOperation, Mode, OFlags, SeekFrom};
 use rustix::io::Errno;
 
 use super::errno::error;
@@ -18,13 +18,17 @@ use super::{large, tree};
 use crate::key::fnv1a;
 
 /// The start of the name of an intent: a symbolic link with the text `ID/NAME`. The two files are
-/// `INTENT.ID.new` and `INTENT.ID.old`.
+/// `INTENT.ID.new` and `INTENT.ID.old`, and the lock file is `INTENT.ID.lock`.
 const PREFIX: &str = ".holdfast-volume.rewrite.replace.";
 const OLD: &str = ".old";
 /// An intent of this age is removed. If its node is only slow, the rename still succeeds.
 const ABANDONED_AFTER: Duration = Duration::from_mins(10);
 /// How often a lookup starts again because it has met a replacement.
 const TRIES: usize = 8;
+/// The longest wait for the lock file, and the pause between two tries. A blocking request would
+/// occupy a thread of `ceph-fuse` that the holder may need.
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
+const LOCK_PAUSE: Duration = Duration::from_millis(2);
 
 /// Renames, and replaces the file that has the new name.
 pub(super) fn rename(
@@ -76,6 +80,7 @@ struct Replacement<'a> {
     name: Vec<u8>,
     new: String,
     old: String,
+    lock: String,
 }
 
 fn intent_of(name: &[u8]) -> String {
@@ -90,6 +95,7 @@ impl<'a> Replacement<'a> {
             name: name.to_vec(),
             new: format!("{intent}.{id}.new"),
             old: format!("{intent}.{id}{OLD}"),
+            lock: format!("{intent}.{id}.lock"),
             intent,
         }
     }
@@ -115,7 +121,26 @@ impl<'a> Replacement<'a> {
             to.parent,
             &this.intent,
         )?;
+        // Lookups run as any user.
+        let mode = Mode::RUSR | Mode::RGRP | Mode::ROTH;
+        let flags = OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        _ = fs::openat(to.parent, &this.lock, flags, mode).and_then(|it| fs::fchmod(it, mode));
         Ok(this)
+    }
+
+    /// Keeps others from taking the new file's hidden name away. If the source of a rename vanishes
+    /// during the call, every later lookup of its target hangs in that `ceph-fuse`. The steps are
+    /// correct without the lock, so they go on if it cannot be had.
+    fn lock(&self) -> Option<OwnedFd> {
+        let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let file = fs::openat(self.directory, &self.lock, flags, Mode::empty()).ok()?;
+        let until = Instant::now() + LOCK_WAIT_MAX;
+        while fs::flock(&file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::AGAIN)
+            && Instant::now() < until
+        {
+            std::thread::sleep(LOCK_PAUSE);
+        }
+        Some(file)
     }
 
     fn link_new(&self, from: NameInDirectory<'_>) -> Result<(), Errno> {
@@ -140,13 +165,15 @@ impl<'a> Replacement<'a> {
 
     /// Succeeds for one caller only.
     fn move_new(&self) -> Result<(), Errno> {
+        let _lock = self.lock();
         fs::renameat(self.directory, &self.new, self.directory, &*self.name)
     }
 
     /// What cannot be removed now is removed when it is abandoned.
     fn remove(&self) {
         let unlink = |name| tree::found(fs::unlinkat(self.directory, name, AtFlags::empty()));
-        _ = [&self.new, &self.old, &self.intent]
+        let _lock = self.lock();
+        _ = [&self.new, &self.old, &self.lock, &self.intent]
             .into_iter()
             .try_for_each(|name| unlink(name).map(drop));
     }

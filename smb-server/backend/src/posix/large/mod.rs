@@ -157,7 +157,12 @@ impl LargeStore {
                 let store = store?;
                 let retired = tree::own_directory(&store, ANNEXES.retired)?;
                 let live = tree::own_directory(&store, ANNEXES.live)?;
-                tree::found(fs::renameat(live, name, &retired, name))?;
+                // Another node is freeing it. On `ceph-fuse`, a lookup of the target would hang now.
+                if tree::found(tree::directory(&live, name))?.is_some()
+                    && tree::found(fs::renameat(live, name, &retired, name))?.is_none()
+                {
+                    return Ok(());
+                }
                 tree::remove(&retired, name)
             })
         };
