@@ -33,6 +33,7 @@ each_check() {
   for commit in "${releases[@]}"; do check "upgrade from $commit" upgrade_from "$commit"; done
   check systemd under_systemd
   check linux chaos/scripts/linux/run.sh "$holdfast"
+  for name in posix names; do check "linux $name" env HOLDFAST_LINUX_KERNEL=sid chaos/scripts/linux/run.sh "$holdfast" "$name"; done
   for name in samba failover garbage conformance; do check "quic $name" chaos/scripts/transports/quic.sh "$state/bin" "$name"; done
   check rdma chaos/scripts/transports/rdma.sh "$holdfast"
   check soak "$chaos" soak --plot "$state/soak.svg"

@@ -5,17 +5,27 @@
 GUEST_MACHINE=(-accel tcg -cpu max -m 1024 -nodefaults -display none -no-reboot -append "console=ttyS0 panic=-1 mitigations=off"
   -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap)
 
-# Prints the folder with `vmlinuz` and `initrd`, which are made once: of the kernel that a package depends on.
+# Prints the folder with `vmlinuz` and `initrd`, which are made once: of the kernel that a package depends on, or with `sid`
+# of Debian sid's.
 guest_image() {
-  local package=${1:-linux-image-amd64} out work version module name
+  local package=${1:-linux-image-amd64} out work version vmlinuz module name
   out=$CARGO_TARGET_DIR/linux-$(cat "${BASH_SOURCE[0]}" - <<<"$package" | sha256sum | cut -c1-12)
   [ -f "$out/initrd" ] && { echo "$out"; return; }
   work=$(mktemp -d)
-  name=$(apt-cache depends "$package" | awk '/Depends/ {print $2; exit}')
-  [ -n "$name" ] || { echo "linux: apt knows no $package: this needs Debian on amd64" >&2; return 69; }
-  (cd "$work" && apt-get download -qq -o APT::Sandbox::User=root "$name" && dpkg-deb -x ./*.deb kernel) >&2
-  [ -e "$work/kernel/lib" ] || ln -s usr/lib "$work/kernel/lib"
-  version=$(ls "$work/kernel/lib/modules")
+  if [ "$package" = sid ]; then
+    # shellcheck source=chaos/scripts/transports/sid.sh
+    . "$(dirname "${BASH_SOURCE[0]}")/../transports/sid.sh"
+    version=$(sid_kernel) || return
+    ln -s "$SID" "$work/kernel"
+    vmlinuz=$SID/usr/lib/modules/$version/vmlinuz
+  else
+    name=$(apt-cache depends "$package" | awk '/Depends/ {print $2; exit}')
+    [ -n "$name" ] || { echo "linux: apt knows no $package: this needs Debian on amd64" >&2; return 69; }
+    (cd "$work" && apt-get download -qq -o APT::Sandbox::User=root "$name" && dpkg-deb -x ./*.deb kernel) >&2
+    [ -e "$work/kernel/lib" ] || ln -s usr/lib "$work/kernel/lib"
+    version=$(ls "$work/kernel/lib/modules")
+    vmlinuz=$work/kernel/boot/vmlinuz-$version
+  fi
   depmod -b "$work/kernel" "$version"
   mkdir -p "$out" "$work"/root/{bin,dev,host,modules}
   cp "$(command -v busybox)" "$work/root/bin/"
@@ -45,7 +55,7 @@ echo ready
 exec switch_root /host /usr/bin/env -i PATH=/usr/sbin:/usr/bin HOME=/run /bin/sh -c 'cat | sh'
 INIT
   chmod 755 "$work/root/init"
-  cp "$work"/kernel/boot/vmlinuz-* "$out/vmlinuz"
+  cp "$vmlinuz" "$out/vmlinuz"
   (cd "$work/root" && find . | cpio --quiet -o -H newc) >"$work/initrd" && mv "$work/initrd" "$out/initrd"
   rm -rf "$work"
   echo "$out"

@@ -1,8 +1,8 @@
 #!/bin/bash
 # `run.sh PROGRAM [CHECK...]`: the SMB client of the Linux kernel against three nodes, as root, in a network of its own.
 # Checks: trees, versions, links, watch, address, anonymous, quotas, posix, names. The guest is emulated: only the rates of
-# the limited links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64, and
-# HOLDFAST_LINUX_KILLS the number of kills in `names`.
+# the limited links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64, or sid,
+# and HOLDFAST_LINUX_KILLS the number of kills in `names`.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/guest.sh"
@@ -110,16 +110,22 @@ read_over() {
     echo $((($(date +%s%N) - began) / 1000000)) && umount /run/mnt'
 }
 
+bytes_sent_over() { ip -j -s link show "tap$1" | jq '.[0].stats64.tx.bytes'; }
+
+# The times are only printed: on a busy machine, the emulation limits them.
 check_links() {
-  local one
+  local one link before=() mib=()
   head -c 32M /dev/urandom >"$work/files/large"
   for link in 1 2; do tc qdisc add dev "tap$link" root tbf rate 16mbit burst 32k limit 2m; done
   read_over "" && one=$said
+  for link in 1 2; do before[link]=$(bytes_sent_over $link); done
   read_over ,multichannel,max_channels=2
+  for link in 1 2; do mib[link]=$((($(bytes_sent_over $link) - before[link]) >> 20)); done
   for link in 1 2; do tc qdisc del dev "tap$link" root; done
   rm "$work/files/large"
   echo "links      32 MiB over one link of 16 Mbit/s $one ms, over two $said ms: $(jq -n "$one * 100 / $said | round / 100") times"
-  ((one * 10 >= said * 18))
+  echo "links      the two links carried ${mib[1]} and ${mib[2]} MiB"
+  ((mib[1] >= 12 && mib[2] >= 12))
 }
 
 # A watch at node 1 hears of changes at the others; and again when node 1 was killed and is back.
@@ -276,7 +282,7 @@ echo "Linux $said against three nodes"
 if (($# == 0)); then
   set -- trees versions links watch address anonymous quotas
   # Linux 6.12 mounts with the extensions, but git finds changes in a fresh clone.
-  if ((${said%%.*} >= 7)); then set -- "$@" posix names; else echo "posix and names NOT RUN: they need Linux 7"; fi
+  if ((${said%%.*} >= 7)); then set -- "$@" posix names; else echo "posix and names NOT RUN: they need Linux 7 (HOLDFAST_LINUX_KERNEL=sid)"; fi
 fi
 for check; do "check_$check"; done
 echo "all held"

@@ -8,11 +8,8 @@ here=$(cd "$(dirname "$0")" && pwd)
 
 sid_install kmod cpio xz-utils make gcc libc6-dev qemu-system-x86 busybox-static iproute2 procps cifs-utils \
   ibverbs-providers librdmacm1t64 linux-source strace
-kernel=$(ls "$SID/usr/lib/modules" 2>/dev/null | tail -n 1) || true
-if [ -z "$kernel" ]; then
-  kernel=$(in_sid apt-cache depends linux-image-amd64 | sed -n 's/.*Depends: linux-image-\([0-9].*\)/\1/p')
-  sid_install linux-{binary,modules,headers}-"$kernel"
-fi
+kernel=$(sid_kernel)
+sid_install "linux-headers-$kernel"
 
 # Debian builds the client without SMB Direct and without compression.
 [ -e "$SID/usr/lib/modules/$kernel/updates/cifs.ko" ] || in_sid KERNEL="$kernel" bash -eu >&2 <<'END'

@@ -19,3 +19,15 @@ sid_install() {
   in_sid apt-get update -q >&2
   in_sid apt-get install -y -q --no-install-recommends "$@" >&2
 }
+
+# Prints the version of its kernel, which is installed once.
+sid_kernel() {
+  local kernel
+  sid_install kmod || return
+  kernel=$(ls "$SID/usr/lib/modules" 2>/dev/null | tail -n 1) || true
+  if [ -z "$kernel" ]; then
+    kernel=$(in_sid apt-cache depends linux-image-amd64 | sed -n 's/.*Depends: linux-image-\([0-9].*\)/\1/p')
+    sid_install linux-{binary,modules}-"$kernel" || return
+  fi
+  echo "$kernel"
+}
