@@ -124,7 +124,8 @@ version=$(cargo pkgid -p holdfast)
 deb=$state/holdfast_${version##*@}-1_$(dpkg --print-architecture).deb chaos=$state/bin/chaos holdfast=$state/bin/holdfast
 mkdir -p "$state"
 trap 'exit 130' INT
-[ -n "$table_only" ] || prepare
+# Several runs with different filters can share the work. Only one builds the package.
+[ -n "$table_only" ] || (flock 9 && prepare) 9>"$state/lock"
 each_check
 
 if [ -n "$json" ]; then
