@@ -38,6 +38,7 @@ check_late_recovery() {
   write_at() { smb "$1" share "put /etc/hostname late$1"; }
   ceph osd pause
   write_at 2 >/dev/null 2>&1 &
+  # The lengths of the two faults: above the 45 s before an eviction, and below the 15 s for recovery.
   sleep 50
   at 2 'pkill -STOP -x ceph-fuse'
   ceph osd unpause
