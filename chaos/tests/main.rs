@@ -11,6 +11,7 @@ mod dashboard;
 mod descriptors;
 mod discovery;
 mod domain;
+mod dry_run;
 mod failover;
 mod fencing;
 mod file_audit;
