@@ -7,15 +7,18 @@ commit=$(git rev-parse --verify --quiet "${1:-fd6b848}^{commit}") || {
   exit 66
 }
 program=$CARGO_TARGET_DIR/released/${commit:0:12}/holdfast
+mkdir -p "$CARGO_TARGET_DIR/released"
+exec 9>"$CARGO_TARGET_DIR/released/lock" && flock 9
 if [ ! -x "$program" ]; then
   source=$(mktemp -d)
   trap 'rm -rf "$source"' EXIT
-  git archive "$commit" | tar -x -C "$source"
+  # Cargo tells crates of one name apart by their dates only. With new dates, those of another release are compiled again.
+  git archive "$commit" | tar -x --touch -C "$source"
   echo "released: compiling $(git log -1 --format='%h of %as' "$commit"), once" >&2
-  # Not among today's builds: cargo tells crates of one name apart by their dates only.
+  # The releases share their dependencies, apart from today's builds. No speed is measured, so nothing needs optimising.
   build=$CARGO_TARGET_DIR/released/build
-  (cd "$source" && CARGO_TARGET_DIR=$build cargo build --quiet -p holdfast --bin holdfast) >&2
+  (cd "$source" && CARGO_TARGET_DIR=$build CARGO_INCREMENTAL=0 \
+    cargo build --quiet --config 'profile.dev.package."*".opt-level=0' -p holdfast --bin holdfast) >&2
   install -D "$build/debug/holdfast" "$program"
-  rm -rf "$build"
 fi
 echo "$program"
