@@ -102,6 +102,12 @@ async fn a_cluster_matches_its_file() {
         "{said}"
     );
     assert!(may_write("bob").await && !may_write("ann").await);
+    let unlisted = FILE.replace("[groups.staff]\nmembers = [\"ANN\"]", "");
+    let (code, said) = apply(&unlisted, &["--prune"]).await;
+    assert!(
+        code == Some(65) && said.contains("share team names the group staff"),
+        "{said}"
+    );
     operator(&cluster, 0, "snapshot create team").await;
     assert_eq!(apply(&before, &["--prune"]).await.0, Some(0));
     assert_eq!(operator(&cluster, 0, "export").await, before);

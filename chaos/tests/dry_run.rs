@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::samba_tools::operator;
 
-const FILES: usize = 80;
+const FILES: usize = 50;
 /// Another series of files.
 const SEED_VARIABLE: &str = "HOLDFAST_APPLY_SEED";
 

@@ -81,6 +81,17 @@ impl Plan {
         let groups = groups
             .iter()
             .filter(|(key, group)| !named_groups.contains(*key) && !group.built_in);
+        if prunes {
+            let used = used_accounts(file, present)?;
+            if let Some((group, place)) = groups
+                .clone()
+                .find_map(|(key, group)| Some((&group.name, used.get(key)?)))
+            {
+                return Err(format!(
+                    "{place} names the group {group}, which --prune would remove; add that group to the file"
+                ));
+            }
+        }
         let groups = groups.map(|(_, group)| ("group", "/api/v1/groups/remove", &group.name));
         for (kind, route, name) in shares.chain(groups) {
             if prunes {
@@ -274,6 +285,25 @@ impl Plan {
         });
         Ok(())
     }
+}
+
+/// The accounts in the file's members and permissions, each with a group or share that names it.
+fn used_accounts(
+    file: &ClusterFile,
+    present: &Present,
+) -> Result<BTreeMap<String, String>, String> {
+    let mut used = BTreeMap::new();
+    for (name, group) in &file.groups {
+        let members = group.members.iter();
+        used.extend(members.map(|who| (upcase(who), format!("group {name}"))));
+    }
+    for (name, share) in &file.shares {
+        let valid_users = view_of(name, share, present)?.valid_users;
+        let entries = share.acl().into_iter().map(|entry| entry.who);
+        let named = entries.chain(valid_users);
+        used.extend(named.map(|who| (upcase(&who), format!("share {name}"))));
+    }
+    Ok(used)
 }
 
 /// None: the share has these permissions.
