@@ -28,6 +28,9 @@ pub(crate) fn named_line(records: &Records, placed: &PlacedEvent) -> Option<Even
         .map(str::to_owned);
     line.path = file.map(|(_, path)| path.to_string());
     line.user = party.as_ref().map(|party| party.user.to_string());
+    if let Event::UserChanged { name } = event {
+        line.user = Some(name.clone());
+    }
     line.client = party.map(|party| party.client.to_string());
     if let Some(text) = text_of(records, event, &line) {
         line.text = text;

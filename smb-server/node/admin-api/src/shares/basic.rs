@@ -145,7 +145,7 @@ basic_options! {
         /// Continuously available: open files survive the failure of a node. For Hyper-V and SQL
         /// Server.
         ca "ca": bool => bool [default], SWITCH, General, "Continuously available";
-        /// Announce the share as scale-out, so that clients may use all nodes at once. Needs ca.
+        /// Announce the share as scale-out, so that clients may use all nodes at once.
         scaleout "scaleout": bool => bool [default], SWITCH, Availability, "Scale-out";
         /// Refuse requests that are not encrypted.
         encrypt "encrypt": bool => bool [default], SWITCH, General, "Require encryption";

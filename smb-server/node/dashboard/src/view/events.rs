@@ -31,7 +31,8 @@ fn row(api: &Api, recent: &RecentEvent) -> [Markup; 3] {
     // Only the audit log knows the operator.
     let search = match event.kind.as_str() {
         "share_changed" => event.share_name.as_deref(),
-        "user_changed" | "group_changed" | "settings_changed" => event.kind.split('_').next(),
+        "user_changed" => event.user.as_deref(),
+        "group_changed" | "settings_changed" => event.kind.split('_').next(),
         _ => None,
     };
     let who = search
