@@ -17,8 +17,8 @@ if [ ! -x "$program" ]; then
   echo "released: compiling $(git log -1 --format='%h of %as' "$commit"), once" >&2
   # The releases share their dependencies, apart from today's builds. No speed is measured, so nothing needs optimising.
   build=$CARGO_TARGET_DIR/released/build
-  (cd "$source" && CARGO_TARGET_DIR=$build CARGO_INCREMENTAL=0 \
-    cargo build --quiet --config 'profile.dev.package."*".opt-level=0' -p holdfast --bin holdfast) >&2
+  sed -i 's/^opt-level = .*/opt-level = 0/' "$source/Cargo.toml"
+  (cd "$source" && CARGO_TARGET_DIR=$build CARGO_INCREMENTAL=0 cargo build --quiet -p holdfast --bin holdfast) >&2
   install -D "$build/debug/holdfast" "$program"
 fi
 echo "$program"

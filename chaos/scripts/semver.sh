@@ -16,8 +16,9 @@ tools=$CARGO_TARGET_DIR/tools
 PATH=$PATH:$tools/bin
 command -v cargo-semver-checks >/dev/null || {
   echo "semver: compiling cargo-semver-checks, once" >&2
+  # Its own debug profile optimises all dependencies, which takes far longer than the check.
   CARGO_TARGET_DIR=$tools/target CARGO_PROFILE_DEV_DEBUG=false \
-    cargo install --quiet --debug --locked --root "$tools" cargo-semver-checks@0.51.0
+    cargo install --quiet --debug --locked --config 'profile.dev.package."*".opt-level=0' --root "$tools" cargo-semver-checks@0.51.0
   rm -rf "$tools/target"
 }
 work=$(mktemp -d)

@@ -160,6 +160,7 @@ check_interrupted_restripe() {
 check_shadow_copy() {
   local entries=${ENTRIES:-50000} share=$MOUNT/share began said shadow turn
   rpc() { rpcclient "${NETWORK[clients]}.1$1" -U "$USER_NAME%$PASSWORD" -c "$2"; }
+  echo "shadow copy: creating $entries files, which takes several minutes" >&2
   at 1 "mkdir -m 777 $share/many && cd $share/many && seq $entries | xargs -P 4 -n 1000 touch"
   head -c 200000 /dev/urandom >"$LAB/frozen"
   smb 1 share "put $LAB/frozen disk"
