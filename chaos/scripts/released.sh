@@ -8,7 +8,8 @@ commit=$(git rev-parse --verify --quiet "${1:-fd6b848}^{commit}") || {
 }
 program=$CARGO_TARGET_DIR/released/${commit:0:12}/holdfast
 mkdir -p "$CARGO_TARGET_DIR/released"
-exec 9>"$CARGO_TARGET_DIR/released/lock" && flock 9
+# One build at a time, because they share a directory. The one before may have been of this release.
+[ -x "$program" ] || { exec 9>"$CARGO_TARGET_DIR/released/lock" && flock 9; }
 if [ ! -x "$program" ]; then
   source=$(mktemp -d)
   trap 'rm -rf "$source"' EXIT

@@ -106,7 +106,7 @@ check_layouts() {
   expect_text 'can append zeros' at 1 "holdfast share add striped=$MOUNT/striped,ca && holdfast share remove striped"
   head -c 200000 /dev/urandom >"$LAB/data"
   await "share at node 2" smb 2 old "put $LAB/data disk; put $LAB/data disk:stream"
-  at 2 "dd if=$LAB/data of=$old/disk bs=1M seek=200 conv=notrunc,fsync status=none"
+  at 2 "dd if=$old/disk of=$old/disk bs=1M count=1 seek=200 conv=notrunc,fsync status=none"
   look() { at 3 "cksum <$old/disk; stat -c '%u %a %y' $old/disk"; smb 3 old 'get disk:stream -' 2>/dev/null | cksum; smb 3 old 'showacls; ls disk' | grep -v 'blocks of size'; }
   before=$(look)
 
