@@ -31,6 +31,8 @@ const AFTER: usize = 32;
 const DRAIN_SECONDS: u64 = 10;
 /// Pause between two visits while both programs serve side by side for long.
 const VISIT_PAUSE: Duration = Duration::from_millis(500);
+/// Pause after a visit. Without it, the visitor at the fastest node keeps the file from the others.
+const TURN_PAUSE: Duration = Duration::from_millis(20);
 /// The file with the number.
 const NUMBER: &str = "number";
 
@@ -378,6 +380,7 @@ async fn visit_until(
             Err(_) => continue,
         };
         counted.fetch_add(1, Ordering::Relaxed);
+        tokio::time::sleep(TURN_PAUSE).await;
     }
     Ok(())
 }

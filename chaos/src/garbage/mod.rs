@@ -25,8 +25,9 @@ pub use ports::{GarbageReport, RESIDENT_KIB_MAX, garbage};
 const OPEN: &str = "smb_connections_open";
 /// Idle sessions from one address.
 const IDLE_PER_SOURCE: usize = 1000;
-/// How long a node may take to be rid of connections that have gone.
-const SETTLE_MAX: Duration = Duration::from_secs(20);
+/// How long a node may take to be rid of connections that have gone. If the last datagram of a QUIC
+/// client is lost, its connection must time out first.
+const SETTLE_MAX: Duration = Duration::from_secs(90);
 /// Descriptors that this process needs for the largest attack.
 const DESCRIPTORS: u64 = 40_000;
 /// Connections of the honest client: one that is asked, one with a file, one that is being made.
