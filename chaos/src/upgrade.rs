@@ -31,8 +31,11 @@ const AFTER: usize = 32;
 const DRAIN_SECONDS: u64 = 10;
 /// Pause between two visits while both programs serve side by side for long.
 const VISIT_PAUSE: Duration = Duration::from_millis(500);
-/// Pause after a visit. Without it, the visitor at the fastest node keeps the file from the others.
-const TURN_PAUSE: Duration = Duration::from_millis(20);
+/// Pause before a visit. Without it, the visitor at the fastest node keeps the file from the others.
+const TURN_PAUSE: Duration = Duration::from_millis(50);
+/// The writer's pace. At full speed it overloads an unoptimised node, and an optimised one lets it
+/// use up its blocks.
+const WRITER_PACE: Duration = Duration::from_secs(100);
 /// The file with the number.
 const NUMBER: &str = "number";
 
@@ -129,6 +132,7 @@ pub async fn upgrade(
     let path = format!("upgrade-{:016x}.bin", options.seed);
     let mount = Mount::connect(mount_options(&cluster), 0, Timeline::default()).await?;
     let writer = Writer::open(&mount, &path, options.seed, 0).await?;
+    writer.spread_over(WRITER_PACE);
     let stop = CancellationToken::new();
     let writing = tokio::spawn(Arc::clone(&writer).run(stop.clone()));
     let mut visitors = Vec::new();
@@ -201,7 +205,7 @@ async fn side_by_side(
 ) -> anyhow::Result<()> {
     const MINUTE: Duration = Duration::from_secs(60);
     let pace = |time: Duration| {
-        writer.spread_over(time);
+        writer.spread_over(time.max(WRITER_PACE));
         for visitor in visitors {
             visitor
                 .visits
@@ -276,9 +280,13 @@ async fn go_on(writer: &Writer, visitors: &[Visitor]) -> anyhow::Result<()> {
         writer.count() >= blocks && each.all(|(v, before)| v.visits.sure() >= before + more)
     };
     let has_failed = || !writer.errors().is_empty() || visitors.iter().any(Visitor::has_failed);
-    wait(LIMIT, || is_done() || has_failed())
-        .await
-        .context("a client does not go on")
+    let waited = wait(LIMIT, || is_done() || has_failed()).await;
+    waited.with_context(|| {
+        let written = writer.count() + AFTER - blocks;
+        let each = visitors.iter().zip(&visits);
+        let visited: Vec<u64> = each.map(|(v, before)| v.visits.sure() - before).collect();
+        format!("a client does not continue: {written} blocks, visits at each node {visited:?}")
+    })
 }
 
 fn stall_since(writer: &Writer, begun: Instant) -> f64 {
@@ -366,9 +374,8 @@ async fn visit_until(
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
     while !stop.is_cancelled() {
-        if visits.is_paced.load(Ordering::Relaxed) {
-            tokio::time::sleep(VISIT_PAUSE).await;
-        }
+        let is_paced = visits.is_paced.load(Ordering::Relaxed);
+        tokio::time::sleep(if is_paced { VISIT_PAUSE } else { TURN_PAUSE }).await;
         let channel = mount.channel().await?;
         let mut has_written = false;
         let visited = add_one(&channel.tree, &mut has_written).await;
@@ -380,7 +387,6 @@ async fn visit_until(
             Err(_) => continue,
         };
         counted.fetch_add(1, Ordering::Relaxed);
-        tokio::time::sleep(TURN_PAUSE).await;
     }
     Ok(())
 }
