@@ -176,7 +176,7 @@ async fn run_conformance(args: ConformanceArgs) -> anyhow::Result<bool> {
 }
 
 async fn run_garbage(args: GarbageArgs) -> anyhow::Result<bool> {
-    let cluster = Cluster::start(&args.cluster.options(args.nodes)).await?;
+    let mut cluster = Cluster::start(&args.cluster.options(args.nodes)).await?;
     let mut scale = if args.quick {
         GarbageScale::quick()
     } else {
@@ -193,7 +193,7 @@ async fn run_garbage(args: GarbageArgs) -> anyhow::Result<bool> {
             "node {}: times of the honest client alone | meanwhile",
             cluster.nodes[node].id
         );
-        let rows = siege(&cluster, node, &scale, args.seed, |row| {
+        let rows = siege(&mut cluster, node, &scale, args.seed, |row| {
             println!("{}", row.line())
         })
         .await?;

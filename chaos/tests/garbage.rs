@@ -12,8 +12,8 @@ async fn no_attack_costs_the_honest_client_anything() {
         nodes: 1,
         ..ClusterOptions::default()
     };
-    let cluster = Cluster::start(&options).await.unwrap();
-    let rows = siege(&cluster, 0, &Scale::quick(), 11, |row| {
+    let mut cluster = Cluster::start(&options).await.unwrap();
+    let rows = siege(&mut cluster, 0, &Scale::quick(), 11, |row| {
         println!("{}", row.line())
     })
     .await

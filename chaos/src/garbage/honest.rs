@@ -88,8 +88,10 @@ impl Honest {
         let mount = Mount::connect(options, 0, Timeline::default())
             .await
             .context("mount of the honest client")?;
+        // The handle of an earlier client outlives a restart of the node.
+        let name = format!("honest-{}.bin", cluster.nodes[index].pid);
         let file = Arc::new(
-            PersistentFile::open(&mount, OpenPlan::read_write("honest.bin"))
+            PersistentFile::open(&mount, OpenPlan::read_write(&name))
                 .await
                 .context("file of the honest client")?,
         );

@@ -13,7 +13,10 @@ pub(crate) mod wire;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use holdfast::config::Config;
+use smb_server::limits::Limits;
 
+use crate::client::quic::await_logon;
 use crate::cluster::{Cluster, PLAIN_SHARE, is_running};
 use attack::{Left, Target};
 use honest::Honest;
@@ -25,6 +28,9 @@ pub use ports::{GarbageReport, RESIDENT_KIB_MAX, garbage};
 const OPEN: &str = "smb_connections_open";
 /// Idle sessions from one address.
 const IDLE_PER_SOURCE: usize = 1000;
+/// The node's limit `connections` during a flood over QUIC. A silent connection is closed after 45 s,
+/// and two cores complete too few handshakes in that time to reach the default.
+const QUIC_FLOOD_LIMIT: usize = 1024;
 /// How long a node may take to be rid of connections that have gone. If the last datagram of a QUIC
 /// client is lost, its connection must time out first.
 const SETTLE_MAX: Duration = Duration::from_secs(90);
@@ -175,13 +181,42 @@ struct Siege<'a> {
 /// # Errors
 /// The node is gone, or the honest client cannot even begin.
 pub async fn siege(
-    cluster: &Cluster,
+    cluster: &mut Cluster,
     index: usize,
     scale: &Scale,
     seed: u64,
     mut say: impl FnMut(&Row),
 ) -> anyhow::Result<Vec<Row>> {
     raise_descriptors();
+    let (at_low_limits, at_defaults): (Vec<_>, Vec<_>) = Attack::EVERY
+        .into_iter()
+        .filter(|attack| scale.only.is_empty() || scale.only.contains(attack))
+        .filter(|attack| *attack != Attack::Flood || scale.flood.is_some())
+        .partition(|attack| *attack == Attack::Flood && cluster.quic);
+    let mut rows = run_attacks(cluster, index, scale, seed, &at_defaults, &mut say).await?;
+    if !at_low_limits.is_empty() {
+        let lower = |config: &mut Config| {
+            config.smb.limits.connections = QUIC_FLOOD_LIMIT;
+            config.smb.limits.connections_per_address = QUIC_FLOOD_LIMIT / 4;
+        };
+        cluster.reconfigure(index, lower).await?;
+        await_logon(cluster.nodes[index].smb, &cluster.identity()).await?;
+        rows.extend(run_attacks(cluster, index, scale, seed, &at_low_limits, &mut say).await?);
+        let restore = |config: &mut Config| config.smb.limits = Limits::default();
+        cluster.reconfigure(index, restore).await?;
+        await_logon(cluster.nodes[index].smb, &cluster.identity()).await?;
+    }
+    Ok(rows)
+}
+
+async fn run_attacks(
+    cluster: &Cluster,
+    index: usize,
+    scale: &Scale,
+    seed: u64,
+    attacks: &[Attack],
+    say: &mut impl FnMut(&Row),
+) -> anyhow::Result<Vec<Row>> {
     let node = cluster.nodes.get(index).context("no such node")?;
     let siege = Siege {
         cluster,
@@ -196,11 +231,7 @@ pub async fn siege(
         honest: Honest::start(cluster, index).await?,
     };
     let mut rows = Vec::new();
-    for attack in Attack::EVERY {
-        let is_wanted = scale.only.is_empty() || scale.only.contains(&attack);
-        if !is_wanted || attack == Attack::Flood && scale.flood.is_none() {
-            continue;
-        }
+    for &attack in attacks {
         let row = siege
             .row(attack)
             .await
