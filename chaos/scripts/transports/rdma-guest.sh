@@ -19,6 +19,15 @@ serve() {
   pid[$1]=$!
   at "$1" status --wait 240 >/dev/null 2>&1
 }
+# On a busy host, the emulated guest can miss the 3 s that a member allows for the TLS handshake. That is exit code 69.
+join_cluster() {
+  local code
+  for _ in 1 2 3 4 5; do
+    at 1 token | at "$1" join --token-stdin >/dev/null && return || code=$?
+    ((code == 69)) || break
+  done
+  return "$code"
+}
 listens() { rdma resource show cm_id | grep -q "LISTEN.*$1:445"; }
 mount_at() { mount -t cifs "//$1/vms" /run/mnt -o "username=ann,password=$PASSWORD,$2"; }
 
@@ -38,10 +47,10 @@ takeover = { lease_ms = 20000 }
 silence = { connection_ms = 60000 }
 END
     if ((node == 1)); then
-      at 1 init --net-name FILES --user ann --password-stdin --share vms=/run/vms,ca <<<"$PASSWORD"
+      at 1 init --net-name FILES --user ann --password-stdin --share vms=/run/vms,ca <<<"$PASSWORD" >/dev/null
     else
-      at 1 token | at "$node" join --token-stdin
-    fi >/dev/null
+      join_cluster "$node"
+    fi
     serve "$node"
   done
   until_so listens 192.0.2.11
