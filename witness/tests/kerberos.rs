@@ -63,12 +63,17 @@ impl Realm {
             "",
         );
         realm.administer(&format!("addprinc -pw \"{PASSWORD}\" {USER}"));
-        // smbtorture asks for the host's ticket, as one that stands for all services of a Windows
-        // machine.
-        for service in ["cifs", "host"] {
-            realm.administer(&format!("addprinc -randkey {service}/{HOST}"));
+        // smbtorture 4.17 asks for the host's ticket, as one that stands for all services of a
+        // Windows machine. 4.22 writes the name in capitals, which MIT's KDC tells apart.
+        let principals = [
+            format!("cifs/{HOST}"),
+            format!("host/{HOST}"),
+            format!("cifs/{}", HOST.to_uppercase()),
+        ];
+        for principal in principals {
+            realm.administer(&format!("addprinc -randkey {principal}"));
             realm.administer(&format!(
-                "ktadd -k {} {service}/{HOST}",
+                "ktadd -k {} {principal}",
                 realm.keytab().display()
             ));
         }
