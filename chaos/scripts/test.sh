@@ -7,6 +7,8 @@ cd "$(dirname "$0")/../.."
 quick=
 [ "${1:-}" != --quick ] || { quick=yes; shift; }
 filters=("$@")
+# Debian 13 keeps /tmp in memory, where the writers of the failover tests would fill 5 GiB.
+[ -n "${TMPDIR:-}" ] || [ "$(stat -f -c %T /tmp)" != tmpfs ] || export TMPDIR=/var/tmp
 log=$(mktemp)
 trap 'rm -f "$log" "$log".*' EXIT
 t0=$(date +%s)

@@ -78,6 +78,11 @@ async fn expect(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_sees_all_nodes_and_says_when_it_cannot() {
+    if !rustix::process::geteuid().is_root() {
+        return crate::skip::skip(
+            "fanotify tells only root which node on this machine made a change",
+        );
+    }
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     run(&cluster, Some(1), "mkdir Docs; mkdir Docs/sub").await;
     let tree = connect(&cluster, 0, &cluster.identity()).await;

@@ -111,6 +111,9 @@ fn written(path: &Path) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_the_mount_does_not_serve_the_share() {
+    if !crate::can_mount("mkdir a && mount --bind a a") {
+        return;
+    }
     let options = ClusterOptions {
         loopback: Some("127.0.117".to_owned()),
         ..ClusterOptions::default()

@@ -443,6 +443,11 @@ async fn wrong_directories_clusters_and_ports_are_refused_by_name() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_on_the_port_hurts_nobody() {
+    use rustix::process::{Resource, getrlimit, setrlimit};
+    // A login shell allows 1,024 descriptors.
+    let mut descriptors = getrlimit(Resource::Nofile);
+    descriptors.current = descriptors.maximum;
+    setrlimit(Resource::Nofile, descriptors).unwrap();
     let mut cluster = Cluster::new(1).await;
     let address = cluster.nodes[&1].address;
     let mut idle = Vec::new();

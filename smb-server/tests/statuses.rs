@@ -69,7 +69,11 @@ async fn requests_on_a_write_only_handle() {
     let synchronous = SetInfoRequest::file(16, file, 0x20_u32.to_le_bytes().to_vec());
     assert_eq!(m.set(&synchronous).await, Err(NtStatus::INVALID_PARAMETER));
     let largest = SetInfoRequest::file(20, file, i64::MAX.to_le_bytes().to_vec());
-    assert_eq!(m.set(&largest).await, Err(NtStatus::INVALID_PARAMETER));
+    // ext4 refuses this size; tmpfs and XFS allow it.
+    let beside = tempfile::tempfile_in(dir.path()).unwrap();
+    let expected = beside.set_len(i64::MAX.unsigned_abs());
+    let expected = expected.map_err(|_| NtStatus::INVALID_PARAMETER);
+    assert_eq!(m.set(&largest).await, expected);
 }
 
 // MS-FSA 2.1.4.17

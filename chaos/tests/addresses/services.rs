@@ -52,6 +52,10 @@ pub(super) async fn answer_at_a_floating_ip() {
     all_channels_follow_the_address(&switch).await;
     let writer = Writer::start(smb(FOUR));
     writer.pause().await;
+    // In a user namespace it takes itself for root, but may not write to its usual directories.
+    let own = tempfile::tempdir().unwrap();
+    let directories = ["lock directory", "private dir"]
+        .map(|key| format!("--option={key}={}", own.path().display()));
     let mut client = Command::new("stdbuf")
         .args([
             "-oL",
@@ -59,6 +63,7 @@ pub(super) async fn answer_at_a_floating_ip() {
             &format!("-U{USER}%{PASSWORD}"),
             &format!("ncacn_ip_tcp:{OTHER}[sign]"),
         ])
+        .args(directories)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .kill_on_drop(true)

@@ -457,16 +457,18 @@ fn check_audit(demo: &Demo) {
         AuditResult::Failed,
         413,
     );
+    let user = good(&Command::new("id").arg("-un").output().unwrap());
     let own = has(
         1,
-        "root",
+        &user,
         "POST",
         "/api/v1/admin/tokens/remove",
         AuditResult::Done,
         200,
     );
-    assert!(own.from.uid == Some(0) && own.from.pid.is_some() && own.from.address.is_none());
-    let made = has(1, "root", "COMMAND", "init", AuditResult::Done, 0);
+    assert_eq!(own.from.uid, Some(rustix::process::geteuid().as_raw()));
+    assert!(own.from.pid.is_some() && own.from.address.is_none());
+    let made = has(1, &user, "COMMAND", "init", AuditResult::Done, 0);
     assert_eq!(made.body.as_ref().unwrap()["users"][0], "demo");
     let text = serde_json::to_string(&all).unwrap();
     for secret in [
@@ -682,15 +684,12 @@ fn secrets_on_a_command_line_are_refused_and_not_repeated() {
     let dir = tempfile::tempdir().unwrap();
     let config = dir.path().join("holdfast.toml");
     let at = ["--config", config.to_str().unwrap()];
-    let address = |port: u16| format!("127.0.0.1:{port}");
+    let free = [(); 5].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let [smb, mapper, witness, admin, raft] =
+        free.map(|listener| listener.local_addr().unwrap().to_string());
     let text = format!(
-        "name = \"n\"\ndata_dir = {:?}\n[listen]\nsmb = [{:?}]\nmapper = {:?}\nwitness = {:?}\nadmin = {:?}\nraft = {:?}\n",
+        "name = \"n\"\ndata_dir = {:?}\n[listen]\nsmb = [{smb:?}]\nmapper = {mapper:?}\nwitness = {witness:?}\nadmin = {admin:?}\nraft = {raft:?}\n",
         dir.path().join("data"),
-        address(1),
-        address(2),
-        address(3),
-        address(4),
-        address(5)
     );
     std::fs::write(&config, text).unwrap();
     for arguments in [

@@ -320,7 +320,7 @@ mod tests {
         };
         if std::env::var_os("IN_OWN_NETWORK").is_none() {
             if !run("unshare --net true") {
-                return println!("SKIPPED: a network namespace needs root");
+                return crate::skip::skip("a network namespace needs root");
             }
             let mut again = Command::new("unshare");
             again.arg("--net").arg(std::env::current_exe().unwrap());

@@ -368,6 +368,8 @@ mod tests {
     #[tokio::test]
     async fn hooks_run_in_the_order_of_their_names() {
         let directory = tempfile::tempdir().unwrap();
+        // With the umask 002, the group could write to it.
+        std::fs::set_permissions(&directory, std::fs::Permissions::from_mode(0o755)).unwrap();
         let hooks = Hooks::new(
             directory.path().to_owned(),
             Duration::from_secs(60),

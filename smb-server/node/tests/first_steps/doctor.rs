@@ -34,7 +34,9 @@ fn not_working(machine: &Namespace) -> String {
 
 #[test]
 fn a_machine_without_a_configuration_is_examined() {
-    let machine = Namespace::new();
+    let Some(machine) = Namespace::new() else {
+        return;
+    };
     let looked = machine.done(DOCTOR);
     for subject in ["addresses", "ports"] {
         assert_eq!(verdicts(&looked, subject), ["good"], "{looked}");
@@ -72,7 +74,9 @@ fn a_taken_port_is_named() {
 
 #[test]
 fn names_and_addresses_are_compared_with_the_network() {
-    let machine = Namespace::new();
+    let Some(machine) = Namespace::new() else {
+        return;
+    };
     machine.done(&machine.first_setup());
     let node = machine.serve();
     let named = |address: &str| {

@@ -7,6 +7,8 @@ mod namespace;
 mod package;
 mod setup;
 mod share_options;
+#[path = "../../../../chaos/tests/skip.rs"]
+mod skip;
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
@@ -114,18 +116,20 @@ impl Machine {
         program
     }
 
-    /// Starts the node as this user.
-    fn start(&self, uid: u32) -> Node {
+    /// Starts the node as this user, or as the one who runs the test.
+    fn start(&self, uid: Option<u32>) -> Node {
         let mut command = Command::new(self.installed());
         command
             .args(["serve", "--exit-with-stdin", "--config"])
             .arg(self.file());
-        command.stdin(Stdio::piped()).uid(uid).gid(uid);
-        Node(command.spawn().unwrap())
+        if let Some(uid) = uid {
+            command.uid(uid).gid(uid);
+        }
+        Node(command.stdin(Stdio::piped()).spawn().unwrap())
     }
 
     /// The same, and waits until it serves.
-    fn serve(&self, uid: u32) -> Node {
+    fn serve(&self, uid: Option<u32>) -> Node {
         let mut node = self.start(uid);
         wait_until("the node serves", || {
             assert_eq!(node.0.try_wait().unwrap(), None, "the node goes on");
@@ -223,6 +227,9 @@ fn an_init_that_failed_can_be_corrected() {
 
 #[test]
 fn what_root_prepares_a_services_user_can_run() {
+    if !rustix::process::geteuid().is_root() {
+        return skip::skip("only root can run a process as another user");
+    }
     let machine = Machine::new([127, 0, 124, 2].into());
     let data = &machine.config.data_dir;
     std::fs::create_dir(data).unwrap();
@@ -246,7 +253,7 @@ fn what_root_prepares_a_services_user_can_run() {
         .filter(|(_, uid)| *uid != SERVICE_UID)
         .collect();
     assert!(found.len() > 5 && of_root.is_empty(), "{of_root:?}");
-    machine.serve(SERVICE_UID).stop();
+    machine.serve(Some(SERVICE_UID)).stop();
 }
 
 #[test]
@@ -267,7 +274,7 @@ fn lists_of_users_are_read_as_people_save_them() {
         &[&init[..], &["--users-file", list]].concat(),
         b"Boss-Secret1\n",
     );
-    let node = machine.serve(0);
+    let node = machine.serve(None);
     let users = || -> Vec<Value> {
         serde_json::from_str(&machine.done(&["user", "list", "--json"], b"")).unwrap()
     };
@@ -375,7 +382,7 @@ fn two_machines_are_set_up_and_looked_at() {
         (&made["node"], &made["started"]),
         (&1.into(), &false.into())
     );
-    let one = first.serve(0);
+    let one = first.serve(None);
     let token = first.done(&["token"], b"");
     let named = Config {
         name: "fs2".to_owned(),
@@ -383,7 +390,7 @@ fn two_machines_are_set_up_and_looked_at() {
     };
     named.write(&second.file()).unwrap();
     second.done(&["setup", "--token-stdin"], token.as_bytes());
-    let two = second.serve(0);
+    let two = second.serve(None);
     // A node tries the ports of those that it has heard from, which takes a new one a moment.
     let mut looked = String::new();
     wait_until("both nodes try the other's ports", || {
@@ -447,7 +454,7 @@ fn an_expired_certificate_is_replaced_with_the_authoritys_key() {
     std::fs::remove_file(&copy).unwrap();
     identity::export_authority(&copy, &foreign).unwrap();
     assert_eq!(renew(&with_copy).status.code(), Some(CONFIG.into()));
-    let one = machine.serve(0);
+    let one = machine.serve(None);
     one.stop();
 }
 
@@ -493,7 +500,7 @@ fn what_a_samba_server_had_is_taken_over() {
     )
     .unwrap();
     machine.done(&["init", "--net-name", "FILES"], b"");
-    let node = machine.serve(0);
+    let node = machine.serve(None);
     let import = |more: &[&str]| -> Value {
         let (conf, users) = (smb_conf.to_str().unwrap(), users.to_str().unwrap());
         let all = [
@@ -559,7 +566,7 @@ fn a_share_keeps_its_timeout_for_persistent_handles() {
     std::fs::create_dir(&share).unwrap();
     let vms = format!("vms={},ca", share.display());
     machine.done(&["init", "--net-name", "FILES", "--share", &vms], b"");
-    let node = machine.serve(0);
+    let node = machine.serve(None);
     let timeout_after = |option: &str| {
         machine.done(&["share", "set", "vms", option], b"");
         let listed = machine.done(&["share", "list", "--json"], b"");
@@ -583,10 +590,10 @@ fn nodes_that_all_moved_while_off_find_each_other() {
     };
     let (first, second) = (machine(10, "fs1"), machine(11, "fs2"));
     first.done(&["init", "--net-name", "FILES"], b"");
-    let one = first.serve(0);
+    let one = first.serve(None);
     let token = first.done(&["token"], b"");
     second.done(&["join", "--token-stdin"], token.as_bytes());
-    let two = second.serve(0);
+    let two = second.serve(None);
     wait_until("both vote", || second.status()["nodes"][1]["voter"] == true);
     drop((one, two));
     let new = [12, 13].map(|host| machine(host, "new").config.listen);
@@ -605,7 +612,7 @@ fn nodes_that_all_moved_while_off_find_each_other() {
         assert_eq!(tell_of(own), Some(DATA.into()));
         assert_eq!(tell_of(other), Some(0));
     }
-    let _nodes = [first.start(0), second.start(0)];
+    let _nodes = [first.start(None), second.start(None)];
     for machine in [&first, &second] {
         wait_until("the node serves", || machine.status()["serving"] == true);
         let told = machine.config.data_dir.join("moved.toml");

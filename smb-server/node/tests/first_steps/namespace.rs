@@ -29,7 +29,12 @@ pub(crate) struct Namespace {
 }
 
 impl Namespace {
-    pub(crate) fn new() -> Self {
+    /// Without root there is none, and the test counts as skipped.
+    pub(crate) fn new() -> Option<Self> {
+        if !rustix::process::geteuid().is_root() {
+            crate::skip::skip("a network namespace needs root");
+            return None;
+        }
         let dir = tempfile::tempdir().unwrap();
         let mut unshare = Command::new("unshare");
         unshare.args(["--net", "--mount", "sh", "-ec", MAKE]);
@@ -39,7 +44,7 @@ impl Namespace {
         let mut output = BufReader::new(holder.0.stdout.as_mut().unwrap());
         output.read_line(&mut line).unwrap();
         assert_eq!(line, "ready\n");
-        Self { holder, dir }
+        Some(Self { holder, dir })
     }
 
     /// A file below `etc`, `run`, `lib` (its /var/lib) or `bin` (first in its search path).

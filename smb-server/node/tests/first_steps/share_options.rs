@@ -13,7 +13,7 @@ fn a_share_gets_all_options_of_a_request_in_one_change() {
     );
     std::fs::create_dir(&homes).unwrap();
     machine.done(&["init", "--net-name", "FILES"], b"");
-    let node = machine.serve(0);
+    let node = machine.serve(None);
     let share_after = |arguments: &[&str], changes: usize| {
         machine.done(arguments, b"");
         machine.wait_for_events("share_changed", changes);
