@@ -13,7 +13,7 @@ use dcerpc_rs::security::auth_type;
 use dcerpc_rs::{Identity, SecurityContext, SecurityError, SecurityProvider, SecurityStep};
 use kerberos::KeySource;
 use kerberos::gss::{Context, Credential, Leg, Mechanism, Name};
-use smb_auth::spnego::{self, token};
+use smb_auth::spnego;
 
 use crate::security::split;
 
@@ -48,10 +48,9 @@ impl SecurityProvider for KerberosSecurity {
             _ => false,
         };
         match self.keys.keytab() {
-            Some(keytab) if is_kerberos => Some(Box::new(KerberosContext {
-                mech_list: token::mech_list(first_token),
-                ..KerberosContext::new(End::Acceptor(keytab))
-            })),
+            Some(keytab) if is_kerberos => {
+                Some(Box::new(KerberosContext::new(End::Acceptor(keytab))))
+            }
             _ => self.others.acceptor(auth_type, first_token, peer),
         }
     }
@@ -72,8 +71,6 @@ enum End {
 pub struct KerberosContext {
     end: End,
     context: Context,
-    /// What the client has offered in SPNEGO, until this acceptor has sent a mechListMIC.
-    mech_list: Option<Vec<u8>>,
     /// What tokens take, once it is established.
     sign_bytes: usize,
     seal_bytes: usize,
@@ -110,43 +107,25 @@ impl KerberosContext {
         Self {
             end,
             context: Context::default(),
-            mech_list: None,
             sign_bytes: 0,
             seal_bytes: 0,
         }
     }
-
-    /// Checks the mechListMIC in a client's last token, and adds ours to the reply (RFC 4178 5), if
-    /// the library has not. MIT Kerberos 1.21 looks for that field under the wrong tag.
-    fn answer_mic(&mut self, received: &[u8], reply: Vec<u8>) -> Result<Vec<u8>, SecurityError> {
-        let (Some(list), Some(theirs)) = (self.mech_list.take(), token::mech_list_mic(received))
-        else {
-            return Ok(reply);
-        };
-        self.verify(&list, &theirs)?;
-        token::with_mech_list_mic(&reply, self.sign(&list)?)
-            .map_err(|error| SecurityError(error.to_string()))
-    }
 }
 
 impl SecurityContext for KerberosContext {
-    fn step(&mut self, received: &[u8]) -> Result<SecurityStep, SecurityError> {
+    fn step(&mut self, token: &[u8]) -> Result<SecurityStep, SecurityError> {
         let leg = match &self.end {
-            End::Acceptor(keytab) => self.context.accept(keytab.credential(), received),
+            End::Acceptor(keytab) => self.context.accept(keytab.credential(), token),
             End::Initiator {
                 tickets,
                 target,
                 mechanism,
-            } => self.context.initiate(tickets, target, *mechanism, received),
+            } => self.context.initiate(tickets, target, *mechanism, token),
         };
-        let leg = leg.map_err(refused)?;
-        let (Leg::Continue(reply) | Leg::Done(reply)) = &leg;
-        if token::mech_list_mic(reply).is_some() {
-            self.mech_list = None;
-        }
-        let token = match leg {
-            Leg::Continue(reply) => return Ok(SecurityStep::Continue(reply)),
-            Leg::Done(reply) => self.answer_mic(received, reply)?,
+        let token = match leg.map_err(refused)? {
+            Leg::Continue(token) => return Ok(SecurityStep::Continue(token)),
+            Leg::Done(token) => token,
         };
         self.sign_bytes = self.context.sign_bytes().map_err(refused)?;
         self.seal_bytes = self.context.seal_bytes().map_err(refused)?;

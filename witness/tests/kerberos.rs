@@ -3,6 +3,7 @@
 #![cfg(feature = "krb5")]
 #![allow(clippy::unwrap_used, reason = "tests stop at the first surprise")]
 
+mod mech_list_mic;
 mod one_node;
 mod windows_client;
 
@@ -337,6 +338,9 @@ async fn logons(realm: &Realm) {
         Keytab::open(&realm.keytab()).unwrap(),
         ntlm,
     ));
+    mech_list_mic::is_checked_and_answered(&*security, || {
+        KerberosContext::raw(&realm.cache(), &format!("cifs@{HOST}")).unwrap()
+    });
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let service = WitnessService::new(Arc::new(OneNode));

@@ -3,6 +3,7 @@
 
 use std::ffi::c_void;
 use std::ptr;
+use std::sync::OnceLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use libgssapi_sys as sys;
@@ -71,9 +72,36 @@ impl Default for Context {
     }
 }
 
+/// Tells whether the library looks for SPNEGO's mechListMIC under the wrong tag, as MIT Kerberos 1.21
+/// does. It would neither check a client's nor answer it, and such a client gives up. Distributions
+/// add fixes without changing the version, so the library is asked.
+fn expects_mic_under_tag_4(credential: &Credential) -> bool {
+    static ANSWER: OnceLock<bool> = OnceLock::new();
+    if let Some(answer) = ANSWER.get() {
+        return *answer;
+    }
+    let offer = [
+        &[0x60, 27, 6, 6],
+        SPNEGO_OID,
+        &[0xA0, 17, 0x30, 15, 0xA0, 13, 0x30, 11, 6, 9],
+        KERBEROS_OID,
+    ];
+    // A correct library refuses this, as it finds neither a token nor a MIC.
+    let only_tag_4 = [0xA1, 7, 0x30, 5, 0xA4, 3, 4, 1, 0];
+    let mut context = Context::default();
+    (context.accept_unchanged(credential, &offer.concat())).is_ok()
+        && *ANSWER.get_or_init(|| context.accept_unchanged(credential, &only_tag_4).is_ok())
+}
+
 impl Context {
     /// Takes the client's token.
     pub fn accept(&mut self, credential: &Credential, token: &[u8]) -> Result<Leg, GssError> {
+        let moved = smb_auth::spnego::token::with_mic_under_tag_4(token)
+            .filter(|_| expects_mic_under_tag_4(credential));
+        self.accept_unchanged(credential, moved.as_deref().unwrap_or(token))
+    }
+
+    fn accept_unchanged(&mut self, credential: &Credential, token: &[u8]) -> Result<Leg, GssError> {
         let mut minor = 0;
         let mut taken = input(token);
         let mut answer = Output::empty();
