@@ -563,6 +563,54 @@ fn the_space_of_a_file_is_that_of_its_data() {
     }
 }
 
+/// Only the run as an ordinary user meets the kernel's refusal.
+#[test]
+fn a_file_without_write_permission_takes_attributes_and_keeps_its_mode() {
+    let (_dir, backend) = share();
+    for (name, kind, mode) in [
+        ("f", FileKind::File, 0o444),
+        ("d", FileKind::Directory, 0o555),
+    ] {
+        let made = backend.open(&p(name), &OpenHow::create_new(kind)).unwrap();
+        made.file.set_owner(None, None, Some(mode)).unwrap();
+        let file = backend
+            .open(&p(name), &OpenHow::existing(Want::PATH_ONLY))
+            .unwrap()
+            .file;
+
+        let hidden = SetBasic {
+            attributes: Some(FileAttributes::HIDDEN),
+            ..SetBasic::default()
+        };
+        file.set_basic(&hidden).unwrap();
+        assert!(
+            file.metadata()
+                .unwrap()
+                .attributes
+                .contains(FileAttributes::HIDDEN)
+        );
+
+        let ea = |value: &[u8]| {
+            [Ea {
+                name: "COLOUR".to_owned(),
+                value: value.to_vec(),
+            }]
+        };
+        file.set_eas(&ea(b"red")).unwrap();
+        assert_eq!(file.eas().unwrap(), ea(b"red"));
+        file.set_eas(&ea(b"")).unwrap();
+        assert_eq!(file.eas().unwrap(), []);
+
+        // MS-DTYP 2.4.6: revision 1, self-relative, without owner, group and lists.
+        let mut descriptor = vec![1, 0, 0, 0x80];
+        descriptor.resize(20, 0);
+        file.set_security_descriptor(&descriptor).unwrap();
+        let security = file.security().unwrap();
+        assert_eq!(security.stored, StoredDescriptor::Bytes(descriptor));
+        assert_eq!(security.mode, mode);
+    }
+}
+
 /// `make demo` needs no superuser.
 #[test]
 fn all_of_this_as_an_ordinary_user() {

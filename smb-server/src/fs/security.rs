@@ -81,32 +81,12 @@ fn change_unix(
     file: &dyn BackendFile,
     unix: &UnixChange,
 ) -> Result<Option<u32>, Refusal> {
-    let before = file.security()?;
-    let mode = before.mode;
-    let may = asker.may_change_unix(before, unix)?;
+    let may = asker.may_change_unix(file.security()?, unix)?;
     if let Some(descriptor) = &may.descriptor {
-        write_descriptor(file, mode, descriptor)?;
+        file.set_security_descriptor(descriptor)?;
     }
     file.set_owner(may.uid, may.gid, may.mode)?;
     Ok(may.mode)
-}
-
-/// Stores the descriptor of a held file that has this mode. A node that is not root keeps it in a
-/// `user.` attribute, which even the owner may change only while the mode lets it write (xattr(7)).
-fn write_descriptor(
-    file: &dyn BackendFile,
-    mode: u32,
-    descriptor: &[u8],
-) -> Result<(), BackendError> {
-    match file.set_security_descriptor(descriptor) {
-        Err(BackendError::AccessDenied { .. }) if mode & OWNER_WRITES == 0 => {
-            file.set_owner(None, None, Some(mode | OWNER_WRITES))?;
-            let written = file.set_security_descriptor(descriptor);
-            file.set_owner(None, None, Some(mode))?;
-            written
-        }
-        written => written,
-    }
 }
 
 /// A chmod that lets the owner write must make the file writable.
@@ -132,7 +112,7 @@ fn store(
     let current = asker.descriptor(before);
     check_owner(asker, &current, &change, which)?;
     let merged = merge(current.clone(), change, which);
-    write_descriptor(file, before.mode, &merged.to_bytes())?;
+    file.set_security_descriptor(&merged.to_bytes())?;
     let (owner, mode) = asker.on_disk(&merged, open.is_directory);
     // A list says nothing of whom new entries belong to on disk, nor of who removes them there.
     let kept = if open.is_directory {

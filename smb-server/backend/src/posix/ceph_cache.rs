@@ -25,7 +25,9 @@ impl Node {
     pub(super) fn announce_direct_writes(&self) -> crate::Result<()> {
         if self.home.page_cache.is_ceph_fuse() {
             if self.xattr(MARK)?.is_none() {
-                self.set_xattr(MARK, b"1")?;
+                // Not `set_xattr`, which may change the mode: the file is not held.
+                rustix::fs::fsetxattr(&self.fd, MARK, b"1", rustix::fs::XattrFlags::empty())
+                    .map_err(|errno| self.error("setxattr", errno))?;
             }
             DIRECT_WRITERS.fetch_add(1, SeqCst);
         }

@@ -33,6 +33,7 @@ mod node;
 mod node_file;
 mod observer;
 mod open;
+mod owner_write;
 mod page_cache;
 mod program;
 mod quota;

@@ -362,21 +362,25 @@ impl Node {
                 what: "extended attribute",
             });
         }
-        let done = if self.is_path_only {
-            fs::setxattr(self.proc_path(), xattr, value, XattrFlags::empty())
-        } else {
-            fs::fsetxattr(&self.fd, xattr, value, XattrFlags::empty())
-        };
+        let done = self.with_owner_write(|| {
+            if self.is_path_only {
+                fs::setxattr(self.proc_path(), xattr, value, XattrFlags::empty())
+            } else {
+                fs::fsetxattr(&self.fd, xattr, value, XattrFlags::empty())
+            }
+        })?;
         done.map_err(|e| self.error("setxattr", e))
     }
 
     /// Removes an extended attribute; tells whether there was one.
     pub(super) fn remove_xattr(&self, xattr: &str) -> Result<bool> {
-        let done = if self.is_path_only {
-            fs::removexattr(self.proc_path(), xattr)
-        } else {
-            fs::fremovexattr(&self.fd, xattr)
-        };
+        let done = self.with_owner_write(|| {
+            if self.is_path_only {
+                fs::removexattr(self.proc_path(), xattr)
+            } else {
+                fs::fremovexattr(&self.fd, xattr)
+            }
+        })?;
         match done {
             Ok(()) => Ok(true),
             Err(Errno::NODATA) => Ok(false),
