@@ -46,6 +46,9 @@ async fn next(watch: &mut DirectoryWatch) -> Notice {
 }
 
 /// The commands bring exactly these notices. `#` stands for a name that is new with each try.
+///
+/// fanotify(7) tells only root which process made a change. Without root, a notice may therefore
+/// come a second time, from a node that shares the kernel with the one that made the change.
 async fn expect(
     cluster: &Cluster,
     watch: &mut DirectoryWatch,
@@ -53,6 +56,7 @@ async fn expect(
     commands: &str,
     expected: &[(NotifyAction, &str)],
 ) {
+    let may_repeat = !rustix::process::geteuid().is_root();
     'tries: for _ in 0..TRIES_MAX {
         let fresh = uuid::Uuid::new_v4().simple().to_string();
         watch.drain();
@@ -62,7 +66,10 @@ async fn expect(
             match next(watch).await {
                 Notice::ListAgain => continue 'tries,
                 Notice::Named(action, name) if name.contains(&fresh) => {
-                    seen.push((action, name.replace(&fresh, "#")))
+                    let notice = (action, name.replace(&fresh, "#"));
+                    if !(may_repeat && seen.contains(&notice)) {
+                        seen.push(notice);
+                    }
                 }
                 Notice::Named(..) => {}
             }
@@ -78,11 +85,6 @@ async fn expect(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_sees_all_nodes_and_says_when_it_cannot() {
-    if !rustix::process::geteuid().is_root() {
-        return crate::skip::skip(
-            "fanotify tells only root which node on this machine made a change",
-        );
-    }
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     run(&cluster, Some(1), "mkdir Docs; mkdir Docs/sub").await;
     let tree = connect(&cluster, 0, &cluster.identity()).await;
