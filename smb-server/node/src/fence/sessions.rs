@@ -23,7 +23,7 @@ use super::{Fencer, blocklist, ceph, mds};
 const RECORD_MAX: Duration = Duration::from_secs(10);
 /// Pause between two comparisons with the records: shares change, and so does the format level.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Longest wait for an address, and for the blocklist.
+/// Longest wait for an address, unless the fence's timeout is raised, and for the blocklist.
 const LOOKUP_MAX: Duration = Duration::from_secs(15);
 const BLOCKLIST_MAX: Duration = Duration::from_secs(3);
 /// Pause after an address was not found. The fence then asks the MDS itself.
@@ -100,7 +100,12 @@ impl StorageSessions {
             return Some(false);
         }
         let ask = ceph::are_alive(&*self.fencer.monitors, mounts);
-        ceph::within(LOOKUP_MAX, ask).await.ok()
+        ceph::within(self.lookup_max(), ask).await.ok()
+    }
+
+    /// A lookup runs the same `ceph` command as a fence. Where that is slow, both need more time.
+    fn lookup_max(&self) -> Duration {
+        LOOKUP_MAX.max(self.fencer.timeout() / 2)
     }
 
     fn has_key(&self) -> bool {
@@ -184,7 +189,7 @@ impl StorageSessions {
             ceph::check_cluster(monitors, &fsids).await?;
             mds::addresses_of(monitors, &ids).await
         };
-        let found = ceph::within(LOOKUP_MAX, lookup).await.unwrap_or_else(|error| {
+        let found = ceph::within(self.lookup_max(), lookup).await.unwrap_or_else(|error| {
             if failed.is_none() {
                 tracing::warn!(error, "the address of a CephFS mount is not known, so fencing this node needs an active MDS; retrying");
             }
