@@ -1,8 +1,12 @@
-//! Reads through the cache of `ceph-fuse` without crossing the end of the file.
+//! Reads on CephFS without crossing the end of a file that grows.
 //!
-//! At the end of a file the daemon asks the MDS for the size, and reads on if the file has grown. If
-//! it may cache again by then, the second part replaces the first one: the read returns bytes from
-//! a later offset, and zeros (Ceph 16 and 20, `Client::_read`).
+//! The kernel's client takes a short answer of an OSD for a hole, up to the size that it knows
+//! *after* that answer. If that size has grown meanwhile, the read returns zeros in place of the
+//! appended data (Linux 6.1, `ceph_sync_read` and `ceph_direct_read_write`).
+//!
+//! At the end of a file, `ceph-fuse` asks the MDS for the size, and reads on if the file has grown.
+//! If it may cache again by then, the second part replaces the first one: the read returns bytes
+//! from a later offset, and zeros (Ceph 16 and 20, `Client::_read`).
 //!
 //! A read that stops at the current size meets the end only if the file is truncated meanwhile. The
 //! kernel may then fill the rest from its page cache, so the length of the result does not show it.
@@ -22,6 +26,22 @@ const COMPARISONS_MAX: usize = 4;
 const TRIES_MAX: usize = 64;
 
 impl PageCache {
+    /// Runs a read, and tells whether its data can be trusted. If not, use [`Self::read_up_to`].
+    pub(super) fn checking_size<T>(
+        self,
+        file: BorrowedFd<'_>,
+        read: impl FnOnce() -> T,
+    ) -> (T, bool) {
+        let before = self.known_size(file);
+        let result = read();
+        (result, before == self.known_size(file))
+    }
+
+    /// Tells whether a read that ends here needs no such check.
+    pub(super) fn is_sure_up_to(self, file: impl AsFd, end: u64) -> bool {
+        self.known_size(file).is_none_or(|size| end <= size)
+    }
+
     /// Reads up to the end of a file that another machine may change. Returns the number of bytes.
     pub(super) fn read_up_to(
         self,
@@ -31,7 +51,10 @@ impl PageCache {
     ) -> Result<usize> {
         let file = file.as_fd();
         if !self.is_on(file) {
-            return read_all(file, buffer, offset);
+            let (read, is_sure) = self.checking_size(file, || read_all(file, buffer, offset));
+            if is_sure {
+                return read;
+            }
         }
         let (mut earlier, mut comparisons) = (Vec::new(), 0);
         for _ in 0..TRIES_MAX {

@@ -231,32 +231,42 @@ impl BackendFile for PosixFile {
         if let Some(file) = self.layered()? {
             return (file.read(fd, offset, buffer)).map_err(|e| self.node.error("pread", e));
         }
-        if self.is_read_through_ceph_cache() {
-            let read = self.node.home.page_cache.read_up_to(fd, buffer, offset);
-            return read.map_err(|e| self.node.error("pread", e));
+        let cache = self.node.home.page_cache;
+        if !self.is_read_through_ceph_cache() {
+            let (read, is_sure) = cache.checking_size(fd, || {
+                self.read_all(offset, buffer.len(), |at, done| {
+                    io::pread(fd, &mut buffer[done..], at)
+                })
+            });
+            if is_sure || read.is_err() {
+                return read;
+            }
         }
-        self.read_all(offset, buffer.len(), |at, done| {
-            io::pread(fd, &mut buffer[done..], at)
-        })
+        (cache.read_up_to(fd, buffer, offset)).map_err(|e| self.node.error("pread", e))
     }
 
     fn read_onto(&self, offset: u64, length: usize, out: &mut Vec<u8>) -> Result<usize> {
         let fd = self.for_reading()?;
         let from = out.len();
-        if self.layered()?.is_some() || self.is_read_through_ceph_cache() {
-            let mut data = vec![0; length];
-            let read = self.read_at(offset, &mut data)?;
-            out.extend_from_slice(&data[..read]);
-            return Ok(read);
+        if self.layered()?.is_none() && !self.is_read_through_ceph_cache() {
+            out.reserve_exact(length);
+            let (read, is_sure) = self.node.home.page_cache.checking_size(fd, || {
+                self.read_all(offset, length, |at, _| {
+                    io::pread(fd, spare_capacity(out), at)
+                })
+            });
+            if is_sure || read.is_err() {
+                // The buffer may have had room for more.
+                let read = read.map(|read| read.min(length));
+                out.truncate(from + read.as_ref().copied().unwrap_or_default());
+                return read;
+            }
+            out.truncate(from);
         }
-        out.reserve_exact(length);
-        let read = self.read_all(offset, length, |at, _| {
-            io::pread(fd, spare_capacity(out), at)
-        });
-        // The buffer may have had room for more.
-        let read = read.map(|read| read.min(length));
-        out.truncate(from + read.as_ref().copied().unwrap_or_default());
-        read
+        let mut data = vec![0; length];
+        let read = self.read_at(offset, &mut data)?;
+        out.extend_from_slice(&data[..read]);
+        Ok(read)
     }
 
     fn read_at_hand(&self, offset: u64, length: usize, out: &mut Vec<u8>) -> AtHand {

@@ -1,8 +1,14 @@
-//! Keeps reads on `ceph-fuse` out of the kernel's page cache. While two machines have a file open,
-//! that cache returns old data: `ceph-fuse` cannot switch it off for one file.
+//! Keeps file data out of a page cache that is not coherent between machines.
+//!
+//! On `ceph-fuse`, reads bypass the kernel's page cache. While two machines have a file open, that
+//! cache returns old data: `ceph-fuse` cannot switch it off for one file.
 //!
 //! O_DIRECT is set after the open, so only the kernel sees it. `ceph-fuse` goes on using its own
 //! cache, which the MDS keeps coherent, and FUSE needs no aligned requests.
+//!
+//! On NFS, reads and writes both bypass that cache. Whatever the mount options, Linux keeps the
+//! pages of a file that is open for buffered writing when another machine changes it
+//! (`nfs_update_inode`), and may write such a page back whole. NFS needs no alignment either.
 
 use std::os::fd::{AsFd, OwnedFd};
 
@@ -10,14 +16,20 @@ use rustix::fs::{self, AtFlags, FileType, OFlags, Statx, StatxFlags};
 
 use super::{CephClient, mounts};
 
-/// The device below a root whose page cache is not coherent, if there is one.
+/// How files below a root must be read, because of the client that has mounted it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct PageCache(Option<(u32, u32)>);
+pub(super) struct PageCache {
+    /// The device of a `ceph-fuse` mount, whose page cache is not coherent.
+    fuse: Option<(u32, u32)>,
+    /// The device of an NFS mount.
+    nfs: Option<(u32, u32)>,
+    is_ceph_kernel: bool,
+}
 
 /// Asks no file system.
 fn cached_stat(fd: impl AsFd) -> Option<Statx> {
     let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
-    fs::statx(fd, "", flags, StatxFlags::TYPE).ok()
+    fs::statx(fd, "", flags, StatxFlags::TYPE | StatxFlags::SIZE).ok()
 }
 
 const fn device(stat: &Statx) -> (u32, u32) {
@@ -30,32 +42,58 @@ pub(super) fn device_of(fd: impl AsFd) -> Option<(u32, u32)> {
 
 impl PageCache {
     pub(super) const fn is_ceph_fuse(self) -> bool {
-        self.0.is_some()
+        self.fuse.is_some()
+    }
+
+    /// On the kernel's CephFS client, the size that it last knew of a file. Does not ask the MDS.
+    pub(super) fn known_size(self, file: impl AsFd) -> Option<u64> {
+        let stat = self.is_ceph_kernel.then(|| cached_stat(file))??;
+        Some(stat.stx_size)
     }
 
     /// Tells whether a file is on the `ceph-fuse` mount, and not on one inside it.
     pub(super) fn is_on(self, file: impl AsFd) -> bool {
-        self.is_ceph_fuse() && self.0 == device_of(file)
+        self.is_ceph_fuse() && self.fuse == device_of(file)
+    }
+
+    /// Tells whether a file is on the NFS mount, and not on another one inside it.
+    pub(super) fn is_on_nfs(self, file: impl AsFd) -> bool {
+        self.nfs.is_some() && self.nfs == device_of(file)
     }
 
     pub(super) fn below(root: &OwnedFd) -> Self {
-        let client = mounts::of(root).and_then(|mount| CephClient::of(&mount.kind));
-        let stat = cached_stat(root).filter(|_| client == Some(CephClient::Fuse));
-        Self(stat.as_ref().map(device))
+        let kind = mounts::of(root).map(|mount| mount.kind).unwrap_or_default();
+        let client = CephClient::of(&kind);
+        let device = device_of(root);
+        Self {
+            fuse: device.filter(|_| client == Some(CephClient::Fuse)),
+            nfs: device.filter(|_| matches!(&*kind, "nfs" | "nfs4")),
+            is_ceph_kernel: client == Some(CephClient::Kernel),
+        }
     }
 
     /// Call it for each descriptor that reads data which another node may change.
     pub(super) fn bypass_if_needed(self, file: impl AsFd) {
-        // Another file system may be mounted inside, and need aligned requests.
-        let is_affected = |stat: Statx| {
-            self.0 == Some(device(&stat))
-                && FileType::from_raw_mode(stat.stx_mode.into()) == FileType::RegularFile
-        };
-        if self.0.is_some()
-            && cached_stat(&file).is_some_and(is_affected)
-            && let Err(error) = fs::fcntl_setfl(&file, OFlags::DIRECT | OFlags::NONBLOCK)
-        {
-            tracing::error!(%error, "a read may return old data: mount ceph-fuse with fuse_disable_pagecache=true");
-        }
+        bypass(self.fuse.or(self.nfs), file);
+    }
+
+    /// The same for a descriptor that only writes.
+    pub(super) fn bypass_writes_if_needed(self, file: impl AsFd) {
+        bypass(self.nfs, file);
+    }
+}
+
+/// Sets O_DIRECT on a regular file of this device.
+fn bypass(mount: Option<(u32, u32)>, file: impl AsFd) {
+    // Another file system may be mounted inside, and need aligned requests.
+    let is_affected = |stat: Statx| {
+        mount == Some(device(&stat))
+            && FileType::from_raw_mode(stat.stx_mode.into()) == FileType::RegularFile
+    };
+    if mount.is_some()
+        && cached_stat(&file).is_some_and(is_affected)
+        && let Err(error) = fs::fcntl_setfl(&file, OFlags::DIRECT | OFlags::NONBLOCK)
+    {
+        tracing::error!(%error, "O_DIRECT is refused, so a read may return old data: on ceph-fuse, mount with fuse_disable_pagecache=true");
     }
 }

@@ -144,6 +144,8 @@ impl Shared {
     pub(super) fn node(&self, fd: OwnedFd, path: &str, readable: bool, writable: bool) -> Node {
         if readable {
             self.home.page_cache.bypass_if_needed(&fd);
+        } else if writable {
+            self.home.page_cache.bypass_writes_if_needed(&fd);
         }
         Node {
             fd: Arc::new(fd),

@@ -105,10 +105,11 @@ impl PosixFile {
 
     fn method(&self, transfer: Transfer) -> Option<(&'static Context, Method)> {
         let writes = transfer.write.is_some();
+        let end = transfer.range.offset.saturating_add(transfer.range.length);
         let is_allowed = (if writes {
             self.node.writable
         } else {
-            self.node.readable
+            self.node.readable && self.node.home.page_cache.is_sure_up_to(&self.node.fd, end)
         }) && transfer.range.length > 0
             && self.check_written(transfer.range).is_ok();
         let (file_system, root) = (&self.shared.file_system, &self.shared.root);

@@ -114,7 +114,9 @@ impl PosixFile {
         }
         let (to, from) = (self.for_writing()?, other.for_reading()?);
         // The kernel would read it in small pieces, and across its end.
-        if other.node.home.page_cache.is_ceph_fuse() {
+        let cache = other.node.home.page_cache;
+        if cache.is_ceph_fuse() || !cache.is_sure_up_to(from, source_offset.saturating_add(length))
+        {
             return copy_through(self, offset, source, source_offset, length);
         }
         self.checked_range(Range { offset, length })?;

@@ -65,8 +65,10 @@ impl PosixFile {
         if self.is_leased.load(Relaxed) {
             return through_own(ReadWriteFlags::APPEND);
         }
-        // The answer to an older request may put an older size back into that cache.
-        if self.node.home.page_cache.is_on(own) {
+        // The answer to an older request may put an older size back into that cache. NFS has no
+        // append on the wire, and refuses O_APPEND together with O_DIRECT.
+        let cache = self.node.home.page_cache;
+        if cache.is_on(own) || cache.is_on_nfs(own) {
             return through_own(ReadWriteFlags::empty());
         }
         // Programs that append take no lock of ours, so the file system finds the end.
