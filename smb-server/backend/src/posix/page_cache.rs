@@ -7,13 +7,14 @@
 //! cache, which the MDS keeps coherent, and FUSE needs no aligned requests.
 //!
 //! On NFS, reads and writes both bypass that cache. Whatever the mount options, Linux keeps the
-//! pages of a file that is open for buffered writing when another machine changes it
-//! (`nfs_update_inode`), and may write such a page back whole. NFS needs no alignment either.
+//! pages and extended attributes of a file that is open for buffered writing when another machine
+//! changes it (`nfs_update_inode`). NFS needs no alignment either.
 
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::fs::{self, AtFlags, FileType, OFlags, Statx, StatxFlags};
 
+use super::node::Node;
 use super::{CephClient, mounts};
 
 /// How files below a root must be read, because of the client that has mounted it.
@@ -77,9 +78,26 @@ impl PageCache {
         bypass(self.fuse.or(self.nfs), file);
     }
 
-    /// The same for a descriptor that only writes.
-    pub(super) fn bypass_writes_if_needed(self, file: impl AsFd) {
-        bypass(self.nfs, file);
+    /// Call it for the descriptor of each new [`Node`].
+    pub(super) fn prepare(self, node: &Node) {
+        if node.readable {
+            self.bypass_if_needed(&node.fd);
+        }
+        if !node.writable || !self.is_on_nfs(&node.fd) {
+            return;
+        }
+        // NFS counts a file's writers as buffered until the first direct transfer. A read at the
+        // end costs the server no disk access. If it fails, the first write has the same effect.
+        let end = cached_stat(&node.fd).map_or(0, |stat| stat.stx_size);
+        let read = |file: BorrowedFd<'_>| _ = rustix::io::pread(file, &mut [0], end);
+        if node.readable {
+            read(node.fd.as_fd());
+        } else {
+            bypass(self.nfs, &node.fd);
+            if let Ok(file) = node.reopen(OFlags::RDONLY | OFlags::DIRECT) {
+                read(file.as_fd());
+            }
+        }
     }
 }
 

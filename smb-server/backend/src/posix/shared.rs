@@ -142,19 +142,16 @@ pub(super) fn attribute_bytes(root: &OwnedFd, descriptors: Descriptors) -> u64 {
 impl Shared {
     /// A descriptor of a file below the root. `path`: for messages.
     pub(super) fn node(&self, fd: OwnedFd, path: &str, readable: bool, writable: bool) -> Node {
-        if readable {
-            self.home.page_cache.bypass_if_needed(&fd);
-        } else if writable {
-            self.home.page_cache.bypass_writes_if_needed(&fd);
-        }
-        Node {
+        let node = Node {
             fd: Arc::new(fd),
             is_path_only: !readable && !writable,
             path: path.to_owned(),
             readable,
             writable,
             home: Arc::clone(&self.home),
-        }
+        };
+        self.home.page_cache.prepare(&node);
+        node
     }
 
     /// The root, through the descriptor that is open anyway. `readable`: to be listed, too.
