@@ -1,12 +1,14 @@
 //! A file that is open at two nodes, as a shared virtual disk is: each reads what the other has
-//! just written, also at the end of a file that grows.
+//! just written, also at the end of a file that grows, and sees the attributes that it has set.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
-use smb_proto::info::FileClass;
+use smb_proto::info::{FileBasicInformation, FileClass};
+use smb_proto::message::query_info::InfoType;
 use smb_proto::message::set_info::SetInfoRequest;
+use smb_types::{AccessMask, FileAttributes};
 
 use super::Row;
 use super::lab::Lab;
@@ -50,8 +52,90 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
         reader.close().await?;
     }
     follow_log(&first, &second, &format!("two-nodes-{number}.log"), row).await?;
+    share_a_page(&first, &second, &format!("two-nodes-{number}.page"), row).await?;
+    for (name, denied) in [
+        ("read-write", AccessMask::NONE),
+        ("write-only", AccessMask::READ_DATA),
+    ] {
+        let path = format!("two-nodes-{number}.{name}");
+        follow_attributes(&first, &second, &path, denied, row).await?;
+    }
     first.unmount().await?;
     Ok(second.unmount().await?)
+}
+
+/// The nodes write neighbouring bytes in turn. Neither may bring back what it has read before.
+async fn share_a_page(
+    first: &Arc<Mount>,
+    second: &Arc<Mount>,
+    path: &str,
+    row: &mut Row,
+) -> anyhow::Result<()> {
+    let open = |mount| PersistentFile::open(mount, OpenPlan::read_write(path));
+    let files = [open(first).await?, open(second).await?];
+    let mut expected = [0; 8];
+    let length = u32::try_from(expected.len())?;
+    files[0].write(0, Bytes::copy_from_slice(&expected)).await?;
+    for (at, file) in files.iter().cycle().enumerate().take(expected.len()) {
+        expected[at] = 1;
+        file.write(at as u64, Bytes::from_static(&[1])).await?;
+        let found = file.read(0, length).await?;
+        if found[..] != expected {
+            row.failures
+                .push(format!("{path}: {:?} instead of {expected:?}", &found[..]));
+            break;
+        }
+    }
+    files[0].close().await?;
+    Ok(files[1].close().await?)
+}
+
+/// One node changes the attributes of a file that the other one has open, but has not yet written.
+async fn follow_attributes(
+    first: &Arc<Mount>,
+    second: &Arc<Mount>,
+    path: &str,
+    denied: AccessMask,
+    row: &mut Row,
+) -> anyhow::Result<()> {
+    let open = |mount| {
+        let mut plan = OpenPlan::read_write(path);
+        plan.desired_access = plan.desired_access.without(denied);
+        PersistentFile::open(mount, plan)
+    };
+    let (changer, watcher) = (open(first).await?, open(second).await?);
+    let class = FileClass::Basic.to_wire();
+    for set in [
+        FileAttributes::HIDDEN,
+        FileAttributes::SYSTEM,
+        FileAttributes::ARCHIVE,
+    ] {
+        let basic = FileBasicInformation {
+            file_attributes: set,
+            ..FileBasicInformation::default()
+        };
+        let request = SetInfoRequest::file(class, changer.created.file_id, basic.to_bytes());
+        first
+            .channel()
+            .await?
+            .tree
+            .set_info(&request, Try::default())
+            .await?;
+        let tree = &second.channel().await?.tree;
+        let id = watcher.created.file_id;
+        let found = tree
+            .query_info(id, InfoType::File, class, 40, Try::default())
+            .await?;
+        let found = FileBasicInformation::decode(&found)?.file_attributes;
+        if found != set {
+            row.failures.push(format!(
+                "{path}: the other node sees {found:?} instead of {set:?}"
+            ));
+            break;
+        }
+    }
+    changer.close().await?;
+    Ok(watcher.close().await?)
 }
 
 /// One node truncates a file and appends to it. Each read at the other one gives a prefix of it.
