@@ -3,6 +3,7 @@
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, FromRawFd as _, OwnedFd, RawFd};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use rustix::fs::{FileType, OFlags};
 use rustix::io::Errno;
@@ -18,6 +19,9 @@ use crate::{BackendFile as _, ByKernelHandle, OpenHow, Opened, Result, Want};
 /// `struct file_handle`: its length and type, and at most MAX_HANDLE_SZ bytes.
 pub(super) const HEAD_BYTES: usize = 8;
 const BYTES_MAX: u8 = 128;
+/// Timeout for the creation of a file that has taken the inode number of a deleted one.
+const CREATION_MAX: Duration = Duration::from_secs(5);
+const CREATION_PAUSE: Duration = Duration::from_millis(1);
 
 /// The `struct file_handle` of an open file, and the id of its mount.
 #[expect(unsafe_code, reason = "neither rustix nor nix has name_to_handle_at")]
@@ -46,8 +50,21 @@ pub(super) fn of(file: impl AsFd, flags: libc::c_int) -> io::Result<(Vec<u8>, li
 }
 
 /// Opens a handle with O_PATH. `stored`: its type, little-endian, and its bytes.
-#[expect(unsafe_code, reason = "neither rustix nor nix has open_by_handle_at")]
+///
+/// While a new file is being created with the inode number of a deleted one, ext4 answers ENOMEM
+/// instead of ESTALE (`iget_locked`).
 fn open(mount: impl AsFd, stored: &[u8]) -> Result<OwnedFd, Errno> {
+    let until = Instant::now() + CREATION_MAX;
+    loop {
+        match open_once(&mount, stored) {
+            Err(Errno::NOMEM) if Instant::now() < until => std::thread::sleep(CREATION_PAUSE),
+            done => return done,
+        }
+    }
+}
+
+#[expect(unsafe_code, reason = "neither rustix nor nix has open_by_handle_at")]
+fn open_once(mount: impl AsFd, stored: &[u8]) -> Result<OwnedFd, Errno> {
     let (kind, bytes) = stored.split_first_chunk().ok_or(Errno::INVAL)?;
     let length = u32::try_from(bytes.len()).map_err(|_| Errno::INVAL)?;
     let kind = i32::from_le_bytes(*kind);

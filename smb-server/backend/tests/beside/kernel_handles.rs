@@ -1,6 +1,7 @@
 //! A file is opened by its kernel file handle wherever it is, as long as it has a name.
 
 use std::fs;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use smb_backend::{Backend, BackendError, ByKernelHandle, OpenHow, PosixBackend, Stability, Want};
 use smb_types::CreateDisposition;
@@ -53,4 +54,46 @@ fn a_file_a_stream_and_a_directory_are_opened_after_a_move_out_of_the_share() {
     assert!(is_missing(&file, None), "deleted and still open");
     drop(again);
     assert!(is_missing(&file, None), "deleted");
+}
+
+#[test]
+fn a_deleted_file_is_missing_while_another_one_takes_its_inode_number() {
+    let top = tempfile::tempdir().unwrap();
+    let backend = PosixBackend::open_root(top.path()).unwrap();
+    let (file, other, was_at) = (top.path().join("f"), top.path().join("other"), p("f"));
+    let open = |handle: &[u8]| {
+        let opened = backend.open_by_kernel_handle(&ByKernelHandle {
+            handle,
+            was_at: &was_at,
+            stream: None,
+            want: Want::READ_WRITE,
+        });
+        opened.map(drop)
+    };
+    for _ in 0..200 {
+        fs::write(&file, "").unwrap();
+        let handle = open_as(&backend, "f", &OpenHow::existing(Want::READ_WRITE)).kernel_handle();
+        let Some(handle) = handle.filter(|handle| open(handle).is_ok()) else {
+            return skip(
+                "kernel file handles need CAP_DAC_READ_SEARCH and a file system with them",
+            );
+        };
+        fs::remove_file(&file).unwrap();
+        let is_created = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let created = fs::write(&other, "");
+                is_created.store(true, Relaxed);
+                created.unwrap();
+            });
+            while !is_created.load(Relaxed) {
+                let found = open(&handle);
+                assert!(
+                    matches!(found, Err(BackendError::NotFound { .. })),
+                    "{found:?}"
+                );
+            }
+        });
+        fs::remove_file(&other).unwrap();
+    }
 }
