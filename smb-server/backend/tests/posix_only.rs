@@ -611,6 +611,29 @@ fn a_file_without_write_permission_takes_attributes_and_keeps_its_mode() {
     }
 }
 
+/// Only the run as an ordinary user meets the kernel's refusal.
+#[test]
+fn a_chmod_that_removes_all_permissions_can_be_undone() {
+    let (_dir, backend) = share();
+    for (name, kind) in [("f", FileKind::File), ("d", FileKind::Directory)] {
+        let made = backend.open(&p(name), &OpenHow::create_new(kind)).unwrap();
+        made.file.set_owner(None, None, Some(0)).unwrap();
+        let file = backend
+            .open(&p(name), &OpenHow::existing(Want::PATH_ONLY))
+            .unwrap()
+            .file;
+        // The server reads the ACL before it allows a chmod.
+        let kept = if rustix::process::geteuid().is_root() {
+            0
+        } else {
+            0o400
+        };
+        assert_eq!(file.security().unwrap().mode, kept);
+        file.set_owner(None, None, Some(0o750)).unwrap();
+        assert_eq!(file.security().unwrap().mode, 0o750);
+    }
+}
+
 /// `make demo` needs no superuser.
 #[test]
 fn all_of_this_as_an_ordinary_user() {

@@ -19,6 +19,7 @@ use super::attribute_cache::AttributeCache;
 use super::errno::error;
 use super::large::LargeStore;
 use super::lease;
+use super::owner_write::readable_by_node;
 use super::snapshot::{Layer, LayeredFile};
 use super::symlink::is_symlink;
 use super::volumes::{self, SUBVOLUME};
@@ -329,7 +330,7 @@ impl Node {
         }
         if let Some(mode) = mode {
             // After the owner: a change of owner takes bits away.
-            let mode = Mode::from_raw_mode(mode & 0o7777);
+            let mode = Mode::from_raw_mode(readable_by_node(mode) & 0o7777);
             let done = if self.is_path_only {
                 fs::chmod(self.proc_path(), mode)
             } else {

@@ -1,13 +1,23 @@
-//! Attributes of files without write permission, on a node that is not root.
+//! Attributes of files without read or write permission, on a node that is not root.
 //!
-//! Linux lets even the owner change a `user.` attribute only while the mode lets it write
-//! (xattr(7)). SMB has separate rights for DOS attributes, EAs and the ACL, which the server checks.
+//! Linux lets even the owner read or change a `user.` attribute only while the mode lets it read or
+//! write (xattr(7)). SMB has separate rights for DOS attributes, EAs and the ACL, which the server
+//! checks.
 
 use rustix::io::Errno;
 
 use super::node::Node;
 
+const OWNER_READS: u32 = 0o400;
 const OWNER_WRITES: u32 = 0o200;
+
+/// The mode to set on disk. A node that cannot read a file's ACL cannot let anybody undo a chmod.
+pub(super) fn readable_by_node(mode: u32) -> u32 {
+    if mode & OWNER_READS == 0 && !rustix::process::geteuid().is_root() {
+        return mode | OWNER_READS;
+    }
+    mode
+}
 
 impl Node {
     /// Changes an attribute. If the mode forbids that, repeats it with the owner's write bit set.
