@@ -266,9 +266,10 @@ pub(super) fn read(root: &OwnedFd) -> Result<Option<Guid>> {
     Ok(read_whole(root)?.map(|marker| marker.uuid))
 }
 
-/// The contents and the inode number.
-fn read_bytes(root: &OwnedFd, flags: OFlags) -> Result<Option<(Vec<u8>, u64)>> {
-    let flags = flags | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+/// The contents and the inode number. `careful`: avoid the errors of this CephFS client.
+fn read_bytes(root: &OwnedFd, careful: Option<PageCache>) -> Result<Option<(Vec<u8>, u64)>> {
+    let mut flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    flags.set(OFlags::DIRECT, careful.is_some_and(PageCache::is_ceph_fuse));
     let file = match fs::openat(root, MARKER, flags, Mode::empty()) {
         Ok(file) => std::fs::File::from(file),
         Err(Errno::NOENT) => return Ok(None),
@@ -281,22 +282,29 @@ fn read_bytes(root: &OwnedFd, flags: OFlags) -> Result<Option<(Vec<u8>, u64)>> {
         source,
     };
     let inode = file.metadata().map_err(io)?.ino();
-    file.take(BYTES_MAX as u64)
-        .read_to_end(&mut bytes)
-        .map_err(io)?;
+    if let Some(cache) = careful {
+        bytes.resize(BYTES_MAX, 0);
+        let length = cache.read_up_to(&file, &mut bytes, 0);
+        bytes.truncate(length.map_err(|errno| io(errno.into()))?);
+    } else {
+        file.take(BYTES_MAX as u64)
+            .read_to_end(&mut bytes)
+            .map_err(io)?;
+    }
     Ok(Some((bytes, inode)))
 }
 
 pub(super) fn read_whole(root: &OwnedFd) -> Result<Option<Marker>> {
-    let mut found = read_bytes(root, OFlags::empty())?;
-    // While another node appends the owner, a cached read on `ceph-fuse` can return zeros, or the
-    // new line in place of the first one.
+    let mut found = read_bytes(root, None)?;
+    // While another node appends the owner, a plain read on CephFS can return zeros, or the new
+    // line in place of the first one.
     if let Some((bytes, _)) = &found
         && (bytes.contains(&0) || parse(bytes).is_none())
-        && PageCache::below(root).is_ceph_fuse()
+        && let cache = PageCache::below(root)
+        && cache.is_ceph()
     {
-        tracing::debug!(bytes = %bytes.escape_ascii(), "a marker is read again, past the caches");
-        found = read_bytes(root, OFlags::DIRECT)?;
+        tracing::debug!(bytes = %bytes.escape_ascii(), "a marker is read again");
+        found = read_bytes(root, Some(cache))?;
     }
     let Some((bytes, inode)) = found else {
         return Ok(None);

@@ -46,6 +46,10 @@ impl PageCache {
         self.fuse.is_some()
     }
 
+    pub(super) const fn is_ceph(self) -> bool {
+        self.is_ceph_fuse() || self.is_ceph_kernel
+    }
+
     /// On the kernel's CephFS client, the size that it last knew of a file. Does not ask the MDS.
     pub(super) fn known_size(self, file: impl AsFd) -> Option<u64> {
         let stat = self.is_ceph_kernel.then(|| cached_stat(file))??;
