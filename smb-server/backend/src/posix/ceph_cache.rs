@@ -51,8 +51,8 @@ impl PageCache {
     }
 }
 
-/// Opens a file once more, for reads that pass the daemon's cache.
-fn open_uncached(file: BorrowedFd<'_>) -> Result<OwnedFd> {
+/// Opens a file once more, for reads that pass all caches of this machine.
+pub(super) fn open_uncached(file: BorrowedFd<'_>) -> Result<OwnedFd> {
     let path = format!("/proc/self/fd/{}", file.as_raw_fd());
     let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC | OFlags::NONBLOCK;
     fs::open(path, flags, Mode::empty())

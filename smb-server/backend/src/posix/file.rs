@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use rustix::buffer::spare_capacity;
-use rustix::fs::{self, OFlags, Statx, Timespec, Timestamps};
+use rustix::fs::{self, FallocateFlags, OFlags, Statx, Timespec, Timestamps};
 use rustix::io::{self, Errno};
 use smb_types::{FileAttributes, FileTime};
 
@@ -204,7 +204,14 @@ impl PosixFile {
         if let Some(file) = self.layered()? {
             return self.change_layered(Stability::Cached, |slots| file.set_len(slots, size));
         }
-        fs::ftruncate(fd, size).map_err(|e| self.node.error("ftruncate", e))
+        let done = self.node.keeping_direct_mode(|| fs::ftruncate(fd, size));
+        done.map_err(|e| self.node.error("ftruncate", e))
+    }
+
+    /// Changes the space of a range. The size stays.
+    fn fallocate(&self, fd: BorrowedFd<'_>, how: FallocateFlags, range: Range) -> io::Result<()> {
+        let how = how | FallocateFlags::KEEP_SIZE;
+        (self.node).keeping_direct_mode(|| fs::fallocate(fd, how, range.offset, range.length))
     }
 
     /// Closes a descriptor that was written to, and says what the file system says to that.

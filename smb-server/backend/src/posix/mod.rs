@@ -29,6 +29,7 @@ mod marker_owner;
 mod mounts;
 mod name_changes;
 mod names;
+mod nfs_direct;
 mod node;
 mod node_file;
 mod observer;

@@ -224,11 +224,13 @@ impl Node {
     }
 
     fn utimens(&self, times: &Timestamps) -> Result<()> {
-        let done = if self.is_path_only {
-            fs::utimensat(fs::CWD, self.proc_path(), times, AtFlags::empty())
-        } else {
-            fs::futimens(&self.fd, times)
-        };
+        let done = self.keeping_direct_mode(|| {
+            if self.is_path_only {
+                fs::utimensat(fs::CWD, self.proc_path(), times, AtFlags::empty())
+            } else {
+                fs::futimens(&self.fd, times)
+            }
+        });
         done.map_err(|e| self.error("utimensat", e))
     }
 
@@ -325,17 +327,20 @@ impl Node {
     ) -> Result<()> {
         if uid.is_some() || gid.is_some() {
             let (uid, gid) = (uid.map(Uid::from_raw), gid.map(Gid::from_raw));
-            let done = fs::chownat(&self.fd, "", uid, gid, AtFlags::EMPTY_PATH);
+            let done = self
+                .keeping_direct_mode(|| fs::chownat(&self.fd, "", uid, gid, AtFlags::EMPTY_PATH));
             done.map_err(|e| self.error("chown", e))?;
         }
         if let Some(mode) = mode {
             // After the owner: a change of owner takes bits away.
             let mode = Mode::from_raw_mode(readable_by_node(mode) & 0o7777);
-            let done = if self.is_path_only {
-                fs::chmod(self.proc_path(), mode)
-            } else {
-                fs::fchmod(&self.fd, mode)
-            };
+            let done = self.keeping_direct_mode(|| {
+                if self.is_path_only {
+                    fs::chmod(self.proc_path(), mode)
+                } else {
+                    fs::fchmod(&self.fd, mode)
+                }
+            });
             done.map_err(|e| self.error("chmod", e))?;
         }
         Ok(())

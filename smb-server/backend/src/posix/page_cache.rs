@@ -10,10 +10,11 @@
 //! pages and extended attributes of a file that is open for buffered writing when another machine
 //! changes it (`nfs_update_inode`). NFS needs no alignment either.
 
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::fs::{self, AtFlags, FileType, OFlags, Statx, StatxFlags};
 
+use super::nfs_direct::enter_direct_mode;
 use super::node::Node;
 use super::{CephClient, mounts};
 
@@ -61,11 +62,6 @@ impl PageCache {
         self.is_ceph_fuse() && self.fuse == device_of(file)
     }
 
-    /// Tells whether a file is on the NFS mount, and not on another one inside it.
-    pub(super) fn is_on_nfs(self, file: impl AsFd) -> bool {
-        self.nfs.is_some() && self.nfs == device_of(file)
-    }
-
     pub(super) fn below(root: &OwnedFd) -> Self {
         let kind = mounts::of(root).map(|mount| mount.kind).unwrap_or_default();
         let client = CephClient::of(&kind);
@@ -87,33 +83,32 @@ impl PageCache {
         if node.readable {
             self.bypass_if_needed(&node.fd);
         }
-        if !node.writable || !self.is_on_nfs(&node.fd) {
-            return;
-        }
-        // NFS counts a file's writers as buffered until the first direct transfer. A read at the
-        // end costs the server no disk access. If it fails, the first write has the same effect.
-        let end = cached_stat(&node.fd).map_or(0, |stat| stat.stx_size);
-        let read = |file: BorrowedFd<'_>| _ = rustix::io::pread(file, &mut [0], end);
-        if node.readable {
-            read(node.fd.as_fd());
-        } else {
-            bypass(self.nfs, &node.fd);
-            if let Ok(file) = node.reopen(OFlags::RDONLY | OFlags::DIRECT) {
-                read(file.as_fd());
+        if node.writable && self.is_nfs_file(&node.fd) {
+            if !node.readable {
+                bypass(self.nfs, &node.fd);
             }
+            enter_direct_mode(node.fd.as_fd());
         }
     }
+
+    /// Tells whether this is a regular file on the NFS mount.
+    pub(super) fn is_nfs_file(self, file: impl AsFd) -> bool {
+        is_file_on(self.nfs, file)
+    }
+}
+
+fn is_file_on(mount: Option<(u32, u32)>, file: impl AsFd) -> bool {
+    mount.is_some()
+        && cached_stat(file).is_some_and(|stat| {
+            mount == Some(device(&stat))
+                && FileType::from_raw_mode(stat.stx_mode.into()) == FileType::RegularFile
+        })
 }
 
 /// Sets O_DIRECT on a regular file of this device.
 fn bypass(mount: Option<(u32, u32)>, file: impl AsFd) {
     // Another file system may be mounted inside, and need aligned requests.
-    let is_affected = |stat: Statx| {
-        mount == Some(device(&stat))
-            && FileType::from_raw_mode(stat.stx_mode.into()) == FileType::RegularFile
-    };
-    if mount.is_some()
-        && cached_stat(&file).is_some_and(is_affected)
+    if is_file_on(mount, &file)
         && let Err(error) = fs::fcntl_setfl(&file, OFlags::DIRECT | OFlags::NONBLOCK)
     {
         tracing::error!(%error, "O_DIRECT is refused, so a read may return old data: on ceph-fuse, mount with fuse_disable_pagecache=true");

@@ -36,7 +36,7 @@ impl PosixFile {
             return self.change_layered(Stability::Cached, zero);
         }
         let length = end - range.offset;
-        match fs::fallocate(fd, how | FallocateFlags::KEEP_SIZE, range.offset, length) {
+        match self.fallocate(fd, how, Range { length, ..range }) {
             Ok(()) => Ok(()),
             Err(Errno::OPNOTSUPP) => write_zeros(range.offset..end, |at, zeros| {
                 let _writing = self.buffered_write(at..at + zeros.len() as u64);
@@ -129,7 +129,8 @@ impl PosixFile {
             let (mut at, mut source_at) = (offset + done, source_offset + done);
             let part = usize::try_from((length - done).min(COPY_BYTES_MAX)).expect("at most 1 GiB");
             let writing = self.buffered_write(at..at + part as u64);
-            let copied = fs::copy_file_range(from, Some(&mut source_at), to, Some(&mut at), part);
+            let copy = || fs::copy_file_range(from, Some(&mut source_at), to, Some(&mut at), part);
+            let copied = (self.node).keeping_direct_mode(|| other.node.keeping_direct_mode(copy));
             drop(writing);
             match copied {
                 Ok(0) => break,

@@ -65,7 +65,11 @@ impl PosixFile {
             self.unreserved
                 .store(bytes.next_multiple_of(CLUSTER_BYTES), Relaxed);
         }
-        match fs::fallocate(fd, FallocateFlags::KEEP_SIZE, 0, bytes) {
+        let range = Range {
+            offset: 0,
+            length: bytes,
+        };
+        match self.fallocate(fd, FallocateFlags::empty(), range) {
             Ok(()) | Err(Errno::OPNOTSUPP) => Ok(()),
             Err(e) => Err(self.node.error("fallocate", e)),
         }
@@ -84,7 +88,7 @@ impl PosixFile {
         if !self.shared.capabilities.reserves_space {
             return Ok(());
         }
-        match fs::fallocate(fd, FallocateFlags::KEEP_SIZE, range.offset, range.length) {
+        match self.fallocate(fd.as_fd(), FallocateFlags::empty(), range) {
             Ok(()) | Err(Errno::OPNOTSUPP) => Ok(()),
             Err(e) => Err(self.node.error("fallocate", e)),
         }

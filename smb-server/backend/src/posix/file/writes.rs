@@ -68,7 +68,7 @@ impl PosixFile {
         // The answer to an older request may put an older size back into that cache. NFS has no
         // append on the wire, and refuses O_APPEND together with O_DIRECT.
         let cache = self.node.home.page_cache;
-        if cache.is_on(own) || cache.is_on_nfs(own) {
+        if cache.is_on(own) || cache.is_nfs_file(own) {
             return through_own(ReadWriteFlags::empty());
         }
         // Programs that append take no lock of ours, so the file system finds the end.

@@ -218,10 +218,11 @@ impl Copier<'_> {
         };
         for left in (0..TRIES).rev().filter(|_| !is_layered) {
             let uncached = self.page_cache.uncached(&from)?.map(File::from);
-            let is_of_a_moment =
+            let is_of_a_moment = self.page_cache.keeping_direct_mode(&from, || {
                 sparse_copy::copy(uncached.as_ref().unwrap_or(&from), &to, &mut |bytes| {
                     take_room(self.progress, &to, bytes)
-                })?;
+                })
+            })?;
             let before = std::mem::replace(&mut stat, stat_of(&from)?);
             if is_of_a_moment || origin(&before) == origin(&stat) {
                 break;
