@@ -44,6 +44,7 @@ each_check() {
       "$chaos" simulate --program workload --nodes 3,3,3,3,3,3,5 --from "$from" --seeds 2000
   done
   each_run "$deb"
+  HOLDFAST_LINUX_KERNEL=sid check "newest kernel on nfs" machines "$chaos" --on nfs --fault two-nodes
 }
 run() { check "machines ${*/"$deb"/DEB}" machines "$chaos" "$@"; }
 

@@ -20,7 +20,7 @@ at() {
 
 power_on() {
   local n=$1 disk=$LAB/m$1 image network link nics=() number=0 configure=
-  image=$(guest_image)
+  image=$(guest_image "${HOLDFAST_LINUX_KERNEL:-}")
   mkdir -p "$disk/etc"
   [ -e "$disk/image" ] || { truncate -s 4G "$disk/image" && mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 "$disk/image"; }
   rm -f "$disk"/serial.{in,out} && mkfifo "$disk"/serial.{in,out}

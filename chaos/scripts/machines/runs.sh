@@ -4,7 +4,7 @@
 # Runs `chaos machines`: CHAOS ARGUMENTS... The guests' kernel and Debian are fetched first: the lab has no network but its own.
 machines() {
   # shellcheck source=/dev/null
-  case "${*:2}" in *ceph-kernel* | *nfs*) . chaos/scripts/linux/guest.sh && guest_image >/dev/null ;; esac
+  case "${*:2}" in *ceph-kernel* | *nfs*) . chaos/scripts/linux/guest.sh && guest_image "${HOLDFAST_LINUX_KERNEL:-}" >/dev/null ;; esac
   case "${*:2}" in *--package*) chaos/scripts/machines/debian.sh >/dev/null ;; esac
   "$1" machines "${@:2}"
 }

@@ -90,7 +90,8 @@ async fn share_a_page(
     Ok(files[1].close().await?)
 }
 
-/// One node changes the attributes of a file that the other one has open, but has not yet written.
+/// One node changes the attributes of a file that the other one has open. That one transfers no
+/// data, but sets the size before or after some of the changes.
 async fn follow_attributes(
     first: &Arc<Mount>,
     second: &Arc<Mount>,
@@ -105,11 +106,24 @@ async fn follow_attributes(
     };
     let (changer, watcher) = (open(first).await?, open(second).await?);
     let class = FileClass::Basic.to_wire();
-    for set in [
-        FileAttributes::HIDDEN,
-        FileAttributes::SYSTEM,
-        FileAttributes::ARCHIVE,
+    let resize = async |size: Option<u64>| -> anyhow::Result<()> {
+        if let Some(size) = size {
+            let (class, id) = (FileClass::EndOfFile.to_wire(), watcher.created.file_id);
+            let request = SetInfoRequest::file(class, id, size.to_le_bytes().to_vec());
+            let tree = &second.channel().await?.tree;
+            tree.set_info(&request, Try::default()).await?;
+        }
+        Ok(())
+    };
+    for (before, set, after) in [
+        (None, FileAttributes::HIDDEN, None),
+        (None, FileAttributes::SYSTEM, None),
+        (Some(1), FileAttributes::HIDDEN, None),
+        (None, FileAttributes::SYSTEM, Some(2)),
     ] {
+        // A change of the size sets this bit.
+        let set = set | FileAttributes::ARCHIVE;
+        resize(before).await?;
         let basic = FileBasicInformation {
             file_attributes: set,
             ..FileBasicInformation::default()
@@ -121,6 +135,7 @@ async fn follow_attributes(
             .tree
             .set_info(&request, Try::default())
             .await?;
+        resize(after).await?;
         let tree = &second.channel().await?.tree;
         let id = watcher.created.file_id;
         let found = tree
