@@ -3,6 +3,8 @@
 start_server() {
   power_on 4
   plug 4
+  # Recent kernels delegate timestamps.
+  [ -z "${HOLDFAST_LINUX_KERNEL:-}" ] || at 4 "echo 0 >/proc/sys/fs/leases-enable"
   at 4 "mkdir -p /var/lib/export /var/lib/nfs/v4recovery && touch /var/lib/nfs/etab /var/lib/nfs/rmtab &&
     mount -t nfsd nfsd /proc/fs/nfsd &&
     exportfs -o rw,sync,no_root_squash,no_subtree_check,fsid=0 ${NETWORK[storage]}.0/24:/var/lib/export &&
