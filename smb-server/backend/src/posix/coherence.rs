@@ -41,7 +41,7 @@ pub struct Sight {
 pub struct CoherenceCheck {
     root: OwnedFd,
     name: String,
-    _lock: Option<OwnedFd>,
+    lock: Option<OwnedFd>,
 }
 
 fn name_of(id: u64) -> String {
@@ -68,7 +68,7 @@ impl CoherenceCheck {
         let mut check = Self {
             root,
             name,
-            _lock: None,
+            lock: None,
         };
         let create = |name: &str| {
             let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
@@ -80,13 +80,15 @@ impl CoherenceCheck {
         let lock = create("lock")?;
         // Without locks the others say that they got it.
         update_lock::can_lock_byte(&lock);
-        check._lock = Some(lock);
+        check.lock = Some(lock);
         Ok(check)
     }
 }
 
 impl Drop for CoherenceCheck {
     fn drop(&mut self) {
+        // NFS and FUSE keep an open file under another name when it is deleted.
+        self.lock = None;
         if let Err(error) = tree::remove(&self.root, &*self.name) {
             tracing::warn!(%error, place = self.name, "coherence check directory not \
                 removed: remove it manually");
