@@ -73,11 +73,14 @@ fn a_deleted_file_is_missing_while_another_one_takes_its_inode_number() {
     for _ in 0..200 {
         fs::write(&file, "").unwrap();
         let handle = open_as(&backend, "f", &OpenHow::existing(Want::READ_WRITE)).kernel_handle();
-        let Some(handle) = handle.filter(|handle| open(handle).is_ok()) else {
-            return skip(
-                "kernel file handles need CAP_DAC_READ_SEARCH and a file system with them",
-            );
+        let Some(handle) = handle else {
+            return skip("the temporary directory has no kernel file handles");
         };
+        let opened = open(&handle);
+        if matches!(opened, Err(BackendError::NotSupported { .. })) {
+            return skip("open_by_handle_at needs CAP_DAC_READ_SEARCH");
+        }
+        opened.unwrap();
         fs::remove_file(&file).unwrap();
         let is_created = AtomicBool::new(false);
         std::thread::scope(|scope| {
