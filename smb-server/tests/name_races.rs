@@ -1,12 +1,12 @@
 //! Requests that meet a name while the records and the file system disagree about it.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::{fs, pin::pin, sync::Arc, time::Duration};
+use std::{fs, os::unix::fs::PermissionsExt as _, pin::pin, sync::Arc, time::Duration};
 
-use persistence_model::{Command, OpenId, Outcome, Share};
+use persistence_model::{Command, OpenId, Outcome, Share, ShareOption};
 use smb_backend::{
-    Backend, BackendError, Fault, FaultyBackend, FileKind, MemoryBackend, Op, OpenHow, RelPath,
-    UNFINISHED_MODE, Want,
+    Backend, BackendError, Fault, FaultyBackend, FileKind, MemoryBackend, Op, OpenHow,
+    PosixBackend, RelPath, UNFINISHED_MODE, Want,
 };
 use smb_proto::info::{FileClass, FileRenameInformation, RenameFlags};
 use smb_proto::message::{create::CreateRequest, set_info::SetInfoRequest};
@@ -207,5 +207,125 @@ async fn a_name_counts_as_io_in_progress_while_the_file_system_changes_it() {
         }));
         client.set(&new_name(class, file, to)).await.unwrap();
         assert_eq!((seen.try_recv(), rig.store.in_flight()), (Ok(true), vec![]));
+    }
+}
+
+fn deletable(name: &str) -> CreateRequest {
+    CreateRequest {
+        desired_access: AccessMask::DELETE,
+        ..plain(name)
+    }
+}
+
+/// A share with the files `new` and `old`. `old` is deleted before one call of the file system.
+struct Deletion {
+    dir: tempfile::TempDir,
+    disk: FaultyBackend,
+    rig: Rig,
+}
+
+impl Deletion {
+    fn new(has_bin: bool) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let posix = open_to_all(PosixBackend::open_root(dir.path()).unwrap());
+        let disk = FaultyBackend::new(Arc::new(posix));
+        let backend = disk.clone();
+        let backends = move |_: &Share| -> Result<Arc<dyn Backend>, BackendError> {
+            Ok(Arc::new(backend.clone()))
+        };
+        let rig = Rig::over(ServerConfig::default(), Arc::new(backends));
+        if has_bin {
+            rig.set_option("plain", ShareOption::Recycle);
+        }
+        for name in ["new", "old"] {
+            let path = dir.path().join(name);
+            fs::write(&path, name).unwrap();
+            fs::set_permissions(path, fs::Permissions::from_mode(0o777)).unwrap();
+        }
+        Self { dir, disk, rig }
+    }
+
+    fn before(&self, op: Op, passing: u32) {
+        let old = self.dir.path().join("old");
+        // The request may have replaced it already.
+        let hook = move |_: Op, _: &str| {
+            if fs::read(&old).is_ok_and(|data| data == b"old") {
+                fs::remove_file(&old).unwrap();
+            }
+        };
+        self.disk
+            .inject(Fault::hook(op, hook).after_passing(passing));
+    }
+
+    fn has_happened(&self) -> bool {
+        self.disk.waiting() == 0
+    }
+}
+
+/// Runs `request` with the deletion before each of its calls in turn. `request` arranges the
+/// deletion, and returns what is wrong with the outcome.
+async fn at_each_call(request: impl AsyncFn(&Deletion, Op, u32) -> Option<String>) {
+    let (mut wrong, mut runs) = (Vec::new(), 0);
+    for has_bin in [false, true] {
+        for op in [Op::Lookup, Op::Security, Op::Open, Op::Link, Op::Rename] {
+            for passing in 0.. {
+                let deletion = Deletion::new(has_bin);
+                let found = request(&deletion, op, passing).await;
+                wrong.extend(found.map(|it| format!("bin {has_bin}, {op:?} {passing}: {it}")));
+                if !deletion.has_happened() {
+                    break;
+                }
+                runs += 1;
+            }
+        }
+    }
+    assert!(runs > 0 && wrong.is_empty(), "{runs} runs: {wrong:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_takes_a_name_whose_file_is_deleted_at_any_moment() {
+    for class in [FileClass::Rename, FileClass::Link] {
+        at_each_call(async |deletion, op, passing| {
+            let mut client = Machine::new(&deletion.rig, 1, "plain").await;
+            let request = new_name(class, client.open(&deletable("new")).await, "old");
+            deletion.before(op, passing);
+            let answer = client.set(&request).await;
+            let data = fs::read_to_string(deletion.dir.path().join("old")).ok();
+            (answer.is_err() || data.as_deref() != Some("new"))
+                .then(|| format!("{class:?}: {answer:?}, {data:?}"))
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_temporary_file_takes_a_name_whose_file_is_deleted_at_any_moment() {
+    at_each_call(async |deletion, op, passing| {
+        let mut client = Machine::new(&deletion.rig, 1, "plain").await;
+        let request = CreateRequest {
+            create_options: CreateOptions::DELETE_ON_CLOSE,
+            ..deletable("old")
+        };
+        deletion.before(op, passing);
+        let refusal = client.create(&request).await.err();
+        refusal.map(|status| status.to_string())
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_takes_a_name_whose_file_is_deleted_while_the_backend_examines_it() {
+    for (class, op) in [(FileClass::Rename, Op::Rename), (FileClass::Link, Op::Link)] {
+        let deletion = Deletion::new(false);
+        let mut client = Machine::new(&deletion.rig, 1, "plain").await;
+        let request = new_name(class, client.open(&deletable("new")).await, "old");
+        let old = deletion.dir.path().join("old");
+        deletion.disk.inject(Fault::error(op, move |_| {
+            fs::remove_file(&old).unwrap();
+            let path = "old".to_owned();
+            BackendError::NotFound { path }
+        }));
+        assert_eq!(client.set(&request).await, Ok(()), "{class:?}");
+        assert_eq!(fs::read(deletion.dir.path().join("old")).unwrap(), b"new");
     }
 }

@@ -20,7 +20,7 @@ use super::{
     stream_rename,
 };
 use crate::{
-    access::Asker,
+    access::{Asker, Occupant},
     blocking::blocking,
     error::{Refusal, check_outcome},
     fs::{
@@ -131,7 +131,7 @@ fn is_below(path: &RelPath, directory: &RelPath) -> bool {
         && (!path.is_exact() || is_spelled_alike())
 }
 
-/// False: another request changed one of the two names before the announcement.
+/// False: one of the two names has changed meanwhile, and nothing was renamed.
 async fn try_rename(
     caller: &mut dyn Caller,
     change: &mut Change<'_>,
@@ -145,13 +145,15 @@ async fn try_rename(
     let from = present_name(caller, open)?;
     let new_name = new_name::find_new_name(asker, to)?;
     let occupant = new_name.replaced(backend_key(open.file), info.replaces());
-    let may = asker.may_rename(
-        open.granted_access,
-        &from,
-        &new_name.at,
-        open.is_directory,
-        occupant,
-    )?;
+    // The file that is to be replaced can be deleted at any step.
+    let is_target_gone = |refusal: &Refusal| {
+        occupant == Occupant::Other && refusal.status == NtStatus::OBJECT_NAME_NOT_FOUND
+    };
+    let (granted, is_directory) = (open.granted_access, open.is_directory);
+    let may = match asker.may_rename(granted, &from, &new_name.at, is_directory, occupant) {
+        Err(refusal) if is_target_gone(&refusal) => return Ok(false),
+        may => may?,
+    };
     let replaced = check_occupant(open, &new_name, info.flags)?;
     Box::pin(prepare(caller, open, asker, to, replaced)).await?;
     let is_unchanged = |caller: &dyn Caller| {
@@ -199,13 +201,17 @@ async fn try_rename(
         }
         let rename = || asker.names().rename(&may, open.stability());
         change.gives_name(caller, (to, None), replaced.is_some())?;
-        change.apply(caller, |file| {
+        let renamed = change.apply(caller, |file| {
             recycle::replacing(caller, open, replaced.map(|_| to), rename)?;
             if !open.is_directory {
                 mark_for_backup(caller.server(), open, file);
             }
             Ok(())
-        })?;
+        });
+        if renamed.as_ref().is_err_and(is_target_gone) {
+            return Ok(false);
+        }
+        renamed?;
         state_names(change, &from, to);
         Ok::<_, Refusal>(true)
     };
