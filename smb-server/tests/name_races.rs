@@ -329,3 +329,14 @@ async fn a_file_takes_a_name_whose_file_is_deleted_while_the_backend_examines_it
         assert_eq!(fs::read(deletion.dir.path().join("old")).unwrap(), b"new");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rename_that_always_misses_a_file_reports_that() {
+    let deletion = Deletion::new(false);
+    let mut client = Machine::new(&deletion.rig, 1, "plain").await;
+    let file = client.open(&deletable("new")).await;
+    let missing = |path: &str| BackendError::NotFound { path: path.into() };
+    (deletion.disk).inject(Fault::error(Op::Rename, missing).times(u32::MAX));
+    let answer = client.set(&new_name(FileClass::Rename, file, "old")).await;
+    assert_eq!(answer, Err(NtStatus::OBJECT_NAME_NOT_FOUND));
+}

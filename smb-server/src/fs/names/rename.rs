@@ -147,7 +147,7 @@ async fn try_rename(
     let occupant = new_name.replaced(backend_key(open.file), info.replaces());
     // The file that is to be replaced can be deleted at any step.
     let is_target_gone = |refusal: &Refusal| {
-        occupant == Occupant::Other && refusal.status == NtStatus::OBJECT_NAME_NOT_FOUND
+        !is_last && occupant == Occupant::Other && refusal.status == NtStatus::OBJECT_NAME_NOT_FOUND
     };
     let (granted, is_directory) = (open.granted_access, open.is_directory);
     let may = match asker.may_rename(granted, &from, &new_name.at, is_directory, occupant) {
