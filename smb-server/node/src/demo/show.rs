@@ -97,7 +97,11 @@ fn commands(node: &ReadyNode, share: &ShareView, user: &ReadyUser) {
     say(&format!(
         "  mount -t cifs //{address}/{} /mnt -o '{options}{}'",
         share.name,
-        if share.ca { ",persistenthandles" } else { "" }
+        if share.ca {
+            ",persistenthandles,nostrictsync,closetimeo=0"
+        } else {
+            ""
+        }
     ));
     say(&format!(
         "  kill -9 {}      (node {}; its clients fail over)",
