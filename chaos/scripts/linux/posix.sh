@@ -83,10 +83,19 @@ job_sqlite() {
 import sqlite3, subprocess, sys
 def connect():
     return sqlite3.connect("file:db?vfs=unix-excl", uri=True, timeout=0, isolation_level=None)
+def commit(*statement):
+    try:
+        database.execute(*statement)
+    except sqlite3.OperationalError as error:
+        # Removing the journal commits. The client repeats a removal that a failover interrupts, and finds the journal gone.
+        # The transaction is not repeated: the count below shows that it has been committed.
+        print(error.sqlite_errorname, end="; ")
+        if error.sqlite_errorname != "SQLITE_IOERR_DELETE_NOENT":
+            raise
 database = connect()
-database.execute("create table rows (number)")
+commit("create table rows (number)")
 for number in range(100):
-    database.execute("insert into rows values (?)", (number,))
+    commit("insert into rows values (?)", (number,))
 other = "import sqlite3; sqlite3.connect('db', timeout=0).execute('select * from rows')"
 assert b"locked" in subprocess.run([sys.executable, "-c", other], capture_output=True).stderr
 database.close()

@@ -25,6 +25,8 @@ trap finish EXIT
 
 PASSWORD=Linux-only-1
 MOUNT="mount -t cifs -o username=ann,password=$PASSWORD,vers=3.1.1,hard"
+# As the manual says for a continuously available share.
+MOUNT_CA=$MOUNT,persistenthandles,nostrictsync,closetimeo=0
 # The node's command: `at NODE ARGUMENTS...`.
 at() { "$program" "${@:2}" --config "$work/$1.toml"; }
 # A Samba client at a node, with the commands that follow.
@@ -155,7 +157,7 @@ check_watch() {
 check_address() {
   local public=10.96.1.100 holder lines
   at 1 ip add "$public/24" >/dev/null
-  guest "$MOUNT,persistenthandles,nostrictsync //$public/vms /run/old"
+  guest "$MOUNT_CA //$public/vms /run/old"
   guest "perl $here/write.pl /run/old/lines /run/stop >/run/written 2>&1 & writer=\$!"
   has_grown() { (($(wc -l <"$work/vms/lines") > lines + 20)); }
   for _ in 1 2 3; do
@@ -175,7 +177,7 @@ check_names() {
   local public=10.96.1.102 kills=${HOLDFAST_LINUX_KILLS:-10} kill holder round
   mkdir -m 777 "$work/vms/names"
   at 1 ip add "$public/24" >/dev/null
-  until_so guest "$MOUNT,persistenthandles,nostrictsync,closetimeo=0,handletimeout=20000 //$public/vms /run/old"
+  until_so guest "$MOUNT_CA,handletimeout=20000 //$public/vms /run/old"
   guest "rm -f /run/stop; perl $here/names.pl /run/old/names /run/stop >/run/names 2>&1 & looper=\$!"
   has_gone_on() { (($(ls "$work/vms/names" | sort -n | tail -1) > round + 2)); }
   for ((kill = 1; kill <= kills; kill++)); do
@@ -200,7 +202,7 @@ check_posix() {
   at 1 share add "unix=$work/unix,ca" >/dev/null && at 1 share set unix map=on posix=on >/dev/null
   at 1 user map ann --uid 2001 --gid 2001 >/dev/null
   at 1 ip add "$public/24" >/dev/null
-  until_so guest "$MOUNT,posix,persistenthandles //$public/unix /run/mnt"
+  until_so guest "$MOUNT_CA,posix //$public/unix /run/mnt"
   guest "bash $here/posix.sh prepare"
   mkdir -m 777 "$work"/unix/on-disk{,/old,/uploads} && echo kept >"$work/unix/on-disk/uploads/file"
   ln -s ../uploads "$work/unix/on-disk/old/uploads" && ln -s /nowhere "$work/unix/on-disk/old/broken"

@@ -127,7 +127,7 @@ check_failover() {
   local holder blocks writer
   at 1 ip add "$FLOATING/24" >/dev/null
   until_so listens "$FLOATING"
-  mount_at "$FLOATING" vers=3.1.1,rdma,hard,persistenthandles,cache=none
+  mount_at "$FLOATING" vers=3.1.1,rdma,hard,persistenthandles,nostrictsync,closetimeo=0,cache=none
   numbered() { local n; for ((n = 1; n <= $1; n++)); do [ ! -e "$2" ] || break; printf '%8191d\n' $n; done; echo $((n - 1)) >/run/count; }
   numbered 100000 /run/stop | dd of=/run/mnt/disk bs=8K iflag=fullblock status=none &
   writer=$!
