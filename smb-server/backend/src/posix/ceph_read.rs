@@ -4,6 +4,10 @@
 //! *after* that answer. If that size has grown meanwhile, the read returns zeros in place of the
 //! appended data (Linux 6.1, `ceph_sync_read` and `ceph_direct_read_write`).
 //!
+//! If a read finds data beyond the size that the kernel knows, it returns that size minus the
+//! offset. This negative number looks like any error, or like more bytes than the buffer has (Linux
+//! 6.1, `ceph_sync_read`).
+//!
 //! At the end of a file, `ceph-fuse` asks the MDS for the size, and reads on if the file has grown.
 //! If it may cache again by then, the second part replaces the first one: the read returns bytes
 //! from a later offset, and zeros (Ceph 16 and 20, `Client::_read`).
@@ -26,18 +30,7 @@ const COMPARISONS_MAX: usize = 4;
 const TRIES_MAX: usize = 64;
 
 impl PageCache {
-    /// Runs a read, and tells whether its data can be trusted. If not, use [`Self::read_up_to`].
-    pub(super) fn checking_size<T>(
-        self,
-        file: BorrowedFd<'_>,
-        read: impl FnOnce() -> T,
-    ) -> (T, bool) {
-        let before = self.known_size(file);
-        let result = read();
-        (result, before == self.known_size(file))
-    }
-
-    /// Tells whether a read that ends here needs no such check.
+    /// Tells whether a read that ends here stays within the size that the kernel's client knows.
     pub(super) fn is_sure_up_to(self, file: impl AsFd, end: u64) -> bool {
         self.known_size(file).is_none_or(|size| end <= size)
     }
@@ -50,9 +43,11 @@ impl PageCache {
         offset: u64,
     ) -> Result<usize> {
         let file = file.as_fd();
-        if !self.is_on(file) {
-            let (read, is_sure) = self.checking_size(file, || read_all(file, buffer, offset));
-            if is_sure {
+        let known = self.known_size(file);
+        let end = offset.saturating_add(buffer.len() as u64);
+        if !self.is_on(file) && known.is_none_or(|size| end <= size) {
+            let read = read_all(file, buffer, offset);
+            if known == self.known_size(file) && !read.is_ok_and(|count| count > buffer.len()) {
                 return read;
             }
         }
@@ -60,16 +55,21 @@ impl PageCache {
         for _ in 0..TRIES_MAX {
             // No remembered size will do: the file may have been truncated since.
             let (began, before) = (Instant::now(), fs::fstat(file)?);
-            let left = before.st_size.cast_unsigned().saturating_sub(offset);
+            let size = before.st_size.cast_unsigned();
+            let left = size.saturating_sub(offset);
             let length = usize::try_from(left).map_or(buffer.len(), |left| left.min(buffer.len()));
             let data = &mut buffer[..length];
             if length == 0 {
                 return Ok(0);
-            } else if io::retry_on_intr(|| io::pread(file, &mut *data, offset))? < length {
-                continue;
-            } else if began.elapsed() < UNDISTURBED
-                || version(&before) == version(&fs::fstat(file)?)
-            {
+            }
+            match io::retry_on_intr(|| io::pread(file, &mut *data, offset)) {
+                Ok(count) if count == length => {}
+                Err(errno) if self.known_size(file).is_none_or(|now| now == size) => {
+                    return Err(errno);
+                }
+                _ => continue,
+            }
+            if began.elapsed() < UNDISTURBED || version(&before) == version(&fs::fstat(file)?) {
                 return Ok(length);
             }
             // The file has changed, perhaps by a truncation. Two reads do not go wrong alike.
@@ -100,7 +100,7 @@ fn read_all(file: BorrowedFd<'_>, buffer: &mut [u8], offset: u64) -> Result<usiz
     while done < buffer.len() {
         match io::retry_on_intr(|| io::pread(file, &mut buffer[done..], offset + done as u64))? {
             0 => break,
-            read => done += read,
+            read => done = done.saturating_add(read),
         }
     }
     Ok(done)

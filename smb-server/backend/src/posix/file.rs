@@ -141,9 +141,10 @@ impl PosixFile {
         }
     }
 
-    /// Call it after [`Self::for_reading`].
-    fn is_read_through_ceph_cache(&self) -> bool {
-        self.node.home.page_cache.is_ceph_fuse() && !self.reader.is_uncached()
+    /// Tells whether a read across the end can go wrong. Call it after [`Self::for_reading`].
+    fn must_stop_at_end(&self) -> bool {
+        let cache = self.node.home.page_cache;
+        cache.is_ceph_kernel() || (cache.is_ceph_fuse() && !self.reader.is_uncached())
     }
 
     fn for_writing(&self) -> Result<BorrowedFd<'_>> {
@@ -238,47 +239,35 @@ impl BackendFile for PosixFile {
         if let Some(file) = self.layered()? {
             return (file.read(fd, offset, buffer)).map_err(|e| self.node.error("pread", e));
         }
-        let cache = self.node.home.page_cache;
-        if !self.is_read_through_ceph_cache() {
-            let (read, is_sure) = cache.checking_size(fd, || {
-                self.read_all(offset, buffer.len(), |at, done| {
-                    io::pread(fd, &mut buffer[done..], at)
-                })
+        if !self.must_stop_at_end() {
+            return self.read_all(offset, buffer.len(), |at, done| {
+                io::pread(fd, &mut buffer[done..], at)
             });
-            if is_sure || read.is_err() {
-                return read;
-            }
         }
+        let cache = self.node.home.page_cache;
         (cache.read_up_to(fd, buffer, offset)).map_err(|e| self.node.error("pread", e))
     }
 
     fn read_onto(&self, offset: u64, length: usize, out: &mut Vec<u8>) -> Result<usize> {
         let fd = self.for_reading()?;
         let from = out.len();
-        if self.layered()?.is_none() && !self.is_read_through_ceph_cache() {
+        let read = if self.layered()?.is_none() && !self.must_stop_at_end() {
             out.reserve_exact(length);
-            let (read, is_sure) = self.node.home.page_cache.checking_size(fd, || {
-                self.read_all(offset, length, |at, _| {
-                    io::pread(fd, spare_capacity(out), at)
-                })
-            });
-            if is_sure || read.is_err() {
-                // The buffer may have had room for more.
-                let read = read.map(|read| read.min(length));
-                out.truncate(from + read.as_ref().copied().unwrap_or_default());
-                return read;
-            }
-            out.truncate(from);
-        }
-        let mut data = vec![0; length];
-        let read = self.read_at(offset, &mut data)?;
-        out.extend_from_slice(&data[..read]);
-        Ok(read)
+            let read = |at, _| io::pread(fd, spare_capacity(out), at);
+            // The buffer may have had room for more.
+            self.read_all(offset, length, read)
+                .map(|read| read.min(length))
+        } else {
+            out.resize(from + length, 0);
+            self.read_at(offset, &mut out[from..])
+        };
+        out.truncate(from + read.as_ref().copied().unwrap_or_default());
+        read
     }
 
     fn read_at_hand(&self, offset: u64, length: usize, out: &mut Vec<u8>) -> AtHand {
         let tells = &self.shared.tells_at_hand;
-        let is_usable = |_: &_| tells.load(Relaxed) && !self.is_read_through_ceph_cache();
+        let is_usable = |_: &_| tells.load(Relaxed) && !self.must_stop_at_end();
         let Some(fd) = self.for_reading().ok().filter(is_usable) else {
             return AtHand::Unknown;
         };

@@ -58,7 +58,7 @@ impl VolumeOwner {
             return Ok(());
         }
         let cache = PageCache::below(&root);
-        let uncached = |file: &OwnedFd| cache.bypass_if_needed(file);
+        let uncached = |file: &OwnedFd| cache.prepare_reading(file);
         match open_for_writing(&root).inspect(uncached) {
             Ok(file) => self
                 .append(&file.into(), cache)

@@ -47,6 +47,10 @@ impl PageCache {
         self.fuse.is_some()
     }
 
+    pub(super) const fn is_ceph_kernel(self) -> bool {
+        self.is_ceph_kernel
+    }
+
     pub(super) const fn is_ceph(self) -> bool {
         self.is_ceph_fuse() || self.is_ceph_kernel
     }
@@ -74,14 +78,28 @@ impl PageCache {
     }
 
     /// Call it for each descriptor that reads data which another node may change.
-    pub(super) fn bypass_if_needed(self, file: impl AsFd) {
+    pub(super) fn prepare_reading(self, file: impl AsFd) {
+        self.wait_for_size_recovery(&file);
         bypass(self.fuse.or(self.nfs), file);
+    }
+
+    /// After an eviction, the MDS lets the kernel's client open a file while it still recovers its
+    /// size, and lets it cache the size from before the last writes (Ceph 16). A request for the
+    /// size waits for the recovery. `ceph-fuse` makes one with the lookup before each open.
+    fn wait_for_size_recovery(self, file: impl AsFd) {
+        if self.is_ceph_kernel && cached_stat(&file).is_some_and(|stat| is_regular(&stat)) {
+            let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC;
+            // It fails if the mount has lost its session, and then the descriptor is useless, too.
+            _ = fs::statx(file, "", flags, StatxFlags::SIZE);
+        }
     }
 
     /// Call it for the descriptor of each new [`Node`].
     pub(super) fn prepare(self, node: &Node) {
         if node.readable {
-            self.bypass_if_needed(&node.fd);
+            self.prepare_reading(&node.fd);
+        } else if node.writable {
+            self.wait_for_size_recovery(&node.fd);
         }
         if node.writable && self.is_nfs_file(&node.fd) {
             if !node.readable {
@@ -97,12 +115,13 @@ impl PageCache {
     }
 }
 
+fn is_regular(stat: &Statx) -> bool {
+    FileType::from_raw_mode(stat.stx_mode.into()) == FileType::RegularFile
+}
+
 fn is_file_on(mount: Option<(u32, u32)>, file: impl AsFd) -> bool {
     mount.is_some()
-        && cached_stat(file).is_some_and(|stat| {
-            mount == Some(device(&stat))
-                && FileType::from_raw_mode(stat.stx_mode.into()) == FileType::RegularFile
-        })
+        && cached_stat(file).is_some_and(|stat| mount == Some(device(&stat)) && is_regular(&stat))
 }
 
 /// Sets O_DIRECT on a regular file of this device.

@@ -188,7 +188,7 @@ impl Copier<'_> {
         let from = File::from(lease::until_broken(|| {
             tree::open(level.from, name, OFlags::RDONLY)
         })?);
-        self.page_cache.bypass_if_needed(&from);
+        self.page_cache.prepare_reading(&from);
         let mut stat = stat_of(&from)?;
         let is_unchanged = |before: &&OwnedFd| {
             let read = |copy: OwnedFd| read_growing(|buffer| fs::fgetxattr(&copy, ORIGIN, buffer));
