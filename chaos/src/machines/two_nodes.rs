@@ -52,6 +52,7 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
         reader.close().await?;
     }
     follow_log(&first, &second, &format!("two-nodes-{number}.log"), row).await?;
+    follow_gaps(&first, &second, &format!("two-nodes-{number}.gaps"), row).await?;
     share_a_page(&first, &second, &format!("two-nodes-{number}.page"), row).await?;
     for (name, denied) in [
         ("read-write", AccessMask::NONE),
@@ -62,6 +63,31 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
     }
     first.unmount().await?;
     Ok(second.unmount().await?)
+}
+
+/// One node writes beyond the end of a file. The other one reads there without asking for the size.
+async fn follow_gaps(
+    first: &Arc<Mount>,
+    second: &Arc<Mount>,
+    path: &str,
+    row: &mut Row,
+) -> anyhow::Result<()> {
+    const RECORD: &[u8] = b"record";
+    let open = |mount| PersistentFile::open(mount, OpenPlan::read_write(path));
+    let (writer, reader) = (open(first).await?, open(second).await?);
+    let mut end = 0;
+    for gap in [0, 0, 1, 100, 4095, 4096, OFFSET] {
+        writer.write(end + gap, Bytes::from_static(RECORD)).await?;
+        let found = reader.read(end + gap, 100).await;
+        if !found.as_ref().is_ok_and(|data| data == RECORD) {
+            let found = found.map(|data| data.len());
+            let failure = format!("{path}, {gap} bytes after the end: wrong read: {found:?}");
+            row.failures.push(failure);
+        }
+        end += gap + RECORD.len() as u64;
+    }
+    writer.close().await?;
+    Ok(reader.close().await?)
 }
 
 /// The nodes write neighbouring bytes in turn. Neither may bring back what it has read before.
