@@ -80,7 +80,7 @@ job_venv() {
 # The client itself refuses to turn a shared lock into an exclusive one, which SQLite's default locking does.
 job_sqlite() {
   /usr/bin/python3 - <<'END'
-import sqlite3, subprocess, sys
+import os, sqlite3, subprocess, sys
 def connect():
     return sqlite3.connect("file:db?vfs=unix-excl", uri=True, timeout=0, isolation_level=None)
 def commit(*statement):
@@ -90,7 +90,7 @@ def commit(*statement):
         # Removing the journal commits. The client repeats a removal that a failover interrupts, and finds the journal gone.
         # The transaction is not repeated: the count below shows that it has been committed.
         print(error.sqlite_errorname, end="; ")
-        if error.sqlite_errorname != "SQLITE_IOERR_DELETE_NOENT":
+        if error.sqlite_errorname != "SQLITE_IOERR_DELETE_NOENT" or not os.getcwd().endswith("-killed"):
             raise
 database = connect()
 commit("create table rows (number)")
