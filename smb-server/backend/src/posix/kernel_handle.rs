@@ -137,7 +137,7 @@ impl PosixBackend {
             }
             _ => return self.opened(node, &stat, by.was_at),
         };
-        let node = shared.node(node.reopen(flags)?, path, read, write);
+        let node = shared.existing_node(node.reopen(flags)?, path, read, write)?;
         self.opened(node, &stat, by.was_at)
     }
 }

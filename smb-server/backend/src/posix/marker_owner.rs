@@ -58,8 +58,7 @@ impl VolumeOwner {
             return Ok(());
         }
         let cache = PageCache::below(&root);
-        let uncached = |file: &OwnedFd| cache.prepare_reading(file);
-        match open_for_writing(&root).inspect(uncached) {
+        match open_for_writing(&root).and_then(|file| cache.prepare_reading(file)) {
             Ok(file) => self
                 .append(&file.into(), cache)
                 .map_err(|source| BackendError::Io {

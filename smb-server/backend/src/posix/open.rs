@@ -75,7 +75,7 @@ impl PosixBackend {
             self.shared.root_node(how.want.read || how.want.write)
         } else {
             let (fd, readable, writable) = self.open_for(path, how)?;
-            self.shared.node(fd, path.as_str(), readable, writable)
+            (self.shared).existing_node(fd, path.as_str(), readable, writable)?
         };
         let stat = node.statx()?;
         let decision = when_found(kind_of(&stat), path.is_root(), how, path.as_str())?;

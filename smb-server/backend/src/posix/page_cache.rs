@@ -13,6 +13,7 @@
 use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::fs::{self, AtFlags, FileType, OFlags, Statx, StatxFlags};
+use rustix::io::Errno;
 
 use super::nfs_direct::enter_direct_mode;
 use super::node::Node;
@@ -78,28 +79,27 @@ impl PageCache {
     }
 
     /// Call it for each descriptor that reads data which another node may change.
-    pub(super) fn prepare_reading(self, file: impl AsFd) {
-        self.wait_for_size_recovery(&file);
-        bypass(self.fuse.or(self.nfs), file);
+    pub(super) fn prepare_reading(self, file: OwnedFd) -> Result<OwnedFd, Errno> {
+        self.wait_for_size_recovery(&file)?;
+        bypass(self.fuse.or(self.nfs), &file);
+        Ok(file)
     }
 
     /// After an eviction, the MDS lets the kernel's client open a file while it still recovers its
     /// size, and lets it cache the size from before the last writes (Ceph 16). A request for the
     /// size waits for the recovery. `ceph-fuse` makes one with the lookup before each open.
-    fn wait_for_size_recovery(self, file: impl AsFd) {
+    pub(super) fn wait_for_size_recovery(self, file: impl AsFd) -> Result<(), Errno> {
         if self.is_ceph_kernel && cached_stat(&file).is_some_and(|stat| is_regular(&stat)) {
             let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC;
-            // It fails if the mount has lost its session, and then the descriptor is useless, too.
-            _ = fs::statx(file, "", flags, StatxFlags::SIZE);
+            fs::statx(file, "", flags, StatxFlags::SIZE)?;
         }
+        Ok(())
     }
 
     /// Call it for the descriptor of each new [`Node`].
     pub(super) fn prepare(self, node: &Node) {
         if node.readable {
-            self.prepare_reading(&node.fd);
-        } else if node.writable {
-            self.wait_for_size_recovery(&node.fd);
+            bypass(self.fuse.or(self.nfs), &node.fd);
         }
         if node.writable && self.is_nfs_file(&node.fd) {
             if !node.readable {

@@ -68,7 +68,7 @@ impl PosixBackend {
         let parent = tree::directory(parent, ".").map_err(failed)?;
         let name = on_disk(&parent, name).into_owned();
         let old = lease::until_broken(|| tree::open(&parent, &*name, OFlags::RDONLY));
-        let old = (self.shared).node(old.map_err(failed)?, path.as_str(), true, false);
+        let old = (self.shared).existing_node(old.map_err(failed)?, path.as_str(), true, false)?;
         let seen = old.statx()?;
         if old.key_of(&seen) != expected {
             return Err(BackendError::KeyMismatch { path: shown() });

@@ -141,6 +141,7 @@ pub(super) fn attribute_bytes(root: &OwnedFd, descriptors: Descriptors) -> u64 {
 
 impl Shared {
     /// A descriptor of a file below the root. `path`: for messages.
+    /// For the data of a file that is not new, call [`Self::existing_node`].
     pub(super) fn node(&self, fd: OwnedFd, path: &str, readable: bool, writable: bool) -> Node {
         let node = Node {
             fd: Arc::new(fd),
@@ -152,6 +153,22 @@ impl Shared {
         };
         self.home.page_cache.prepare(&node);
         node
+    }
+
+    /// Like [`Self::node`], for a file that another node may have written.
+    pub(super) fn existing_node(
+        &self,
+        fd: OwnedFd,
+        path: &str,
+        readable: bool,
+        writable: bool,
+    ) -> Result<Node> {
+        let node = self.node(fd, path, readable, writable);
+        if !node.is_path_only {
+            let recovered = self.home.page_cache.wait_for_size_recovery(&node.fd);
+            recovered.map_err(|errno| node.error("statx", errno))?;
+        }
+        Ok(node)
     }
 
     /// The root, through the descriptor that is open anyway. `readable`: to be listed, too.

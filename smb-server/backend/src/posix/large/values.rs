@@ -207,7 +207,7 @@ impl Node {
     ) -> Result<Option<OwnedFd>> {
         let open = |annex, flags| {
             let value = tree::open(annex, xattr, flags);
-            let value = value.inspect(|value| self.home.page_cache.prepare_reading(value));
+            let value = value.and_then(|value| self.home.page_cache.prepare_reading(value));
             self.in_store(tree::found(value))
         };
         let Some(annex) = self.annex()?.filter(|_| may_move(xattr)) else {

@@ -185,10 +185,8 @@ impl Copier<'_> {
     }
 
     fn file(&mut self, level: Level<'_>, name: &CStr) -> Result<()> {
-        let from = File::from(lease::until_broken(|| {
-            tree::open(level.from, name, OFlags::RDONLY)
-        })?);
-        self.page_cache.prepare_reading(&from);
+        let from = lease::until_broken(|| tree::open(level.from, name, OFlags::RDONLY))?;
+        let from = File::from(self.page_cache.prepare_reading(from)?);
         let mut stat = stat_of(&from)?;
         let is_unchanged = |before: &&OwnedFd| {
             let read = |copy: OwnedFd| read_growing(|buffer| fs::fgetxattr(&copy, ORIGIN, buffer));

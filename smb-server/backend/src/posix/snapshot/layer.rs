@@ -84,8 +84,7 @@ impl Layer {
         page_cache: PageCache,
     ) -> Result<Option<LayeredFile>, Errno> {
         let map = tree::found(tree::open(&self.maps, map_name(stat), OFlags::RDWR))?;
-        map.inspect(|map| page_cache.prepare_reading(map))
-            .map(|map| LayeredFile::open(map, &self.base, page_cache))
+        map.map(|map| LayeredFile::open(page_cache.prepare_reading(map)?, &self.base, page_cache))
             .transpose()
     }
 

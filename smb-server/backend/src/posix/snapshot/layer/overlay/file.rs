@@ -54,7 +54,7 @@ impl Overlay {
         };
         let shared = self.shared_of(item);
         let reopen = |flags| -> Result<Node> {
-            Ok(shared.node(item.node.reopen(flags)?, &item.node.path, read, write))
+            shared.existing_node(item.node.reopen(flags)?, &item.node.path, read, write)
         };
         let node = match (read, write) {
             (false, false) => item.node.clone(),
