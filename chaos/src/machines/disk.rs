@@ -18,22 +18,38 @@ use crate::failover::writer::region;
 
 /// Blocks of a disk that are used, spread over its whole size.
 pub(super) const BLOCKS: usize = 32;
+/// The block that is appended just before a fault.
+const APPENDED: usize = BLOCKS;
 /// Older versions that a wrong block is compared with, for the message.
 const VERSIONS_MAX: usize = 100;
 /// The pause after a write, for each disk of the lab: one machine carries storage and clients.
 const PAUSE_PER_DISK: Duration = Duration::from_millis(40);
+/// The pause between two reads of the appended block: shorter than any failover.
+const APPENDED_PAUSE: Duration = Duration::from_millis(250);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct History {
     /// How often each block was written.
-    versions: [u64; BLOCKS],
+    versions: [u64; BLOCKS + 1],
     /// The last write that was sent. If it failed, it may have been stored or not.
-    sent: [u64; BLOCKS],
+    sent: [u64; BLOCKS + 1],
     /// The node that acknowledged each block's last write, and when.
-    last: [Option<(u64, Instant)>; BLOCKS],
+    last: [Option<(u64, Instant)>; BLOCKS + 1],
     /// When each write was acknowledged.
     acknowledged: Vec<Instant>,
     errors: Vec<String>,
+}
+
+impl Default for History {
+    fn default() -> Self {
+        Self {
+            versions: [0; BLOCKS + 1],
+            sent: [0; BLOCKS + 1],
+            last: [None; BLOCKS + 1],
+            acknowledged: Vec::new(),
+            errors: Vec::new(),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -69,6 +85,9 @@ impl Disk {
     }
 
     fn offset(&self, block: usize) -> u64 {
+        if block == APPENDED {
+            return self.size;
+        }
         self.size / BLOCKS as u64 * (block as u64 + 1) - BLOCK_BYTES as u64
     }
 
@@ -142,6 +161,16 @@ impl Disk {
         }
     }
 
+    async fn read_appended(self: Arc<Self>, stop: CancellationToken) {
+        while !stop.is_cancelled() {
+            if let Err(error) = self.compare(&self.file, APPENDED).await {
+                let failed = format!("{}: reading the appended block: {error}", self.path);
+                return self.history().errors.push(failed);
+            }
+            tokio::time::sleep(APPENDED_PAUSE).await;
+        }
+    }
+
     /// Closes it, compares all blocks through each mount, and deletes it.
     async fn finish(&self, readers: &[Arc<Mount>]) -> Result<(), ClientError> {
         // An unlock of exactly what was locked proves that handle and lock lasted to the end.
@@ -149,7 +178,7 @@ impl Disk {
         self.file.close().await?;
         for reader in readers {
             let file = PersistentFile::open(reader, OpenPlan::read_write(&self.path)).await?;
-            for block in 0..BLOCKS {
+            for block in 0..=APPENDED {
                 self.compare(&file, block).await?;
             }
             file.close().await?;
@@ -193,6 +222,17 @@ impl Disks {
         Ok(disks)
     }
 
+    /// Appends a block to the first disk, and from then on only reads that block. A node that takes
+    /// over must find it, although CephFS tells its MDS of a new size only seconds later.
+    pub(super) async fn grow(&mut self) -> anyhow::Result<()> {
+        if let Some(disk) = self.all.first() {
+            disk.overwrite(APPENDED).await.context("growing a disk")?;
+            let reader = Arc::clone(disk).read_appended(self.stop.clone());
+            self.workers.spawn(reader);
+        }
+        Ok(())
+    }
+
     /// The writes so far, of all disks.
     pub(super) fn writes(&self) -> usize {
         self.all
@@ -219,7 +259,7 @@ impl Disks {
         move || {
             self.all.iter().zip(&before).all(|(disk, before)| {
                 let now = disk.history();
-                let mut blocks = now.versions.iter().zip(before);
+                let mut blocks = now.versions.iter().zip(before).take(BLOCKS);
                 !now.errors.is_empty() || blocks.all(|(now, before)| *now >= before + times)
             })
         }

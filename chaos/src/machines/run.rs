@@ -192,6 +192,7 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
         .context("the intruders")?;
 
     let is_leader = lab.run(&["is-leader", &machine]).await?.trim() == "true";
+    clients.disks.grow().await?;
     let began = make(lab, row, &machine, number).await?;
     if fault.hits_all() {
         sleep(AFTERMATH).await;
