@@ -12,7 +12,7 @@ use super::lab::{Lab, NODES, PATIENCE};
 use super::{Fault, Row, word};
 use crate::checker::blocks::{self, BLOCK_BYTES, BlockId};
 use crate::client::tree::durable_grant;
-use crate::client::{ClientError, Mount, MountOptions, OpenPlan, Remedy, Timeline, Try, random};
+use crate::client::{ClientError, Mount, MountOptions, OpenPlan, Remedy, Try, random};
 use crate::cluster::PLAIN_SHARE;
 
 const WRITES: u64 = 50;
@@ -33,7 +33,7 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
         share: PLAIN_SHARE.to_owned(),
         ..lab.mount_options()
     };
-    let mount = Mount::connect(options, victim, Timeline::default()).await?;
+    let mount = Mount::connect_at(options, victim).await?;
     let caching = LeaseState::READ | LeaseState::WRITE | LeaseState::HANDLE;
     let plan = OpenPlan {
         lease: Some((Guid(random()), caching)),

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::disk::Disks;
 use super::lab::{Lab, NODES, PATIENCE};
-use crate::client::{Mount, Timeline};
+use crate::client::Mount;
 use crate::failover::run::wait;
 use crate::rng::Rng;
 
@@ -152,7 +152,7 @@ impl Run<'_> {
 pub(super) async fn run(lab: &Lab, seconds: u64, seed: u64) -> anyhow::Result<Report> {
     let mut hosts = Vec::new();
     for node in 0..NODES {
-        hosts.push(Mount::connect(lab.mount_options(), node, Timeline::default()).await?);
+        hosts.push(Mount::connect_at(lab.mount_options(), node).await?);
     }
     let mut disks = Disks::start(lab, &hosts, "random", lab.disks.max(1)).await?;
     let (began, mut seeds) = (Instant::now(), Rng::new(seed));

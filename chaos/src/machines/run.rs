@@ -14,7 +14,7 @@ use super::disk::Disks;
 use super::lab::{self, Lab, NODES, PATIENCE};
 use super::{Fault, Row, durable, two_nodes, word};
 use crate::checker::intruder::Attempt;
-use crate::client::{Mount, Timeline};
+use crate::client::Mount;
 use crate::cluster::CA_SHARE;
 use crate::failover::intruder::{History, Intruder};
 use crate::failover::run::{check_blocks_through, wait};
@@ -46,7 +46,7 @@ struct Clients {
 
 impl Clients {
     async fn start(lab: &Lab, fault: Fault, victim: usize, path: &str) -> anyhow::Result<Self> {
-        let mount = Mount::connect(lab.mount_options(), victim, Timeline::default()).await?;
+        let mount = Mount::connect_at(lab.mount_options(), victim).await?;
         let writer = Writer::open(&mount, path, victim as u64, 0).await?;
         let count = lab.disks.max(u32::from(matches!(
             fault,
@@ -108,14 +108,15 @@ impl Clients {
         waits.max().unwrap_or_default()
     }
 
+    /// Tells whether another node has acknowledged the writer's last block.
+    fn has_left(&self, victim: usize) -> bool {
+        let last = self.writer.acknowledged().pop_last();
+        last.is_some_and(|(_, block)| block.by.node_id != victim as u64 + 1)
+    }
+
     /// Waits until another node has acknowledged a write, or the writer has failed.
     async fn moved_from(&self, victim: usize) -> anyhow::Result<()> {
-        let writer = &self.writer;
-        let is_elsewhere = || {
-            let last = writer.acknowledged().pop_last();
-            last.is_some_and(|(_, block)| block.by.node_id != victim as u64 + 1)
-        };
-        let is_done = || is_elsewhere() || !writer.errors().is_empty();
+        let is_done = || self.has_left(victim) || !self.writer.errors().is_empty();
         wait(PATIENCE, is_done).await.context("the takeover")
     }
 
@@ -193,6 +194,10 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
 
     let is_leader = lab.run(&["is-leader", &machine]).await?.trim() == "true";
     clients.disks.grow().await?;
+    anyhow::ensure!(
+        !clients.has_left(victim),
+        "the writer left node {machine} before the fault"
+    );
     let began = make(lab, row, &machine, number).await?;
     if fault.hits_all() {
         sleep(AFTERMATH).await;
@@ -224,7 +229,9 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
     }
     row.blocks += writer.count();
     // Through the machine that was hit: it has to serve again, and to see what the others wrote.
-    let lost = check_blocks_through(lab.mount_options(), victim, &path, &[writer]).await?;
+    let mut options = lab.mount_options();
+    options.nodes = vec![options.nodes[victim]];
+    let lost = check_blocks_through(options, 0, &path, &[writer]).await?;
     row.failures.extend(lost.into_iter().take(3));
     Ok(())
 }

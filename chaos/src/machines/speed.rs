@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 
 use super::lab::{Lab, Storage};
-use crate::client::{Mount, OpenPlan, PersistentFile, Timeline};
+use crate::client::{Mount, OpenPlan, PersistentFile};
 use crate::delay::Delay;
 use crate::rng::Rng;
 
@@ -39,7 +39,7 @@ pub(super) async fn run(
     as_json: bool,
 ) -> anyhow::Result<()> {
     let disk_mib = if storage.is_emulated() { 32 } else { 256 };
-    let mount = Mount::connect(lab.mount_options(), 0, Timeline::default()).await?;
+    let mount = Mount::connect_at(lab.mount_options(), 0).await?;
     let file = PersistentFile::open(&mount, OpenPlan::virtual_disk("disk")).await?;
     let data = Bytes::from(vec![1; 1 << 20]);
     for mib in 0..disk_mib {

@@ -13,7 +13,7 @@ use smb_types::{AccessMask, FileAttributes};
 use super::Row;
 use super::lab::Lab;
 use crate::checker::blocks::{self, BLOCK_BYTES, BlockId};
-use crate::client::{Mount, OpenPlan, PersistentFile, Timeline, Try};
+use crate::client::{Mount, OpenPlan, PersistentFile, Try};
 
 const ROUNDS: u64 = 20;
 /// So far in that a stream does not fit into an extended attribute.
@@ -24,7 +24,7 @@ const RECORD_BYTES: usize = 700;
 const LOG_BYTES: u32 = 14_000;
 
 pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Result<()> {
-    let connect = |node| Mount::connect(lab.mount_options(), node, Timeline::default());
+    let connect = |node| Mount::connect_at(lab.mount_options(), node);
     let (first, second) = (connect(0).await?, connect(1).await?);
     for path in [
         format!("two-nodes-{number}"),
