@@ -188,23 +188,13 @@ impl Mount {
 
     /// Like [`Self::connect`], but waits until that node serves: a fault must hit the client's node.
     pub async fn connect_at(options: MountOptions, node: usize) -> Result<Arc<Self>, ClientError> {
-        let deadline = Instant::now() + options.patience;
-        let mut round = 0;
-        loop {
-            let mount = Self::connect(options.clone(), node, Timeline::default()).await?;
-            if mount.current().is_some_and(|channel| channel.node == node) {
-                return Ok(mount);
-            }
-            mount.unmount().await?;
-            if Instant::now() >= deadline {
-                return Err(ClientError::Patience {
-                    after_ms: options.patience.as_millis(),
-                    last: format!("only other nodes than {} serve", options.nodes[node].id),
-                });
-            }
-            round += 1;
-            tokio::time::sleep(options.retry.wait(round)).await;
-        }
+        let mut only = options.clone();
+        only.nodes = vec![options.nodes[node]];
+        let served = Self::connect(only, 0, Timeline::default()).await?;
+        served.unmount().await?;
+        let mount = Self::connect(options, node, Timeline::default()).await?;
+        let is_there = mount.current().is_some_and(|channel| channel.node == node);
+        is_there.then_some(mount).ok_or(ClientError::Lost)
     }
 
     /// The channel if it is alive.

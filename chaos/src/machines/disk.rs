@@ -24,8 +24,6 @@ const APPENDED: usize = BLOCKS;
 const VERSIONS_MAX: usize = 100;
 /// The pause after a write, for each disk of the lab: one machine carries storage and clients.
 const PAUSE_PER_DISK: Duration = Duration::from_millis(40);
-/// The pause between two reads of the appended block: shorter than any failover.
-const APPENDED_PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
 struct History {
@@ -161,13 +159,24 @@ impl Disk {
         }
     }
 
+    /// Reads the appended block as soon as each new connection is there.
     async fn read_appended(self: Arc<Self>, stop: CancellationToken) {
-        while !stop.is_cancelled() {
-            if let Err(error) = self.compare(&self.file, APPENDED).await {
-                let failed = format!("{}: reading the appended block: {error}", self.path);
-                return self.history().errors.push(failed);
+        loop {
+            let read = async {
+                let channel = self.file.mount().channel().await?;
+                self.compare(&self.file, APPENDED).await.map(|()| channel)
+            };
+            let channel = match read.await {
+                Ok(channel) => channel,
+                Err(error) => {
+                    let failed = format!("{}: reading the appended block: {error}", self.path);
+                    return self.history().errors.push(failed);
+                }
+            };
+            let closed = channel.tree.session.connection.closed();
+            if stop.run_until_cancelled(closed).await.is_none() {
+                return;
             }
-            tokio::time::sleep(APPENDED_PAUSE).await;
         }
     }
 
