@@ -25,5 +25,11 @@ for tool in deb-systemd-helper deb-systemd-invoke invoke-rc.d service systemctl 
 done
 export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 apt-get update -qq
-apt-get install -y -qq --no-install-recommends --no-upgrade --no-remove \
-  -o "DPkg::Path=$tools:/usr/sbin:/usr/bin:/sbin:/bin" "$@" >/dev/null
+install=(install -y -qq --no-install-recommends --no-upgrade)
+apt-get "${install[@]}" --no-remove -o "DPkg::Path=$tools:/usr/sbin:/usr/bin:/sbin:/bin" "$@" >/dev/null || {
+  code=$?
+  conflicts=$(apt-get --simulate "${install[@]}" "$@" 2>/dev/null | awk '$1 == "Remv" {print $2}' | xargs) || true
+  [ -z "$conflicts" ] || echo "setup: these installed packages conflict with the new ones: $conflicts." \
+    "Remove them, or install your distribution's own version of them, then run this again" >&2
+  exit $code
+}
