@@ -31,6 +31,8 @@ each_run() {
   run --on ceph-fuse --fence none
   run --on glusterfs
   run --on ceph-kernel --fence ceph
+  # The MDS needs seconds to recover the size of so large a file: the first reads after the failover meet the old size.
+  run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 900
   run --on ceph-kernel --fence none
   run --on nfs
   for on in ceph-kernel nfs; do run --on $on --speed 1000; done
