@@ -400,9 +400,6 @@ async fn a_cluster_is_at_home_in_a_domain() {
         "smb2.session.expire2e",
         "smb2.session.expire_disconnect",
         "smb2.session.reauth1",
-        "smb2.session.reauth2",
-        "smb2.session.reauth3",
-        "smb2.session.reauth4",
     ] {
         let result = domain.torture(&cluster, test).await;
         let name = test.rsplit('.').next().unwrap();

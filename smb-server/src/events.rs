@@ -239,7 +239,7 @@ fn writes_lost(server: &Server, event: &Event) {
 }
 
 /// Ends the sessions whose user may not be in any more, or has another password. Most have ended
-/// with their records; those that have another user by now, after a renewal, have not.
+/// with their records; one that is not recorded yet has not.
 fn end_fallen(server: &Arc<Server>) {
     let fallen = server
         .sessions()

@@ -4,12 +4,13 @@
 use std::{sync::Arc, time::Duration};
 
 use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::cmac;
 use parking_lot::Mutex;
 use smb_proto::{
     Command,
     fsctl::{NetworkInterface, code, network_interface::InterfaceCapability},
     message::{
-        negotiate::NegotiateContext,
+        negotiate::{NegotiateContext, SIGNING_AES_CMAC, SIGNING_AES_GMAC},
         rdma_transform::{ENCRYPTION, RdmaTransform, SIGNING},
         read::{ReadRequest, ReadResponse},
         write::WriteRequest,
@@ -25,16 +26,18 @@ use crate::rig::{
 
 /// Alice has a file open over SMB Direct, and two buffers with the keys 1 and 2.
 async fn connected(rig: &Rig) -> (Machine, FileId, Arc<Mutex<Memory>>) {
-    connected_with(rig, Vec::new()).await
+    connected_with(rig, SIGNING_AES_CMAC, Vec::new()).await
 }
 
 async fn connected_with(
     rig: &Rig,
+    signing: u16,
     contexts: Vec<NegotiateContext>,
 ) -> (Machine, FileId, Arc<Mutex<Memory>>) {
     let memory = Arc::<Mutex<Memory>>::default();
     memory.lock().buffers = [(1, vec![1; 5000]), (2, vec![2; 5000])].into();
     let mut client = rig.connect_direct(&memory).await;
+    client.signing_offer = vec![signing];
     client.more_contexts.clone_from(&contexts);
     let sizes = client.negotiate(&[Dialect::Smb311]).await;
     assert!(sizes.contexts.ends_with(&contexts));
@@ -195,8 +198,12 @@ async fn a_session_of_tcp_finds_the_interface_and_binds_a_channel() {
     assert_eq!(rdma.read(file_id).await, [7; 50_000]);
 }
 
-/// AES-128-GCM of the data, or their GMAC, without the server's code.
+/// AES-128-GCM of the data, their GMAC, or without a nonce their CMAC, without the server's code.
 fn protect(key: &[u8], kind: u16, nonce: &[u8], data: &mut [u8]) -> [u8; 16] {
+    if nonce.is_empty() {
+        let tag = cmac::sign(&cmac::Key::new(cmac::AES_128, key).unwrap(), data);
+        return tag.unwrap().as_ref().try_into().unwrap();
+    }
     let key = LessSafeKey::new(UnboundKey::new(&AES_128_GCM, key).unwrap());
     let nonce = Nonce::try_assume_unique_for_key(nonce).unwrap();
     let tag = match kind {
@@ -209,13 +216,19 @@ fn protect(key: &[u8], kind: u16, nonce: &[u8], data: &mut [u8]) -> [u8; 16] {
 // MS-SMB2 3.3.5.12, 3.3.5.13
 #[tokio::test]
 async fn the_rdma_transform_signs_and_encrypts_the_transferred_data() {
-    for (kind, damaged) in [
-        (SIGNING, NtStatus::INVALID_SIGNATURE),
-        (ENCRYPTION, NtStatus::AUTH_TAG_MISMATCH),
+    for (kind, signing, nonce_bytes, damaged) in [
+        (SIGNING, SIGNING_AES_CMAC, 0, NtStatus::INVALID_SIGNATURE),
+        (SIGNING, SIGNING_AES_GMAC, 12, NtStatus::INVALID_SIGNATURE),
+        (
+            ENCRYPTION,
+            SIGNING_AES_CMAC,
+            12,
+            NtStatus::AUTH_TAG_MISMATCH,
+        ),
     ] {
         let (rig, ids) = (Rig::new(), vec![ENCRYPTION, SIGNING]);
         let (mut m, file_id, memory) =
-            connected_with(&rig, vec![NegotiateContext::RdmaTransform { ids }]).await;
+            connected_with(&rig, signing, vec![NegotiateContext::RdmaTransform { ids }]).await;
         m.client.encrypts = kind == ENCRYPTION;
         let session = rig.server.sessions().remove(0);
         let keys = &session.security().unwrap().keys;
@@ -226,7 +239,7 @@ async fn the_rdma_transform_signs_and_encrypts_the_transferred_data() {
             ],
             None => [&keys.signing.expose()[..]; 2],
         };
-        let (mut data, nonce) = (vec![7; 5000], vec![0xEE; 12]);
+        let (mut data, nonce) = (vec![7; 5000], vec![0xEE; nonce_bytes]);
         let signature = protect(to_server, kind, &nonce, &mut data);
         let transform = RdmaTransform {
             channel: 2,
@@ -267,7 +280,8 @@ async fn the_rdma_transform_signs_and_encrypts_the_transferred_data() {
                 protect(to_client, kind, &transform.nonce, &mut expected)
             );
             assert_eq!(memory.lock().buffers[&1], expected);
-            assert_ne!(transform.nonce, last_nonce);
+            assert_eq!(transform.nonce.len(), nonce_bytes);
+            assert!(nonce_bytes == 0 || transform.nonce != last_nonce);
             last_nonce = transform.nonce;
         }
     }

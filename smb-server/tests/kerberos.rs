@@ -215,7 +215,7 @@ async fn a_ticket_does_not_give_another_users_session_its_rights() {
     assert_eq!(other.log_on_anonymous().await, NtStatus::SUCCESS);
     assert_eq!(
         present(&mut other, token(1), 0).await,
-        NtStatus::LOGON_FAILURE
+        NtStatus::ACCESS_DENIED
     );
 }
 

@@ -62,16 +62,50 @@ async fn every_dialect_reaches_a_tree() {
 }
 
 #[tokio::test]
-async fn the_fastest_algorithms_are_chosen() {
+async fn the_fastest_cipher_is_chosen() {
     let rig = Rig::new();
     let mut client = rig.connect();
     client.negotiate(&[Dialect::Smb311]).await;
-    assert_eq!(client.signing, SigningAlgorithm::AesGmac);
     assert_eq!(
         client.cipher,
         Some(CipherId::Aes128Gcm),
         "whatever the client lists first"
     );
+}
+
+#[tokio::test]
+async fn gmac_is_chosen_only_if_the_client_offers_nothing_else() {
+    for (offer, chosen) in [
+        (vec![2, 1, 0], SigningAlgorithm::AesCmac),
+        (vec![2, 0], SigningAlgorithm::HmacSha256),
+        (vec![2], SigningAlgorithm::AesGmac),
+    ] {
+        let rig = Rig::new();
+        let mut client = rig.connect();
+        client.signing_offer = offer;
+        client.negotiate(&[Dialect::Smb311]).await;
+        assert_eq!(client.signing, chosen);
+        assert_eq!(client.log_on("alice", "secret", 0).await, NtStatus::SUCCESS);
+    }
+}
+
+#[tokio::test]
+async fn a_session_and_its_channels_use_gmac_all_or_none() {
+    for (first, second, status) in [
+        (1, 2, NtStatus::NOT_SUPPORTED),
+        (2, 1, NtStatus::REQUEST_OUT_OF_SEQUENCE),
+        (2, 2, NtStatus::SUCCESS),
+    ] {
+        let rig = Rig::new();
+        let (mut one, mut other) = (rig.connect(), rig.connect());
+        (one.signing_offer, other.signing_offer) = (vec![first], vec![second]);
+        one.negotiate(&[Dialect::Smb311]).await;
+        one.log_on("alice", "secret", 0).await;
+        other.negotiate(&[Dialect::Smb311]).await;
+        let key = one.key.take().unwrap();
+        let bound = other.bind(one.session_id, "alice", "secret", key).await;
+        assert_eq!(bound, status);
+    }
 }
 
 // MS-SMB2 3.3.5.3
@@ -418,8 +452,8 @@ async fn refused_bindings_are_signed_and_say_why() {
     let session = rig.server.sessions().into_iter().next().unwrap();
     let key = || session.security().unwrap().keys.signing_key(one.signing);
     for (dialect, status) in [
-        (Dialect::Smb202, NtStatus::REQUEST_OUT_OF_SEQUENCE),
-        (Dialect::Smb300, NtStatus::REQUEST_OUT_OF_SEQUENCE),
+        (Dialect::Smb202, NtStatus::REQUEST_NOT_ACCEPTED),
+        (Dialect::Smb300, NtStatus::INVALID_PARAMETER),
         (Dialect::Smb311, NtStatus::INSUFFICIENT_RESOURCES),
     ] {
         let mut other = rig.connect();
@@ -445,7 +479,7 @@ async fn refused_bindings_are_signed_and_say_why() {
     for (dialect, status) in [
         (Dialect::Smb210, NtStatus::REQUEST_NOT_ACCEPTED),
         (Dialect::Smb300, NtStatus::INVALID_PARAMETER),
-        (Dialect::Smb311, NtStatus::NOT_SUPPORTED),
+        (Dialect::Smb311, NtStatus::INVALID_PARAMETER),
     ] {
         let mut other = rig.connect();
         other.negotiate(&[dialect]).await;
@@ -474,33 +508,44 @@ async fn a_session_of_another_connection_is_refused_with_the_request_s_own_signa
 
 // MS-SMB2 3.3.5.5.2
 #[tokio::test]
-async fn a_renewal_may_be_another_user_s_and_keeps_the_keys() {
+async fn a_renewal_keeps_the_keys() {
     let rig = Rig::new();
     let mut client = rig.ready("plain").await;
     assert_eq!(
-        client.renew(Credentials::Anonymous).await,
-        NtStatus::SUCCESS
-    );
-    assert!(rig.server.sessions()[0].is_anonymous());
-    assert_eq!(
-        client.tree("plain").await.0,
-        NtStatus::ACCESS_DENIED,
-        "nobody reaches no disk"
-    );
-    assert_eq!(
-        client.renew(credentials("bob", "hidden")).await,
+        client.renew(credentials("ALICE", "secret")).await,
         NtStatus::SUCCESS
     );
     assert_eq!(client.tree("plain").await.0, NtStatus::SUCCESS);
-    assert_eq!(rig.server.sessions()[0].user().unwrap().name, "bob");
     assert_eq!(
-        client.renew(credentials("bob", "wrong")).await,
+        client.renew(credentials("alice", "wrong")).await,
         NtStatus::LOGON_FAILURE
     );
     assert!(
         rig.server.sessions().is_empty(),
         "a failed renewal ends the session"
     );
+}
+
+// Samba answers alike since its fix for CVE-2026-120972.
+#[tokio::test]
+async fn a_renewal_as_another_user_ends_the_session() {
+    for (is_anonymous, other) in [
+        (false, credentials("bob", "hidden")),
+        (false, Credentials::Anonymous),
+        (true, credentials("bob", "hidden")),
+    ] {
+        let rig = Rig::new();
+        let mut client = rig.connect();
+        client.negotiate(&[Dialect::Smb311]).await;
+        let status = if is_anonymous {
+            client.log_on_anonymous().await
+        } else {
+            client.log_on("alice", "secret", 0).await
+        };
+        assert_eq!(status, NtStatus::SUCCESS);
+        assert_eq!(client.renew(other).await, NtStatus::ACCESS_DENIED);
+        assert!(rig.server.sessions().is_empty());
+    }
 }
 
 #[tokio::test]

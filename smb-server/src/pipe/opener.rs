@@ -1,5 +1,4 @@
-//! Who opened a pipe, as of now: a session can be renewed by another user, and an administrator may
-//! be none any more.
+//! Who opened a pipe, as of now: an administrator may be none any more.
 
 use std::{
     net::SocketAddr,

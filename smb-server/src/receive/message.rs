@@ -563,8 +563,7 @@ fn find_tree(ctx: &mut RequestContext, session: &Session) -> Result<(), Refusal>
         return Err(Refusal::new(status, "no such tree in this session"));
     };
     let encrypt = tree.share.encrypts();
-    // A renewal may have made the session anonymous: the trees stay, and what is open; nothing new
-    // is opened.
+    // The share may have admitted guests when the tree was connected.
     let barred = ctx.header.command == Command::Create
         && session.is_anonymous()
         && !tree.share.is_ipc()

@@ -36,11 +36,13 @@ use crate::{
 const SMALL_TRANSFER_BYTES: u32 = 65_536;
 /// Length of the salt in our preauthentication context.
 const SALT_BYTES: usize = 32;
-/// Signing algorithms by preference: GMAC is an order of magnitude faster.
+/// Signing algorithms by preference. AES-GMAC is the fastest, but a binding reuses its nonces
+/// (CVE-2026-126983). It is left for a client that offers nothing else: one that is connected during
+/// a rolling upgrade remembers the earlier choice (MS-SMB2 3.2.1.9).
 const SIGNING: [SigningAlgorithm; 3] = [
-    SigningAlgorithm::AesGmac,
     SigningAlgorithm::AesCmac,
     SigningAlgorithm::HmacSha256,
+    SigningAlgorithm::AesGmac,
 ];
 
 /// Answers a NEGOTIATE request, or ends the connection if the first request is anything else.

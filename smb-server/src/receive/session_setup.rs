@@ -264,8 +264,7 @@ fn check_one_dialect(ctx: &RequestContext) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// One leg of a renewal: keys stay, the proof is new and may be another user's. Failure removes the
-/// whole session.
+/// One leg of a renewal: keys and user stay, the proof is new. Failure removes the whole session.
 // MS-SMB2 3.3.5.5.2
 async fn renew(
     ctx: &mut RequestContext,
@@ -334,7 +333,7 @@ async fn renew(
     }
 }
 
-/// The renewal has succeeded. Opens stay whichever user has logged on: they belong to the session.
+/// The renewal's authentication has succeeded.
 fn renewed(ctx: &RequestContext, leg: Leg, session: &Session) -> Result<Response, Refusal> {
     let Leg::Done(proof) = leg else {
         return Err(Refusal::new(
@@ -342,11 +341,11 @@ fn renewed(ctx: &RequestContext, leg: Leg, session: &Session) -> Result<Response
             "the renewal is not finished",
         ));
     };
-    // The keys stay, so the client never proves that the ticket is its own.
-    if proof.is_by_ticket() && !session.has_keys_of(&proof.user) {
+    // The keys stay, so the client never proves that this logon is its own: it may have relayed it.
+    if !session.belongs_to(&proof.user) {
         return Err(Refusal::new(
-            NtStatus::LOGON_FAILURE,
-            "a ticket cannot give a session to another user",
+            NtStatus::ACCESS_DENIED,
+            "a reauthentication as another user",
         ));
     }
     session.set_user(proof.user.clone());

@@ -91,7 +91,7 @@ enum Validity {
 }
 
 /// What the first successful authentication fixes for the session's lifetime. The user is not among
-/// it: a renewal may change that.
+/// it: a renewal may change the user's groups.
 pub struct Security {
     /// Session.SessionKey and what comes of it.
     pub keys: SessionKeys,
@@ -154,8 +154,6 @@ pub struct Session {
     security: OnceLock<Security>,
     /// Session.SecurityContext; set with the keys, and again by each renewal.
     user: RwLock<Option<Arc<User>>>,
-    /// The user of the first authentication, whose secret the keys come from.
-    first_user: OnceLock<Sid>,
     /// The server's address at which the client has logged on.
     pub(crate) logon_address: OnceLock<std::net::IpAddr>,
     /// After a Kerberos logon, until the client has used the session key: PreviousSessionId.
@@ -199,7 +197,6 @@ impl Session {
             reserving: Arc::new(()),
             security: OnceLock::new(),
             user: RwLock::new(None),
-            first_user: OnceLock::new(),
             logon_address: OnceLock::new(),
             unconfirmed: tokio::sync::Mutex::default(),
             is_unconfirmed: AtomicBool::new(false),
@@ -260,7 +257,6 @@ impl Session {
 
     /// The first authentication has succeeded.
     pub fn establish(&self, user: User, valid_for: Option<Duration>, security: Security) {
-        self.first_user.get_or_init(|| user.sid.clone());
         self.set_user(user);
         assert!(
             self.security.set(security).is_ok(),
@@ -287,9 +283,9 @@ impl Session {
         self.user.read().clone()
     }
 
-    /// Whether the session's keys come from a logon of this user.
-    pub(crate) fn has_keys_of(&self, user: &User) -> bool {
-        self.first_user.get() == Some(&user.sid)
+    /// Whether this is the session's user, who never changes.
+    pub(crate) fn belongs_to(&self, user: &User) -> bool {
+        self.user().is_some_and(|owner| owner.sid == user.sid)
     }
 
     /// Whether the client has yet to prove that it knows the session key.

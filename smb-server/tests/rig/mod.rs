@@ -313,6 +313,8 @@ pub struct Client {
     pub cipher: Option<CipherId>,
     pub credits: u32,
     pub client_guid: Guid,
+    /// The ids of the signing algorithms that NEGOTIATE offers.
+    pub signing_offer: Vec<u16>,
     /// Offered in NEGOTIATE, behind the usual ones.
     pub more_contexts: Vec<NegotiateContext>,
     /// Signature of the message sent last; refusals may echo it.
@@ -354,6 +356,7 @@ impl Client {
             credits: 1,
             session_preauth: PreauthHash::START,
             client_guid: CLIENT,
+            signing_offer: vec![2, 1, 0],
             more_contexts: Vec::new(),
             last_signature: [0; 16],
             sealing: None,
@@ -481,7 +484,7 @@ impl Client {
                     ciphers: vec![4, 3, 2, 1],
                 },
                 NegotiateContext::Signing {
-                    algorithms: vec![1, 2, 0],
+                    algorithms: self.signing_offer.clone(),
                 },
             ]
             .into_iter()

@@ -235,14 +235,7 @@ async fn a_guest_may_sign_with_any_key_and_a_user_may_not() {
     rig.set(|settings| settings.signing_required = true);
     rig.set_option("plain", ShareOption::Guest);
     let (mut alice, mut guest) = (Machine::new(&rig, 1, "plain").await, guest(&rig).await);
-    let mut renewed = Machine::new(&rig, 2, "plain").await;
-    let anonymous = renewed.client.renew(smb_auth::Credentials::Anonymous).await;
-    assert_eq!(anonymous, NtStatus::SUCCESS);
-    for (machine, expected) in [
-        (&mut guest, NtStatus::SUCCESS),
-        (&mut alice, DENIED),
-        (&mut renewed, DENIED),
-    ] {
+    for (machine, expected) in [(&mut guest, NtStatus::SUCCESS), (&mut alice, DENIED)] {
         machine.client.key = Some(SigningKey::new(
             machine.client.signing,
             &Secret::new([7; 16]),

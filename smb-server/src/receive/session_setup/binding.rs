@@ -221,10 +221,7 @@ pub(super) async fn bind_leg(
             Ok(response)
         }
         Leg::Done(proof) => {
-            if session
-                .user()
-                .is_none_or(|owner| owner.sid != proof.user.sid)
-            {
+            if !session.belongs_to(&proof.user) {
                 return Err(Refusal::new(
                     NtStatus::ACCESS_DENIED,
                     "a binding by another user",
