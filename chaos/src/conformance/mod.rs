@@ -76,9 +76,28 @@ const SUITES: &[&str] = &[
 ];
 /// The suite that needs a node with `change_notify = false`.
 const WITHOUT_NOTIFY: &str = "smb2.change_notify_disabled";
-/// A suite that is left out in versions without the tests named second: there it expects write
-/// times that lag, and change times that equal them, as Samba had them then.
-const TIMES: (&str, &str) = ("smb2.timestamps.", "smb2.timestamps.modern_");
+/// Tests that are left out in versions without the test named second, which expect Samba's earlier
+/// behaviour: write times that lag, and a reauthentication that changes the user.
+const OUTDATED: [(&[&str], &str); 2] = [
+    (&["smb2.timestamps."], "smb2.timestamps.modern_"),
+    (
+        &[
+            "smb2.session.reauth2",
+            "smb2.session.reauth3",
+            "smb2.session.reauth4",
+            "smb2.session.reauth5",
+        ],
+        "smb2.session.reauth7",
+    ),
+];
+/// A test that only versions with AES-GMAC have.
+const GMAC_TEST: &str = "smb2.session.signing-aes-128-gmac";
+/// In those versions, these tests skip themselves unless their first connection has AES-GMAC.
+const GMAC_FIRST: [&str; 3] = [
+    "smb2.session.bind_negative_smb3s",
+    "smb2.session.signing-",
+    "smb2.session.encryption-",
+];
 /// The share that most tests get.
 const SHARE: &str = "torture";
 /// Tests of cloned blocks. They leave themselves out where the share's file system has none.
@@ -182,8 +201,9 @@ pub async fn conformance(
     mut say: impl FnMut(&str),
 ) -> anyhow::Result<ConformanceReport> {
     let wanted = read_list(&options.list)?;
-    let mut tests: Vec<String> = list_tests(&options.smbtorture)
-        .await?
+    let all = list_tests(&options.smbtorture).await?;
+    let has_gmac = all.iter().any(|test| test == GMAC_TEST);
+    let mut tests: Vec<String> = all
         .into_iter()
         .filter(|t| is_wanted(t, &options.only))
         .filter(|t| !(options.cluster.quic && extensions::needs_tcp(t)))
@@ -203,12 +223,13 @@ pub async fn conformance(
     for (i, test) in tests.iter().enumerate() {
         let (node, from) = (i % cluster.nodes.len(), Instant::now());
         let scratch = directories.path();
-        let (mut outcome, mut why) = run_at(options, scratch, &mut cluster, node, test).await?;
+        let (mut outcome, mut why) =
+            run_at(options, scratch, &mut cluster, node, test, has_gmac).await?;
         if outcome != Outcome::Pass && wanted.contains(test) {
             // Some tests measure time, and the machine may have been busy: a regression fails
             // twice.
             say(&format!("{outcome:?} {test}, once more: {why}"));
-            (outcome, why) = run_at(options, scratch, &mut cluster, node, test).await?;
+            (outcome, why) = run_at(options, scratch, &mut cluster, node, test, has_gmac).await?;
         }
         say(&format!(
             "{outcome:?} {test} {:.1} s{}{why}",
@@ -403,9 +424,10 @@ fn names(listing: &str) -> Vec<String> {
             all.push(name.to_owned());
         }
     }
-    let (times, modern) = TIMES;
-    if !listing.contains(modern) {
-        all.retain(|name| !name.starts_with(times));
+    for (tests, modern) in OUTDATED {
+        if !listing.contains(modern) {
+            all.retain(|name| !tests.iter().any(|test| name.starts_with(test)));
+        }
     }
     all
 }
@@ -421,8 +443,13 @@ async fn run_at(
     cluster: &mut Cluster,
     node: usize,
     test: &str,
+    has_gmac: bool,
 ) -> anyhow::Result<(Outcome, String)> {
     let at = cluster.nodes[node].smb;
+    if has_gmac && GMAC_FIRST.iter().any(|prefix| test.starts_with(prefix)) {
+        let only_gmac = "--option=client smb3 signing algorithms=AES-128-GMAC".to_owned();
+        return run_test(options, scratch, at, test, &[only_gmac]).await;
+    }
     if test.starts_with(versions::SUITE) {
         return run_test(
             options,
@@ -583,6 +610,13 @@ mod tests {
             names(&format!("{old}smb2.timestamps.modern_write")).len(),
             2
         );
+    }
+
+    #[test]
+    fn old_versions_are_not_asked_to_change_the_user() {
+        let old = "smb2.session.reauth1\nsmb2.session.reauth2\n";
+        assert_eq!(names(old), ["smb2.session.reauth1"]);
+        assert_eq!(names(&format!("{old}smb2.session.reauth7")).len(), 3);
     }
 
     #[test]
