@@ -34,11 +34,17 @@ const PRIVILEGED: &[&str] = &["smb2.acls.SDFLAGSVSCHOWN"];
 const WITHOUT_NOTIFY: &str = "smb2.change_notify_disabled";
 /// A test that only versions with AES-GMAC have.
 const GMAC_TEST: &str = "smb2.session.signing-aes-128-gmac";
-/// In those versions, these tests skip themselves unless their first connection has AES-GMAC.
-const GMAC_FIRST: [&str; 3] = [
+/// In those versions, these tests need a connection with AES-GMAC.
+const NEED_GMAC: [&str; 6] = [
+    // They skip themselves without it.
     "smb2.session.bind_negative_smb3s",
     "smb2.session.signing-",
     "smb2.session.encryption-",
+    // They cancel a request before its interim response. Without AES-GMAC, the client puts
+    // MessageId 0 into that CANCEL, and then waits forever. It does so against smbd too.
+    "smb2.notify.",
+    "smb2.compound.interim1",
+    "smb2.replay.replay7",
 ];
 /// The share that most tests get.
 const SHARE: &str = "torture";
@@ -358,7 +364,7 @@ async fn run_at(
     has_gmac: bool,
 ) -> anyhow::Result<(Outcome, String)> {
     let at = cluster.nodes[node].smb;
-    if has_gmac && GMAC_FIRST.iter().any(|prefix| test.starts_with(prefix)) {
+    if has_gmac && NEED_GMAC.iter().any(|prefix| test.starts_with(prefix)) {
         let only_gmac = "--option=client smb3 signing algorithms=AES-128-GMAC".to_owned();
         return run_test(options, scratch, at, test, &[only_gmac]).await;
     }
