@@ -20,7 +20,7 @@ use crate::types::{Blob, Command, LeaderId, LogId, SnapshotMeta, TypeConfig, Vot
 
 /// The newest version of the conversation, and of what nodes write; two nodes speak the lower one
 /// of their newest.
-pub(crate) const PROTOCOL_NEWEST: u16 = 7;
+pub(crate) const PROTOCOL_NEWEST: u16 = 8;
 /// The oldest version that is still understood.
 pub(crate) const PROTOCOL_OLDEST: u16 = 1;
 

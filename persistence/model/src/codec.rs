@@ -18,7 +18,7 @@ pub const FORMAT_VERSION: u16 = 1;
 /// Newest format version of commands. Those of a version came with the format level of the same
 /// number: see
 /// [`Command::format`].
-pub const COMMAND_VERSION_NEWEST: u16 = 7;
+pub const COMMAND_VERSION_NEWEST: u16 = 8;
 /// No payload is longer; decoding claims no more memory than this for one value.
 pub const PAYLOAD_BYTES_MAX: usize = 4 << 20;
 

@@ -1,5 +1,6 @@
 //! The format level from which each behaviour applies. A cluster reaches a level when all its nodes
-//! know it. Level 1 is version 0.1.0, levels 2 to 5 are 0.2.0, and level 6 is 0.3.0.
+//! know it. Level 1 is version 0.1.0, levels 2 to 5 are 0.2.0, level 6 is 0.3.0, and level 7 is
+//! 0.4.0.
 
 /// The proposer checks who may replace the opens of an application instance.
 pub const APP_INSTANCES: u16 = 2;
@@ -90,3 +91,8 @@ pub const THICK_PROVISIONING: u16 = 7;
 pub const VOLUME_OWNER: u16 = 7;
 /// AbortOpen also takes back an open with delete-on-close.
 pub const WITHDRAWN_OPENS: u16 = 7;
+
+/// A cluster can encrypt the sessions that support it, and sign the others.
+pub const DESIRED_ENCRYPTION: u16 = 8;
+/// The Raft log decides volume ids.
+pub const VOLUME_IDS: u16 = 8;
