@@ -2,10 +2,11 @@
 //!
 //! Knows no socket and no certificate: the node program carries the bytes.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use persistence_model::{NodeId, ShareId};
+use persistence_model::{FileKey, NodeId, ShareId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use smb_types::NtStatus;
 
 use crate::{
     notify::{
@@ -33,6 +34,14 @@ pub trait Peers: Send + Sync + 'static {
     ) -> BoxFuture<'_, Option<Vec<u8>>>;
 }
 
+impl Server {
+    /// Gives the server its way to the other nodes, so that a FLUSH covers their cached writes.
+    /// Only the first call counts.
+    pub fn set_peers(&self, peers: Arc<dyn Peers>) {
+        self.reporter.peers.get_or_init(|| peers);
+    }
+}
+
 /// New variants are added at the end: the position is part of the format.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -46,6 +55,8 @@ pub(crate) enum Request {
     Authenticators(Vec<[u8; 16]>),
     /// What the sender has served of shares with limits.
     Usage(Vec<(ShareId, Usage)>),
+    /// Syncs the cached writes of the receiver's handles of a file.
+    Flush(FileKey),
 }
 
 /// As [`Request`].
@@ -57,6 +68,8 @@ pub(crate) enum Reply {
     Changes(Batch),
     /// Caches that were not written, for people.
     Unwritten(Vec<String>),
+    /// A sync has failed.
+    Failed(NtStatus),
 }
 
 /// Answers a message of another node.
@@ -87,6 +100,10 @@ pub async fn answer(server: &Server, from: NodeId, message: &[u8]) -> Vec<u8> {
                     .inspect(|live| live.throttle.learn(usage, now));
             }
             Some(Reply::Done)
+        }
+        Some(Request::Flush(file)) => {
+            let synced = crate::cached_writes::sync_for_peer(server, file).await;
+            Some(synced.map_or_else(Reply::Failed, |()| Reply::Done))
         }
         None => None,
     };
@@ -130,6 +147,21 @@ mod tests {
         assert_eq!(
             encode(&Reply::Unwritten(vec!["a".to_owned()])),
             [1, 3, 1, 1, b'a']
+        );
+    }
+
+    #[test]
+    fn bytes_of_a_flush_stay() {
+        let file = FileKey {
+            volume: 2,
+            inode: 3,
+            generation: 4,
+            ..FileKey::default()
+        };
+        assert_eq!(encode(&Request::Flush(file)), [1, 5, 2, 3, 4, 0]);
+        assert_eq!(
+            encode(&Reply::Failed(NtStatus::DISK_FULL)),
+            [1, 4, 252, 0x7f, 0, 0, 0xc0]
         );
     }
 

@@ -225,6 +225,27 @@ async fn a_flush_tells_of_lost_data_until_they_were_written_anew() {
     assert_eq!(flush(&mut client, file).await, NtStatus::SUCCESS);
 }
 
+// MS-FSA 2.1.5.7
+#[tokio::test]
+async fn a_flush_covers_the_writes_of_other_handles() {
+    let (rig, disk) = faulty();
+    let mut client = rig.ready("plain").await;
+    let writer = open(&mut client, "f", CreateOptions::NONE).await;
+    let other = open(&mut client, "f", CreateOptions::WRITE_THROUGH).await;
+    write(&mut client, writer, 0, b"lost").await;
+    disk.inject(Fault::io(Op::Flush));
+    for file in [other, other, writer] {
+        assert_eq!(flush(&mut client, file).await, NtStatus::IO_DEVICE_ERROR);
+    }
+    write(&mut client, writer, 0, b"kept").await;
+    assert_eq!(flush(&mut client, other).await, NtStatus::SUCCESS);
+    // The cache outlives a handle.
+    write(&mut client, writer, 0, b"last").await;
+    assert_eq!(close(&mut client, writer).await, NtStatus::SUCCESS);
+    disk.inject(Fault::io(Op::Flush));
+    assert_eq!(flush(&mut client, other).await, NtStatus::IO_DEVICE_ERROR);
+}
+
 // MS-FSCC 2.4.4
 #[tokio::test]
 async fn room_beyond_the_end_goes_back_with_the_last_open() {

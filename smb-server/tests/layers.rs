@@ -143,7 +143,8 @@ const READING: &str = "volume probe_storage capabilities descriptor_store securi
     resolve_links sync_dir snapshot quotas observer key kind read_at read_onto read_at_hand lend \
     flush finish metadata last_change names entry entry_by_name entry_no_follow ea_lengths_of hold \
     eas allocated_ranges extras as_any reparse_point reparse_point_of has_checksums room label \
-    lock_range take_lease of next reuses_inode_numbers kernel_handle open_by_kernel_handle";
+    lock_range take_lease of next reuses_inode_numbers kernel_handle open_by_kernel_handle \
+    sync_failures";
 
 #[test]
 fn clippy_knows_every_method_that_changes_the_backend() {

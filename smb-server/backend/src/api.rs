@@ -3,6 +3,7 @@
 
 mod by_kernel_handle;
 mod open_how;
+mod stability;
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -19,16 +20,7 @@ use crate::{
 };
 pub use by_kernel_handle::ByKernelHandle;
 pub use open_how::OpenHow;
-
-/// How safe a change must be before the call returns.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Stability {
-    /// In the page cache: survives the process, not the power.
-    #[default]
-    Cached,
-    /// On disk: survives the power. For writes RWF_DSYNC; for names also the directory.
-    Stable,
-}
+pub use stability::{Stability, SyncFailures, WritePath};
 
 /// What the descriptor must be good for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -425,6 +417,11 @@ pub trait BackendFile: Send + Sync + Debug + Any {
 
     /// Puts data and metadata on disk.
     fn flush(&self) -> Result<()>;
+
+    /// The failed syncs of this open file so far. Does not block.
+    fn sync_failures(&self) -> SyncFailures {
+        SyncFailures::default()
+    }
 
     /// Says what close(2) would say, which is not heard when the file is dropped: some file systems
     /// (NFS, FUSE) write what was cached only then, and find out only then that there is no room.

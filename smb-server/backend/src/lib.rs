@@ -33,7 +33,7 @@ pub mod name;
 
 pub use api::{
     AtHand, Backend, BackendFile, ByKernelHandle, CreateArgs, DirEntry, Ea, Entry, MustBe, OpenHow,
-    Opened, Overwrite, Range, Stability, StreamInfo, Walk, Want,
+    Opened, Overwrite, Range, Stability, StreamInfo, SyncFailures, Walk, Want, WritePath,
 };
 pub use async_io::{AsyncIo, Completion, OnCompletion, PreparedTransfer, Transfer};
 pub use dir_cursor::DirCursor;

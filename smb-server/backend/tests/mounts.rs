@@ -12,6 +12,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use apart::{apart, sh};
+use rustix::fs::FallocateFlags;
 use smb_backend::{
     Backend as _, BackendError, FileKey, FileKind, OpenHow, Overwrite, PosixBackend, RelPath,
     SnapshotJob, SnapshotProgress, SnapshotTool, Stability, Want,
@@ -365,5 +366,59 @@ fn a_snapshot_names_the_subvolumes_and_mounts_that_it_leaves_out() {
         );
         assert_eq!(share.left_out(&job("")).unwrap(), ["other", "vms/db"]);
         assert!(flaws("second")[1].ends_with("is left out: vms/db"));
+    });
+}
+
+/// The device is a sparse file on a full tmpfs, as a thin volume whose pool is full.
+#[test]
+fn concurrent_stable_writes_to_a_full_thin_volume_succeed_only_if_they_are_stored() {
+    const BLOCK: usize = 4096;
+    const DEPTH: usize = 32;
+    const BLOCKS: usize = 2048;
+    let test = "concurrent_stable_writes_to_a_full_thin_volume_succeed_only_if_they_are_stored";
+    apart(test, "mkfs.ext4", |work| {
+        // One half of the file has no space in the pool.
+        sh(
+            "mkdir pool m; mount -t tmpfs -o size=40M,huge=never none pool; truncate -s 32M pool/img
+             mkfs.ext4 -q -b 4096 pool/img; fallocate -l 32M pool/img; mount -o loop,noinit_itable pool/img m
+             yes | head -c 8M > m/f; sync -f m; fallocate -l 32M pool/img",
+            work,
+        );
+        let share = PosixBackend::open_root(&work.join("m")).unwrap();
+        let (old, image) = (b"y\n".repeat(BLOCK / 2), work.join("pool/img"));
+        let device = std::fs::File::options().write(true).open(&image).unwrap();
+        let blocks = std::fs::read(&image).unwrap();
+        let of_file = (0..).zip(blocks.chunks(BLOCK)).filter(|(_, it)| *it == old);
+        for (number, _) in of_file.take(BLOCKS / 2) {
+            let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+            rustix::fs::fallocate(&device, hole, number * BLOCK as u64, BLOCK as u64).unwrap();
+        }
+        sh("cat /dev/zero > pool/filler || true", work);
+        let how = OpenHow::existing(Want::READ_WRITE);
+        let file = share.open(&p("f"), &how).unwrap().file;
+        let write = |block: &usize| {
+            (file.write_at((block * BLOCK) as u64, &[1; BLOCK], Stability::Stable)).is_ok()
+        };
+        let acknowledged: Vec<usize> = std::thread::scope(|scope| {
+            let writer = |first| {
+                scope.spawn(move || Vec::from_iter((first..BLOCKS).step_by(DEPTH).filter(write)))
+            };
+            let writers: Vec<_> = (0..DEPTH).map(writer).collect();
+            writers
+                .into_iter()
+                .flat_map(|it| it.join().unwrap())
+                .collect()
+        });
+        drop((file, share));
+        sh("rm pool/filler; umount m; mount -o loop pool/img m", work);
+        let stored = std::fs::read(work.join("m/f")).unwrap();
+        let lost =
+            (acknowledged.iter()).filter(|block| stored[**block * BLOCK..][..BLOCK] != [1; BLOCK]);
+        assert_eq!(lost.count(), 0);
+        assert!(
+            (1..BLOCKS).contains(&acknowledged.len()),
+            "{}",
+            acknowledged.len()
+        );
     });
 }

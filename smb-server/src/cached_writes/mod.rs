@@ -5,10 +5,11 @@
 //! nothing of reclaims: `receive/create/survival.rs` judges the writes of a node that has ended.
 
 mod leave;
+mod other_handles;
 mod quiet;
 
 use std::sync::{
-    Arc,
+    Arc, OnceLock,
     atomic::{AtomicU64, Ordering},
 };
 
@@ -16,6 +17,7 @@ use parking_lot::Mutex;
 use persistence_model::{Command, WriteState, WritesReport};
 
 pub(crate) use leave::leave;
+pub(crate) use other_handles::{sync_for_peer, sync_other_handles};
 pub(crate) use quiet::report_when_quiet;
 
 use crate::{
@@ -27,10 +29,12 @@ use crate::{
 const REPORTS_AT_ONCE: usize = 1024;
 
 /// The reports of one node.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Reporter {
     last_number: AtomicU64,
     quiet: Mutex<quiet::Queue>,
+    /// The other nodes, which sync their handles for a FLUSH.
+    pub(crate) peers: OnceLock<Arc<dyn crate::Peers>>,
 }
 
 impl Reporter {
@@ -91,14 +95,17 @@ pub(crate) fn sync_now(
     open.unsynced.lock().begin_sync();
     others.iter().for_each(|it| it.unsynced.lock().begin_sync());
     let synced = file.flush();
+    let end = |open: &Open| {
+        let mut unsynced = open.unsynced.lock();
+        unsynced.observe(file.sync_failures());
+        unsynced.end_sync(synced.as_ref().map_err(|error| error.status()).copied())
+    };
     for other in &others {
         // Its client hears of a loss at its own flush.
-        _ = (other.unsynced.lock()).end_sync(synced.as_ref().map_err(|it| it.status()).copied());
+        _ = end(other);
     }
     if let Err(error) = &synced {
         tracing::warn!(%error, "a client's data did not reach the disk, and the client got an error: check the share's file system");
     }
-    open.unsynced
-        .lock()
-        .end_sync(synced.map_err(|error| error.status()))
+    end(open)
 }

@@ -145,6 +145,7 @@ impl BackendFile for AfpInfo {
         fn key() -> FileKey;
         fn kind() -> FileKind;
         fn flush() -> Result<()>;
+        fn sync_failures() -> smb_backend::SyncFailures;
         fn finish() -> Result<()>;
         fn allocate(bytes: u64) -> Result<()>;
         fn free_spare_room() -> Result<()>;

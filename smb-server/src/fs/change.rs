@@ -7,7 +7,9 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
-use smb_backend::{AsyncIo, BackendFile, Completion, Range, RelPath, Stability, Transfer};
+use smb_backend::{
+    AsyncIo, BackendFile, Completion, Range, RelPath, Stability, SyncFailures, Transfer,
+};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
 use smb_types::{AccessMask, FileTime, NtStatus};
 
@@ -15,7 +17,7 @@ use super::{
     Caller, FileOp, apple_double, async_io,
     audit::{self, Audit},
     change_time, conflicts,
-    data_change::{self, DataChange},
+    data_change::{self, DataChange, Written},
     location,
     long_work::{LongWork, STEP_BYTES, long_call},
     op::{Durability, Duties, Effect, Locks},
@@ -47,6 +49,8 @@ pub(super) struct Change<'a> {
     /// Groups of changed names. A watcher gets each group in one response.
     names: Vec<Vec<Name>>,
     written: u64,
+    /// The file's failed syncs before the first change that must become stable.
+    stable_since: Option<SyncFailures>,
     has_entered: bool,
     has_waited: bool,
     is_changed: bool,
@@ -190,6 +194,7 @@ impl<'a> Change<'a> {
             },
             names: Vec::new(),
             written: 0,
+            stable_since: None,
             has_entered: false,
             has_waited: false,
             is_changed: false,
@@ -295,6 +300,16 @@ impl<'a> Change<'a> {
         self.guards = [None, None];
     }
 
+    /// Call it before each change. Returns the file's failed syncs so far.
+    fn before_call(&mut self, file: &dyn BackendFile, stability: Stability) -> SyncFailures {
+        let failures = file.sync_failures();
+        let must_be_stable = self.open.write_through || stability == Stability::Stable;
+        if must_be_stable && self.duties().effect != Effect::Name {
+            self.stable_since.get_or_insert(failures);
+        }
+        failures
+    }
+
     /// Changes the size, metadata or names, and ends the step. `work` blocks.
     pub(super) fn apply<R>(
         &mut self,
@@ -304,11 +319,12 @@ impl<'a> Change<'a> {
         let _guards = std::mem::take(&mut self.guards);
         let (open, file) = (self.open, self.file()?);
         conflicts::check_still_owned(caller, open)?;
+        let before = self.before_call(&**file, Stability::Cached);
         let result = blocking(|| match self.duties().effect {
             Effect::Size => {
                 let result = data_change::change_data(caller.server(), open, file, || work(file));
                 if has_changed(&result) {
-                    data_change::note_resized(open);
+                    data_change::note_written(open, &**file, before, Written::Size);
                 }
                 result
             }
@@ -329,6 +345,7 @@ impl<'a> Change<'a> {
     ) -> Result<R, Refusal> {
         let (open, file, server) = (self.open, self.file()?, caller.server());
         debug_assert!(self.guards[0].is_some(), "a step is entered first");
+        let before = self.before_call(&**file, stability);
         let call = || {
             space::before_write(open, &**file, range)?;
             data_change::change_data(server, open, file, || work(&**file, &mut range))
@@ -337,7 +354,7 @@ impl<'a> Change<'a> {
             Stability::Stable => waiting(call),
             Stability::Cached => blocking(call),
         };
-        self.end_write(server, (range, stability), &result);
+        self.end_write(server, (&**file, before), (range, stability), &result);
         result
     }
 
@@ -354,6 +371,8 @@ impl<'a> Change<'a> {
             space::before_write(open, &**file, transfer.range)?;
             DataChange::begin(open, &**file)
         })?;
+        let stability = transfer.write.unwrap_or_default();
+        let before = self.before_call(&**file, stability);
         let access = &mut self.guards[0];
         let written = match async_io::perform(caller, (open, way), (transfer, data), access).await {
             Ok(Completion::Written) => Ok(()),
@@ -365,8 +384,12 @@ impl<'a> Change<'a> {
             }
         };
         let result = blocking(|| begun.end(caller.server(), open, file, written));
-        let stability = transfer.write.unwrap_or_default();
-        self.end_write(caller.server(), (transfer.range, stability), &result);
+        self.end_write(
+            caller.server(),
+            (&**file, before),
+            (transfer.range, stability),
+            &result,
+        );
         result.map(|()| true)
     }
 
@@ -388,13 +411,17 @@ impl<'a> Change<'a> {
     fn end_write<R>(
         &mut self,
         server: &Server,
+        (file, before): (&dyn BackendFile, SyncFailures),
         (range, stability): (Range, Stability),
         result: &Result<R, Refusal>,
     ) {
         let open = self.open;
         if has_changed(result) {
-            let stability = result.as_ref().map_or(Stability::Cached, |_| stability);
-            data_change::note_written(open, range.offset, range.length, stability);
+            let written = match result {
+                Ok(_) => Written::Whole(range, stability),
+                Err(_) => Written::InPart(range),
+            };
+            data_change::note_written(open, file, before, written);
             open.modified.store(true, Ordering::Release);
             open.first_write.get_or_init(|| server.clock.instant());
             self.written = self.written.saturating_add(range.length);
@@ -456,6 +483,10 @@ impl<'a> Change<'a> {
         }
         let value = result?;
         synced?;
+        if let Some(before) = self.stable_since {
+            // The sync of another request may have taken the error of this change.
+            self.open.below()?.sync_failures().check_since(before, "")?;
+        }
         // A change of names is committed in the records, which prove the ownership.
         if self.has_entered || !matches!(duties.effect, Effect::None | Effect::Name) {
             conflicts::check_still_owned(caller, self.open)?;

@@ -9,7 +9,7 @@ use smb_types::{FileAttributes, NtStatus};
 use super::{
     Caller, FileOp, async_io,
     change::{self, Change, Step},
-    long_work::long_call,
+    long_work::{long_call, long_wait},
     semantics, space, traffic,
 };
 use crate::{
@@ -326,21 +326,23 @@ pub(crate) async fn set_allocation(
     .await
 }
 
-/// Puts the file on stable storage. What a sync has lost stays lost, though the next one succeeds:
-/// the client gets an error until it has written those bytes again.
+/// Puts the file on stable storage, whichever handle has written it. Lost bytes stay lost although
+/// the next sync succeeds: FLUSH fails until their handle has written them again, or is closed.
+// MS-FSA 2.1.5.7
 pub(crate) async fn flush(caller: &mut dyn Caller, open: &Arc<Open>) -> Result<(), Refusal> {
     let mut change = Change::begin(caller, open, FileOp::Flush)?;
     let result = async {
         change.enter(caller, Step::default()).await?;
         // It changes nothing that a client could see: no request has to wait until it is done.
         change.leave();
-        // Whatever went through a write-through open is on stable storage already.
-        if open.write_through {
-            return Ok(());
-        }
+        let server = Arc::clone(caller.server());
+        let others = Box::pin(cached_writes::sync_other_handles(&server, open));
+        let others = long_wait(caller, others).await?;
+        // A write-through handle syncs, too: the cache may hold the writes of a closed handle.
         let (file, own) = (Arc::clone(change.file()?), Arc::clone(open));
         long_call(caller, open, move || cached_writes::sync_now(&own, &file))
             .await?
+            .and(others)
             .map_err(|status| Refusal::new(status, "written data did not reach the disk"))?;
         cached_writes::report_when_quiet(caller.server(), open);
         Ok(())

@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use smb_backend::{BackendFile, SetBasic, Stability};
+use smb_backend::{BackendFile, Range, SetBasic, Stability, SyncFailures};
 use smb_types::FileTime;
 
 use super::change_time;
@@ -128,19 +128,49 @@ pub(super) fn times_were_set(open: &Open, set: &SetBasic, change: Option<FileTim
     }
 }
 
-/// Notes what a change has written: bytes that only a cache has may be lost yet.
-pub(crate) fn note_written(open: &Open, offset: u64, length: u64, stability: Stability) {
+/// What a call to the backend has done to a file's data.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Written {
+    Whole(Range, Stability),
+    /// The call has failed.
+    InPart(Range),
+    Size,
+}
+
+/// Notes a change that a cache may lose. `before`: the file's failed syncs before the call.
+pub(super) fn note_written(
+    open: &Open,
+    file: &dyn BackendFile,
+    before: SyncFailures,
+    written: Written,
+) {
     if open.write_through {
         return;
     }
     let mut unsynced = open.unsynced.lock();
-    match stability {
-        Stability::Cached => unsynced.wrote(offset, length),
-        Stability::Stable => unsynced.stored(offset, length),
+    let now = file.sync_failures();
+    unsynced.observe(now);
+    match (written, now.check_since(before, "")) {
+        (Written::Whole(range, Stability::Stable), Ok(())) => {
+            unsynced.stored(range.offset, range.length)
+        }
+        // The client gets an error for this call.
+        (Written::InPart(range) | Written::Whole(range, Stability::Stable), _) => {
+            unsynced.wrote_in_part(range.offset, range.length)
+        }
+        (Written::Whole(..) | Written::Size, meanwhile) => {
+            match written {
+                Written::Whole(range, _) => unsynced.wrote(range.offset, range.length),
+                _ => unsynced.resized(),
+            }
+            if let Err(error) = meanwhile {
+                unsynced.lose_all(error.status());
+            }
+        }
     }
 }
 
-/// Notes a change of the size, which a cache may lose as it loses bytes.
+/// Notes that a CREATE has changed the size, which a cache may lose as it loses bytes.
 pub(crate) fn note_resized(open: &Open) {
     if !open.write_through {
         open.unsynced.lock().resized();

@@ -31,19 +31,31 @@ pub(crate) async fn long_call<R: Send + 'static>(
     let Some(io) = open.tree.share.io.clone() else {
         return Ok(waiting(call));
     };
-    let (tell, mut called) = oneshot::channel();
+    let (tell, called) = oneshot::channel();
     executor::spawn(async move {
         let _slot = io.slot().await;
         // The client may have gone.
         let _ = tell.send(waiting(call));
     });
     let failed = |_| Refusal::new(NtStatus::INTERNAL_ERROR, "a call has no result");
+    long_wait(caller, called).await?.map_err(failed)
+}
+
+/// Waits for work that may take long, and sends an interim response if it does.
+///
+/// # Errors
+/// The request cannot become asynchronous.
+pub(super) async fn long_wait<R>(
+    caller: &mut dyn Caller,
+    work: impl Future<Output = R>,
+) -> Result<R, Refusal> {
+    let mut work = std::pin::pin!(work);
     let answer_after = ANSWER_AFTER.min(caller.server().config.share_wait);
-    if let Ok(result) = tokio::time::timeout(answer_after, &mut called).await {
-        return result.map_err(failed);
+    if let Ok(result) = tokio::time::timeout(answer_after, &mut work).await {
+        return Ok(result);
     }
     caller.begin_wait().await?;
-    called.await.map_err(failed)
+    Ok(work.await)
 }
 
 /// Work that has begun.

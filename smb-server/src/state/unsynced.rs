@@ -3,6 +3,7 @@
 //! The kernel tells of a lost write once: the next sync has nothing to write any more, and
 //! succeeds. So what was lost is remembered here, until it is written anew.
 
+use smb_backend::SyncFailures;
 use smb_types::NtStatus;
 
 /// Stretches that are kept apart; where there are more, the nearest two become one.
@@ -66,6 +67,10 @@ pub struct Unsynced {
     resized: (bool, bool),
     /// What the failed sync said.
     cause: Option<NtStatus>,
+    /// The failed syncs of the file that are accounted for.
+    failures: SyncFailures,
+    /// Another request has taken an error that may concern the size, and no sync has reported it.
+    may_have_lost_size: bool,
 }
 
 impl Unsynced {
@@ -88,6 +93,32 @@ impl Unsynced {
         let end = offset.saturating_add(length);
         self.written.add(offset, end);
         self.lost.remove(offset, end);
+    }
+
+    /// A write of these bytes has failed. A cache may hold a part of them, and they replace no loss.
+    pub(crate) fn wrote_in_part(&mut self, offset: u64, length: u64) {
+        self.written.add(offset, offset.saturating_add(length));
+    }
+
+    /// Accounts for the errors that other calls have taken from the file's descriptor.
+    pub(crate) fn observe(&mut self, failures: SyncFailures) {
+        let before = std::mem::replace(&mut self.failures, failures);
+        if let Err(error) = failures.check_since(before, "") {
+            self.lose_all(error.status());
+        }
+    }
+
+    /// A write-back has failed. It may have hit any write that is not known to be stable, also a
+    /// write that was made during the failed sync.
+    pub(crate) fn lose_all(&mut self, cause: NtStatus) {
+        self.resized.0 |= self.resized.1;
+        self.may_have_lost_size |= self.resized.0;
+        for ranges in [&mut self.written, &mut self.in_doubt] {
+            for (from, to) in std::mem::take(ranges).0 {
+                self.lost.add(from, to);
+            }
+        }
+        self.cause = Some(cause);
     }
 
     /// These bytes were written, and are on disk.
@@ -118,23 +149,16 @@ impl Unsynced {
     pub fn end_sync(&mut self, result: Result<(), NtStatus>) -> Result<(), NtStatus> {
         self.syncs -= 1;
         if let Err(status) = result {
-            self.resized.0 |= self.resized.1;
-            for (from, to) in std::mem::take(&mut self.in_doubt).0 {
-                self.lost.add(from, to);
-            }
-            // What was written during the sync is the next one's.
-            for (from, to) in &self.written.0 {
-                self.lost.remove(*from, *to);
-            }
-            self.cause = Some(status);
-            return Err(status);
+            self.lose_all(status);
         }
+        let has_lost_size = std::mem::take(&mut self.may_have_lost_size);
+        result?;
         if self.syncs == 0 {
             self.in_doubt = Ranges::default();
             self.resized.1 = false;
         }
         match self.cause {
-            Some(status) if !self.lost.0.is_empty() => Err(status),
+            Some(status) if has_lost_size || !self.lost.0.is_empty() => Err(status),
             _ => {
                 self.cause = None;
                 Ok(())
@@ -182,11 +206,29 @@ mod tests {
         assert_eq!(unsynced.end_sync(Ok(())), Ok(()));
         assert_eq!(unsynced.end_sync(BAD), BAD);
         assert_eq!(sync(&mut unsynced, Ok(())), BAD);
-        // What was written while the sync failed is not lost.
+        // A sync also writes pages that become dirty while it runs.
         unsynced.begin_sync();
         unsynced.wrote(0, 10);
         assert_eq!(unsynced.end_sync(BAD), BAD);
-        assert_eq!(sync(&mut unsynced, Ok(())), Ok(()));
+        assert_eq!(sync(&mut unsynced, Ok(())), BAD);
+    }
+
+    #[test]
+    fn an_error_that_another_call_has_taken_is_reported_by_the_next_sync() {
+        let path = String::new();
+        let failures = SyncFailures::default().after(&smb_backend::BackendError::NoSpace { path });
+        let (mut written, mut resized) = (Unsynced::default(), Unsynced::default());
+        written.wrote(0, 10);
+        resized.resized();
+        for unsynced in [&mut written, &mut resized] {
+            unsynced.observe(failures);
+            assert_eq!(sync(unsynced, Ok(())), Err(NtStatus::DISK_FULL));
+        }
+        written.wrote_in_part(0, 10);
+        assert_eq!(sync(&mut written, Ok(())), Err(NtStatus::DISK_FULL));
+        written.wrote(0, 10);
+        written.observe(failures);
+        assert_eq!(sync(&mut written, Ok(())), Ok(()));
     }
 
     #[test]

@@ -373,5 +373,7 @@ async fn write_through(op: FileOp, row: &Row) -> Verdict {
     if op == FileOp::Delete {
         attempt.close().await;
     }
-    expect("synced", scene.disk.syncs() > before, row.has_effect)
+    // FLUSH covers the writes of other handles, too (MS-FSA 2.1.5.7).
+    let syncs = row.has_effect || op == FileOp::Flush;
+    expect("synced", scene.disk.syncs() > before, syncs)
 }

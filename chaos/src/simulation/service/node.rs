@@ -80,6 +80,7 @@ pub(super) async fn run(service: Service, node: u64) -> turmoil::Result {
                     tasks.spawn(super::rewrite::run(service, server, node, ended.clone()));
                 }
                 let peers = IncarnationStore::new(records, incarnation);
+                server.set_peers(peers.clone());
                 let limits =
                     smb_server::share_limits::run(server.clone(), peers.clone(), ended.clone());
                 tasks.spawn(limits);

@@ -93,6 +93,10 @@ impl BackendFile for FaultyFile {
         self.run(Op::Flush, || self.inner.flush())
     }
 
+    fn sync_failures(&self) -> crate::SyncFailures {
+        self.inner.sync_failures()
+    }
+
     fn finish(&self) -> Result<()> {
         self.run(Op::Finish, || self.inner.finish())
     }

@@ -6,7 +6,7 @@ use crate::BackendError;
 
 /// What the kernel said of an operation on `path`. ENOENT is about the last component here: who
 /// walks a path tells it apart.
-pub(super) fn error(op: &'static str, path: &str, errno: Errno) -> BackendError {
+pub(crate) fn error(op: &'static str, path: &str, errno: Errno) -> BackendError {
     let p = || path.to_owned();
     // Missing and taken names are what clients ask about; everything else is worth its number,
     // which the causes below leave out.

@@ -25,10 +25,11 @@ use super::node::{Node, kind_of};
 use super::shared::{Shared, change_dosattrib};
 use super::snapshot::LayeredFile;
 use super::symlink::{Symlink, is_symlink};
+use super::sync_errors::SyncErrors;
 use crate::meta::STORED_ATTRIBUTES;
 use crate::{
     AtHand, BackendError, BackendFile, DirEntry, Ea, FileKey, FileKind, Metadata, Overwrite, Range,
-    Result, Security, SetBasic, Stability, StreamInfo,
+    Result, Security, SetBasic, Stability, StreamInfo, WritePath,
 };
 
 /// The kernel's largest offset.
@@ -40,6 +41,8 @@ pub(super) struct PosixFile {
     pub(super) node: Node,
     pub(super) device: (u32, u32),
     pub(super) async_state: OnceLock<Box<AsyncState>>,
+    /// Made at the first sync.
+    pub(super) sync_errors: OnceLock<Arc<SyncErrors>>,
     reader: Reader,
     key: FileKey,
     kind: FileKind,
@@ -97,6 +100,7 @@ impl PosixFile {
             shared,
             device: (stat.stx_dev_major, stat.stx_dev_minor),
             async_state: OnceLock::new(),
+            sync_errors: OnceLock::new(),
             reader: Reader::default(),
             key: node.key_of(stat),
             link: is_symlink(stat).then(|| Box::new(Symlink(node.clone()))),
@@ -147,7 +151,8 @@ impl PosixFile {
         cache.is_ceph_kernel() || (cache.is_ceph_fuse() && !self.reader.is_uncached())
     }
 
-    fn for_writing(&self) -> Result<BorrowedFd<'_>> {
+    fn for_writing(&self, path: WritePath) -> Result<BorrowedFd<'_>> {
+        path.trace();
         self.check_file()?;
         if self.node.writable {
             Ok(self.node.fd.as_fd())
@@ -157,7 +162,8 @@ impl PosixFile {
     }
 
     /// For changes of size, which the caller may ask of any open.
-    fn for_resizing(&self) -> Result<Descriptor<'_>> {
+    fn for_resizing(&self, path: WritePath) -> Result<Descriptor<'_>> {
+        path.trace();
         self.check_file()?;
         if self.node.writable {
             return Ok(Descriptor::Own(self.node.fd.as_fd()));
@@ -279,22 +285,11 @@ impl BackendFile for PosixFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8], stability: Stability) -> Result<()> {
-        let fd = self.for_writing()?;
-        self.check_written(Range {
-            offset,
-            length: data.len() as u64,
-        })?;
-        if let Some(file) = self.layered()? {
-            return self.change_layered(stability, |slots| file.write(slots, offset, data));
-        }
-        let _writing = self.buffered_write(offset..offset + data.len() as u64);
-        self.write_with(fd, stability, |flags| {
-            self.write_all(fd, offset, data, flags)
-        })
+        self.write_by(WritePath::Blocking, offset, data, stability)
     }
 
     fn append(&self, data: &[u8], stability: Stability) -> Result<u64> {
-        self.for_writing()?;
+        self.for_writing(WritePath::Append)?;
         let size = self.size()?;
         self.checked_range(Range {
             offset: size,
@@ -314,20 +309,19 @@ impl BackendFile for PosixFile {
     }
 
     fn flush(&self) -> Result<()> {
-        let failed = |e| self.node.error("fsync", e);
-        if self.kind == FileKind::File && (self.node.readable || self.node.writable) {
-            let synced = fs::fsync(&self.node.fd).inspect_err(|e| self.note_failed_sync(*e));
-            synced.map_err(failed)?;
-        } else {
-            self.shared.sync_node(&self.node, Stability::Stable)?;
-        }
-        self.layered()?
-            .map_or(Ok(()), |file| file.sync().map_err(failed))
+        self.sync_all()
     }
 
     fn set_len(&self, size: u64) -> Result<()> {
-        let fd = self.for_resizing()?;
+        let fd = self.for_resizing(WritePath::Size)?;
         self.truncate(fd.as_fd(), size)
+    }
+
+    fn sync_failures(&self) -> crate::SyncFailures {
+        self.sync_errors
+            .get()
+            .map(|it| it.failures())
+            .unwrap_or_default()
     }
 
     fn finish(&self) -> Result<()> {
@@ -340,7 +334,8 @@ impl BackendFile for PosixFile {
         // The kernel asks the file system at the close of each descriptor, not of the last one
         // only.
         let copy = self.node.fd.try_clone();
-        self.close(copy.map_err(|e| self.node.io_error("dup", e))?)
+        let copy = copy.map_err(|e| self.node.io_error("dup", e))?;
+        self.syncs().sync(&self.node.path, || self.close(copy))
     }
 
     fn allocate(&self, bytes: u64) -> Result<()> {
@@ -356,7 +351,7 @@ impl BackendFile for PosixFile {
     }
 
     fn overwrite(&self, with: &Overwrite, stability: Stability) -> Result<()> {
-        let fd = self.for_resizing()?;
+        let fd = self.for_resizing(WritePath::Size)?;
         if with.allocation > 0 {
             // What cannot be had must not cost the old data.
             self.check_room(with.allocation, &self.node.statx()?, 0)?;

@@ -7,6 +7,7 @@
 
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustix::fs::{self, AtFlags, Mode, OFlags, StatxFlags};
@@ -15,6 +16,7 @@ use rustix::io::Errno;
 use super::errno::error;
 use super::marker;
 use super::resolve::open_beneath;
+use super::sync_errors::SyncErrors;
 use crate::name::MARKER;
 use crate::{BackendError, Result, StorageProbe};
 
@@ -27,6 +29,7 @@ pub(super) struct NodeFile {
     node: u64,
     kept: Option<OwnedFd>,
     syncs: AtomicU64,
+    errors: Arc<SyncErrors>,
 }
 
 /// Opens a file of the server's own in the root, and creates it if it is missing.
@@ -64,6 +67,7 @@ impl NodeFile {
             node,
             kept: keep.then(|| open_of_node(root, node).ok()).flatten(),
             syncs: AtomicU64::new(0),
+            errors: Arc::default(),
         }
     }
 
@@ -89,19 +93,22 @@ impl NodeFile {
     /// something to sync.
     pub(super) fn sync(&self, root: &OwnedFd) -> Result<()> {
         let size = self.syncs.fetch_add(1, Ordering::Relaxed) % SIZES + 1;
-        self.with(root, |file| {
-            fs::ftruncate(file, size)?;
-            fs::fsync(file)
+        self.errors.sync(MARKER, || {
+            self.with(root, |file| {
+                fs::ftruncate(file, size)?;
+                fs::fsync(file)
+            })
         })
     }
 
     /// Writes to the storage, past every cache. Does not return while the storage hangs.
     pub(super) fn probe(&self, root: &OwnedFd) -> StorageProbe {
+        let running = self.errors.begin();
         let written = self.with(root, |file| {
             rustix::io::pwrite(file, b"\n", 0)?;
             fs::fsync(file)
         });
-        match written {
+        match running.end(written) {
             Ok(()) => StorageProbe::Answers,
             Err(BackendError::Io { .. }) if self.kept.is_some() => StorageProbe::DescriptorsLost,
             Err(_) => StorageProbe::Unknown,

@@ -23,7 +23,7 @@ use crate::piecewise::copy_through;
 use crate::xname::STREAM_BYTES_MAX;
 use crate::{
     BackendError, BackendFile, DirEntry, Ea, FileKey, FileKind, Metadata, OpenHow, Overwrite,
-    Range, Result, Security, SetBasic, Stability, StreamInfo, Want,
+    Range, Result, Security, SetBasic, Stability, StreamInfo, Want, WritePath,
 };
 
 /// The attribute that holds an open stream at the moment.
@@ -90,6 +90,9 @@ pub(super) struct StreamFile {
     xattr: Arc<Mutex<String>>,
     path: String,
     want: Want,
+    /// The file of a large stream stays open from its first change: a descriptor that is opened
+    /// later may not learn of a failed write-back.
+    changed: Mutex<Option<Arc<PosixFile>>>,
 }
 
 impl StreamFile {
@@ -141,6 +144,7 @@ impl StreamFile {
                 xattr,
                 path,
                 want,
+                changed: Mutex::default(),
             },
             action,
         ))
@@ -164,7 +168,7 @@ impl StreamFile {
     }
 
     /// The file with the data, if they are not.
-    fn large(&self, to_change: bool) -> Result<PosixFile> {
+    fn large(&self, to_change: bool) -> Result<Arc<PosixFile>> {
         let fd = self
             .base
             .node
@@ -172,7 +176,17 @@ impl StreamFile {
             .ok_or_else(|| self.missing())?;
         let node = self.shared.node(fd, &self.path, true, to_change);
         let stat = node.statx()?;
-        Ok(PosixFile::new(self.shared.clone(), node, &stat))
+        let mut file = PosixFile::new(self.shared.clone(), node, &stat);
+        let kept = self.changed.lock().clone();
+        if let Some(kept) = kept.filter(|kept| kept.key() == file.key()) {
+            return Ok(kept);
+        }
+        file.sync_errors = Arc::clone(self.base.syncs()).into();
+        let file = Arc::new(file);
+        if to_change {
+            let _replaced = self.changed.lock().replace(Arc::clone(&file));
+        }
+        Ok(file)
     }
 
     fn size(&self) -> Result<u64> {
@@ -189,14 +203,23 @@ impl StreamFile {
         small: impl FnOnce(&mut Vec<u8>) -> Result<T>,
         large: impl FnOnce(&PosixFile) -> Result<T>,
     ) -> Result<T> {
+        WritePath::Stream.trace();
+        let before = self.sync_failures();
         let held = self.shared.hold(&self.base.node)?;
         let done = match self.change_small(small)? {
             Some(done) => done,
-            None => large(&self.large(true)?)?,
+            None => {
+                let file = self.large(true)?;
+                let done = large(&file)?;
+                // Some file systems show a change to other nodes only after a close.
+                file.finish()?;
+                done
+            }
         };
         drop(held);
         if stability == Stability::Stable {
             self.flush()?;
+            self.sync_failures().check_since(before, &self.path)?;
         }
         Ok(done)
     }
@@ -311,6 +334,10 @@ impl BackendFile for StreamFile {
             large => large?.flush()?,
         }
         self.base.flush()
+    }
+
+    fn sync_failures(&self) -> crate::SyncFailures {
+        self.base.sync_failures()
     }
 
     fn set_len(&self, size: u64) -> Result<()> {

@@ -203,6 +203,7 @@ async fn serve_incarnation(
         storage.clone(),
     );
     storage.admission.attach(&server);
+    server.set_peers(records.clone());
     server.secure_pipes(rpc.security(config, store));
     server.map_endpoints(Arc::clone(&rpc.endpoints));
     server.note_changes(Arc::new(rpc.audit.clone()));

@@ -313,6 +313,10 @@ impl BackendFile for InPlaceStream {
         0
     }
 
+    fn sync_failures(&self) -> smb_backend::SyncFailures {
+        self.converted.get().unwrap_or(&self.base).sync_failures()
+    }
+
     fn finish(&self) -> Result<()> {
         self.converted
             .get()

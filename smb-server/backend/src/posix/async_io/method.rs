@@ -82,6 +82,11 @@ impl FileSystem {
         matches!(self.kind, Kind::CephFuse | Kind::OtherFuse)
     }
 
+    /// Tells whether the kernel reports each failed write-back to every descriptor of a file.
+    pub(in crate::posix) fn has_page_cache_errors(&self, device: (u32, u32)) -> bool {
+        matches!(self.kind, Kind::Cached | Kind::Ceph) && self.has(device)
+    }
+
     /// CephFS counts them up, and GlusterFS derives them from a UUID.
     pub(in crate::posix) const fn reuses_inode_numbers(&self) -> bool {
         !matches!(self.kind, Kind::Ceph | Kind::CephFuse | Kind::Gluster)

@@ -22,6 +22,7 @@ use super::errno::error;
 use super::file::PosixFile;
 use crate::{
     AsyncIo, BackendFile as _, Completion, OnCompletion, PreparedTransfer, Stability, Transfer,
+    WritePath,
 };
 pub use fuse_limits::FuseLimits;
 pub(super) use method::FileSystem;
@@ -58,14 +59,6 @@ impl PosixFile {
         (self.has_async_io()).then(|| Writing::begin(self.key(), bytes, false))
     }
 
-    /// A sync of the file's own descriptor has failed. It may have taken the error of a write that
-    /// waits for another sync.
-    pub(super) fn note_failed_sync(&self, errno: Errno) {
-        if let Some(sync) = self.async_state.get().and_then(|state| state.sync.get()) {
-            sync.note_failure(errno);
-        }
-    }
-
     fn state(&self) -> &AsyncState {
         self.async_state.get_or_init(Box::default)
     }
@@ -91,6 +84,7 @@ impl PosixFile {
         }
         let announce = || {
             let _opening = state.opening.lock();
+            self.monitor_errors();
             state.is_writable.get().is_some()
                 || (self
                     .node
@@ -134,7 +128,14 @@ impl AsyncIo for PosixFile {
         let way = match (self.method(transfer), state.direct.get()) {
             (Some((context, Method::Direct)), Some(fd)) => Way::Direct(context, fd.as_fd()),
             (Some((context, Method::SharedSync)), _) => {
-                let new = || SharedSync::new(context, Arc::clone(&self.node.fd));
+                let new = || {
+                    SharedSync::new(
+                        context,
+                        Arc::clone(&self.node.fd),
+                        Arc::clone(self.syncs()),
+                        &self.node.path,
+                    )
+                };
                 Way::SharedSync(state.sync.get_or_init(new).announce())
             }
             _ => Way::None,
@@ -171,17 +172,15 @@ impl PreparedTransfer for Prepared<'_> {
         match self.way {
             Way::Direct(context, fd) => context.submit(fd, file.request(transfer, data, done)),
             Way::SharedSync(announced) => {
-                if let Err(error) = file.write_at(transfer.range.offset, data, Stability::Cached) {
+                if let Err(error) = file.write_by(
+                    WritePath::SharedSync,
+                    transfer.range.offset,
+                    data,
+                    Stability::Cached,
+                ) {
                     return done(Completion::Failed(error));
                 }
-                let path = file.node.path.clone();
-                announced.written(Box::new(move |result| {
-                    done(match result {
-                        Ok(()) => Completion::Written,
-                        Err(Errno::CANCELED) => Completion::Declined,
-                        Err(errno) => failed("fdatasync", &path, errno),
-                    });
-                }));
+                announced.written(done);
             }
             Way::None => done(Completion::Declined),
         }
@@ -197,23 +196,31 @@ impl PosixFile {
         );
         let length = usize::try_from(transfer.range.length).unwrap_or(usize::MAX);
         let (operation, buffer) = match transfer.write {
-            Some(_) => (Operation::Write, Buffer::with(data)),
+            Some(_) => {
+                WritePath::Direct.trace();
+                (Operation::Write, Buffer::with(data))
+            }
             None => (Operation::Read, Buffer::for_reading(length)),
         };
         let writing = (transfer.write).map(|_| Writing::begin(self.key(), offset..end, true));
         let (path, is_refused) = (self.node.path.clone(), Arc::clone(&self.state().is_refused));
+        // XFS and ext4 write through the cache if they cannot drop its pages. The sync of another
+        // direct write can then take the error.
+        let start = (transfer.write == Some(Stability::Stable))
+            .then(|| (Arc::clone(self.syncs()), self.syncs().start()));
         let finish = move |result, buffer: Buffer| {
             drop(writing);
+            let lost = start.and_then(|(syncs, start)| syncs.check_since(start, &path).err());
             done(match (result, operation) {
                 (Ok(count), _) if count != length => Completion::Declined,
                 (Ok(_), Operation::Read) => Completion::Read(buffer.into_data()),
-                (Ok(_), _) => Completion::Written,
+                (Ok(_), _) => lost.map_or(Completion::Written, Completion::Failed),
                 (Err(Errno::AGAIN | Errno::INTR | Errno::NOMEM), _) => Completion::Declined,
                 (Err(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOSYS), _) => {
                     is_refused.store(true, Relaxed);
                     Completion::Declined
                 }
-                (Err(errno), _) => failed("io_submit", &path, errno),
+                (Err(errno), _) => Completion::Failed(failed("io_submit", &path, errno)),
             });
         };
         Request {
@@ -226,12 +233,12 @@ impl PosixFile {
     }
 }
 
-fn failed(call: &'static str, path: &str, errno: Errno) -> Completion {
+fn failed(call: &'static str, path: &str, errno: Errno) -> crate::BackendError {
     // As `Node::error`: an open file has no name to miss.
     let errno = if errno == Errno::NOENT {
         Errno::STALE
     } else {
         errno
     };
-    Completion::Failed(error(call, path, errno))
+    error(call, path, errno)
 }

@@ -7,16 +7,21 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rustix::io::{Errno, Result};
+use rustix::io::Errno;
 
+use super::super::sync_errors::{Running, SyncErrors};
+use super::failed;
 use super::kernel::{Buffer, Context, Operation, Request};
+use crate::{Completion, OnCompletion, SyncFailures};
 
-/// Gets the result of the sync. ECANCELED: the kernel has not taken it.
-type Synced = Box<dyn FnOnce(Result<()>) + Send>;
+/// Writes that are in the cache, each with the file's failures at its announcement.
+type Batch = Vec<(SyncFailures, OnCompletion)>;
 
 pub(super) struct SharedSync {
     context: &'static Context,
     fd: Arc<OwnedFd>,
+    errors: Arc<SyncErrors>,
+    path: Arc<str>,
     state: Mutex<State>,
 }
 
@@ -24,40 +29,39 @@ pub(super) struct SharedSync {
 struct State {
     /// Writes that are announced, and not in the cache yet.
     announced: usize,
-    /// Writes that are in the cache, each with the count of failures at its announcement.
-    written: Vec<(u64, Synced)>,
+    written: Batch,
     is_syncing: bool,
-    /// The kernel reports a lost write once, to whichever sync comes next. So a failure counts for
-    /// every write that was announced by then.
-    failures: u64,
-    last_error: Option<Errno>,
 }
 
 /// A write that the next sync waits for.
 pub(super) struct Announced {
     sync: Arc<SharedSync>,
-    failures: u64,
+    failures: SyncFailures,
 }
 
 impl SharedSync {
-    pub(super) fn new(context: &'static Context, fd: Arc<OwnedFd>) -> Arc<Self> {
+    pub(super) fn new(
+        context: &'static Context,
+        fd: Arc<OwnedFd>,
+        errors: Arc<SyncErrors>,
+        path: &str,
+    ) -> Arc<Self> {
         let state = Mutex::default();
-        Arc::new(Self { context, fd, state })
+        Arc::new(Self {
+            context,
+            fd,
+            errors,
+            path: path.into(),
+            state,
+        })
     }
 
     pub(super) fn announce(self: &Arc<Self>) -> Announced {
-        let mut state = self.state.lock();
-        state.announced += 1;
+        self.state.lock().announced += 1;
         Announced {
             sync: Arc::clone(self),
-            failures: state.failures,
+            failures: self.errors.failures(),
         }
-    }
-
-    /// Notes that a sync of the descriptor has failed.
-    pub(super) fn note_failure(&self, errno: Errno) {
-        let mut state = self.state.lock();
-        (state.failures, state.last_error) = (state.failures + 1, Some(errno));
     }
 
     fn start_if_due(self: &Arc<Self>) {
@@ -68,39 +72,49 @@ impl SharedSync {
         state.is_syncing = true;
         let (batch, own) = (std::mem::take(&mut state.written), Arc::clone(self));
         drop(state);
+        let running = self.errors.begin();
         let request = Request {
             operation: Operation::SyncData,
             offset: 0,
             is_stable: false,
             buffer: Buffer::default(),
-            done: Box::new(move |result, _| own.finish(batch, result.map(drop))),
+            done: Box::new(move |result, _| own.finish(running, batch, result.map(drop))),
         };
         if let Err((_, refused)) = self.context.try_submit(self.fd.as_fd(), request) {
             (refused.done)(Err(Errno::CANCELED), refused.buffer);
         }
     }
 
-    fn finish(self: Arc<Self>, batch: Vec<(u64, Synced)>, result: Result<()>) {
-        if let Some(errno) = result.err().filter(|errno| *errno != Errno::CANCELED) {
-            self.note_failure(errno);
-        }
-        let (failures, last_error) = {
-            let mut state = self.state.lock();
-            state.is_syncing = false;
-            (state.failures, state.last_error)
+    /// ECANCELED: the kernel has not taken the sync.
+    fn finish(self: Arc<Self>, running: Running, batch: Batch, result: Result<(), Errno>) {
+        let (errors, path) = (Arc::clone(&self.errors), Arc::clone(&self.path));
+        let is_synced = match result {
+            Err(Errno::CANCELED) => {
+                drop(running);
+                false
+            }
+            _ => (running.end(result.map_err(|errno| failed("fdatasync", &path, errno)))).is_ok(),
         };
-        self.start_if_due();
-        // While a write waits, its file is open: this thread never closes the descriptor.
-        drop(self);
-        for (seen, synced) in batch {
-            synced(last_error.filter(|_| seen != failures).map_or(result, Err));
-        }
+        // The batch must not wait for the next sync, so that one starts afterwards.
+        errors.after_running(Box::new(move |failures| {
+            self.state.lock().is_syncing = false;
+            self.start_if_due();
+            // While a write waits, its file is open: this thread never closes the descriptor.
+            drop(self);
+            for (before, done) in batch {
+                done(match failures.check_since(before, &path) {
+                    Err(error) => Completion::Failed(error),
+                    Ok(()) if is_synced => Completion::Written,
+                    Ok(()) => Completion::Declined,
+                });
+            }
+        }));
     }
 }
 
 impl Announced {
     /// The data are in the cache.
-    pub(super) fn written(self, synced: Synced) {
+    pub(super) fn written(self, synced: OnCompletion) {
         self.sync.state.lock().written.push((self.failures, synced));
     }
 }
@@ -116,16 +130,30 @@ impl Drop for Announced {
 mod tests {
     use std::sync::mpsc;
 
+    use smb_types::NtStatus;
+
     use super::*;
 
     fn of_new_file() -> Arc<SharedSync> {
         let fd = OwnedFd::from(tempfile::tempfile().unwrap());
-        SharedSync::new(Context::shared().unwrap(), Arc::new(fd))
+        SharedSync::new(
+            Context::shared().unwrap(),
+            Arc::new(fd),
+            Arc::default(),
+            "f",
+        )
     }
 
-    fn written(write: Announced) -> mpsc::Receiver<Result<()>> {
+    fn written(write: Announced) -> mpsc::Receiver<Result<(), NtStatus>> {
         let (tell, told) = mpsc::channel();
-        write.written(Box::new(move |result| tell.send(result).unwrap()));
+        write.written(Box::new(move |completion| {
+            let result = match completion {
+                Completion::Written => Ok(()),
+                Completion::Failed(error) => Err(error.status()),
+                other => panic!("{other:?}"),
+            };
+            tell.send(result).unwrap();
+        }));
         told
     }
 
@@ -143,9 +171,10 @@ mod tests {
     fn a_failure_that_another_sync_has_taken_fails_the_writes_before_it() {
         let sync = of_new_file();
         let early = sync.announce();
-        sync.note_failure(Errno::NOSPC);
+        let full = || Err::<(), _>(failed("fsync", "f", Errno::NOSPC));
+        assert!(sync.errors.sync("f", full).is_err());
         let late = sync.announce();
         let results = [written(early), written(late)].map(|told| told.recv().unwrap());
-        assert_eq!(results, [Err(Errno::NOSPC), Ok(())]);
+        assert_eq!(results, [Err(NtStatus::DISK_FULL), Ok(())]);
     }
 }

@@ -7,7 +7,7 @@ use rustix::io::Errno;
 
 use super::super::snapshot::LayeredFile;
 use super::{PosixFile, timespec};
-use crate::{BackendFile as _, FileKind, Result, Stability};
+use crate::{BackendFile as _, FileKind, Result, Stability, WritePath};
 
 impl PosixFile {
     /// None: the file holds all its data itself, as any file of a share does.
@@ -28,9 +28,13 @@ impl PosixFile {
         stability: Stability,
         change: impl FnOnce(BorrowedFd<'_>) -> Result<T, Errno>,
     ) -> Result<T> {
-        let slots = self.for_resizing()?;
+        let slots = self.for_resizing(WritePath::Layer)?;
+        let before = self.sync_failures();
         let held = self.shared.hold(&self.node)?;
-        let done = change(slots.as_fd()).map_err(|e| self.node.error("writing a layer", e))?;
+        // A change that takes a new slot syncs it.
+        let running = self.syncs().begin();
+        let done = running
+            .end(change(slots.as_fd()).map_err(|e| self.node.error("writing a layer", e)))?;
         drop(held);
         // Some changes are in the block map alone.
         self.set_times(&Timestamps {
@@ -42,6 +46,7 @@ impl PosixFile {
         })?;
         if stability == Stability::Stable {
             self.flush()?;
+            self.sync_failures().check_since(before, &self.node.path)?;
         }
         Ok(done)
     }

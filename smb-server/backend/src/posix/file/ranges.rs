@@ -8,7 +8,7 @@ use rustix::io::{Errno, ReadWriteFlags};
 use super::super::errno::error;
 use super::{Descriptor, OFFSET_MAX, PosixFile};
 use crate::piecewise::{copy_through, write_zeros};
-use crate::{BackendFile, Range, Result, Stability};
+use crate::{BackendFile, Range, Result, Stability, WritePath};
 
 impl PosixFile {
     /// Makes a range read as zeros, and gives its room back where the file system can.
@@ -26,7 +26,7 @@ impl PosixFile {
     }
 
     fn zero(&self, range: Range, how: FallocateFlags) -> Result<()> {
-        let fd = self.for_writing()?;
+        let fd = self.for_writing(WritePath::Zero)?;
         let end = self.checked_range(range)?.min(self.size()?);
         if end <= range.offset {
             return Ok(());
@@ -112,7 +112,7 @@ impl PosixFile {
         if self.layered()?.or(other.layered()?).is_some() {
             return copy_through(self, offset, source, source_offset, length);
         }
-        let (to, from) = (self.for_writing()?, other.for_reading()?);
+        let (to, from) = (self.for_writing(WritePath::Copy)?, other.for_reading()?);
         // The kernel would read it in small pieces, and across its end.
         let cache = other.node.home.page_cache;
         if cache.is_ceph_fuse() || !cache.is_sure_up_to(from, source_offset.saturating_add(length))

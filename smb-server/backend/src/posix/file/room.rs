@@ -7,7 +7,7 @@ use rustix::fs::{self, FallocateFlags, Statx, Timespec, Timestamps};
 use rustix::io::Errno;
 
 use super::{OFFSET_MAX, PosixFile, timespec};
-use crate::{BackendError, Range, Result};
+use crate::{BackendError, Range, Result, WritePath};
 
 /// What `stx_blocks` counts.
 const BLOCK_BYTES: u64 = 512;
@@ -17,7 +17,7 @@ impl PosixFile {
     // MS-FSA 2.1.5.15.1
     // Room is no data: the file has changed, but was not written.
     pub(super) fn reserve_or_cut(&self, bytes: u64) -> Result<()> {
-        let fd = self.for_resizing()?;
+        let fd = self.for_resizing(WritePath::Size)?;
         let before = self.node.statx()?;
         if bytes < self.node.size_of(&before)? {
             return self.truncate(fd.as_fd(), bytes);
@@ -81,7 +81,7 @@ impl PosixFile {
         if range.length == 0 || self.layered()?.is_some() {
             return Ok(());
         }
-        let (fd, now) = (self.for_resizing()?, self.node.statx()?);
+        let (fd, now) = (self.for_resizing(WritePath::Size)?, self.node.statx()?);
         // What the file has beyond its data may be reserved for this range already.
         let before = range.offset.min(now.stx_size);
         self.check_room(before + range.length, &now, before)?;
@@ -96,7 +96,7 @@ impl PosixFile {
 
     /// Gives back the blocks behind the last one that has data.
     pub(super) fn free_beyond_end(&self) -> Result<()> {
-        let fd = self.for_resizing()?;
+        let fd = self.for_resizing(WritePath::Size)?;
         let now = self.node.statx()?;
         let used = now
             .stx_size

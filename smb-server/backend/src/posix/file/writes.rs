@@ -2,13 +2,15 @@
 
 use std::io::IoSlice;
 use std::os::fd::{AsFd as _, BorrowedFd};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use rustix::fs::{self, AtFlags, OFlags, SeekFrom, StatxFlags};
 use rustix::io::{self, Errno, ReadWriteFlags};
 
+use super::super::sync_errors::SyncErrors;
 use super::PosixFile;
-use crate::{BackendError, Range, Result, Stability};
+use crate::{BackendError, FileKind, Range, Result, Stability, WritePath};
 
 /// To `pwritev2` the place where the descriptor stands.
 const HERE: u64 = u64::MAX;
@@ -28,6 +30,55 @@ impl PosixFile {
         Ok(())
     }
 
+    /// Every sync of this file goes through the result.
+    pub(in crate::posix) fn syncs(&self) -> &Arc<SyncErrors> {
+        self.sync_errors.get_or_init(Arc::default)
+    }
+
+    /// Lets concurrent stable writes learn of errors without waiting for each other, if possible.
+    pub(in crate::posix) fn monitor_errors(&self) {
+        if self.shared.file_system.has_page_cache_errors(self.device)
+            && !self.is_leased.load(Relaxed)
+        {
+            (self.syncs()).monitor_with(|| self.node.reopen(OFlags::RDONLY).ok());
+        }
+    }
+
+    /// Puts data and metadata on stable storage.
+    pub(super) fn sync_all(&self) -> Result<()> {
+        let (layered, failed) = (self.layered()?, |e| self.node.error("fsync", e));
+        self.syncs().sync(&self.node.path, || {
+            if self.kind == FileKind::File && (self.node.readable || self.node.writable) {
+                fs::fsync(&self.node.fd).map_err(failed)?;
+            } else {
+                self.shared.sync_node(&self.node, Stability::Stable)?;
+            }
+            layered.map_or(Ok(()), |file| file.sync().map_err(failed))
+        })
+    }
+
+    /// Writes at an offset.
+    pub(in crate::posix) fn write_by(
+        &self,
+        path: WritePath,
+        offset: u64,
+        data: &[u8],
+        stability: Stability,
+    ) -> Result<()> {
+        let fd = self.for_writing(path)?;
+        self.check_written(Range {
+            offset,
+            length: data.len() as u64,
+        })?;
+        if let Some(file) = self.layered()? {
+            return self.change_layered(stability, |slots| file.write(slots, offset, data));
+        }
+        let _writing = self.buffered_write(offset..offset + data.len() as u64);
+        self.write_with(fd, stability, |flags| {
+            self.write_all(fd, offset, data, flags)
+        })
+    }
+
     /// Calls `write` with the flags for a stability, and syncs where no flag does that.
     pub(super) fn write_with(
         &self,
@@ -38,20 +89,26 @@ impl PosixFile {
         if stability == Stability::Cached {
             return write(ReadWriteFlags::empty());
         }
+        let (syncs, path) = (self.syncs(), &self.node.path);
+        if syncs.is_syncing() {
+            self.monitor_errors();
+        }
+        let start = syncs.start();
         if !self.shared.file_system.ignores_stable_flag() {
-            match write(ReadWriteFlags::DSYNC) {
+            match syncs.sync_since(start, path, || write(ReadWriteFlags::DSYNC)) {
                 Err(BackendError::NotSupported { .. }) => {}
                 done => return done,
             }
         }
         write(ReadWriteFlags::empty())?;
-        let synced = fs::fdatasync(fd).inspect_err(|e| self.note_failed_sync(*e));
-        synced.map_err(|e| self.node.error("fdatasync", e))
+        syncs.sync_since(start, path, || {
+            fs::fdatasync(fd).map_err(|e| self.node.error("fdatasync", e))
+        })
     }
 
     /// Appends, and tells at which offset.
     pub(super) fn write_at_end(&self, data: &[u8], stability: Stability) -> Result<u64> {
-        let own = self.for_writing()?;
+        let own = self.for_writing(WritePath::Append)?;
         let _held = self.shared.hold(&self.node)?;
         // FUSE appends at the size that the kernel has cached, so that is renewed under the lock.
         let fresh = AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC;
@@ -77,7 +134,7 @@ impl PosixFile {
             self.write_on(fd.as_fd(), data, flags)
         })?;
         let end = fs::seek(&fd, SeekFrom::Current(0)).map_err(|e| self.node.error("lseek", e))?;
-        self.close(fd)?;
+        self.syncs().sync(&self.node.path, || self.close(fd))?;
         Ok(end.saturating_sub(data.len() as u64))
     }
 

@@ -285,6 +285,10 @@ impl BackendFile for OverlayFile {
             .map_or(Ok(()), |_| self.writable()?.flush())
     }
 
+    fn sync_failures(&self) -> crate::SyncFailures {
+        self.copy.get().unwrap_or(&self.first).sync_failures()
+    }
+
     fn finish(&self) -> Result<()> {
         self.in_layer()?.map_or(Ok(()), BackendFile::finish)
     }

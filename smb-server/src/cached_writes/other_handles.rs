@@ -1,0 +1,118 @@
+//! Syncs what the other handles of a file have written, at this node and at the others.
+//!
+//! Each handle is synced through its own file descriptor, because only that descriptor is sure to
+//! report the loss of its writes.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use persistence_model::{FileKey, NodeId, Open as Record, OpenId, State};
+use smb_types::{AccessMask, CreateOptions, NtStatus};
+use tokio::{sync::oneshot, time::sleep};
+
+use super::{report_when_quiet, sync_now};
+use crate::{
+    blocking::waiting,
+    executor,
+    peers::{self, Reply, Request},
+    state::{Open, Server},
+    store::StoreExt as _,
+};
+
+const WRITES: AccessMask = AccessMask::WRITE_DATA.union(AccessMask::APPEND_DATA);
+/// Longest wait for another node. The client is then told to try again.
+const ANSWER_MAX: Duration = Duration::from_secs(50);
+/// Pause before a request is repeated, and between two checks whether it is still needed.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Syncs the cached writes of all handles of an open's file, except those of the open itself.
+///
+/// # Errors
+/// The status of a failed sync; FILE_NOT_AVAILABLE if a live node does not answer.
+pub(crate) async fn sync_other_handles(server: &Arc<Server>, own: &Open) -> Result<(), NtStatus> {
+    let nodes: BTreeSet<NodeId> = server.store.with_state(|state| {
+        let others = writers(state, own.file).filter(|(_, open)| *open != own.open_id);
+        others.map(|(node, _)| node).collect()
+    });
+    let sync = |node| async move {
+        if node != server.store.node() {
+            return sync_at(server, node, own.file).await;
+        }
+        let mut opens = unsynced_here(server, own.file);
+        opens.retain(|open| open.open_id != own.open_id);
+        sync_all(&opens).await?;
+        opens.iter().for_each(|it| report_when_quiet(server, it));
+        Ok(())
+    };
+    let results = join_all(nodes.into_iter().map(sync)).await;
+    results.into_iter().collect()
+}
+
+/// Syncs the cached writes of this node's handles of a file, for a FLUSH at another node.
+pub(crate) async fn sync_for_peer(server: &Server, file: FileKey) -> Result<(), NtStatus> {
+    sync_all(&unsynced_here(server, file)).await
+}
+
+/// The connected handles of a file whose writes are acknowledged from a cache.
+fn writers(state: &State, file: FileKey) -> impl Iterator<Item = (NodeId, OpenId)> {
+    let caches = |open: &&Record| {
+        open.granted_access.intersects(WRITES)
+            && !open.is_directory
+            && !open.is_persistent()
+            && !open.create_options.contains(CreateOptions::WRITE_THROUGH)
+    };
+    let ids = state.file(&file).into_iter().flat_map(|file| &file.opens);
+    let records = ids.filter_map(|id| state.open(*id)).filter(caches);
+    records.filter_map(|open| Some((open.owner?.node, open.id)))
+}
+
+fn unsynced_here(server: &Server, file: FileKey) -> Vec<Arc<Open>> {
+    let all: Vec<_> = (server.store).with_state(|state| writers(state, file).collect());
+    let opens = all.into_iter().filter_map(|(_, id)| server.open(id));
+    opens.filter(|it| !it.unsynced.lock().is_empty()).collect()
+}
+
+async fn sync_all(opens: &[Arc<Open>]) -> Result<(), NtStatus> {
+    let sync = |open: &Arc<Open>| {
+        let ((sender, result), open) = (oneshot::channel(), Arc::clone(open));
+        executor::spawn(async move {
+            if let (Some(io), Ok(file)) = (&open.tree.share.io, open.file_with(WRITES)) {
+                let _slot = io.slot().await;
+                // The client may have gone.
+                _ = sender.send(waiting(|| sync_now(&open, file)));
+            }
+        });
+        result
+    };
+    let results = join_all(opens.iter().map(sync)).await;
+    (results.into_iter()).try_for_each(|result| result.unwrap_or(Err(NtStatus::INTERNAL_ERROR)))
+}
+
+/// Returns when a node has synced its handles, or no longer has any.
+async fn sync_at(server: &Server, node: NodeId, file: FileKey) -> Result<(), NtStatus> {
+    let Some(peers) = server.reporter.peers.get() else {
+        return Ok(());
+    };
+    let answer = async {
+        loop {
+            match peers::ask(&**peers, node, &Request::Flush(file), ANSWER_MAX).await {
+                // A node older than 0.5.0 cannot be asked. The caller's own sync has to do.
+                Some(Reply::Done | Reply::Unknown) => return Ok(()),
+                Some(Reply::Failed(status)) => return Err(status),
+                Some(Reply::Changes(_) | Reply::Unwritten(_)) | None => sleep(PAUSE).await,
+            }
+        }
+    };
+    let has_writers = |state: &State| writers(state, file).any(|(at, _)| at == node);
+    let closed = async {
+        while server.store.with_state(has_writers) {
+            sleep(PAUSE).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        result = answer => result,
+        () = closed => Ok(()),
+        () = sleep(ANSWER_MAX) => Err(NtStatus::FILE_NOT_AVAILABLE),
+    }
+}
