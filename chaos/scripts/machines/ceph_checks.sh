@@ -56,6 +56,33 @@ check_late_recovery() {
   await "write at node 2" write_at 2
 }
 
+# A CephFS that is mounted inside a share is read coherently, hides its snapshots, is mounted again, and is fenced.
+check_inner_mount() {
+  local n round session began inner=$MOUNT/share/inner
+  at 1 "mkdir -m 777 $inner $MOUNT/elsewhere"
+  for n in 1 2 3; do
+    at "$n" "echo 'none $inner fuse.ceph ceph.id=holdfast,ceph.client_mountpoint=/elsewhere,_netdev 0 0' >>/etc/fstab && mount $inner"
+  done
+  echo first >"$LAB/data"
+  for n in 1 2 3; do smb "$n" share "put $LAB/data inner/file"; done
+  expect_text OBJECT_NAME_INVALID smb 2 share 'ls inner/.snap/*'
+  # The kernel's cache of ceph-fuse goes stale while two machines have the file open.
+  for n in 2 3; do at "$n" "setsid -f sleep 600 3<>$inner/file </dev/null >/dev/null 2>&1"; done
+  for round in $(seq 10 29); do
+    at 2 "printf v$round | dd of=$inner/file conv=notrunc status=none"
+    expect_text "v$round" smb 3 share 'get inner/file -'
+  done
+  at 3 "pkill -9 -f '^ceph-fuse.*$inner'"
+  await "new mount at node 3" expect_text v29 smb 3 share 'get inner/file -'
+  session=$(at 2 "getfattr --absolute-names --only-values -n ceph.client_id $inner")
+  unplug 2 && power_off 2
+  began=$SECONDS
+  evictions() { for n in 1 3; do node_log "$n"; done | grep 'sessions evicted'; }
+  await "eviction" expect_text "${session#client}" evictions
+  await "write at node 1" smb 1 share "put $LAB/data inner/file"
+  echo "inner mount: written again $((SECONDS - began)) s after a power loss"
+}
+
 # A file keeps its other hard links at the node that has replaced one of them.
 check_hard_links() {
   local node directory links=$MOUNT/share/links

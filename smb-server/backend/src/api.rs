@@ -418,6 +418,11 @@ pub trait BackendFile: Send + Sync + Debug + Any {
     /// Puts data and metadata on disk.
     fn flush(&self) -> Result<()>;
 
+    /// The file's mount, if that is mounted inside the share. Does not block.
+    fn inner_mount(&self) -> Option<&crate::ShareMount> {
+        None
+    }
+
     /// The failed syncs of this open file so far. Does not block.
     fn sync_failures(&self) -> SyncFailures {
         SyncFailures::default()

@@ -56,7 +56,7 @@ pub use posix::{
     is_same_volume, look_for_check, probe_storage_at, recent_name_changes, replace_marker,
     reserved_name_above, set_share_roots, volume_of_marker, wait_for_mount_of, waits_for_program,
 };
-pub use posix::{DirectoryStriping, Rewrite, Striping, stripe_directory};
+pub use posix::{DirectoryStriping, Rewrite, ShareMount, Striping, stripe_directory};
 pub use posix::{FuseLimits, Marker, VisibilityFile, VolumeOwner, VolumeStatus, inspect_volume};
 pub use security::{
     DescriptorStore, PosixEntry, PosixWho, Security, StoredDescriptor, UNFINISHED_MODE, UnixOwner,

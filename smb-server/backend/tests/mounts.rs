@@ -422,3 +422,55 @@ fn concurrent_stable_writes_to_a_full_thin_volume_succeed_only_if_they_are_store
         );
     });
 }
+
+#[test]
+fn a_mount_inside_a_share_is_admitted_once_and_keeps_its_own_rules() {
+    let test = "a_mount_inside_a_share_is_admitted_once_and_keeps_its_own_rules";
+    apart(test, "mount", |work| {
+        sh(
+            "mkdir fuse again refused; mount -t tmpfs none again; mount -t tmpfs none refused; touch f again/f refused/f",
+            work,
+        );
+        fuse::mount_full(&work.join("fuse"));
+        let (share, (sender, asked)) = (share(work, 5), std::sync::mpsc::channel());
+        share.admit_mounts_with(1, move |mount| {
+            let path = mount
+                .mount_point()
+                .file_name()
+                .unwrap()
+                .display()
+                .to_string();
+            sender.send(path.clone()).unwrap();
+            if path == "refused" {
+                return Err(BackendError::AccessDenied { path });
+            }
+            Ok(())
+        });
+        let open = |path| share.open(&p(path), &OpenHow::existing(Want::READ_WRITE));
+        assert!(open("f").unwrap().file.inner_mount().is_none());
+        assert!(matches!(
+            open("refused\\f"),
+            Err(BackendError::AccessDenied { .. })
+        ));
+        // The close of a file on the root's tmpfs reports nothing.
+        let closed = open("fuse\\f").unwrap().file.finish();
+        assert!(
+            matches!(closed, Err(BackendError::OverQuota { .. })),
+            "{closed:?}"
+        );
+        for _ in 0..2 {
+            open("again\\f").unwrap();
+        }
+        assert_eq!(
+            Vec::from_iter(asked.try_iter()),
+            ["refused", "fuse", "again"]
+        );
+        // The new mount usually gets the mount id and the device number of the old one.
+        sh(
+            "umount again; mount -t tmpfs none again; touch again/f",
+            work,
+        );
+        open("again\\f").unwrap();
+        assert_eq!(Vec::from_iter(asked.try_iter()), ["again"]);
+    });
+}

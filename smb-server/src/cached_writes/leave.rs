@@ -79,6 +79,7 @@ fn is_synced_now(open: &Open) -> bool {
     let share = &open.tree.share;
     let file = open.file_with(AccessMask::WRITE_DATA | AccessMask::APPEND_DATA);
     file.is_ok_and(|file| sync_now(open, file).is_ok())
+        && !(open.inner_mount()).is_some_and(smb_backend::ShareMount::has_lost_descriptors)
         && !(share.is_on_shared_storage() && share.probe_storage() == StorageProbe::DescriptorsLost)
 }
 

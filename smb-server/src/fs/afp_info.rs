@@ -146,6 +146,7 @@ impl BackendFile for AfpInfo {
         fn kind() -> FileKind;
         fn flush() -> Result<()>;
         fn sync_failures() -> smb_backend::SyncFailures;
+        fn inner_mount() -> Option<&smb_backend::ShareMount>;
         fn finish() -> Result<()>;
         fn allocate(bytes: u64) -> Result<()>;
         fn free_spare_room() -> Result<()>;

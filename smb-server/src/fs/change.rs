@@ -344,7 +344,7 @@ impl<'a> Change<'a> {
         work: impl FnOnce(&dyn BackendFile, &mut Range) -> Result<R, Refusal>,
     ) -> Result<R, Refusal> {
         let (open, file, server) = (self.open, self.file()?, caller.server());
-        debug_assert!(self.guards[0].is_some(), "a step is entered first");
+        assert!(self.guards[0].is_some(), "a step is entered first");
         let before = self.before_call(&**file, stability);
         let call = || {
             space::before_write(open, &**file, range)?;

@@ -157,7 +157,8 @@ async fn finish(server: &Server, open: &Arc<Open>) -> Result<(), Refusal> {
     let share = &open.tree.share;
     let may_tell = share
         .names()
-        .is_some_and(|names| !names.capabilities().silent_close);
+        .is_some_and(|names| !names.capabilities().silent_close)
+        || open.inner_mount().is_some_and(|mount| !mount.is_local());
     let (true, Some(io)) = (is_written && may_tell, share.io.clone()) else {
         return Ok(());
     };

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use smb_backend::StorageProbe;
+use smb_backend::{ShareMount, StorageProbe};
 use smb_types::NtStatus;
 
 use super::RequestContext;
@@ -30,17 +30,21 @@ pub(super) fn judge(ctx: &RequestContext, refusal: Refusal) -> Refusal {
         return refusal;
     };
     let share = &tree.share;
-    if !may_be_lost.contains(&refusal.status) || !share.is_on_shared_storage() {
+    if !may_be_lost.contains(&refusal.status) {
         return refusal;
     }
     let file_id = *ctx.request.file_id.lock();
     let open = file_id.and_then(|id| session.open(id));
+    let inner = open.as_ref().and_then(|open| open.inner_mount());
+    if inner.map_or(!share.is_on_shared_storage(), ShareMount::is_local) {
+        return refusal;
+    }
     // Lost data must be reported, whatever becomes of the handle.
     let is_lossless = open
         .as_ref()
         .is_none_or(|open| open.unsynced.lock().is_empty());
     let can_reclaim = is_lossless && connection_loss::keeps_handles(session, share.share_id);
-    let is_dead = is_mount_lost(ctx, share)
+    let is_dead = is_mount_lost(ctx, share, inner)
         || (can_reclaim
             && refusal.status == NtStatus::FILE_INVALID
             && open.is_some_and(|open| is_still_there(&ctx.server, &open)));
@@ -52,12 +56,16 @@ pub(super) fn judge(ctx: &RequestContext, refusal: Refusal) -> Refusal {
 }
 
 /// Tells whether all descriptors of a share are dead, and closes the share then.
-fn is_mount_lost(ctx: &RequestContext, share: &Arc<Share>) -> bool {
+fn is_mount_lost(ctx: &RequestContext, share: &Arc<Share>, inner: Option<&ShareMount>) -> bool {
     let server = &ctx.server;
     if !server.is_in_use(share) {
         return true;
     }
-    if waiting(|| share.probe_storage()) != StorageProbe::DescriptorsLost {
+    let is_lost = || match inner {
+        Some(mount) => mount.has_lost_descriptors(),
+        None => share.probe_storage() == StorageProbe::DescriptorsLost,
+    };
+    if !waiting(is_lost) {
         return false;
     }
     // The share's monitor disconnects the other clients; this request is answered first.

@@ -344,6 +344,11 @@ impl Open {
         self.below()
     }
 
+    /// The mount of its file, if that is mounted inside the share.
+    pub(crate) fn inner_mount(&self) -> Option<&smb_backend::ShareMount> {
+        self.below().ok()?.inner_mount()
+    }
+
     /// What every open may see of its file, whatever its rights.
     ///
     /// # Errors

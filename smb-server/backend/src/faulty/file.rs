@@ -93,6 +93,10 @@ impl BackendFile for FaultyFile {
         self.run(Op::Flush, || self.inner.flush())
     }
 
+    fn inner_mount(&self) -> Option<&crate::ShareMount> {
+        self.inner.inner_mount()
+    }
+
     fn sync_failures(&self) -> crate::SyncFailures {
         self.inner.sync_failures()
     }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use parking_lot::Mutex;
 use rustix::fs::Statx;
 
+use super::page_cache::device;
 use crate::Result;
 
 /// A file that has not changed for so long shows the next change in its change time, even if the
@@ -29,11 +30,12 @@ struct Value {
 
 /// Keeps nothing by default.
 #[derive(Debug, Default)]
-pub(super) struct AttributeCache(Option<Mutex<HashMap<Key, Value>>>);
+pub(super) struct AttributeCache(Option<Mutex<HashMap<Key, Value>>>, Option<(u32, u32)>);
 
 impl AttributeCache {
-    pub(super) fn new(is_on: bool) -> Self {
-        Self(is_on.then(Mutex::default))
+    /// Keeps the attributes of the files on one device.
+    pub(super) fn new(device: Option<(u32, u32)>) -> Self {
+        Self(device.map(|_| Mutex::default()), device)
     }
 
     /// An attribute of the file of which statx has just said `stat`.
@@ -43,7 +45,11 @@ impl AttributeCache {
         name: &'static str,
         read: impl FnOnce() -> Result<Option<Vec<u8>>>,
     ) -> Result<Option<Vec<u8>>> {
-        let Some(values) = self.0.as_ref().filter(|_| is_settled(stat)) else {
+        let Some(values) = self
+            .0
+            .as_ref()
+            .filter(|_| self.1 == Some(device(stat)) && is_settled(stat))
+        else {
             return read();
         };
         let key = (stat.stx_dev_major, stat.stx_dev_minor, stat.stx_ino, name);
@@ -98,7 +104,7 @@ mod tests {
     #[test]
     fn a_value_counts_only_for_the_change_time_at_which_it_was_read() {
         let mut stat = fs::statx(fs::CWD, "/", AtFlags::empty(), StatxFlags::ALL).unwrap();
-        let cache = AttributeCache::new(true);
+        let cache = AttributeCache::new(Some(device(&stat)));
         let get = |stat: &Statx, on_disk: u8| {
             let value = cache.get(stat, "user.a", || Ok(Some(vec![on_disk])));
             let mut values = cache.0.as_ref().unwrap().lock();

@@ -16,7 +16,7 @@ use rustix::io::{self, Errno, ReadWriteFlags};
 
 use super::node::{STATX, key_of};
 use super::update_lock;
-use super::{ceph, mounts};
+use super::{mount_rules::Rules, mounts};
 use crate::Capabilities;
 use crate::name::MARKER;
 use crate::xname::{VALUE_BYTES_MAX, XATTR_NAME_BYTES_MAX};
@@ -60,19 +60,6 @@ pub(super) fn probe(root: &OwnedFd) -> Capabilities {
             found
         })
 }
-
-/// FUSE keeps `flock` of a directory to one mount, NFS refuses it; both say that a directory is
-/// synced when nothing was.
-fn is_remote_or_fuse(file_system: &str) -> bool {
-    ["fuse", "nfs"]
-        .iter()
-        .any(|start| file_system.starts_with(start))
-}
-
-/// File systems of this machine's kernel that do not hear of a close.
-const SILENT_CLOSE: [&str; 11] = [
-    "bcachefs", "btrfs", "ext2", "ext3", "ext4", "f2fs", "gfs2", "ocfs2", "tmpfs", "xfs", "zfs",
-];
 
 /// The directory of one probe; it goes with what is in it.
 struct Room<'a> {
@@ -152,10 +139,11 @@ impl<'a> Room<'a> {
             Ok(both) => both,
             Err(errno) => return Err((errno, found)),
         };
-        let is_local = !is_remote_or_fuse(&found.kind);
+        let rules = Rules::of(&found.kind);
         found.writable = true;
-        found.directory_sync = can_sync && (is_local || ceph::is_cephfs(&found.kind));
-        found.directory_locks = is_local && update_lock::can_lock_whole(&self.directory);
+        found.directory_sync = can_sync && rules.directory_sync;
+        found.directory_locks =
+            rules.directory_locks && update_lock::can_lock_whole(&self.directory);
         found.file_locks = update_lock::can_lock_byte(&one);
         found.birth_times = fs::statx(&one, "", AtFlags::EMPTY_PATH, STATX)
             .is_ok_and(|stat| key_of(&stat).generation != 0);
@@ -185,7 +173,7 @@ impl<'a> Room<'a> {
             ReadWriteFlags::DSYNC,
         )
         .is_ok();
-        found.silent_close = SILENT_CLOSE.contains(&found.kind.as_str());
+        found.silent_close = rules.silent_close;
         found.single_times = sets_single_times(&two);
         found.holes = fs::fallocate(
             &one,

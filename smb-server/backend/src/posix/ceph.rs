@@ -57,7 +57,17 @@ impl CephMount {
         Self::of(&marker::open(directory).ok()?)
     }
 
-    fn of(root: &OwnedFd) -> Option<Self> {
+    /// The CephFS mounts below a directory.
+    #[must_use]
+    pub fn inside(directory: &Path) -> Vec<Self> {
+        let below = marker::open(directory)
+            .map(mounts::below)
+            .unwrap_or_default();
+        let ceph = below.iter().filter(|mount| is_cephfs(&mount.kind));
+        ceph.filter_map(|mount| Self::at(&mount.point)).collect()
+    }
+
+    pub(super) fn of(root: &OwnedFd) -> Option<Self> {
         let mount = mounts::of(root).filter(|mount| is_cephfs(&mount.kind))?;
         let text = |name: &str| {
             let value = read_growing(|buffer| fs::fgetxattr(root, name, buffer)).ok()?;

@@ -23,7 +23,7 @@ static DIRECT_WRITERS: AtomicU64 = AtomicU64::new(1);
 impl Node {
     /// Call it before the first direct write of an open.
     pub(super) fn announce_direct_writes(&self) -> crate::Result<()> {
-        if self.home.page_cache.is_ceph_fuse() {
+        if self.mount()?.page_cache.is_ceph_fuse() {
             if self.xattr(MARK)?.is_none() {
                 // Not `set_xattr`, which may change the mode: the file is not held.
                 rustix::fs::fsetxattr(&self.fd, MARK, b"1", rustix::fs::XattrFlags::empty())
@@ -67,8 +67,11 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn descriptor<'a>(&'a self, node: &'a Node) -> Result<BorrowedFd<'a>> {
-        let cache = node.home.page_cache;
+    pub(super) fn descriptor<'a>(
+        &'a self,
+        node: &'a Node,
+        cache: PageCache,
+    ) -> Result<BorrowedFd<'a>> {
         if cache.is_ceph_fuse() && !self.is_uncached() {
             let writers = DIRECT_WRITERS.load(SeqCst);
             if self.checked.load(SeqCst) != writers {

@@ -22,6 +22,7 @@ use smb_types::{FileAttributes, FileTime};
 use super::async_io::AsyncState;
 use super::ceph_cache::Reader;
 use super::node::{Node, kind_of};
+use super::share_mounts::ShareMount;
 use super::shared::{Shared, change_dosattrib};
 use super::snapshot::LayeredFile;
 use super::symlink::{Symlink, is_symlink};
@@ -39,7 +40,7 @@ const OFFSET_MAX: u64 = i64::MAX as u64;
 pub(super) struct PosixFile {
     pub(super) shared: Arc<Shared>,
     pub(super) node: Node,
-    pub(super) device: (u32, u32),
+    pub(super) mount: Arc<ShareMount>,
     pub(super) async_state: OnceLock<Box<AsyncState>>,
     /// Made at the first sync.
     pub(super) sync_errors: OnceLock<Arc<SyncErrors>>,
@@ -51,6 +52,8 @@ pub(super) struct PosixFile {
     unreserved: AtomicU64,
     /// A kernel lease was taken on its descriptor. A second descriptor would break the lease.
     is_leased: AtomicBool,
+    /// No other machine caches writes from before this open.
+    has_recalled: AtomicBool,
     /// In a writable layer: where its data are.
     layered: OnceLock<Option<LayeredFile>>,
 }
@@ -95,10 +98,12 @@ impl PosixFile {
         Ok(done)
     }
 
-    pub(super) fn new(shared: Arc<Shared>, node: Node, stat: &Statx) -> Self {
-        Self {
+    /// Fails if the file's mount is not admitted.
+    pub(super) fn new(shared: Arc<Shared>, node: Node, stat: &Statx) -> Result<Self> {
+        Ok(Self {
             shared,
-            device: (stat.stx_dev_major, stat.stx_dev_minor),
+            mount: Arc::clone(node.mount_at(stat)?),
+            has_recalled: AtomicBool::new(stat.stx_size == 0),
             async_state: OnceLock::new(),
             sync_errors: OnceLock::new(),
             reader: Reader::default(),
@@ -109,7 +114,7 @@ impl PosixFile {
             unreserved: AtomicU64::new(0),
             is_leased: AtomicBool::new(false),
             layered: OnceLock::new(),
-        }
+        })
     }
 
     fn denied(&self) -> BackendError {
@@ -139,7 +144,8 @@ impl PosixFile {
     fn for_reading(&self) -> Result<BorrowedFd<'_>> {
         self.check_file()?;
         if self.node.readable {
-            (self.reader.descriptor(&self.node)).map_err(|e| self.node.error("open", e))
+            (self.reader.descriptor(&self.node, self.mount.page_cache))
+                .map_err(|e| self.node.error("open", e))
         } else {
             Err(self.denied())
         }
@@ -147,7 +153,7 @@ impl PosixFile {
 
     /// Tells whether a read across the end can go wrong. Call it after [`Self::for_reading`].
     fn must_stop_at_end(&self) -> bool {
-        let cache = self.node.home.page_cache;
+        let cache = self.mount.page_cache;
         cache.is_ceph_kernel() || (cache.is_ceph_fuse() && !self.reader.is_uncached())
     }
 
@@ -250,7 +256,7 @@ impl BackendFile for PosixFile {
                 io::pread(fd, &mut buffer[done..], at)
             });
         }
-        let cache = self.node.home.page_cache;
+        let cache = self.mount.page_cache;
         (cache.read_up_to(fd, buffer, offset)).map_err(|e| self.node.error("pread", e))
     }
 
@@ -278,7 +284,7 @@ impl BackendFile for PosixFile {
             return AtHand::Unknown;
         };
         let read = at_hand::read(fd, offset, length, out);
-        if read == AtHand::Unknown {
+        if read == AtHand::Unknown && !self.mount.is_inner() {
             tells.store(false, Relaxed);
         }
         read
@@ -317,6 +323,10 @@ impl BackendFile for PosixFile {
         self.truncate(fd.as_fd(), size)
     }
 
+    fn inner_mount(&self) -> Option<&ShareMount> {
+        self.mount.is_inner().then_some(&self.mount)
+    }
+
     fn sync_failures(&self) -> crate::SyncFailures {
         self.sync_errors
             .get()
@@ -327,7 +337,7 @@ impl BackendFile for PosixFile {
     fn finish(&self) -> Result<()> {
         let has_nothing_to_say = self.kind != FileKind::File
             || !self.node.writable
-            || self.shared.capabilities.silent_close;
+            || (self.shared.capabilities.silent_close && self.mount.rules.silent_close);
         if has_nothing_to_say {
             return Ok(());
         }

@@ -88,7 +88,7 @@ fn open_once(mount: impl AsFd, stored: &[u8]) -> Result<OwnedFd, Errno> {
 impl Shared {
     /// The handle of a file in the form that is stored; None if another node could not open it.
     pub(super) fn kernel_handle(&self, node: &Node, inode: u64) -> Option<Vec<u8>> {
-        if node.home.snapshot.is_some() || !self.file_system.has_portable_handle(inode) {
+        if node.home.snapshot.is_some() || !self.home.mounts.root.rules.has_portable_handle(inode) {
             return None;
         }
         let (handle, mount) = of(&*node.fd, 0).ok()?;
@@ -103,7 +103,7 @@ impl Shared {
 impl PosixBackend {
     pub(super) fn open_handle(&self, by: &ByKernelHandle<'_>) -> Result<Opened> {
         let (shared, path) = (&self.shared, by.was_at.as_str());
-        if !shared.file_system.has_portable_handles() {
+        if shared.home.mounts.root.rules.handles == super::mount_rules::Handles::Private {
             return Err(by.not_supported());
         }
         let fd = open(&*shared.root, by.handle).map_err(|errno| match errno {
@@ -112,7 +112,7 @@ impl PosixBackend {
             Errno::PERM | Errno::NOTSUP | Errno::NOSYS => by.not_supported(),
             errno => error("open_by_handle_at", path, errno),
         })?;
-        let node = shared.node(fd, path, false, false);
+        let node = shared.node(fd, path, false);
         let stat = node.statx()?;
         // Another process keeps a deleted file open.
         if stat.stx_nlink == 0 {
@@ -137,7 +137,7 @@ impl PosixBackend {
             }
             _ => return self.opened(node, &stat, by.was_at),
         };
-        let node = shared.existing_node(node.reopen(flags)?, path, read, write)?;
+        let (node, stat) = shared.existing_node(node.reopen(flags)?, path, read, write)?;
         self.opened(node, &stat, by.was_at)
     }
 }

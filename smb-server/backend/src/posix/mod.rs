@@ -26,6 +26,7 @@ mod leftovers;
 pub(crate) mod mapped_names;
 mod marker;
 mod marker_owner;
+mod mount_rules;
 mod mounts;
 mod name_changes;
 mod names;
@@ -43,6 +44,7 @@ mod replace;
 mod reserved_names;
 mod resolve;
 mod rewrite;
+mod share_mounts;
 mod shared;
 mod snapshot;
 mod sparse_copy;
@@ -106,6 +108,7 @@ pub use node_file::{JournalFlusher, is_out_of_space, probe_storage_at, wait_for_
 pub use observer::{Observed, Observer, OutsideChange, OutsideKind};
 pub use reserved_names::reserved_name_above;
 pub use rewrite::Rewrite;
+pub use share_mounts::ShareMount;
 pub use snapshot::{LAYER_ENTRIES_MAX, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
 pub use striping::{DirectoryStriping, Striping, stripe_directory};
 pub use visibility::VisibilityFile;
@@ -159,7 +162,6 @@ impl PosixBackend {
         let descriptors = Descriptors::probe(&root);
         let attribute_bytes = attribute_bytes(&root, descriptors);
         let mut names = KnownNames::new();
-        names.is_ceph_fuse = CephClient::of(&capabilities.kind) == Some(CephClient::Fuse);
         let streams = OpenStreams::default();
         let holds = UpdateLocks::new();
         let (root, (claim, volume)) = (Arc::new(root), claim.unzip());
@@ -171,10 +173,11 @@ impl PosixBackend {
             condition: Default::default(),
             search: Default::default(),
         };
-        let attributes = AttributeCache::new(ceph::is_cephfs(&capabilities.kind));
-        let page_cache = page_cache::PageCache::below(&root);
+        let mounts = share_mounts::ShareMounts::new(&root);
+        names.mounts = Some(Arc::clone(&mounts));
+        let device = page_cache::device_of(&root);
+        let attributes = AttributeCache::new(device.filter(|_| mounts.root.page_cache.is_ceph()));
         let shared = Shared {
-            file_system: async_io::FileSystem::new(&capabilities.kind, &root),
             root,
             _claim: claim,
             holds,
@@ -188,7 +191,7 @@ impl PosixBackend {
                 attribute_bytes,
                 large,
                 attributes,
-                page_cache,
+                mounts,
                 snapshot: None,
                 layer: None,
             }),
@@ -260,10 +263,7 @@ impl PosixBackend {
         for tries in 0..SPELLING_TRIES {
             match self.open_path(&spelled, OFlags::PATH) {
                 Ok(fd) => {
-                    return Ok((
-                        self.shared.node(fd, spelled.as_str(), false, false),
-                        spelled,
-                    ));
+                    return Ok((self.shared.node(fd, spelled.as_str(), false), spelled));
                 }
                 // A dangling link.
                 Err(Errno::NOENT) if tries > 0 && Attempt(self).has_symlink(&spelled) => break,
@@ -389,7 +389,7 @@ impl Backend for Attempt<'_> {
             return Ok(());
         }
         self.furnish(
-            &PosixFile::new(self.shared.clone(), node, &stat),
+            &PosixFile::new(self.shared.clone(), node, &stat)?,
             &stat,
             with,
         )

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd as _};
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::StatFs;
 
 use super::volumes;
@@ -23,6 +24,7 @@ pub(super) struct Mount {
     pub(super) written_point: Vec<u8>,
     /// The file system's type.
     pub(super) kind: String,
+    pub(super) is_writable: bool,
     /// Of the whole line: another one means another mount, or other options.
     hash: u64,
 }
@@ -45,11 +47,41 @@ pub(super) fn read() -> Vec<Mount> {
 }
 
 /// The mount that a file descriptor is on.
-pub(super) fn of(fd: &OwnedFd) -> Option<Mount> {
-    let info = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", fd.as_raw_fd())).ok()?;
+pub(super) fn of(fd: impl AsFd) -> Option<Mount> {
+    let info =
+        std::fs::read_to_string(format!("/proc/self/fdinfo/{}", fd.as_fd().as_raw_fd())).ok()?;
     let id = info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?;
     let id: u64 = id.trim().parse().ok()?;
     read().into_iter().find(|mount| mount.id == id)
+}
+
+/// The mounts below an open directory. Asks no file system.
+pub(super) fn below(directory: impl AsFd) -> Vec<Mount> {
+    let link = format!("/proc/self/fd/{}", directory.as_fd().as_raw_fd());
+    let Ok(path) = std::fs::read_link(link) else {
+        return Vec::new();
+    };
+    let mut mounts = read();
+    mounts.retain(|mount| mount.point != path && mount.point.starts_with(&path));
+    mounts
+}
+
+/// Notices changes of the table, which the kernel signals as priority data.
+#[derive(Default)]
+pub(super) struct TableWatch(Option<std::fs::File>);
+
+impl TableWatch {
+    /// Tells whether the table may have changed since the last call.
+    pub(super) fn has_changed(&mut self) -> bool {
+        let Some(table) = &self.0 else {
+            self.0 = std::fs::File::open("/proc/self/mountinfo").ok();
+            return true;
+        };
+        poll(
+            &mut [PollFd::new(table, PollFlags::PRI)],
+            Some(&Timespec::default()),
+        ) != Ok(0)
+    }
 }
 
 /// The mount that a path is on, by its spelling alone: asks no file system.
@@ -77,6 +109,7 @@ pub(super) fn parse(line: &[u8]) -> Option<Mount> {
     let id = text(fields.next()?)?.parse().ok()?;
     let device = text(fields.nth(1)?)?;
     let written_point = fields.nth(1)?.to_vec();
+    let is_writable = fields.next()?.starts_with(b"rw");
     // Any number of further fields, and a dash, come before the type.
     let kind = text(fields.skip_while(|field| *field != b"-").nth(1)?)?;
     Some(Mount {
@@ -85,6 +118,7 @@ pub(super) fn parse(line: &[u8]) -> Option<Mount> {
         point: PathBuf::from(OsString::from_vec(unescape(&written_point))),
         written_point,
         kind,
+        is_writable,
         hash: fnv1a(line.iter().copied()),
     })
 }

@@ -56,8 +56,8 @@ pub(super) struct KnownNames {
     trust: Duration,
     trust_changing: Duration,
     peers: Option<Peers>,
-    /// There a name can be missing on disk while it is being replaced.
-    pub(super) is_ceph_fuse: bool,
+    /// On `ceph-fuse`, a name can be missing on disk while it is being replaced.
+    pub(super) mounts: Option<Arc<super::share_mounts::ShareMounts>>,
     /// How often a directory was read.
     #[cfg(test)]
     learned: AtomicUsize,
@@ -214,7 +214,7 @@ impl KnownNames {
             trust,
             trust_changing,
             peers: None,
-            is_ceph_fuse: false,
+            mounts: None,
             #[cfg(test)]
             learned: AtomicUsize::new(0),
         }

@@ -10,6 +10,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 
 use rustix::fs;
+use rustix::io::Errno;
 
 use super::ceph_cache::open_uncached;
 use super::node::Node;
@@ -31,8 +32,12 @@ impl PageCache {
 
 impl Node {
     /// See [`PageCache::keeping_direct_mode`].
-    pub(super) fn keeping_direct_mode<T>(&self, call: impl FnOnce() -> T) -> T {
-        self.home.page_cache.keeping_direct_mode(&self.fd, call)
+    pub(super) fn keeping_direct_mode<T>(
+        &self,
+        call: impl FnOnce() -> Result<T, Errno>,
+    ) -> Result<T, Errno> {
+        let mount = self.mount().map_err(|_| Errno::NODEV)?;
+        mount.page_cache.keeping_direct_mode(&self.fd, call)
     }
 }
 

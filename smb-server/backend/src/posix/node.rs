@@ -5,7 +5,7 @@
 //! through `/proc/self/fd`, which costs several times as much.
 
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rustix::fs::{
     self, AtFlags, FileType, Mode, OFlags, Statx, StatxFlags, StatxTimestamp, Timespec, Timestamps,
@@ -20,6 +20,7 @@ use super::errno::error;
 use super::large::LargeStore;
 use super::lease;
 use super::owner_write::readable_by_node;
+use super::share_mounts::{ShareMount, ShareMounts, cached_statx};
 use super::snapshot::{Layer, LayeredFile};
 use super::symlink::is_symlink;
 use super::volumes::{self, SUBVOLUME};
@@ -55,6 +56,8 @@ pub(super) struct Node {
     pub(super) readable: bool,
     pub(super) writable: bool,
     pub(super) home: Arc<Home>,
+    /// Found at its first use.
+    pub(super) mount: OnceLock<Arc<ShareMount>>,
 }
 
 /// Common to all files below one root.
@@ -64,7 +67,7 @@ pub(super) struct Home {
     pub(super) attribute_bytes: u64,
     pub(super) large: LargeStore,
     pub(super) attributes: AttributeCache,
-    pub(super) page_cache: super::page_cache::PageCache,
+    pub(super) mounts: Arc<ShareMounts>,
     /// The volume id of a snapshot: its files may have device and inode of their origins.
     pub(super) snapshot: Option<u64>,
     /// Of a snapshot that is a writable layer over another one.
@@ -72,6 +75,23 @@ pub(super) struct Home {
 }
 
 impl Node {
+    /// The mount that the file is on.
+    pub(super) fn mount(&self) -> Result<&Arc<ShareMount>> {
+        match self.mount.get() {
+            Some(mount) => Ok(mount),
+            None => self.mount_at(&cached_statx(&self.fd).map_err(|e| self.error("statx", e))?),
+        }
+    }
+
+    /// The mount that the file is on, from the result of a statx.
+    pub(super) fn mount_at(&self, stat: &Statx) -> Result<&Arc<ShareMount>> {
+        if let Some(mount) = self.mount.get() {
+            return Ok(mount);
+        }
+        let found = self.home.mounts.of(&self.fd, stat)?;
+        Ok(self.mount.get_or_init(|| found))
+    }
+
     pub(super) fn proc_path(&self) -> String {
         format!("/proc/self/fd/{}", self.fd.as_raw_fd())
     }
@@ -122,7 +142,9 @@ impl Node {
     /// Of a large file in a writable layer: where its data are.
     pub(super) fn layered(&self, stat: &Statx) -> Result<Option<LayeredFile>> {
         let layer = self.home.layer.as_ref();
-        let found = layer.map_or(Ok(None), |layer| layer.file(stat, self.home.page_cache));
+        let found = layer.map_or(Ok(None), |layer| {
+            layer.file(stat, self.home.mounts.root.page_cache)
+        });
         found.map_err(|e| self.error("opening a block map", e))
     }
 

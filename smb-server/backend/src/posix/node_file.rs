@@ -71,6 +71,19 @@ impl NodeFile {
         }
     }
 
+    /// A file that is opened for each use.
+    pub(super) fn on_demand(node: u64) -> Self {
+        Self {
+            node,
+            ..Self::default()
+        }
+    }
+
+    /// Its path below the root.
+    pub(super) fn name(&self) -> String {
+        name_of(self.node)
+    }
+
     fn with<R>(&self, root: &OwnedFd, work: impl Fn(&OwnedFd) -> Result<R, Errno>) -> Result<R> {
         let name = name_of(self.node);
         match &self.kept {

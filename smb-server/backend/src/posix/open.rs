@@ -71,13 +71,13 @@ impl PosixBackend {
     }
 
     fn open_found(&self, path: &RelPath, how: &OpenHow) -> Result<Opened, OpenFailure> {
-        let node = if path.is_root() {
-            self.shared.root_node(how.want.read || how.want.write)
+        let (node, stat) = if path.is_root() {
+            let root = self.shared.root_node(how.want.read || how.want.write);
+            root.statx().map(|stat| (root, stat))?
         } else {
             let (fd, readable, writable) = self.open_for(path, how)?;
             (self.shared).existing_node(fd, path.as_str(), readable, writable)?
         };
-        let stat = node.statx()?;
         let decision = when_found(kind_of(&stat), path.is_root(), how, path.as_str())?;
         let special = !matches!(
             FileType::from_raw_mode(stat.stx_mode.into()),
@@ -94,7 +94,7 @@ impl PosixBackend {
             Decision::Open => return Ok(self.opened(node, &stat, path)?),
             Decision::Overwrite(action) => action,
         };
-        let file = PosixFile::new(self.shared.clone(), node, &stat);
+        let file = PosixFile::new(self.shared.clone(), node, &stat)?;
         let with = Overwrite {
             attributes: how.create.attributes,
             eas: how.create.eas.clone(),
@@ -114,7 +114,7 @@ impl PosixBackend {
     pub(super) fn opened(&self, node: Node, stat: &Statx, path: &RelPath) -> Result<Opened> {
         let metadata = node.metadata_of(stat, node.dosattrib_at(stat).unwrap_or_default())?;
         Ok(Opened {
-            file: Arc::new(PosixFile::new(self.shared.clone(), node, stat)),
+            file: Arc::new(PosixFile::new(self.shared.clone(), node, stat)?),
             action: CreateAction::Opened,
             metadata,
             path: path.clone(),
@@ -180,7 +180,7 @@ impl PosixBackend {
                 let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL;
                 let fd = open_beneath(parent.as_fd(), &name, flags, UNFINISHED)
                     .map_err(|e| walk_error("create", path.as_str(), e))?;
-                self.shared.node(fd, path.as_str(), true, true)
+                self.shared.new_node(fd, path.as_str())
             }
             FileKind::Directory => {
                 fs::mkdirat(&parent, &*on_disk(&parent, &name), UNFINISHED)
@@ -191,14 +191,14 @@ impl PosixBackend {
                         remove_unfurnished(&parent, &name, kind);
                         walk_error("openat2", path.as_str(), e)
                     })?;
-                self.shared.node(fd, path.as_str(), true, false)
+                self.shared.existing_node(fd, path.as_str(), true, false)
             }
         };
         if let Some(change) = change {
             change.made(&parent, Some(&name));
         }
-        let stat = node.statx()?;
-        let file = PosixFile::new(self.shared.clone(), node, &stat);
+        let (node, stat) = node.inspect_err(|_| remove_unfurnished(&parent, &name, kind))?;
+        let file = PosixFile::new(self.shared.clone(), node, &stat)?;
         let made = self
             .furnish(&file, &stat, &how.create)
             .and_then(|()| match how.stability {

@@ -15,11 +15,12 @@ use std::os::fd::{AsFd, OwnedFd};
 use rustix::fs::{self, AtFlags, FileType, OFlags, Statx, StatxFlags};
 use rustix::io::Errno;
 
+use super::mount_rules::{Reads, Rules};
+use super::mounts;
 use super::nfs_direct::enter_direct_mode;
 use super::node::Node;
-use super::{CephClient, mounts};
 
-/// How files below a root must be read, because of the client that has mounted it.
+/// How the files of one mount must be read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PageCache {
     /// The device of a `ceph-fuse` mount, whose page cache is not coherent.
@@ -35,7 +36,7 @@ fn cached_stat(fd: impl AsFd) -> Option<Statx> {
     fs::statx(fd, "", flags, StatxFlags::TYPE | StatxFlags::SIZE).ok()
 }
 
-const fn device(stat: &Statx) -> (u32, u32) {
+pub(super) const fn device(stat: &Statx) -> (u32, u32) {
     (stat.stx_dev_major, stat.stx_dev_minor)
 }
 
@@ -67,21 +68,30 @@ impl PageCache {
         self.is_ceph_fuse() && self.fuse == device_of(file)
     }
 
+    pub(super) const fn new(reads: Reads, device: Option<(u32, u32)>) -> Self {
+        let (fuse, nfs, is_ceph_kernel) = match reads {
+            Reads::Plain => (None, None, false),
+            Reads::DirectMode => (None, device, false),
+            Reads::BypassCache => (device, None, false),
+            Reads::CheckSize => (None, None, true),
+        };
+        Self {
+            fuse,
+            nfs,
+            is_ceph_kernel,
+        }
+    }
+
+    /// The rules for the files in a directory that belongs to no open share.
     pub(super) fn below(root: &OwnedFd) -> Self {
         let kind = mounts::of(root).map(|mount| mount.kind).unwrap_or_default();
-        let client = CephClient::of(&kind);
-        let device = device_of(root);
-        Self {
-            fuse: device.filter(|_| client == Some(CephClient::Fuse)),
-            nfs: device.filter(|_| matches!(&*kind, "nfs" | "nfs4")),
-            is_ceph_kernel: client == Some(CephClient::Kernel),
-        }
+        Self::new(Rules::of(&kind).reads, device_of(root))
     }
 
     /// Call it for each descriptor that reads data which another node may change.
     pub(super) fn prepare_reading(self, file: OwnedFd) -> Result<OwnedFd, Errno> {
         self.wait_for_size_recovery(&file)?;
-        bypass(self.fuse.or(self.nfs), &file);
+        bypass(self.fuse.or(self.nfs), &file)?;
         Ok(file)
     }
 
@@ -97,16 +107,17 @@ impl PageCache {
     }
 
     /// Call it for the descriptor of each new [`Node`].
-    pub(super) fn prepare(self, node: &Node) {
+    pub(super) fn prepare(self, node: &Node) -> Result<(), Errno> {
         if node.readable {
-            bypass(self.fuse.or(self.nfs), &node.fd);
+            bypass(self.fuse.or(self.nfs), &node.fd)?;
         }
         if node.writable && self.is_nfs_file(&node.fd) {
             if !node.readable {
-                bypass(self.nfs, &node.fd);
+                bypass(self.nfs, &node.fd)?;
             }
             enter_direct_mode(node.fd.as_fd());
         }
+        Ok(())
     }
 
     /// Tells whether this is a regular file on the NFS mount.
@@ -125,11 +136,13 @@ fn is_file_on(mount: Option<(u32, u32)>, file: impl AsFd) -> bool {
 }
 
 /// Sets O_DIRECT on a regular file of this device.
-fn bypass(mount: Option<(u32, u32)>, file: impl AsFd) {
+fn bypass(mount: Option<(u32, u32)>, file: impl AsFd) -> Result<(), Errno> {
     // Another file system may be mounted inside, and need aligned requests.
     if is_file_on(mount, &file)
         && let Err(error) = fs::fcntl_setfl(&file, OFlags::DIRECT | OFlags::NONBLOCK)
     {
-        tracing::error!(%error, "O_DIRECT is refused, so a read may return old data: on ceph-fuse, mount with fuse_disable_pagecache=true");
+        tracing::error!(%error, "O_DIRECT is refused, so a file is not opened: its reads could return stale data");
+        return Err(error);
     }
+    Ok(())
 }

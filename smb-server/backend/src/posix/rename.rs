@@ -227,7 +227,7 @@ impl PosixBackend {
         let parent = open_straight(self.shared.root.as_fd(), parent.as_str()).map_err(failed)?;
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let fd = fs::openat(&parent, &*on_disk(&parent, name), flags, Mode::empty());
-        let node = (self.shared).node(fd.map_err(failed)?, path.as_str(), false, false);
+        let node = (self.shared).node(fd.map_err(failed)?, path.as_str(), false);
         self.remove_name((&parent, name), &node, path, Stability::Cached)
     }
 
@@ -291,7 +291,7 @@ impl PosixBackend {
         let (name, ..) = taken?;
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let fd = fs::openat(parent, &*on_disk(parent, name), flags, Mode::empty()).ok()?;
-        let node = self.shared.node(fd, name, false, false);
+        let node = self.shared.node(fd, name, false);
         node.annex_of_last_name(&node.statx().ok()?)
     }
 
@@ -305,7 +305,8 @@ impl PosixBackend {
         let (old_name, new_name) = (on_disk(from.0, from.1), on_disk(to.0, to.1));
         let place = |parent, name| give_name::NameInDirectory { parent, name };
         let (from, to) = (place(from.0, &old_name), place(to.0, &new_name));
-        pair(replace::rename(from, to, self.shared.home.page_cache), path)
+        let mount = self.shared.home.mounts.of_descriptor(to.parent)?;
+        pair(replace::rename(from, to, mount.page_cache), path)
     }
 
     /// Gives what has a name another one, which must be free.
@@ -374,7 +375,8 @@ impl PosixBackend {
     ) -> Result<()> {
         if stability == Stability::Stable {
             self.shared.sync_directory(new_parent, to.as_str())?;
-            if self.shared.capabilities.directory_sync {
+            let mount = self.shared.home.mounts.of_descriptor(old_parent)?;
+            if self.shared.syncs_directories(&mount) {
                 self.shared.sync_directory(old_parent, to.as_str())?;
             }
         }

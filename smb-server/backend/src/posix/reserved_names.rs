@@ -3,24 +3,10 @@
 
 use std::path::Path;
 
-use super::ceph::is_cephfs;
+use super::mount_rules::Rules;
 use super::mounts;
 use super::shared::Shared;
 use crate::{BackendError, RelPath, Result};
-
-/// The reserved names of a kind of file system, as `/proc/self/mountinfo` calls it.
-fn of(kind: &str) -> &'static [&'static str] {
-    match kind {
-        _ if is_cephfs(kind) => &[".snap"],
-        "zfs" => &[".zfs"],
-        "fuse.glusterfs" => &[".snaps", ".meta", ".gfid", ".glusterfs"],
-        "gpfs" => &[".snapshots"],
-        "lustre" => &[".lustre"],
-        // Those of the usual servers behind it.
-        "nfs" | "nfs4" => &[".snap", ".snapshot", ".zfs"],
-        _ => &[],
-    }
-}
 
 /// The reserved name on the way to a directory, with links followed. Such a directory holds
 /// snapshots or the server's own data, and must not become a share.
@@ -34,18 +20,18 @@ pub fn reserved_name_above(directory: &Path) -> Option<String> {
             .iter()
             .filter(|mount| parent.starts_with(&mount.point));
         let mount = around.max_by_key(|mount| &mount.point);
-        let of_file_system = mount.is_some_and(|mount| of(&mount.kind).contains(&name));
+        let of_file_system =
+            mount.is_some_and(|mount| Rules::of(&mount.kind).reserved.contains(&name));
         (of_file_system || crate::name::is_marker(name)).then(|| name.to_owned())
     })
 }
 
 impl Shared {
-    /// Tells whether the file system reserves this name, in any spelling.
+    /// Tells whether any file system of the share reserves this name, in any spelling.
     pub(super) fn is_reserved(&self, name: &str) -> bool {
-        name.starts_with('.')
-            && of(&self.capabilities.kind)
-                .iter()
-                .any(|reserved| reserved.eq_ignore_ascii_case(name))
+        Rules::may_be_reserved(name)
+            && (Rules::of(&self.capabilities.kind).reserves(name)
+                || self.home.mounts.any_inside(|rules| rules.reserves(name)))
     }
 
     /// Refuses a path that has a reserved name.

@@ -233,7 +233,9 @@ pub(super) fn find_in(
 ) -> Result<Option<String>> {
     if directory.is_exact() {
         let find = || replace::find_exact(fd, &path_on_disk(fd, wanted));
-        let found = known.is_ceph_fuse.then(find).flatten();
+        let mount = known.mounts.as_ref().map(|all| all.of_descriptor(fd));
+        let is_ceph_fuse = (mount.transpose()?).is_some_and(|it| it.page_cache.is_ceph_fuse());
+        let found = is_ceph_fuse.then(find).flatten();
         let found = found.filter(|kind| *kind != FileType::Symlink || directory.is_no_follow());
         return Ok(found.map(|_| wanted.to_owned()));
     }

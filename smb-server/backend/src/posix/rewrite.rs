@@ -68,8 +68,8 @@ impl PosixBackend {
         let parent = tree::directory(parent, ".").map_err(failed)?;
         let name = on_disk(&parent, name).into_owned();
         let old = lease::until_broken(|| tree::open(&parent, &*name, OFlags::RDONLY));
-        let old = (self.shared).existing_node(old.map_err(failed)?, path.as_str(), true, false)?;
-        let seen = old.statx()?;
+        let (old, seen) =
+            (self.shared).existing_node(old.map_err(failed)?, path.as_str(), true, false)?;
         if old.key_of(&seen) != expected {
             return Err(BackendError::KeyMismatch { path: shown() });
         }
@@ -92,11 +92,11 @@ impl PosixBackend {
         let new = tree::open(&parent, &copy_name, flags).map_err(failed)?;
         Ok(Rewrite {
             backend: self.clone(),
-            parent: self.shared.node(parent, above.as_str(), true, false),
+            parent: self.shared.node(parent, above.as_str(), true),
             name,
             copy_name,
             old,
-            new: self.shared.node(new, path.as_str(), true, true),
+            new: self.shared.new_node(new, path.as_str())?.0,
             seen,
         })
     }
@@ -142,7 +142,8 @@ impl Rewrite {
 
     fn copy_data(&self, step: &(dyn Fn(u64) -> bool + Sync)) -> io::Result<()> {
         let file = |fd: &Arc<OwnedFd>| fd.try_clone().map(File::from);
-        let uncached = self.old.home.page_cache.uncached(&self.old.fd)?;
+        let mount = self.old.mount().map_err(io::Error::other)?;
+        let uncached = mount.page_cache.uncached(&self.old.fd)?;
         let from = uncached.map_or_else(|| file(&self.old.fd), |fd| Ok(fd.into()))?;
         let (to, size) = (file(&self.new.fd)?, self.size());
         to.set_len(size)?;

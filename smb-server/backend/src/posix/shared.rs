@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
-use rustix::fs::{self, AtFlags, Mode, OFlags, XattrFlags};
+use rustix::fs::{self, AtFlags, Mode, OFlags, Statx, XattrFlags};
 use rustix::io::Errno;
 use smb_types::{FileAttributes, FileTime};
 
@@ -16,6 +16,7 @@ use super::marker;
 use super::names::KnownNames;
 use super::node::{Home, Node, STATX, creation_of, kind_of};
 use super::node_file::NodeFile;
+use super::share_mounts::{ShareMount, cached_statx};
 use super::snapshot::OverlayState;
 use super::stream::OpenStreams;
 use super::symlink::is_symlink;
@@ -37,7 +38,6 @@ pub(super) struct Shared {
     pub(super) streams: OpenStreams,
     pub(super) descriptors: Descriptors,
     pub(super) capabilities: Capabilities,
-    pub(super) file_system: super::async_io::FileSystem,
     /// The file system says what it has in memory, as far as is known.
     pub(super) tells_at_hand: AtomicBool,
     /// For what the file system cannot do with directories.
@@ -140,35 +140,43 @@ pub(super) fn attribute_bytes(root: &OwnedFd, descriptors: Descriptors) -> u64 {
 }
 
 impl Shared {
-    /// A descriptor of a file below the root. `path`: for messages.
-    /// For the data of a file that is not new, call [`Self::existing_node`].
-    pub(super) fn node(&self, fd: OwnedFd, path: &str, readable: bool, writable: bool) -> Node {
-        let node = Node {
+    /// A descriptor for metadata and listings, but not for data. `path`: for messages.
+    pub(super) fn node(&self, fd: OwnedFd, path: &str, readable: bool) -> Node {
+        Node {
             fd: Arc::new(fd),
-            is_path_only: !readable && !writable,
+            is_path_only: !readable,
             path: path.to_owned(),
             readable,
-            writable,
+            writable: false,
             home: Arc::clone(&self.home),
-        };
-        self.home.page_cache.prepare(&node);
-        node
+            mount: OnceLock::new(),
+        }
     }
 
-    /// Like [`Self::node`], for a file that another node may have written.
+    /// A descriptor for the data of a file that was just created, and the file's attributes.
+    pub(super) fn new_node(&self, fd: OwnedFd, path: &str) -> Result<(Node, Statx)> {
+        let node = Node {
+            writable: true,
+            ..self.node(fd, path, true)
+        };
+        apply_rules(node, false)
+    }
+
+    /// A descriptor for the data of a file that another node may have written, and its attributes.
     pub(super) fn existing_node(
         &self,
         fd: OwnedFd,
         path: &str,
         readable: bool,
         writable: bool,
-    ) -> Result<Node> {
-        let node = self.node(fd, path, readable, writable);
-        if !node.is_path_only {
-            let recovered = self.home.page_cache.wait_for_size_recovery(&node.fd);
-            recovered.map_err(|errno| node.error("statx", errno))?;
-        }
-        Ok(node)
+    ) -> Result<(Node, Statx)> {
+        let has_data = readable || writable;
+        let node = Node {
+            readable,
+            writable,
+            ..self.node(fd, path, has_data)
+        };
+        apply_rules(node, has_data)
     }
 
     /// The root, through the descriptor that is open anyway. `readable`: to be listed, too.
@@ -180,6 +188,7 @@ impl Shared {
             readable,
             writable: false,
             home: Arc::clone(&self.home),
+            mount: OnceLock::new(),
         }
     }
 
@@ -196,10 +205,28 @@ impl Shared {
         })
     }
 
+    /// Tells whether a sync of a directory has an effect on a mount.
+    pub(super) const fn syncs_directories(&self, mount: &ShareMount) -> bool {
+        if mount.is_inner() {
+            mount.rules.directory_sync
+        } else {
+            self.capabilities.directory_sync
+        }
+    }
+
+    /// Syncs the journal of a mount, by syncing this node's own file there.
+    fn sync_journal(&self, mount: &ShareMount) -> Result<()> {
+        match mount.node_file() {
+            Some(file) => file.sync(&*mount.directory()?),
+            None => self.node_file.sync(&self.root),
+        }
+    }
+
     /// Puts the names of a directory on disk, and its attributes; its descriptor may be O_PATH.
     pub(super) fn sync_directory(&self, directory: &OwnedFd, path: &str) -> Result<()> {
-        if !self.capabilities.directory_sync {
-            return self.node_file.sync(&self.root);
+        let mount = self.home.mounts.of_descriptor(directory)?;
+        if !self.syncs_directories(&mount) {
+            return self.sync_journal(&mount);
         }
         let fd = fs::openat(
             directory,
@@ -216,25 +243,35 @@ impl Shared {
         if stability == Stability::Cached {
             return Ok(());
         }
-        if !self.capabilities.directory_sync && kind_of(&node.statx()?) == FileKind::Directory {
-            return self.node_file.sync(&self.root);
+        let mount = node.mount()?;
+        if !self.syncs_directories(mount) && kind_of(&node.statx()?) == FileKind::Directory {
+            return self.sync_journal(mount);
         }
         match node.reopen(OFlags::RDONLY) {
             // A symbolic link cannot be opened to be synced.
-            Err(_) if is_symlink(&node.statx()?) => self.node_file.sync(&self.root),
+            Err(_) if is_symlink(&node.statx()?) => self.sync_journal(mount),
             // The client behind a kernel lease may give it up only after this request.
-            Err(error) if error.is_in_use() && supports_syncfs(&self.root) => {
-                fs::syncfs(&self.root).map_err(|e| node.error("syncfs", e))
+            // FUSE reports success without passing `syncfs` on.
+            Err(error) if error.is_in_use() && !mount.rules.is_fuse => {
+                fs::syncfs(mount.directory()?).map_err(|e| node.error("syncfs", e))
             }
             file => fs::fsync(file?).map_err(|e| node.error("fsync", e)),
         }
     }
 }
 
-/// FUSE reports success without passing `syncfs` on to its file system.
-fn supports_syncfs(root: &OwnedFd) -> bool {
-    use nix::sys::statfs::{FUSE_SUPER_MAGIC, fstatfs};
-    fstatfs(root).is_ok_and(|it| it.filesystem_type() != FUSE_SUPER_MAGIC)
+/// Prepares a descriptor as its mount demands. Every descriptor for a client's data passes here.
+fn apply_rules(node: Node, may_be_recovering: bool) -> Result<(Node, Statx)> {
+    let cached = cached_statx(&node.fd).map_err(|e| node.error("statx", e))?;
+    let mount = node.mount_at(&cached)?;
+    let (cache, is_local) = (mount.page_cache, mount.is_local());
+    cache.prepare(&node).map_err(|e| node.error("fcntl", e))?;
+    if may_be_recovering {
+        let recovered = cache.wait_for_size_recovery(&node.fd);
+        recovered.map_err(|e| node.error("statx", e))?;
+    }
+    let stat = if is_local { cached } else { node.statx()? };
+    Ok((node, stat))
 }
 
 /// The attributes and the creation time that `user.DOSATTRIB` keeps, changed under the file's lock.

@@ -90,10 +90,14 @@ impl Backend for PosixBackend {
     }
 
     fn reuses_inode_numbers(&self) -> bool {
-        self.shared.file_system.reuses_inode_numbers()
+        let mounts = &self.shared.home.mounts;
+        mounts.root.rules.reuses_inodes || mounts.any_inside(|rules| rules.reuses_inodes)
     }
 
     fn probe_storage(&self) -> crate::StorageProbe {
+        if self.shared.home.mounts.has_lost_mount() {
+            return crate::StorageProbe::DescriptorsLost;
+        }
         self.shared.node_file.probe(&self.shared.root)
     }
 

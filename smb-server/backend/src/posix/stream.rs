@@ -104,6 +104,7 @@ impl StreamFile {
         how: &OpenHow,
     ) -> Result<(Self, CreateAction)> {
         let path = format!("{}:{stream}", node.path);
+        node.mount_at(stat)?;
         let key = node.key_of(stat).with_stream(stream);
         let (xattr, action) = {
             // The lock file is not made in a snapshot that is only read.
@@ -135,7 +136,7 @@ impl StreamFile {
             how.want
         };
         let xattr = shared.streams.opened(node.key_of(stat), xattr);
-        let base = PosixFile::new(shared.clone(), node, stat);
+        let base = PosixFile::new(shared.clone(), node, stat)?;
         Ok((
             Self {
                 shared,
@@ -174,9 +175,8 @@ impl StreamFile {
             .node
             .large_value(&self.xattr(), to_change)?
             .ok_or_else(|| self.missing())?;
-        let node = self.shared.node(fd, &self.path, true, to_change);
-        let stat = node.statx()?;
-        let mut file = PosixFile::new(self.shared.clone(), node, &stat);
+        let (node, stat) = self.shared.existing_node(fd, &self.path, true, to_change)?;
+        let mut file = PosixFile::new(self.shared.clone(), node, &stat)?;
         let kept = self.changed.lock().clone();
         if let Some(kept) = kept.filter(|kept| kept.key() == file.key()) {
             return Ok(kept);
@@ -334,6 +334,10 @@ impl BackendFile for StreamFile {
             large => large?.flush()?,
         }
         self.base.flush()
+    }
+
+    fn inner_mount(&self) -> Option<&crate::ShareMount> {
+        self.base.inner_mount()
     }
 
     fn sync_failures(&self) -> crate::SyncFailures {

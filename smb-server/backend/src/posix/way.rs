@@ -144,7 +144,7 @@ impl PosixBackend {
         };
         match open(directory.fd.as_fd(), name) {
             Ok(fd) => {
-                let node = self.shared.node(fd, path.as_str(), false, false);
+                let node = self.shared.node(fd, path.as_str(), false);
                 let Ok(stat) = node.statx() else {
                     return self.walk_slowly(path);
                 };
@@ -157,7 +157,7 @@ impl PosixBackend {
                         self.shared.clone(),
                         directory,
                         &stat,
-                    )));
+                    )?));
                 }
                 // In this spelling its directory need not be read again.
                 Some(Resolved::Found(found)) => return self.walk_slowly(&found),
@@ -194,7 +194,7 @@ impl PosixBackend {
             open_straight
         };
         let fd = open(parent.fd.as_fd(), path.file_name()?).ok()?;
-        Some(self.shared.node(fd, path.as_str(), readable, false))
+        Some(self.shared.node(fd, path.as_str(), readable))
     }
 
     /// Looks for a name that was not found in its directory in this spelling.
@@ -251,7 +251,7 @@ impl PosixBackend {
             }
             walk.on_the_way.push(security);
             if parent == Some(directory) {
-                walk.directory = Some(Arc::new(PosixFile::new(self.shared.clone(), node, &stat)));
+                walk.directory = Some(Arc::new(PosixFile::new(self.shared.clone(), node, &stat)?));
             } else {
                 last = Some((directory, node));
             }
@@ -265,7 +265,7 @@ impl PosixBackend {
         if !path.is_root() && self.shared.capabilities.silent_close {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY;
             if let Ok(fd) = self.open_path(path, flags) {
-                return Ok(self.shared.node(fd, path.as_str(), true, false));
+                return Ok(self.shared.node(fd, path.as_str(), true));
             }
         }
         self.node(path).map(|(node, _)| node)

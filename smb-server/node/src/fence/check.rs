@@ -52,14 +52,19 @@ pub(crate) fn missing_program(store: &Store, config: &Config) -> Option<String> 
 }
 
 impl Fencer {
-    /// The continuously available shares, each with its CephFS mount at this node, if it has one.
+    /// The mounts of the continuously available shares at this node. None: it is not CephFS.
     async fn ca_shares(&self) -> Vec<(String, Option<CephMount>)> {
         let shares: Vec<Share> = self.store.with_state(|state| {
             let ca = state.shares().filter(|share| share.settings.ca);
             ca.cloned().collect()
         });
-        let mount = |share: Share| (share.name, CephMount::at(share.settings.path.as_ref()));
-        let mounts = on_thread(move || shares.into_iter().map(mount).collect());
+        let mount = |share: Share| {
+            let path = share.settings.path.as_ref();
+            let inner = CephMount::inside(path).into_iter().map(Some);
+            let all = [CephMount::at(path)].into_iter().chain(inner);
+            Vec::from_iter(all.map(|mount| (share.name.clone(), mount)))
+        };
+        let mounts = on_thread(move || shares.into_iter().flat_map(mount).collect());
         mounts.await.unwrap_or_default()
     }
 

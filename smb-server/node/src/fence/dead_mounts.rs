@@ -71,6 +71,9 @@ fn mounts_of(fencer: &Fencer, node: NodeId, incarnation: Incarnation) -> Vec<(Pa
 }
 
 async fn check(fencer: Arc<Fencer>, node: NodeId, directory: PathBuf, mount: Mount) {
+    let (share_path, session) = (directory.clone(), mount.session.clone());
+    let on_mount = on_thread(move || super::inner_mounts::directory_on(&share_path, &session));
+    let directory = on_mount.await.unwrap_or(directory);
     let (sender, answer) = tokio::sync::oneshot::channel();
     let asked = directory.clone();
     let ask = move || {

@@ -112,7 +112,9 @@ impl Fencer {
         if !self.evicts() {
             return Vec::new();
         }
-        let sessions = self.storage_of(self.store.node()).ceph;
+        let mut sessions = self.storage_of(self.store.node()).ceph;
+        // The eviction of a mount inside the share stops no write to the share's own volume.
+        sessions.retain(|session| self.root_sessions.lock().contains(&session.client));
         self.store.with_state(|state| {
             let is_under = |session: &&CephSession| {
                 let first = state.share(session.share);

@@ -37,7 +37,9 @@ pub(super) fn flush_after_end_of(store: &Store, node: NodeId, session: &CephSess
     let Some(directory) = directory.filter(|_| RUNNING.lock().insert(client)) else {
         return;
     };
+    let session = session.clone();
     let flush = move || {
+        let directory = super::inner_mounts::directory_on(&directory, &session);
         let asked = directory.clone();
         let end = named().spawn(move || smb_backend::wait_for_mount_of(&asked, node.0));
         let (began, mut until) = (Instant::now(), Instant::now() + AFTER_END);

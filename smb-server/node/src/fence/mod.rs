@@ -8,6 +8,7 @@ pub mod ceph;
 pub(crate) mod check;
 mod dead_mounts;
 mod eviction;
+pub(crate) mod inner_mounts;
 mod journal;
 pub mod librados;
 mod mds;
@@ -49,6 +50,8 @@ pub struct Fencer {
     monitors: Arc<Monitors>,
     /// The connection to the monitors is being checked, or just was.
     is_preparing: Arc<AtomicBool>,
+    /// The client ids of this node's CephFS mounts that hold the root of a share.
+    root_sessions: parking_lot::Mutex<Vec<u64>>,
 }
 
 impl Fencer {
@@ -60,6 +63,7 @@ impl Fencer {
             configured,
             monitors: Arc::default(),
             is_preparing: Arc::default(),
+            root_sessions: parking_lot::Mutex::default(),
         });
         store.fence_with(Arc::new(Agent(Arc::downgrade(&fencer))));
         fencer

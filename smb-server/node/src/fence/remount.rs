@@ -20,7 +20,12 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Fencer, blocklist, ceph, ceph::Mount, eviction::with_addresses};
+use super::{
+    Fencer, blocklist, ceph,
+    ceph::Mount,
+    eviction::with_addresses,
+    inner_mounts::{REMOUNTING, is_in_served_share},
+};
 
 /// Pause between two rounds; the longer one on a node without CephFS.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -33,6 +38,8 @@ const PROGRAM_MAX: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// The kernel's client gets this time to reconnect by itself (`recover_session=clean`).
 const KERNEL_RECOVERY: Duration = Duration::from_secs(10);
+/// Longest wait until the shares around a mount are no longer served. Their check may hang in it.
+const LEAVE_MAX: Duration = Duration::from_secs(60);
 
 /// What is at a mount point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,6 +73,8 @@ struct Watched {
     is_replaced: bool,
     /// This node has unmounted it, and has yet to mount it.
     is_unmounted: bool,
+    /// How often this node has mounted it again.
+    remounts: u64,
     /// The incarnation in which it was last found not to be blocklisted.
     cleared_in: Option<Incarnation>,
     failing_since: Option<Instant>,
@@ -91,20 +100,36 @@ pub(crate) async fn remount_evicted(fencer: Arc<Fencer>) {
             (mounts, troubles.unwrap_or_default())
         });
         // A later incarnation does not record a mount that is dead.
-        for mount in mounts {
-            let point = mount.session.mount_point.clone();
+        // Of two sessions at one mount point, the later one is mounted.
+        let by_point = |mount: Mount| (mount.session.mount_point.clone(), mount);
+        for (point, mount) in BTreeMap::from_iter(mounts.into_iter().map(by_point)) {
             if watched.get(&point).is_none_or(|known| known.mount != mount) {
                 watched.insert(point, Watched::new(mount));
             }
         }
         let incarnation = store.incarnation();
-        for known in watched.values_mut() {
+        let points = Vec::from_iter(watched.keys().cloned());
+        REMOUNTING.lock().retain(|point| points.contains(point));
+        // Outer mounts come first. Unmounting one of them detaches the mounts inside it.
+        let mut detached: Vec<&Path> = Vec::new();
+        for (point, known) in &mut watched {
+            if detached
+                .iter()
+                .any(|outer| Path::new(point).starts_with(outer))
+            {
+                known.is_unmounted = true;
+            }
+            let remounts = known.remounts;
             let trouble = troubles.get(&known.mount.session.share);
             let is_doubtful = known.is_unmounted
+                || REMOUNTING.lock().contains(point)
                 || known.cleared_in != incarnation
                 || trouble.is_some_and(|trouble| !trouble.is_served());
             if is_doubtful && Instant::now() >= known.not_before {
-                known.examine(&fencer, incarnation).await;
+                known.examine(&fencer, incarnation, &points).await;
+            }
+            if known.remounts != remounts {
+                detached.push(Path::new(point));
             }
         }
         sleep(if watched.is_empty() {
@@ -122,6 +147,7 @@ impl Watched {
             mount,
             is_replaced: false,
             is_unmounted: false,
+            remounts: 0,
             cleared_in: None,
             failing_since: None,
             look: None,
@@ -130,7 +156,13 @@ impl Watched {
         }
     }
 
-    async fn examine(&mut self, fencer: &Fencer, incarnation: Option<Incarnation>) {
+    /// `points`: all mount points that are watched.
+    async fn examine(
+        &mut self,
+        fencer: &Fencer,
+        incarnation: Option<Incarnation>,
+        points: &[String],
+    ) {
         let address = self.mount.address.as_deref().filter(|_| !self.is_replaced);
         let is_listed = match address {
             Some(address) => {
@@ -146,7 +178,9 @@ impl Watched {
         let since = self.failing_since.unwrap_or_else(Instant::now);
         self.failing_since = matches!(seen, Seen::Failing(_)).then_some(since);
         let is_lost = self.is_unmounted || is_listed == Ok(true);
+        let point = self.mount.session.mount_point.clone();
         if !needs_mount(seen, is_lost, since.elapsed()) {
+            REMOUNTING.lock().remove(&point);
             self.is_unmounted = false;
             self.is_replaced |= seen == Seen::Replaced;
             if is_listed.is_ok() {
@@ -162,7 +196,19 @@ impl Watched {
                 tracing::warn!(error, "the CephFS session of a dead mount was not evicted");
             }
         }
+        let affected = points.iter().filter(|it| Path::new(it).starts_with(&point));
+        REMOUNTING.lock().extend(affected.cloned());
+        let (store, until) = (&fencer.store, Instant::now() + LEAVE_MAX);
+        while seen != Seen::Nothing
+            && Instant::now() < until
+            && store.with_state(|state| is_in_served_share(state, store.node(), &point))
+        {
+            sleep(PAUSE).await;
+        }
         let done = self.mount_again(seen).await;
+        if done.is_ok() {
+            REMOUNTING.lock().remove(&point);
+        }
         let mount_point = &self.mount.session.mount_point;
         match &done {
             Ok(()) => tracing::warn!(mount_point, "CephFS mounted again: it had lost its session"),
@@ -225,6 +271,7 @@ impl Watched {
             return Err(format!("nothing was mounted: {}", last.unwrap_or_default()));
         }
         (self.is_unmounted, self.is_replaced, self.failing_since) = (false, true, None);
+        self.remounts += 1;
         Ok(())
     }
 }

@@ -14,10 +14,14 @@ use persistence_model::{
     CephSession, Command, FenceCommand, Incarnation, MountAddress, NodeStorage, Outcome, ShareId,
     State,
 };
-use smb_backend::CephMount;
+use smb_backend::{CephMount, ShareMount};
 use tokio::{runtime::Handle, sync::Notify};
 
-use super::{Fencer, blocklist, ceph, mds};
+use super::{
+    Fencer, blocklist, ceph,
+    inner_mounts::{self, InnerMounts, MountRefusal},
+    mds,
+};
 
 /// Longest wait for the record.
 const RECORD_MAX: Duration = Duration::from_secs(10);
@@ -46,6 +50,7 @@ pub(crate) struct StorageSessions {
     runtime: Handle,
     /// None for a share without a CephFS session.
     shares: Mutex<BTreeMap<ShareId, Option<CephSession>>>,
+    inner: Mutex<InnerMounts>,
     /// Held while a report is on its way, so that no older one overtakes it.
     reporting: tokio::sync::Mutex<Addresses>,
     uses_ceph: Notify,
@@ -59,6 +64,7 @@ impl StorageSessions {
             incarnation,
             runtime: Handle::current(),
             shares: Mutex::default(),
+            inner: Mutex::default(),
             reporting: tokio::sync::Mutex::default(),
             uses_ceph: Notify::new(),
         })
@@ -70,20 +76,51 @@ impl StorageSessions {
         share: ShareId,
         mount: Option<CephMount>,
     ) -> Result<(), String> {
-        let session = mount.and_then(|mount| {
-            let (fsid, client) = mount.session?;
-            Some(CephSession {
-                fsid,
-                client,
-                mount_point: mount.mount_point.display().to_string(),
-                share,
-            })
-        });
+        let session = mount.and_then(|mount| session_of(share, mount));
         let has_session = session.is_some();
         self.shares.lock().insert(share, session);
         if !has_session {
             return Ok(());
         }
+        self.record_now()
+    }
+
+    /// Admits a mount inside a share. Blocks until the cluster knows how to fence it.
+    pub(crate) fn admit(
+        self: &Arc<Self>,
+        share: ShareId,
+        is_root_shared: bool,
+        mount: &Arc<ShareMount>,
+    ) -> Result<(), MountRefusal> {
+        let session = match mount.ceph() {
+            Some(ceph) => Some(session_of(share, ceph.clone()).ok_or(MountRefusal::NoSession)?),
+            None if mount.is_writable() => None,
+            None => return Ok(()),
+        };
+        let own = self.store.node();
+        let spans_machines = |state: &State| inner_mounts::spans_machines(state, own);
+        if is_root_shared && mount.is_local() && self.store.with_state(spans_machines) {
+            return Err(MountRefusal::Local);
+        }
+        self.inner.lock().add(share, session, mount);
+        // A node that has recorded nothing is fenced as a whole.
+        if self.storage().ceph.is_empty() {
+            return Ok(());
+        }
+        self.record_now().map_err(MountRefusal::NotRecorded)
+    }
+
+    /// The storage in use. A session that holds the root of a share is named after that share.
+    fn storage(&self) -> NodeStorage {
+        let mut all = Vec::from_iter(self.shares.lock().clone());
+        (self.store).with_state(|state| all.retain(|(id, _)| state.share(*id).is_some()));
+        let roots = all.iter().filter_map(|(_, session)| session.as_ref());
+        *self.fencer.root_sessions.lock() = roots.map(|session| session.client).collect();
+        all.extend(self.inner.lock().in_use());
+        self.store.with_state(|state| storage_of(state, &all))
+    }
+
+    fn record_now(self: &Arc<Self>) -> Result<(), String> {
         self.uses_ceph.notify_one();
         let (sender, result) = std::sync::mpsc::channel();
         let (own, opened) = (Arc::clone(self), Instant::now());
@@ -127,8 +164,7 @@ impl StorageSessions {
     async fn report(&self, opened: Option<Instant>) -> Result<(), String> {
         let mut turn = self.reporting.lock().await;
         let (node, by) = (self.store.node(), self.incarnation);
-        let shares = self.shares.lock().clone();
-        let storage = self.store.with_state(|state| storage_of(state, &shares));
+        let storage = self.storage();
         if opened > turn.checked {
             self.forget_blocklisted(&mut turn).await;
         }
@@ -226,8 +262,18 @@ impl StorageSessions {
     }
 }
 
+fn session_of(share: ShareId, mount: CephMount) -> Option<CephSession> {
+    let (fsid, client) = mount.session?;
+    Some(CephSession {
+        fsid,
+        client,
+        mount_point: mount.mount_point.display().to_string(),
+        share,
+    })
+}
+
 /// Each session once, with the first share on it.
-fn storage_of(state: &State, shares: &BTreeMap<ShareId, Option<CephSession>>) -> NodeStorage {
+fn storage_of(state: &State, shares: &[(ShareId, Option<CephSession>)]) -> NodeStorage {
     let mut storage = NodeStorage::default();
     for (id, session) in shares {
         let Some(share) = state.share(*id) else {

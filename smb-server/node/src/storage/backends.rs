@@ -57,6 +57,7 @@ impl BackendFactory for Storage {
             path: share.settings.path.clone(),
             source: std::io::Error::other(error),
         })?;
+        self.guard_inner_mounts(share, &backend);
         backend
             .keep_large_values_if(move || store.with_state(|state| state.level()) >= level::LARGE);
         Ok(Arc::new(match &self.programs.quota {
@@ -75,6 +76,22 @@ impl BackendFactory for Storage {
 }
 
 impl Storage {
+    fn guard_inner_mounts(&self, share: &Share, backend: &PosixBackend) {
+        let (sessions, id, name) = (Arc::clone(&self.sessions), share.id, share.name.clone());
+        let is_shared = backend.capabilities().shared;
+        // Each request for a refused mount comes here.
+        let logged = parking_lot::Mutex::new(std::collections::BTreeSet::new());
+        backend.admit_mounts_with(self.store.node().0, move |mount| {
+            sessions.admit(id, is_shared, mount).map_err(|refusal| {
+                let point = mount.mount_point();
+                if logged.lock().insert(point.to_owned()) {
+                    tracing::error!(share = name, mount_point = %point.display(), "a mount inside a share is not served: {refusal}");
+                }
+                refusal.for_client(mount)
+            })
+        });
+    }
+
     fn has_lazy_layers(&self) -> bool {
         self.store.with_state(|state| state.level()) >= level::LAZY_LAYER
     }

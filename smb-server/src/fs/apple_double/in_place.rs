@@ -313,6 +313,10 @@ impl BackendFile for InPlaceStream {
         0
     }
 
+    fn inner_mount(&self) -> Option<&smb_backend::ShareMount> {
+        self.base.inner_mount()
+    }
+
     fn sync_failures(&self) -> smb_backend::SyncFailures {
         self.converted.get().unwrap_or(&self.base).sync_failures()
     }

@@ -109,6 +109,9 @@ async fn is_written_back(
     cache: &WriteCache,
 ) -> Result<bool, Refusal> {
     let (below, _) = backend_handle::open_recorded(caller.server(), caller.tree()?, record)?;
+    if (below.file.inner_mount()).is_some_and(|mount| mount.ceph().is_none()) {
+        return Ok(false);
+    }
     waiting(|| {
         below.file.read_at(0, &mut [0])?;
         below.file.flush()
@@ -135,5 +138,6 @@ fn is_synced_here(
         return Ok(false);
     }
     let (below, _) = backend_handle::open_recorded(caller.server(), caller.tree()?, record)?;
-    Ok(waiting(|| below.file.flush()).is_ok())
+    let is_local = (below.file.inner_mount()).is_none_or(smb_backend::ShareMount::is_local);
+    Ok(is_local && waiting(|| below.file.flush()).is_ok())
 }

@@ -40,7 +40,7 @@ impl FuseLimits {
         let max_background = std::fs::read_to_string(setting).unwrap_or_default();
         Some(Self {
             is_ceph,
-            is_asynchronous: is_asynchronous(&root),
+            is_asynchronous: is_asynchronous(&root, crate::name::MARKER),
             max_background: max_background.trim().parse().ok(),
             max_threads: is_ceph.then(|| threads_at(&mount.point)).flatten(),
             mount_point: mount.point,

@@ -25,7 +25,7 @@ use crate::{
     WritePath,
 };
 pub use fuse_limits::FuseLimits;
-pub(super) use method::FileSystem;
+pub(super) use method::is_asynchronous;
 pub(super) use overlaps::Writing;
 
 /// What an open file needs for asynchronous transfers. Made at the first one.
@@ -51,7 +51,7 @@ impl fmt::Debug for AsyncState {
 impl PosixFile {
     /// Tells whether any transfer of this file can be asynchronous.
     pub(super) fn has_async_io(&self) -> bool {
-        self.shared.file_system.has(self.device)
+        self.node.home.snapshot.is_none() && self.mount.rules.has_async_io()
     }
 
     /// Hold the result during a write through the cache.
@@ -103,11 +103,14 @@ impl PosixFile {
         let is_allowed = (if writes {
             self.node.writable
         } else {
-            self.node.readable && self.node.home.page_cache.is_sure_up_to(&self.node.fd, end)
+            self.node.readable && self.mount.page_cache.is_sure_up_to(&self.node.fd, end)
         }) && transfer.range.length > 0
             && self.check_written(transfer.range).is_ok();
-        let (file_system, root) = (&self.shared.file_system, &self.shared.root);
-        let method = is_allowed.then(|| file_system.method(root, transfer))??;
+        let method = is_allowed.then(|| {
+            self.mount
+                .rules
+                .method(transfer, || self.mount.is_asynchronous())
+        })??;
         let context = Context::shared()?;
         (method != Method::Direct || self.open_direct(writes)).then_some((context, method))
     }

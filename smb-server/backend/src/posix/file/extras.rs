@@ -6,6 +6,7 @@ use nix::fcntl::{FcntlArg, fcntl};
 use rustix::fs::{self, IFlags, OFlags};
 use smb_types::FileAttributes;
 
+use super::super::mount_rules::Reach;
 use super::super::node::Node;
 use super::super::shared::Descriptors;
 use super::PosixFile;
@@ -67,7 +68,7 @@ impl FileExtras for PosixFile {
     }
 
     fn has_checksums(&self) -> Result<bool> {
-        let kind = self.shared.capabilities.kind.as_str();
+        let kind = self.mount.kind.as_str();
         if kind != "btrfs" {
             return Ok(WITH_CHECKSUMS.contains(&kind));
         }
@@ -82,9 +83,7 @@ impl FileExtras for PosixFile {
         if self.has_checksums()? == on {
             return Ok(());
         }
-        if self.shared.capabilities.kind != "btrfs"
-            || (self.kind == FileKind::File && self.size()? > 0)
-        {
+        if self.mount.kind != "btrfs" || (self.kind == FileKind::File && self.size()? > 0) {
             return Err(BackendError::NotSupported {
                 op: "switching checksums",
                 path: self.node.path.clone(),
@@ -155,7 +154,7 @@ impl FileExtras for PosixFile {
         on_break: Box<dyn FnOnce() + Send>,
     ) -> Option<KernelLease> {
         // A lease is one machine's: it says nothing of programs on the others.
-        if self.shared.capabilities.shared || self.node.is_path_only {
+        if self.mount.rules.reach == Reach::Shared || self.node.is_path_only {
             return None;
         }
         let lease = KernelLease::take(&self.node.fd, exclusive || self.node.writable, on_break)?;

@@ -75,7 +75,9 @@ impl PosixFile {
         }
         let (directory, raw) = (self.node.fd.as_fd(), on_disk(&self.node.fd, name));
         let opened = match open_entry(directory, &raw) {
-            Err(Errno::NOENT) if self.shared.names.is_ceph_fuse => open_again(directory, &raw),
+            Err(Errno::NOENT) if self.mount.page_cache.is_ceph_fuse() => {
+                open_again(directory, &raw)
+            }
             opened => opened,
         };
         let fd = match opened {
@@ -95,7 +97,7 @@ impl PosixFile {
             Err(Errno::NOENT | Errno::STALE) => return Ok(None),
             Err(e) => return Err(self.node.error("statx", e)),
         };
-        let entry = self.shared.node(fd, name, false, false);
+        let entry = self.shared.node(fd, name, false);
         let dosattrib = if everything {
             entry.dosattrib()
         } else {
@@ -172,7 +174,7 @@ impl PosixFile {
         let path = format!("{}/{name}", below.trim_start_matches('/'));
         let path = path.trim_start_matches('/');
         match open_beneath(self.shared.root.as_fd(), path, OFlags::PATH, Mode::empty()) {
-            Ok(fd) => Ok(Some(self.shared.node(fd, path, false, false))),
+            Ok(fd) => Ok(Some(self.shared.node(fd, path, false))),
             // Links to nowhere, out of the share or in circles do not exist for clients.
             Err(Errno::NOENT | Errno::XDEV | Errno::LOOP | Errno::NOTDIR | Errno::ACCESS) => {
                 Ok(None)

@@ -114,7 +114,7 @@ impl PosixFile {
         }
         let (to, from) = (self.for_writing(WritePath::Copy)?, other.for_reading()?);
         // The kernel would read it in small pieces, and across its end.
-        let cache = other.node.home.page_cache;
+        let cache = other.mount.page_cache;
         if cache.is_ceph_fuse() || !cache.is_sure_up_to(from, source_offset.saturating_add(length))
         {
             return copy_through(self, offset, source, source_offset, length);

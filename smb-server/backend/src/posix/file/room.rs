@@ -40,7 +40,8 @@ impl PosixFile {
         if bytes > OFFSET_MAX {
             return Err(self.too_large());
         }
-        let volume = fs::fstatvfs(&self.shared.root).map_err(|e| self.node.error("statvfs", e))?;
+        let volume =
+            fs::fstatvfs(self.mount.directory()?).map_err(|e| self.node.error("statvfs", e))?;
         let available = volume.f_bavail.saturating_mul(volume.f_frsize);
         // Some file systems do not know how large they are.
         if volume.f_blocks > 0 && missing > available {

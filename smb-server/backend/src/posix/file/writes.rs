@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use rustix::fs::{self, AtFlags, OFlags, SeekFrom, StatxFlags};
 use rustix::io::{self, Errno, ReadWriteFlags};
 
+use super::super::mount_rules::Stable;
 use super::super::sync_errors::SyncErrors;
 use super::PosixFile;
 use crate::{BackendError, FileKind, Range, Result, Stability, WritePath};
@@ -37,15 +38,14 @@ impl PosixFile {
 
     /// Lets concurrent stable writes learn of errors without waiting for each other, if possible.
     pub(in crate::posix) fn monitor_errors(&self) {
-        if self.shared.file_system.has_page_cache_errors(self.device)
-            && !self.is_leased.load(Relaxed)
-        {
+        if self.mount.rules.stable == Stable::Monitored && !self.is_leased.load(Relaxed) {
             (self.syncs()).monitor_with(|| self.node.reopen(OFlags::RDONLY).ok());
         }
     }
 
     /// Puts data and metadata on stable storage.
     pub(super) fn sync_all(&self) -> Result<()> {
+        self.recall_cached_writes()?;
         let (layered, failed) = (self.layered()?, |e| self.node.error("fsync", e));
         self.syncs().sync(&self.node.path, || {
             if self.kind == FileKind::File && (self.node.readable || self.node.writable) {
@@ -55,6 +55,18 @@ impl PosixFile {
             }
             layered.map_or(Ok(()), |file| file.sync().map_err(failed))
         })
+    }
+
+    /// Another CephFS client keeps the writes of a closed file until this client reads or writes.
+    fn recall_cached_writes(&self) -> Result<()> {
+        let cache = self.mount.page_cache;
+        if cache.is_ceph() && self.node.writable && !self.has_recalled.load(Relaxed) {
+            let file = cache.prepare_reading(self.node.reopen(OFlags::RDONLY)?);
+            let read = file.and_then(|file| cache.read_up_to(file, &mut [0], 0));
+            read.map_err(|e| self.node.error("pread", e))?;
+            self.has_recalled.store(true, Relaxed);
+        }
+        Ok(())
     }
 
     /// Writes at an offset.
@@ -94,7 +106,7 @@ impl PosixFile {
             self.monitor_errors();
         }
         let start = syncs.start();
-        if !self.shared.file_system.ignores_stable_flag() {
+        if self.mount.rules.stable != Stable::BySync {
             match syncs.sync_since(start, path, || write(ReadWriteFlags::DSYNC)) {
                 Err(BackendError::NotSupported { .. }) => {}
                 done => return done,
@@ -124,7 +136,7 @@ impl PosixFile {
         }
         // The answer to an older request may put an older size back into that cache. NFS has no
         // append on the wire, and refuses O_APPEND together with O_DIRECT.
-        let cache = self.node.home.page_cache;
+        let cache = self.mount.page_cache;
         if cache.is_on(own) || cache.is_nfs_file(own) {
             return through_own(ReadWriteFlags::empty());
         }

@@ -108,7 +108,7 @@ fn used_in_former_shares(shares: &[PosixBackend], used: &mut BTreeSet<String>) -
     let mut walked = BTreeSet::new();
     for share in shares.iter().map(|share| &share.shared) {
         for (path, root) in share.home.large.former_shares_with_marker() {
-            let root = share.node(root, &path.display().to_string(), true, false);
+            let root = share.node(root, &path.display().to_string(), true);
             if walked.insert(path) {
                 walk_below(share, &root, &mut Pointers(used))?;
             }

@@ -205,9 +205,10 @@ impl Node {
         xattr: &str,
         to_change: bool,
     ) -> Result<Option<OwnedFd>> {
-        let open = |annex, flags| {
+        let open = |annex: OwnedFd, flags| {
+            let cache = self.home.mounts.of_descriptor(&annex)?.page_cache;
             let value = tree::open(annex, xattr, flags);
-            let value = value.and_then(|value| self.home.page_cache.prepare_reading(value));
+            let value = value.and_then(|value| cache.prepare_reading(value));
             self.in_store(tree::found(value))
         };
         let Some(annex) = self.annex()?.filter(|_| may_move(xattr)) else {

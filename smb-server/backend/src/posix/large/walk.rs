@@ -50,7 +50,7 @@ fn visit(share: &Shared, node: &Node, depth: usize, visitor: &mut dyn Visitor) -
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let visited = fs::openat(&node.fd, &raw, flags, Mode::empty())
             .map_err(|e| node.error("open", e))
-            .map(|fd| share.node(fd, &format!("{}/{name}", node.path), false, false))
+            .map(|fd| share.node(fd, &format!("{}/{name}", node.path), false))
             .and_then(|entry| visit(share, &entry, depth + 1, visitor));
         match visited {
             Err(error) if !error.is_stale() => visitor.failed(error)?,

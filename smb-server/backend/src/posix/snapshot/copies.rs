@@ -18,7 +18,7 @@ use super::super::{
     large::STORE,
     lease,
     node::{STATX, read_growing},
-    page_cache::PageCache,
+    share_mounts::ShareMounts,
     sparse_copy, tree,
 };
 use super::{Layer, SnapshotJob, SnapshotMade, SnapshotProgress};
@@ -42,7 +42,7 @@ struct Copier<'a> {
     layer: Option<&'a Layer>,
     /// `syncfs` does not reach a file system in user space.
     syncs_each: bool,
-    page_cache: PageCache,
+    mounts: std::sync::Arc<ShareMounts>,
 }
 
 /// One directory in the share, in the new copy, and in the one before.
@@ -88,7 +88,7 @@ pub(super) fn copy_tree(
         flaws: &mut made.flaws,
         path: Vec::new(),
         layer,
-        page_cache: PageCache::below(level.from),
+        mounts: ShareMounts::new(&level.from.try_clone()?.into()),
         syncs_each: nix::sys::statfs::fstatfs(level.to)?.filesystem_type()
             == nix::sys::statfs::FUSE_SUPER_MAGIC,
     };
@@ -186,7 +186,8 @@ impl Copier<'_> {
 
     fn file(&mut self, level: Level<'_>, name: &CStr) -> Result<()> {
         let from = lease::until_broken(|| tree::open(level.from, name, OFlags::RDONLY))?;
-        let from = File::from(self.page_cache.prepare_reading(from)?);
+        let mount = self.mounts.of_descriptor(&from).map_err(|_| Errno::NODEV)?;
+        let from = File::from(mount.page_cache.prepare_reading(from)?);
         let mut stat = stat_of(&from)?;
         let is_unchanged = |before: &&OwnedFd| {
             let read = |copy: OwnedFd| read_growing(|buffer| fs::fgetxattr(&copy, ORIGIN, buffer));
@@ -215,8 +216,8 @@ impl Copier<'_> {
             None => false,
         };
         for left in (0..TRIES).rev().filter(|_| !is_layered) {
-            let uncached = self.page_cache.uncached(&from)?.map(File::from);
-            let is_of_a_moment = self.page_cache.keeping_direct_mode(&from, || {
+            let uncached = mount.page_cache.uncached(&from)?.map(File::from);
+            let is_of_a_moment = mount.page_cache.keeping_direct_mode(&from, || {
                 sparse_copy::copy(uncached.as_ref().unwrap_or(&from), &to, &mut |bytes| {
                     take_room(self.progress, &to, bytes)
                 })

@@ -351,6 +351,7 @@ impl PosixBackend {
         below: Option<Arc<OwnedFd>>,
     ) -> Shared {
         let (share, root) = (&self.shared, Arc::new(root));
+        let mounts = share.home.mounts.for_snapshot(&root);
         let large = LargeStore {
             root: Arc::clone(&root),
             volume: share.home.large.volume,
@@ -367,13 +368,12 @@ impl PosixBackend {
             streams: Default::default(),
             descriptors: share.descriptors,
             capabilities: share.capabilities.clone(),
-            file_system: share.file_system.blocking_only(),
             tells_at_hand: AtomicBool::new(layer.is_none()),
             node_file: Default::default(),
             home: Arc::new(Home {
                 attribute_bytes: share.home.attribute_bytes,
                 attributes: Default::default(),
-                page_cache: share.home.page_cache,
+                mounts,
                 large,
                 snapshot: Some(volume),
                 layer,

@@ -9,13 +9,14 @@ use std::{
 
 use persistence_model::{Share, ShareId, ShareTrouble};
 use smb_backend::{RootId, StorageProbe, VolumeStatus};
-use smb_server::{Server, state::share_health::diagnose};
+use smb_server::{Server, StoreExt as _, state::share_health::diagnose};
 use tokio::{
     sync::oneshot::{self, Receiver},
     time::{Instant, timeout, timeout_at},
 };
 
 use super::{schedule::HUNG_AFTER, threads::Threads};
+use crate::fence::inner_mounts::has_failing_mount;
 
 /// When a check takes longer, a probe finds out whether the storage answers at all.
 const SLOW_AFTER: Duration = Duration::from_secs(2);
@@ -81,6 +82,9 @@ impl Running {
         let probe = probes.then(|| probe_of(server, share));
         let (share, calls_hang) = (share.clone(), calls_hang(server, share.id));
         let node = server.store.node().0;
+        let own = server.store.node();
+        let storage = (server.store).with_state(|state| state.last_node_storage(own).cloned());
+        let sessions = storage.unwrap_or_default().ceph;
         threads.run(move || {
             let probed = probe.map(|probe| probe());
             let mut check = inspect(&share, probed, calls_hang);
@@ -90,6 +94,11 @@ impl Running {
                 && smb_backend::is_out_of_space(Path::new(&share.settings.path), node)
             {
                 check.trouble = Some(ShareTrouble::Full);
+            }
+            if check.trouble.is_none_or(ShareTrouble::is_served)
+                && (check.path.as_ref()).is_some_and(|root| has_failing_mount(root, &sessions))
+            {
+                check.trouble = Some(ShareTrouble::Failing);
             }
             // The receiver is gone if the incarnation has ended.
             let _ = sender.send(check);

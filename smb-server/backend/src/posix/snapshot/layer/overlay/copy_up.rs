@@ -80,10 +80,7 @@ impl Overlay {
             fs::linkat(directory, COPY, directory, NAME, AtFlags::empty()).map(|()| None)
         };
         if let Some(placeholder) = placeholder.map_err(failed)? {
-            let node = self
-                .upper
-                .shared
-                .node(placeholder, origin.as_str(), true, false);
+            let node = self.upper.shared.node(placeholder, origin.as_str(), true);
             node.set_xattr(ORIGIN, origin.as_str().as_bytes())?;
             tree::sync(&node.fd).map_err(failed)?;
         }
@@ -107,7 +104,7 @@ impl Overlay {
     fn furnish(&self, item: &Item, origin: &RelPath, copy: OwnedFd) -> Result<()> {
         let (stat, node) = (
             &item.stat,
-            self.upper.shared.node(copy, origin.as_str(), true, false),
+            self.upper.shared.node(copy, origin.as_str(), true),
         );
         let failed = |errno| node.error("copying to a layer", errno);
         let from = item.node.reopen(OFlags::RDONLY)?;

@@ -54,7 +54,8 @@ impl Overlay {
         };
         let shared = self.shared_of(item);
         let reopen = |flags| -> Result<Node> {
-            shared.existing_node(item.node.reopen(flags)?, &item.node.path, read, write)
+            let fd = item.node.reopen(flags)?;
+            Ok(shared.existing_node(fd, &item.node.path, read, write)?.0)
         };
         let node = match (read, write) {
             (false, false) => item.node.clone(),
@@ -62,7 +63,7 @@ impl Overlay {
             (false, true) => reopen(OFlags::WRONLY)?,
             (true, true) => reopen(OFlags::RDWR)?,
         };
-        Ok(Arc::new(PosixFile::new(shared, node, &item.stat)))
+        Ok(Arc::new(PosixFile::new(shared, node, &item.stat)?))
     }
 
     fn open_stream_of(
@@ -283,6 +284,10 @@ impl BackendFile for OverlayFile {
     fn flush(&self) -> Result<()> {
         self.in_layer()?
             .map_or(Ok(()), |_| self.writable()?.flush())
+    }
+
+    fn inner_mount(&self) -> Option<&crate::ShareMount> {
+        self.first.inner_mount()
     }
 
     fn sync_failures(&self) -> crate::SyncFailures {

@@ -118,7 +118,7 @@ fn open_entry(
 ) -> Result<Option<(Node, Statx)>> {
     let flags = OFlags::PATH | OFlags::NOFOLLOW;
     let node = match open_beneath(below.as_fd(), path, flags, Mode::empty()) {
-        Ok(fd) => backend.shared.node(fd, shown_as, false, false),
+        Ok(fd) => backend.shared.node(fd, shown_as, false),
         Err(Errno::NOENT) => return Ok(None),
         Err(errno) => return Err(error("openat2", shown_as, errno)),
     };
