@@ -92,6 +92,8 @@ pub const VOLUME_OWNER: u16 = 7;
 /// AbortOpen also takes back an open with delete-on-close.
 pub const WITHDRAWN_OPENS: u16 = 7;
 
+/// Nodes propose only entries that they can decode, and skip none.
+pub const CHECKED_ENTRIES: u16 = 8;
 /// A cluster can encrypt the sessions that support it, and sign the others.
 pub const DESIRED_ENCRYPTION: u16 = 8;
 /// The Raft log decides volume ids.

@@ -85,8 +85,8 @@ impl Proposer {
                 Ok(outcome) => StoreError::rejected(&outcome),
                 Err(error) => error,
             };
-            tracing::error!(%error, "opens that this node has granted cannot be recorded, so other nodes cannot open their files: please report this");
-            return Err(error);
+            // No other node could ever open these files. The end of this incarnation frees them.
+            panic!("opens that this node has granted cannot be recorded: {error}");
         }
         Ok(())
     }

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use persistence_model::{Applied, Class, Command, NodeId, OpenId, Outcome, Rejection, Releases};
+use persistence_model::{
+    Applied, Class, Command, NodeId, OpenId, Outcome, Rejection, Releases, codec::PAYLOAD_BYTES_MAX,
+};
 use raftstore::{CallError, Passed, Point};
 use smb_types::durations::Durations;
 use tokio::sync::mpsc;
@@ -90,7 +92,7 @@ impl Proposer {
         let applied = self
             .node
             .raft
-            .propose(entry.encode(), raft_class(class), left)
+            .propose(encode_checked(entry)?, raft_class(class), left)
             .await?;
         self.commit_times.record(begun.elapsed());
         match EntryOutcome::decode(&applied.outcome) {
@@ -154,7 +156,11 @@ impl Proposer {
         Ok(self
             .node
             .raft
-            .propose(entry.encode(), raftstore::Class::Persistent, timeout)
+            .propose(
+                encode_checked(&entry)?,
+                raftstore::Class::Persistent,
+                timeout,
+            )
             .await?
             .index)
     }
@@ -245,6 +251,18 @@ impl Proposer {
             }
             drop(tokio::time::timeout(CONFIRM_PAUSE, incarnations.changed()).await);
         }
+    }
+}
+
+/// An entry that cannot be decoded would stop every node.
+fn encode_checked(entry: &Entry) -> Result<Vec<u8>, StoreError> {
+    let bytes = entry.encode();
+    match Entry::decode(&bytes) {
+        // The Raft log refuses a longer entry with its limit.
+        Err(error) if bytes.len() <= PAYLOAD_BYTES_MAX => Err(StoreError::Refused(format!(
+            "the command is invalid: {error}"
+        ))),
+        _ => Ok(bytes),
     }
 }
 

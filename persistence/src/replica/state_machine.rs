@@ -9,7 +9,7 @@ use parking_lot::{Mutex, RwLock};
 use persistence_model::codec::DecodeError;
 use persistence_model::{
     Applied, Barrier, Class, Command, Event, FileKey, LogTime, NameClaim, NodeAddresses, NodeId,
-    Outcome, Rejection, State, Subject,
+    Outcome, Rejection, State, Subject, level,
 };
 use raftstore::environment::Clock;
 use raftstore::{KeyChange, Machine};
@@ -445,6 +445,11 @@ impl Machine for StateMachine {
             Err(DecodeError::Version(version)) => panic!(
                 "the log entry {index} has format version {version}: this program is too old"
             ),
+            // Its proposer could decode it, so the other replicas may have applied it.
+            Err(error) if self.with_state(|state| state.level()) >= level::CHECKED_ENTRIES => {
+                panic!("the log entry {index} cannot be decoded: {error}")
+            }
+            // Older versions propose such entries, and skip them too.
             Err(error) => {
                 tracing::error!(index, %error, "Raft log entry cannot be decoded and is skipped on \
                     every node: report this bug");
@@ -597,6 +602,18 @@ mod tests {
         assert_eq!(run(4, &take(2)), EntryOutcome::Taken);
         assert_eq!(run(5, &guarded(2)), EntryOutcome::Void);
         assert_eq!(run(6, &[1, 2, 3]), EntryOutcome::Nonsense);
+    }
+
+    #[test]
+    #[should_panic(expected = "the log entry 1 cannot be decoded")]
+    fn an_entry_that_other_replicas_may_apply_is_not_skipped() {
+        let machine = machine();
+        machine
+            .placed
+            .write()
+            .state
+            .set_level(level::CHECKED_ENTRIES);
+        machine.apply(1, 5, &[1, 2, 3]);
     }
 
     /// Two nodes that join at once may both have been let pass: the log takes the first.
