@@ -47,6 +47,7 @@ mod silence;
 mod simulation;
 mod skip;
 mod time_machine;
+mod volume_ids;
 mod volumes;
 mod windows_tools;
 mod witness;

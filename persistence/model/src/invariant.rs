@@ -5,7 +5,7 @@
 use smb_types::{LeaseState, OplockLevel};
 
 use crate::arbiter::share_mode;
-use crate::record::{FileState, Link, Open, OpenState, lock_page::Which};
+use crate::record::{FileState, Link, Open, OpenState};
 #[cfg(debug_assertions)]
 use crate::state::RecordKey;
 use crate::state::State;
@@ -259,23 +259,8 @@ fn check_caches(state: &State, f: &FileState) -> Result<(), String> {
 
 // MS-FSA 2.1.4.10
 fn check_locks(state: &State, f: &FileState) -> Result<(), String> {
-    let meets = |a: &Open, b: &Open| {
-        let (few, many) = if state.lock_count(a.id) < state.lock_count(b.id) {
-            (a.id, b.id)
-        } else {
-            (b.id, a.id)
-        };
-        state.locks(few).any(|x| {
-            let which = if x.exclusive {
-                Which::Any
-            } else {
-                Which::Exclusive
-            };
-            state.locks_meet(many, x.offset, x.length, which)
-        })
-    };
     ensure(
-        !pairs(state, f).any(|(a, b)| meets(a, b)),
+        !pairs(state, f).any(|(a, b)| state.have_rival_locks(a.id, b.id)),
         "two opens hold locks that exclude each other",
     )?;
     ensure(

@@ -37,4 +37,5 @@ mod share_definition;
 mod share_placement;
 mod snapshots;
 mod troubles;
+mod volume_ids;
 mod volumes;

@@ -57,6 +57,7 @@ pub use posix::{
     reserved_name_above, set_share_roots, volume_of_marker, wait_for_mount_of, waits_for_program,
 };
 pub use posix::{DirectoryStriping, Rewrite, ShareMount, Striping, stripe_directory};
+pub use posix::{FileSystem, set_former_share_roots};
 pub use posix::{FuseLimits, Marker, VisibilityFile, VolumeOwner, VolumeStatus, inspect_volume};
 pub use security::{
     DescriptorStore, PosixEntry, PosixWho, Security, StoredDescriptor, UNFINISHED_MODE, UnixOwner,

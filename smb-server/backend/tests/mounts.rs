@@ -206,6 +206,45 @@ fn an_open_share_stays_on_its_file_system() {
     });
 }
 
+#[test]
+fn a_file_system_has_one_volume_id_at_a_time() {
+    apart(
+        "a_file_system_has_one_volume_id_at_a_time",
+        "mount",
+        |work| {
+            sh(
+                "mkdir m; mount -t tmpfs none m; mkdir m/a m/b; ln -s m/a/../b link; ln -s loop loop",
+                work,
+            );
+            let (first, at) = (share(&work.join("m/a"), 5), work.join("m/b"));
+            let marker = smb_backend::ensure_marker(&at, Guid([8; 16])).unwrap();
+            assert!(PosixBackend::open_share(&at, marker, 6).is_err());
+            drop(first);
+            let file_system = smb_backend::inspect_volume(&at).unwrap().file_system;
+            file_system.assign(6);
+            assert!(PosixBackend::open_share(&at, marker, 5).is_err());
+            assert_eq!(share(&at, 6).volume().unwrap().id, 6);
+            let is_on_it = file_system.path_test();
+            let found =
+                ["m/a", "link", "m/..", "m/none", "loop"].map(|it| is_on_it(&work.join(it)));
+            assert_eq!(found, [true, true, false, false, false]);
+        },
+    );
+}
+
+#[test]
+fn a_mount_keeps_the_id_of_its_former_share() {
+    apart(
+        "a_mount_keeps_the_id_of_its_former_share",
+        "mount",
+        |work| {
+            sh("mkdir m; mount -t tmpfs none m; touch m/f", work);
+            smb_backend::set_former_share_roots(vec![(work.join("m/deleted"), 6)]);
+            assert_eq!(key(&share(work, 5), "m\\f").volume, 6);
+        },
+    );
+}
+
 /// The kernel writes a blank in a mount point as `\040` (proc_pid_mountinfo(5)).
 #[test]
 fn a_share_at_a_path_with_a_blank_has_one_volume() {

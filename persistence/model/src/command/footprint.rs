@@ -5,7 +5,9 @@
 //! command that is missing in it does not compile. Only the class of a command is said elsewhere
 //! ([`Command::class`]), because it depends on what is open.
 
-use crate::command::{BreakTarget, Command, DisconnectReason, OpenRequest, ReclaimRequest};
+use crate::command::{
+    BreakTarget, Command, DisconnectReason, OpenRequest, ReclaimRequest, volume::VolumeCommand,
+};
 use crate::id::{FileKey, LeaseId, OpenId, SessionId};
 
 /// What a command is about.
@@ -196,6 +198,7 @@ impl Command {
             | Self::Configure(_)
             | Self::Snapshot(..)
             | Self::Shadow(..)
+            | Self::Volume(_, VolumeCommand::Unify { .. })
             | Self::UserSetPassword { .. }
             | Self::UserEnable { .. }
             | Self::UserRemove { .. } => everywhere(Subject::AllOpens),

@@ -152,12 +152,20 @@ pub(crate) fn change(
     if *before != *instead_of || (before.path != settings.path && !may_move(state, id)) {
         return reject(Rejection::Changed);
     }
+    let (old, new) = (before.volume, settings.volume);
+    let changes_only_id = was.0 == is.0 && old.marker == new.marker && old.id != new.id;
+    if changes_only_id && state.level() >= level::VOLUME_IDS && state.is_volume_id_in_use(id) {
+        return reject(Rejection::Changed);
+    }
     let share = state.shares.get_mut(&id).expect("found above");
     if share.settings == *settings {
         return Ok(Outcome::Done);
     }
     share.settings = settings.clone();
     super::volume::follow_change(state, id, instead_of, settings);
+    if instead_of.path != settings.path {
+        super::volume::former::remember(state, fx, instead_of);
+    }
     state.touch(RecordKey::Share(id));
     fx.event(Event::ShareChanged { share: id });
     Ok(Outcome::Done)
@@ -249,6 +257,7 @@ pub(crate) fn remove(state: &mut State, fx: &mut Effects, id: ShareId) -> Comman
     discard(state, fx, id);
     super::shadow::forget_share(state, fx, id);
     super::removed_share::keep_snapshots(state, fx, &share);
+    super::volume::former::remember(state, fx, &share.settings);
     super::share_option::forget_share(state, id);
     Ok(Outcome::Done)
 }

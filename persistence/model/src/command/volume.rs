@@ -1,10 +1,17 @@
-//! Volume: who owns a share's volume, and which nodes refuse their directory.
+//! Volume: who owns a share's volume, which id it has, and which nodes refuse their directory.
+
+pub(crate) mod former;
+mod rekey;
+mod unify;
+
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use crate::effects::{CommandResult, Effects, live, reject};
 use crate::event::Event;
 use crate::id::{Incarnation, NodeId, ShareId};
+use crate::level;
 use crate::outcome::{Outcome, Rejection};
 use crate::record::{ShareSettings, ShareTrouble, ShareVolume, VolumeOwnership, VolumeRefusal};
 use crate::state::{RecordKey, State};
@@ -35,6 +42,29 @@ pub enum VolumeCommand {
         /// The inode number of the marker that it serves; None keeps the recorded number.
         marker_inode: Option<u64>,
     },
+    /// Shares that a node has found on one file system get one volume id, and so do their open
+    /// files. Rejected as `Changed` while a node may use an id that would change. From level 8.
+    Unify {
+        /// The shares.
+        shares: BTreeSet<ShareId>,
+        /// The present id of one of them.
+        id: u64,
+    },
+}
+
+impl VolumeCommand {
+    pub(super) const fn format(&self) -> u16 {
+        match self {
+            Self::Report {
+                refusal: Some(refusal),
+                ..
+            } if refusal.is_about_id() => level::VOLUME_IDS,
+            Self::Unify { .. } => level::VOLUME_IDS,
+            Self::TakeOver | Self::TakenOver | Self::Confirm { .. } | Self::Report { .. } => {
+                level::VOLUME_OWNER
+            }
+        }
+    }
 }
 
 pub(crate) fn apply(
@@ -51,6 +81,7 @@ pub(crate) fn apply(
     }
     let mut volume = state.share_volume(share);
     match command {
+        VolumeCommand::Unify { shares, id } => return unify::apply(state, fx, shares, *id),
         VolumeCommand::TakeOver => volume.ownership = VolumeOwnership::TakingOver,
         // The new marker is a new file.
         VolumeCommand::TakenOver if volume.ownership == VolumeOwnership::TakingOver => {

@@ -65,9 +65,13 @@ impl State {
         if !self.has_local_opens() {
             return;
         }
-        let Some((file, _)) = self.entered_by(command) else {
-            return;
-        };
+        if let Some((file, _)) = self.entered_by(command) {
+            self.close_local_opens(fx, file);
+        }
+    }
+
+    /// Closes the opens of a file that only this node knows.
+    pub(crate) fn close_local_opens(&mut self, fx: &mut Effects, file: FileKey) {
         let file = file.unnamed();
         if !self.is_open_here(file) {
             return;

@@ -52,6 +52,9 @@ pub enum ClusterOption {
     Keytabs(BTreeMap<NodeId, bool>),
     /// Removed shares whose lists of snapshots are kept, the oldest first. From level 7.
     RemovedShares(Vec<RemovedShare>),
+    /// The path and volume id of each removed share that was the last one with its id, the latest
+    /// first. From level 8.
+    FormerVolumes(Vec<(String, u64)>),
 }
 
 /// A removed share that had snapshots.
@@ -69,7 +72,10 @@ impl ClusterOption {
     pub const fn is_setting(&self) -> bool {
         !matches!(
             self,
-            Self::KeptOffers(_) | Self::Keytabs(_) | Self::RemovedShares(_)
+            Self::KeptOffers(_)
+                | Self::Keytabs(_)
+                | Self::RemovedShares(_)
+                | Self::FormerVolumes(_)
         )
     }
 }

@@ -44,6 +44,23 @@ pub enum VolumeRefusal {
     NotCompared(NodeId),
     /// The marker is not the file that the cluster last served, and no node can confirm it.
     UnknownDirectory,
+    /// Two shares on one file system have different volume ids. From level 8.
+    TwoIds {
+        /// The node that sees both shares.
+        found_by: NodeId,
+        /// The share that this node has refused, and the other share.
+        shares: [ShareId; 2],
+    },
+    /// The other shares on the file system have not been checked yet. From level 8.
+    IdNotChecked,
+}
+
+impl VolumeRefusal {
+    /// Whether the directory is the right one, and only its volume id is in doubt.
+    #[must_use]
+    pub const fn is_about_id(&self) -> bool {
+        matches!(self, Self::TwoIds { .. } | Self::IdNotChecked)
+    }
 }
 
 impl fmt::Display for VolumeRefusal {
@@ -64,6 +81,12 @@ impl fmt::Display for VolumeRefusal {
             Self::NotCompared(node) => write!(
                 f,
                 "the check that this node sees the writes of node {node} has not finished"
+            ),
+            Self::TwoIds { .. } => f.write_str(
+                "shares on one file system have different volume ids, so locks would not protect their files",
+            ),
+            Self::IdNotChecked => f.write_str(
+                "the check that all shares on the file system have one volume id has not finished",
             ),
             Self::UnknownDirectory => f.write_str(
                 "the directory is a copy of the one that the cluster last served, and no other node serves the share",

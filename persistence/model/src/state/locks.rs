@@ -17,6 +17,23 @@ const PER_OPEN_ALWAYS: usize = 4096;
 const IN_PAGES_MAX: usize = 1 << 23;
 
 impl State {
+    /// Whether two opens hold byte-range locks that exclude each other.
+    pub(crate) fn have_rival_locks(&self, a: OpenId, b: OpenId) -> bool {
+        let (few, many) = if self.lock_count(a) < self.lock_count(b) {
+            (a, b)
+        } else {
+            (b, a)
+        };
+        self.locks(few).any(|x| {
+            let which = if x.exclusive {
+                Which::Any
+            } else {
+                Which::Exclusive
+            };
+            self.locks_meet(many, x.offset, x.length, which)
+        })
+    }
+
     /// The locks of an open, in no order that means anything.
     pub fn locks(&self, open: OpenId) -> impl Iterator<Item = &ByteRangeLock> {
         let local = self.local_locks_of(open).into_iter();

@@ -19,7 +19,7 @@ use super::errno::error;
 use super::marker_owner::VolumeOwner;
 use super::node::STATX;
 use super::page_cache::PageCache;
-use super::volumes::{self, UNIQUE_MOUNT};
+use super::volumes::{self, FileSystem, UNIQUE_MOUNT};
 use super::{ceph, mounts};
 use crate::key::fnv1a;
 use crate::name::MARKER;
@@ -108,6 +108,8 @@ pub struct VolumeStatus {
     pub marker: Option<Marker>,
     /// Nothing can be written through this mount, below the root either.
     pub is_mounted_read_only: bool,
+    /// The file system that the directory is on.
+    pub file_system: FileSystem,
 }
 
 /// Inspects the directory at a share's path.
@@ -136,10 +138,11 @@ pub fn inspect_volume(directory: &Path) -> Result<VolumeStatus> {
         .saturating_mul(status.f_frsize.unsigned_abs());
     let marker = read_whole(&root)?;
     let is_mounted_read_only = flags.contains(fs::StatVfsMountFlags::RDONLY);
+    let stat = stat(&root)?;
     let root = RootStatus {
         root: RootId::of(&root)?,
         marker: marker.as_ref().map(|marker| marker.uuid),
-        volume: volumes::known(&stat(&root)?),
+        volume: volumes::known(&stat),
         is_read_only: is_mounted_read_only || !may_write(&root),
         // Some file systems report 0 blocks in total.
         is_full: free_bytes < FULL_BYTES && status.f_blocks > 0,
@@ -150,6 +153,7 @@ pub fn inspect_volume(directory: &Path) -> Result<VolumeStatus> {
         root,
         marker,
         is_mounted_read_only,
+        file_system: FileSystem::of(&stat),
     })
 }
 

@@ -112,7 +112,7 @@ pub use share_mounts::ShareMount;
 pub use snapshot::{LAYER_ENTRIES_MAX, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
 pub use striping::{DirectoryStriping, Striping, stripe_directory};
 pub use visibility::VisibilityFile;
-pub use volumes::{forget_unmounted, set_share_roots};
+pub use volumes::{FileSystem, forget_unmounted, set_former_share_roots, set_share_roots};
 
 /// How often a lookup starts again because another node has changed the spelling of the name.
 const SPELLING_TRIES: usize = 64;
@@ -133,7 +133,8 @@ impl PosixBackend {
     /// mounts and unmounts at this path cannot redirect reads or writes.
     ///
     /// # Errors
-    /// `MarkerMissing` or `MarkerMismatch` if another directory is at this path.
+    /// `MarkerMissing` or `MarkerMismatch` if another directory is at this path; `Io` if its file
+    /// system is in use with another volume id.
     pub fn open_share(directory: &Path, expected: Guid, volume: u64) -> Result<Self> {
         let root = marker::open(directory)?;
         let path = || directory.display().to_string();
@@ -144,7 +145,11 @@ impl PosixBackend {
             }
             Some(_) => {}
         }
-        let claim = Claim::new(&marker::stat(&root)?, volume);
+        let claim = Claim::new(&marker::stat(&root)?, volume).ok_or_else(|| BackendError::Io {
+            op: "open",
+            path: path(),
+            source: std::io::Error::other("its file system has another volume id"),
+        })?;
         Self::over(root, Some((claim, volume)), directory)
     }
 

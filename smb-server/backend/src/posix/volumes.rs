@@ -5,13 +5,16 @@
 //! A file system mounted inside a share, or a snapshot there, has an id derived from its mount
 //! point and subvolume; mount points must be equal on all nodes, as the paths of shares are.
 
+mod file_system;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use parking_lot::RwLock;
-use rustix::fs::{self, AtFlags, Statx, StatxFlags};
+use rustix::fs::{Statx, StatxFlags};
 
+pub use self::file_system::FileSystem;
 use super::mounts::{self, Mount};
 use crate::key::fnv1a;
 
@@ -42,12 +45,17 @@ struct Known {
     volume: Volume,
     /// Open share roots on this device.
     claims: usize,
+    /// The id is from [`FileSystem::assign`].
+    is_assigned: bool,
     /// Device number in mountinfo; btrfs reports another one in statx.
     mounted: String,
 }
 
 /// Paths of all shares with their volume ids.
 static SHARES: RwLock<Vec<(PathBuf, u64)>> = RwLock::new(Vec::new());
+
+/// Paths and volume ids of former shares, the latest first.
+static FORMER: RwLock<Vec<(PathBuf, u64)>> = RwLock::new(Vec::new());
 
 /// Counts the changes of [`SHARES`].
 static SHARES_VERSION: AtomicU64 = AtomicU64::new(0);
@@ -73,11 +81,15 @@ impl Device {
 
 /// The volume of a file.
 pub(super) fn of(stat: &Statx) -> Volume {
-    let device = Device::of(stat);
+    of_file_system(FileSystem::of(stat))
+}
+
+fn of_file_system(file_system: FileSystem) -> Volume {
+    let device = file_system.device;
     if let Some(known) = KNOWN.read().get(&device) {
         return known.volume;
     }
-    let found = find(stat, device);
+    let found = find(file_system);
     KNOWN.write().entry(device).or_insert(found).volume
 }
 
@@ -104,6 +116,12 @@ pub fn set_share_roots(shares: Vec<(PathBuf, u64)>) {
         removed.remove(share);
     }
     *all = shares;
+}
+
+/// Sets paths and volume ids of former shares, the latest first. A file system without a share
+/// keeps the id that it had with one.
+pub fn set_former_share_roots(former: Vec<(PathBuf, u64)>) {
+    *FORMER.write() = former;
 }
 
 /// A number that changes when a share is added or removed.
@@ -159,23 +177,18 @@ pub(super) struct Claim {
 }
 
 impl Claim {
-    /// `stat` is that of the root.
-    pub(super) fn new(stat: &Statx, id: u64) -> Self {
+    /// `stat` is that of the root. None: the file system is in use with another id.
+    pub(super) fn new(stat: &Statx, id: u64) -> Option<Self> {
         let device = Device::of(stat);
+        let new = || Known::new(&mounts::read(), FileSystem::of(stat), id);
         let mut all = KNOWN.write();
-        let known = all.entry(device).or_insert_with(|| find(stat, device));
-        if known.claims == 0 {
-            known.volume.id = id;
-        } else if known.volume.id != id {
-            // The id must not change under open files, so the first share wins.
-            tracing::error!(
-                volume = id,
-                in_use = known.volume.id,
-                "two shares on one file system have different volume ids and do not see each other's locks: remove one and add it again"
-            );
+        let known = all.entry(device).or_insert_with(new);
+        if known.volume.id != id && (known.claims > 0 || known.is_assigned) {
+            return None;
         }
+        known.volume.id = id;
         known.claims += 1;
-        Self { device }
+        Some(Self { device })
     }
 }
 
@@ -187,35 +200,44 @@ impl Drop for Claim {
     }
 }
 
-/// The volume id of the share whose root is on this device. Calls statx only for shares on the
-/// file system at hand, so a hung mount elsewhere cannot block the caller.
-fn of_share(mounts: &[Mount], mounted: &str, device: Device) -> Option<u64> {
-    let is_on_it = |path: &Path| {
-        let above = mounts.iter().filter(|mount| path.starts_with(&mount.point));
-        // Of two mounts on one mount point the later one is visible.
-        above
-            .max_by_key(|mount| mount.point.as_os_str().len())
-            .is_some_and(|mount| mount.device == mounted)
+impl Known {
+    fn new(mounts: &[Mount], file_system: FileSystem, id: u64) -> Self {
+        let own = mounts.iter().find(|mount| mount.id == file_system.mount);
+        Self {
+            volume: Volume {
+                id,
+                has_stable_births: own.is_none_or(|mount| mount.kind != "overlay"),
+            },
+            claims: 0,
+            is_assigned: false,
+            mounted: own.map(|mount| mount.device.clone()).unwrap_or_default(),
+        }
+    }
+}
+
+/// The volume id of a share whose root is on this file system, or else of a former share.
+fn of_share(file_system: FileSystem) -> Option<u64> {
+    let is_on_it = file_system.path_test();
+    let (shares, former) = (SHARES.read().clone(), FORMER.read().clone());
+    let own = shares.iter().find(|(path, _)| is_on_it(path));
+    // The directory of a former share may have been deleted.
+    let was_on_it = |path: &Path| {
+        let point = mounts::containing(path).map(|mount| mount.point);
+        let point = point.unwrap_or_default();
+        let mut on_mount = path.ancestors().take_while(|it| it.starts_with(&point));
+        on_mount.any(&is_on_it)
     };
-    let shares = SHARES.read().clone();
-    let own = shares
-        .iter()
-        .filter(|(path, _)| is_on_it(path))
-        .find(|(path, _)| {
-            let stat = fs::statx(fs::CWD, path, AtFlags::empty(), StatxFlags::INO | SUBVOLUME);
-            stat.is_ok_and(|stat| Device::of(&stat) == device)
-        });
+    let own = own.or_else(|| former.iter().find(|(path, _)| was_on_it(path)));
     own.map(|(_, id)| *id)
 }
 
-fn find(stat: &Statx, device: Device) -> Known {
-    let mounts = mounts::read();
-    let own = mounts.iter().find(|mount| mount.id == stat.stx_mnt_id);
-    let mounted = own.map(|mount| mount.device.clone()).unwrap_or_default();
+fn find(file_system: FileSystem) -> Known {
+    let (mounts, device) = (mounts::read(), file_system.device);
+    let mut known = Known::new(&mounts, file_system, 0);
     // A file system with several mount points gets one id, whichever of them leads to the file.
     let point = mounts
         .iter()
-        .filter(|mount| mount.device == mounted)
+        .filter(|mount| mount.device == known.mounted)
         .map(|mount| &mount.written_point)
         .min();
     let name = point.map_or_else(|| device.number.to_string().into_bytes(), Vec::clone);
@@ -228,14 +250,6 @@ fn find(stat: &Statx, device: Device) -> Known {
         )
         .max(1)
     };
-    let id = of_share(&mounts, &mounted, device).unwrap_or_else(derived);
-    let has_stable_births = own.is_none_or(|mount| mount.kind != "overlay");
-    Known {
-        volume: Volume {
-            id,
-            has_stable_births,
-        },
-        claims: 0,
-        mounted,
-    }
+    known.volume.id = of_share(file_system).unwrap_or_else(derived);
+    known
 }

@@ -229,6 +229,9 @@ pub struct MachineFacts {
     /// Up to 10 files that are open there and would fail over slowly, the slowest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slow_files: Vec<SlowFile>,
+    /// Up to 20 shares that it does not serve because a file system has two volume ids.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volume_id_conflicts: Vec<String>,
 }
 
 /// A file on CephFS that is open for writing, and that the MDS would take long to recover.

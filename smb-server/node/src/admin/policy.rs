@@ -45,6 +45,7 @@ pub(crate) fn of_records(records: &Records) -> Policy {
             ClusterOption::QuicPipes(are_open) => all.quic_pipes = *are_open,
             ClusterOption::KeptOffers(_)
             | ClusterOption::Keytabs(_)
+            | ClusterOption::FormerVolumes(_)
             | ClusterOption::RemovedShares(_) => {}
         }
     }

@@ -17,6 +17,7 @@ use crate::{
     config::{Config, FenceConfig},
     fence,
     process::service_manager,
+    storage::admission::volume_id,
 };
 
 pub(crate) fn facts(
@@ -67,7 +68,16 @@ pub(crate) fn facts(
         settings: settings(config),
         fullest_shares: shares,
         slow_files,
+        volume_id_conflicts: volume_id_conflicts(store),
     }
+}
+
+fn volume_id_conflicts(store: &Store) -> Vec<String> {
+    let refused = volume_id::refused_shares();
+    store.with_state(|state| {
+        let shares = refused.iter().filter_map(|share| state.share(*share));
+        shares.take(FULLEST_MAX).map(|it| it.name.clone()).collect()
+    })
 }
 
 /// The node's IPv4 addresses that expire. Those of IPv6 expire with SLAAC too, and stay the same.

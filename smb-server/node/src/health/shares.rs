@@ -9,8 +9,9 @@ use admin_api::{
     size::bytes,
 };
 use persistence_model::{
-    Node, SNAPSHOTS_MAX, ShareId, ShareSnapshots, ShareTrouble, VolumeRefusal,
+    Node, SNAPSHOTS_MAX, Share, ShareId, ShareSnapshots, ShareTrouble, VolumeRefusal,
 };
+use smb_server::access::share_acl::ShareAcl;
 
 use super::{Facts, SHARE_FULL_PERCENT, WAIT_LONG_S};
 
@@ -28,6 +29,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         found.extend(troubles.filter_map(|(share, what)| trouble(facts, node, *share, *what)));
     }
     found.extend(incoherent(facts));
+    found.extend(facts.records.shares().filter_map(corrupt_permissions));
     found.extend(fullest(facts.nodes).iter().filter_map(nearly_full));
     found.extend(
         facts
@@ -61,7 +63,16 @@ fn trouble(facts: &Facts<'_>, node: &Node, id: ShareId, trouble: ShareTrouble) -
     } else {
         (Code::ShareUnavailable, "is not served")
     };
-    if let Some(refusal) = facts.records.volume_refusal(node.id, id) {
+    // Below format level 8, a node cannot record this refusal.
+    let unrecorded = facts
+        .machines()
+        .any(|(at, machine)| at == node.id.0 && machine.volume_id_conflicts.contains(share))
+        .then_some(VolumeRefusal::TwoIds {
+            found_by: node.id,
+            shares: [id; 2],
+        });
+    let refusal = facts.records.volume_refusal(node.id, id);
+    if let Some(refusal) = refusal.or(unrecorded.as_ref()) {
         let message = format!("share {share} {state} at {at}: {refusal}");
         let hint = remedy(refusal, share);
         return Some(Finding::new(code, message, hint).at(node.id.0).of(share));
@@ -99,6 +110,12 @@ fn remedy(refusal: &VolumeRefusal, share: &str) -> String {
         VolumeRefusal::NotCompared(_) => {
             "check that the file system responds and is writable on both nodes".to_owned()
         }
+        VolumeRefusal::TwoIds { .. } => {
+            "finish the upgrade of all nodes, and fix any other problem of these shares: the cluster then repairs the ids by itself, and keeps the handles".to_owned()
+        }
+        VolumeRefusal::IdNotChecked => {
+            "wait a few seconds; if this lasts, check the other shares on that file system".to_owned()
+        }
         _ => format!(
             "mount the shared file system on that node; if its directory is the right one, stop the nodes that have another and run {adopt} there"
         ),
@@ -119,6 +136,17 @@ fn incoherent(facts: &Facts<'_>) -> Vec<Finding> {
         Finding::new(Code::ShareIncoherent, message, hint).of(name)
     };
     shares.map(|share| finding(&share.name)).collect()
+}
+
+/// The file service admits only administrators to such a share.
+fn corrupt_permissions(share: &Share) -> Option<Finding> {
+    let error = ShareAcl::decode(Some(share.settings.security.as_deref()?)).err()?;
+    let message = format!(
+        "share {} admits only administrators, because its permissions are corrupt: {error}",
+        share.name
+    );
+    let hint = "set them again with `holdfast share acl`";
+    Some(Finding::new(Code::ShareUnavailable, message, hint).of(&share.name))
 }
 
 fn nearly_full(space: &ShareSpace) -> Option<Finding> {
@@ -185,4 +213,28 @@ fn waits(node: &NodeCondition) -> impl Iterator<Item = Finding> {
             .at(wait.node)
             .of(&wait.share)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use admin_api::health::Severity;
+
+    use super::*;
+
+    #[test]
+    fn corrupt_permissions_are_critical() {
+        let mut share = Share {
+            id: ShareId(1),
+            name: "files".to_owned(),
+            settings: Default::default(),
+            owner: None,
+        };
+        share.settings.security = Some(ShareAcl::of(&[]).to_bytes());
+        assert_eq!(corrupt_permissions(&share), None);
+        share.settings.security = Some(vec![1, 2, 3]);
+        assert_eq!(
+            corrupt_permissions(&share).unwrap().severity,
+            Severity::Critical
+        );
+    }
 }

@@ -135,12 +135,6 @@ pub(crate) fn identify_volume(
             name.display()
         ));
     }
-    // The path of an unmounted share leads to an unrelated file system. There may be thousands of
-    // shares: only those that matter are looked at.
-    let is_there = |share: &&ShareSettings| {
-        let root = smb_backend::inspect_root(Path::new(&share.path));
-        root.is_ok_and(|root| root.marker == Some(share.volume.marker))
-    };
     let (mut same, mut is_copy) = (None, false);
     let with_marker = shares.iter().filter(|share| share.volume.marker == marker);
     for share in with_marker.filter(is_there) {
@@ -158,24 +152,33 @@ pub(crate) fn identify_volume(
         };
         smb_backend::replace_marker(directory, marker).map_err(failed)?;
     }
-    let neighbour = || {
-        let on_it = |share: &&ShareSettings| {
-            smb_backend::is_same_volume(directory, Path::new(&share.path)).unwrap_or(false)
-        };
-        let neighbour = shares.iter().filter(on_it).find(is_there);
-        neighbour.map(|share| share.volume.id)
-    };
     let assigned = || {
-        smb_backend::inspect_root(directory)
-            .ok()
-            .and_then(|root| root.volume)
+        let volume = smb_backend::inspect_volume(directory).ok()?;
+        // Through an outer share, any node may give out keys on this file system at any moment.
+        let is_nested = shares.iter().any(|it| directory.starts_with(&it.path));
+        (volume.root.volume).or_else(|| is_nested.then(|| volume.file_system.id()))
     };
     let id = same
-        .or_else(neighbour)
+        .or_else(|| id_of_neighbour(directory, shares))
         .or_else(assigned)
         .or(known)
         .unwrap_or_else(|| smb_backend::volume_of_marker(marker));
     Ok(Volume { marker, id })
+}
+
+/// The volume id of a share on the same file system as a directory.
+pub(crate) fn id_of_neighbour(directory: &Path, shares: &[ShareSettings]) -> Option<u64> {
+    let on_it = |share: &&ShareSettings| {
+        smb_backend::is_same_volume(directory, Path::new(&share.path)).unwrap_or(false)
+    };
+    let neighbour = shares.iter().filter(on_it).find(is_there);
+    neighbour.map(|share| share.volume.id)
+}
+
+/// The path of an unmounted share leads to an unrelated file system.
+fn is_there(share: &&ShareSettings) -> bool {
+    let root = smb_backend::inspect_root(Path::new(&share.path));
+    root.is_ok_and(|root| root.marker == Some(share.volume.marker))
 }
 
 /// A random UUID.

@@ -201,15 +201,10 @@ impl ShareMonitor {
 
     /// Takes over which shares there are; new ones are due.
     fn read_shares(&self, schedule: &mut Schedule, places: &mut Places) -> BTreeSet<ShareId> {
-        let (shares, roots) = self.store.with_state(|state| {
-            let root =
-                |share: &Share| (share.settings.path.clone().into(), share.settings.volume.id);
-            (
-                places.set_shares(state.shares()),
-                state.shares().map(root).collect(),
-            )
-        });
-        places::set_roots(roots);
+        let shares = self
+            .store
+            .with_state(|state| places.set_shares(state.shares()));
+        places::set_roots(&self.store);
         schedule.set_shares(&shares, Instant::now());
         shares
     }

@@ -246,15 +246,16 @@ impl Server {
     }
 
     /// Whether `seen`, found at the share's path, is the open root; false after a remount, and when
-    /// the share has got another directory. True for a share that is not open.
+    /// the share has got another directory or volume id. True for a share that is not open.
     #[must_use]
     pub fn is_root_of(&self, share_id: ShareId, seen: RootId) -> bool {
         let volume = self.volumes.lock().get(&share_id).cloned();
         let Some(volume) = volume else { return true };
         let has_moved = self.store.with_state(|state| {
-            state
-                .share(share_id)
-                .is_some_and(|share| share.settings.path != volume.directory)
+            state.share(share_id).is_some_and(|share| {
+                share.settings.path != volume.directory
+                    || share.settings.volume.id != volume.mark.id
+            })
         });
         !has_moved && volume.root.is_none_or(|root| root == seen)
     }

@@ -137,9 +137,11 @@ pub(super) async fn commit(
         .extend(planning::prepare_storage(admin, &mut items).await?);
     for _ in 0..TRIES {
         let turn = admin.committing.lock().await;
-        if draft(admin, &items, version)?
-            .commit(&admin.store, version.is_some())
-            .await?
+        let needed = planning::confirm_volume_ids(admin, &mut items).await?;
+        let draft = draft(admin, &items, version)?;
+        let is_exact = version.is_some() || needed.is_some();
+        if needed.is_none_or(|needed| needed == draft.version)
+            && draft.commit(&admin.store, is_exact).await?
         {
             drop(turn);
             plan.warnings

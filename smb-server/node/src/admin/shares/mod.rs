@@ -134,7 +134,7 @@ pub(super) async fn adopt(
     } else {
         volume.marker
     };
-    let new = directories::identify_on_thread(
+    let mut new = directories::identify_on_thread(
         path,
         wanted,
         directory::served_shares(&admin, Some(share.id)),
@@ -142,6 +142,10 @@ pub(super) async fn adopt(
     )
     .await
     .map_err(bad)?;
+    // If the file system has another id, the nodes repair that together with the open files.
+    if new.marker == volume.marker && admin.store.with_state(|s| s.is_volume_id_in_use(share.id)) {
+        new.id = volume.id;
+    }
     if new != *volume {
         note(&admin, &body.name, |settings| settings.volume = new).await?;
     }

@@ -3,6 +3,11 @@
 //! A share's settings and options are set by one command, or in a safe order while the cluster is
 //! below the format level of that command.
 
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
+
 use admin_api::{
     changes::Step,
     shares::{AclChange, ShareUpdate, ShareView},
@@ -25,6 +30,7 @@ use crate::{
 
 /// What was found when a directory got its marker.
 pub(in crate::admin) struct Directory {
+    path: PathBuf,
     volume: Volume,
     coherence: Option<Coherence>,
 }
@@ -282,9 +288,47 @@ async fn prepare(
     let volume =
         directories::identify_on_thread(&share.path, directories::new_marker(), others, &peers);
     Ok(Directory {
+        path: share.path.clone().into(),
         volume: volume.await.map_err(bad)?,
         coherence,
     })
+}
+
+/// Gives new directories the volume id of any share that their file system has got since they were
+/// prepared. If an id is still new, returns the version of the configuration in which it is: the
+/// change must be committed on exactly that version, so that the Raft log admits only one new id.
+pub(in crate::admin) async fn confirm_volume_ids(
+    admin: &Admin,
+    items: &mut [Item],
+) -> Result<Option<u32>, Problem> {
+    let mut new: Vec<_> = items
+        .iter_mut()
+        .filter_map(|it| it.directory.as_mut())
+        .collect();
+    if new.is_empty() {
+        return Ok(None);
+    }
+    let version = admin.store.with_state(|state| {
+        let ids: BTreeSet<u64> = state.shares().map(|it| it.settings.volume.id).collect();
+        new.retain(|directory| !ids.contains(&directory.volume.id));
+        (!new.is_empty()).then(|| state.configuration_version())
+    });
+    let paths: BTreeMap<u64, PathBuf> = new
+        .iter()
+        .map(|it| (it.volume.id, it.path.clone()))
+        .collect();
+    let mut has_new_id = false;
+    for (id, path) in paths {
+        let timeout = format!("{}: the file system does not answer", path.display());
+        let shares = directory::served_shares(admin, None);
+        let found = directories::on_thread(move || directories::id_of_neighbour(&path, &shares));
+        let found = found.await.ok_or_else(|| bad(timeout))?;
+        has_new_id |= found.is_none();
+        for directory in new.iter_mut().filter(|it| it.volume.id == id) {
+            directory.volume.id = found.unwrap_or(id);
+        }
+    }
+    Ok(version.filter(|_| has_new_id))
 }
 
 /// The work that needs the committed shares. Returns warnings.

@@ -1,5 +1,6 @@
 //! Whether this node may serve the directory that it finds with a share's marker: the volume must
-//! belong to this cluster, and the directory must be the one that the other nodes serve.
+//! belong to this cluster, the directory must be the one that the other nodes serve, and its file
+//! system must have one volume id.
 //!
 //! The share monitor asks after each check, and the file service asks before it opens a share. The
 //! answer is kept until the directory changes. Why: docs/design/files.md, One volume, one cluster.
@@ -9,6 +10,7 @@ pub(crate) mod exchange;
 #[cfg(test)]
 mod interleavings;
 pub(crate) mod ownership;
+pub(crate) mod volume_id;
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +24,7 @@ use persistence::Store;
 use persistence_model::{
     Command, Incarnation, Share, ShareId, ShareTrouble, VolumeCommand, VolumeRefusal, level,
 };
-use smb_backend::{RootId, VolumeStatus};
+use smb_backend::{FileSystem, RootId, VolumeStatus};
 use smb_server::Server;
 use tokio::{runtime::Handle, sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -53,6 +55,7 @@ pub(crate) struct Admission {
     runtime: Handle,
     server: OnceLock<Weak<Server>>,
     shares: Mutex<BTreeMap<ShareId, Arc<Entry>>>,
+    unsettled: Mutex<BTreeMap<FileSystem, Arc<tokio::sync::Mutex<volume_id::Unsettled>>>>,
 }
 
 /// A directory with a share's marker.
@@ -60,6 +63,7 @@ pub(crate) struct Admission {
 struct Directory {
     path: PathBuf,
     root: RootId,
+    file_system: FileSystem,
     marker_inode: u64,
     is_writable: bool,
 }
@@ -85,6 +89,12 @@ struct EntryState {
     has_marked: bool,
     is_taking_over: bool,
     takeover_failure: Option<String>,
+    /// The volume id that the share and the file system of its directory last had in common.
+    settled_id: Option<u64>,
+    /// They have different ids now.
+    has_unsettled_id: bool,
+    /// Why the share is not served although its phase allows it.
+    id_refusal: Option<VolumeRefusal>,
 }
 
 impl EntryState {
@@ -98,10 +108,15 @@ impl EntryState {
             [self.directory.as_ref(), found].map(|at| at.map(|at| (at.root, &at.path)));
         if old != new {
             (self.phase, self.refusal) = (Phase::Waiting, None);
+            (self.settled_id, self.id_refusal) = (None, None);
         }
         self.directory = found.cloned();
         (self.needs_comparison, self.has_new_inode) = (true, true);
         self.has_marked = false;
+    }
+
+    fn is_on(&self, file_system: FileSystem) -> bool {
+        (self.directory.as_ref()).is_some_and(|it| it.file_system.is_same(file_system))
     }
 
     fn refuse(&mut self, share: &str, refusal: VolumeRefusal) -> VolumeRefusal {
@@ -125,7 +140,7 @@ pub(super) async fn judge(
     match admission.admit(share, volume).await {
         None => trouble,
         Some(refusal) => {
-            if matches!(refusal, VolumeRefusal::NotCompared(_)) {
+            if matches!(refusal, VolumeRefusal::NotCompared(_)) || refusal.is_about_id() {
                 admission.request_check(share.id);
             }
             Some(ShareTrouble::OtherVolume)
@@ -160,6 +175,7 @@ impl Admission {
             runtime: Handle::current(),
             server: OnceLock::new(),
             shares: Mutex::default(),
+            unsettled: Mutex::default(),
         });
         *CURRENT.lock() = Arc::downgrade(&admission);
         admission
@@ -215,6 +231,7 @@ impl Admission {
         let directory = Directory {
             path: share.settings.path.clone().into(),
             root: volume.root.root,
+            file_system: volume.file_system,
             marker_inode: marker.inode,
             is_writable: !volume.root.is_read_only,
         };
@@ -223,12 +240,32 @@ impl Admission {
         if let Some(refusal) = self.check_owner(share, &entry, volume, marker) {
             return Some(entry.state.lock().refuse(&share.name, refusal));
         }
+        if let Some(refusal) = self.check_directory(share, &entry, &directory).await {
+            return Some(refusal);
+        }
+        let refusal = self
+            .check_volume_id(share.id, &entry, volume.file_system)
+            .await;
+        let before = std::mem::replace(&mut entry.state.lock().id_refusal, refusal.clone());
+        if let Some(new) = refusal.as_ref().filter(|_| refusal != before) {
+            tracing::warn!(share = share.name, "share refused: {new}");
+        }
+        refusal
+    }
+
+    /// Refuses a directory that is not the one that the other nodes serve.
+    async fn check_directory(
+        self: &Arc<Self>,
+        share: &Share,
+        entry: &Arc<Entry>,
+        directory: &Directory,
+    ) -> Option<VolumeRefusal> {
         if entry.state.lock().phase.is_serving() {
-            self.compare_in_background(share.id, &entry);
+            self.compare_in_background(share.id, entry);
             return None;
         }
         let decided = self
-            .compare_before_serving(share.id, &entry, &directory)
+            .compare_before_serving(share.id, entry, directory)
             .await;
         let mut state = entry.state.lock();
         match decided {
@@ -316,6 +353,14 @@ impl Admission {
         })?;
         let recorded = volume.refusals.remove(&node);
         let entry = self.entry(share);
+        let id_refusal = entry.state.lock().id_refusal.clone();
+        // With this report the id may change, which only the opens in the Raft log can follow.
+        let id_refusal = id_refusal.filter(|_| {
+            self.store.with_state(|state| {
+                let mut opens = state.opens_of_share(share).into_iter();
+                state.level() >= level::VOLUME_IDS && !opens.any(|open| state.is_local(open))
+            })
+        });
         let mut state = entry.state.lock();
         let inode = state.directory.as_ref().map(|found| found.marker_inode);
         state.has_new_inode &= inode != volume.marker_inode;
@@ -325,7 +370,8 @@ impl Admission {
         let lasts = |refusal: &VolumeRefusal| {
             !state.phase.is_serving() && matches!(refusal, VolumeRefusal::OtherDirectory { .. })
         };
-        let refusal = state.refusal.clone().or(recorded.clone().filter(lasts));
+        let refusal = state.refusal.clone().or(id_refusal);
+        let refusal = refusal.or(recorded.clone().filter(lasts));
         (refusal != recorded || marker_inode.is_some()).then_some(VolumeCommand::Report {
             node,
             by,

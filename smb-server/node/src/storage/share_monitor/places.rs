@@ -18,7 +18,13 @@ const TABLE_PAUSE: Duration = Duration::from_millis(200);
 
 /// Gives the backend the paths and volume ids of all shares. Removed shares are recorded on their
 /// storage by a separate thread, because the storage may hang.
-pub(super) fn set_roots(roots: Vec<(PathBuf, u64)>) {
+pub(super) fn set_roots(store: &persistence::Store) {
+    let (roots, former) = store.with_state(|state| {
+        let root = |share: &Share| (share.settings.path.clone().into(), share.settings.volume.id);
+        let former = state.former_volumes().map(|(path, id)| (path.into(), id));
+        (state.shares().map(root).collect(), former.collect())
+    });
+    smb_backend::set_former_share_roots(former);
     smb_backend::set_share_roots(roots);
     if let Some(removed) = RemovedShares::take() {
         let thread = std::thread::Builder::new().name("removed-shares".to_owned());
