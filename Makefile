@@ -3,8 +3,8 @@
 #   ARGS                 passed to the program behind the target, e.g. make demo ARGS="--nodes 5"
 SHELL := /bin/bash
 ARGS ?=
-# The commits of the released versions: 0.1.0, 0.2.0 and 0.3.0.
-RELEASES := fd6b848 7e56df6a 3f7b26d8
+# The commits of the released versions: 0.1.0, 0.2.0, 0.3.0 and 0.4.0.
+RELEASES := fd6b848 7e56df6a 3f7b26d8 555b86ae
 ENV := chaos/scripts/setup.sh && . chaos/scripts/env.sh
 BUILD := $(ENV) && cargo build -p holdfast -p chaos && exec $$CARGO_TARGET_DIR/debug
 # The program alone, with dependencies as every other build has them: nothing is compiled again for the tests.

@@ -7,8 +7,10 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod files;
+mod handles;
 
 use std::io::{BufRead as _, BufReader};
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -16,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use chaos::client::{ClientIdentity, Session};
 use chaos::cluster::program_beside_us;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Users and their passwords.
 const USERS: [(&str, &str); 3] = [
@@ -79,6 +81,16 @@ const THIRD: Release = Release {
     loopback: "127.0.56",
     servers: [11, 12],
 };
+/// It comes with the disk that its shares were on.
+const FOURTH: Release = Release {
+    level: 7,
+    place: "/srv/released/4",
+    loopback: "127.0.67",
+    servers: [11, 13],
+};
+const MOUNT_DISK: &str = "mount -o loop shares.ext4 cluster/shares";
+/// Share ceph had a file system of its own, and so has another volume id.
+const MOUNT_CEPH: &str = "mkdir ceph && mount -t tmpfs ceph ceph && cp -a cluster/shares/ceph/. ceph && mount --bind ceph cluster/shares/ceph";
 
 /// The unpacked cluster.
 struct Released(tempfile::TempDir, Release);
@@ -160,6 +172,64 @@ impl Released {
             differences(name, &expected, &self.ask(command), passing, &mut lost);
             assert!(lost.is_empty(), "{lost:#?}");
         }
+    }
+
+    /// Compares one more list.
+    fn compare_list(&self, name: &str, command: &[&str], passing: &[&str]) {
+        let mut lost = Vec::new();
+        differences(
+            name,
+            &self.expected(name),
+            &self.ask(command),
+            passing,
+            &mut lost,
+        );
+        assert!(lost.is_empty(), "{lost:#?}");
+    }
+
+    /// What the releases from format level 6 on have said besides.
+    fn compare_options_and_logs(&self) {
+        // The nodes have only just started. `days` counts down to the compared `until_unix_s`.
+        self.compare_list("quic", &["quic", "show"], &["nodes", "days"]);
+        self.compare_list("authority", &["authority", "show"], &["days"]);
+        let passing = ["incarnation", "newest_level", "opens", "reach"];
+        self.compare_list("node", &["node", "list"], &passing);
+        for (name, which) in [("audit", "--all-nodes"), ("audit-files", "files")] {
+            let entries = |text: &[u8]| -> Vec<Value> {
+                let entries = serde_json::Deserializer::from_slice(text).into_iter();
+                entries.map(Result::unwrap).collect()
+            };
+            let now = entries(&self.run(&["audit", which, "--limit", "1000"]).stdout);
+            let file = self.0.path().join(format!("expected.{name}.jsonl"));
+            for entry in entries(&std::fs::read(file).unwrap()) {
+                assert!(now.contains(&entry), "{name}: {entry}");
+            }
+        }
+        let export = self.0.path().join("expected.export.toml");
+        let plan = self.ask(&["apply", "--dry-run", export.to_str().unwrap()]);
+        assert_eq!(plan["changes"], json!([]), "{plan}");
+    }
+
+    /// The program, with the cluster where it was. `mounts` runs in that directory first.
+    fn in_place(&self, mounts: &str) -> Command {
+        let mut command = Command::new("unshare");
+        let script = format!(
+            "mount -t tmpfs srv /srv && mkdir -p $1 && mount --bind \"$0\" $1 && cd $1 && {mounts} && shift && exec \"$@\""
+        );
+        command.args(["--mount", "sh", "-ec", &script]);
+        command.arg(self.0.path()).arg(self.1.place);
+        command.arg(program_beside_us().unwrap());
+        command
+    }
+
+    fn second_node(&self) -> SocketAddr {
+        format!("{}.12:4450", self.1.loopback).parse().unwrap()
+    }
+
+    /// The handles were opened at the first node.
+    async fn reclaim_handles(&self) {
+        let ids = std::fs::read(self.0.path().join("handles.ids.json")).unwrap();
+        handles::reclaim(self.second_node(), &serde_json::from_slice(&ids).unwrap()).await;
     }
 
     /// The stored admin token is listed, and opens the admin port for a viewer.
@@ -250,13 +320,18 @@ impl Drop for Running {
     }
 }
 
-/// Starts a released cluster by this command, and compares everything but its files.
-async fn start_and_compare(released: &Released, mut demo: Command) -> Running {
+/// Starts a released cluster by this command.
+fn start(released: &Released, mut demo: Command) -> Running {
     let loopback = released.1.loopback;
     demo.args(["demo", "--json", "--loopback", loopback])
         .args(["--net-name", "RELEASED", "--dir"])
         .arg(released.0.path().join("cluster"));
-    let running = Running::start(demo, true);
+    Running::start(demo, true)
+}
+
+/// Starts a released cluster by this command, and compares everything but its files.
+async fn start_and_compare(released: &Released, demo: Command) -> Running {
+    let (running, loopback) = (start(released, demo), released.1.loopback);
     released.compare(&[]);
     released.compare_tokens();
     for (user, password) in USERS {
@@ -295,45 +370,87 @@ async fn a_cluster_of_format_1_opens_whole() {
 
 #[tokio::test]
 async fn a_cluster_of_format_5_opens_whole_with_its_files_and_snapshots() {
-    opens_whole_with_files(SECOND, |_| {}).await;
+    opens_whole_with_files(SECOND, "true", async |_| {}).await;
 }
 
 #[tokio::test]
 async fn a_cluster_of_format_6_opens_whole_with_its_options_and_certificates() {
-    opens_whole_with_files(THIRD, |released| {
-        let mut lost = Vec::new();
-        let (was, is) = (released.expected("quic"), released.ask(&["quic", "show"]));
-        // The nodes have only just started. `days` counts down to the compared `until_unix_s`.
-        differences("quic", &was, &is, &["nodes", "days"], &mut lost);
-        assert!(lost.is_empty(), "{lost:#?}");
+    opens_whole_with_files(THIRD, "true", async |it| it.compare_options_and_logs()).await;
+}
+
+/// Both clusters have the same addresses, so they run one after the other.
+#[tokio::test]
+async fn a_cluster_of_format_7_opens_whole_and_keeps_its_handles() {
+    if !crate::can_mount("mkdir m && truncate -s 8M d && mkfs.ext4 -q d && mount -o loop d m") {
+        return;
+    }
+    let mounts = format!("{MOUNT_DISK} && {MOUNT_CEPH}");
+    opens_whole_with_files(FOURTH, &mounts, async |released| {
+        released.reclaim_handles().await;
+        released.compare_options_and_logs();
+        a_marked_file_is_in_the_recycle_bin(released).await;
+        a_removed_share_has_its_snapshot_again(released);
     })
     .await;
+    two_volume_ids_on_one_disk_are_repaired().await;
+}
+
+async fn a_marked_file_is_in_the_recycle_bin(released: &Released) {
+    let names = async |path: &str| {
+        let entry = json!({"share": "plain", "path": path, "what": "names"});
+        let names = files::read_at(released.second_node(), &entry).await;
+        serde_json::from_value::<Vec<String>>(names).unwrap()
+    };
+    let mut kept = Vec::new();
+    for day in names(".recycle\\ann").await {
+        kept.extend(names(&format!(".recycle\\ann\\{day}")).await);
+    }
+    let name = "marked.txt".to_owned();
+    assert!(
+        kept.contains(&name) && !names("").await.contains(&name),
+        "{kept:?}"
+    );
+}
+
+fn a_removed_share_has_its_snapshot_again(released: &Released) {
+    let path = format!("{}/cluster/shares/former", released.1.place);
+    // The command resolves the path, so it needs the place, too.
+    let mut add = released.in_place("true");
+    add.args(["share", "add", &format!("former={path}"), "--config"]);
+    let added = add.arg(released.config(1)).output().unwrap();
+    assert!(added.status.success(), "{added:?}");
+    let listed = released.ask(&["snapshot", "list", "former"]);
+    assert_eq!(
+        listed[0]["snapshots"][0]["name"],
+        "@GMT-2027.01.01-20.03.32"
+    );
+}
+
+async fn two_volume_ids_on_one_disk_are_repaired() {
+    let released = Released::unpack(FOURTH);
+    let _running = start(&released, released.in_place(MOUNT_DISK));
+    files::compare(released.second_node(), &released.expected("files")).await;
+    released.compare_list("locks", &["locks"], &["since", "node"]);
+    released.reclaim_handles().await;
+    let log = |node| std::fs::read_to_string(released.config(node).with_file_name("log")).unwrap();
+    assert!((1..=3).any(|node| log(node).contains("have one volume id now")));
 }
 
 /// `compare_more` runs while the cluster does.
-async fn opens_whole_with_files(release: Release, compare_more: impl FnOnce(&Released)) {
+async fn opens_whole_with_files(
+    release: Release,
+    mounts: &str,
+    compare_more: impl AsyncFnOnce(&Released),
+) {
     // Only root can unpack its security descriptors, and put its shares where they were.
     if !crate::can_mount("touch f && setfattr -n security.NTACL -v x f && mount -t tmpfs srv /srv")
     {
         return;
     }
     let released = Released::unpack(release);
-    let mut demo = Command::new("unshare");
-    let script =
-        "mount -t tmpfs srv /srv && mkdir -p $1 && mount --bind \"$0\" $1 && shift && exec \"$@\"";
-    demo.args(["--mount", "sh", "-ec", script]);
-    demo.arg(released.0.path()).arg(release.place);
-    demo.arg(program_beside_us().unwrap());
-    let running = start_and_compare(&released, demo).await;
+    let running = start_and_compare(&released, released.in_place(mounts)).await;
+    released.compare_list("locks", &["locks"], &["since", "node"]);
     let mut lost = Vec::new();
-    let locks = released.ask(&["locks"]);
-    differences(
-        "locks",
-        &released.expected("locks"),
-        &locks,
-        &["since", "node"],
-        &mut lost,
-    );
     // The schedule adds and removes snapshots of its own.
     let [was, is] = [
         released.expected("snapshot"),
@@ -348,9 +465,8 @@ async fn opens_whole_with_files(release: Release, compare_more: impl FnOnce(&Rel
     });
     differences("snapshot", &was, &is, &["free_bytes"], &mut lost);
     assert!(lost.is_empty(), "{lost:#?}");
-    let node = format!("{}.12:4450", release.loopback).parse().unwrap();
-    files::compare(node, &released.expected("files")).await;
-    compare_more(&released);
+    files::compare(released.second_node(), &released.expected("files")).await;
+    compare_more(&released).await;
     drop(running);
     let _restored = released.restore();
     released.compare(&["handles", "share"]);

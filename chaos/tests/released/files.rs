@@ -3,22 +3,30 @@
 use std::net::SocketAddr;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use chaos::client::{ClientIdentity, OpenPlan, Session, Tree, Try};
+use chaos::client::{ClientIdentity, OpenPlan, Tree, Try};
 use serde_json::{Value, json};
 use smb_proto::fsctl::code;
 use smb_proto::info::{DirectoryClass, FileClass};
 use smb_proto::message::query_info::InfoType;
-use smb_types::{AccessMask, CreateDisposition, CreateOptions, ShareAccess};
+use smb_types::{AccessMask, CreateDisposition, CreateOptions, NtStatus, ShareAccess};
 
-/// Compares each entry of `expected.files.json` with what ann reads at this node.
+use crate::volume_ids::connect;
+
+/// Compares each entry of `expected.files.json` with what its user, or ann, reads at this node.
 pub(super) async fn compare(node: SocketAddr, expected: &Value) {
-    let ann = ClientIdentity::new("ann", "Passw0rd!");
-    let (session, _breaks) = Session::connect(node, &ann, 0).await.unwrap();
     for entry in expected.as_array().unwrap() {
-        let share = entry["share"].as_str().unwrap();
-        let tree = Tree::connect(&session, "RELEASED", share).await.unwrap();
-        assert_eq!(read(&tree, entry).await, entry["is"], "{entry}");
+        assert_eq!(read_at(node, entry).await, entry["is"], "{entry}");
     }
+}
+
+/// Reads what an entry names.
+pub(super) async fn read_at(node: SocketAddr, entry: &Value) -> Value {
+    let user = ClientIdentity::new(entry["user"].as_str().unwrap_or("ann"), "Passw0rd!");
+    read(
+        &connect(node, &user, entry["share"].as_str().unwrap()).await,
+        entry,
+    )
+    .await
 }
 
 async fn read(tree: &Tree, entry: &Value) -> Value {
@@ -35,6 +43,9 @@ async fn read(tree: &Tree, entry: &Value) -> Value {
     };
     let once = Try::default;
     let opened = tree.create(&plan.request(), once()).await;
+    if matches!(&opened, Err(error) if error.status() == Some(NtStatus::ACCESS_DENIED)) {
+        return json!("ACCESS_DENIED");
+    }
     let file = opened
         .unwrap_or_else(|error| panic!("{entry}: {error}"))
         .file_id;
