@@ -171,3 +171,19 @@ fn clippy_knows_every_method_that_changes_the_backend() {
     }
     assert_eq!(count, denied.matches("\"smb_backend::").count());
 }
+
+/// A handler gets its session from `Verified`, and never from the tables.
+#[test]
+fn handlers_look_up_no_session() {
+    let receive = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/receive");
+    let looks_up = |file: &PathBuf| {
+        let text = std::fs::read_to_string(file).unwrap();
+        let code: String = text.split_whitespace().collect();
+        let lookups = ["server.session(", "connection.session(", ".sessions()"];
+        lookups.iter().any(|lookup| code.contains(lookup))
+    };
+    let found: BTreeSet<_> = sources(&receive).into_iter().filter(looks_up).collect();
+    // Decryption, verification, and the end of the same user's previous session.
+    let expected = ["arrival.rs", "verify.rs", "session_setup/record.rs"];
+    assert_eq!(found, expected.map(|name| receive.join(name)).into());
+}

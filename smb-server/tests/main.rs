@@ -33,6 +33,7 @@ mod rig;
 mod rules;
 mod sealing;
 mod session;
+mod session_keys;
 mod share_health;
 mod share_options;
 mod shared_storage;

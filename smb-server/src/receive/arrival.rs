@@ -5,7 +5,7 @@ use std::{ops::Range, sync::Arc};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use persistence_model::SessionId;
-use smb_auth::{Role, TransformHeader, sealing::TRANSFORM_HEADER_LENGTH};
+use smb_auth::{TransformHeader, sealing::TRANSFORM_HEADER_LENGTH};
 use smb_proto::{
     Command, HEADER_SIZE, Header,
     frame::{COMPOUND_ELEMENTS_MAX, MessageKind},
@@ -15,6 +15,7 @@ use super::{
     cancel,
     message::{Element, Received},
     negotiate,
+    verify::{Verified, inherit_session_ids},
 };
 use crate::{
     error::Disconnect,
@@ -67,34 +68,22 @@ pub(crate) async fn take_in(
     if matches!(MessageKind::of(&bytes), Ok(MessageKind::Compressed)) {
         bytes = decompress(connection, &bytes)?;
     }
-    let headers = split(&bytes)?;
+    let mut headers = split(&bytes)?;
     if let Some(mut traced) = trace::begin(connection) {
         for (header, range) in &headers {
             trace::add(&mut traced, connection, header, &bytes[range.clone()]);
         }
         trace::record(traced, connection, true);
     }
+    inherit_session_ids(headers.iter_mut().map(|(header, _)| header));
     let Some((first, range)) = headers.first() else {
         return Ok(None);
     };
     if first.command == Command::Cancel {
-        let (header, range) = (first.clone(), range.clone());
-        // MS-SMB2 3.3.5.2.1.1
-        if decrypted_by
-            .as_ref()
-            .is_some_and(|opener| opener.session_id.0 != header.session_id)
-        {
-            return Err(Disconnect::because(
-                "an encrypted CANCEL names another session than its envelope",
-            ));
-        }
-        receive_cancel(
-            connection,
-            &header,
-            &mut bytes[range],
-            decrypted_by.is_some(),
-        )
-        .await;
+        // It is dealt with at once: it must overtake what it cancels.
+        let message = &mut bytes[range.clone()];
+        let verified = Verified::of((server, connection), first, message, decrypted_by.as_ref())?;
+        cancel::handle(connection, first, &verified).await;
         return Ok(None);
     }
     let elements = register(connection, headers)?;
@@ -216,11 +205,9 @@ fn register(
                 .take(header.message_id, charge)
                 .map_err(|_| Disconnect::because("a message id outside the window"))?;
         }
-        let request = Arc::new(Request::new(
-            header.message_id,
-            header.command,
-            &connection.ended,
-        ));
+        let mut request = Request::new(header.message_id, header.command, &connection.ended);
+        request.session_id = header.session_id;
+        let request = Arc::new(request);
         connection.add_request(&request);
         elements.push(Element {
             header,
@@ -229,30 +216,4 @@ fn register(
         });
     }
     Ok(elements)
-}
-
-/// CANCEL is dealt with at once: it must overtake what it cancels. One that is not authentic is
-/// ignored.
-async fn receive_cancel(
-    connection: &Connection,
-    header: &Header,
-    message: &mut [u8],
-    encrypted: bool,
-) {
-    let Some(session) = connection.session(SessionId(header.session_id)) else {
-        return;
-    };
-    let Some(security) = session.security() else {
-        return;
-    };
-    let key = session.signing_key(connection.connection_id);
-    let authentic = match (header.is_signed(), key) {
-        _ if encrypted => true,
-        (true, Some(key)) => key.verify(message, Role::Client),
-        (true, None) => false,
-        (false, _) => !security.signing_required,
-    };
-    if authentic {
-        cancel::handle(connection, header).await;
-    }
 }

@@ -9,6 +9,7 @@ use smb_types::{Dialect, FileId, NtStatus};
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 use tokio_util::sync::CancellationToken;
 
+use super::verify::Verified;
 use crate::{
     access::Asker,
     error::{Disconnect, Refusal},
@@ -33,7 +34,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// What related requests take over from those before them.
 #[derive(Debug, Default)]
 pub(crate) struct Chain {
-    pub(crate) session: Option<Arc<Session>>,
+    /// The message began with a related request, and so those related to it are refused too.
+    pub(crate) has_no_start: bool,
     pub(crate) tree: Option<Arc<TreeConnect>>,
     pub(crate) file_id: Option<FileId>,
     /// Status of a CREATE that failed, or of a request whose file was not found: those that build
@@ -93,8 +95,8 @@ pub struct RequestContext {
     pub(crate) sealed_by: Option<Arc<Session>>,
     /// The request carried a good signature.
     pub signed: bool,
-    /// The request carried a signature that is wrong, or cannot be checked on this connection.
-    pub(crate) bad_signature: bool,
+    /// The session whose keys have checked the request.
+    pub(crate) verified: Verified,
     /// First element of its message.
     pub is_first: bool,
     /// Last element of its message.

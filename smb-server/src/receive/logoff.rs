@@ -14,6 +14,7 @@ use crate::{connection_loss, error::Refusal, send::Response};
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
     LogoffRequest::decode(&ctx.message)?;
     let session = Arc::clone(ctx.session()?);
+    session.end();
     ctx.connection.remove_session(session.session_id);
     if ctx.server.remove_session(session.session_id).is_some() {
         connection_loss::end_session(&ctx.server, &session, DisconnectReason::Logoff).await;

@@ -6,8 +6,7 @@
 use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
-use persistence_model::SessionId;
-use smb_auth::{Role, SigningKey};
+use smb_auth::SigningKey;
 use smb_proto::{Command, HEADER_SIZE, Header, HeaderFlags, Routing};
 use smb_types::{Dialect, NtStatus};
 use tokio::sync::OwnedSemaphorePermit;
@@ -17,6 +16,7 @@ use super::{
     RequestContext,
     carry_out::{carry_out, count},
     context::Chain,
+    verify::Verified,
 };
 use crate::{
     error::{Disconnect, Refusal},
@@ -54,14 +54,6 @@ pub(crate) struct Received {
     pub(crate) decrypted_by: Option<Arc<Session>>,
 }
 
-/// What became of an element's signature.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Signature {
-    Absent,
-    Good,
-    Bad,
-}
-
 /// Answers one message. The connection ends if it deserves that.
 pub(crate) async fn serve(
     server: Arc<Server>,
@@ -93,18 +85,17 @@ async fn answer(
         elements,
         decrypted_by,
     } = received;
-    let signatures = verify(
-        server,
-        connection,
-        &mut bytes,
-        &elements,
-        decrypted_by.as_ref(),
-    );
+    // In place, while the message is not shared yet.
+    let verified = elements.iter().map(|Element { header, range, .. }| {
+        let message = &mut bytes[range.clone()];
+        Verified::of((server, connection), header, message, decrypted_by.as_ref())
+    });
+    let verified = verified.collect::<Result<Vec<_>, _>>()?;
     let bytes = bytes.freeze();
     let last = elements.len().saturating_sub(1);
     let mut ctx: Option<RequestContext> = None;
     let mut permit = permit;
-    for (index, (element, signature)) in elements.into_iter().zip(signatures).enumerate() {
+    for (index, (element, verified)) in elements.into_iter().zip(verified).enumerate() {
         let message = bytes.slice(element.range);
         // MS-SMB2 3.3.5.2.7.1
         // An unrelated request takes nothing over from those before it, and neither do those
@@ -140,10 +131,10 @@ async fn answer(
         }
         current.is_first = index == 0;
         current.is_last = index == last;
-        current.signed = signature == Signature::Good;
-        current.bad_signature = signature == Signature::Bad;
+        current.signed = verified.signed_with().is_some();
+        current.verified = verified;
         let span = span_of(&current);
-        one(&mut current, signature).instrument(span).await?;
+        one(&mut current).instrument(span).await?;
         ctx = Some(current);
     }
     let Some(mut ctx) = ctx else { return Ok(()) };
@@ -204,7 +195,7 @@ fn new_context(
         request,
         sealed_by,
         signed: false,
-        bad_signature: false,
+        verified: Verified::default(),
         is_first: true,
         is_last: true,
         chain: Chain::default(),
@@ -219,14 +210,14 @@ fn new_context(
 }
 
 /// Answers one element and queues its response behind those before it.
-async fn one(ctx: &mut RequestContext, signature: Signature) -> Result<(), Disconnect> {
+async fn one(ctx: &mut RequestContext) -> Result<(), Disconnect> {
     let started = ctx.server.clock.instant();
     let command = ctx.header.command;
     hold(ctx).await?;
-    let mut admitted = admit(ctx, signature)?;
-    // Such a session demands signing, so an admitted request proves its key.
+    let mut admitted = admit(ctx)?;
     if let Some(session) = &ctx.session
         && session.awaits_proof()
+        && ctx.verified.has_key()
         && admitted.is_ok()
     {
         admitted = Box::pin(super::session_setup::confirm(ctx, session)).await;
@@ -268,7 +259,6 @@ async fn one(ctx: &mut RequestContext, signature: Signature) -> Result<(), Disco
     if let Some(session) = ctx.session.as_ref().filter(|_| command != Command::Echo) {
         session.used(ctx.server.age_s(started));
     }
-    ctx.chain.session = ctx.session.clone().or(ctx.chain.session.take());
     ctx.chain.tree = ctx.tree.clone().or(ctx.chain.tree.take());
     // Nothing is said while another node may already speak for this one.
     hold(ctx).await?;
@@ -365,56 +355,13 @@ async fn hold(ctx: &RequestContext) -> Result<(), Disconnect> {
     Ok(())
 }
 
-/// The session an element is about: its own, or that of the element before.
-fn session_id_of(header: &Header, before: u64, is_first: bool) -> u64 {
-    if header.is_related() && !is_first {
-        before
-    } else {
-        header.session_id
-    }
-}
-
-/// Checks the signatures of all elements in place, while the message is not shared yet.
-// MS-SMB2 3.3.5.2.4
-// An encrypted message is authentic by its tag. A signature is checked even where none is needed.
-fn verify(
-    server: &Server,
-    connection: &Connection,
-    bytes: &mut BytesMut,
-    elements: &[Element],
-    decrypted_by: Option<&Arc<Session>>,
-) -> Vec<Signature> {
-    let mut session_id = 0;
-    let mut signatures = Vec::with_capacity(elements.len());
-    for (index, element) in elements.iter().enumerate() {
-        session_id = session_id_of(&element.header, session_id, index == 0);
-        let signature = if decrypted_by.is_some() || !element.header.is_signed() {
-            Signature::Absent
-        } else {
-            let session = connection.session(SessionId(session_id));
-            let key = (session.as_ref()).and_then(|it| it.signing_key(connection.connection_id));
-            match key {
-                Some(key) if key.verify(&mut bytes[element.range.clone()], Role::Client) => {
-                    Signature::Good
-                }
-                _ if session.is_some_and(|it| server.ignores_signatures(&it)) => Signature::Absent,
-                _ => Signature::Bad,
-            }
-        };
-        signatures.push(signature);
-    }
-    signatures
-}
-
 /// The checks every request passes before its handler, in the order of the specification.
 // MS-SMB2 3.3.5.2.4, 3.3.5.2.7, 3.3.5.2.9, 3.3.5.2.11
-fn admit(
-    ctx: &mut RequestContext,
-    signature: Signature,
-) -> Result<Result<(), Refusal>, Disconnect> {
+fn admit(ctx: &mut RequestContext) -> Result<Result<(), Refusal>, Disconnect> {
     let command = ctx.header.command;
     let related = ctx.header.is_related();
-    if related && ctx.is_first {
+    ctx.chain.has_no_start |= related && ctx.is_first;
+    if ctx.chain.has_no_start {
         return Ok(Err(Refusal::invalid(
             "the first request of a compound cannot be related",
         )));
@@ -425,26 +372,11 @@ fn admit(
     if command == Command::Unknown {
         return Ok(Err(Refusal::invalid("no such command")));
     }
-    if let (Some(opener), false) = (&ctx.sealed_by, related) {
-        // MS-SMB2 3.3.5.2.1.1
-        // The specification wants it for every element that is not related, and so does Windows.
-        // Samba refuses the element alone; no client relies on that, and one that mixes up the
-        // envelopes of its users has no session left to trust.
-        if ctx.header.session_id != opener.session_id.0 && ctx.header.session_id != 0 {
-            return Err(Disconnect::because(
-                "an encrypted request names another session than its envelope",
-            ));
-        }
-    }
-    // SESSION_SETUP finds and checks its session itself.
+    // SESSION_SETUP has its own rules for the state of its session.
     if command == Command::SessionSetup {
         return Ok(Ok(()));
     }
-    let session = if related {
-        ctx.chain.session.clone()
-    } else {
-        ctx.connection.session(SessionId(ctx.header.session_id))
-    };
+    let session = ctx.verified.session().cloned();
     // An operator, or the user's end, may have ended it while a request of its message was under
     // way.
     let is_ended = session.as_ref().is_some_and(|session| session.is_ended());
@@ -464,49 +396,49 @@ fn admit(
         )));
     };
     ctx.session = Some(Arc::clone(&session));
-    if let Err(refusal) = check_signature(ctx, &session, signature)? {
+    // Read first: a logon that ends in between must not let a request pass without a signature.
+    let state = session.state();
+    if let Err(refusal) = check_signature(ctx, &session)? {
         return Ok(Err(refusal));
     }
-    Ok(check_session(ctx, &session).and_then(|()| find_tree(ctx, &session)))
+    Ok(check_session(ctx, &session, state).and_then(|()| find_tree(ctx, &session)))
 }
 
 fn check_signature(
     ctx: &RequestContext,
     session: &Session,
-    signature: Signature,
 ) -> Result<Result<(), Refusal>, Disconnect> {
     let denied = |because| Ok(Err(Refusal::new(NtStatus::ACCESS_DENIED, because)));
-    let Some(security) = session.security() else {
+    if session.security().is_none() || ctx.verified.has_key() {
         return Ok(Ok(()));
-    };
-    match signature {
-        Signature::Good => Ok(Ok(())),
-        Signature::Bad => denied("bad signature"),
-        Signature::Absent if ctx.is_encrypted() => Ok(Ok(())),
-        Signature::Absent => {
-            // MS-SMB2 3.3.5.7 On 3.1.1 a real user's TREE_CONNECT proves the negotiation; without a
-            // proof it may have been changed on the way.
-            if ctx.header.command == Command::TreeConnect
-                && session.dialect == Dialect::Smb311
-                && !session.is_anonymous()
-            {
-                return Err(Disconnect::because(
-                    "TREE_CONNECT neither signed nor encrypted",
-                ));
-            }
-            if security.signing_required {
-                denied("not signed")
-            } else {
-                Ok(Ok(()))
-            }
-        }
     }
+    if ctx.verified.has_bad_signature() {
+        return denied("bad signature");
+    }
+    // MS-SMB2 3.3.5.7 On 3.1.1 a real user's TREE_CONNECT proves the negotiation; without a
+    // proof it may have been changed on the way.
+    if ctx.header.command == Command::TreeConnect
+        && session.dialect == Dialect::Smb311
+        && !session.is_anonymous()
+    {
+        return Err(Disconnect::because(
+            "TREE_CONNECT neither signed nor encrypted",
+        ));
+    }
+    if !ctx.verified.is_authentic() {
+        return denied("not signed");
+    }
+    Ok(Ok(()))
 }
 
-fn check_session(ctx: &RequestContext, session: &Session) -> Result<(), Refusal> {
+fn check_session(
+    ctx: &RequestContext,
+    session: &Session,
+    state: SessionState,
+) -> Result<(), Refusal> {
     let command = ctx.header.command;
     let spared = matches!(command, Command::Logoff | Command::Close | Command::Lock);
-    match session.state() {
+    match state {
         SessionState::Valid => {}
         SessionState::InProgress if spared => {}
         SessionState::InProgress => {

@@ -31,6 +31,7 @@ pub mod set_info;
 mod storage_error;
 pub mod tree_connect;
 pub mod tree_disconnect;
+mod verify;
 pub mod wait;
 pub mod write;
 

@@ -44,7 +44,8 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         let session = new_session(ctx, &request)?;
         return first(ctx, &request, session).await;
     }
-    let session = ctx.connection.session(session_id).ok_or(Refusal::new(
+    let session = ctx.verified.session().filter(|it| !it.is_ended());
+    let session = session.cloned().ok_or(Refusal::new(
         NtStatus::USER_SESSION_DELETED,
         "no such session on this connection",
     ))?;
@@ -271,13 +272,9 @@ async fn renew(
     request: &SessionSetupRequest,
     session: Arc<Session>,
 ) -> Result<Response, Refusal> {
-    let security = session.security().ok_or(Refusal::new(
-        NtStatus::USER_SESSION_DELETED,
-        "the session is not set up",
-    ))?;
     let connection_id = ctx.connection.connection_id;
     let key = session.signing_key(connection_id);
-    if ctx.bad_signature || (security.signing_required && !ctx.signed && !ctx.is_encrypted()) {
+    if !ctx.verified.is_authentic() {
         return Err(Refusal::new(
             NtStatus::ACCESS_DENIED,
             "a renewal with a bad or missing signature",

@@ -16,6 +16,8 @@ pub struct Request {
     pub message_id: u64,
     /// What was asked.
     pub command: Command,
+    /// The SessionId of the request. Only a CANCEL of that session reaches it.
+    pub(crate) session_id: u64,
     /// Request.AsyncId; 0 while the request is synchronous.
     async_id: AtomicU64,
     /// Request.CancelRequestId in effect: fires on CANCEL, and when the connection goes.
@@ -35,6 +37,7 @@ impl Request {
         Self {
             message_id,
             command,
+            session_id: 0,
             async_id: AtomicU64::new(0),
             cancel: connection.child_token(),
             create_guid: Mutex::new(None),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use persistence_model::SessionId;
-use smb_auth::{Role, SigningKey, keys::channel_signing_key};
+use smb_auth::{SigningKey, keys::channel_signing_key};
 use smb_proto::message::{negotiate::Capabilities, session_setup::SessionSetupRequest};
 use smb_types::{Dialect, NtStatus};
 
@@ -32,20 +32,8 @@ pub(super) async fn bind(
 ) -> Result<Response, Refusal> {
     let session = find_bindable(ctx, session_id)?;
     // Only who has the session's key gets a refusal signed with it.
-    let key = session
-        .signing_key(ctx.connection.connection_id)
-        .or_else(|| {
-            session
-                .security()
-                .map(|security| Arc::clone(&security.signing_key))
-        })
-        .filter(|key| {
-            ctx.header.is_signed()
-                && !ctx.is_encrypted()
-                && key.verify_shared(&ctx.message, Role::Client)
-        });
-    let proved = key.is_some() || ctx.is_encrypted();
-    let result = match check_bindable(ctx, &session, proved) {
+    let key = ctx.verified.signed_with().cloned();
+    let result = match check_bindable(ctx, &session) {
         Ok(()) => {
             let result = bind_leg(ctx, request, &session).await;
             if result.is_err() {
@@ -76,11 +64,7 @@ pub(super) fn find_bindable(
     session_id: SessionId,
 ) -> Result<Arc<Session>, Refusal> {
     let refuse = |status, because| Err(Refusal::new(status, because));
-    let Some(session) = ctx
-        .server
-        .session(session_id)
-        .or_else(|| ctx.connection.session(session_id))
-    else {
+    let Some(session) = ctx.verified.session().cloned() else {
         // A session of another node cannot be joined here; USER_SESSION_DELETED would make the
         // client give it up.
         let elsewhere = ctx
@@ -98,11 +82,7 @@ pub(super) fn find_bindable(
 }
 
 /// The checks before a binding, in the order in which clients' tests expect their statuses.
-pub(super) fn check_bindable(
-    ctx: &RequestContext,
-    session: &Session,
-    proved: bool,
-) -> Result<(), Refusal> {
+pub(super) fn check_bindable(ctx: &RequestContext, session: &Session) -> Result<(), Refusal> {
     let refuse = |status, because| Err(Refusal::new(status, because));
     let negotiated = ctx.negotiated();
     let gmac = |negotiated: &crate::state::Negotiated| {
@@ -165,7 +145,7 @@ pub(super) fn check_bindable(
             "this connection is a channel already",
         );
     }
-    if !proved {
+    if !ctx.verified.has_key() {
         return refuse(NtStatus::ACCESS_DENIED, "a binding with a bad signature");
     }
     if session.channel_count() >= ctx.server.config.limits.channels_per_session {
