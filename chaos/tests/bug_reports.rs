@@ -2,6 +2,7 @@
 //! bundle.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -9,6 +10,7 @@ use bytes::Bytes;
 use chaos::client::{Mount, MountOptions, OpenPlan, PersistentFile, Timeline};
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD, USER};
 use chaos::replay::replay;
+use holdfast::config::{Config, FenceConfig};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
@@ -241,4 +243,59 @@ async fn a_support_bundle_has_no_secret_and_needs_no_quorum() {
         assert!(step == 2 || text.contains(" INFO holdfast"));
         assert_eq!(cluster.command(0, &words).await.unwrap().0, Some(73));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_support_bundle_has_no_secret_of_a_fence_or_a_hook() {
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let hooks = cluster.directory().join("hooks");
+    std::fs::create_dir(&hooks).unwrap();
+    std::fs::write(hooks.join("chat"), "#!/bin/sh\necho hook-s3cret\n").unwrap();
+    for path in [&hooks, &hooks.join("chat")] {
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    let arguments = [
+        "-c",
+        "echo refused $0 >&2; exit 2",
+        "--password=fence-s3cret",
+    ];
+    for node in 0..2 {
+        let change = |config: &mut Config| {
+            config.hooks.directory = Some(hooks.clone());
+            config.takeover.fence = FenceConfig::Command {
+                program: "/bin/sh".into(),
+                args: arguments.map(str::to_owned).into(),
+                timeout_ms: 30_000,
+            };
+        };
+        cluster.reconfigure(node, change).await.unwrap();
+    }
+    let silent = Pid::from_raw(cluster.nodes[2].pid).unwrap();
+    kill_process(silent, Signal::STOP).unwrap();
+    for (words, expected) in [
+        (["status", "--json"], "refused --password=<hidden>"),
+        (["status", "--hooks"], "hook-s3cret"),
+    ] {
+        until(async || {
+            cluster
+                .command(0, &words)
+                .await
+                .unwrap()
+                .1
+                .contains(expected)
+        })
+        .await;
+    }
+    kill_process(silent, Signal::CONT).unwrap();
+    let file = cluster.directory().join("bundle.tar.gz");
+    operator(
+        &cluster,
+        0,
+        &format!("support-bundle -o {}", file.display()),
+    )
+    .await;
+    let text = output("tar", &["-xzOf"], &file).await;
+    has(&text, "/bin/sh failed with exit code 2: <hidden>");
+    has(&text, "event hook succeeded");
+    lacks(&text, "s3cret");
 }

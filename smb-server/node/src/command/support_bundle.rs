@@ -22,7 +22,10 @@ use crate::{
     },
     config::Config,
     exit::{Failure, IO, NO_PERMISSION, UNAVAILABLE},
-    support::files::{self, Files},
+    support::{
+        files::{self, Files},
+        redact::redact,
+    },
 };
 
 /// The routes below /api/v1 whose answers are in a bundle.
@@ -88,6 +91,8 @@ pub fn run(args: &SupportBundleArgs) -> Result<(), Failure> {
         .map(|(part, because)| format!("{part} is missing: {because}"))
         .collect();
     bundle.add("missing.txt", Ok(missing.join("\n")));
+    // Nodes of an earlier version have not redacted their files.
+    redact(&mut bundle.files);
     bundle.file = file.write(|out| archive(&bundle.files, out))?;
     if args.look.json {
         return say_json(&bundle);

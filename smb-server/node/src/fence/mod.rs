@@ -3,6 +3,7 @@
 //!
 //! Knows nothing of when a node is silent, or of what follows from its death.
 
+pub(crate) mod arguments;
 mod blocklist;
 pub mod ceph;
 pub(crate) mod check;

@@ -11,7 +11,7 @@ use persistence_model::Node;
 use rustix::fs::{Access, access};
 use tokio::process::Command;
 
-use super::ceph::Mount;
+use super::{arguments, ceph::Mount};
 
 /// Where a level's name is looked up: the operator's programs, then the packaged ones.
 const DIRECTORIES: [&str; 2] = ["/etc/holdfast/fence", "/usr/share/holdfast/fence"];
@@ -50,7 +50,9 @@ impl Program {
             let sessions = serde_json::to_string(ceph).map_err(|error| error.to_string())?;
             command.env("HOLDFAST_CEPH_SESSIONS", sessions);
         }
-        run_fence_program(command, self.timeout).await.map(drop)
+        let done = run_fence_program(command, self.timeout).await;
+        done.map(drop)
+            .map_err(|error| arguments::hide(&error, &self.args))
     }
 
     /// The file that would be run.

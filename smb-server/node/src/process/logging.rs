@@ -40,7 +40,7 @@ const FLUSH_MAX: Duration = Duration::from_secs(1);
 const FLUSH_PAUSE: Duration = Duration::from_millis(10);
 
 /// How much of the log stays in memory, for support bundles.
-const RECENT_BYTES_MAX: usize = 256 << 10;
+pub(crate) const RECENT_BYTES_MAX: usize = 256 << 10;
 
 static RECENT: parking_lot::Mutex<VecDeque<u8>> = parking_lot::Mutex::new(VecDeque::new());
 

@@ -40,6 +40,7 @@ impl FilesPage {
             let events = serde_json::to_string_pretty(&events()).ok()?;
             files.insert("events.json".to_owned(), events);
             files.insert("log.txt".to_owned(), logging::recent());
+            super::redact::redact(&mut files);
             *FETCHED.lock() = Some((self.id, serde_json::to_vec(&files).ok()?.into()));
         }
         let mut fetched = FETCHED.lock();

@@ -2,4 +2,5 @@
 
 pub(crate) mod files;
 pub(crate) mod pcapng;
+pub(crate) mod redact;
 pub(crate) mod trace;
