@@ -16,6 +16,9 @@ pub struct QuicSet {
     /// The authorities of client certificates. Empty: clients need none; left out: as before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_ca: Option<String>,
+    /// The DNS name that clients use. Left out: that of the previous certificate, or the cluster's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
 }
 
 /// SMB over QUIC, while it is on.

@@ -15,7 +15,7 @@ use super::{
     change::{Answer, carry_out},
     policy,
 };
-use crate::network::quic::{keys, server_chain};
+use crate::network::quic::{keys, server_chain, server_name::KnownNames};
 
 /// The PEM text of one setting.
 const PEM_BYTES_MAX: usize = 32 << 10;
@@ -39,6 +39,7 @@ pub(super) async fn set(
         let port = policy::of_records(records).quic_port;
         (keys::of_records(records).cloned(), port, records.level())
     });
+    let previous = admin.store.with_state(view).map(|old| old.names);
     let mut reset_secret = [0; 32];
     aws_lc_rs::rand::fill(&mut reset_secret).expect("the system has random numbers");
     let old_authorities = old.as_ref().map(|old| old.client_authorities.clone());
@@ -64,6 +65,15 @@ pub(super) async fn set(
                 .into(),
         ));
     }
+    let known = KnownNames {
+        stated: new.name.as_deref(),
+        previous: &previous.unwrap_or_default(),
+        net_name: &admin.cluster_name(),
+        aliases: &admin.config.smb.aliases,
+    };
+    known
+        .verify(&keys.chain)
+        .map_err(|error| bad(error.to_string()))?;
     let command = Command::ClusterOptionSet(ClusterOption::Quic(Box::new(keys)), true);
     if level < command.format() {
         return Err(bad(

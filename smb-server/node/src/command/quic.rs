@@ -39,6 +39,9 @@ pub struct SetArgs {
     /// Its private key (PEM, without a password)
     #[arg(long, value_name = "FILE")]
     pub key: PathBuf,
+    /// The DNS name that clients use; default: that of the previous certificate, or the cluster's
+    #[arg(long, value_name = "NAME")]
+    pub name: Option<String>,
     /// Require client certificates from these authorities (PEM); default: as before
     #[arg(long, value_name = "FILE")]
     pub client_ca: Option<PathBuf>,
@@ -70,6 +73,7 @@ pub fn run(command: &QuicCommand) -> Result<(), Failure> {
             let client_ca = args.client_ca.as_deref().map(pem).transpose()?;
             let new = QuicSet {
                 certificate: pem(&args.certificate)?,
+                name: args.name.clone(),
                 key: pem(&args.key)?,
                 client_ca: client_ca.or(args.no_client_ca.then(String::new)),
             };

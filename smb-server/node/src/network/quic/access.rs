@@ -8,6 +8,7 @@ use x509_parser::prelude::{X509Certificate, X509Name};
 
 use super::{
     ecdsa::other_forms,
+    name::{display, has_common_name},
     pem::{authorities, fingerprint, parsed},
 };
 
@@ -44,12 +45,14 @@ impl AccessLists {
         let Some(path) = self.verified_path(sent) else {
             return false;
         };
+        // An issuer that cannot be decoded may be the denied one.
         let is_denied = |der: &Certificate| {
             let is_listed = |form: &Certificate| has_fingerprint(&self.deny, form);
-            has_issuer(&self.deny, der) || other_forms(der).iter().chain([der]).any(is_listed)
+            has_issuer(&self.deny, der) != Some(false)
+                || other_forms(der).iter().chain([der]).any(is_listed)
         };
         let is_allowed = self.allow.is_empty()
-            || has_issuer(&self.allow, &path[0])
+            || has_issuer(&self.allow, &path[0]) == Some(true)
             || path.iter().any(|der| has_fingerprint(&self.allow, der));
         is_allowed && !path.iter().chain(sent).any(is_denied)
     }
@@ -96,7 +99,8 @@ impl AccessLists {
 fn has_issued(above: &Certificate, below: &Certificate) -> bool {
     let both = parsed(above).ok().zip(parsed(below).ok());
     both.is_some_and(|(above, below)| {
-        below.issuer() != below.subject() && below.issuer() == above.subject()
+        // The two certificates may have the name in different string types.
+        below.issuer() != below.subject() && display(below.issuer()) == display(above.subject())
     })
 }
 
@@ -104,17 +108,19 @@ fn has_fingerprint(entries: &[String], der: &Certificate) -> bool {
     entries.contains(&fingerprint(der))
 }
 
-fn has_issuer(entries: &[String], der: &Certificate) -> bool {
-    parsed(der).is_ok_and(|it| entries.iter().any(|entry| names(entry, it.issuer())))
+/// None: there are entries for issuers, and the certificate's issuer cannot be decoded.
+fn has_issuer(entries: &[String], der: &Certificate) -> Option<bool> {
+    let certificate = parsed(der).ok();
+    let mut issuers = entries.iter().filter(|entry| entry.starts_with(ISSUER));
+    issuers.try_fold(false, |found, entry| {
+        Some(names(entry, certificate.as_ref()?.issuer())? || found)
+    })
 }
 
 /// Version 0.3.0 has stored entries as they were typed, such as `issuer:CN=Laptops`.
-fn names(entry: &str, authority: &X509Name<'_>) -> bool {
+fn names(entry: &str, authority: &X509Name<'_>) -> Option<bool> {
     let wanted = entry.strip_prefix(ISSUER).and_then(common_name);
-    let mut names = authority
-        .iter_common_name()
-        .filter_map(|name| name.as_str().ok());
-    wanted.is_some_and(|wanted| names.any(|name| name.to_lowercase() == wanted.to_lowercase()))
+    wanted.map_or(Some(false), |wanted| has_common_name(authority, wanted))
 }
 
 /// Why an entry of `quic-deny` may deny nobody.
@@ -133,8 +139,11 @@ impl Unmatched {
     pub(crate) fn of(entry: &str, keys: &QuicKeys) -> Option<Self> {
         let all = authorities(keys).ok()?;
         let all: Vec<_> = all.iter().filter_map(|der| parsed(der).ok()).collect();
-        let is_named =
-            |it: &X509Certificate<'_>| names(entry, it.subject()) || names(entry, it.issuer());
+        let is_named = |it: &X509Certificate<'_>| {
+            [it.subject(), it.issuer()]
+                .iter()
+                .any(|name| names(entry, name) != Some(false))
+        };
         let is_last = |it: &X509Certificate<'_>| matches!(it.basic_constraints(), Ok(Some(limits)) if limits.value.path_len_constraint == Some(0));
         if all.is_empty() {
             Some(Self::NoClientCa)

@@ -10,11 +10,11 @@ use rustls::{
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 use smb_server::transport::quic::{ALPN, Tls};
-use x509_parser::prelude::GeneralName;
 
 use super::{
     access::AccessLists,
-    pem::{authorities, certificates, fingerprint, parsed},
+    name,
+    pem::{authorities, certificates, dns_names, fingerprint, parsed},
 };
 
 /// None: QUIC is off.
@@ -29,22 +29,16 @@ pub(crate) fn of_records(records: &Records) -> Option<&QuicKeys> {
 pub(crate) fn view(keys: &QuicKeys, port: u16) -> Result<QuicView, String> {
     let chain = certificates(&keys.chain, "the certificate file")?;
     let own = parsed(&chain[0])?;
-    let alternatives = own.subject_alternative_name().ok().flatten();
-    let names = alternatives.iter().flat_map(|all| &all.value.general_names);
-    let names = names.filter_map(|name| match name {
-        GeneralName::DNSName(name) => Some((*name).to_owned()),
-        _ => None,
-    });
     let until_unix_s = own.validity().not_after.timestamp();
     let left_s = until_unix_s - UnixTime::now().as_secs().cast_signed();
-    let subject = |der| Ok(parsed(der)?.subject().to_string());
+    let subject = |der| Ok(name::display(parsed(der)?.subject()));
     Ok(QuicView {
         certificate: FactsView {
             fingerprint: fingerprint(&chain[0]),
             until_unix_s,
             days: left_s.div_euclid(24 * 3600),
         },
-        names: names.collect(),
+        names: dns_names(&own),
         port,
         client_ca: (authorities(keys)?.iter().map(subject)).collect::<Result<_, String>>()?,
     })

@@ -3,8 +3,10 @@
 pub(crate) mod access;
 mod ecdsa;
 pub(crate) mod keys;
+mod name;
 mod pem;
 pub(crate) mod server_chain;
+pub(crate) mod server_name;
 #[cfg(test)]
 mod tests;
 

@@ -3,7 +3,7 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use persistence_model::QuicKeys;
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
-use x509_parser::prelude::X509Certificate;
+use x509_parser::prelude::{GeneralName, X509Certificate};
 
 pub(super) fn certificates(pem: &str, what: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
@@ -16,6 +16,17 @@ pub(super) fn parsed<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<
     let (_, certificate) = x509_parser::parse_x509_certificate(der)
         .map_err(|error| format!("a certificate is malformed: {error}"))?;
     Ok(certificate)
+}
+
+/// The DNS names among the subject alternative names.
+pub(super) fn dns_names(certificate: &X509Certificate<'_>) -> Vec<String> {
+    let alternatives = certificate.subject_alternative_name().ok().flatten();
+    let names = alternatives.iter().flat_map(|all| &all.value.general_names);
+    let names = names.filter_map(|name| match name {
+        GeneralName::DNSName(name) => Some((*name).to_owned()),
+        _ => None,
+    });
+    names.collect()
 }
 
 pub(super) fn fingerprint(der: &CertificateDer<'_>) -> String {

@@ -2,8 +2,8 @@
 
 use persistence_model::QuicKeys;
 use rcgen::{
-    BasicConstraints, Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, date_time_ymd,
+    BasicConstraints, Certificate, CertificateParams, DnType, DnValue, ExtendedKeyUsagePurpose,
+    IsCa, Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
 };
 use rustls::pki_types::UnixTime;
 
@@ -11,6 +11,7 @@ use super::{
     access::{AccessLists, Unmatched},
     pem::fingerprint,
     server_chain,
+    server_name::KnownNames,
 };
 
 struct Issued(Certificate, Issuer<'static, KeyPair>);
@@ -156,14 +157,100 @@ fn a_server_chain_that_clients_would_refuse_is_refused() {
     let of_client = issue("files", Some(&middle), |it| {
         it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]
     });
+    let cannot_sign = issue("files", Some(&middle), |it| {
+        it.key_usages = vec![KeyUsagePurpose::KeyEncipherment]
+    });
+    let below_server = issue("below", Some(&good), |_| ());
+    let marked = authority("files", Some(&middle));
+    assert_eq!(verify(&[&marked, &middle]), Ok(()));
+    let marked_of_client = issue("files", None, |it| {
+        it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    });
     for (chain, cause) in [
         (&[&early][..], "not valid before"),
         (&[&good, &expired], "CN=Servers has expired"),
+        (&[&cannot_sign], "digitalSignature"),
+        (&[&below_server, &good], "constraint CA"),
+        (&[&marked, &renewed], "append that of CN=Servers"),
+        (&[&marked_of_client], "serverAuth"),
         (&[&of_client], "serverAuth"),
         (&[&good, &root], "append that of CN=Servers"),
         (&[&good, &renewed], "append that of CN=Servers"),
     ] {
         let error = verify(chain).unwrap_err();
         assert!(error.contains(cause), "{error}");
+    }
+}
+
+/// An authority with this common name, and a client certificate from it.
+fn issued_by(name: DnValue) -> (Issued, Issued) {
+    let root = issue("", None, |it| {
+        it.distinguished_name.push(DnType::CommonName, name)
+    });
+    let own = issue("laptop", Some(&root), |_| ());
+    (root, own)
+}
+
+#[test]
+fn an_issuer_matches_in_every_string_type() {
+    let (umlaut, ascii) = ("Büro CA", "Office CA");
+    for (typed, name) in [
+        (umlaut, DnValue::BmpString(umlaut.try_into().unwrap())),
+        (umlaut, DnValue::UniversalString(umlaut.try_into().unwrap())),
+        (umlaut, DnValue::Utf8String(" BU\u{308}RO  CA".to_owned())),
+        (ascii, DnValue::TeletexString(ascii.try_into().unwrap())),
+        (ascii, DnValue::PrintableString(ascii.try_into().unwrap())),
+        (ascii, DnValue::Ia5String(ascii.try_into().unwrap())),
+    ] {
+        let (root, own) = issued_by(name.clone());
+        let shown = super::name::display(super::pem::parsed(root.0.der()).unwrap().subject());
+        for entry in [typed, &shown].map(|name| format!("issuer:{name}")) {
+            assert!(!admits(&[&root], &[], &[&entry], &[&own]), "{name:?}");
+            assert!(
+                admits(&[&root], &[&entry], &["issuer:Other"], &[&own]),
+                "{name:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_issuer_that_cannot_be_decoded_is_denied_and_not_allowed() {
+    let (root, own) = issued_by("Office\0".into());
+    assert!(admits(&[&root], &[], &[], &[&own]));
+    assert!(!admits(&[&root], &[], &["issuer:Other"], &[&own]));
+    assert!(!admits(&[&root], &["issuer:Office"], &[], &[&own]));
+}
+
+#[test]
+fn a_server_certificate_needs_the_name_that_clients_use() {
+    for (new, previous, stated, is_accepted) in [
+        ("files.a.test", "", None, true),
+        ("*.a.test", "", None, true),
+        ("nas.a.test", "", None, true),
+        ("www.a.test", "", None, false),
+        ("nas.b.test", "", None, false),
+        ("*.test", "", None, false),
+        ("files..test", "", None, false),
+        ("www.a.test", "", Some("www.a.test"), true),
+        ("files.a.test", "", Some("www.a.test"), false),
+        ("www.a.test", "www.a.test", None, true),
+        ("*.a.test", "www.a.test", None, true),
+        ("files.b.test", "files.a.test", None, false),
+        ("www.a.test", "www.a.test files.a.test", None, false),
+    ] {
+        let issued = rcgen::generate_simple_self_signed([new.to_owned()]).unwrap();
+        let known = KnownNames {
+            stated,
+            previous: &previous
+                .split_whitespace()
+                .map(str::to_owned)
+                .collect::<Vec<_>>(),
+            net_name: "FILES",
+            aliases: &["nas.a.test".to_owned()],
+        };
+        let verified = known.verify(&issued.cert.pem());
+        assert_eq!(verified.is_ok(), is_accepted, "{new}: {verified:?}");
     }
 }
