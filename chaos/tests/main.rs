@@ -29,6 +29,7 @@ mod long_reads;
 mod machines;
 mod manners;
 mod members;
+mod memory_budget;
 mod monitoring;
 mod names;
 mod narrow_link;

@@ -29,6 +29,10 @@ pub const LOGON_FAILURES: &str = "smb_logon_failures_total";
 pub const LOGONS_DELAYED: &str = "smb_logons_delayed_total";
 /// Requests that waited for a limit of their share.
 pub const THROTTLED: &str = "smb_throttled_requests_total";
+/// Gauge: the bytes of the memory budget that are reserved.
+pub const BUFFER_BYTES: &str = "smb_buffer_memory_bytes";
+/// Requests that waited for the memory budget.
+pub const BUFFER_WAITS: &str = "smb_buffer_memory_waits_total";
 /// Bytes that compression has kept off the network, by direction.
 pub const COMPRESSION_SAVED: &str = "smb_compression_saved_bytes_total";
 /// Bytes moved by RDMA READ and RDMA WRITE.

@@ -19,6 +19,7 @@ mod kerberos;
 mod layers;
 mod limits;
 mod logons;
+mod memory_budget;
 mod name_races;
 mod negotiate_changes;
 mod offload;

@@ -22,6 +22,15 @@ const PROBE_DISTANCE: usize = 509;
 const PROBE_BYTES: usize = 16;
 
 impl Agreement {
+    /// The length that [`Self::decompress`] allocates for a message. None: its header is corrupt.
+    #[must_use]
+    pub fn decompressed_length(message: &[u8]) -> Option<usize> {
+        let mut input = Input(message.strip_prefix(&PROTOCOL_ID)?);
+        let size = input.size()?;
+        let (_, flags, offset) = payload_header(&mut input)?;
+        size.checked_add(if flags & CHAINED == 0 { offset } else { 0 })
+    }
+
     /// The message in a compressed one. Its size is compared with `bytes_max` before any memory is
     /// allocated.
     ///
@@ -32,8 +41,7 @@ impl Agreement {
         let size = input.size().ok_or(Error::Corrupt)?;
         let payloads = input.0;
         let (number, flags, offset) = payload_header(&mut input).ok_or(Error::Corrupt)?;
-        let plain = if flags & CHAINED == 0 { offset } else { 0 };
-        let whole = size.checked_add(plain).filter(|whole| *whole <= bytes_max);
+        let whole = Self::decompressed_length(message).filter(|whole| *whole <= bytes_max);
         let mut out = Vec::with_capacity(whole.ok_or(Error::TooLong)?);
         if flags & CHAINED == 0 {
             out.extend_from_slice(input.take(offset).ok_or(Error::Corrupt)?);

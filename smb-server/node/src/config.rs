@@ -14,7 +14,7 @@ use std::{
 
 use persistence::Fence;
 use serde::{Deserialize, Serialize};
-use smb_server::{Limits, transport::direct::MEMORY_BYTES_MIN};
+use smb_server::{Limits, state::MemoryBudget, transport::direct::MEMORY_BYTES_MIN};
 
 use crate::{
     exit::{CONFIG, Failure},
@@ -171,6 +171,9 @@ pub struct Smb {
     /// The most memory that SMB Direct locks, in MiB; at least 16.
     #[serde(skip_serializing_if = "is_usual_direct_memory")]
     pub direct_memory_mib: u16,
+    /// The most memory for requests and responses in progress, in MiB; at least 128.
+    #[serde(skip_serializing_if = "is_usual_buffer_memory")]
+    pub buffer_memory_mib: u16,
     /// By name, for multichannel.
     #[serde(skip_serializing_if = "is_default")]
     pub interfaces: BTreeMap<String, InterfaceConfig>,
@@ -188,6 +191,7 @@ impl Default for Smb {
             change_notify: true,
             direct: false,
             direct_memory_mib: DIRECT_MEMORY_MIB,
+            buffer_memory_mib: MemoryBudget::DEFAULT_MIB,
             interfaces: BTreeMap::new(),
             limits: Limits::default(),
         }
@@ -196,6 +200,10 @@ impl Default for Smb {
 
 const fn is_usual_direct_memory(mib: &u16) -> bool {
     *mib == DIRECT_MEMORY_MIB
+}
+
+const fn is_usual_buffer_memory(mib: &u16) -> bool {
+    *mib == MemoryBudget::DEFAULT_MIB
 }
 
 /// A table that says nothing is not written.
@@ -391,6 +399,9 @@ impl Config {
         }
         if usize::from(self.smb.direct_memory_mib) << 20 < MEMORY_BYTES_MIN {
             return Err("smb.direct_memory_mib must be at least 16".to_owned());
+        }
+        if self.smb.buffer_memory_mib < MemoryBudget::MIN_MIB {
+            return Err("smb.buffer_memory_mib must be at least 128".to_owned());
         }
         self.silence.check()?;
         self.smb.limits.check()
@@ -609,6 +620,9 @@ mod tests {
         let mut config = good();
         config.takeover.lease_ms = 5;
         assert!(config.check().unwrap_err().contains("lease_ms"));
+        let mut config = good();
+        config.smb.buffer_memory_mib = 127;
+        assert!(config.check().unwrap_err().contains("at least 128"));
         let mut config = good();
         config.listen.smb.clear();
         assert!(config.check().unwrap_err().contains("listen.smb"));

@@ -6,13 +6,14 @@ use std::{ops::Range, sync::Arc};
 use bytes::{Buf as _, Bytes, BytesMut};
 use persistence_model::SessionId;
 use smb_auth::{TransformHeader, sealing::TRANSFORM_HEADER_LENGTH};
+use smb_compression::Agreement;
 use smb_proto::{
     Command, HEADER_SIZE, Header,
     frame::{COMPOUND_ELEMENTS_MAX, MessageKind},
 };
 
 use super::{
-    cancel,
+    cancel, memory,
     message::{Element, Received},
     negotiate,
     verify::{Verified, inherit_session_ids},
@@ -20,7 +21,10 @@ use super::{
 use crate::{
     error::Disconnect,
     executor, metrics as names,
-    state::{Connection, Request, Server, Session},
+    state::{
+        Connection, Request, Server, Session,
+        memory_budget::{Pool, Reservation},
+    },
     trace,
 };
 
@@ -52,6 +56,7 @@ pub(crate) async fn take_in(
     server: &Arc<Server>,
     connection: &Arc<Connection>,
     frame: BytesMut,
+    mut memory: Option<Reservation>,
 ) -> Result<Option<Received>, Disconnect> {
     let kind = MessageKind::of(&frame).map_err(|_| Disconnect::because("unknown ProtocolId"))?;
     let (mut bytes, decrypted_by) = match kind {
@@ -66,6 +71,9 @@ pub(crate) async fn take_in(
         }
     };
     if matches!(MessageKind::of(&bytes), Ok(MessageKind::Compressed)) {
+        let length = Agreement::decompressed_length(&bytes).unwrap_or(0);
+        let length = length.min(message_bytes_max(connection));
+        memory = memory::for_reader(server, connection, Pool::Decompressed, length).await?;
         bytes = decompress(connection, &bytes)?;
     }
     let mut headers = split(&bytes)?;
@@ -95,6 +103,7 @@ pub(crate) async fn take_in(
         bytes,
         elements,
         decrypted_by,
+        memory,
     }))
 }
 

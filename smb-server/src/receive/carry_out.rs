@@ -32,7 +32,7 @@ fn is_short(ctx: &RequestContext) -> bool {
 }
 
 /// The bytes that a READ or WRITE moves; 0 for other requests.
-fn data_bytes(ctx: &RequestContext) -> usize {
+pub(super) fn data_bytes(ctx: &RequestContext) -> usize {
     // MS-SMB2 2.2.19, 2.2.21: Length follows StructureSize and two more bytes.
     let length = ctx
         .message

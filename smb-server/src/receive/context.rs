@@ -20,7 +20,9 @@ use crate::{
         seal::{self, Outgoing},
     },
     state::{
-        Connection, Negotiated, Open, Request, Server, Session, TreeConnect, open::CountedRequest,
+        Connection, Negotiated, Open, Request, Server, Session, TreeConnect,
+        memory_budget::{Pool, Reservation},
+        open::CountedRequest,
     },
 };
 
@@ -29,7 +31,7 @@ const CREDIT_BYTES: u64 = 65_536;
 
 /// How long a request waits in silence: Windows clients give up a server that says nothing for a
 /// minute.
-const SILENCE_MAX: Duration = Duration::from_secs(20);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
 
 /// What related requests take over from those before them.
 #[derive(Debug, Default)]
@@ -115,6 +117,8 @@ pub struct RequestContext {
     pub(crate) silent_until: Option<Instant>,
     /// Place among the messages worked on at one time; given back when the request begins to wait.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
+    /// The message's part of the memory budget.
+    pub(crate) memory: Option<Reservation>,
     /// The request has waited long for a storage that is busy.
     pub(crate) is_overloading: bool,
     /// Set by [`Self::disconnect`].
@@ -375,7 +379,12 @@ impl RequestContext {
         let (header, mut window) = (&self.header, self.connection.window.lock());
         let is_charged = self.negotiated().supports_multi_credit;
         let charge = if is_charged { header.credit_charge } else { 1 };
-        window.answer(charge, header.credits, self.is_overloading)
+        let is_over_share = self
+            .connection
+            .memory
+            .get()
+            .is_some_and(|it| it.is_over_share());
+        window.answer(charge, header.credits, self.is_overloading || is_over_share)
     }
 
     /// Sends STATUS_PENDING with an AsyncId, after the responses of earlier elements.
@@ -390,6 +399,8 @@ impl RequestContext {
             ));
         };
         self.permit = None;
+        // It may wait for days, and the limit above bounds such requests.
+        self.memory.take_if(|it| it.pool() == Pool::ShortRequests);
         let gone = |_| Refusal::new(NtStatus::CANCELLED, "the connection is gone");
         self.flush_finished().await?;
         let credits = self.grant_credits();
@@ -424,7 +435,7 @@ impl RequestContext {
     }
 
     /// Sends the responses of earlier elements now.
-    async fn flush_finished(&mut self) -> Result<(), Refusal> {
+    pub(super) async fn flush_finished(&mut self) -> Result<(), Refusal> {
         if self.finished.is_empty() {
             return Ok(());
         }

@@ -16,6 +16,7 @@ use super::{
     RequestContext,
     carry_out::{carry_out, count},
     context::Chain,
+    memory,
     verify::Verified,
 };
 use crate::{
@@ -27,7 +28,7 @@ use crate::{
         response::SignWith,
         seal::{self, Outgoing},
     },
-    state::{Connection, Request, Server, Session, SessionState},
+    state::{Connection, Request, Server, Session, SessionState, memory_budget::Reservation},
 };
 
 /// How often a held request looks whether the node may answer again.
@@ -52,6 +53,8 @@ pub(crate) struct Received {
     pub(crate) elements: Vec<Element>,
     /// The session whose keys decrypted it.
     pub(crate) decrypted_by: Option<Arc<Session>>,
+    /// Its part of the memory budget.
+    pub(crate) memory: Option<Reservation>,
 }
 
 /// Answers one message. The connection ends if it deserves that.
@@ -61,11 +64,7 @@ pub(crate) async fn serve(
     received: Received,
     permit: Option<OwnedSemaphorePermit>,
 ) {
-    let requests: Vec<Arc<Request>> = received
-        .elements
-        .iter()
-        .map(|element| Arc::clone(&element.request))
-        .collect();
+    let requests = evaluated(received.elements.iter().map(|it| Arc::clone(&it.request)));
     if let Err(because) = answer(&server, &connection, received, permit).await {
         connection.disconnect(because);
     }
@@ -73,6 +72,13 @@ pub(crate) async fn serve(
         connection.remove_request(&request);
     }
 }
+
+/// Evaluates all items now. A single item needs no allocation.
+fn evaluated<T>(mut items: impl Iterator<Item = T>) -> Evaluated<T> {
+    items.next().into_iter().chain(Vec::from_iter(items))
+}
+
+type Evaluated<T> = std::iter::Chain<std::option::IntoIter<T>, std::vec::IntoIter<T>>;
 
 async fn answer(
     server: &Arc<Server>,
@@ -84,17 +90,20 @@ async fn answer(
         mut bytes,
         elements,
         decrypted_by,
+        memory,
     } = received;
     // In place, while the message is not shared yet.
     let verified = elements.iter().map(|Element { header, range, .. }| {
         let message = &mut bytes[range.clone()];
         Verified::of((server, connection), header, message, decrypted_by.as_ref())
     });
-    let verified = verified.collect::<Result<Vec<_>, _>>()?;
+    let mut refusal = Ok(());
+    let verified = evaluated(verified.filter_map(|it| it.map_err(|e| refusal = Err(e)).ok()));
+    refusal?;
     let bytes = bytes.freeze();
     let last = elements.len().saturating_sub(1);
     let mut ctx: Option<RequestContext> = None;
-    let mut permit = permit;
+    let mut held = (permit, memory);
     for (index, (element, verified)) in elements.into_iter().zip(verified).enumerate() {
         let message = bytes.slice(element.range);
         // MS-SMB2 3.3.5.2.7.1
@@ -111,7 +120,7 @@ async fn answer(
                     element.request,
                     message,
                     sealed_by,
-                    permit.take(),
+                    std::mem::take(&mut held),
                 )
             }
             Some(earlier) => RequestContext {
@@ -183,7 +192,7 @@ fn new_context(
     request: Arc<Request>,
     message: Bytes,
     sealed_by: Option<Arc<Session>>,
-    permit: Option<OwnedSemaphorePermit>,
+    (permit, memory): (Option<OwnedSemaphorePermit>, Option<Reservation>),
 ) -> RequestContext {
     RequestContext {
         server: Arc::clone(server),
@@ -204,6 +213,7 @@ fn new_context(
         counted: None,
         silent_until: None,
         permit,
+        memory,
         is_overloading: false,
         doom: None,
     }
@@ -230,8 +240,7 @@ async fn one(ctx: &mut RequestContext) -> Result<(), Disconnect> {
         .then(|| super::rdma::key_to_invalidate(ctx))
         .flatten();
     let result = match admitted {
-        Ok(()) if is_rdma => Box::pin(over_rdma(ctx)).await,
-        Ok(()) => carry_out(ctx).await,
+        Ok(()) => within_budget(ctx).await,
         Err(refusal) => Err(refusal),
     };
     if let Some(because) = ctx.doom.take() {
@@ -260,6 +269,10 @@ async fn one(ctx: &mut RequestContext) -> Result<(), Disconnect> {
         session.used(ctx.server.age_s(started));
     }
     ctx.chain.tree = ctx.tree.clone().or(ctx.chain.tree.take());
+    if !seal::has_room(&ctx.finished, &response) {
+        let sent = Box::pin(ctx.flush_finished()).await;
+        sent.map_err(|refusal| Disconnect::because(refusal.because))?;
+    }
     // Nothing is said while another node may already speak for this one.
     hold(ctx).await?;
     let bytes = (ctx.message.len() as u64, response.body().len() as u64);
@@ -267,6 +280,18 @@ async fn one(ctx: &mut RequestContext) -> Result<(), Disconnect> {
     count(ctx, bytes, ctx.server.clock.instant() - started);
     ctx.counted = None;
     Ok(())
+}
+
+/// Carries a request out as soon as there is memory for its response.
+async fn within_budget(ctx: &mut RequestContext) -> Result<Response, Refusal> {
+    let memory = memory::for_response(ctx).await?;
+    let mut response = match ctx.connection.transport.rdma() {
+        Some(_) => Box::pin(over_rdma(ctx)).await?,
+        None => carry_out(ctx).await?,
+    };
+    // A short response counts with its request, and so does not make its compound go out in parts.
+    response.memory = memory.filter(|_| response.body_end().capacity() > memory::SHORT_BYTES_MAX);
+    Ok(response)
 }
 
 async fn over_rdma(ctx: &mut RequestContext) -> Result<Response, Refusal> {

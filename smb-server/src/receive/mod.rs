@@ -15,6 +15,7 @@ pub mod ioctl;
 pub mod lock;
 pub mod logoff;
 mod logon;
+pub(crate) mod memory;
 pub mod message;
 pub mod negotiate;
 pub mod oplock_break;

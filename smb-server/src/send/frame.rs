@@ -5,6 +5,8 @@ use bytes::Bytes;
 use smb_auth::sealing::TRANSFORM_HEADER_LENGTH;
 use tokio::sync::oneshot;
 
+use crate::state::memory_budget::Reservation;
+
 /// Length of the direct-TCP prefix.
 pub const PREFIX: usize = 4;
 /// Room in front of every SMB2 header.
@@ -19,6 +21,8 @@ pub struct Frame {
     receipt: Option<oneshot::Sender<u64>>,
     /// SMB Direct: the client's memory key that this message invalidates.
     pub(crate) invalidate: Option<u32>,
+    /// Released when the frame has been written. The first one needs no allocation.
+    pub(crate) memory: (Option<Reservation>, Vec<Reservation>),
 }
 
 impl Frame {
@@ -30,6 +34,7 @@ impl Frame {
             parts,
             receipt: None,
             invalidate: None,
+            memory: (None, Vec::new()),
         }
     }
 

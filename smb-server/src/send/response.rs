@@ -10,7 +10,7 @@ use smb_types::{Dialect, NtStatus};
 use super::frame::HEADROOM;
 use crate::{
     error::Refusal,
-    state::{ConnectionId, Session},
+    state::{ConnectionId, Session, memory_budget::Reservation},
 };
 
 /// Where a body begins in the buffer.
@@ -46,6 +46,8 @@ pub struct Response {
     pub(crate) compression: Option<Arc<smb_compression::Agreement>>,
     /// SMB Direct: the client's memory key that it invalidates.
     pub(crate) invalidate: Option<u32>,
+    /// The buffer's part of the memory budget.
+    pub(crate) memory: Option<Reservation>,
 }
 
 impl Response {
@@ -90,6 +92,7 @@ impl Response {
             hash_into: None,
             compression: None,
             invalidate: None,
+            memory: None,
         }
     }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use smb_auth::{Role, SigningKey, sealing::TRANSFORM_HEADER_LENGTH};
-use smb_proto::{HEADER_SIZE, Header, HeaderFlags};
+use smb_proto::{HEADER_SIZE, Header, HeaderFlags, frame::MESSAGE_BYTES_MAX};
 
 use super::{
     frame::{Frame, HEADROOM, PREFIX},
@@ -35,13 +35,15 @@ pub(crate) struct Outgoing {
 /// encrypted with that session's keys.
 pub(crate) fn frame(
     connection: &Connection,
-    outgoing: Vec<Outgoing>,
+    mut outgoing: Vec<Outgoing>,
     seal: Option<&Session>,
 ) -> Result<Frame, Disconnect> {
     assert!(!outgoing.is_empty(), "a message has at least one element");
     let last = outgoing.len() - 1;
     let mut parts = Vec::with_capacity(outgoing.len());
     let invalidate = outgoing.iter().find_map(|one| one.response.invalidate);
+    let mut memory = outgoing.iter_mut().flat_map(|it| it.response.memory.take());
+    let memory = (memory.next(), memory.collect());
     let mut traced = trace::begin(connection);
     for (index, element) in outgoing.into_iter().enumerate() {
         let Outgoing {
@@ -96,8 +98,15 @@ pub(crate) fn frame(
         None => Frame::new(parts),
         Some(session) => encrypt(parts, session)?,
     };
-    frame.invalidate = invalidate;
+    (frame.invalidate, frame.memory) = (invalidate, memory);
     Ok(frame)
+}
+
+/// Tells whether one frame has room for a further response.
+pub(crate) fn has_room(outgoing: &[Outgoing], further: &Response) -> bool {
+    let all = outgoing.iter().map(|it| &it.response).chain([further]);
+    let lengths = all.map(|it| HEADER_SIZE + it.body().len().next_multiple_of(8));
+    TRANSFORM_HEADER_LENGTH + lengths.sum::<usize>() <= MESSAGE_BYTES_MAX
 }
 
 /// Pads an element of a compound, and gives its length.

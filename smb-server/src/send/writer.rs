@@ -19,6 +19,8 @@ use crate::state::outgoing::Outgoing;
 pub(crate) const QUEUE_FRAMES_MAX: usize = 256;
 /// Frames of one write.
 const BATCH_FRAMES_MAX: usize = 64;
+/// A write of this size takes no further frame: its memory is released only when all is written.
+const BATCH_BYTES: usize = 4 << 20;
 
 /// Writes until the connection ends. Frames queued before the end are still written.
 pub(crate) async fn run<W: AsyncWrite + Unpin>(
@@ -35,11 +37,18 @@ pub(crate) async fn run<W: AsyncWrite + Unpin>(
     loop {
         let received = tokio::select! {
             biased;
-            received = queue.recv_many(&mut batch, BATCH_FRAMES_MAX) => received,
-            () = ended.cancelled() => 0,
+            received = queue.recv() => received,
+            () = ended.cancelled() => None,
         };
-        if received == 0 {
-            break;
+        let Some(first) = received else { break };
+        let mut bytes = first.len();
+        batch.push(first);
+        while batch.len() < BATCH_FRAMES_MAX
+            && bytes < BATCH_BYTES
+            && let Ok(frame) = queue.try_recv()
+        {
+            bytes += frame.len();
+            batch.push(frame);
         }
         batch.iter_mut().for_each(Frame::add_prefix);
         let written = tokio::select! {

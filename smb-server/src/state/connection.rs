@@ -15,13 +15,13 @@ use persistence_model::{DisconnectReason, FileKey, SessionId};
 use smb_auth::{CipherId, PreauthHash, SigningAlgorithm};
 use smb_compression::Agreement;
 use smb_proto::message::negotiate::{Capabilities, SecurityMode};
-use smb_types::{ClientGuid, Dialect, Guid};
+use smb_types::{ClientGuid, Dialect, Guid, Sid};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Transport, outgoing::Outgoing, request::Request, sequence_window::SequenceWindow,
-    session::Session,
+    Transport, memory_budget::Account, outgoing::Outgoing, request::Request,
+    sequence_window::SequenceWindow, session::Session,
 };
 use crate::{error::Disconnect, send::frame::Frame};
 
@@ -92,6 +92,8 @@ pub struct Connection {
     pub(crate) preauth: Mutex<PreauthHash>,
     /// Connection.CommandSequenceWindow.
     pub(crate) window: Mutex<SequenceWindow>,
+    /// Its part of the node's memory budget, once it is admitted.
+    pub(crate) memory: OnceLock<Arc<Account>>,
     sessions: RwLock<BTreeMap<SessionId, Arc<Session>>>,
     proved: AtomicBool,
     /// A guest has connected to a share.
@@ -158,6 +160,7 @@ impl Connection {
             compression: OnceLock::new(),
             preauth: Mutex::new(PreauthHash::START),
             window: Mutex::new(SequenceWindow::new(credits_max)),
+            memory: OnceLock::new(),
             sessions: RwLock::new(BTreeMap::new()),
             proved: AtomicBool::new(false),
             has_guest: AtomicBool::new(false),
@@ -277,6 +280,14 @@ impl Connection {
     #[must_use]
     pub fn sessions(&self) -> Vec<Arc<Session>> {
         self.sessions.read().values().cloned().collect()
+    }
+
+    /// The user of its oldest session that is not anonymous.
+    pub(crate) fn first_user(&self) -> Option<Sid> {
+        let mut users = self.sessions().into_iter().filter_map(|it| it.user());
+        users
+            .find(|user| !user.is_anonymous)
+            .map(|user| user.sid.clone())
     }
 
     /// Number of sessions.

@@ -86,6 +86,8 @@ pub struct Server {
     pub file_watches: Arc<FileWatches>,
     /// Requests that wait for a file to be let go.
     pub waits: Arc<Waits>,
+    /// The memory for requests and responses.
+    pub memory: Arc<super::MemoryBudget>,
     /// Answered requests.
     pub requests: crate::metrics::Requests,
     /// Which files are known to belong into the next backup.
@@ -182,6 +184,7 @@ impl Server {
             snapshots: Default::default(),
             replay_cache: Default::default(),
             file_watches: Arc::default(),
+            memory: Arc::default(),
             waits: Arc::default(),
             requests: crate::metrics::Requests::default(),
             backup_marks: BackupMarks::default(),

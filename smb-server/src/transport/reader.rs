@@ -15,9 +15,9 @@ use crate::{
     metrics as names,
     receive::{
         arrival::{message_bytes_max, take_in},
-        message,
+        memory, message,
     },
-    state::{Connection, Server},
+    state::{Connection, Server, memory_budget::Reservation},
 };
 
 /// Room for a message where no user has proved himself, and how long it may be without room of the
@@ -55,7 +55,7 @@ pub(super) async fn run(
     let mut was_proved = false;
     loop {
         let next = next_frame(server, connection, messages).await;
-        let (frame, room) = match next {
+        let (frame, room, memory) = match next {
             Ok(frame) => frame,
             Err(because) => return because,
         };
@@ -64,7 +64,7 @@ pub(super) async fn run(
             places.add_permits((messages_max - before_logon) * PLACES_OF_MIB);
         }
         bytes_in.increment(frame.len() as u64);
-        let received = match take_in(server, connection, frame).await {
+        let received = match take_in(server, connection, frame, memory).await {
             Ok(Some(received)) => received,
             Ok(None) => continue,
             Err(because) => return because,
@@ -98,12 +98,12 @@ fn places_for(received: &message::Received) -> usize {
     charged.max(received.bytes.len() >> 16).max(2)
 }
 
-/// The next message, and its part of the node's room for long messages before a logon.
+/// The next message, with its part of the room before a logon, or of the memory budget.
 async fn next_frame(
     server: &Server,
     connection: &Connection,
     messages: &mut impl Messages,
-) -> Result<(BytesMut, Option<OwnedSemaphorePermit>), Disconnect> {
+) -> Result<(BytesMut, Option<OwnedSemaphorePermit>, Option<Reservation>), Disconnect> {
     let length = messages.next_length(connection.is_admitted()).await?;
     let room = if connection.is_admitted() {
         None
@@ -113,7 +113,8 @@ async fn next_frame(
     if length > message_bytes_max(connection) {
         return Err(Disconnect::because("the message is too long"));
     }
-    Ok((messages.take(length).await?, room))
+    let memory = memory::for_message(server, connection, length).await?;
+    Ok((messages.take(length).await?, room, memory))
 }
 
 /// What a message needs of the node's room for long ones where no user has proved himself.

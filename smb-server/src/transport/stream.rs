@@ -2,7 +2,7 @@
 
 use std::{future::poll_fn, io, pin::pin};
 
-use bytes::{Buf as _, BytesMut};
+use bytes::{Buf as _, BufMut as _, BytesMut};
 use smb_proto::frame::{PREFIX_SIZE, prefix_length};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
@@ -15,6 +15,8 @@ const INBOX_BYTES: usize = 32 << 10;
 const READ_BYTES_MIN: usize = 512;
 /// A buffer is made for so many times what has arrived of a message: a length alone gets nothing.
 const GROWTH: usize = 32;
+/// The most that is read beyond the present message, and so outside the memory budget.
+const READ_AHEAD_BYTES: usize = 128 << 10;
 
 /// The incoming half of a stream.
 pub(super) struct Framed<R> {
@@ -24,6 +26,8 @@ pub(super) struct Framed<R> {
     least: usize,
     /// Clients send many messages of one length: the next one fits into one buffer, too.
     expected: usize,
+    /// The inbox may be part of the buffer of a long message.
+    is_inbox_long: bool,
 }
 
 impl<R> Framed<R> {
@@ -33,6 +37,7 @@ impl<R> Framed<R> {
             inbox: BytesMut::new(),
             least: SMALL_BYTES,
             expected: 0,
+            is_inbox_long: false,
         }
     }
 }
@@ -50,6 +55,13 @@ impl<R: AsyncRead + Unpin + Send> Messages for Framed<R> {
     async fn take(&mut self, length: usize) -> Result<BytesMut, Disconnect> {
         fill(&mut self.socket, &mut self.inbox, length, self.least).await?;
         self.expected = PREFIX_SIZE + length;
+        // A short message that waits must not keep the buffer of long ones alive.
+        if self.is_inbox_long && length < SMALL_BYTES {
+            let short = BytesMut::from(&self.inbox[..length]);
+            self.inbox.advance(length);
+            return Ok(short);
+        }
+        self.is_inbox_long |= length > READ_AHEAD_BYTES;
         Ok(self.inbox.split_to(length))
     }
 }
@@ -68,7 +80,8 @@ async fn fill<R: AsyncRead + Unpin>(
             if inbox.capacity() - inbox.len() < missing.min(READ_BYTES_MIN) {
                 inbox.reserve(missing.clamp(least, (inbox.len() * GROWTH).max(least)));
             }
-            let read = pin!(socket.read_buf(inbox)).poll(cx);
+            let mut room = (&mut *inbox).limit(missing + READ_AHEAD_BYTES);
+            let read = pin!(socket.read_buf(&mut room)).poll(cx);
             if read.is_pending() && inbox.is_empty() {
                 *inbox = BytesMut::new();
             }

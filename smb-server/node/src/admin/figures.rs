@@ -178,6 +178,9 @@ fn look_at_node(admin: &Admin) {
         limit.current.unwrap_or(u64::MAX),
     );
     let server = admin.current.read().clone();
+    let reserved = server.as_ref().map_or(0, |it| it.memory.used_bytes());
+    set(smb_server::metrics::BUFFER_BYTES, reserved as u64);
+    metrics::counter!(smb_server::metrics::BUFFER_WAITS).increment(0);
     let waits = server.map_or_else(Vec::new, |server| server.waits.list());
     let locks = waits.iter().filter(|wait| wait.command == "Lock");
     set("holdfast_waiting_requests", waits.len() as u64);

@@ -64,6 +64,10 @@ impl Config {
                 "direct_memory_mib".to_owned(),
                 i64::from(self.smb.direct_memory_mib).into(),
             );
+            smb.insert(
+                "buffer_memory_mib".to_owned(),
+                i64::from(self.smb.buffer_memory_mib).into(),
+            );
             smb.insert("limits".to_owned(), limits.into());
         }
         Ok(all)

@@ -202,6 +202,7 @@ async fn serve_incarnation(
         Arc::new(SystemClock),
         storage.clone(),
     );
+    server.memory.set_limit_mib(config.smb.buffer_memory_mib);
     storage.admission.attach(&server);
     server.set_peers(records.clone());
     server.secure_pipes(rpc.security(config, store));

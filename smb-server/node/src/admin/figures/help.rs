@@ -25,6 +25,11 @@ pub const HELP: &[(&str, &str)] = &[
         "Logons whose answer waited because of failures before",
     ),
     (smb::LOGONS_UNDER_WAY, "Logons in progress"),
+    (
+        smb::BUFFER_BYTES,
+        "Memory reserved for requests and responses, out of smb.buffer_memory_mib",
+    ),
+    (smb::BUFFER_WAITS, "Requests that waited for that memory"),
     (smb::SESSIONS, "SMB sessions at this node"),
     (
         smb::HELD,
