@@ -13,6 +13,8 @@ use smb_proto::message::negotiate::SecurityMode;
 use smb_types::{NtStatus, ShareAccess};
 use tokio::process::Command;
 
+use crate::samba_tools::{operator, until};
+
 const PASSWORD: &str = "Person-Password-1";
 const OTHER_PASSWORD: &str = "Person-Password-2";
 /// How long something that is on its way may take.
@@ -417,4 +419,73 @@ async fn what_the_cluster_demands_holds_on_every_node_at_once() {
     let audit = world.holdfast(0, &["audit"]).await;
     assert!(audit.contains("settings"), "{audit}");
     world.cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn smbclient_encrypts_where_that_is_desired() {
+    check_sessions([
+        ("desired", &[], true, false),
+        ("desired", &["-mSMB3_02"], false, false),
+    ])
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn smbclient_with_only_gmac_encrypts_or_is_named() {
+    let gmac = "--option=client smb3 signing algorithms=AES-128-GMAC";
+    let ccm = "--option=client smb3 encryption algorithms=AES-128-CCM";
+    let defaults = Command::new("testparm")
+        .args(["-sv", "/dev/null"])
+        .output()
+        .await;
+    if !defaults.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains("AES-128-GMAC")) {
+        return crate::skip::skip("this smbclient cannot sign with AES-GMAC");
+    }
+    check_sessions([
+        ("desired", &[gmac, ccm], true, false),
+        ("offered", &[gmac], false, true),
+    ])
+    .await;
+}
+
+/// A case has the setting, smbclient's options, whether it encrypts, and whether health names it.
+async fn check_sessions(cases: [(&str, &[&str], bool, bool); 2]) {
+    let options = ClusterOptions {
+        nodes: 1,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let at = cluster.nodes[0].smb;
+    for (setting, options, is_encrypted, is_named) in cases {
+        operator(&cluster, 0, &format!("cluster set encryption={setting}")).await;
+        let mut client = Command::new("smbclient")
+            .arg(format!("//{}/{CA_SHARE}", at.ip()))
+            .arg(format!(
+                "-U{}%{}",
+                chaos::cluster::USER,
+                chaos::cluster::PASSWORD
+            ))
+            .args(["-p", &at.port().to_string()])
+            .args(options)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
+        let sessions = async || operator(&cluster, 0, "sessions").await;
+        until(async || sessions().await.contains("channels 1")).await;
+        assert_eq!(
+            sessions().await.contains("(required)"),
+            is_encrypted,
+            "{options:?}"
+        );
+        let (_, status) = cluster.command(0, &["status"]).await.unwrap();
+        assert_eq!(
+            status.contains("forged: chaos at 127."),
+            is_named,
+            "{status}"
+        );
+        assert!(client.wait().await.unwrap().success());
+        until(async || !sessions().await.contains("channels")).await;
+    }
+    cluster.stop().await.unwrap();
 }

@@ -10,6 +10,7 @@ mod compounds;
 mod compression;
 mod create;
 mod data_loss;
+mod desired_encryption;
 mod dfs_referrals;
 mod direct;
 mod exclusive_open;

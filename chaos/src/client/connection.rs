@@ -433,13 +433,7 @@ impl Connection {
         }
         self.compress(&mut out, start);
         if let Some((s, x)) = sealing {
-            let nonce = x
-                .nonces
-                .draw()
-                .map_err(|_| ClientError::Protocol("nonces are used up"))?;
-            x.outgoing
-                .encrypt(&mut out[PREFIX_SIZE..], s.session_id, nonce)
-                .map_err(|_| ClientError::Protocol("message is too long to encrypt"))?;
+            x.encrypt(&mut out, s.session_id)?;
         }
         let prefix = frame::prefix(out.len() - PREFIX_SIZE)
             .ok_or(ClientError::Protocol("message is too long"))?;

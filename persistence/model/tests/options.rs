@@ -132,6 +132,22 @@ fn the_choice_about_pipes_over_quic_needs_level_seven() {
 }
 
 #[test]
+fn desired_encryption_needs_level_eight() {
+    let (mut w, option) = (World::new(), ClusterOption::EncryptionDesired);
+    assert!(!w.state.cluster_has(&option));
+    let command = Command::ClusterOptionSet(option.clone(), true);
+    assert_eq!(command.format(), 8);
+    let line = hex::encode(codec::encode_command(&command)) + "\n";
+    assert_eq!(compare("desired-encryption.hex", &line), line);
+    w.run(command);
+    assert!(
+        State::load(w.state.all_records())
+            .unwrap()
+            .cluster_has(&option)
+    );
+}
+
+#[test]
 fn a_connected_client_keeps_its_negotiate_response() {
     let mut w = World::new();
     w.session(1, 1);

@@ -228,6 +228,7 @@ fn may_need_protection(server: &Server, negotiated: &Negotiated) -> bool {
     (security_mode(server) | negotiated.server_security_mode | negotiated.client_security_mode)
         .contains(SecurityMode::SIGNING_REQUIRED)
         || server.settings().encryption_required
+        || server.has_option(&ClusterOption::EncryptionDesired)
         || (server.store).with_state(|state| state.shares().any(|share| share.settings.encrypt))
 }
 

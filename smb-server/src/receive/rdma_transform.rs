@@ -141,3 +141,10 @@ fn signing_key(ctx: &RequestContext) -> Result<Arc<SigningKey>, Refusal> {
         .signing_key(ctx.connection.connection_id)
         .ok_or(NO_KEY)
 }
+
+/// Tells whether a connection can move encrypted bulk data. Linux has no RDMA transform, and its
+/// encrypted messages are too long for its own SMB Direct.
+pub(super) fn carries_encryption(connection: &Connection) -> bool {
+    let transforms = connection.rdma_transforms.get();
+    connection.transport.rdma().is_none() || transforms.is_some_and(|all| all.contains(&ENCRYPTION))
+}

@@ -8,8 +8,8 @@ use self::binding::bind;
 pub(crate) use self::record::confirm;
 use std::sync::{Arc, atomic::Ordering};
 
-use persistence_model::{DisconnectReason, SessionId};
-use smb_auth::{NonceSequence, PreauthHash, Role, SessionKeys};
+use persistence_model::{ClusterOption, DisconnectReason, SessionId};
+use smb_auth::{CipherId, NonceSequence, PreauthHash, Role, SessionKeys, SigningAlgorithm};
 use smb_proto::message::{
     negotiate::SecurityMode,
     session_setup::{SessionFlags, SessionSetupRequest, SessionSetupResponse},
@@ -19,6 +19,7 @@ use smb_types::{Dialect, NtStatus};
 use super::{
     RequestContext,
     logon::{Leg, Proof, step},
+    rdma_transform::carries_encryption,
 };
 use crate::{
     clock::random,
@@ -162,8 +163,21 @@ fn protection(
     let signs = wants_signing || requires(negotiated.server_security_mode);
     (
         must_sign,
-        settings.encryption_required || (must_sign && !signs),
+        settings.encryption_required || (must_sign && !signs) || desires_encryption(ctx),
     )
+}
+
+/// Tells whether `encryption=desired` applies. AES-GCM is faster than signing, and AES-CCM is not.
+/// Any cipher is safer than AES-GMAC, whose nonces a binding reuses.
+fn desires_encryption(ctx: &RequestContext) -> bool {
+    let negotiated = ctx.negotiated();
+    let has_gcm = matches!(
+        negotiated.cipher,
+        Some(CipherId::Aes128Gcm | CipherId::Aes256Gcm)
+    );
+    (has_gcm || negotiated.signing == SigningAlgorithm::AesGmac)
+        && carries_encryption(&ctx.connection)
+        && ctx.server.has_option(&ClusterOption::EncryptionDesired)
 }
 
 /// The logon has succeeded: keys, record, tables.

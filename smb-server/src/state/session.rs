@@ -13,7 +13,7 @@ use std::{
 use parking_lot::{Mutex, RwLock};
 use persistence_model::{OpenId, SessionId};
 use smb_auth::{
-    Acceptor, NonceSequence, PreauthHash, SealingKey, SessionKeys, SigningKey,
+    Acceptor, NonceSequence, PreauthHash, SealingKey, SessionKeys, SigningAlgorithm, SigningKey,
     domain::DomainAccount, kerberos::KerberosAcceptor,
 };
 use smb_proto::apple::AppleCapabilities;
@@ -320,6 +320,14 @@ impl Session {
             .read()
             .as_ref()
             .is_some_and(|user| user.is_anonymous)
+    }
+
+    /// Tells whether a user's session accepts requests that only AES-GMAC protects.
+    #[must_use]
+    pub fn relies_on_gmac(&self) -> bool {
+        self.negotiated.signing == SigningAlgorithm::AesGmac
+            && self.security().is_some_and(|it| !it.encrypt_data)
+            && !self.is_anonymous()
     }
 
     /// The channel of a connection.

@@ -21,6 +21,9 @@ impl Command {
             Self::ClusterOptionSet(ClusterOption::FormerVolumes(_), _) => level::VOLUME_IDS,
             Self::ShareOptionSet(_, ShareOption::ThickProvisioning, _) => level::THICK_PROVISIONING,
             Self::ClusterOptionSet(ClusterOption::QuicPipes(_), _) => level::QUIC_PIPES,
+            Self::ClusterOptionSet(ClusterOption::EncryptionDesired, _) => {
+                level::DESIRED_ENCRYPTION
+            }
             Self::ClusterOptionSet(option, _) if !option.is_setting() => level::KEPT_OFFERS,
             Self::Fence(_)
             | Self::ReclaimWaits(..)

@@ -55,6 +55,8 @@ pub enum ClusterOption {
     /// The path and volume id of each removed share that was the last one with its id, the latest
     /// first. From level 8.
     FormerVolumes(Vec<(String, u64)>),
+    /// Sessions that can use AES-GCM are encrypted. From level 8.
+    EncryptionDesired,
 }
 
 /// A removed share that had snapshots.

@@ -99,6 +99,7 @@ codes! {
     QuicCertificateExpiring "quic_certificate_expiring" Warning "The certificate of SMB over QUIC expires within 30 days.";
     TransportUnavailable "transport_unavailable" Warning "A node cannot listen for SMB over QUIC or SMB Direct.";
     NoDashboardOperator "no_dashboard_operator" Warning "The group dashboard-operators exists, and has no member who can log on.";
+    GmacSigning "gmac_signing" Warning "Clients offer only AES-GMAC signing, which can be forged, and need not encrypt.";
     QuicDenyUnmatched "quic_deny_unmatched" Warning "An entry of quic-deny may match no client certificate.";
     QuicPipesOpen "quic_pipes_open" Warning "QUIC clients can open management pipes, and no operator has chosen that.";
 }
@@ -215,6 +216,9 @@ pub struct MachineFacts {
     /// Up to 20 domain accounts that have used it in the last day and lack a uid or gid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmapped_accounts: Vec<String>,
+    /// Up to 20 users with their addresses, whose sessions there rely on AES-GMAC signing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gmac_clients: Vec<String>,
     /// Why it does not listen for SMB over QUIC or SMB Direct.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub transport_problems: Vec<String>,

@@ -41,6 +41,37 @@ impl Demand {
     }
 }
 
+/// Which sessions are encrypted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Encryption {
+    /// All. Clients that cannot encrypt are refused.
+    Required,
+    /// Those that can use AES-GCM, and those that could only sign with AES-GMAC.
+    Desired,
+    /// Those whose clients ask for it.
+    Offered,
+}
+
+impl Encryption {
+    /// As it is written.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Required => "required",
+            Self::Desired => "desired",
+            Self::Offered => "offered",
+        }
+    }
+
+    fn parse(word: &str) -> Result<Self, String> {
+        let mut all = [Self::Required, Self::Desired, Self::Offered].into_iter();
+        all.find(|known| known.word() == word).ok_or_else(|| {
+            format!("encryption={word}: write encryption=required, desired or offered")
+        })
+    }
+}
+
 /// The settings of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingsView {
@@ -49,7 +80,7 @@ pub struct SettingsView {
     /// Signatures.
     pub signing: Demand,
     /// Encryption.
-    pub encryption: Demand,
+    pub encryption: Encryption,
     /// Failed logons in a row that lock an account out; 0: none do.
     pub lockout_threshold: u32,
     /// How long an account is locked out, and how long failures are remembered; minutes.
@@ -82,7 +113,7 @@ pub struct SettingsChange {
     pub signing: Option<Demand>,
     /// Encryption.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub encryption: Option<Demand>,
+    pub encryption: Option<Encryption>,
     /// Failed logons in a row that lock an account out; 0: none do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lockout_threshold: Option<u32>,
@@ -120,14 +151,16 @@ pub const OPTION_NAMES: [&str; BASIC.len() + Policy::NAMES.len()] = {
 };
 
 const DEMAND: Syntax = Syntax::Words(&["required", "offered"]);
+const ENCRYPTION: Syntax = Syntax::Words(&["required", "desired", "offered"]);
 
 /// The settings that are fields of [`SettingsChange`] itself. New ones go to [`Policy`].
 #[rustfmt::skip]
 const BASIC: &[OptionInfo] = &[
     OptionInfo::new("signing", DEMAND, OptionGroup::Access, "SMB signing",
         "Required: refuse unsigned sessions, which stops NTLM relays. Default: required."),
-    OptionInfo::new("encryption", DEMAND, OptionGroup::Access, "SMB encryption",
-        "Required: refuse unencrypted sessions. Default: offered."),
+    OptionInfo::new("encryption", ENCRYPTION, OptionGroup::Access, "SMB encryption",
+        "Required: refuse unencrypted sessions. Desired: encrypt the sessions that can use AES-GCM. \
+         Default: offered."),
     OptionInfo::new("lockout-threshold", NUMBER.syntax, OptionGroup::Access, "Account lockout threshold",
         "Consecutive failed logons that lock an account. 0: never."),
     OptionInfo::new("lockout-minutes", NUMBER.syntax, OptionGroup::Access, "Account lockout duration (min)",
@@ -175,7 +208,7 @@ impl SettingsChange {
         };
         match name {
             "signing" => self.signing = demand()?,
-            "encryption" => self.encryption = demand()?,
+            "encryption" => self.encryption = Some(Encryption::parse(&value)?),
             "lockout-threshold" => self.lockout_threshold = number("failed logons; 0: no lockout")?,
             "lockout-minutes" => self.lockout_minutes = number("minutes")?,
             "break-timeout-ms" => {

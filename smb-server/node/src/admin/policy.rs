@@ -43,7 +43,8 @@ pub(crate) fn of_records(records: &Records) -> Policy {
             // The keys are secret, and have routes of their own.
             ClusterOption::Quic(_) => all.quic_pipes = records.quic_pipes().unwrap_or(true),
             ClusterOption::QuicPipes(are_open) => all.quic_pipes = *are_open,
-            ClusterOption::KeptOffers(_)
+            ClusterOption::EncryptionDesired
+            | ClusterOption::KeptOffers(_)
             | ClusterOption::Keytabs(_)
             | ClusterOption::FormerVolumes(_)
             | ClusterOption::RemovedShares(_) => {}

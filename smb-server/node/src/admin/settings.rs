@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use admin_api::settings::{Demand, SettingsChange, SettingsView};
+use admin_api::settings::{Demand, Encryption, SettingsChange, SettingsView};
 use axum::{Json, extract::State, http::StatusCode};
-use persistence_model::{ClusterSettings, Command};
+use persistence_model::{ClusterOption, ClusterSettings, Command, State as Records};
 
 use super::{Admin, Problem, planned::Draft, policy};
 
@@ -16,12 +16,24 @@ fn applied(change: &SettingsChange, before: &ClusterSettings) -> ClusterSettings
     };
     ClusterSettings {
         signing_required: required(change.signing, before.signing_required),
-        encryption_required: required(change.encryption, before.encryption_required),
+        encryption_required: change
+            .encryption
+            .map_or(before.encryption_required, |it| it == Encryption::Required),
         lockout_threshold: change.lockout_threshold.unwrap_or(before.lockout_threshold),
         lockout_minutes: change.lockout_minutes.unwrap_or(before.lockout_minutes),
         list_anonymously: change.list_anonymously.unwrap_or(before.list_anonymously),
         break_timeout_ms: change.break_timeout_ms.unwrap_or(before.break_timeout_ms),
         comment: change.comment.as_ref().unwrap_or(&before.comment).clone(),
+    }
+}
+
+fn encryption(records: &Records) -> Encryption {
+    if records.settings().encryption_required {
+        Encryption::Required
+    } else if records.cluster_has(&ClusterOption::EncryptionDesired) {
+        Encryption::Desired
+    } else {
+        Encryption::Offered
     }
 }
 
@@ -43,7 +55,7 @@ pub(super) async fn show(State(admin): State<Arc<Admin>>) -> Json<SettingsView> 
         fence: fence.levels,
         fence_timeout_ms: fence.timeout_ms,
         signing: Demand::of(settings.signing_required),
-        encryption: Demand::of(settings.encryption_required),
+        encryption: admin.store.with_state(encryption),
         lockout_threshold: settings.lockout_threshold,
         lockout_minutes: settings.lockout_minutes,
         list_anonymously: settings.list_anonymously,
@@ -57,6 +69,14 @@ pub(super) fn plan(draft: &mut Draft, change: &SettingsChange) -> Result<(), Pro
     let fence = super::fence::command_for(&draft.records, change)?;
     let further = policy::commands(&change.policy, &draft.records);
     let further = further.map_err(|because| Problem::new(StatusCode::BAD_REQUEST, because))?;
+    // `required` overrides the option, and leaves it alone so that no step is weaker than both ends.
+    let chosen = change.encryption.filter(|it| *it != Encryption::Required);
+    let option = ClusterOption::EncryptionDesired;
+    if let Some(is_desired) = chosen.map(|it| it == Encryption::Desired)
+        && is_desired != draft.records.cluster_has(&option)
+    {
+        draft.run(Command::ClusterOptionSet(option, is_desired))?;
+    }
     let before = draft.records.settings();
     draft.run(Command::ClusterSet {
         settings: applied(change, &before),
@@ -127,6 +147,8 @@ mod tests {
         );
         for (name, value, hint) in [
             ("signing", "on", "signing=required"),
+            ("signing", "desired", "signing=offered"),
+            ("encryption", "on", "desired"),
             ("lockout-minutes", "-1", "NUMBER"),
             ("list-anonymously", "2", "=on"),
             ("x", "1", "signing, "),

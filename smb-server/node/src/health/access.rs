@@ -1,4 +1,4 @@
-//! Findings about settings that lock users or operators out.
+//! Findings about settings that lock users or operators out, or leave sessions unprotected.
 
 use admin_api::health::{Code, Finding};
 use persistence_model::{Account, ClusterOption};
@@ -9,7 +9,23 @@ use super::Facts;
 pub(crate) const OPERATORS: &str = "dashboard-operators";
 
 pub(super) fn findings(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
-    logons(facts).into_iter().chain(operators(facts))
+    logons(facts)
+        .into_iter()
+        .chain(operators(facts))
+        .chain(gmac(facts))
+}
+
+fn gmac(facts: &Facts<'_>) -> Vec<Finding> {
+    let affected = facts
+        .machines()
+        .filter(|(_, it)| !it.gmac_clients.is_empty());
+    let findings = affected.map(|(node, machine)| {
+        let (name, clients) = (facts.name(node), machine.gmac_clients.join(", "));
+        let message = format!("sessions at {name} rely on AES-GMAC signing, which can be forged: {clients}");
+        let remedy = "allow AES-CMAC on these clients, or run `holdfast cluster set encryption=desired`; then reconnect them";
+        Finding::new(Code::GmacSigning, message, remedy).at(node)
+    });
+    findings.collect()
 }
 
 fn logons(facts: &Facts<'_>) -> Option<Finding> {

@@ -1,7 +1,7 @@
 //! Collects the facts that only a node itself knows. Judges none of them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     os::unix::fs::PermissionsExt as _,
 };
@@ -59,6 +59,7 @@ pub(crate) fn facts(
         unmapped_accounts: server
             .filter(|_| store.with_state(|state| state.cluster_has(&ClusterOption::DirectoryIds)))
             .map_or_else(Vec::new, |server| server.config.domain_ids.unmapped()),
+        gmac_clients: server.map_or_else(Vec::new, gmac_clients),
         transport_problems: server.map_or_else(Vec::new, |server| {
             let problems = server.config.listeners.problems.lock();
             problems.values().take(FULLEST_MAX).cloned().collect()
@@ -78,6 +79,26 @@ fn volume_id_conflicts(store: &Store) -> Vec<String> {
         let shares = refused.iter().filter_map(|share| state.share(*share));
         shares.take(FULLEST_MAX).map(|it| it.name.clone()).collect()
     })
+}
+
+fn gmac_clients(server: &smb_server::Server) -> Vec<String> {
+    let sessions = server
+        .sessions()
+        .into_iter()
+        .filter(|it| it.relies_on_gmac());
+    let named = sessions.filter_map(|session| {
+        let connection = server.connection(*session.channel_connections().first()?)?;
+        Some(format!(
+            "{} at {}",
+            session.user()?.name,
+            connection.peer.ip().to_canonical()
+        ))
+    });
+    named
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .take(FULLEST_MAX)
+        .collect()
 }
 
 /// The node's IPv4 addresses that expire. Those of IPv6 expire with SLAAC too, and stay the same.

@@ -121,7 +121,9 @@ fn advice(setting: &str, value: &str) -> Option<&'static str> {
             "user shares are not imported: see `net usershare info -l`"
         }
         "strictsync" => "a flush always waits for the disk",
-        "smbencrypt" => "clients choose, unless `holdfast share set` sets encrypt=on",
+        "smbencrypt" => {
+            "the cluster's `encryption` applies, unless `holdfast share set` sets encrypt=on"
+        }
         "serversigning" if is_demanded(value) => "`holdfast cluster set signing=required`",
         "serversigning" => "`holdfast cluster set signing=offered`",
         "serverstring" => "`holdfast cluster set comment=TEXT`",
