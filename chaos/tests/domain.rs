@@ -391,7 +391,8 @@ async fn a_cluster_is_at_home_in_a_domain() {
     passwords::are_judged_by_the_domain(&mut domain, &cluster).await;
     keys_change_under_load(&domain, &cluster).await;
     // A ticket ends under an open file with a lock: what is there can be given back, and a new
-    // ticket lets the session go on.
+    // ticket lets the session go on. Each of these tests chooses whether it signs or encrypts.
+    holdfast(&cluster, &["cluster", "set", "encryption=offered"]).await;
     for test in [
         "smb2.session.expire1n",
         "smb2.session.expire1s",
@@ -405,6 +406,7 @@ async fn a_cluster_is_at_home_in_a_domain() {
         let name = test.rsplit('.').next().unwrap();
         assert!(result.contains(&format!("success: {name}")), "{result}");
     }
+    holdfast(&cluster, &["cluster", "set", "encryption=desired"]).await;
     a_handle_waits_for_its_owner(&cluster).await;
 
     let (code, said) = cluster.command(1, &["domain", "leave"]).await.unwrap();

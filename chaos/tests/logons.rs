@@ -335,7 +335,7 @@ async fn what_the_cluster_demands_holds_on_every_node_at_once() {
     let said = world.holdfast(2, &["cluster", "show"]).await;
     assert!(
         said.contains("signing=required")
-            && said.contains("encryption=offered")
+            && said.contains("encryption=desired")
             && said.contains("list-anonymously=off"),
         "{said}"
     );
@@ -343,8 +343,11 @@ async fn what_the_cluster_demands_holds_on_every_node_at_once() {
         &["--client-protection=sign"],
         &["--client-protection=encrypt"],
     );
-    for (option, may_be_in_clear) in [("encryption=required", false), ("encryption=offered", true)]
-    {
+    for (option, may_be_in_clear) in [
+        ("encryption=required", false),
+        ("encryption=desired", true),
+        ("encryption=offered", true),
+    ] {
         world.holdfast(0, &["cluster", "set", option]).await;
         for node in 0..3 {
             let said = world.list(node, in_clear).await;

@@ -60,7 +60,7 @@ async fn long_reads_are_copied() {
         nodes: 1,
         ..ClusterOptions::default()
     };
-    let cluster = Cluster::start(&options).await.unwrap();
+    let cluster = Cluster::start_signing(&options).await.unwrap();
     let offered = ["cluster", "set", "signing=offered"];
     assert_eq!(cluster.command(0, &offered).await.unwrap().0, Some(0));
     let content: Vec<u8> = (0..MIB).flat_map(u32::to_le_bytes).collect();

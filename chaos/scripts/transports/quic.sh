@@ -29,6 +29,7 @@ check_samba() {
   node=$!
   "$holdfast" status --wait 60 >/dev/null 2>&1
   "$holdfast" quic set --certificate "$work/files.pem" --key "$work/files.key"
+  "$holdfast" cluster set encryption=offered >/dev/null
   client() { "$here/samba-quic.sh" smbclient //127.0.0.1/data -U "ann%$password" "$@"; }
   for protection in sign encrypt; do
     client --client-protection=$protection -c "put $work/sent file; get file $work/$protection" 2>/dev/null

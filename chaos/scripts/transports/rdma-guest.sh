@@ -82,7 +82,7 @@ check_fragments() {
 check_transfers() {
   local options before
   sent() { rdma statistic show link rxe0/1 | grep -o 'rdma_sends [0-9]*' | cut -d' ' -f2; }
-  at 1 cluster set signing=offered >/dev/null
+  at 1 cluster set signing=offered encryption=offered >/dev/null
   for options in vers=3.1.1 vers=3.0; do
     before=$(sent)
     copies "$options"
@@ -94,7 +94,7 @@ check_transfers() {
 # The node's calls for each MiB that travels by RDMA. `read` and `write` include wake-ups and Raft.
 check_calls() {
   local way tracer
-  at 1 cluster set signing=offered >/dev/null
+  at 1 cluster set signing=offered encryption=offered >/dev/null
   mount_at 192.0.2.11 vers=3.1.1,rdma,cache=none
   for way in "if=/dev/zero of=/run/mnt/file" "if=/run/mnt/file of=/dev/null"; do
     strace -f -c -U calls,name -o /run/calls -p "${pid[1]}" 2>/run/attached &
@@ -110,6 +110,7 @@ check_calls() {
 
 check_compression() {
   local before sent size
+  at 1 cluster set encryption=offered >/dev/null
   at 1 share set vms compress=on >/dev/null
   seq -f 'line %06g of a text that repeats itself, repeats itself' 30000 >/run/sent
   mount_at 192.0.2.11 vers=3.1.1,sign,compress

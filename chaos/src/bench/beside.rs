@@ -61,7 +61,7 @@ impl Servers {
         let (mut targets, mut clusters, mut peers) = (Vec::new(), Vec::new(), Vec::new());
         let roots = ShareRoots::new(options)?;
         for (name, program) in builds {
-            let cluster = Cluster::start(&ClusterOptions {
+            let cluster = Cluster::start_signing(&ClusterOptions {
                 nodes: 1,
                 program,
                 storage: Some(roots.storage(name)?),

@@ -171,7 +171,7 @@ pub(super) async fn disks(options: &BenchOptions) -> anyhow::Result<bool> {
     if (rows.iter().flat_map(|row| &row.jobs)).any(|job| job.kind == Kind::Trim) {
         make_trimmed(&directory)?;
     }
-    let cluster = Cluster::start(&own).await?;
+    let cluster = Cluster::start_signing(&own).await?;
     let mut servers = vec![Server {
         target: target(&cluster, 0),
         pid: cluster.nodes[0].pid,

@@ -57,7 +57,7 @@ pub(crate) async fn io(
     let mut rates = vec![Vec::new(); builds.len() * UNDER_WAY.len() * 2];
     for _ in 0..scale.rounds {
         for (at, (_, options)) in builds.iter().enumerate() {
-            let cluster = Cluster::start(options).await?;
+            let cluster = Cluster::start_signing(options).await?;
             let tree = tree(&super::Target {
                 share: PLAIN_SHARE.to_owned(),
                 ..target(&cluster, 0)

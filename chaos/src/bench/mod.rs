@@ -248,7 +248,7 @@ pub async fn bench(options: &BenchOptions) -> anyhow::Result<bool> {
         good &= commits::deaths(printer, scale, dir.path()).await?;
     }
     if wants(Section::Opens) || wants(Section::Wire) {
-        let cluster = Cluster::start(&options.cluster).await?;
+        let cluster = Cluster::start_signing(&options.cluster).await?;
         if wants(Section::Opens) {
             open_rows(options, &cluster).await?;
         }

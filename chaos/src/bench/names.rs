@@ -20,7 +20,7 @@ pub(super) async fn names(options: &BenchOptions) -> anyhow::Result<()> {
         &["Milliseconds per new file of 4 KiB in a directory with so many entries, after the first; means. In brackets: large to small."],
     );
     let roots = ShareRoots::new(options)?;
-    let cluster = Cluster::start(&ClusterOptions {
+    let cluster = Cluster::start_signing(&ClusterOptions {
         nodes: 3,
         storage: Some(roots.storage("ours")?),
         ..options.cluster.clone()

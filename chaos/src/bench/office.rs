@@ -37,7 +37,7 @@ pub(super) async fn office(
         &["Clients at three nodes, each with a connection, one operation after the other: half read one of 200 documents, a quarter look",
           "at one, the rest list them or save one. Below: the first open of a file that another node opens all the time, beside one that none does."],
     );
-    let cluster = Cluster::start(&ClusterOptions {
+    let cluster = Cluster::start_signing(&ClusterOptions {
         nodes: 3,
         ..options.clone()
     })

@@ -1,4 +1,4 @@
-//! Everyday requests to one node beside smbd: signed, which is our default, plain and encrypted.
+//! Everyday requests to one node beside smbd: signed, plain and encrypted.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -80,7 +80,7 @@ pub(super) async fn transports(
         quic: true,
         ..options.clone()
     };
-    let cluster = Cluster::start(&options).await?;
+    let cluster = Cluster::start_signing(&options).await?;
     let tcp = |compression: &[u16]| ClientIdentity {
         dialer: Dialer::default(),
         encrypt: true,

@@ -256,6 +256,16 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// Starts a cluster that encrypts only when a client asks, to test or measure signed sessions.
+    pub async fn start_signing(options: &ClusterOptions) -> anyhow::Result<Self> {
+        let cluster = Self::start(options).await?;
+        let (code, said) = cluster
+            .command(0, &["cluster", "set", "encryption=offered"])
+            .await?;
+        anyhow::ensure!(code == Some(0), "cluster set: {said}");
+        Ok(cluster)
+    }
+
     /// Where the demo keeps its things.
     #[must_use]
     pub fn directory(&self) -> PathBuf {

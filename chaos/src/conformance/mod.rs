@@ -307,7 +307,7 @@ async fn start(options: &ConformanceOptions) -> anyhow::Result<(Cluster, tempfil
     cluster
         .shares
         .push(format!("{HIDING_SHARE}={}", own.display()));
-    let cluster = Cluster::start(&cluster).await?;
+    let cluster = Cluster::start_signing(&cluster).await?;
     let password = crate::cluster::write_secret(directories.path(), "password", PASSWORD)?;
     let password = password
         .to_str()

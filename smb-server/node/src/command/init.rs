@@ -8,7 +8,8 @@ use std::{
 use futures::{StreamExt as _, TryStreamExt as _};
 use persistence::{ClusterCa, Store, StoreError};
 use persistence_model::{
-    Command, Outcome, Rejection, ShareConfig, ShareDefinition, SharePlacement, ShareSettings, State,
+    ClusterOption, Command, Outcome, Rejection, ShareConfig, ShareDefinition, SharePlacement,
+    ShareSettings, State,
 };
 use smb_types::{Guid, Sid};
 
@@ -149,6 +150,8 @@ async fn fill(
         .init_cluster(beginning.net_name, server_guid)
         .await
         .map_err(unavailable)?;
+    let encryption = Command::ClusterOptionSet(ClusterOption::EncryptionDesired, true);
+    carry_out(store, "encryption=desired", encryption).await?;
     let mut administrators = Vec::new();
     for user in beginning.administrators {
         administrators.extend(add_user(store, user).await?);
