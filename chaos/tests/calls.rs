@@ -1,6 +1,7 @@
 //! System calls and allocations of everyday requests, counted on the connection threads of a node
 //! that runs in this process. Limits may only fall. `costs.rs` counts wake-ups.
 #![allow(clippy::unwrap_used, reason = "tests")]
+#![recursion_limit = "256"]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::io::{BufRead as _, BufReader};

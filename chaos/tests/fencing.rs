@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
 use chaos::cluster::{Cluster, ClusterOptions, http};
+use holdfast::process::exit_watcher::mark_path;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Longer than any machine needs.
@@ -108,4 +109,63 @@ async fn a_fence_that_fails_is_critical_until_an_operator_confirms_the_death() {
     kill_process(pid, Signal::CONT).unwrap();
     cluster.wait_ready().await.unwrap();
     cluster.stop().await.unwrap();
+}
+
+/// The `watch-exit` process of a node.
+async fn watcher_of(cluster: &Cluster, node: usize) -> Pid {
+    let parent = format!("PPid:\t{}\n", cluster.nodes[node].pid);
+    let find = || {
+        std::fs::read_dir("/proc")
+            .unwrap()
+            .flatten()
+            .find_map(|entry| {
+                let read = |name| std::fs::read_to_string(entry.path().join(name)).ok();
+                let fits =
+                    read("status")?.contains(&parent) && read("cmdline")?.contains("watch-exit");
+                Pid::from_raw(entry.file_name().to_str()?.parse().ok()?).filter(|_| fits)
+            })
+    };
+    crate::samba_tools::until(async || find().is_some()).await;
+    find().unwrap()
+}
+
+#[tokio::test]
+async fn a_crash_needs_no_fence_only_if_its_exit_is_reported_and_has_abandoned_nothing() {
+    let mut cluster = with_failing_fence().await;
+    let node = cluster.leader().await.unwrap();
+    let (asked, id) = ((node + 1) % 3, cluster.nodes[node].id.to_string());
+    let (check, blocked) = (["status", "--check"], format!("confirm-dead {id}"));
+
+    // A port that refuses is all that a rejecting firewall shows, too.
+    let watcher = watcher_of(&cluster, node).await;
+    cluster.signal(node, Signal::STOP).unwrap();
+    kill_process(watcher, Signal::KILL).unwrap();
+    cluster.kill(node).unwrap();
+    until_it_says(&cluster, asked, &check, &blocked).await;
+    cluster.restart(node).await.unwrap();
+    cluster.wait_ready().await.unwrap();
+
+    watcher_of(&cluster, node).await;
+    cluster.kill(node).unwrap();
+    until_it_says(&cluster, asked, &check, "is down").await;
+    cluster.restart(node).await.unwrap();
+    cluster.wait_ready().await.unwrap();
+
+    let config = holdfast::config::Config::read(&cluster.config_file(node).unwrap()).unwrap();
+    let identity = holdfast::data::identity::load(&config.data_dir).unwrap();
+    let mark = mark_path(
+        &identity.cluster.to_string(),
+        identity.node_id,
+        &config.data_dir,
+    );
+    std::fs::write(&mark, "1").unwrap();
+    cluster.kill(node).unwrap();
+    cluster.restart(node).await.unwrap();
+    until_it_says(&cluster, node, &check, &blocked).await;
+    let confirm = ["node", "confirm-dead", &id, "--yes"];
+    assert_eq!(cluster.command(asked, &confirm).await.unwrap().0, Some(0));
+    cluster.wait_ready().await.unwrap();
+    crate::samba_tools::until(async || !smb_backend::ChangeMark::is_set(&mark)).await;
+    cluster.stop().await.unwrap();
+    std::fs::remove_file(mark).unwrap();
 }

@@ -15,8 +15,7 @@ const LEASE_DEFAULT: Duration = Duration::from_millis(2000);
 /// What closes the window that lease checks cannot close: a process that was stopped in the middle
 /// of an I/O and goes on later.
 ///
-/// It matters only for nodes that fell silent. A node whose port refuses connections has no process
-/// that could go on.
+/// It runs for a node whose lease has expired, unless there is other [`crate::Evidence`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Fence {
     /// Nothing: an I/O that was under way when its host froze may still reach the disk after

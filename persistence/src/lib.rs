@@ -20,6 +20,7 @@
 //!   .begin_io(file, open) -> IoGuard                         before an I/O is judged; kept until it is done: barriers wait for it
 //!   .suspect(node)                                          have the port of a node probed now
 //!   .fence_with(agent) .confirm_dead(node)                  own fence; an operator's confirmation
+//!   .exit_report() -> ExitReport                            for an ExitReporter in a process that outlives this one
 //!   .status() .watch_leader() .has_leader() .create_token(ttl) .promote(node) .remove(node) .transfer_leader(node) .drain(node, on)
 //!   .move_share(share, node)                                another owner of an asymmetric share
 //!   .certificates() .renew_certificate() .renew_authority() .retire_authority()
@@ -51,7 +52,9 @@ pub use config::{Fence, Keeper, StoreConfig};
 pub use error::{OpenError, StoreError};
 pub use events::history::{EventPosition, NoPosition, PlacedEvent, Scope};
 pub use events::watch::{EventStream, WatchError};
+pub use liveness::evidence::Evidence;
 pub use liveness::exclusive::Exclusive;
+pub use liveness::exit_report::{ExitReport, ExitReporter};
 pub use liveness::failure_detector::Death;
 pub use liveness::fence::{FenceAgent, fence_command};
 pub use liveness::fence_program::run_fence_program;

@@ -13,7 +13,7 @@ use persistence_model::*;
 use raftstore::{Point, Reaction, Watcher};
 
 /// Heartbeats, renewals and most other commands are shorter.
-const SHORT_BYTES: usize = 1400;
+pub(crate) const SHORT_BYTES: usize = 1400;
 
 fn add_user(name: &str) -> Command {
     Command::UserAdd {
@@ -25,7 +25,7 @@ fn add_user(name: &str) -> Command {
 }
 
 /// A command that does not fit into one frame of 1500 bytes.
-fn long_share() -> Command {
+pub(crate) fn long_share() -> Command {
     let settings = ShareSettings {
         path: "/srv/long".into(),
         comment: "x".repeat(2000),

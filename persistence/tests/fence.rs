@@ -142,7 +142,7 @@ impl FenceAgent for Manual {
 }
 
 /// A cluster with such a fence, its leader, and the other nodes.
-async fn with_manual_fence() -> (Cluster, mpsc::UnboundedReceiver<Run>, [u64; 3]) {
+pub(crate) async fn with_manual_fence() -> (Cluster, mpsc::UnboundedReceiver<Run>, [u64; 3]) {
     let options = ClusterOptions {
         lease: LEASE,
         ..ClusterOptions::default()
@@ -159,7 +159,7 @@ async fn with_manual_fence() -> (Cluster, mpsc::UnboundedReceiver<Run>, [u64; 3]
     (cluster, runs, ids.try_into().unwrap())
 }
 
-async fn until(mut is_so: impl FnMut() -> bool) {
+pub(crate) async fn until(mut is_so: impl FnMut() -> bool) {
     let wait = async {
         while !is_so() {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -168,7 +168,7 @@ async fn until(mut is_so: impl FnMut() -> bool) {
     timeout(SOON, wait).await.unwrap();
 }
 
-fn fence_failure(store: &Store, node: u64) -> Option<String> {
+pub(crate) fn fence_failure(store: &Store, node: u64) -> Option<String> {
     store.with_state(|state| state.fence_failure(NodeId(node)).map(str::to_owned))
 }
 

@@ -3,11 +3,11 @@
 
 use futures::FutureExt as _;
 use persistence::IoGuard;
-use persistence_model::{Command, FileKey, NameClaim, OpenRequest, State};
+use persistence_model::{AppInstance, Command, FileKey, NameClaim, OpenRequest, Outcome, State};
 use tokio::time::timeout;
 
 use crate::barrier::{answer, asked, comes_back, patient, two_followers};
-use crate::common::{At, Cluster, SOON, request};
+use crate::common::{At, Cluster, SOON, persistent, reclaim, request};
 use crate::delegation::until_delegated;
 
 fn open_of(at: At, inode: u64) -> OpenRequest {
@@ -115,4 +115,88 @@ async fn a_file_is_not_opened_while_a_local_open_of_an_ended_session_writes() {
         Command::OpenFile(Box::new(open_of(back, 100))),
     )
     .await;
+}
+
+/// The client gives up on a grant that waits, and sends `again` instead.
+async fn assert_repetition_waits_for(
+    guard: IoGuard,
+    cluster: &Cluster,
+    at: At,
+    [first, again]: [Command; 2],
+) -> Outcome {
+    let store = cluster.store(at.node.0);
+    let _first = asked(store, first);
+    crate::fence::until(|| store.with_state(|it| it.opens_of_session(at.session).count() == 1))
+        .await;
+    let mut waiting = asked(store, again);
+    for client in 100..110 {
+        cluster.session(client, at.node.0).await;
+    }
+    assert_eq!((&mut waiting).now_or_never(), None);
+    drop(guard);
+    answer(waiting).await
+}
+
+fn of_application(at: At) -> OpenRequest {
+    let (id, version) = (smb_types::Guid([9; 16]), None);
+    OpenRequest {
+        app_instance: Some(AppInstance { id, version }),
+        ..persistent(at, 60_000)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replayed_takeover_waits_for_the_write_of_the_previous_instance() {
+    let cluster = Cluster::new(3, patient()).await;
+    let (there, via) = two_followers(&cluster).await;
+    let (old, new) = (
+        cluster.session(1, there).await,
+        cluster.session(2, via).await,
+    );
+    let grant = cluster.opened(of_application(old)).await;
+    let write = cluster.store(there).begin_io(grant.file, grant.open);
+    let tries = [false, true].map(|replay| {
+        Command::OpenFile(Box::new(OpenRequest {
+            replay,
+            ..of_application(new)
+        }))
+    });
+    let outcome = assert_repetition_waits_for(write, &cluster, new, tries).await;
+    assert!(matches!(outcome, Outcome::Replayed(_)), "{outcome:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_reclaim_waits_for_the_write_of_the_previous_session() {
+    let cluster = Cluster::new(3, patient()).await;
+    let (there, via) = two_followers(&cluster).await;
+    let first = cluster.session(1, there).await;
+    let grant = cluster.opened(persistent(first, 60_000)).await;
+    let write = cluster.store(there).begin_io(grant.file, grant.open);
+    let (logon, back) = comes_back(&cluster, via, first);
+    cluster.run(via, logon).await;
+    let tries = [(); 2].map(|()| reclaim(back, grant.open));
+    assert_repetition_waits_for(write, &cluster, back, tries).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_takeover_within_one_node_makes_other_nodes_wait_for_its_write() {
+    let cluster = Cluster::new(3, patient()).await;
+    let (there, via) = two_followers(&cluster).await;
+    let (old, new) = (
+        cluster.session(1, there).await,
+        cluster.session(2, there).await,
+    );
+    let (grant, store) = (
+        cluster.opened(of_application(old)).await,
+        cluster.store(there),
+    );
+    let write = store.begin_io(grant.file, grant.open);
+    let _takeover = asked(store, Command::OpenFile(Box::new(of_application(new))));
+    let taken = || store.with_state(|it| it.opens_of_session(new.session).next().map(|it| it.id));
+    crate::fence::until(|| taken().is_some()).await;
+    let (open, by) = (taken().unwrap(), new.incarnation);
+    cluster.run(there, Command::CloseOpen { open, by }).await;
+    let third = cluster.session(3, via).await;
+    let open = Command::OpenFile(Box::new(of_application(third)));
+    assert_waits_for(write, &cluster, third, open).await;
 }

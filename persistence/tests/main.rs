@@ -12,6 +12,7 @@ mod cluster;
 mod common;
 mod dates;
 mod delegation;
+mod evidence;
 mod fence;
 mod former_leader;
 mod joining;

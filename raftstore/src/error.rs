@@ -219,8 +219,7 @@ pub enum ReadError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// The node's own port refused the connection: its process is dead. This is a death
-    /// certificate.
+    /// The connection was refused: the node's process is not running, or a firewall rejects.
     #[error("node {node} refused the connection: its process is not running")]
     Refused {
         /// The node.

@@ -54,4 +54,5 @@ pub use status::{Leader, Member, Probe, Reach, Role, Status};
 pub use storage::completeness::member_mark;
 pub use store::{Origin, RaftStore};
 pub use transport::join::{JoinError, JoinGrant, join};
+pub use transport::messenger::Messenger;
 pub use transport::traffic::{Sent, Traffic};

@@ -96,13 +96,44 @@ impl Scene {
     }
 
     async fn reclaim(&self, client: &mut Machine) -> Result<FileId, NtStatus> {
+        client.create(&self.reclaim_request()).await
+    }
+
+    fn reclaim_request(&self) -> CreateRequest {
         let context = CreateContextRequest::DurableReconnectV2(DurableReconnectV2 {
             file_id: self.file_id,
             flags: dh2q::FLAG_PERSISTENT,
             create_guid: CREATE_GUID,
         });
-        client.create(&request(context)).await
+        request(context)
     }
+}
+
+#[tokio::test]
+async fn a_reclaim_that_timed_out_succeeds_once_when_it_is_repeated() {
+    let (scene, client) = Scene::new(0, &[]).await;
+    let mut client = scene.reconnect(client).await;
+    // A request with an unknown outcome closes its connection. The session has a second one.
+    let (first, mut channel) = (&client.client, scene.rig.connect());
+    let session = (scene.rig.server.sessions().into_iter())
+        .find(|it| it.session_id.0 == first.session_id)
+        .unwrap();
+    let key = session.security().unwrap().keys.signing_key(first.signing);
+    channel.client_guid = first.client_guid;
+    channel.negotiate(&[smb_types::Dialect::Smb311]).await;
+    let bound = channel.bind(first.session_id, "alice", "secret", key).await;
+    assert_eq!(bound, NtStatus::SUCCESS);
+    channel.tree_id = first.tree_id;
+    let mut channel = Machine::over(channel);
+    scene.rig.store.set_mute(true);
+    let reclaim = body(|out| scene.reclaim_request().encode(out));
+    channel.send(vec![(Command::Create, reclaim)]).await;
+    while channel.client.receive_raw().await.is_some() {}
+    scene.rig.store.set_mute(false);
+    let file_id = scene.reclaim(&mut client).await.unwrap();
+    assert_eq!(client.read(file_id).await, b"own\n");
+    let in_use = scene.reclaim(&mut client).await;
+    assert_eq!(in_use, Err(NtStatus::OBJECT_NAME_NOT_FOUND));
 }
 
 #[tokio::test]

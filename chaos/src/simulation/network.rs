@@ -2,8 +2,8 @@
 //! is plain and trusted.
 //!
 //! turmoil delivers nothing to a host without software, not even a refusal. The kernel of a real
-//! machine refuses connections when the process is gone, and the cluster takes that for a death
-//! certificate: the world is asked, because it knows how the process ended.
+//! machine refuses connections when the process is gone, and here that represents the report of
+//! its exit: the world is asked, because it knows how the process ended.
 
 use std::io;
 use std::net::SocketAddr;

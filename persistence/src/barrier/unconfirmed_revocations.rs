@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use persistence_model::{FileKey, NodeId};
+use persistence_model::{Command, FileKey, NameClaim, NodeId, Outcome, State, Subject};
 
 /// Files with unconfirmed revocations that are remembered one by one; beyond that, a revocation
 /// counts for all files.
@@ -101,6 +101,26 @@ impl UnconfirmedRevocations {
     pub(crate) fn is_empty(&self) -> bool {
         self.files.is_empty() && self.any.is_empty()
     }
+}
+
+/// The name and the file whose earlier I/O a command waits for, although it changes neither.
+pub(crate) fn also_awaited(
+    state: &State,
+    command: &Command,
+    outcome: &Outcome,
+) -> [Option<FileKey>; 2] {
+    // A rename, link or CREATE that has lost its claim may still change this name on disk.
+    let must_wait = matches!(outcome, Outcome::MustWait { .. });
+    let name = command.awaited_name().filter(|_| !must_wait);
+    // The first try of a repeated request may have timed out while it waited for that I/O.
+    let file = match (outcome, command.footprint().subject) {
+        (Outcome::Replayed(grant), _) => Some(grant.file),
+        (Outcome::Refused(_), Subject::Reclaim(request)) => (state.open(request.open))
+            .filter(|open| open.owner.is_some_and(|it| it.session == request.session))
+            .and_then(|open| open.file),
+        _ => None,
+    };
+    [name.map(NameClaim::key), file]
 }
 
 fn raise(unconfirmed: &mut BTreeMap<NodeId, u64>, node: NodeId, index: u64) {

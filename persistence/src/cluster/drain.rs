@@ -44,7 +44,7 @@ pub(crate) async fn drain(
     };
     let deadline = Instant::now() + HAND_OVER_MAX;
     while on && leads() && Instant::now() < deadline {
-        let Some(successor) = successor(node, drained) else {
+        let Some(successor) = node.successor(drained) else {
             break;
         };
         match node
@@ -60,24 +60,6 @@ pub(crate) async fn drain(
     Ok(())
 }
 
-/// The node that should lead instead of another: a voter that is up and holds most of the log.
-fn successor(node: &LocalNode, instead_of: NodeId) -> Option<NodeId> {
-    let status = node.raft.status();
-    let is_up = |id: u64| {
-        node.with_state(|state| {
-            state
-                .node(NodeId(id))
-                .is_some_and(|node| node.state == NodeState::Up)
-        })
-    };
-    let able = status
-        .members
-        .iter()
-        .filter(|(id, member)| **id != instead_of.0 && member.voter && is_up(**id));
-    able.max_by_key(|(id, member)| (member.matched, std::cmp::Reverse(**id)))
-        .map(|(id, _)| NodeId(*id))
-}
-
 /// Has a drained node that is elected after all hand the lead over.
 pub(crate) async fn run(node: Arc<LocalNode>) {
     let mut leader = node.raft.watch_leader();
@@ -90,7 +72,7 @@ pub(crate) async fn run(node: Arc<LocalNode>) {
         });
         if node.leads()
             && is_drained
-            && let Some(successor) = successor(&node, node.id)
+            && let Some(successor) = node.successor(node.id)
         {
             tracing::info!(to = successor.0, "node drained: transferring leadership");
             if let Err(error) = node.raft.transfer_leader(successor.0).await {

@@ -1,8 +1,8 @@
 //! Finds out which nodes are dead, and has that declared, while this node has authority.
 //!
-//! A refused connection to a node's own port is a death certificate and needs no waiting. Silence
-//! counts when the node's lease has certainly ended, and only after its fence has closed
-//! (`fencing.rs`).
+//! The report of a process's exit needs no waiting (`exit_report.rs`). Silence counts when the
+//! node's lease has certainly ended, and only after its fence has closed (`fencing.rs`). A refused
+//! connection counts as silence, except in an environment where it proves an exit.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::barrier::propose::Proposer;
+use crate::liveness::evidence::Evidence;
 use crate::liveness::fencing::Fencing;
 use crate::liveness::lease_grantor::{LeaseGrantor, Review};
 use crate::liveness::node_end::NodeEnd;
@@ -244,6 +245,9 @@ impl FailureDetector {
     /// Probes a node's port, a few times. Refused twice in a row, its process is dead, and that is
     /// declared.
     async fn probe(self: &Arc<Self>, node: NodeId, probes: u32) {
+        if !self.node().config.environment.refusal_proves_exit {
+            return;
+        }
         let Some(_running) = self.probes.try_start(node) else {
             return;
         };
@@ -260,8 +264,25 @@ impl FailureDetector {
             return;
         };
         let begun = Instant::now();
-        if self.is_refused(node, probes).await && self.grantor.condemn(authority, node, incarnation)
-        {
+        if self.is_refused(node, probes).await {
+            self.declare_exit(authority, node, incarnation, begun);
+        }
+    }
+
+    /// Takes the report that a node's process has exited. It is repeated until the answer is `Over`.
+    pub(crate) fn answer_exited(&self, node: NodeId, incarnation: Incarnation) -> Answer {
+        if self.node().has_ended(node, incarnation) {
+            return Answer::Over;
+        }
+        let Some(authority) = self.grantor.own_authority() else {
+            return Answer::NotMine;
+        };
+        self.declare_exit(authority, node, incarnation, Instant::now());
+        Answer::Done
+    }
+
+    fn declare_exit(&self, authority: u64, node: NodeId, incarnation: Incarnation, begun: Instant) {
+        if self.grantor.condemn(authority, node, incarnation) {
             let lost = self.lost.lock().remove(&node);
             self.remember(Death {
                 node,
@@ -273,11 +294,14 @@ impl FailureDetector {
             tracing::warn!(
                 node = node.0,
                 incarnation = incarnation.0,
-                "node process dead, its port refuses connections: declaring it dead"
+                "node process dead: declaring it dead"
             );
-            let fencing = self.fencing.clone();
-            self.node()
-                .spawn(async move { fencing.declare(authority, node, incarnation).await });
+            let (fencing, evidence) = (self.fencing.clone(), Evidence::ProcessExited);
+            self.node().spawn(async move {
+                fencing
+                    .declare(authority, node, incarnation, evidence)
+                    .await
+            });
         }
     }
 

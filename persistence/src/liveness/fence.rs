@@ -26,11 +26,21 @@ pub trait FenceAgent: Send + Sync + 'static {
     /// A node is late with its renewal, and may have to be fenced soon. Called repeatedly; must
     /// neither wait nor have any effect on the node.
     fn prepare(&self, _node: NodeId) {}
+
+    /// Tells whether a successful fence cuts this node off from all its storage. If not, a node
+    /// that reports I/O in progress keeps its handles.
+    fn covers(&self, _node: NodeId) -> bool {
+        true
+    }
 }
 
 impl FenceAgent for Fence {
     fn fence<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<(), String>> {
         close(self, node).boxed()
+    }
+
+    fn covers(&self, _node: NodeId) -> bool {
+        *self != Self::None
     }
 }
 

@@ -3,9 +3,11 @@
 //!
 //! Knows nothing of how a node was found to be silent, nor of what a fence does.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use persistence_model::{
     Command, FENCE_REASON_BYTES_MAX, FenceCommand, Incarnation, Node, NodeId, Outcome,
 };
@@ -13,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::barrier::propose::Proposer;
 use crate::error::StoreError;
+use crate::liveness::evidence::Evidence;
 use crate::liveness::fence::FenceAgent;
 use crate::liveness::lease_grantor::LeaseGrantor;
 use crate::liveness::lease_table::Verdict;
@@ -28,6 +31,10 @@ const PROPOSE_MAX: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 /// Pause before a fence that failed is tried again.
 const FENCE_PAUSE: Duration = Duration::from_secs(2);
+/// A machine that has stopped reporting I/O for so many leases is unresponsive like any other.
+const IO_REPORT_LEASES: u32 = 10;
+/// Why the handles of a node stay blocked although no fence has failed.
+const IO_IN_PROGRESS: &str = "it has stopped with I/O in progress, and no fence covers its storage";
 
 /// Carries out verdicts.
 pub(crate) struct Fencing {
@@ -36,6 +43,8 @@ pub(crate) struct Fencing {
     /// Used in the place of the configured fence.
     agent: OnceLock<Arc<dyn FenceAgent>>,
     clearing: OnePerNode,
+    /// When nodes last reported I/O in progress.
+    io_reports: Mutex<BTreeMap<NodeId, (Incarnation, Instant)>>,
 }
 
 impl Fencing {
@@ -45,6 +54,7 @@ impl Fencing {
             grantor,
             agent: OnceLock::new(),
             clearing: OnePerNode::default(),
+            io_reports: Mutex::default(),
         }
     }
 
@@ -77,14 +87,17 @@ impl Fencing {
                 sleep(RETRY_PAUSE).await;
             }
         };
-        let is_fenced = tokio::select! {
+        let evidence = tokio::select! {
             biased;
-            () = withdrawn => false,
-            is_fenced = self.fence(verdict) => is_fenced,
+            () = withdrawn => None,
+            evidence = self.fence(verdict) => evidence,
         };
         let (node, incarnation) = (verdict.node, verdict.incarnation);
-        if is_fenced && self.grantor.carry_out(verdict) {
-            self.declare(verdict.authority, node, incarnation).await;
+        if let Some(evidence) = evidence
+            && self.grantor.carry_out(verdict)
+        {
+            self.declare(verdict.authority, node, incarnation, evidence)
+                .await;
         } else {
             tracing::info!(
                 node = node.0,
@@ -93,8 +106,8 @@ impl Fencing {
         }
     }
 
-    /// Runs the fence until it succeeds. `false`: the verdict does not stand any more.
-    async fn fence(&self, verdict: Verdict) -> bool {
+    /// Runs the fence until it succeeds. `None`: the verdict does not stand any more.
+    async fn fence(&self, verdict: Verdict) -> Option<Evidence> {
         loop {
             // A former leader believes every other node silent, and must not fence any.
             if !self.grantor.confirm(verdict.authority).await {
@@ -104,11 +117,13 @@ impl Fencing {
             let record: Option<Node> = self
                 .node()
                 .with_state(|state| state.node(verdict.node).cloned());
-            let Some(record) = record.filter(|_| self.grantor.stands(verdict)) else {
-                return false;
-            };
-            let Err(error) = self.agent().fence(&record).await else {
-                return true;
+            let record = record.filter(|_| self.grantor.stands(verdict))?;
+            let is_covered = self.agent().covers(verdict.node);
+            let error = match self.agent().fence(&record).await {
+                Ok(()) if is_covered => return Some(Evidence::Fenced),
+                Ok(()) if self.reports_io(verdict) => IO_IN_PROGRESS.to_owned(),
+                Ok(()) => return Some(Evidence::LeaseExpired),
+                Err(error) => error,
             };
             let node = verdict.node;
             tracing::error!(
@@ -122,6 +137,24 @@ impl Fencing {
             self.record(node, verdict.incarnation, Some(reason)).await;
             sleep(FENCE_PAUSE).await;
         }
+    }
+
+    fn reports_io(&self, verdict: Verdict) -> bool {
+        let report = self.io_reports.lock().get(&verdict.node).copied();
+        report.is_some_and(|(incarnation, received)| {
+            incarnation == verdict.incarnation
+                && received.elapsed() < IO_REPORT_LEASES * self.node().config.lease
+        })
+    }
+
+    /// Notes that a node which serves no more has I/O in progress. This node may lead later.
+    pub(crate) fn answer_may_write(&self, node: NodeId, incarnation: Incarnation) -> Answer {
+        if self.node().has_ended(node, incarnation) {
+            return Answer::Over;
+        }
+        let report = (incarnation, Instant::now());
+        self.io_reports.lock().insert(node, report);
+        Answer::Done
     }
 
     /// Records why a fence fails, so that every node can show it.
@@ -161,19 +194,26 @@ impl Fencing {
     }
 
     /// Declares a condemned incarnation dead, under the authority that condemned it.
-    pub(crate) async fn declare(&self, authority: u64, node: NodeId, incarnation: Incarnation) {
+    pub(crate) async fn declare(
+        &self,
+        authority: u64,
+        node: NodeId,
+        incarnation: Incarnation,
+        evidence: Evidence,
+    ) {
         while self.grantor.own_authority() == Some(authority)
             && self.node().live_incarnation(node) == Some(incarnation)
         {
             let entry = Entry::Guarded {
                 authority,
-                command: first_part(node, incarnation),
+                command: first_part(node, incarnation, evidence),
             };
             match self.proposer.propose(entry, PROPOSE_MAX).await {
                 Ok(Outcome::Done) => {
                     tracing::warn!(
                         node = node.0,
                         incarnation = incarnation.0,
+                        ?evidence,
                         "node declared dead: its persistent handles can be reclaimed on other nodes"
                     );
                     return;
@@ -238,8 +278,10 @@ impl Fencing {
         };
         if self.grantor.condemn(authority, node, incarnation) {
             let own = self.clone();
-            self.node()
-                .spawn(async move { own.declare(authority, node, incarnation).await });
+            self.node().spawn(async move {
+                own.declare(authority, node, incarnation, Evidence::Drained)
+                    .await
+            });
         }
         Answer::Done
     }
@@ -265,7 +307,8 @@ impl Fencing {
             node = node.0,
             "an operator has confirmed that the node is dead"
         );
-        self.declare(authority, node, incarnation).await;
+        self.declare(authority, node, incarnation, Evidence::Confirmed)
+            .await;
         Answer::Done
     }
 }

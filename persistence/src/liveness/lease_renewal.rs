@@ -8,14 +8,15 @@ use parking_lot::Mutex;
 use persistence_model::{Command, Incarnation, NodeAddresses, NodeId, Outcome, Rejection};
 use raftstore::{Passed, Point};
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 use crate::barrier::propose::Proposer;
+use crate::liveness::evidence::Evidence;
 use crate::liveness::exclusive::{Exclusive, ExclusiveThings};
 use crate::liveness::fence::Watchdog;
 use crate::liveness::lease_grantor::LeaseGrantor;
 use crate::liveness::node_end::{NodeEnd, first_part};
 use crate::liveness::node_lease::NodeLease;
+use crate::liveness::own_end::OwnEnd;
 use crate::peer::rpc::{Answer, Call};
 use crate::replica::log_entry::Entry;
 
@@ -41,7 +42,7 @@ pub(crate) struct LeaseRenewal {
     grantor: Arc<LeaseGrantor>,
     node_end: Arc<NodeEnd>,
     lease: Arc<NodeLease>,
-    boot_id: String,
+    pub(crate) own_end: OwnEnd,
     watchdog: Option<Watchdog>,
     /// What another node gets when an incarnation of this one ends.
     exclusive: ExclusiveThings,
@@ -51,8 +52,6 @@ pub(crate) struct LeaseRenewal {
     stalled: Mutex<Option<String>>,
     /// Nothing of an earlier incarnation can touch a file any more: the machine need not be reset.
     is_idle: AtomicBool,
-    /// This process has had an incarnation.
-    has_served: AtomicBool,
     /// An incarnation that a join has registered, and that this process has not begun.
     unused: Mutex<Option<Incarnation>>,
     /// Why this node does not serve yet, for people.
@@ -69,17 +68,16 @@ impl LeaseRenewal {
         watchdog: Option<Watchdog>,
     ) -> Self {
         Self {
+            own_end: OwnEnd::new(proposer.node.clone(), grantor.clone(), boot_id),
             proposer,
             grantor,
             node_end,
             lease,
-            boot_id,
             watchdog,
             exclusive: ExclusiveThings::default(),
             addresses: watch::Sender::new(None),
             stalled: Mutex::default(),
             is_idle: AtomicBool::new(false),
-            has_served: AtomicBool::new(false),
             unused: Mutex::default(),
             hindrance: Mutex::default(),
         }
@@ -124,19 +122,24 @@ impl LeaseRenewal {
         self.addresses.send_replace(Some(addresses));
     }
 
-    /// Ends the present incarnation without a word; no other one follows, so nothing feeds the
-    /// watchdog any more.
-    pub(crate) async fn stop_serving(&self) -> Option<Incarnation> {
-        let incarnation = self.lease.incarnation();
+    /// Stops serving for good, and waits for the I/O in progress. Returns the incarnation whose end
+    /// remains to be declared.
+    pub(crate) async fn stop_serving(&self) -> Option<(Incarnation, Evidence)> {
         self.addresses.send_replace(None);
         self.lease.end();
+        let drained = async {
+            let incarnation = self.own_end.served()?;
+            Some((incarnation, self.own_end.drain(incarnation).await?))
+        };
+        let drained = self.proposer.node.stop.run_until_cancelled(drained).await;
+        // Not earlier: while I/O hangs, the other nodes count on the reset.
         self.release_watchdog().await;
-        incarnation
+        drained.flatten()
     }
 
     /// Ends the present incarnation and has its end declared; no other one follows.
     pub(crate) async fn leave(&self, timeout: Duration) {
-        let Some(incarnation) = self.stop_serving().await else {
+        let Some((incarnation, evidence)) = self.stop_serving().await else {
             return;
         };
         self.exclusive_ended().await;
@@ -144,7 +147,7 @@ impl LeaseRenewal {
             !self.lease.valid(),
             "a node declares its own end after it has stopped serving"
         );
-        let end = Entry::Plain(first_part(self.proposer.node.id, incarnation));
+        let end = Entry::Plain(first_part(self.proposer.node.id, incarnation, evidence));
         let declared = tokio::time::timeout(timeout, self.proposer.propose(end, timeout)).await;
         if !matches!(declared, Ok(Ok(_))) {
             tracing::warn!(
@@ -175,7 +178,7 @@ impl LeaseRenewal {
             };
             let Some(mut wanted) = wanted else { continue };
             // What clients were told while this process lives holds until it ends.
-            if self.has_served.load(Ordering::Relaxed)
+            if self.own_end.served().is_some()
                 && let Some(smb) = node
                     .with_state(|state| state.node(node.id).map(|node| node.addresses.smb.clone()))
             {
@@ -189,8 +192,8 @@ impl LeaseRenewal {
                 continue;
             };
             self.is_idle.store(false, Ordering::Relaxed);
+            self.own_end.begin(incarnation);
             self.lease.start_incarnation(incarnation);
-            self.has_served.store(true, Ordering::Relaxed);
             tracing::info!(
                 node = node.id.0,
                 incarnation = incarnation.0,
@@ -220,9 +223,11 @@ impl LeaseRenewal {
         if !self.while_announcing(|| self.idle_former(), catch_up).await {
             return None;
         }
+        // A join ends the former incarnation.
+        let evidence = self.own_end.of_former().await;
         // From here on the live incarnation may be the new one.
         let former = self.idle_former();
-        self.while_announcing(|| former, self.register(addresses))
+        self.while_announcing(|| former, self.register(addresses, evidence))
             .await
     }
 
@@ -230,14 +235,14 @@ impl LeaseRenewal {
     /// fenced for that incarnation's silence while it catches up.
     async fn while_announcing<T>(
         &self,
-        former: impl Fn() -> Option<Incarnation>,
+        former: impl Fn() -> Option<(Incarnation, Evidence)>,
         work: impl Future<Output = T>,
     ) -> T {
         let announce = async {
             loop {
                 tokio::time::sleep(self.proposer.node.config.lease / 4).await;
-                if let Some(former) = former() {
-                    self.announce_end(former).await;
+                if let Some((former, evidence)) = former() {
+                    self.announce_end(former, evidence).await;
                 }
             }
         };
@@ -249,16 +254,23 @@ impl LeaseRenewal {
     }
 
     /// An incarnation of this node that counts as live, and cannot touch a file any more.
-    fn idle_former(&self) -> Option<Incarnation> {
+    fn idle_former(&self) -> Option<(Incarnation, Evidence)> {
         let node = &self.proposer.node;
-        let is_idle =
-            self.is_idle.load(Ordering::Relaxed) || !self.has_served.load(Ordering::Relaxed);
-        let known = node.live_incarnation(node.id).filter(|_| is_idle);
-        known.max(*self.unused.lock())
+        let live = node.live_incarnation(node.id);
+        let (is_idle, evidence) = match self.own_end.served() {
+            Some(_) => (self.is_idle.load(Ordering::Relaxed), Evidence::Drained),
+            None => (self.own_end.restart_is_evidence(), Evidence::Restarted),
+        };
+        let former = live.filter(|_| is_idle).max(*self.unused.lock());
+        former.map(|former| (former, evidence))
     }
 
-    async fn register(&self, addresses: NodeAddresses) -> Option<Incarnation> {
-        self.node_end.end_own_former().await;
+    async fn register(
+        &self,
+        addresses: NodeAddresses,
+        of_former: Option<Evidence>,
+    ) -> Option<Incarnation> {
+        self.node_end.end_own_former(of_former).await;
         let node = &self.proposer.node;
         let mut incarnations = node.replica.watch_incarnations();
         incarnations.mark_unchanged();
@@ -266,7 +278,7 @@ impl LeaseRenewal {
             node: node.id,
             name: node.config.name.clone(),
             addresses: addresses.clone(),
-            boot_id: self.boot_id.clone(),
+            boot_id: self.own_end.boot_id.clone(),
         };
         let before = node.live_incarnation(node.id);
         let answer = tokio::select! {
@@ -358,7 +370,7 @@ impl LeaseRenewal {
 
     /// Has the end of an idle incarnation declared. The leader is told beside the log, which may
     /// stand still for longer than it waits before a fence.
-    async fn announce_end(&self, incarnation: Incarnation) {
+    async fn announce_end(&self, incarnation: Incarnation, evidence: Evidence) {
         let node = &self.proposer.node;
         let Some(leader) = node.raft.leader() else {
             return;
@@ -372,7 +384,7 @@ impl LeaseRenewal {
             }
         }
         // This node may not apply it, and then hears of no outcome.
-        let end = Entry::Plain(first_part(node.id, incarnation));
+        let end = Entry::Plain(first_part(node.id, incarnation, evidence));
         drop(self.proposer.propose(end, END_MAX).await);
     }
 
@@ -393,21 +405,15 @@ impl LeaseRenewal {
     /// Stops serving before the lease expires, and has that declared: no node has to wait for the
     /// lease, nor to close a fence behind a node that says that it has stopped.
     async fn give_up(&self, incarnation: Incarnation) {
-        let (node, config) = (&self.proposer.node, &self.proposer.node.config);
         self.lease.revoke(incarnation);
-        // Work admitted under the lease finishes first. Work that is not counted as I/O gets the
-        // time that it has when a lease runs out.
-        let landed = async {
-            node.replica.inflight.drained_through(|_| true).await;
-            self.exclusive_ended().await;
-            tokio::time::sleep(config.margin).await;
-        };
-        let patience = config.lease + config.margin;
-        if tokio::time::timeout(patience, landed).await.is_err() {
+        let Some(evidence) = self.own_end.drain(incarnation).await else {
             return;
-        }
+        };
+        self.exclusive_ended().await;
+        // Work that is not counted as I/O gets the time that it has when a lease runs out.
+        tokio::time::sleep(self.proposer.node.config.margin).await;
         self.is_idle.store(true, Ordering::Relaxed);
-        self.announce_end(incarnation).await;
+        self.announce_end(incarnation, evidence).await;
     }
 
     /// Which living node has an address at which this one wants to serve.
@@ -474,7 +480,7 @@ impl LeaseRenewal {
     /// Renews until this incarnation ends.
     async fn keep_lease(&self, incarnation: Incarnation) {
         let config = &self.proposer.node.config;
-        let clock = &config.environment.clock;
+        let clock = &self.lease.clock;
         let mut service = self.lease.watch();
         let mut leader = self.proposer.node.raft.watch_leader();
         loop {
@@ -492,7 +498,7 @@ impl LeaseRenewal {
                     let granted = Duration::from_millis(lease_ms);
                     self.extend_lease(incarnation, sent, granted.min(config.lease))
                         .await;
-                    (config.lease / 4).saturating_sub(clock.since(sent))
+                    (sent + config.lease / 4).saturating_sub(clock.now())
                 }
                 Some(Answer::Over) => return,
                 Some(Answer::Stalled(because)) => {
@@ -514,7 +520,7 @@ impl LeaseRenewal {
 
     /// Takes a lease that was granted, unless the machine would not be reset if this node fell
     /// silent with it although the others count on that.
-    async fn extend_lease(&self, incarnation: Incarnation, sent: Instant, granted: Duration) {
+    async fn extend_lease(&self, incarnation: Incarnation, sent: Duration, granted: Duration) {
         let Some(watchdog) = &self.watchdog else {
             return self.lease.extend(incarnation, sent, granted);
         };

@@ -11,6 +11,7 @@ use persistence_model::{Command, Incarnation, NodeId};
 use tokio::time::timeout;
 
 use crate::barrier::propose::Proposer;
+use crate::liveness::evidence::Evidence;
 use crate::liveness::one_per_node::OnePerNode;
 use crate::replica::log_entry::Entry;
 
@@ -25,7 +26,13 @@ const PART_MAX: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 
 /// The command that declares an incarnation over.
-pub(crate) fn first_part(node: NodeId, incarnation: Incarnation) -> Command {
+pub(crate) fn first_part(node: NodeId, incarnation: Incarnation, evidence: Evidence) -> Command {
+    tracing::debug!(
+        node = node.0,
+        incarnation = incarnation.0,
+        ?evidence,
+        "ending an incarnation"
+    );
     Command::NodeEnd {
         node,
         incarnation,
@@ -65,16 +72,19 @@ impl NodeEnd {
 
     /// Before a new incarnation of this node: the end of its former one, if that takes more than
     /// one command.
-    pub(crate) async fn end_own_former(&self) {
+    pub(crate) async fn end_own_former(&self, evidence: Option<Evidence>) {
         let node = &self.proposer.node;
         let crowded = node.with_state(|state| {
             let former = state.node(node.id).filter(|node| node.is_live())?;
             (state.open_count_of_node(node.id) > OPENS_FIRST as usize).then_some(former.incarnation)
         });
-        if let Some(incarnation) = crowded
+        if let Some((incarnation, evidence)) = crowded.zip(evidence)
             && let Err(error) = self
                 .proposer
-                .propose(Entry::Plain(first_part(node.id, incarnation)), PART_MAX)
+                .propose(
+                    Entry::Plain(first_part(node.id, incarnation, evidence)),
+                    PART_MAX,
+                )
                 .await
         {
             tracing::debug!(%error, "the former incarnation was not ended yet");

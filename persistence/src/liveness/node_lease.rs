@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use persistence_model::Incarnation;
-use raftstore::environment::Clock;
 use tokio::sync::watch;
 use tokio::time::Instant;
+
+use crate::liveness::lease_clock::LeaseClock;
 
 /// This node's incarnation, as it knows it. For waiting and display; each I/O asks
 /// [`crate::Store::lease_valid`].
@@ -21,9 +22,9 @@ pub struct ServiceState {
 
 /// The lease that this node holds.
 pub(crate) struct NodeLease {
-    clock: Clock,
-    start: Instant,
-    /// Nanoseconds after `start`; 0: no lease.
+    pub(super) clock: LeaseClock,
+    /// By that clock; 0: no lease. An I/O is registered before it reads this, and an end clears this
+    /// before it looks for I/O. Both are sequentially consistent, so one sees the other.
     until_ns: AtomicU64,
     /// 0: none.
     incarnation: AtomicU64,
@@ -33,9 +34,8 @@ pub(crate) struct NodeLease {
 }
 
 impl NodeLease {
-    pub(crate) fn new(clock: Clock) -> Self {
+    pub(crate) fn new(clock: LeaseClock) -> Self {
         Self {
-            start: clock.now(),
             clock,
             until_ns: AtomicU64::new(0),
             incarnation: AtomicU64::new(0),
@@ -51,18 +51,17 @@ impl NodeLease {
 
     /// When the lease ends, unless it is renewed; `None`: it has ended.
     pub(crate) fn end_at(&self) -> Option<Instant> {
-        let until = self.start + Duration::from_nanos(self.until_ns.load(Ordering::Acquire));
-        Some(until).filter(|until| self.clock.now() < *until)
+        let until = Duration::from_nanos(self.until_ns.load(Ordering::Acquire));
+        (self.clock.now() < until).then(|| self.clock.instant_of(until))
     }
 
     /// How long the lease lasts, unless it is renewed.
     pub(crate) fn left(&self) -> Duration {
-        let until = self.end_at();
-        until.map_or(Duration::ZERO, |until| until - self.clock.now())
+        Duration::from_nanos(self.until_ns.load(Ordering::Acquire)).saturating_sub(self.clock.now())
     }
 
-    fn valid_at(&self, now: Instant) -> bool {
-        self.nanos(now) < self.until_ns.load(Ordering::Acquire)
+    fn valid_at(&self, now: Duration) -> bool {
+        nanos(now) < self.until_ns.load(Ordering::SeqCst)
     }
 
     pub(crate) fn incarnation(&self) -> Option<Incarnation> {
@@ -78,7 +77,7 @@ impl NodeLease {
     /// Begins an incarnation, without a lease yet.
     pub(crate) fn start_incarnation(&self, incarnation: Incarnation) {
         let _turn = self.turn.lock();
-        self.until_ns.store(0, Ordering::Release);
+        self.until_ns.store(0, Ordering::SeqCst);
         self.incarnation.store(incarnation.0, Ordering::Release);
         self.state.send_replace(ServiceState {
             incarnation: Some(incarnation),
@@ -87,12 +86,12 @@ impl NodeLease {
     }
 
     /// Takes a renewal that was asked for at `sent`. Void when that incarnation has ended.
-    pub(crate) fn extend(&self, incarnation: Incarnation, sent: Instant, lease: Duration) {
+    pub(crate) fn extend(&self, incarnation: Incarnation, sent: Duration, lease: Duration) {
         let _turn = self.turn.lock();
         if self.incarnation() != Some(incarnation) {
             return;
         }
-        let until = self.nanos(sent + lease);
+        let until = nanos(sent + lease);
         self.until_ns.fetch_max(until, Ordering::AcqRel);
         let incarnation = ServiceState {
             incarnation: Some(incarnation),
@@ -112,15 +111,15 @@ impl NodeLease {
     /// Ends whatever incarnation there is.
     pub(crate) fn end(&self) {
         let _turn = self.turn.lock();
-        self.until_ns.store(0, Ordering::Release);
+        self.until_ns.store(0, Ordering::SeqCst);
         self.incarnation.store(0, Ordering::Release);
         self.state
             .send_if_modified(|old| std::mem::take(old) != ServiceState::default());
     }
+}
 
-    fn nanos(&self, at: Instant) -> u64 {
-        u64::try_from(at.saturating_duration_since(self.start).as_nanos()).unwrap_or(u64::MAX)
-    }
+fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -131,8 +130,8 @@ mod tests {
 
     #[test]
     fn runs_from_the_question_and_never_back() {
-        let holder = NodeLease::new(Clock::default());
-        let sent = Instant::now();
+        let holder = NodeLease::new(LeaseClock::Boot);
+        let sent = holder.clock.now();
         assert!(!holder.valid_at(sent));
         holder.start_incarnation(Incarnation(1));
         assert!(!holder.valid_at(sent));
@@ -146,8 +145,8 @@ mod tests {
 
     #[test]
     fn an_ended_incarnation_gets_nothing() {
-        let holder = NodeLease::new(Clock::default());
-        let sent = Instant::now();
+        let holder = NodeLease::new(LeaseClock::Boot);
+        let sent = holder.clock.now();
         holder.start_incarnation(Incarnation(1));
         holder.extend(Incarnation(1), sent, LEASE);
         holder.revoke(Incarnation(7));

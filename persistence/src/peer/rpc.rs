@@ -63,6 +63,10 @@ pub(crate) enum Call {
     LiveIncarnation,
     /// The sender is a member, and lacks the key of the authority that issues certificates.
     AuthorityKey,
+    /// This incarnation of the sender renews no lease any more, but has I/O in progress.
+    MayWrite { incarnation: Incarnation },
+    /// The process of this incarnation of the sender has exited, and has abandoned no change.
+    Exited { incarnation: Incarnation },
 }
 
 /// The answer.
@@ -203,6 +207,8 @@ mod tests {
         let incarnation = Incarnation(4);
         assert_eq!(encode(&Call::Stopped { incarnation }), [16, 4]);
         assert_eq!(encode(&Call::LiveIncarnation), [17]);
+        assert_eq!(encode(&Call::MayWrite { incarnation }), [19, 4]);
+        assert_eq!(encode(&Call::Exited { incarnation }), [20, 4]);
         assert_eq!(encode(&Answer::Live(Some(incarnation))), [12, 1, 4]);
         for answer in [Answer::Over, Answer::Renewed { lease_ms: 70_000 }] {
             assert_eq!(decode::<Answer>(&encode(&answer)), Some(answer));

@@ -1,10 +1,11 @@
 //! This node at work: its replica of the records and the replication that feeds it. Whatever
 //! proposes, grants leases or changes the cluster borrows it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use persistence_model::{Incarnation, Node, NodeId, State};
+use persistence_model::{Incarnation, Node, NodeId, NodeState, State};
 use raftstore::{CallError, RaftStore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -86,6 +87,41 @@ impl LocalNode {
                 .filter(|node| Node::is_live(node))
                 .map(|node| node.incarnation)
         })
+    }
+
+    /// Tells whether this replica has applied the end of an incarnation.
+    pub(crate) fn has_ended(&self, node: NodeId, incarnation: Incarnation) -> bool {
+        self.with_state(|state| {
+            state.node(node).is_some_and(|node| {
+                node.incarnation > incarnation
+                    || (node.incarnation == incarnation && !node.is_live())
+            })
+        })
+    }
+
+    /// The addresses of the other members.
+    pub(crate) fn other_members(&self) -> BTreeMap<u64, String> {
+        let members = self.raft.status().members.into_iter();
+        let others = members.filter(|(id, _)| *id != self.id.0);
+        others.map(|(id, member)| (id, member.address)).collect()
+    }
+
+    /// The node that should lead instead of another: a voter that is up and holds most of the log.
+    pub(crate) fn successor(&self, instead_of: NodeId) -> Option<NodeId> {
+        let status = self.raft.status();
+        let is_up = |id: u64| {
+            self.with_state(|state| {
+                state
+                    .node(NodeId(id))
+                    .is_some_and(|node| node.state == NodeState::Up)
+            })
+        };
+        let able = status
+            .members
+            .iter()
+            .filter(|(id, member)| **id != instead_of.0 && member.voter && is_up(**id));
+        able.max_by_key(|(id, member)| (member.matched, std::cmp::Reverse(**id)))
+            .map(|(id, _)| NodeId(*id))
     }
 
     /// The events that are applied here from now on.

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use persistence_model::codec::DecodeError;
 use persistence_model::{
-    Applied, Barrier, Class, Command, Event, FileKey, LogTime, NameClaim, NodeAddresses, NodeId,
+    Applied, Barrier, Class, Command, Event, FileKey, LogTime, Node, NodeAddresses, NodeId,
     Outcome, Rejection, State, Subject, level,
 };
 use raftstore::environment::Clock;
@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::barrier::inflight_io::InflightIo;
-use crate::barrier::unconfirmed_revocations::UnconfirmedRevocations;
+use crate::barrier::unconfirmed_revocations::{UnconfirmedRevocations, also_awaited};
 use crate::cluster::config_record::{CLUSTER_CONFIG_KEY, ClusterConfig, ConfigChange};
 use crate::cluster::member_rules::{Seat, taken};
 use crate::events::history::{EventPosition, History};
@@ -185,14 +185,9 @@ impl StateMachine {
             self.with_state(|state| state.node(*node).is_some_and(|node| node.is_live()))
         });
         let events: Vec<Arc<Event>> = events.into_iter().map(Arc::new).collect();
-        // A rename, link or CREATE that has lost its claim may still change this name on disk.
-        let must_wait = matches!(outcome, Outcome::MustWait { .. });
-        let name = command
-            .awaited_name()
-            .filter(|_| !must_wait)
-            .map(NameClaim::key);
-        self.track_revocations(index, command, &events, name, &mut interested);
-        self.hold_for_inflight_io(index, command, &events, name);
+        let awaited = self.with_state(|state| also_awaited(state, command, &outcome));
+        self.track_revocations(index, command, &events, awaited, &mut interested);
+        self.hold_for_inflight_io(index, command, &events, awaited);
         self.notify(&events);
         self.history.add(index, &events);
         let news = events
@@ -224,7 +219,7 @@ impl StateMachine {
         index: u64,
         command: &Command,
         events: &[Arc<Event>],
-        name: Option<FileKey>,
+        awaited: [Option<FileKey>; 2],
         interested: &mut Vec<NodeId>,
     ) {
         let mut unconfirmed = self.unconfirmed.lock();
@@ -235,7 +230,15 @@ impl StateMachine {
             }
             _ => None,
         };
-        if interested.is_empty() && unconfirmed.is_empty() && flusher.is_none() {
+        // `interested` lacks the proposer, which may have taken an open from its own client.
+        let taken = events.iter().filter_map(|event| match **event {
+            Event::OpenTaken { node, .. } if node != self.node => Some(node),
+            _ => None,
+        });
+        let is_live =
+            |node: &NodeId| self.with_state(|it| it.node(*node).is_some_and(Node::is_live));
+        let losers: Vec<NodeId> = taken.filter(is_live).chain(flusher).collect();
+        if interested.is_empty() && unconfirmed.is_empty() && losers.is_empty() {
             return;
         }
         let changed = |event: &Arc<Event>| {
@@ -265,11 +268,11 @@ impl StateMachine {
                 .iter()
                 .copied()
                 .filter(lost)
-                .chain(flusher)
+                .chain(losers)
                 .collect::<Vec<_>>()
         });
         if command.footprint().barrier == Barrier::HoldersAndIo {
-            unconfirmed.add_unconfirmed(files.iter().chain(&name), interested);
+            unconfirmed.add_unconfirmed(files.iter().chain(awaited.iter().flatten()), interested);
         }
         if !lost.is_empty() {
             unconfirmed.record(index, &files, &lost);
@@ -283,7 +286,7 @@ impl StateMachine {
         index: u64,
         command: &Command,
         events: &[Arc<Event>],
-        name: Option<FileKey>,
+        awaited: [Option<FileKey>; 2],
     ) {
         let files = events.iter().filter_map(|event| {
             if let Event::FileChanged { file } = &**event {
@@ -299,8 +302,12 @@ impl StateMachine {
                     .is_some_and(|open| open.owner.is_some_and(|owner| owner.node == self.node))
             })
         };
-        self.inflight
-            .applied(index, command, files.chain(name), is_open);
+        self.inflight.applied(
+            index,
+            command,
+            files.chain(awaited.into_iter().flatten()),
+            is_open,
+        );
     }
 
     /// Another node has applied everything up to `index`, and nothing goes on there that did not

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use persistence_model::NodeId;
 
 use super::Store;
+use crate::config::Fence;
 use crate::error::StoreError;
+use crate::liveness::exit_report::ExitReport;
 use crate::liveness::fence::FenceAgent;
 
 impl Store {
@@ -22,6 +24,32 @@ impl Store {
     /// The node renews its lease, there is no such node, or there is no quorum.
     pub async fn confirm_dead(&self, node: NodeId) -> Result<(), StoreError> {
         self.parts.fencing.confirm_dead(node).await
+    }
+
+    /// What another process must report when this one exits. `None`: this process has not served,
+    /// or there is no other member.
+    #[must_use]
+    pub fn exit_report(&self) -> Option<ExitReport> {
+        let node = &self.parts.node;
+        let has_levels = node.with_state(|state| {
+            state
+                .fence_settings()
+                .is_some_and(|it| !it.levels.is_empty())
+        });
+        Some(ExitReport {
+            incarnation: self.parts.renewal.own_end.served()?,
+            members: Some(node.other_members()).filter(|members| !members.is_empty())?,
+            identity: node.raft.identity(),
+            lease: node.config.lease,
+            has_fence: has_levels || node.config.fence != Fence::None,
+        })
+    }
+
+    /// States that the previous process has left a change that may still reach the storage. Unless
+    /// the machine has rebooted, the restart then does not end that process's incarnation: the
+    /// leader does, after the fence. Call it before [`Store::serve`].
+    pub fn note_abandoned_change(&self) {
+        self.parts.renewal.own_end.note_abandoned_change();
     }
 
     /// Stops waiting for this node's accesses to a volume that are in progress. The caller vouches

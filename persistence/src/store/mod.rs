@@ -45,6 +45,7 @@ use crate::liveness::expiry;
 use crate::liveness::failure_detector::{Death, FailureDetector};
 use crate::liveness::fence::Watchdog;
 use crate::liveness::fencing::Fencing;
+use crate::liveness::lease_clock::LeaseClock;
 use crate::liveness::lease_grantor::LeaseGrantor;
 use crate::liveness::lease_renewal::LeaseRenewal;
 use crate::liveness::node_end::NodeEnd;
@@ -131,7 +132,7 @@ impl Store {
         let watchdog = Watchdog::of(&config.fence)?;
         let own = NodeId(config.identity.node_id);
         let clock = config.environment.clock.clone();
-        let lease = Arc::new(NodeLease::new(clock.clone()));
+        let lease = Arc::new(NodeLease::new(LeaseClock::of(&config.environment)));
         let replica = Arc::new(StateMachine::new(own, config.versions.newest, clock));
         // The first observer: this node stops answering before any other one acts on its end.
         let own_lease = lease.clone();
@@ -475,7 +476,7 @@ impl Store {
         self.parts.node.raft.stopped().await
     }
 
-    /// Stops cleanly: stops serving, has that declared, hands the lead over, then ends.
+    /// Stops cleanly: stops serving, waits for its I/O or its fence, has that declared, then ends.
     pub async fn shutdown(&self) {
         self.parts.renewal.leave(NODE_END_MAX).await;
         self.kill().await;
@@ -568,12 +569,12 @@ impl Parts {
 async fn stop_serving_when_failed(node: Arc<LocalNode>, renewal: Arc<LeaseRenewal>) {
     let why = node.raft.stopped().await;
     if !node.stop.is_cancelled() {
-        renewal.stop_serving().await;
         tracing::error!(
             node = node.id.0,
             why,
             "replication failed: this node serves no client until it is restarted"
         );
+        renewal.stop_serving().await;
     }
 }
 

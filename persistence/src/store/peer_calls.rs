@@ -89,16 +89,17 @@ impl Parts {
                 applied,
             } => self.grantor.renew(node, incarnation, Some(applied)).await,
             Call::CatchingUp { applied } => self.grantor.answer_catching_up(from, applied),
-            Call::Stalled => match self.grantor.stalled_nodes() {
-                Some(nodes) => Answer::StalledNodes(nodes),
-                None => Answer::NotMine,
-            },
+            Call::Stalled => {
+                (self.grantor.stalled_nodes()).map_or(Answer::NotMine, Answer::StalledNodes)
+            }
             Call::Suspect { .. } if self.grantor.own_authority().is_none() => Answer::NotMine,
             Call::Suspect { node } => {
                 self.proposer.suspect(node);
                 Answer::Done
             }
             Call::Stopped { incarnation } => self.fencing.answer_stopped(from, incarnation),
+            Call::MayWrite { incarnation } => self.fencing.answer_may_write(from, incarnation),
+            Call::Exited { incarnation } => self.detector.answer_exited(from, incarnation),
             Call::LiveIncarnation => Answer::Live(self.node.live_incarnation(from)),
             Call::ConfirmDead { node, incarnation } => {
                 self.fencing.answer_confirmation(node, incarnation).await
@@ -138,12 +139,8 @@ impl Parts {
             Call::Service { question } => self.services.answer(from, question).await,
             Call::Consent { grip } => self.proposer.consent(grip).await,
             Call::BringOpens => self.proposer.bring_all().await,
-            Call::FindNewcomer { address, mark } => {
-                match self.node.raft.finds(&address, mark).await {
-                    Ok(()) => Answer::Done,
-                    Err(because) => Answer::Refused(because),
-                }
-            }
+            Call::FindNewcomer { address, mark } => (self.node.raft.finds(&address, mark).await)
+                .map_or_else(Answer::Refused, |()| Answer::Done),
         }
     }
 }

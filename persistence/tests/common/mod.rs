@@ -31,6 +31,7 @@ pub struct ClusterOptions {
     pub lease: Duration,
     pub fence: Fence,
     pub limits: Limits,
+    pub refusal_proves_exit: bool,
 }
 
 impl Default for ClusterOptions {
@@ -40,6 +41,7 @@ impl Default for ClusterOptions {
             lease: Duration::from_secs(15),
             fence: Fence::None,
             limits: Limits::default(),
+            refusal_proves_exit: true,
         }
     }
 }
@@ -164,6 +166,7 @@ impl Cluster {
         config.margin = self.options.lease / 10;
         config.fence = self.options.fence.clone();
         config.limits = self.options.limits;
+        config.environment.refusal_proves_exit = self.options.refusal_proves_exit;
         // A machine that is busy with other things is slow, and that is not what the tests are
         // about.
         config.proposal_timeout = 4 * SOON;

@@ -1,8 +1,8 @@
 //! The clock of a node's machine. A simulated one may run fast or slow, and jump ahead as after the
 //! pause of a virtual machine.
 //!
-//! It is monotonic: it never goes back. Log time and node leases are measured with it; pauses and
-//! timeouts of waiting are not, because nothing that must hold depends on them.
+//! It is monotonic: it never goes back. Log time and the silence of nodes are measured with it;
+//! pauses and timeouts of waiting are not, because nothing that must hold depends on them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +50,12 @@ impl Clock {
                 rate_ppm: 0,
             }))),
         }
+    }
+
+    /// Tells whether this clock was made by [`Self::skewed`].
+    #[must_use]
+    pub fn can_be_set(&self) -> bool {
+        self.skewed.is_some()
     }
 
     /// What the clock shows.

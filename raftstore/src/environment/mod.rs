@@ -41,6 +41,10 @@ pub struct Environment {
     /// One thread does everything, and one seed decides everything: no thread of its own, no
     /// blocking pool, and the state in memory instead of RocksDB.
     pub simulated: bool,
+    /// A refused connection proves that a node's process has exited, and that none of its writes can
+    /// still arrive. Clear it unless no firewall can reject and no storage is shared: exits then
+    /// have to be reported.
+    pub refusal_proves_exit: bool,
     /// The faults and the node that points passed here belong to; set when the store starts.
     pub(crate) watched: Option<(Faults, u64)>,
 }
@@ -53,6 +57,7 @@ impl Default for Environment {
             clock: Clock::default(),
             random: None,
             simulated: false,
+            refusal_proves_exit: true,
             watched: None,
         }
     }
@@ -73,6 +78,7 @@ impl Environment {
             clock,
             random: Some(Arc::new(Mutex::new(random))),
             simulated: true,
+            refusal_proves_exit: true,
             watched: None,
         }
     }

@@ -53,7 +53,7 @@ use crate::transport::network::{DeadLeader, Network};
 use crate::transport::peers::{Lane, Peers};
 use crate::transport::tls::Credentials;
 use crate::transport::traffic::Traffic;
-use crate::types::{Blob, LogId, Node, TypeConfig};
+use crate::types::{LogId, Node, TypeConfig};
 use crate::wire::{Request, Response};
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateStore>;
@@ -255,24 +255,7 @@ impl RaftStore {
                 .await
                 .map_err(|_| CallError::Timeout { node });
         }
-        match self
-            .core
-            .peers
-            .request(
-                node,
-                Lane::Requests,
-                &Request::Call(payload.into()),
-                timeout,
-            )
-            .await?
-        {
-            Response::Call(Blob(answer)) => Ok(answer.to_vec()),
-            Response::Refused(because) => Err(CallError::Remote { node, because }),
-            _ => Err(CallError::Remote {
-                node,
-                because: "an unexpected response".to_owned(),
-            }),
-        }
+        self.core.peers.call(node, payload, timeout).await
     }
 
     /// Says whether a long message reaches another node, which must answer short ones: a port on

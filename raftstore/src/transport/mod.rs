@@ -10,6 +10,7 @@ pub(crate) mod both_ways;
 pub(crate) mod commit_notice;
 pub(crate) mod framing;
 pub(crate) mod join;
+pub(crate) mod messenger;
 pub(crate) mod moved;
 pub(crate) mod network;
 pub(crate) mod peers;

@@ -151,6 +151,31 @@ impl Peers {
         self.answer(answer).await
     }
 
+    /// Calls the application on another node.
+    pub(crate) async fn call(
+        self: &Arc<Self>,
+        node: u64,
+        payload: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Vec<u8>, CallError> {
+        match self
+            .request(
+                node,
+                Lane::Requests,
+                &Request::Call(payload.into()),
+                timeout,
+            )
+            .await?
+        {
+            Response::Call(answer) => Ok(answer.0.to_vec()),
+            Response::Refused(because) => Err(CallError::Remote { node, because }),
+            _ => Err(CallError::Remote {
+                node,
+                because: "an unexpected response".to_owned(),
+            }),
+        }
+    }
+
     /// Waits for an answer.
     pub(crate) async fn answer(self: &Arc<Self>, answer: Answer) -> Result<Response, CallError> {
         let (node, deadline) = (answer.node, answer.deadline);

@@ -144,6 +144,12 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 
+/// Seeds the random number generator now. Its first use takes longer than a whole handshake.
+pub(crate) fn seed_random() {
+    // The handshake reports a generator that fails.
+    _ = provider().secure_random.fill(&mut [0]);
+}
+
 fn unusable(err: impl ToString) -> PkiError {
     PkiError::Read {
         what: "the node's identity",

@@ -11,6 +11,7 @@
 
 mod api;
 mod async_io;
+mod change_mark;
 mod dir_cursor;
 mod disposition;
 mod dosattrib;
@@ -36,6 +37,7 @@ pub use api::{
     Opened, Overwrite, Range, Stability, StreamInfo, SyncFailures, Walk, Want, WritePath,
 };
 pub use async_io::{AsyncIo, Completion, OnCompletion, PreparedTransfer, Transfer};
+pub use change_mark::{ChangeMark, MarkedChange};
 pub use dir_cursor::DirCursor;
 pub use error::{BackendError, Result};
 pub use extras::{FileExtras, Label, Quota, Quotas, RangeMode};

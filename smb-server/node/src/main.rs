@@ -108,6 +108,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::KeepAddresses(args) => addresses::keep::run(args),
         Command::EvictCeph { check } => holdfast::fence::ceph::run_script(*check),
         Command::CephConnection => holdfast::fence::librados::run(),
+        Command::WatchExit => holdfast::process::exit_watcher::run(),
         Command::Manual(args) => command::manual::write(args),
     }
 }

@@ -316,8 +316,9 @@ impl<'a> Change<'a> {
         caller: &dyn Caller,
         work: impl FnOnce(&Arc<dyn BackendFile>) -> Result<R, Refusal>,
     ) -> Result<R, Refusal> {
-        let _guards = std::mem::take(&mut self.guards);
-        let (open, file) = (self.open, self.file()?);
+        let [entered, _naming] = std::mem::take(&mut self.guards);
+        let (open, file, store) = (self.open, self.file()?, &caller.server().store);
+        let _access = entered.unwrap_or_else(|| store.begin_io(open.file, open.open_id));
         conflicts::check_still_owned(caller, open)?;
         let before = self.before_call(&**file, Stability::Cached);
         let result = blocking(|| match self.duties().effect {

@@ -212,6 +212,7 @@ async fn remove_and_tell(
     }
     // Another node may have taken the deletion over while this one waited. A stream or hard link
     // that was made again since has the same key.
+    let _access = server.store.begin_io(delete.file, OpenId(0));
     if !server.store.lease_valid() {
         return Removal::NoLease;
     }

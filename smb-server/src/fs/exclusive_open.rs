@@ -137,6 +137,11 @@ impl ExclusiveOpen {
         })
     }
 
+    /// Registers a change of the file. Check [`Self::is_open`] and the node lease afterwards.
+    pub(super) fn begin_io(&self) -> IoGuard {
+        self.server.store.begin_io(self.file, self.open)
+    }
+
     /// Makes every new open of the file's name wait until [`Self::close`]; no share mode keeps out
     /// the opens of attributes and streams. The file may be replaced while the result lives.
     ///
@@ -154,7 +159,7 @@ impl ExclusiveOpen {
             Outcome::MustWait { .. } => return Err(IN_USE),
             _ => return Err(CLOSED),
         }
-        let guard = store.begin_io(self.file, self.open);
+        let guard = self.begin_io();
         if !self.is_open() || !store.lease_valid() {
             return Err(CLOSED);
         }

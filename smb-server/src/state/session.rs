@@ -1,7 +1,7 @@
 //! Session and Channel: who the client is, and the keys that prove it (MS-SMB2 3.3.1.8, 3.3.1.14).
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
         Arc, OnceLock,
@@ -150,6 +150,8 @@ pub struct Session {
     pub negotiated: Arc<Negotiated>,
     /// Each CREATE that may have a reservation in the records holds a clone.
     pub(crate) reserving: Arc<()>,
+    /// Opens that the records gave to this session by a reclaim that then timed out.
+    pub(crate) unanswered_reclaims: Mutex<BTreeSet<OpenId>>,
     /// Set once.
     security: OnceLock<Security>,
     /// Session.SecurityContext; set with the keys, and again by each renewal.
@@ -195,6 +197,7 @@ impl Session {
             dialect: negotiated.dialect,
             negotiated,
             reserving: Arc::new(()),
+            unanswered_reclaims: Mutex::default(),
             security: OnceLock::new(),
             user: RwLock::new(None),
             logon_address: OnceLock::new(),

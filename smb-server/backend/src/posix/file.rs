@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use rustix::buffer::spare_capacity;
-use rustix::fs::{self, FallocateFlags, OFlags, Statx, Timespec, Timestamps};
+use rustix::fs::{self, FallocateFlags, Statx, Timespec, Timestamps};
 use rustix::io::{self, Errno};
 use smb_types::{FileAttributes, FileTime};
 
@@ -157,26 +157,6 @@ impl PosixFile {
         cache.is_ceph_kernel() || (cache.is_ceph_fuse() && !self.reader.is_uncached())
     }
 
-    fn for_writing(&self, path: WritePath) -> Result<BorrowedFd<'_>> {
-        path.trace();
-        self.check_file()?;
-        if self.node.writable {
-            Ok(self.node.fd.as_fd())
-        } else {
-            Err(self.denied())
-        }
-    }
-
-    /// For changes of size, which the caller may ask of any open.
-    fn for_resizing(&self, path: WritePath) -> Result<Descriptor<'_>> {
-        path.trace();
-        self.check_file()?;
-        if self.node.writable {
-            return Ok(Descriptor::Own(self.node.fd.as_fd()));
-        }
-        Ok(Descriptor::Other(self.node.reopen(OFlags::WRONLY)?))
-    }
-
     fn set_times(&self, times: &Timestamps) -> Result<()> {
         self.node
             .set_times(times, self.shared.capabilities.single_times)
@@ -295,7 +275,7 @@ impl BackendFile for PosixFile {
     }
 
     fn append(&self, data: &[u8], stability: Stability) -> Result<u64> {
-        self.for_writing(WritePath::Append)?;
+        self.check_writable()?;
         let size = self.size()?;
         self.checked_range(Range {
             offset: size,

@@ -104,6 +104,8 @@ pub(super) struct Rules {
     pub(super) directory_sync: bool,
     /// FUSE keeps `flock` of a directory to one mount, and NFS refuses it.
     pub(super) directory_locks: bool,
+    /// A killed thread may return while its change is still on the way to the storage.
+    pub(super) abandons_changes: bool,
     /// Names that lead to snapshots or internal data. For NFS, those of the usual servers.
     pub(super) reserved: &'static [&'static str],
 }
@@ -134,22 +136,22 @@ impl Rules {
     pub(super) fn of(kind: &str) -> Self {
         use {Client as C, Direct::*, Fence::*, Handles::*, Reach::*, Reads::*, Stable::*};
         let (yes, no, none): (_, _, &[&str]) = (true, false, &[]);
-        let (reach, reads, direct, stable, fence, handles, is_fuse, reuses_inodes, silent_close, directory_sync, directory_locks, reserved) = match Client::of(kind) {
-            C::XfsOrExt4  => (Local,   Plain,       Aligned,    Monitored, Machine,  Portable,     no,  yes, yes, yes, yes, none),
-            C::Btrfs      => (Local,   Plain,       Never,      Monitored, Machine,  Portable,     no,  yes, yes, yes, yes, none),
-            C::Zfs        => (Local,   Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, yes, yes, yes, &[".zfs"][..]),
-            C::OtherLocal => (Local,   Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, yes, yes, yes, none),
-            C::SharedDisk => (Shared,  Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, yes, yes, yes, none),
-            C::Gpfs       => (Shared,  Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, no,  yes, yes, &[".snapshots"][..]),
-            C::Lustre     => (Shared,  Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, no,  yes, yes, &[".lustre"][..]),
-            C::Nfs        => (Shared,  DirectMode,  Aligned,    Monitored, Machine,  Portable,     no,  yes, no,  no,  no,  &[".snap", ".snapshot", ".zfs"][..]),
-            C::CephKernel => (Shared,  CheckSize,   AlsoStable, Monitored, Eviction, Portable,     no,  no,  no,  yes, yes, &[".snap"][..]),
-            C::CephFuse   => (Shared,  BypassCache, Unaligned,  BySync,    Eviction, NotSnapshots, yes, no,  no,  yes, no,  &[".snap"][..]),
-            C::Gluster    => (Shared,  Plain,       AlsoStable, ByFlag,    Machine,  Private,      yes, no,  no,  no,  no,  &[".snaps", ".meta", ".gfid", ".glusterfs"][..]),
-            C::OtherFuse  => (Shared,  Plain,       Never,      BySync,    Machine,  Private,      yes, yes, no,  no,  no,  none),
-            C::Unknown    => (Unknown, Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, no,  yes, yes, none),
+        let (reach, reads, direct, stable, fence, handles, is_fuse, reuses_inodes, silent_close, directory_sync, directory_locks, abandons_changes, reserved) = match Client::of(kind) {
+            C::XfsOrExt4  => (Local,   Plain,       Aligned,    Monitored, Machine,  Portable,     no,  yes, yes, yes, yes, no,  none),
+            C::Btrfs      => (Local,   Plain,       Never,      Monitored, Machine,  Portable,     no,  yes, yes, yes, yes, no,  none),
+            C::Zfs        => (Local,   Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, yes, yes, yes, no,  &[".zfs"][..]),
+            C::OtherLocal => (Local,   Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, yes, yes, yes, no,  none),
+            C::SharedDisk => (Shared,  Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, yes, yes, yes, no,  none),
+            C::Gpfs       => (Shared,  Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, no,  yes, yes, yes, &[".snapshots"][..]),
+            C::Lustre     => (Shared,  Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, no,  yes, yes, yes, &[".lustre"][..]),
+            C::Nfs        => (Shared,  DirectMode,  Aligned,    Monitored, Machine,  Portable,     no,  yes, no,  no,  no,  yes, &[".snap", ".snapshot", ".zfs"][..]),
+            C::CephKernel => (Shared,  CheckSize,   AlsoStable, Monitored, Eviction, Portable,     no,  no,  no,  yes, yes, yes, &[".snap"][..]),
+            C::CephFuse   => (Shared,  BypassCache, Unaligned,  BySync,    Eviction, NotSnapshots, yes, no,  no,  yes, no,  no,  &[".snap"][..]),
+            C::Gluster    => (Shared,  Plain,       AlsoStable, ByFlag,    Machine,  Private,      yes, no,  no,  no,  no,  no,  &[".snaps", ".meta", ".gfid", ".glusterfs"][..]),
+            C::OtherFuse  => (Shared,  Plain,       Never,      BySync,    Machine,  Private,      yes, yes, no,  no,  no,  yes, none),
+            C::Unknown    => (Unknown, Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, no,  yes, yes, yes, none),
         };
-        Self { reach, reads, direct, stable, fence, handles, is_fuse, reuses_inodes, silent_close, directory_sync, directory_locks, reserved }
+        Self { reach, reads, direct, stable, fence, handles, is_fuse, reuses_inodes, silent_close, directory_sync, directory_locks, abandons_changes, reserved }
     }
 
     /// Tells whether another node can open this inode by its kernel file handle.

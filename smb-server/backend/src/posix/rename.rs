@@ -255,6 +255,12 @@ impl PosixBackend {
         let annex = node.annex_of_last_name(&itself);
         // The file's room is given back when `node` goes, not here.
         let change = self.shared.names.changing(parent);
+        let _marked = self
+            .shared
+            .home
+            .mounts
+            .of_descriptor(parent)?
+            .mark_change()?;
         let unlink = || fs::unlinkat(parent, &*on_disk(parent, name), flags);
         let mut removed = unlink();
         if matches!(removed, Err(Errno::NOTEMPTY | Errno::EXIST)) {
@@ -306,6 +312,7 @@ impl PosixBackend {
         let place = |parent, name| give_name::NameInDirectory { parent, name };
         let (from, to) = (place(from.0, &old_name), place(to.0, &new_name));
         let mount = self.shared.home.mounts.of_descriptor(to.parent)?;
+        let _marked = mount.mark_change()?;
         pair(replace::rename(from, to, mount.page_cache), path)
     }
 

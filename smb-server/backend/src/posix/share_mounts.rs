@@ -22,7 +22,7 @@ use super::node_file::NodeFile;
 use super::page_cache::{PageCache, device, device_of};
 use super::{CephMount, PosixBackend, async_io, marker};
 use crate::name::MARKER;
-use crate::{BackendError, Result, StorageProbe};
+use crate::{BackendError, ChangeMark, MarkedChange, Result, StorageProbe};
 
 /// Decides whether a mount inside a share may be used. It may block.
 type Admit = Box<dyn Fn(&Arc<ShareMount>) -> Result<()> + Send + Sync>;
@@ -150,6 +150,16 @@ impl ShareMount {
         let is_lost = inner.node_file.probe(root) == StorageProbe::DescriptorsLost;
         inner.has_lost_descriptors.fetch_or(is_lost, Relaxed);
         is_lost
+    }
+
+    /// Keep the result during a blocking change, which a killed process could leave unfinished.
+    pub(super) fn mark_change(&self) -> Result<Option<MarkedChange<'static>>> {
+        let mark = ChangeMark::of_process().filter(|_| self.rules.abandons_changes);
+        (mark.map(ChangeMark::begin).transpose()).map_err(|source| BackendError::Io {
+            op: "marking a change in progress",
+            path: self.point.display().to_string(),
+            source,
+        })
     }
 
     pub(super) const fn is_inner(&self) -> bool {

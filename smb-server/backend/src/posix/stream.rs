@@ -204,6 +204,7 @@ impl StreamFile {
         large: impl FnOnce(&PosixFile) -> Result<T>,
     ) -> Result<T> {
         WritePath::Stream.trace();
+        let _marked = self.base.mount.mark_change()?;
         let before = self.sync_failures();
         let held = self.shared.hold(&self.base.node)?;
         let done = match self.change_small(small)? {

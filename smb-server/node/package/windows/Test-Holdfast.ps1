@@ -177,7 +177,7 @@ function Test-Database {
 
 function Write-Block {
     Write-Host "Writing for $Seconds s. Find $Name with 'holdfast handles', and run on its node:"
-    Write-Host '    systemctl kill --signal=KILL holdfast'
+    Write-Host '    systemctl kill --kill-whom=main --signal=KILL holdfast'
     $clock = [Diagnostics.Stopwatch]::StartNew()
     $longest = 0
     while ($clock.Elapsed.TotalSeconds -lt $Seconds) {

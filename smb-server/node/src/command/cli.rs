@@ -187,6 +187,9 @@ pub enum Command {
     /// Keep a connection to Ceph's monitors open: started by the node
     #[command(hide = true)]
     CephConnection,
+    /// Report the exit of a node's process to the other nodes: started by the node
+    #[command(hide = true)]
+    WatchExit,
     /// Write manual pages, completions and an example configuration, for packages
     #[command(hide = true)]
     Manual(crate::command::manual::ManualArgs),

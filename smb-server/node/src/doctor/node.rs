@@ -69,7 +69,7 @@ async fn ports(store: &Store) -> Vec<Finding> {
             Ok(Ok(_)) => return None,
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => (
                 "refuses connections".to_owned(),
-                "a firewall rejects them, or another machine has that address. Between nodes a firewall must drop, never reject",
+                "a firewall rejects them, or another machine has that address",
             ),
             Ok(Err(error)) => (
                 error.to_string(),

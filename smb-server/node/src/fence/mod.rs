@@ -122,6 +122,15 @@ impl Fencer {
         })
     }
 
+    /// Tells whether the levels cut a node off from all its storage.
+    fn covers(&self, node: NodeId) -> bool {
+        let storage = self.storage_of(node);
+        self.levels().iter().any(|level| match level {
+            Level::Ceph => !storage.has_other && !storage.ceph.is_empty(),
+            Level::Program(_) | Level::Watchdog => true,
+        })
+    }
+
     async fn fence(&self, node: &Node) -> Result<(), String> {
         // It has written to no share.
         if node.is_voter_only() {
@@ -167,6 +176,10 @@ impl FenceAgent for Agent {
             fencer.fence(node).await
         };
         fence.boxed()
+    }
+
+    fn covers(&self, node: NodeId) -> bool {
+        self.0.upgrade().is_some_and(|fencer| fencer.covers(node))
     }
 
     fn prepare(&self, node: NodeId) {

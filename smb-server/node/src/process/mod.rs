@@ -2,6 +2,7 @@
 
 pub mod c_allocator;
 pub mod descriptors;
+pub mod exit_watcher;
 pub mod logging;
 pub mod raft_runtime;
 pub mod service_manager;

@@ -36,7 +36,7 @@ use crate::{
     network::smb_listeners::SmbListeners,
     observer::{Journal, Observed, Observer},
     process::{
-        descriptors, logging,
+        descriptors, exit_watcher, logging,
         raft_runtime::Replication,
         service_manager,
         signals::{Running, Signals},
@@ -130,6 +130,7 @@ async fn run(
     addresses::remove_former(&config.data_dir)
         .await
         .map_err(|error| former_stay(&error))?;
+    exit_watcher::start(&store, &config.data_dir);
     store.serve(addresses(&config));
     tracing::info!(node = store.node().0, data_dir = %config.data_dir.display(), "node started");
     let why = wait_for_end(&store, &config, ending, args.exit_with_stdin).await;
@@ -401,6 +402,7 @@ fn store_config_of(
     options.lease = config.lease();
     options.margin = config.lease() / 10;
     options.fence = config.fence();
+    options.environment.refusal_proves_exit = false;
     Ok(options)
 }
 

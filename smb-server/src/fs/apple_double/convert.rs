@@ -110,6 +110,7 @@ impl Conversion<'_> {
             is_unchanged.then_some(()).ok_or(Obstacle::InUse)
         };
         let is_removed = blocking(|| {
+            let _access = held.begin_io();
             // Another conversion may have been first.
             if !is_at(self.fs, companion)? {
                 return Ok(false);

@@ -106,7 +106,7 @@ async fn attempt(
         drop(turn);
         let command = Command::ReclaimOpen(Box::new(request(caller, params, reconnect)?));
         tracing::trace!(?command, "reconnect");
-        match caller.server().propose(command).await? {
+        match propose(caller, command, OpenId(reconnect.persistent)).await? {
             Outcome::Reclaimed(grant) => {
                 // A rename that was in progress at the former node has ended only now.
                 let below = match prepared.filter(|_| grant.pending_path.is_none()) {
@@ -123,27 +123,8 @@ async fn attempt(
                 open,
                 node,
                 incarnation,
-                session,
+                ..
             } => {
-                let own_session = caller.session()?.session_id;
-                if session == own_session && caller.server().open(open).is_none() {
-                    // An earlier try got the record but not the file.
-                    let grant = caller.server().store.with_state(|state| {
-                        state.open(open).and_then(|record| grant_of(state, record))
-                    });
-                    let grant = grant.ok_or(Refusal::new(
-                        NtStatus::FILE_NOT_AVAILABLE,
-                        "the open is not confirmed yet",
-                    ))?;
-                    let below = reopen(caller, open)?;
-                    return answer(caller, grant, below).await;
-                }
-                if session == own_session {
-                    return Err(Refusal::new(
-                        NtStatus::OBJECT_NAME_NOT_FOUND,
-                        "the handle is in use in this very session",
-                    ));
-                }
                 let freed = wait_for_holder(
                     caller,
                     Holder {
@@ -174,6 +155,33 @@ async fn attempt(
             }
         }
     }
+}
+
+/// A reclaim can time out after it was applied, while it waits for a write at the former node. The
+/// records refuse its repetition, after the same wait, because the session has the open already.
+async fn propose(caller: &dyn Caller, command: Command, open: OpenId) -> Result<Outcome, Refusal> {
+    let (server, session) = (caller.server(), caller.session()?);
+    let own_grant = |state: &State| {
+        let record = state.open(open)?;
+        (record.owner?.session == session.session_id).then(|| grant_of(state, record))?
+    };
+    let was_own = server.store.with_state(own_grant).is_some();
+    let result = server.propose(command).await;
+    let Some(grant) = server.store.with_state(own_grant) else {
+        return result;
+    };
+    let is_attached = server.open(open).is_some();
+    let mut reclaims = session.unanswered_reclaims.lock();
+    match result {
+        Err(_) if !was_own => _ = reclaims.insert(open),
+        Ok(Outcome::Refused(NtStatus::OBJECT_NAME_NOT_FOUND))
+            if reclaims.remove(&open) && !is_attached =>
+        {
+            return Ok(Outcome::Reclaimed(grant));
+        }
+        _ => {}
+    }
+    result
 }
 
 fn has_cached_writes(caller: &dyn Caller, reconnect: Reconnect) -> bool {

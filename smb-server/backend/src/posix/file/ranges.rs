@@ -26,7 +26,8 @@ impl PosixFile {
     }
 
     fn zero(&self, range: Range, how: FallocateFlags) -> Result<()> {
-        let fd = self.for_writing(WritePath::Zero)?;
+        let writable = self.for_writing(WritePath::Zero)?;
+        let fd = writable.as_fd();
         let end = self.checked_range(range)?.min(self.size()?);
         if end <= range.offset {
             return Ok(());
@@ -112,7 +113,8 @@ impl PosixFile {
         if self.layered()?.or(other.layered()?).is_some() {
             return copy_through(self, offset, source, source_offset, length);
         }
-        let (to, from) = (self.for_writing(WritePath::Copy)?, other.for_reading()?);
+        let writable = self.for_writing(WritePath::Copy)?;
+        let (to, from) = (writable.as_fd(), other.for_reading()?);
         // The kernel would read it in small pieces, and across its end.
         let cache = other.mount.page_cache;
         if cache.is_ceph_fuse() || !cache.is_sure_up_to(from, source_offset.saturating_add(length))

@@ -1,7 +1,7 @@
 //! Blocking writes through the cache, and how they become stable.
 
 use std::io::IoSlice;
-use std::os::fd::{AsFd as _, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,8 +10,8 @@ use rustix::io::{self, Errno, ReadWriteFlags};
 
 use super::super::mount_rules::Stable;
 use super::super::sync_errors::SyncErrors;
-use super::PosixFile;
-use crate::{BackendError, FileKind, Range, Result, Stability, WritePath};
+use super::{Descriptor, PosixFile};
+use crate::{BackendError, FileKind, MarkedChange, Range, Result, Stability, WritePath};
 
 /// To `pwritev2` the place where the descriptor stands.
 const HERE: u64 = u64::MAX;
@@ -20,7 +20,45 @@ const CLUSTER_BYTES_MAX: u64 = 64 << 10;
 /// The largest file of NTFS and ext4. Only a write beyond it costs a look at the limit.
 const USUAL_BYTES_MAX: u64 = (16 << 40) - CLUSTER_BYTES_MAX;
 
+/// A descriptor for one blocking change.
+pub(super) struct Writable<'a> {
+    fd: Descriptor<'a>,
+    _marked: Option<MarkedChange<'static>>,
+}
+
+impl AsFd for Writable<'_> {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.fd.as_fd()
+    }
+}
+
 impl PosixFile {
+    pub(super) fn check_writable(&self) -> Result<()> {
+        self.check_file()?;
+        self.node
+            .writable
+            .then_some(())
+            .ok_or_else(|| self.denied())
+    }
+
+    pub(super) fn for_writing(&self, path: WritePath) -> Result<Writable<'_>> {
+        self.check_writable()?;
+        self.for_resizing(path)
+    }
+
+    /// For changes of size, which the caller may ask of any open.
+    pub(super) fn for_resizing(&self, path: WritePath) -> Result<Writable<'_>> {
+        path.trace();
+        self.check_file()?;
+        let fd = if self.node.writable {
+            Descriptor::Own(self.node.fd.as_fd())
+        } else {
+            Descriptor::Other(self.node.reopen(OFlags::WRONLY)?)
+        };
+        let _marked = self.mount.mark_change()?;
+        Ok(Writable { fd, _marked })
+    }
+
     /// Refuses a write beyond the largest file of the file system. The kernel would write a part.
     pub(in crate::posix) fn check_written(&self, range: Range) -> Result<()> {
         let end = self.checked_range(range)?;
@@ -46,6 +84,7 @@ impl PosixFile {
     /// Puts data and metadata on stable storage.
     pub(super) fn sync_all(&self) -> Result<()> {
         self.recall_cached_writes()?;
+        let _marked = self.mount.mark_change()?;
         let (layered, failed) = (self.layered()?, |e| self.node.error("fsync", e));
         self.syncs().sync(&self.node.path, || {
             if self.kind == FileKind::File && (self.node.readable || self.node.writable) {
@@ -77,7 +116,8 @@ impl PosixFile {
         data: &[u8],
         stability: Stability,
     ) -> Result<()> {
-        let fd = self.for_writing(path)?;
+        let writable = self.for_writing(path)?;
+        let fd = writable.as_fd();
         self.check_written(Range {
             offset,
             length: data.len() as u64,
@@ -120,7 +160,8 @@ impl PosixFile {
 
     /// Appends, and tells at which offset.
     pub(super) fn write_at_end(&self, data: &[u8], stability: Stability) -> Result<u64> {
-        let own = self.for_writing(WritePath::Append)?;
+        let writable = self.for_writing(WritePath::Append)?;
+        let own = writable.as_fd();
         let _held = self.shared.hold(&self.node)?;
         // FUSE appends at the size that the kernel has cached, so that is renewed under the lock.
         let fresh = AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC;
