@@ -169,6 +169,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::layout;
     use crate::machine::Class;
     use crate::types::{Command, Entry, LeaderId, LogId};
 
@@ -192,9 +193,12 @@ mod tests {
     /// Version 1 of a log entry. These bytes are on disks: a change here is a new version.
     #[test]
     fn golden_entry_v1() {
-        let bytes = encode(Kind::Entry, &entry()).unwrap();
+        let bytes = layout::encode(Kind::Entry, &entry()).unwrap();
         assert_eq!(hex::encode(&bytes), GOLDEN_ENTRY_V1);
-        assert_eq!(decode::<Entry>(Kind::Entry, &bytes).unwrap(), entry());
+        assert_eq!(
+            layout::decode::<Entry>(Kind::Entry, &bytes).unwrap(),
+            entry()
+        );
     }
     const GOLDEN_ENTRY_V1: &str = "01012a4709b40302fb2c0101fc87d6120002fc040302010568656c6c6f";
 
@@ -224,17 +228,20 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_is_noticed() {
-        let good = encode(Kind::Entry, &entry()).unwrap();
+        let good = layout::encode(Kind::Entry, &entry()).unwrap();
         for bit in 0..good.len() * 8 {
             let mut bad = good.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(decode::<Entry>(Kind::Entry, &bad).is_err(), "bit {bit}");
+            assert!(
+                layout::decode::<Entry>(Kind::Entry, &bad).is_err(),
+                "bit {bit}"
+            );
         }
         for len in 0..good.len() {
-            assert!(decode::<Entry>(Kind::Entry, &good[..len]).is_err());
+            assert!(layout::decode::<Entry>(Kind::Entry, &good[..len]).is_err());
         }
         assert!(matches!(
-            decode::<Entry>(Kind::Vote, &good),
+            layout::decode::<Entry>(Kind::Vote, &good),
             Err(DecodeError::Kind { .. })
         ));
     }
@@ -242,8 +249,8 @@ mod tests {
     proptest! {
         #[test]
         fn nonsense_never_panics(payload in proptest::collection::vec(any::<u8>(), 0..300)) {
-            let _ = decode::<Entry>(Kind::Entry, &payload);
-            let _ = decode::<Entry>(Kind::Entry, &wrap(Kind::Entry, &payload));
+            let _ = layout::decode::<Entry>(Kind::Entry, &payload);
+            let _ = layout::decode::<Entry>(Kind::Entry, &wrap(Kind::Entry, &payload));
             let _ = decode::<crate::wire::Request>(Kind::Frame, &wrap(Kind::Frame, &payload));
             let _ = decode::<crate::wire::Response>(Kind::Frame, &wrap(Kind::Frame, &payload));
         }

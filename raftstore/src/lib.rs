@@ -33,6 +33,7 @@ mod faults;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzzing;
+mod layout;
 mod machine;
 pub mod offline;
 pub mod pki;

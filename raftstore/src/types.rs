@@ -1,7 +1,7 @@
 //! The types that Raft is run with: node ids, terms, entries.
 //!
-//! Together with `storage`, `transport/network.rs`, `wire.rs` and `store` this is all that names
-//! openraft.
+//! Together with `storage`, `transport/network.rs`, `layout.rs`, `wire` and `store` this is all that
+//! names openraft.
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,6 +26,7 @@ pub(crate) type LogId = openraft::LogId<LeaderId>;
 pub(crate) type Entry = <TypeConfig as openraft::RaftTypeConfig>::Entry;
 pub(crate) type Vote = <TypeConfig as openraft::RaftTypeConfig>::Vote;
 pub(crate) type Node = openraft::BasicNode;
+pub(crate) type Membership = openraft::Membership<u64, Node>;
 pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, Node>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, Node>;
 pub(crate) type Snapshot<S> = openraft::Snapshot<LeaderId, u64, Node, S>;

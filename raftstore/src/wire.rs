@@ -6,16 +6,20 @@
 //! The first frame of a connection is a [`Hello`] (or a [`Join`] from a node that has no
 //! certificate yet), answered by its reply.
 
+mod raft;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::raft::{AppendResponse, VoteRequest};
+use crate::layout;
 use crate::types::{Blob, Command, LeaderId, LogId, SnapshotMeta, TypeConfig, Vote};
 
 /// The newest version of the conversation, and of what nodes write; two nodes speak the lower one
@@ -102,10 +106,10 @@ pub(crate) enum OpeningReply {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Request {
-    Append(AppendEntriesRequest<TypeConfig>),
-    Vote(VoteRequest<TypeConfig>),
-    PreVote(VoteRequest<TypeConfig>),
-    TransferLeader(TransferLeaderRequest<TypeConfig>),
+    Append(#[serde(with = "layout")] AppendEntriesRequest<TypeConfig>),
+    Vote(VoteRequest),
+    PreVote(VoteRequest),
+    TransferLeader(#[serde(with = "layout")] TransferLeaderRequest<TypeConfig>),
     SnapshotBegin {
         id: u64,
     },
@@ -117,10 +121,13 @@ pub(crate) enum Request {
     SnapshotEnd {
         id: u64,
         bytes: u64,
+        #[serde(with = "layout")]
         vote: Vote,
+        #[serde(with = "layout")]
         meta: SnapshotMeta,
     },
     Propose {
+        #[serde(with = "layout")]
         leader: LeaderId,
         command: Command,
     },
@@ -134,19 +141,20 @@ pub(crate) enum Request {
     /// Waits until this very entry is applied. Another one at its index does not do. The answer is
     /// `Done`, or the index of an earlier entry up to which everything has settled.
     WaitEntry {
+        #[serde(with = "layout")]
         entry: LogId,
         timeout: Duration,
     },
     /// Is this very entry in the node's log, or was it?
-    Holds(LogId),
+    Holds(#[serde(with = "layout")] LogId),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Response {
-    Append(AppendEntriesResponse<TypeConfig>),
-    Vote(VoteResponse<TypeConfig>),
-    TransferLeader(TransferLeaderResponse<TypeConfig>),
-    Snapshot(SnapshotResponse<TypeConfig>),
+    Append(AppendResponse),
+    Vote(#[serde(with = "layout")] VoteResponse<TypeConfig>),
+    TransferLeader(#[serde(with = "layout")] TransferLeaderResponse<TypeConfig>),
+    Snapshot(#[serde(with = "layout")] SnapshotResponse<TypeConfig>),
     Done,
     Proposed(Proposed),
     Index(u64),
@@ -158,11 +166,12 @@ pub(crate) enum Response {
     Standing {
         /// It lost power, and remembers its vote.
         in_doubt: bool,
+        #[serde(with = "layout")]
         last: Option<LogId>,
         /// It takes part in elections.
         votes: bool,
     },
-    LogEnd(Option<LogId>),
+    LogEnd(#[serde(with = "layout")] Option<LogId>),
     Holds(bool),
 }
 
@@ -186,3 +195,6 @@ pub(crate) enum MembershipChange {
     ChangeAddress { node_id: u64, address: String },
     TransferLeader { node_id: u64 },
 }
+
+#[cfg(test)]
+mod tests;

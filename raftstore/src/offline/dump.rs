@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 
 use crate::codec::{self, Kind};
+use crate::layout;
 use crate::storage::log::record;
 use crate::storage::log::scan::ScanError;
 use crate::storage::records::{Records, Table};
@@ -107,7 +108,7 @@ fn dump_log(
             continue;
         };
         let (what, command) =
-            match codec::decode::<Entry>(Kind::Entry, envelope).map(|entry| entry.payload) {
+            match layout::decode::<Entry>(Kind::Entry, envelope).map(|entry| entry.payload) {
                 Ok(openraft::EntryPayload::Blank) => ("blank".to_owned(), Vec::new()),
                 Ok(openraft::EntryPayload::Normal(command)) => (
                     format!("{:?}", command.class).to_lowercase(),

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
+use crate::layout;
 use crate::types::{LeaderId, LogId};
 
 /// Leaderships that are remembered. One lasts until a leader ends or falls silent.
@@ -13,7 +14,7 @@ const LEADERSHIPS_MAX: usize = 1024;
 
 /// The first entry of each leadership, in order.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Leaderships(VecDeque<LogId>);
+pub(crate) struct Leaderships(#[serde(with = "layout")] VecDeque<LogId>);
 
 impl Leaderships {
     /// Takes note of the next applied entry. Says whether another leadership begins with it.

@@ -46,6 +46,7 @@ use self::state::Progress;
 use crate::codec::{self, Kind};
 use crate::environment::{Disk, Environment, OpenFile};
 use crate::error::StartError;
+use crate::layout;
 
 /// Keys of [`Table::Meta`].
 pub(crate) mod key {
@@ -341,7 +342,7 @@ impl Database {
         if let Some(vote) = vote {
             checkpoint.push((
                 log::record::Kind::Vote,
-                codec::encode(Kind::Vote, &vote)
+                layout::encode(Kind::Vote, &vote)
                     .map_err(io::Error::other)
                     .map_err(start)?,
             ));

@@ -20,6 +20,7 @@ use super::leaderships::Leaderships;
 use super::room::{Room, is_lack_of_room};
 use crate::codec::{self, Kind};
 use crate::environment::{Disk, DiskFile, OpenFile};
+use crate::layout;
 use crate::types::{Blob, LogId, SnapshotMeta};
 
 /// Folder of the snapshots in the data directory.
@@ -39,9 +40,11 @@ const UNFINISHED: &str = "part";
 /// The head of a snapshot.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Head {
+    #[serde(with = "layout")]
     pub(crate) meta: SnapshotMeta,
     pub(crate) time_ms: u64,
     /// The last entry up to it that a majority had on its disks.
+    #[serde(with = "layout")]
     pub(crate) stable: Option<LogId>,
     pub(crate) leaderships: Leaderships,
 }

@@ -33,6 +33,7 @@ use crate::clock::LogClock;
 use crate::codec::{self, Kind};
 use crate::error::StartError;
 use crate::faults::Point;
+use crate::layout;
 use crate::machine::{Applied, Machine};
 use crate::store::pending_proposals::PendingProposals;
 use crate::types::{LeaderId, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
@@ -47,11 +48,14 @@ const BATCH_ENTRIES_MAX: usize = 256;
 /// How far the state is.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Progress {
+    #[serde(with = "layout")]
     pub(crate) log_id: Option<LogId>,
+    #[serde(with = "layout")]
     pub(crate) membership: StoredMembership,
     pub(crate) time_ms: u64,
     /// The last applied entry that a majority had on its disks before it was committed, and with it
     /// everything before it.
+    #[serde(with = "layout")]
     pub(crate) stable: Option<LogId>,
 }
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, VoteResponse};
 use tokio::time::Instant;
 
 use super::Core;
@@ -26,7 +26,7 @@ use crate::storage::shutdown_marker::{Doubt, Mark};
 use crate::transport::network::VOTE_MAX;
 use crate::transport::peers::Lane;
 use crate::types::{LogId, SnapshotMeta, TypeConfig, Vote};
-use crate::wire::{Request, Response};
+use crate::wire::{Request, Response, VoteRequest};
 
 /// Pause between two looks at who is there.
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
@@ -329,7 +329,7 @@ impl Core {
     }
 
     /// Whether this node may take part in this election.
-    pub(crate) fn may_vote(&self, request: &VoteRequest<TypeConfig>) -> bool {
+    pub(crate) fn may_vote(&self, request: &VoteRequest) -> bool {
         self.standing.borrow().may_vote_for(request.last_log_id)
     }
 

@@ -180,6 +180,7 @@ impl PeerNetwork {
             }
             match self.judge(RPCTypes::AppendEntries, answered, APPEND_MAX)? {
                 Response::Append(response) => {
+                    let response = AppendEntriesResponse::from(response);
                     let whole = !matches!(&response, AppendEntriesResponse::PartialSuccess(upto) if *upto != last);
                     Ok(Appended { result: response.into_stream_result(prev, last), whole })
                 }
@@ -301,7 +302,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             .ask(RPCTypes::AppendEntries, Request::Append(rpc), APPEND_MAX)
             .await?
         {
-            Response::Append(response) => Ok(response),
+            Response::Append(response) => Ok(response.into()),
             _ => Err(self.misfit()),
         }
     }
@@ -349,7 +350,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         rpc.leadership_transfer |= self.network.dead_leader.covers(&rpc.vote);
         match self
-            .ask(RPCTypes::Vote, Request::Vote(rpc), VOTE_MAX)
+            .ask(RPCTypes::Vote, Request::Vote(rpc.into()), VOTE_MAX)
             .await?
         {
             Response::Vote(response) => Ok(response),
@@ -363,7 +364,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         match self
-            .ask(RPCTypes::Vote, Request::PreVote(rpc), VOTE_MAX)
+            .ask(RPCTypes::Vote, Request::PreVote(rpc.into()), VOTE_MAX)
             .await?
         {
             Response::Vote(response) => Ok(response),

@@ -35,6 +35,7 @@ use crate::clock::LogClock;
 use crate::codec;
 use crate::error::StartError;
 use crate::faults::Point;
+use crate::layout;
 use crate::machine::Class;
 use crate::types::{Entry, LeaderId, LogId, TypeConfig, Vote};
 
@@ -323,7 +324,7 @@ impl LogStore {
             };
             let (_, _, envelope) = record::split_entry(record.payload)
                 .ok_or_else(|| database.damaged(&name(), &"it is truncated"))?;
-            let entry: Entry = codec::decode(codec::Kind::Entry, envelope)
+            let entry: Entry = layout::decode(codec::Kind::Entry, envelope)
                 .map_err(|err| database.damaged(&name(), &err))?;
             if entry.log_id != place.log_id {
                 return Err(database.damaged(
@@ -346,8 +347,8 @@ fn bytes_of<'a>(places: impl Iterator<Item = &'a EntryPlace>) -> u64 {
     places.map(|place| u64::from(place.bytes)).sum()
 }
 
-fn encoded<T: serde::Serialize>(kind: codec::Kind, value: &T) -> io::Result<Vec<u8>> {
-    codec::encode(kind, value).map_err(io::Error::other)
+fn encoded<T: layout::Layout>(kind: codec::Kind, value: &T) -> io::Result<Vec<u8>> {
+    layout::encode(kind, value).map_err(io::Error::other)
 }
 
 /// Whether the commit of an entry waits for the disks of a majority.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use super::record::{self, BadHead, HEAD_BYTES, Head, Kind, LogPosition};
 use crate::codec;
 use crate::environment::{Disk, DiskFile, OpenFile};
+use crate::layout;
 use crate::storage::shutdown_marker::LastRun;
 use crate::types::{LogId, Vote};
 
@@ -391,7 +392,7 @@ impl Contents {
     /// Adds what a record says.
     fn take(&mut self, place: LogPosition, record: &record::Record<'_>) -> Result<(), String> {
         let mark = || {
-            codec::decode::<LogId>(codec::Kind::LogId, record.payload)
+            layout::decode::<LogId>(codec::Kind::LogId, record.payload)
                 .map_err(|err| format!("a mark is {err}"))
         };
         match record.kind {
@@ -404,7 +405,7 @@ impl Contents {
             }
             Kind::Vote => {
                 self.vote = Some(
-                    codec::decode(codec::Kind::Vote, record.payload)
+                    layout::decode(codec::Kind::Vote, record.payload)
                         .map_err(|err| format!("the vote is {err}"))?,
                 );
             }
