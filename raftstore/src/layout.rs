@@ -170,10 +170,6 @@ impl Layout for types::Membership {
 
     fn from_fields(fields: Self::Fields) -> Result<Self, DecodeError> {
         let Membership { voters, addresses } = fields;
-        // A node that has not joined a cluster yet.
-        if voters.is_empty() && addresses.is_empty() {
-            return Ok(Self::default());
-        }
         let nodes = addresses.into_iter().map(|(id, addr)| (id, Node { addr }));
         Self::new(voters, nodes.collect::<BTreeMap<_, _>>())
             .map_err(|err| DecodeError::Content(err.to_string()))

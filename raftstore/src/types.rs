@@ -27,9 +27,9 @@ pub(crate) type Entry = <TypeConfig as openraft::RaftTypeConfig>::Entry;
 pub(crate) type Vote = <TypeConfig as openraft::RaftTypeConfig>::Vote;
 pub(crate) type Node = openraft::BasicNode;
 pub(crate) type Membership = openraft::Membership<u64, Node>;
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, Node>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, Node>;
-pub(crate) type Snapshot<S> = openraft::Snapshot<LeaderId, u64, Node, S>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
+pub(crate) type Snapshot<S> = openraft::Snapshot<LeaderId, Membership, S>;
 
 impl From<LeaderId> for Leader {
     fn from(leader: LeaderId) -> Self {

@@ -32,9 +32,9 @@ pub fn seed_thread(seed: Option<u64>) {
     SEED.set(seed);
 }
 
-/// Raft would give up the answer to a heartbeat after the pause between two of them, and a vote
-/// after the shortest election timeout. Where processors are busy answers come later, and are as
-/// good then. The transport has limits of its own, which follow what is measured.
+/// Raft would report a heartbeat as failed after the pause between two of them, and a vote after
+/// the shortest election timeout. Where processors are busy answers come later, and are as good
+/// then. The transport has limits of its own, which follow what is measured.
 const ANSWER_MIN: Duration = Duration::from_secs(2);
 
 /// The next seed of this thread.

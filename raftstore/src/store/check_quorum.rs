@@ -152,7 +152,10 @@ impl Core {
             index: u64::MAX,
         };
         let mut request = VoteRequest::new(vote, Some(last));
-        request.leadership_transfer = although_answered;
+        request.leadership_transfer_from = although_answered.then_some(Vote {
+            leader_id: leader,
+            committed: true,
+        });
         match self.raft.vote(request).await {
             // Refused: a quorum has answered in this moment, or another node leads already.
             Ok(answer) => answer.vote_granted,

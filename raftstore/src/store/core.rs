@@ -29,7 +29,7 @@ use crate::transport::network::DeadLeader;
 use crate::transport::peers::Peers;
 use crate::transport::server::Server;
 use crate::transport::tls::Credentials;
-use crate::types::LeaderId;
+use crate::types::{LeaderId, Vote};
 
 /// What all parts of a node share.
 pub(crate) struct Core {
@@ -128,6 +128,11 @@ impl Core {
         *self.leader.borrow()
     }
 
+    /// The last vote that this node has saved.
+    pub(super) fn vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
+    }
+
     /// Whether this node leads, as far as it knows; only a quorum can confirm it.
     pub(crate) fn leads(&self, leader: LeaderId) -> bool {
         leader.node_id == self.node_id && self.current_leader() == Some(leader)
@@ -180,8 +185,17 @@ impl Core {
     /// Passes on what Raft says about leader and members.
     pub(super) async fn follow_metrics(self: Arc<Self>) {
         let mut metrics = self.raft.server_metrics();
+        let mut noted = None;
         loop {
-            self.take_note();
+            // The metrics also change with every message of the leader.
+            let current = {
+                let now = metrics.borrow_watched();
+                (now.vote, now.current_leader, now.membership_config.clone())
+            };
+            if noted.as_ref() != Some(&current) {
+                noted = Some(current);
+                self.take_note();
+            }
             tokio::select! {
                 changed = metrics.changed() => if changed.is_err() { break },
                 () = self.halted.cancelled() => break,

@@ -164,9 +164,7 @@ impl RaftStore {
         let members = BTreeMap::from([(self.core.node_id, Node::new(self.core.advertised()))]);
         match self.core.raft.initialize(members).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(RaftError::APIError(err @ InitializeError::NotInMembers(_))) => {
-                Err(MembershipError::Refused(err.to_string()))
-            }
+            Err(RaftError::APIError(err)) => Err(MembershipError::Refused(err.to_string())),
             Err(RaftError::Fatal(_)) => Err(MembershipError::ShuttingDown),
         }
     }
@@ -396,7 +394,7 @@ impl RaftStore {
     pub async fn shutdown(&self) {
         self.core.stop.cancel();
         self.core.peers.close();
-        if let Err(err) = self.core.raft.shutdown().await {
+        if let Err(err) = self.core.raft.try_shutdown().await {
             tracing::warn!(%err, "replication not stopped cleanly: the next start recovers from the log");
         }
         self.core.mark_clean().await;

@@ -95,7 +95,7 @@ impl Core {
             Request::Vote(rpc) => {
                 let (term, last) = (rpc.vote.leader_id.term, rpc.last_log_id);
                 let vote = async {
-                    let answer = self.raft.vote(rpc.into()).await.map_or_else(|err| refused(&err), Response::Vote);
+                    let answer = self.raft.vote(rpc.for_voter(self.vote())).await.map_or_else(|err| refused(&err), Response::Vote);
                     // After the answer: this voter's own election must not overtake it.
                     if self.report().last > last {
                         self.outlasted.send_if_modified(|outlasted| {
@@ -108,7 +108,7 @@ impl Core {
                 };
                 self.between(Point::VoteBeforeAnswer, vote, Point::VoteAfterAnswer).await
             }
-            Request::PreVote(rpc) => self.raft.pre_vote(rpc.into()).await.map_or_else(|err| refused(&err), Response::Vote),
+            Request::PreVote(rpc) => self.raft.pre_vote(rpc.for_voter(self.vote())).await.map_or_else(|err| refused(&err), Response::Vote),
             Request::TransferLeader(_) if *self.standing.borrow() != Standing::Sound => Response::Refused(
                 "this node may have lost something when the power went: it cannot lead before it has caught up".to_owned(),
             ),

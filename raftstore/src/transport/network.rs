@@ -14,8 +14,8 @@ use openraft::errors::NetworkError;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -28,7 +28,7 @@ use crate::error::CallError;
 use crate::faults::{Passed, Point};
 use crate::storage::snapshot::SnapshotFile;
 use crate::types::{Blob, LeaderId, Node, Snapshot, TypeConfig, Vote};
-use crate::wire::{Request, Response};
+use crate::wire::{self, Request, Response};
 
 /// Bytes of a snapshot sent with one request.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -89,7 +89,7 @@ pub(crate) struct PeerNetwork {
 
 /// What became of an append.
 struct Appended {
-    result: StreamAppendResult<TypeConfig>,
+    result: AppendResult<TypeConfig>,
     /// The peer took all of it.
     whole: bool,
 }
@@ -180,9 +180,11 @@ impl PeerNetwork {
             }
             match self.judge(RPCTypes::AppendEntries, answered, APPEND_MAX)? {
                 Response::Append(response) => {
-                    let response = AppendEntriesResponse::from(response);
-                    let whole = !matches!(&response, AppendEntriesResponse::PartialSuccess(upto) if *upto != last);
-                    Ok(Appended { result: response.into_stream_result(prev, last), whole })
+                    let result = response
+                        .into_result(prev, last)
+                        .ok_or_else(|| self.misfit())?;
+                    let whole = result == Ok(last);
+                    Ok(Appended { result, whole })
                 }
                 _ => Err(self.misfit()),
             }
@@ -297,14 +299,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self
-            .ask(RPCTypes::AppendEntries, Request::Append(rpc), APPEND_MAX)
-            .await?
-        {
-            Response::Append(response) => Ok(response.into()),
-            _ => Err(self.misfit()),
-        }
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let answer = self.clone().append(rpc).await;
+        Ok(answer.await?.result)
     }
 
     /// The next entries, or the news that the last ones are committed, need not wait for the answer
@@ -316,7 +313,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     ) -> BoxFuture<
         's,
         Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
+            BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>,
             RPCError<TypeConfig>,
         >,
     >
@@ -332,10 +329,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let ends = stream::unfold(Some(Box::pin(appended)), |appended| async move {
             let mut appended = appended?;
             let (item, goes_on) = match appended.next().await? {
-                Ok(Appended { result, whole }) => {
-                    let goes_on = whole && result.is_ok();
-                    (Ok(result), goes_on)
-                }
+                Ok(Appended { result, whole }) => (Ok(result), whole),
                 Err(err) => (Err(err), false),
             };
             Some((item, goes_on.then_some(appended)))
@@ -345,12 +339,13 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
 
     async fn vote(
         &mut self,
-        mut rpc: VoteRequest<TypeConfig>,
+        rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        rpc.leadership_transfer |= self.network.dead_leader.covers(&rpc.vote);
+        let mut rpc = wire::VoteRequest::from(rpc);
+        rpc.overrides_lease |= self.network.dead_leader.covers(&rpc.vote);
         match self
-            .ask(RPCTypes::Vote, Request::Vote(rpc.into()), VOTE_MAX)
+            .ask(RPCTypes::Vote, Request::Vote(rpc), VOTE_MAX)
             .await?
         {
             Response::Vote(response) => Ok(response),
@@ -364,7 +359,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         match self
-            .ask(RPCTypes::Vote, Request::PreVote(rpc.into()), VOTE_MAX)
+            .ask(RPCTypes::PreVote, Request::PreVote(rpc.into()), VOTE_MAX)
             .await?
         {
             Response::Vote(response) => Ok(response),

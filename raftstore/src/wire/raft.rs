@@ -1,6 +1,6 @@
 //! The layout of Raft's messages, and their conversion to and from openraft's.
 
-use openraft::raft::{self, TransferLeaderError};
+use openraft::raft::{self, AppendError, AppendResult, TransferLeaderError};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::DecodeError;
@@ -48,24 +48,30 @@ pub(crate) enum AppendResponse {
     HigherVote(#[serde(with = "layout")] types::Vote),
 }
 
-impl From<raft::AppendEntriesResponse<TypeConfig>> for AppendResponse {
-    fn from(response: raft::AppendEntriesResponse<TypeConfig>) -> Self {
-        match response {
-            raft::AppendEntriesResponse::Success => Self::Success,
-            raft::AppendEntriesResponse::PartialSuccess(last) => Self::PartialSuccess(last),
-            raft::AppendEntriesResponse::Conflict => Self::Conflict,
-            raft::AppendEntriesResponse::HigherVote(vote) => Self::HigherVote(vote),
+impl From<AppendResult<TypeConfig>> for AppendResponse {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            // Without the hint, the leader finds the last common entry by binary search.
+            Err(AppendError::Conflict { log_id: _, hint: _ }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
         }
     }
 }
 
-impl From<AppendResponse> for raft::AppendEntriesResponse<TypeConfig> {
-    fn from(response: AppendResponse) -> Self {
-        match response {
-            AppendResponse::Success => Self::Success,
-            AppendResponse::PartialSuccess(last) => Self::PartialSuccess(last),
-            AppendResponse::Conflict => Self::Conflict,
-            AppendResponse::HigherVote(vote) => Self::HigherVote(vote),
+impl AppendResponse {
+    /// The result of a request with the entries after `prev`, up to `last`. `None` if this
+    /// response is impossible for that request.
+    pub(crate) fn into_result(
+        self,
+        prev: Option<types::LogId>,
+        last: Option<types::LogId>,
+    ) -> Option<AppendResult<TypeConfig>> {
+        match self {
+            Self::Success => Some(Ok(last)),
+            Self::PartialSuccess(stored) => (prev..=last).contains(&stored).then_some(Ok(stored)),
+            Self::Conflict => prev.map(|log_id| Err(AppendError::Conflict { log_id, hint: None })),
+            Self::HigherVote(vote) => Some(Err(AppendError::HigherVote(vote))),
         }
     }
 }
@@ -86,17 +92,20 @@ impl From<raft::VoteRequest<TypeConfig>> for VoteRequest {
         Self {
             vote: request.vote,
             last_log_id: request.last_log_id,
-            overrides_lease: request.leadership_transfer,
+            overrides_lease: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
-impl From<VoteRequest> for raft::VoteRequest<TypeConfig> {
-    fn from(request: VoteRequest) -> Self {
-        Self {
-            vote: request.vote,
-            last_log_id: request.last_log_id,
-            leadership_transfer: request.overrides_lease,
+impl VoteRequest {
+    /// The request for a voter whose vote is `own`. openraft overrides only the lease of the
+    /// leader that a request names. Overriding any lease is safe here, because no read relies on
+    /// a leader lease.
+    pub(crate) fn for_voter(self, own: types::Vote) -> raft::VoteRequest<TypeConfig> {
+        raft::VoteRequest {
+            vote: self.vote,
+            last_log_id: self.last_log_id,
+            leadership_transfer_from: self.overrides_lease.then_some(own),
         }
     }
 }

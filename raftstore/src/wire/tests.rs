@@ -200,6 +200,14 @@ fn a_voter_without_an_address_is_refused() {
     assert!(layout::decode::<Entry>(Kind::Entry, &entry).is_err());
 }
 
+#[test]
+fn an_impossible_append_response_is_refused() {
+    let last = Some(id(7));
+    assert!(AppendResponse::Conflict.into_result(None, last).is_none());
+    let too_much = AppendResponse::PartialSuccess(Some(id(8)));
+    assert!(too_much.into_result(None, last).is_none());
+}
+
 #[track_caller]
 fn check<T: Serialize + DeserializeOwned + Debug>(value: T, golden: &str) {
     let golden = codec::wrap(Kind::Frame, &hex::decode(golden.replace(' ', "")).unwrap());
