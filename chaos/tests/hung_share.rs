@@ -28,10 +28,14 @@ pub(crate) struct Frozen(PathBuf);
 
 impl Frozen {
     pub(crate) fn make(dir: &Path) -> Self {
+        Self::with_size(dir, 64 << 20)
+    }
+
+    pub(crate) fn with_size(dir: &Path, bytes: u64) -> Self {
         let (image, mount) = (dir.join("image"), dir.join("mount"));
         std::fs::File::create(&image)
             .unwrap()
-            .set_len(64 << 20)
+            .set_len(bytes)
             .unwrap();
         std::fs::create_dir(&mount).unwrap();
         run(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image));

@@ -47,6 +47,7 @@ mod shares;
 mod silence;
 mod simulation;
 mod skip;
+mod stalled_disk;
 mod time_machine;
 mod volume_ids;
 mod volumes;

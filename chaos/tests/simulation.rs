@@ -286,3 +286,29 @@ fn no_node_is_fenced_for_an_outage_of_all_links() {
         assert_eq!(report.faults.values().sum::<u64>(), 2);
     }
 }
+
+/// A short stall ends no incarnation. After a long stall, the node leaves service by itself.
+#[test]
+fn no_node_is_fenced_for_a_stalled_disk() {
+    for (scenario, faults, incarnations) in
+        [(Scenario::DiskStalls, 4, 3), (Scenario::StuckDisk, 2, 5)]
+    {
+        let report = make(Run {
+            program: Program::Workload,
+            scenario: Some(scenario),
+            keep_trace: true,
+            ..run(3, 1)
+        });
+        let count = |text: &str| {
+            report
+                .lines
+                .iter()
+                .filter(|line| line.contains(text))
+                .count()
+        };
+        assert_eq!(report.broken, [""; 0], "{scenario:?}");
+        assert_eq!(count(" fences "), 0, "{scenario:?}");
+        assert_eq!(count(" begins incarnation "), incarnations, "{scenario:?}");
+        assert_eq!(report.faults.values().sum::<u64>(), faults);
+    }
+}

@@ -141,7 +141,16 @@ async fn a_node_whose_disk_or_machine_hangs_leaves_service() {
             released: released.clone(),
         }));
         assert!(!disable(&cluster, sound, stuck).await, "{point}");
-        death(&mut events, NodeId(stuck)).await;
+        // A node with a stalled disk first applies from memory.
+        let changes = async {
+            for count in 0_u32.. {
+                cluster.run(sound, add_user(&format!("user{count}"))).await;
+            }
+        };
+        tokio::select! {
+            _ = death(&mut events, NodeId(stuck)) => {}
+            () = changes => unreachable!("the changes do not end"),
+        }
         released.store(true, Ordering::SeqCst);
         cluster.store(stuck).wait_serving(SOON).await.unwrap();
     }

@@ -78,7 +78,7 @@ points! {
     VoteBeforeAnswer = "vote.before_answer",
     /// The answer to it is about to go.
     VoteAfterAnswer = "vote.after_answer",
-    /// Entries are about to go into this node's log. Here the disk can be made to wait.
+    /// The log's files are about to be written or synced. Here the disk can be made to wait.
     LogWait = "log.wait",
     /// Committed entries are about to be applied. Here the machine can be made to wait.
     ApplyWait = "apply.wait",

@@ -9,5 +9,6 @@ mod kill;
 mod lost;
 mod offline;
 mod one_way;
+mod stalled_disk;
 mod standstill;
 mod stuck_connections;

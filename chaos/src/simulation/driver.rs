@@ -397,6 +397,7 @@ impl Driver {
                 Scenario::Narrow
                 | Scenario::StuckDisk
                 | Scenario::StuckMachine
+                | Scenario::DiskStalls
                 | Scenario::SwitchOutage,
             ) => self.mends.is_empty() && self.everybody_is_well(),
             _ => true,

@@ -35,6 +35,8 @@ pub(super) enum Fault {
     Narrow(u64),
     /// The disk of a node answers reads, and takes no writes.
     StuckDisk(u64),
+    /// The disks of these nodes stall briefly, which is no reason for a fence.
+    DiskStall(BTreeSet<u64>),
     /// A node's machine applies nothing.
     StuckMachine(u64),
     /// Every message of a node may take this long.
@@ -83,7 +85,7 @@ impl Fault {
             Self::OneWay { .. } => "one-way partition",
             Self::Deaf(_) => "deaf node",
             Self::Narrow(_) => "only small messages pass",
-            Self::StuckDisk(_) => "disk takes no writes",
+            Self::StuckDisk(_) | Self::DiskStall(_) => "disk takes no writes",
             Self::StuckMachine(_) => "machine hangs",
             Self::Slow { .. } => "slow links",
             Self::Kill(_) => "kill",
@@ -116,6 +118,7 @@ impl Fault {
             | Self::SlowDisk { node, .. }
             | Self::DiskError { node, .. } => [*node].into(),
             Self::Outage(_)
+            | Self::DiskStall(_)
             | Self::ClockRate { .. }
             | Self::ClockJump { .. }
             | Self::Transfer(_)
@@ -158,6 +161,8 @@ pub enum Scenario {
     Starved,
     /// All links are cut for longer than any lease, and come back at once.
     SwitchOutage,
+    /// Disks stall for longer than any lease: of one follower, all followers, the leader, all.
+    DiskStalls,
 }
 
 impl Scenario {
@@ -177,6 +182,7 @@ impl Scenario {
         Self::StuckMachine,
         Self::Starved,
         Self::SwitchOutage,
+        Self::DiskStalls,
     ];
 
     /// Whether one node alone is in trouble: then the others must go on while it is.
@@ -195,6 +201,7 @@ impl Scenario {
             | Self::WrongClocks
             | Self::FalseFlush
             | Self::SwitchOutage
+            | Self::DiskStalls
             | Self::Starved => false,
         }
     }
@@ -205,10 +212,6 @@ impl Scenario {
         let others = all.iter().copied().filter(|node| *node != leader);
         let majority: BTreeSet<u64> = others.take(all.len() / 2).chain([leader]).collect();
         let next = leader % nodes + 1;
-        let long = match self {
-            Self::Narrow | Self::StuckDisk | Self::StuckMachine => Duration::from_secs(20),
-            _ => Duration::from_secs(4),
-        };
         let fault = match (self, number) {
             (Self::AllLosePower, 0..2) => Fault::PowerLoss(all),
             (Self::MajorityLosesPower, 0..2) => Fault::PowerLoss(majority),
@@ -264,11 +267,22 @@ impl Scenario {
             (Self::Narrow, 1) => Fault::Narrow(next),
             (Self::StuckDisk, 0) => Fault::StuckDisk(leader),
             (Self::StuckDisk, 1) => Fault::StuckDisk(next),
+            (Self::DiskStalls, 0) => Fault::DiskStall([next].into()),
+            (Self::DiskStalls, 1) => Fault::DiskStall(&all - &[leader].into()),
+            (Self::DiskStalls, 2) => Fault::DiskStall([leader].into()),
+            (Self::DiskStalls, 3) => Fault::DiskStall(all),
             (Self::StuckMachine, 0) => Fault::StuckMachine(leader),
             (Self::StuckMachine, 1) => Fault::StuckMachine(next),
             _ => return None,
         };
-        Some((fault, long))
+        Some((fault, self.fault_duration()))
+    }
+
+    fn fault_duration(self) -> Duration {
+        match self {
+            Self::Narrow | Self::StuckDisk | Self::StuckMachine => Duration::from_secs(20),
+            _ => Duration::from_secs(4),
+        }
     }
 }
 

@@ -56,7 +56,7 @@ impl Admissions {
 
     /// Admits a node that came here: with the own authority, or with that of another member.
     pub(crate) async fn admit(&self, request: JoinRequest) -> Result<Admitted, String> {
-        if let Some(authority) = self.certificates.held_authority()? {
+        if let Some(authority) = self.certificates.held_authority().await? {
             return self.admit_with(&authority, request).await;
         }
         let JoinRequest {
@@ -90,7 +90,7 @@ impl Admissions {
 
     /// Another member passes on a node that came to it.
     pub(crate) async fn admit_for_another(&self, request: JoinRequest) -> Answer {
-        match self.certificates.held_authority() {
+        match self.certificates.held_authority().await {
             Ok(Some(authority)) => match self.admit_with(&authority, request).await {
                 Ok(Admitted {
                     node_id,

@@ -43,7 +43,11 @@ pub(crate) async fn renew_authority(
         .keeper
         .clone()
         .ok_or_else(|| StoreError::Refused("this node has no certificate files".to_owned()))?;
-    let Some(held) = certificates.held_authority().map_err(StoreError::Refused)? else {
+    let Some(held) = certificates
+        .held_authority()
+        .await
+        .map_err(StoreError::Refused)?
+    else {
         let holders: Vec<String> = certificates
             .holders()
             .await
@@ -105,6 +109,7 @@ pub(crate) async fn renew_authority(
     .await?;
     certificates
         .take_up_next_authority()
+        .await
         .map_err(StoreError::Refused)?;
     let behind = wait_all(certificates, |report| report.issuer == active).await;
     Ok(Renewal {

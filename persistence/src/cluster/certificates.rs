@@ -11,6 +11,7 @@ use futures::future::join_all;
 use persistence_model::NodeId;
 use raftstore::pki::{ClusterCa, NodeIdentity, NodeKey, PkiError, fingerprint_of_pem};
 
+use crate::config::Keeper;
 use crate::error::StoreError;
 use crate::peer::rpc::{Answer, Call, CertificateReport};
 use crate::replica::local_node::LocalNode;
@@ -38,6 +39,8 @@ pub(crate) struct Certificates {
     pub(crate) node: Arc<LocalNode>,
     /// One change of this node's certificate at a time.
     turn: tokio::sync::Mutex<()>,
+    /// One access to the keeper's files at a time.
+    files: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Certificates {
@@ -45,19 +48,35 @@ impl Certificates {
         Self {
             node,
             turn: tokio::sync::Mutex::default(),
+            files: Arc::default(),
         }
     }
 
-    fn kept_authority(&self) -> Result<Option<ClusterCa>, String> {
-        match &self.node.config.keeper {
-            Some(keeper) => keeper.authority(),
-            None => Ok(self.node.config.ca.clone()),
-        }
+    /// Uses the keeper on another thread: its disk may be stalled, and the store's thread renews
+    /// the node lease. Returns `None` without a keeper.
+    pub(super) async fn with_keeper<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn Keeper) -> Result<T, String> + Send + 'static,
+    ) -> Result<Option<T>, String> {
+        let Some(keeper) = self.node.config.keeper.clone() else {
+            return Ok(None);
+        };
+        let turn = self.files.clone().lock_owned().await;
+        let work = move || {
+            let _turn = turn;
+            work(&*keeper).map(Some)
+        };
+        self.node.config.environment.block(work).await
+    }
+
+    async fn kept_authority(&self) -> Result<Option<ClusterCa>, String> {
+        let kept = self.with_keeper(|keeper| keeper.authority()).await?;
+        Ok(kept.unwrap_or_else(|| self.node.config.ca.clone()))
     }
 
     /// The authority, if this node holds the one that issues certificates now.
-    pub(crate) fn held_authority(&self) -> Result<Option<ClusterCa>, String> {
-        let Some(held) = self.kept_authority()? else {
+    pub(crate) async fn held_authority(&self) -> Result<Option<ClusterCa>, String> {
+        let Some(held) = self.kept_authority().await? else {
             return Ok(None);
         };
         Ok(self.is_issuing(&held)?.then_some(held))
@@ -103,8 +122,8 @@ impl Certificates {
     }
 
     /// A member wants a certificate, which it gets for itself only.
-    pub(crate) fn certify(&self, from: NodeId, public_key: &[u8]) -> Answer {
-        let made = self.held_authority().and_then(|held| {
+    pub(crate) async fn certify(&self, from: NodeId, public_key: &[u8]) -> Answer {
+        let made = self.held_authority().await.and_then(|held| {
             let Some(authority) = held else {
                 return Ok(Answer::NotMine);
             };
@@ -142,14 +161,28 @@ impl Certificates {
     }
 
     /// What this node shows, and whom it trusts.
-    pub(crate) fn report(&self) -> Result<CertificateReport, StoreError> {
+    pub(crate) async fn report(&self) -> Result<CertificateReport, StoreError> {
+        self.report_with(self.kept_authority().await)
+    }
+
+    /// The report for a caller whose thread may wait for the disk.
+    pub(crate) fn report_blocking(&self) -> Result<CertificateReport, StoreError> {
+        self.report_with(match &self.node.config.keeper {
+            Some(keeper) => keeper.authority(),
+            None => Ok(self.node.config.ca.clone()),
+        })
+    }
+
+    fn report_with(
+        &self,
+        kept: Result<Option<ClusterCa>, String>,
+    ) -> Result<CertificateReport, StoreError> {
         let identity = self.node.raft.identity();
         Ok(CertificateReport {
             certificate: identity.facts().map_err(unusable)?,
             issuer: identity.issuer_fingerprint().map_err(unusable)?,
             trusted: identity.authorities_facts().map_err(unusable)?,
-            holds: self
-                .kept_authority()
+            holds: kept
                 .map_err(StoreError::Refused)?
                 .map(|held| held.fingerprint())
                 .transpose()
@@ -163,7 +196,10 @@ impl Certificates {
         join_all(members.into_iter().map(|member| async move {
             let member = NodeId(member);
             if member == self.node.id {
-                return (member, self.report().map_err(|error| error.to_string()));
+                return (
+                    member,
+                    self.report().await.map_err(|error| error.to_string()),
+                );
             }
             let call = self.node.call(member, &Call::Certificates, REPORT_MAX);
             let report = match call.await {
@@ -186,7 +222,7 @@ impl Certificates {
         let key = NodeKey::generate().map_err(unusable)?;
         let public_key = key.public();
         let (certificate_pem, authority_pem) =
-            match self.held_authority().map_err(StoreError::Refused)? {
+            match self.held_authority().await.map_err(StoreError::Refused)? {
                 Some(authority) => (
                     authority
                         .certify(self.node.id.0, &public_key)
@@ -231,17 +267,17 @@ impl Certificates {
             .chain(others)
             .map(|pem| pem.trim_end().to_owned() + "\n")
             .collect();
-        self.use_identity(NodeIdentity { ca_pem, ..renewed })?;
+        self.use_identity(NodeIdentity { ca_pem, ..renewed })
+            .await?;
         tracing::info!("node certificate renewed");
         Ok(())
     }
 
-    fn use_identity(&self, identity: NodeIdentity) -> Result<(), StoreError> {
-        if let Some(keeper) = &self.node.config.keeper {
-            keeper
-                .save_identity(&identity)
-                .map_err(StoreError::Refused)?;
-        }
+    async fn use_identity(&self, identity: NodeIdentity) -> Result<(), StoreError> {
+        let saved = identity.clone();
+        self.with_keeper(move |keeper| keeper.save_identity(&saved))
+            .await
+            .map_err(StoreError::Refused)?;
         self.node.raft.use_identity(identity).map_err(unusable)
     }
 
@@ -297,14 +333,17 @@ impl Certificates {
                     identity
                         .trusting(&cluster_config.authorities)
                         .map_err(unusable)?,
-                )?;
+                )
+                .await?;
                 tracing::info!(
                     authorities = wanted.len(),
                     "trusted certificate authorities updated"
                 );
             }
         }
-        self.take_up_next_authority().map_err(StoreError::Refused)?;
+        self.take_up_next_authority()
+            .await
+            .map_err(StoreError::Refused)?;
         let identity = self.node.raft.identity();
         let (facts, now) = (identity.facts().map_err(unusable)?, SystemTime::now());
         let issuer = identity.issuer_fingerprint().map_err(unusable)?;
@@ -329,19 +368,17 @@ impl Certificates {
     }
 
     /// A renewal that was interrupted between the agreement and the file.
-    pub(crate) fn take_up_next_authority(&self) -> Result<(), String> {
-        let (Some(keeper), Some(active)) = (
-            &self.node.config.keeper,
-            self.node.replica.cluster_config().active,
-        ) else {
+    pub(crate) async fn take_up_next_authority(&self) -> Result<(), String> {
+        let Some(active) = self.node.replica.cluster_config().active else {
             return Ok(());
         };
-        match keeper.next_authority()? {
+        let promoted = self.with_keeper(move |keeper| match keeper.next_authority()? {
             Some(next) if next.fingerprint().map_err(|error| error.to_string())? == active => {
                 keeper.promote_next_authority()
             }
             _ => Ok(()),
-        }
+        });
+        promoted.await.map(drop)
     }
 
     /// The nodes that hold the authority that issues certificates.

@@ -7,7 +7,6 @@ use persistence_model::NodeId;
 use raftstore::pki::{ClusterCa, NodeKey};
 
 use super::certificates::Certificates;
-use crate::config::Keeper;
 use crate::peer::rpc::{Answer, Call, SecretText};
 
 /// Pause after the first attempt that failed; each further one is twice as long.
@@ -22,8 +21,8 @@ impl Certificates {
     }
 
     /// Answers a member that lacks the key.
-    pub(crate) fn give_key(&self, to: NodeId) -> Answer {
-        match self.held_authority() {
+    pub(crate) async fn give_key(&self, to: NodeId) -> Answer {
+        match self.held_authority().await {
             Ok(Some(authority)) if self.is_member(to) => {
                 tracing::info!(node = to.0, "CA key copied to a member");
                 Answer::AuthorityKey {
@@ -37,14 +36,14 @@ impl Certificates {
 
     /// Fetches the key whenever this node lacks that of the issuing authority.
     pub(super) async fn keep_key(&self) {
-        let Some(keeper) = &self.node.config.keeper else {
+        if self.node.config.keeper.is_none() {
             return;
-        };
+        }
         let mut cluster_config = self.node.replica.watch_cluster_config();
         let mut retry = PAUSE_MIN;
         loop {
             cluster_config.mark_unchanged();
-            let has_key = self.fetch_key(&**keeper).await.unwrap_or_else(|error| {
+            let has_key = self.fetch_key().await.unwrap_or_else(|error| {
                 tracing::warn!(error, "CA key not copied to this node, retrying");
                 false
             });
@@ -61,8 +60,8 @@ impl Certificates {
     }
 
     /// Tells whether this node has the key afterwards.
-    async fn fetch_key(&self, keeper: &dyn Keeper) -> Result<bool, String> {
-        if self.held_authority()?.is_some() {
+    async fn fetch_key(&self) -> Result<bool, String> {
+        if self.held_authority().await?.is_some() {
             return Ok(true);
         }
         if !self.is_member(self.node.id) {
@@ -87,9 +86,12 @@ impl Certificates {
         let tried =
             NodeKey::generate().and_then(|key| authority.certify(self.node.id.0, &key.public()));
         tried.map_err(|error| error.to_string())?;
-        if self.held_authority()?.is_none() {
-            keeper.save_next_authority(&authority)?;
-            keeper.promote_next_authority()?;
+        if self.held_authority().await?.is_none() {
+            self.with_keeper(move |keeper| {
+                keeper.save_next_authority(&authority)?;
+                keeper.promote_next_authority()
+            })
+            .await?;
         }
         Ok(true)
     }

@@ -196,7 +196,7 @@ impl Store {
     /// # Errors
     /// Its certificates cannot be read.
     pub fn certificate(&self) -> Result<CertificateReport, StoreError> {
-        self.parts.certificates.report()
+        self.parts.certificates.report_blocking()
     }
 
     /// What every member shows, and whom it trusts, as far as it answers.
@@ -211,7 +211,7 @@ impl Store {
     /// No node that holds the authority answers, or the disk.
     pub async fn renew_certificate(&self) -> Result<CertificateReport, StoreError> {
         self.parts.certificates.renew_own().await?;
-        self.parts.certificates.report()
+        self.parts.certificates.report().await
     }
 
     /// Makes a new authority and has every node use it; the old one stays trusted until it is

@@ -125,9 +125,9 @@ impl Parts {
                 };
                 self.admissions.admit_for_another(request).await
             }
-            Call::Certify { public_key } => self.certificates.certify(from, &public_key),
-            Call::AuthorityKey => self.certificates.give_key(from),
-            Call::Certificates => self.certificates.report().map_or_else(
+            Call::Certify { public_key } => self.certificates.certify(from, &public_key).await,
+            Call::AuthorityKey => self.certificates.give_key(from).await,
+            Call::Certificates => self.certificates.report().await.map_or_else(
                 |error| Answer::Refused(error.to_string()),
                 Answer::Certificates,
             ),

@@ -99,6 +99,8 @@ impl Environment {
         }
         match tokio::task::spawn_blocking(work).await {
             Ok(result) => result,
+            // The runtime is shutting down, and drops this task too.
+            Err(err) if err.is_cancelled() => std::future::pending().await,
             Err(err) => std::panic::resume_unwind(err.into_panic()),
         }
     }

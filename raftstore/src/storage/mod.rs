@@ -14,6 +14,7 @@
 //! the disk.
 
 pub(crate) mod completeness;
+mod disk_thread;
 pub(crate) mod leaderships;
 pub(crate) mod log;
 pub(crate) mod records;
@@ -37,6 +38,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use self::completeness::{Marked, Part};
+use self::log::backlog::Backlog;
 use self::log::scan::{self, Contents, ScanError};
 use self::log::segments::{Checkpoint, Segments};
 use self::records::{Records, RecordsError, Table};
@@ -77,6 +79,7 @@ pub(crate) struct Database {
     identity: DirectoryIdentity,
     segment_bytes: u64,
     room: Arc<Room>,
+    backlog: Arc<Backlog>,
     boot_id: String,
     last_run: LastRun,
     _claim: Box<dyn Any + Send + Sync>,
@@ -177,6 +180,7 @@ impl Database {
         let mut database = Self {
             records,
             room: Arc::new(room),
+            backlog: Arc::default(),
             dir,
             member_mark,
             environment,
@@ -401,6 +405,11 @@ impl Database {
     /// The room that is left on its disk.
     pub(crate) fn room(&self) -> &Arc<Room> {
         &self.room
+    }
+
+    /// The changes of the log that are not in its files yet.
+    pub(crate) fn backlog(&self) -> &Arc<Backlog> {
+        &self.backlog
     }
 
     /// How the run before this one ended, as far as that is known.

@@ -80,6 +80,16 @@ impl Batch {
         self.0.is_empty()
     }
 
+    /// The memory that the changes take.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let bytes = self.0.iter().map(|change| match change {
+            TableChange::Put(_, key, value) => key.capacity() + value.capacity(),
+            TableChange::Delete(_, key) => key.capacity(),
+            TableChange::Clear(_) => 0,
+        });
+        self.0.capacity() * size_of::<TableChange>() + bytes.sum::<usize>()
+    }
+
     /// The same end with one change a key: what a later change undoes need not be written.
     pub(crate) fn newest(self) -> Self {
         let mut kept = vec![true; self.0.len()];

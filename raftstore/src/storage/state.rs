@@ -11,13 +11,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{OwnedRwLockReadGuard, RwLock, watch};
 
 use self::loading::{LoadError, fill, load, name_of, panic_text};
 use super::completeness::Part;
@@ -27,7 +28,7 @@ use super::log::scan::Contents;
 use super::records::{Batch, Table};
 use super::room::is_lack_of_room;
 use super::snapshot::{self, Head, SnapshotFile, SnapshotWriter};
-use super::write_behind::WriteBehind;
+use super::write_behind::{Paused, WriteBehind};
 use super::{Database, key};
 use crate::clock::LogClock;
 use crate::codec::{self, Kind};
@@ -44,6 +45,8 @@ const READ_AHEAD_ENTRIES: usize = 1024;
 const READ_AHEAD_CHUNKS: usize = 8;
 /// Entries applied before the machine's changes are written.
 const BATCH_ENTRIES_MAX: usize = 256;
+/// Longest wait for the free disk space before a snapshot. No entry is applied meanwhile.
+const ROOM_CHECK_MAX: Duration = Duration::from_millis(50);
 
 /// How far the state is.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,6 +95,8 @@ struct StateCore {
     behind: WriteBehind,
     /// Held while a batch is applied and queued: callers see it as applied before it is queued.
     applying: tokio::sync::Mutex<()>,
+    /// An installation waits for the builders, whose older snapshots would replace its own.
+    building: Arc<RwLock<()>>,
 }
 
 impl StateStore {
@@ -192,6 +197,7 @@ impl StateStore {
             current,
             postponed: watch::Sender::new(0),
             applying: tokio::sync::Mutex::default(),
+            building: Arc::default(),
             behind,
         };
         Ok(Self {
@@ -240,6 +246,11 @@ impl StateStore {
             .lock()
             .as_ref()
             .map_or(0, |(file, _)| file.bytes)
+    }
+
+    /// Whether applying will soon have to wait for the database.
+    pub(crate) fn is_far_ahead_of_database(&self) -> bool {
+        self.inner.behind.is_half_full()
     }
 
     /// Waits until the database holds everything that was applied before the call.
@@ -391,6 +402,7 @@ pub(crate) struct Builder {
     inner: Arc<StateCore>,
     /// If it does not fit on the disk, the node goes on without it.
     can_wait: bool,
+    building: Option<OwnedRwLockReadGuard<()>>,
     written: tokio::task::JoinHandle<io::Result<(SnapshotFile, SnapshotMeta)>>,
 }
 
@@ -398,6 +410,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot<SnapshotFile>, io::Error> {
+        let _building = self.building.take();
         let written = (&mut self.written).await.map_err(io::Error::other)?;
         let (file, meta) = match written {
             Err(err) if self.can_wait && is_lack_of_room(&err) => {
@@ -423,17 +436,16 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     }
 }
 
-/// Writes a snapshot of what the database holds now. `ready` fires when the view of now is taken.
+/// Writes a snapshot of what the database holds now.
 fn write_snapshot(
     inner: &StateCore,
     head: &Head,
-    ready: oneshot::Sender<()>,
+    paused: Paused,
 ) -> io::Result<(SnapshotFile, SnapshotMeta)> {
     let database = &inner.database;
     // An iterator sees the database as it was when it was made.
     let entries = database.scan(Table::State);
-    // The caller waits for it; if it does not, nothing is lost.
-    let _ = ready.send(());
+    drop(paused);
     database.environment().pass(Point::SnapshotBuild)?;
     let mut writer = SnapshotWriter::create(database, head)?;
     for item in entries {
@@ -485,8 +497,9 @@ impl RaftStateMachine<TypeConfig> for StateStore {
         if !force {
             let (room, bytes) = (self.inner.database.room().clone(), self.snapshot_bytes());
             let environment = self.inner.database.environment().clone();
-            let checked = environment.block(move || room.check(bytes, bytes)).await;
-            if let Err(err) = checked {
+            let checked = environment.block(move || room.check(bytes, bytes));
+            // The space is checked again while the snapshot is written.
+            if let Ok(Err(err)) = tokio::time::timeout(ROOM_CHECK_MAX, checked).await {
                 self.inner.postpone(&err);
                 return None;
             }
@@ -510,20 +523,20 @@ impl RaftStateMachine<TypeConfig> for StateStore {
                 leaderships: inner.leaderships.lock().clone(),
             }
         };
-        let settled = inner.behind.wait_written().await;
-        let (ready, taken) = oneshot::channel();
+        let building = Some(inner.building.clone().read_owned().await);
+        // Entries are applied meanwhile, and reach the database after the view is taken.
+        let paused = inner.behind.pause();
         let (worker, environment) = (inner.clone(), inner.database.environment().clone());
         let written = tokio::spawn(async move {
-            settled?;
+            let paused = paused.await?;
             environment
-                .block(move || write_snapshot(&worker, &head, ready))
+                .block(move || write_snapshot(&worker, &head, paused))
                 .await
         });
-        // No entry is applied before the view is taken. An error here shows up in build_snapshot.
-        drop(taken.await);
         Builder {
             inner,
             can_wait: false,
+            building,
             written,
         }
     }
@@ -535,6 +548,7 @@ impl RaftStateMachine<TypeConfig> for StateStore {
     ) -> Result<(), io::Error> {
         metrics::counter!("holdfast_snapshots_total", "kind" => "received").increment(1);
         let (inner, meta) = (self.inner.clone(), meta.clone());
+        let _no_builders = self.inner.building.write().await;
         inner.behind.wait_written().await?;
         let environment = inner.database.environment().clone();
         environment

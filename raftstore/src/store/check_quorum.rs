@@ -74,6 +74,11 @@ impl Core {
                     );
                 }
             } else if let Some(successor) = self.who_could_lead(&mut standstill, leader).await {
+                if self.is_disk_overdue() {
+                    // Stepping down would wait for the disk, to save a vote.
+                    self.transfer_to(successor).await;
+                    continue;
+                }
                 let until = Instant::now() + self.config.timing.abstention();
                 self.pace.lock().abstain(until);
                 if self.step_down(leader, true).await {

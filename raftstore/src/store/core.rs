@@ -1,6 +1,7 @@
 //! What the parts of a running store share, and how it notices that it must stop.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -46,6 +47,8 @@ pub(crate) struct Core {
     /// The leader that the cluster has agreed on, as far as this node knows.
     pub(super) leader: watch::Sender<Option<LeaderId>>,
     pub(super) public_leader: watch::Sender<Option<Leader>>,
+    /// The vote of a leader that was elected while this node's disk was stalled.
+    pub(super) unsaved_leader: Mutex<Option<Vote>>,
     /// The leadership of the newest entry that this node has applied.
     pub(super) applied_leader: watch::Sender<Option<LeaderId>>,
     pub(super) dead_leader: Arc<DeadLeader>,
@@ -62,6 +65,8 @@ pub(crate) struct Core {
     pub(super) log_ended: tokio::sync::Mutex<oneshot::Receiver<()>>,
     /// Held while this leader judges and commits a change of the membership.
     pub(super) members_turn: tokio::sync::Mutex<()>,
+    /// Held while the run marker is written, and until the reason for it has taken effect.
+    pub(super) marker_turn: tokio::sync::Mutex<()>,
     pub(super) standing: watch::Sender<Standing>,
     /// When this node may want an election.
     pub(super) pace: Mutex<ElectionPace>,
@@ -215,8 +220,18 @@ impl Core {
         self.halted.cancel();
     }
 
+    /// Replaces the run marker. The caller holds `marker_turn`.
+    pub(super) async fn write_marker(&self, mark: Mark) -> io::Result<()> {
+        let database = self.state.database().clone();
+        self.config
+            .environment
+            .block(move || database.mark(&mark))
+            .await
+    }
+
     /// Leaves a mark that nothing of this run can be missing, if that is so.
     pub(super) async fn mark_clean(&self) {
+        let _turn = self.marker_turn.lock().await;
         let Some(log) = self.log.lock().take() else {
             return;
         };
@@ -224,7 +239,7 @@ impl Core {
             return;
         }
         let marked = match log.sync_for_shutdown().await {
-            Ok(end) => self.state.database().mark(&Mark::Clean { end: end.0 }),
+            Ok(end) => self.write_marker(Mark::Clean { end: end.0 }).await,
             Err(err) => Err(err),
         };
         if let Err(err) = marked {
@@ -245,7 +260,7 @@ impl Core {
                 continue;
             };
             if let Err(err) = log.sync().await {
-                tracing::debug!(%err, "the log was not synced");
+                return self.fail(err.to_string());
             }
         }
     }
@@ -275,7 +290,9 @@ impl Core {
             .map(ToString::to_string)
     }
 
-    fn take_note(&self) {
+    pub(super) fn take_note(&self) {
+        // Held to the end, so that an older view never replaces a newer one.
+        let unsaved = self.unsaved_leader.lock();
         let metrics = self.raft.server_metrics().borrow_watched().clone();
         for (&id, node) in metrics.membership_config.nodes() {
             self.peers.set_address(id, &node.addr);
@@ -283,6 +300,8 @@ impl Core {
         let vote = metrics.vote;
         let leader = (vote.committed && metrics.current_leader == Some(vote.leader_id.node_id))
             .then_some(vote.leader_id);
+        let newer = unsaved.filter(|unsaved| *unsaved > vote);
+        let leader = newer.map(|vote| vote.leader_id).or(leader);
         if let Some(leader) = leader {
             self.dead_leader.superseded_by(leader);
             if leader.node_id == self.node_id {

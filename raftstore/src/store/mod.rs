@@ -18,6 +18,7 @@ mod power_loss_recovery;
 mod propose;
 mod reach;
 mod snapshots;
+mod stalled_disk;
 mod standstill;
 
 use self::core::{Core, set_if_changed};
@@ -112,6 +113,7 @@ impl RaftStore {
             dead_leader: dead_leader.clone(),
             commit_notices: commit_notices.clone(),
             answer_times: Arc::default(),
+            append_window: Arc::default(),
             snapshot_ids: Arc::new(AtomicU64::new(snapshot_id(&environment))),
             environment,
         };
@@ -142,6 +144,8 @@ impl RaftStore {
             closed,
             log: Mutex::new(Some(log)),
             log_ended: tokio::sync::Mutex::new(log_ended),
+            unsaved_leader: Mutex::default(),
+            marker_turn: tokio::sync::Mutex::default(),
             members_turn: tokio::sync::Mutex::default(),
             standing: watch::Sender::new(standing),
             pace: Mutex::new(ElectionPace::new(config.timing)),

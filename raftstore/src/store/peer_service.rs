@@ -25,6 +25,8 @@ const WAIT_MAX: Duration = Duration::from_secs(3600);
 /// How long a joined node may take to start and catch up before it stays a learner.
 const PROMOTE_MAX: Duration = Duration::from_secs(600);
 
+const DISK_STALLED: &str = "the disk of this node's data directory is stalled";
+
 /// When a wait for another node ends at the latest.
 fn wait_end(timeout: Duration) -> tokio::time::Instant {
     tokio::time::Instant::now() + timeout.min(WAIT_MAX)
@@ -80,10 +82,14 @@ impl Core {
             }
             Request::Append(rpc) if self.is_superseded_by(&rpc) => {
                 let holds_stable_part = self.is_stable_part_held_by(rpc.vote.leader_id.node_id).await;
-                Response::Refused(self.refuse_leader(rpc.vote, holds_stable_part))
+                Response::Refused(self.refuse_leader(rpc.vote, holds_stable_part).await)
             }
             Request::Append(mut rpc) => {
                 self.pace.lock().hear(rpc.vote.leader_id, tokio::time::Instant::now());
+                self.note_leader(rpc.vote);
+                if !rpc.entries.is_empty() && !self.accepts_entries() {
+                    return Response::Refused(DISK_STALLED.to_owned());
+                }
                 rpc.leader_commit = commit_shown(&rpc);
                 let append = async { self.raft.append_entries(rpc).await.map_or_else(|err| refused(&err), |done| Response::Append(done.into())) };
                 self.between(Point::FollowerBeforeAppend, append, Point::FollowerAfterAppend).await
@@ -115,7 +121,7 @@ impl Core {
             Request::TransferLeader(rpc) => {
                 self.raft.handle_transfer_leader(rpc).await.map_or_else(|err| refused(&err), Response::TransferLeader)
             }
-            Request::SnapshotBegin { id } => self.snapshot_begin(from, id).map_or_else(|err| refused(&err), |()| Response::Done),
+            Request::SnapshotBegin { id } => self.snapshot_begin(from, id).await.map_or_else(|err| refused(&err), |()| Response::Done),
             Request::SnapshotChunk { id, offset, chunk } => {
                 self.snapshot_chunk(from, id, offset, chunk.0).await.map_or_else(|err| refused(&err), |()| Response::Done)
             }
@@ -193,26 +199,32 @@ impl Core {
         }
     }
 
-    fn snapshot_begin(&self, from: u64, id: u64) -> io::Result<()> {
-        let mut incoming = self.incoming.lock();
+    async fn snapshot_begin(&self, from: u64, id: u64) -> io::Result<()> {
         // A peer sends one snapshot at a time: what it began before will not be finished.
-        let old: Vec<_> = incoming
-            .range((from, 0)..=(from, u64::MAX))
-            .map(|(key, _)| *key)
+        let earlier = (from, 0)..=(from, u64::MAX);
+        let old: Vec<_> = self
+            .incoming
+            .lock()
+            .extract_if(earlier, |_, _| true)
             .collect();
-        for key in old {
-            if let Some(old) = incoming.remove(&key) {
-                old.discard();
-            }
+        for (_, file) in old {
+            self.discard(file).await;
         }
-        if incoming.len() >= INCOMING_MAX {
+        if self.incoming.lock().len() >= INCOMING_MAX {
             return Err(io::Error::other("too many snapshots are being received"));
         }
-        incoming.insert(
-            (from, id),
-            Incoming::create(self.state.database(), from, id)?,
-        );
+        if !self.accepts_entries() {
+            return Err(io::Error::other(DISK_STALLED));
+        }
+        let database = self.state.database().clone();
+        let create = move || Incoming::create(&database, from, id);
+        let file = self.config.environment.block(create).await?;
+        self.incoming.lock().insert((from, id), file);
         Ok(())
+    }
+
+    async fn discard(&self, file: Incoming) {
+        self.config.environment.block(move || file.discard()).await;
     }
 
     async fn snapshot_chunk(
@@ -231,7 +243,7 @@ impl Core {
         let (file, added) = self.config.environment.block(adding).await;
         if added.as_ref().is_err_and(is_lack_of_room) {
             // The log may need what it has taken.
-            file.discard();
+            self.discard(file).await;
         } else {
             self.incoming.lock().insert((from, id), file);
         }
@@ -255,9 +267,9 @@ impl Core {
         let is_refused =
             holds_stable_part != Some(true) || self.is_superseded_by_snapshot(vote, &meta);
         if is_refused && !self.is_former(vote) {
-            file.discard();
+            self.discard(file).await;
             return Ok(Response::Refused(
-                self.refuse_leader(vote, holds_stable_part),
+                self.refuse_leader(vote, holds_stable_part).await,
             ));
         }
         let file = self

@@ -167,7 +167,7 @@ impl Core {
             if let Some(point) = self.point_to_reach().await {
                 waiting_since = None;
                 if self.has_reached(point) {
-                    self.doubt_is_over();
+                    self.doubt_is_over().await;
                     return;
                 }
             } else {
@@ -222,21 +222,26 @@ impl Core {
         log.log_id_at(point.index) == Some(point) || log.bounds().1 >= Some(point)
     }
 
-    fn doubt_is_over(&self) {
-        match self.vote_from_now_on() {
+    async fn doubt_is_over(&self) {
+        match self.vote_from_now_on().await {
             Ok(()) => tracing::info!(
                 node = self.node_id,
                 "this node has caught up and votes again"
             ),
+            Err(_) if self.halted.is_cancelled() => {}
             Err(err) => self.fail(format!("the start marker cannot be written: {err}")),
         }
     }
 
-    fn vote_from_now_on(&self) -> io::Result<()> {
-        let database = self.state.database();
-        database.mark(&Mark::Running {
-            boot_id: database.boot_id().to_owned(),
-        })?;
+    async fn vote_from_now_on(&self) -> io::Result<()> {
+        // The entries that resolve the doubt must survive this process, as the marker will.
+        self.backlog().wait_written().await?;
+        let _turn = self.marker_turn.lock().await;
+        if self.halted.is_cancelled() {
+            return Err(io::Error::other("this node is stopping"));
+        }
+        let boot_id = self.state.database().boot_id().to_owned();
+        self.write_marker(Mark::Running { boot_id }).await?;
         self.standing.send_replace(Standing::Sound);
         self.raft.runtime_config().elect(true);
         Ok(())
@@ -259,6 +264,7 @@ impl Core {
             // Before it is the first: a cluster of one that does not vote would never do anything.
             Some(Doubt::New) => self
                 .vote_from_now_on()
+                .await
                 .map_err(|err| MembershipError::Refused(err.to_string())),
             Some(_) => Err(MembershipError::Refused(
                 "this node was a cluster member and has lost its database: it resynchronizes from \
@@ -406,19 +412,27 @@ impl Core {
     /// What only lay in the memory of a majority may be lost with its power: then this node ends
     /// and starts over. What was on the disks of a majority cannot, unless nodes have lost their
     /// records: then this node may be the only one that has it, and throws nothing away.
-    pub(crate) fn refuse_leader(&self, vote: Vote, holds_stable_part: Option<bool>) -> String {
+    pub(crate) async fn refuse_leader(
+        &self,
+        vote: Vote,
+        holds_stable_part: Option<bool>,
+    ) -> String {
         let leader = vote.leader_id.node_id;
         if self.is_former(vote) {
             return format!("node {leader} has led before, and another one leads now");
         }
         match holds_stable_part {
-            Some(true) => self.end_with(Doubt::Superseded, SUPERSEDED.to_owned()),
+            Some(true) => {
+                self.end_with(Doubt::Superseded, SUPERSEDED.to_owned())
+                    .await
+            }
             Some(false) => {
                 let (path, node) = (self.state.database().dir().to_owned(), self.node_id);
                 self.end_with(
                     Doubt::HoldsMore,
                     StartError::HoldsMore { path, node }.to_string(),
                 )
+                .await
             }
             None => {
                 let because = format!(
@@ -469,12 +483,13 @@ impl Core {
     }
 
     /// Ends this node, and has its next start know why.
-    fn end_with(&self, because: Doubt, text: String) -> String {
-        let database = self.state.database();
-        if let Err(err) = database.mark(&Mark::InDoubt {
-            boot_id: database.boot_id().to_owned(),
-            because,
-        }) {
+    async fn end_with(&self, because: Doubt, text: String) -> String {
+        let _turn = self.marker_turn.lock().await;
+        if self.halted.is_cancelled() {
+            return text;
+        }
+        let boot_id = self.state.database().boot_id().to_owned();
+        if let Err(err) = self.write_marker(Mark::InDoubt { boot_id, because }).await {
             tracing::error!(%err, "start marker not written: check the disk of the data directory");
         }
         self.fail(text.clone());

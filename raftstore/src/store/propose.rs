@@ -349,7 +349,7 @@ impl Core {
     /// Takes a command into the log of this leadership, if it is ours, and waits until it is
     /// committed.
     pub(crate) async fn submit(&self, leader: LeaderId, mut command: Command) -> Proposed {
-        if !self.leads(leader) {
+        if !self.leads(leader) || self.backlog().is_full() {
             return Proposed::NotAppended;
         }
         if matches!(

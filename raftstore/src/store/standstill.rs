@@ -7,6 +7,8 @@
 //! That one is asked to lead, also if it gave the lead up itself a moment ago: a leader that stood
 //! still may have waited for a node that answers again. A leader that is still needed for entries
 //! committed before leads on, however long that takes.
+//!
+//! A leader whose disk is stalled for too long hands over too, although it applies from memory.
 
 use std::time::Duration;
 
@@ -84,7 +86,7 @@ impl Core {
         // A process that was stopped itself has not looked meanwhile: that counts as one look.
         let log = metrics.last_log_index.unwrap_or(0);
         let lasted = standstill.observe(leader, index, log, timing.heartbeat);
-        if lasted < timing.standstill_max() {
+        if lasted < timing.standstill_max() && !self.is_disk_overdue() {
             return None;
         }
         // Their entries may not have been acknowledged to this leader: they are asked.
@@ -101,8 +103,37 @@ impl Core {
                 Ok(_) | Err(_) => None,
             }
         }));
-        let answered: Vec<Successor> = asked.await.into_iter().flatten().collect();
-        successor(voters.len(), &answered, applied)
+        let mut answered: Vec<Successor> = asked.await.into_iter().flatten().collect();
+        let stores = |other: &Successor| self.stores_entries(*other, leader, applied);
+        if !answered.iter().all(stores) {
+            tokio::time::sleep(timing.heartbeat).await;
+        }
+        answered.retain(stores);
+        // The followers' disks may have come back during the wait.
+        let is_still_so =
+            self.is_disk_overdue() || self.state.watch_applied().borrow().log_id == applied;
+        successor(voters.len(), &answered, applied).filter(|_| is_still_so)
+    }
+
+    /// False for a voter that has received this leader's entries and does not acknowledge them.
+    /// Its disk is stalled, so it could not vote either.
+    fn stores_entries(&self, other: Successor, leader: LeaderId, applied: Option<LogId>) -> bool {
+        let matched = (self.raft.metrics().borrow_watched().replication.as_ref())
+            .and_then(|all| *all.get(&other.node)?);
+        matched > applied || matched >= other.last.filter(|last| last.leader_id == leader)
+    }
+
+    /// Hands the lead to a voter without writing to this node's disk.
+    pub(super) async fn transfer_to(&self, to: Successor) {
+        tracing::warn!(
+            node = self.node_id,
+            to = to.node,
+            "handing the leadership over: check the stalled disk of this node's data directory"
+        );
+        if self.raft.trigger().transfer_leader(to.node).await.is_ok() {
+            // Time for the election, before another successor is chosen.
+            tokio::time::sleep(self.config.timing.election_max).await;
+        }
     }
 
     /// Asks a node to lead at once, after this leader has stepped down. One that does not hear it

@@ -6,6 +6,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod answer_times;
+pub(crate) mod append_window;
 pub(crate) mod both_ways;
 pub(crate) mod commit_notice;
 pub(crate) mod framing;

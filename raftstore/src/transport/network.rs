@@ -18,14 +18,17 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::answer_times::AnswerTimes;
+use super::append_window::{APPENDS_MAX, AppendWindow, Sent, Turn};
 use super::commit_notice::{self, CommitNotices};
 use super::peers::{Lane, Peers};
 use crate::environment::{DiskFile, Environment, OpenFile};
 use crate::error::CallError;
 use crate::faults::{Passed, Point};
+use crate::storage::log::backlog::STALL_MAX;
 use crate::storage::snapshot::SnapshotFile;
 use crate::types::{Blob, LeaderId, Node, Snapshot, TypeConfig, Vote};
 use crate::wire::{self, Request, Response};
@@ -40,10 +43,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Longest wait for entries to be written: a batch has to be synced, which takes longer than a
 /// heartbeat on a slow disk.
 const APPEND_MAX: Duration = Duration::from_secs(2);
-/// Appends sent to a peer before the first of them is answered. What comes meanwhile goes together
-/// with the next: more at once cost more messages, and were no quicker (docs/design/log.md, Commit
-/// notices).
-const APPENDS_UNDER_WAY_MAX: usize = 1;
 /// Longest wait for a vote.
 pub(crate) const VOTE_MAX: Duration = Duration::from_millis(500);
 
@@ -76,6 +75,7 @@ pub(crate) struct Network {
     pub(crate) dead_leader: Arc<DeadLeader>,
     pub(crate) commit_notices: Arc<CommitNotices>,
     pub(crate) answer_times: Arc<AnswerTimes>,
+    pub(crate) append_window: Arc<AppendWindow>,
     pub(crate) snapshot_ids: Arc<AtomicU64>,
     pub(crate) environment: Environment,
 }
@@ -151,12 +151,13 @@ impl PeerNetwork {
     async fn append(
         self,
         rpc: AppendEntriesRequest<TypeConfig>,
+        turn: Turn,
     ) -> BoxFuture<'static, Result<Appended, RPCError<TypeConfig>>> {
         let prev = rpc.prev_log_id;
         let last = rpc.entries.last().map_or(prev, |entry| Some(entry.log_id));
         let (times, target) = (self.network.answer_times.clone(), self.target);
         // A heartbeat has nothing to write, and the next one says the same.
-        let is_heartbeat = rpc.entries.is_empty();
+        let is_heartbeat = rpc.entries.is_empty() && turn == Turn::Idle;
         let limit = if is_heartbeat {
             times.limit(target)
         } else {
@@ -168,12 +169,20 @@ impl PeerNetwork {
             .await;
         async move {
             let answered = match sent {
-                Ok(answer) => self.network.peers.answer(answer).await,
+                Ok(mut answer) => {
+                    if !is_heartbeat {
+                        answer.grace = STALL_MAX;
+                    }
+                    self.network.peers.answer(answer).await
+                }
                 Err(err) => Err(err),
             };
             if is_heartbeat {
                 match &answered {
-                    Ok(_) => times.answered(target, asked.elapsed()),
+                    Ok(_) => {
+                        times.answered(target, asked.elapsed());
+                        self.network.append_window.heartbeat_answered(target, asked);
+                    }
                     Err(CallError::Timeout { .. }) => times.unanswered(target),
                     Err(_) => {}
                 }
@@ -233,12 +242,12 @@ impl PeerNetwork {
             return Err(broken(io::Error::other("a fault on purpose")));
         }
         // Opened first: a newer snapshot may remove the file while it is being sent.
-        let file = self
-            .network
-            .environment
-            .disk
-            .open(&snapshot.snapshot.path, OpenFile::Read)
-            .map_err(broken)?;
+        let (disk, path) = (
+            self.network.environment.disk.clone(),
+            snapshot.snapshot.path,
+        );
+        let open = move || disk.open(&path, OpenFile::Read);
+        let file = self.network.environment.block(open).await.map_err(broken)?;
         self.bulk(Request::SnapshotBegin { id }, CHUNK_MAX).await?;
         let mut offset = 0;
         loop {
@@ -264,6 +273,8 @@ impl PeerNetwork {
             .await?;
             offset += sent;
         }
+        // Closing a file that was removed meanwhile waits for the disk.
+        self.network.environment.block(move || drop(file)).await;
         match self
             .bulk(
                 Request::SnapshotEnd {
@@ -300,7 +311,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
-        let answer = self.clone().append(rpc).await;
+        let answer = self.clone().append(rpc, Turn::Idle).await;
         Ok(answer.await?.result)
     }
 
@@ -322,11 +333,28 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     {
         let peer = self.clone();
         let input = commit_notice::hold_back(input, self.network.commit_notices.clone());
-        let appended = input
-            .then(move |rpc| peer.clone().append(rpc))
-            .buffered(APPENDS_UNDER_WAY_MAX);
+        let sent = stream::unfold(
+            (peer, Box::pin(input), None),
+            |(peer, mut input, last)| async move {
+                let turn = peer.network.append_window.turn(peer.target, last).await?;
+                let rpc = input.next().await?;
+                let answer = peer.clone().append(rpc, turn).await;
+                let (tell, stored) = oneshot::channel();
+                let answer = async move {
+                    let appended = answer.await;
+                    if matches!(appended, Ok(Appended { whole: true, .. })) {
+                        // The next request may have been sent already.
+                        let _ = tell.send(());
+                    }
+                    appended
+                };
+                let at = Instant::now();
+                Some((answer, (peer, input, Some(Sent { at, stored }))))
+            },
+        );
+        let appended = sent.buffered(APPENDS_MAX).boxed();
         // What follows a failure, a conflict or a part was sent in vain: the stream ends there.
-        let ends = stream::unfold(Some(Box::pin(appended)), |appended| async move {
+        let ends = stream::unfold(Some(appended), |appended| async move {
             let mut appended = appended?;
             let (item, goes_on) = match appended.next().await? {
                 Ok(Appended { result, whole }) => (Ok(result), whole),

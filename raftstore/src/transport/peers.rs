@@ -464,12 +464,21 @@ pub(crate) struct Answer {
     node: u64,
     sent: Instant,
     deadline: Instant,
+    /// How much longer it is waited for if the connection still delivers other answers.
+    pub(crate) grace: Duration,
 }
 
 impl Answer {
     /// Waits for it until the request's deadline.
     async fn wait(mut self) -> Result<Response, CallError> {
-        match timeout_at(self.deadline, &mut self.answer).await {
+        let mut answered = timeout_at(self.deadline, &mut self.answer).await;
+        if answered.is_err()
+            && !self.grace.is_zero()
+            && self.connection.shared.received.lock().elapsed() < STUCK_AFTER
+        {
+            answered = timeout_at(self.deadline + self.grace, &mut self.answer).await;
+        }
+        match answered {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(_)) => Err(CallError::Lost { node: self.node }),
             Err(_) => Err(self.connection.timed_out(self.node)),

@@ -28,6 +28,7 @@ impl Driver {
                 return;
             }
             Fault::StuckDisk(node) => self.watch.hold(*node, Point::LogWait, true),
+            Fault::DiskStall(nodes) => self.stall_disks(nodes, true),
             Fault::StuckMachine(node) => self.watch.hold(*node, Point::ApplyWait, true),
             Fault::Slow { node, longest } => self.set_latency(*node, *longest),
             Fault::Kill(nodes) => {
@@ -132,6 +133,7 @@ impl Driver {
             | Fault::Deaf(_)
             | Fault::Narrow(_) => self.cut_again(),
             Fault::StuckDisk(node) => self.watch.hold(*node, Point::LogWait, false),
+            Fault::DiskStall(nodes) => self.stall_disks(nodes, false),
             Fault::StuckMachine(node) => self.watch.hold(*node, Point::ApplyWait, false),
             Fault::Slow { node, .. } => self.set_latency(*node, LATENCY.1),
             Fault::ClockRate { node, .. } => {
@@ -211,6 +213,12 @@ impl Driver {
             Cut::Held => self.sim.hold(host_name(one), host_name(other)),
             Cut::Dropped => self.sim.partition(host_name(one), host_name(other)),
             Cut::Vanished => self.shared.faults.isolate(one, &[other]),
+        }
+    }
+
+    fn stall_disks(&self, nodes: &BTreeSet<u64>, on: bool) {
+        for node in nodes {
+            self.watch.hold(*node, Point::LogWait, on);
         }
     }
 

@@ -73,6 +73,8 @@ pub(super) async fn run(service: Service, node: u64) -> turmoil::Result {
             async move {
                 let server = server(&service, &records, incarnation, mounts);
                 *current.write() = Some(server.clone());
+                let line = format!("node {node} begins incarnation {}", incarnation.0);
+                service.shared.with(|world| world.say(line));
                 let tasks = TaskTracker::new();
                 tasks.spawn(events::run(server.clone(), ended.clone()));
                 if service.has_rewrites() {

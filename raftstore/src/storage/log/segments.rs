@@ -10,7 +10,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -50,8 +49,6 @@ pub(crate) struct Segments {
     /// Everything before this place is on stable storage.
     stable: LogPosition,
     environment: Environment,
-    /// How long the last flush took.
-    last_flush: Duration,
     /// A file that could not be written or synced: nothing may be written any more.
     broken: Option<(io::ErrorKind, String)>,
 }
@@ -209,7 +206,6 @@ impl Segments {
             buffer: Vec::new(),
             stable: contents.end,
             environment: environment.clone(),
-            last_flush: Duration::ZERO,
             broken: None,
         };
         segments.make_stable(contents)?;
@@ -268,7 +264,7 @@ impl Segments {
         self.stable
     }
 
-    pub(crate) fn check(&self) -> io::Result<()> {
+    fn check(&self) -> io::Result<()> {
         match &self.broken {
             Some((kind, text)) => Err(io::Error::new(*kind, text.clone())),
             None => Ok(()),
@@ -368,39 +364,14 @@ impl Segments {
         result.map_err(|err| io::Error::new(err.kind(), self.shared.describe(&err)))
     }
 
-    /// Passes a named point on the way of a command.
-    pub(crate) fn pass(&self, point: Point) -> io::Result<()> {
-        self.environment.pass(point)
-    }
-
-    pub(crate) fn last_flush(&self) -> Duration {
-        self.last_flush
-    }
-
-    pub(crate) fn note_flush(&mut self, took: Duration) {
-        self.last_flush = took;
-    }
-
-    /// The file to sync, and up to where the log is stable then. The caller syncs without holding
-    /// the lock.
-    pub(crate) fn to_sync(&self) -> (Arc<dyn DiskFile>, LogPosition) {
-        (
-            self.active.file.clone(),
-            LogPosition::new(self.active.number, self.offset),
-        )
-    }
-
-    /// Takes note of a sync that was begun with [`Segments::to_sync`].
-    pub(crate) fn synced(&mut self, upto: LogPosition, result: io::Result<()>) -> io::Result<()> {
-        self.note(result)?;
-        self.stable = self.stable.max(upto);
+    /// Makes stable what was given to the file.
+    pub(crate) fn sync_now(&mut self) -> io::Result<()> {
+        let synced = self.active.file.sync();
+        self.note(synced)?;
+        self.stable = self
+            .stable
+            .max(LogPosition::new(self.active.number, self.offset));
         Ok(())
-    }
-
-    fn sync_now(&mut self) -> io::Result<()> {
-        let (file, upto) = self.to_sync();
-        let result = file.sync();
-        self.synced(upto, result)
     }
 
     /// Closes the active file and goes on in the next one.
@@ -434,12 +405,11 @@ impl Segments {
         }
     }
 
-    /// The file that holds a place.
-    pub(crate) fn file(&self, number: u32) -> Option<Arc<dyn DiskFile>> {
-        if number == self.active.number {
-            return Some(self.active.file.clone());
-        }
-        self.closed.get(&number).map(|segment| segment.file.clone())
+    /// The files that hold entries, by number.
+    pub(crate) fn files(&self) -> BTreeMap<u32, Arc<dyn DiskFile>> {
+        let all = self.closed.values().chain([&self.active]);
+        all.map(|segment| (segment.number, segment.file.clone()))
+            .collect()
     }
 
     /// Gives up the files whose entries are all purged. The purge mark must be stable.

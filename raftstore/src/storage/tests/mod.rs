@@ -24,6 +24,7 @@ use super::state::StateStore;
 use super::*;
 use crate::clock::LogClock;
 use crate::environment::{SimulatedDisk, SystemDisk};
+use crate::faults::{Faults, Point, Reaction, Watcher};
 use crate::machine::{Class, KeyChange, Machine};
 use crate::store::pending_proposals::PendingProposals;
 use crate::types::{Command, Entry, LeaderId, LogId, TypeConfig};
@@ -238,6 +239,35 @@ async fn a_log_agrees_with_a_leader_whose_entry_it_holds() {
             );
         }
     }
+}
+
+/// With real threads, and more entries than a log usually keeps in memory.
+#[tokio::test]
+async fn a_log_changes_in_memory_while_its_disk_is_stalled() {
+    struct Stalled(Reaction);
+    impl Watcher for Stalled {
+        fn at(&self, _node: u64, _point: Point) -> Reaction {
+            self.0
+        }
+    }
+    let (dir, faults) = (TempDir::new().unwrap(), Faults::default());
+    let mut environment = Environment::default();
+    environment.watch(faults.clone(), 1);
+    let (mut log, _state) = open_with(opening(dir.path(), environment)).unwrap();
+    log.blocking_append((0..5000).map(entry)).await.unwrap();
+    faults.set_watcher(Arc::new(Stalled(Reaction::Hold)));
+    log.append([entry(5000)], IOFlushed::noop()).await.unwrap();
+    log.truncate_after(Some(entry(499).log_id)).await.unwrap();
+    let later = || (500..6000).map(|index| entry_of(index, 2, Class::Volatile));
+    let (tell, mut told) = <openraft::type_config::alias::OneshotOf<TypeConfig>>::channel();
+    log.append(later(), IOFlushed::signal(tell)).await.unwrap();
+    log.purge(entry(9).log_id).await.unwrap();
+    let expected: Vec<Entry> = (10..500).map(entry).chain(later()).collect();
+    assert_eq!(log.try_get_log_entries(..).await.unwrap(), expected);
+    assert!(futures::poll!(&mut told).is_pending());
+    faults.set_watcher(Arc::new(Stalled(Reaction::Go)));
+    told.await.unwrap().unwrap();
+    assert_eq!(log.try_get_log_entries(..).await.unwrap(), expected);
 }
 
 #[test]

@@ -188,6 +188,7 @@ impl Connection {
             node,
             sent: Instant::now(),
             deadline,
+            grace: std::time::Duration::ZERO,
         };
         // Closing drops every waiting sender; one that was added after that must see it here.
         if answer.connection.shared.closed.is_cancelled() {

@@ -24,6 +24,7 @@ use rustix::{
 use serde::{Deserialize, Serialize};
 
 use super::{
+    address_file::{AddressFile, Writing},
     card::{self, Card},
     netlink::{At, Netlink},
     repeats::{Burst, Repeats},
@@ -104,7 +105,7 @@ const RENEWAL: Duration = Duration::from_secs(1);
 const CLOSING_MAX: Duration = Duration::from_millis(50);
 
 struct Keeper {
-    file: PathBuf,
+    file: AddressFile,
     netlink: Netlink,
     began: Instant,
     present: BTreeMap<IpAddr, At>,
@@ -133,7 +134,8 @@ pub fn run(args: &KeepArgs) -> Result<(), Failure> {
     lock.lock().map_err(|error| failed("cannot lock", error))?;
     let now = Instant::now();
     let mut keeper = Keeper {
-        file: args.file.clone(),
+        file: AddressFile::start(args.file.clone())
+            .map_err(|error| failed("cannot start a thread to write", error))?,
         netlink: Netlink::open()
             .map_err(|error| failed("cannot open a netlink socket for", error))?,
         began: now,
@@ -144,7 +146,7 @@ pub fn run(args: &KeepArgs) -> Result<(), Failure> {
         repeats: Repeats::new(),
     };
     keeper
-        .remove_former()
+        .remove_former(&args.file)
         .map_err(|error| failed("cannot remove the addresses in", error))?;
     let served = keeper.serve();
     wait_for_end_of(parent.as_ref());
@@ -182,15 +184,15 @@ pub fn named(file: &Path) -> Vec<IpAddr> {
 
 impl Keeper {
     /// Removes what a former process has left.
-    fn remove_former(&mut self) -> io::Result<()> {
-        let named = named(&self.file);
+    fn remove_former(&mut self, file: &Path) -> io::Result<()> {
+        let named = named(file);
         if !named.is_empty() {
             for at in self.netlink.marked()? {
                 if named.contains(&at.address) {
                     self.netlink.remove(at)?;
                 }
             }
-            self.name_present(None)?;
+            self.name_present(None).wait(Duration::MAX)?;
         }
         Ok(())
     }
@@ -319,12 +321,16 @@ impl Keeper {
             let by = mac.map(|byte| format!("{byte:02x}")).join(":");
             return Ok(Some(Reply::Taken { by }));
         }
-        self.name_present(Some(address))?;
+        // The other addresses have to be extended or removed before the lease expires.
+        let left = Duration::from_millis(until_ms.saturating_sub(self.now_ms()));
+        if !left.is_zero() {
+            self.until_ms = until_ms;
+            self.name_present(Some(address)).wait(left / 2)?;
+        }
         // The node may have been stopped since it asked, or the neighbours slow.
         if until_ms <= self.now_ms() {
             return Ok(Some(failed(&"the lease has expired")));
         }
-        self.until_ms = until_ms;
         let at = At {
             address,
             prefix,
@@ -369,16 +375,15 @@ impl Keeper {
             self.repeats.cancel(address);
             // With the first address of a subnet, the kernel removes the others.
             self.renew();
-            self.name_present(None)?;
+            // Until this is written the file names one address too many, as after a crash.
+            drop(self.name_present(None));
         }
         Ok(())
     }
 
     /// Writes down what may be on an interface from now on.
-    fn name_present(&self, more: Option<IpAddr>) -> io::Result<()> {
-        let all = self.present.keys().copied().chain(more);
-        let text: String = all.map(|address| format!("{address}\n")).collect();
-        std::fs::write(&self.file, text)
+    fn name_present(&self, more: Option<IpAddr>) -> Writing {
+        self.file.write(self.present.keys().copied().chain(more))
     }
 }
 

@@ -7,6 +7,7 @@
 //! to which it was last extended, whatever has become of this process. So an address is nowhere
 //! else when the end of an incarnation gives it to another node.
 
+mod address_file;
 mod beside;
 mod card;
 mod frames;

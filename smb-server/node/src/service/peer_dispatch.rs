@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use admin_api::failovers::FailoverView;
 use futures::FutureExt as _;
-use persistence::Store;
+use futures::future::BoxFuture;
+use persistence::{ProgramHandler, Store};
+use persistence_model::NodeId;
 use serde::Serialize;
 
 use super::{
@@ -44,7 +46,7 @@ pub(super) fn answer(
     let (observer, fencer) = (Arc::downgrade(observer), Arc::clone(fencer));
     let channel = SecureChannel::new(store.clone());
     let (records, config) = (store.clone(), Arc::clone(config));
-    store.answer_programs(Arc::new(move |from, question| {
+    store.answer_programs(on_this_runtime(move |from, question| {
         let (channel, records, config) = (Arc::clone(&channel), records.clone(), Arc::clone(&config));
         let (registrations, smb_listeners, audit) = (registrations.upgrade(), smb_listeners.upgrade(), audit.clone());
         let (observer, fencer) = (observer.upgrade(), Arc::clone(&fencer));
@@ -92,6 +94,18 @@ pub(super) fn answer(
         }
         .boxed()
     }));
+}
+
+/// Keeps a handler off the replication thread: some answers read files, and that thread renews the
+/// node lease.
+fn on_this_runtime(
+    handler: impl Fn(NodeId, Vec<u8>) -> BoxFuture<'static, Vec<u8>> + Send + Sync + 'static,
+) -> ProgramHandler {
+    let runtime = tokio::runtime::Handle::current();
+    Arc::new(move |from, question| {
+        let answer = runtime.spawn(handler(from, question));
+        answer.map(Result::unwrap_or_default).boxed()
+    })
 }
 
 /// As many as fit into an answer.
