@@ -13,7 +13,7 @@ PROGRAM := $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && exec $$C
 OPTIMISED := $(ENV) && CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo build -p holdfast -p chaos && \
   install -D -t $$CARGO_TARGET_DIR/optimised $$CARGO_TARGET_DIR/debug/{holdfast,chaos}
 
-.PHONY: help demo check test package upgrade clusterfs machines systemd failover linux quic rdma conformance garbage soak chaos bench logons lint deny semver release-check
+.PHONY: help demo check test package upgrade clusterfs storage machines systemd failover linux quic rdma conformance garbage soak chaos bench logons lint deny semver release-check
 .DEFAULT_GOAL := demo
 
 help: ## this list
@@ -41,6 +41,9 @@ upgrade: ## replace each released version (or FROM=COMMIT) by today's under clie
 clusterfs: ## three nodes on a GlusterFS mount each, the backend's tests on local file systems, then `make machines`
 	@chaos/scripts/setup.sh clusterfs && $(ENV) && chaos/scripts/clusterfs.sh $(ARGS)
 	@$(if $(ARGS),,$(MAKE) --no-print-directory machines)
+
+storage: ## real nodes on storage that stalls, fails and forgets: compare every acknowledged block; as root
+	@chaos/scripts/setup.sh tests && $(BUILD)/chaos storage $(ARGS)
 
 machines: ## three machines on CephFS, GlusterFS and NFS lose power, networks and servers; ARGS go to `chaos machines`; as root
 	@chaos/scripts/setup.sh machines && $(ENV) && chaos/scripts/machines/all.sh $(ARGS)

@@ -37,6 +37,11 @@ each_check() {
   for name in samba failover garbage conformance; do check "quic $name" chaos/scripts/transports/quic.sh "$state/bin" "$name"; done
   check rdma chaos/scripts/transports/rdma.sh "$holdfast"
   check soak "$chaos" soak --plot "$state/soak.svg"
+  for name in fuse fuse-direct xfs ext4; do check "storage on $name" "$chaos" storage --on "$name"; done
+  # Only a fence protects against a node that is cut off, or that dies on an unknown FUSE file system.
+  check "storage without a fence" "$chaos" storage --no-fence --on fuse-direct,xfs,ext4 --answer late \
+    --leave kill,restart,sigterm,panic,drain,failing-share,move,app-instance,close
+  check "storage with one writer" "$chaos" storage --alone --answer lost-cache --leave power-loss
   check "real seeds 1 to 400" "$chaos" workload --kill --seeds 400
   check "store seeds 1 to 2000" "$chaos" simulate --program store --seeds 2000
   for from in $(seq 1 2000 10000); do

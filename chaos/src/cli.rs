@@ -53,6 +53,8 @@ pub enum Command {
     Clusterfs(ClusterfsArgs),
     /// Runs three machines on real shared storage, and takes their power, networks and servers away
     Machines(crate::machines::MachinesArgs),
+    /// Runs real nodes on storage that stalls, fails and forgets, and checks every acknowledged block
+    Storage(crate::storage::StorageArgs),
     /// Runs whole clusters on simulated machines, each decided by one seed
     Simulate(SimulateArgs),
     /// Holds a short conversation with any server that grants persistent handles

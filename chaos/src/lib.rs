@@ -28,5 +28,6 @@ pub mod machines;
 pub mod probe;
 pub mod replay;
 pub mod soak;
+pub mod storage;
 pub mod storm;
 pub mod upgrade;

@@ -73,6 +73,7 @@ async fn run(command: Command) -> anyhow::Result<bool> {
         Command::EtcdLoad => chaos::bench::etcd::load::run().await.map(|()| true),
         Command::Clusterfs(args) => run_clusterfs(args).await,
         Command::Machines(args) => run_machines(args).await,
+        Command::Storage(args) => chaos::storage::storage(&args).await,
         Command::Storm(args) => run_storm(args).await,
         Command::Workload(args) => run_workload(args).await,
         Command::Upgrade(args) => run_upgrade(args).await,

@@ -48,6 +48,7 @@ mod silence;
 mod simulation;
 mod skip;
 mod stalled_disk;
+mod storage;
 mod time_machine;
 mod volume_ids;
 mod volumes;

@@ -5,3 +5,4 @@ pub mod classes;
 pub mod intruder;
 pub mod linear;
 pub mod rights;
+pub mod versions;

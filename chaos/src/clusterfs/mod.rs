@@ -25,6 +25,7 @@ use crate::cluster::{Cluster, ClusterOptions};
 use crate::failover::{RunPlan, Variant, run::run as fail_over};
 
 pub use namespaces::enter;
+pub(crate) use namespaces::run as run_program;
 pub use storage::Kind;
 use storage::Mounted;
 

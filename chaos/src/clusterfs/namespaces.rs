@@ -66,7 +66,7 @@ pub(super) fn is_root() -> bool {
 }
 
 /// Runs a program to its end; the error has what it said.
-pub(super) async fn run(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
+pub(crate) async fn run(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
     let output = Command::new(program)
         .args(arguments)
         .stdin(Stdio::null())

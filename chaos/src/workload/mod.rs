@@ -18,6 +18,8 @@ pub mod real;
 mod wire;
 mod write_caches;
 
+pub(crate) use operations::copy as copy_chunks;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -185,7 +185,8 @@ pub(super) async fn on_handle(
     fsctl(code, input).await.map(drop)
 }
 
-async fn copy(
+/// Sends a server-side copy.
+pub(crate) async fn copy(
     tree: &Tree,
     from: FileId,
     to: FileId,

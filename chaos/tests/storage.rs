@@ -1,0 +1,39 @@
+//! A sample of `make storage`: real nodes on storage that fails or stalls.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::process::Command;
+
+fn judge(rows: &str) {
+    if !crate::can_mount(&format!("{} && {}", crate::FUSE, crate::LOOP)) {
+        return;
+    }
+    let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
+    let output = command
+        .arg("storage")
+        .args(rows.split(' '))
+        .output()
+        .unwrap();
+    let said = [output.stdout, output.stderr].concat();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&said)
+    );
+}
+
+#[test]
+fn a_failed_write_back_loses_no_acknowledged_write() {
+    judge("--on xfs --answer write-back --leave power-loss --write blocking,unaligned --depth 32");
+}
+
+#[test]
+fn a_flush_covers_other_handles_and_nodes() {
+    judge(
+        "--on fuse --answer lost-cache --leave power-loss --write flush-other-handle,flush-other-node --depth 1",
+    );
+}
+
+#[test]
+fn a_held_write_does_not_overwrite_newer_data_after_a_stop() {
+    judge("--on fuse --answer late --leave sigterm --write blocking --depth 1");
+}
