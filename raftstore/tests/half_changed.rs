@@ -1,5 +1,4 @@
-//! A leader that is lost while it changes the voters: the next leader makes the second half of the
-//! change.
+//! A leader that is lost while it changes the voters: the other nodes continue, and agree on them.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::time::Duration;
@@ -10,31 +9,30 @@ use tokio::time::Instant;
 
 /// Simulated time for an election and a change of the voters.
 const SOON: Duration = Duration::from_secs(20);
-/// Turns of the runtime between the arrival of the first half at another node and the loss of the
-/// leader.
+/// Turns of the runtime between the arrival of the change at another node and the loss of the leader.
 const TURNS: std::ops::Range<usize> = 0..20;
 /// Turns of the runtime in which everything that can be done without time passing is done.
 const STEPS_A_MILLISECOND: u64 = 1000;
 
-fn half_changed(stores: &[RaftStore]) -> bool {
-    stores.iter().any(|store| store.status().half_changed)
+fn shows_voter(store: &RaftStore) -> bool {
+    store.status().members.get(&4).is_some_and(|it| it.voter)
 }
 
 /// Node 4 becomes a voter beside 1, 2 and 3; node 1, which leads, is cut off meanwhile. Returns
-/// whether that left the change half made.
+/// whether the change was unfinished then.
 async fn lost_after(turns: usize) -> bool {
     let mut machines = Machines::new(3, turns as u64).await;
     machines.join(4).await;
     let leader = machines.store(1).clone();
     let asked = tokio::spawn(async move { leader.promote(4).await });
     let others = [2, 3, 4].map(|node| machines.store(node).clone());
-    // Step by step, because the second half follows at once: the clock is the test's, and stands
+    // Step by step, because the commit follows at once: the clock is the test's, and stands
     // still while any task has something to do.
     for step in 1.. {
-        if half_changed(&others) {
+        if others.iter().any(shows_voter) {
             break;
         }
-        assert!(!asked.is_finished(), "made before anybody saw its half");
+        assert!(!asked.is_finished(), "unseen: {:?}", asked.await);
         if step % STEPS_A_MILLISECOND == 0 {
             tokio::time::advance(Duration::from_millis(1)).await;
         }
@@ -47,35 +45,43 @@ async fn lost_after(turns: usize) -> bool {
         machines.faults.cut(1, other);
         machines.faults.cut(other, 1);
     }
-    let was_half_changed = half_changed(&others);
+    let was_unfinished = !asked.is_finished();
+    let set = async |store: &RaftStore| {
+        let proposed = store.propose(b"a=x".to_vec(), Class::Persistent, SOON);
+        proposed.await.unwrap();
+    };
+    set(&others[0]).await;
+    // The next leader may lack the entry, and every change can be repeated.
+    others[0].promote(4).await.unwrap();
     let begun = Instant::now();
-    others[0]
-        .propose(b"a=x".to_vec(), Class::Persistent, SOON)
-        .await
-        .unwrap();
-    while half_changed(&others) {
+    while !(others.iter()).all(|it| shows_voter(it) && !it.status().half_changed) {
         assert!(
             begun.elapsed() < SOON,
-            "lost after {turns} turns: half made for good"
+            "lost after {turns} turns: no agreement"
         );
-        others[0]
-            .propose(b"a=x".to_vec(), Class::Persistent, SOON)
-            .await
-            .unwrap();
+        set(&others[0]).await;
+        tokio::time::advance(Duration::from_millis(1)).await;
     }
     asked.abort();
     for (store, _) in machines.nodes.values() {
         store.shutdown().await;
     }
-    was_half_changed
+    was_unfinished
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_change_of_the_voters_is_made_whole_by_the_next_leader() {
-    let mut left_half_made = 0;
+#[test]
+fn a_change_of_the_voters_is_made_whole_by_the_next_leader() {
+    // By default a turn polls 61 tasks, which is enough for the whole change.
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .start_paused(true)
+        .event_interval(4)
+        .build()
+        .unwrap();
+    let mut interrupted = 0;
     for turns in TURNS {
-        left_half_made += usize::from(lost_after(turns).await);
+        interrupted += usize::from(runtime.block_on(lost_after(turns)));
     }
-    assert!(left_half_made > 0, "no leader was lost between the halves");
-    println!("{left_half_made} of {} were left half made", TURNS.len());
+    assert!(interrupted > 0, "no leader was lost during the change");
+    println!("{interrupted} of {} were interrupted", TURNS.len());
 }
