@@ -46,11 +46,7 @@ fn series(program: Program, bug: Option<Bug>) -> Totals {
         seeds: if bug.is_some() { 200 } else { 100 },
         nodes: vec![3, 5],
         until_broken: bug.is_some(),
-        // The first seed usually shows a planted bug.
-        jobs: match bug {
-            Some(_) => 1,
-            None => thread::available_parallelism().map_or(1, Into::into),
-        },
+        jobs: thread::available_parallelism().map_or(1, Into::into),
         program: PathBuf::from(env!("CARGO_BIN_EXE_chaos")),
     };
     let totals = run_series(&series, |line| println!("{line}"));
