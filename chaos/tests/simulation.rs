@@ -23,17 +23,17 @@ fn run(nodes: u64, seed: u64) -> Run {
 /// Where the search for a planted bug begins: at a seed that has shown it.
 fn first_seed(bug: Bug) -> u64 {
     match bug {
-        Bug::Address | Bug::Rewrite | Bug::Refusal => 1,
-        Bug::SharedLock | Bug::PosixUnlock => 3,
+        Bug::Refusal | Bug::Rewrite => 1,
+        Bug::Address | Bug::PosixUnlock | Bug::SharedLock => 3,
         Bug::ShareMode | Bug::Timeout => 4,
-        Bug::Rename => 5,
         Bug::Reclaim => 7,
+        Bug::Rename => 8,
         Bug::Break | Bug::DeleteOnClose => 10,
-        Bug::Consent => 15,
-        Bug::ReplayWaits => 33,
+        Bug::Consent => 25,
         Bug::LockReplay => 36,
-        Bug::Cache => 42,
-        Bug::Barrier => 70,
+        Bug::Cache => 46,
+        Bug::ReplayWaits => 72,
+        Bug::Barrier => 79,
     }
 }
 
@@ -46,7 +46,11 @@ fn series(program: Program, bug: Option<Bug>) -> Totals {
         seeds: if bug.is_some() { 200 } else { 100 },
         nodes: vec![3, 5],
         until_broken: bug.is_some(),
-        jobs: thread::available_parallelism().map_or(1, Into::into),
+        // The first seed usually shows a planted bug.
+        jobs: match bug {
+            Some(_) => 1,
+            None => thread::available_parallelism().map_or(1, Into::into),
+        },
         program: PathBuf::from(env!("CARGO_BIN_EXE_chaos")),
     };
     let totals = run_series(&series, |line| println!("{line}"));
