@@ -38,9 +38,11 @@ pub(crate) async fn propose_until_taken(server: &Arc<Server>, command: Command) 
 }
 
 async fn perform_deletes(server: &Arc<Server>, outcome: Outcome) {
-    let Outcome::Disconnected { deletes, .. } = outcome else {
+    let Outcome::Disconnected { mut deletes, .. } = outcome else {
         return;
     };
+    // Streams come first: the removal of a file waits for the removal of its streams.
+    deletes.sort_by_key(|delete| delete.file == delete.file.unnamed());
     for delete in deletes {
         deletion::perform(server, &delete).await;
     }

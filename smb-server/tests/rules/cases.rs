@@ -273,6 +273,27 @@ async fn a_stream_and_the_name_that_opened_it_are_deleted_at_one_close() {
     assert_eq!(bob.create(&by_other_name).await, missing);
 }
 
+#[tokio::test]
+async fn a_logoff_deletes_a_link_and_a_stream_of_another_link_in_either_order() {
+    for names in [["f", "g:s"], ["g:s", "f"]] {
+        let (scene, mut attempt) = start(FileOp::Link).await;
+        attempt.run().await.unwrap();
+        let mut bob = scene.client("bob").await;
+        for name in names {
+            let request = CreateRequest {
+                create_options: CreateOptions::DELETE_ON_CLOSE,
+                ..entry("d", name, AccessMask::DELETE)
+            };
+            bob.open(&request).await;
+        }
+        // MS-SMB2 2.2.7
+        bob.ask(smb_proto::Command::Logoff, vec![4, 0, 0, 0]).await;
+        let pending = (scene.rig.store).with_state(|state| state.pending_deletes().count());
+        assert_eq!(pending, 0, "{names:?}");
+        assert!(!scene.path("d\\f").exists(), "{names:?}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_open_by_another_link_cannot_refuse_a_stream_that_is_already_made() {
     let (scene, mut attempt) = start(FileOp::Link).await;
