@@ -66,6 +66,10 @@ impl Recorder<'_> {
 
     /// Writes the first success of each operation into the trace.
     pub(super) fn note_first(self, op: FileOp) {
+        if op == FileOp::OffloadWrite {
+            // The client got its token from this operation.
+            self.note_first(FileOp::OffloadRead);
+        }
         if self.workload.books.lock().operations.insert(op) {
             self.site.note(format!("first operation {op:?}"), false);
         }
