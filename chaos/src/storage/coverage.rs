@@ -1,7 +1,8 @@
-//! The rows that judge each write path of the backend, and each way in which a node ends. The
-//! matches have no `_` arm, so an addition to the product does not compile without its rows.
+//! The rows that judge each write path of the backend, and each way in which a handle leaves a
+//! node. The matches are exhaustive, so an addition to the product does not compile without its rows.
 
 use persistence::Evidence;
+use persistence_model::{Barrier, Releases};
 use smb_backend::WritePath;
 
 use super::{Departure, Operation};
@@ -40,6 +41,27 @@ impl Departure {
             Evidence::Restarted => &[Self::Restart, Self::PowerLoss],
             Evidence::Fenced | Evidence::LeaseExpired => &[Self::LostLease, Self::Firewall],
             Evidence::Confirmed => &[Self::ConfirmDead],
+        }
+    }
+
+    /// The rows in which a live node gives up a handle. Every command has a [`Releases`].
+    #[must_use]
+    pub const fn releasing(releases: Releases<'_>) -> &'static [Self] {
+        match releases {
+            Releases::Nothing => &[],
+            Releases::Opens(_) => &[Self::ClientClose],
+            Releases::Session(_) => &[Self::Drain, Self::FailingShare],
+        }
+    }
+
+    /// The rows in which a handle is taken from a live node. Every command has a [`Barrier`].
+    #[must_use]
+    pub const fn behind(barrier: Barrier) -> &'static [Self] {
+        match barrier {
+            Barrier::Holders => &[Self::Move],
+            Barrier::HoldersAndIo => &[Self::AppInstance],
+            Barrier::HoldersAndLastIo => &[Self::Close],
+            Barrier::AllNodes => &[Self::DisableUser],
         }
     }
 }

@@ -10,6 +10,7 @@ use super::handle::{Client, Handle, persevere};
 use super::matrix::Departure;
 use super::mounts::Mounts;
 use super::nodes::{NODES, operate};
+use crate::client::Try;
 use crate::cluster::{Cluster, USER};
 use crate::clusterfs::run_program;
 
@@ -45,7 +46,13 @@ impl Departure {
     ) -> anyhow::Result<()> {
         let id = cluster.nodes[roles.old].id;
         match self {
-            Self::PowerLoss | Self::Move | Self::AppInstance | Self::Close => Ok(()),
+            Self::PowerLoss | Self::Move | Self::AppInstance | Self::Close | Self::ClientClose => {
+                Ok(())
+            }
+            Self::DisableUser => {
+                operate(cluster, roles.new, &format!("user disable {USER}")).await?;
+                operate(cluster, roles.new, &format!("user enable {USER}")).await
+            }
             Self::Kill | Self::Restart => cluster.kill(roles.old),
             Self::Sigterm => cluster.signal(roles.old, Signal::TERM),
             Self::Panic => cluster.signal(roles.old, Signal::ABORT),
@@ -95,7 +102,12 @@ impl Departure {
             Self::PowerLoss | Self::Move => {}
             // A witness notification has this effect.
             Self::Drain => connection.sever(),
-            Self::AppInstance | Self::Close => client.become_another(),
+            Self::AppInstance | Self::Close | Self::DisableUser => client.become_another(),
+            Self::ClientClose => {
+                let Handle { tree, id } = old.clone();
+                tokio::spawn(async move { tree.close(id, Try::default()).await });
+                client.become_another();
+            }
             Self::Kill
             | Self::Sigterm
             | Self::Panic

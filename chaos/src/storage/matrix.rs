@@ -149,6 +149,10 @@ pub enum Departure {
     AppInstance,
     /// `holdfast handle close`, and another client opens the file
     Close,
+    /// `holdfast user disable` and `user enable`, and another client opens the file
+    DisableUser,
+    /// The client sends CLOSE behind its changes, and another client opens the file
+    ClientClose,
 }
 
 /// Which calls a fault strikes.
