@@ -35,7 +35,7 @@ async fn frozen_data_directories_cost_no_connection_and_run_no_fence() {
     let dir = tempfile::tempdir().unwrap();
     let name = "stalled_disk::frozen_data_directories_cost_no_connection_and_run_no_fence";
     let output = tokio::process::Command::new("unshare")
-        .args(["--mount", "--propagation", "private", "--"])
+        .args(["--pid", "--kill-child", "--mount-proc", "--"])
         .arg(std::env::current_exe().unwrap())
         .args(["--exact", name, "--nocapture"])
         .env(INSIDE, dir.path())
