@@ -22,6 +22,7 @@ mod hung_share;
 mod hung_writes;
 mod import_samba;
 mod in_use;
+mod inner_mounts;
 mod lease_at_two_nodes;
 mod linux;
 mod logons;

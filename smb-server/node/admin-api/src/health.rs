@@ -80,7 +80,7 @@ codes! {
     NodeNotStarted "node_not_started" Warning "A node has joined, but has never run.";
     NodeSlow "node_slow" Warning "A node is more than 10,000 log entries behind, or does not release a delegation.";
     NodeNameTaken "node_name_taken" Warning "A node's configured name belongs to another node.";
-    ShareDegraded "share_degraded" Warning "A share's file system is full or read-only.";
+    ShareDegraded "share_degraded" Warning "A share's file system is full or read-only, or a part of it hangs or is not served.";
     ShareNearlyFull "share_nearly_full" Warning "Less than 5 % of a share's file system is free.";
     SlowFailover "slow_failover" Warning "The CephFS layout of an open file would delay its failover by 5 s or more.";
     SnapshotsFailing "snapshots_failing" Warning "A snapshot schedule fails.";
@@ -236,6 +236,23 @@ pub struct MachineFacts {
     /// Up to 20 shares that it does not serve because a file system has two volume ids.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volume_id_conflicts: Vec<String>,
+    /// Up to 5 mounts inside shares to which it has denied access in the last ten minutes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused_mounts: Vec<RefusedMount>,
+    /// Up to 20 shares in which a request has been waiting for the storage for 30 s.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stalled_shares: Vec<String>,
+}
+
+/// A mount inside a share that a node does not serve.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RefusedMount {
+    /// The name of the share.
+    pub share: String,
+    /// The directory on which it is mounted.
+    pub mount_point: String,
+    /// Why it is not served.
+    pub reason: String,
 }
 
 /// A file on CephFS that is open for writing, and that the MDS would take long to recover.

@@ -17,8 +17,11 @@ use crate::{
     config::{Config, FenceConfig},
     fence,
     process::service_manager,
-    storage::admission::volume_id,
+    storage::{admission::volume_id, refused_mounts},
 };
+
+/// Paths can be long, and a reply between nodes is limited.
+const REFUSED_MOUNTS_MAX: usize = 5;
 
 pub(crate) fn facts(
     store: &Store,
@@ -69,14 +72,26 @@ pub(crate) fn facts(
         settings: settings(config),
         fullest_shares: shares,
         slow_files,
-        volume_id_conflicts: volume_id_conflicts(store),
+        volume_id_conflicts: share_names(store, volume_id::refused_shares()),
+        refused_mounts: refused_mounts::recent(REFUSED_MOUNTS_MAX),
+        stalled_shares: server.map_or_else(Vec::new, |server| {
+            share_names(
+                store,
+                server
+                    .config
+                    .share_ios
+                    .with_call_older_than(super::STALLED_AFTER),
+            )
+        }),
     }
 }
 
-fn volume_id_conflicts(store: &Store) -> Vec<String> {
-    let refused = volume_id::refused_shares();
+fn share_names(
+    store: &Store,
+    ids: impl IntoIterator<Item = persistence_model::ShareId>,
+) -> Vec<String> {
     store.with_state(|state| {
-        let shares = refused.iter().filter_map(|share| state.share(*share));
+        let shares = ids.into_iter().filter_map(|share| state.share(share));
         shares.take(FULLEST_MAX).map(|it| it.name.clone()).collect()
     })
 }

@@ -29,6 +29,8 @@ const SHARE_FULL_PERCENT: u64 = 95;
 const DESCRIPTORS_HIGH_PERCENT: u64 = 80;
 /// A user notices a wait of this length.
 const WAIT_LONG_S: u64 = 10;
+/// Half the time after which Windows gives up a request.
+const STALLED_AFTER: std::time::Duration = std::time::Duration::from_secs(30);
 
 /// Everything that health is judged by, as one node sees it.
 pub(crate) struct Facts<'a> {

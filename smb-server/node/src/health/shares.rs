@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 
 use admin_api::{
-    health::{Code, Finding, ShareSpace, SlowFile},
+    health::{Code, Finding, RefusedMount, ShareSpace, SlowFile},
     nodes::NodeCondition,
     printable::shell_word,
     size::bytes,
 };
 use persistence_model::{
-    Node, SNAPSHOTS_MAX, Share, ShareId, ShareSnapshots, ShareTrouble, VolumeRefusal,
+    Node, NodeId, SNAPSHOTS_MAX, Share, ShareId, ShareSnapshots, ShareTrouble, VolumeRefusal,
 };
 use smb_server::access::share_acl::ShareAcl;
 
-use super::{Facts, SHARE_FULL_PERCENT, WAIT_LONG_S};
+use super::{Facts, SHARE_FULL_PERCENT, STALLED_AFTER, WAIT_LONG_S};
 
 /// Shares whose size a node reports.
 pub(super) const FULLEST_MAX: usize = 20;
@@ -40,6 +40,18 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     found.extend(facts.nodes.iter().flat_map(waits));
     for (node, machine) in facts.machines() {
         found.extend(machine.slow_files.iter().map(|file| slow(file).at(node)));
+        found.extend(
+            machine
+                .refused_mounts
+                .iter()
+                .map(|mount| refused(facts, node, mount)),
+        );
+        found.extend(
+            machine
+                .stalled_shares
+                .iter()
+                .filter_map(|share| stalled(facts, node, share)),
+        );
     }
     found
 }
@@ -120,6 +132,39 @@ fn remedy(refusal: &VolumeRefusal, share: &str) -> String {
             "mount the shared file system on that node; if its directory is the right one, stop the nodes that have another and run {adopt} there"
         ),
     }
+}
+
+fn refused(facts: &Facts<'_>, node: u64, mount: &RefusedMount) -> Finding {
+    let RefusedMount {
+        share,
+        mount_point,
+        reason,
+    } = mount;
+    let message = format!(
+        "the mount {mount_point} in share {share} is not served at {}: {reason}",
+        facts.name(node)
+    );
+    let hint = "fix or unmount it; this finding clears ten minutes after the last denied request";
+    Finding::new(Code::ShareDegraded, message, hint)
+        .at(node)
+        .of(share)
+}
+
+/// The share monitor checks a share's root, so it misses a single file or an inner mount that hangs.
+fn stalled(facts: &Facts<'_>, node: u64, share: &str) -> Option<Finding> {
+    let id = facts.records.share_by_name(share)?.id;
+    let trouble = facts.records.node(NodeId(node))?.troubles.get(&id);
+    let message = format!(
+        "requests in share {share} have waited over {} s for the storage at {}",
+        STALLED_AFTER.as_secs(),
+        facts.name(node)
+    );
+    let hint = "check the health of the storage, and the mounts inside the share";
+    (trouble.is_none_or(|trouble| trouble.is_served())).then(|| {
+        Finding::new(Code::ShareDegraded, message, hint)
+            .at(node)
+            .of(share)
+    })
 }
 
 fn incoherent(facts: &Facts<'_>) -> Vec<Finding> {

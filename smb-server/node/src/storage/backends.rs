@@ -14,7 +14,7 @@ use smb_server::{
     snapshots::{SnapshotMaker, SnapshotOrder},
 };
 
-use super::name_peers;
+use super::{name_peers, refused_mounts};
 use crate::{config::Programs, fence::sessions::StorageSessions, storage::admission::Admission};
 
 /// Longer than a write takes on a file system that does not hang.
@@ -79,16 +79,10 @@ impl Storage {
     fn guard_inner_mounts(&self, share: &Share, backend: &PosixBackend) {
         let (sessions, id, name) = (Arc::clone(&self.sessions), share.id, share.name.clone());
         let is_shared = backend.capabilities().shared;
-        // Each request for a refused mount comes here.
-        let logged = parking_lot::Mutex::new(std::collections::BTreeSet::new());
         backend.admit_mounts_with(self.store.node().0, move |mount| {
-            sessions.admit(id, is_shared, mount).map_err(|refusal| {
-                let point = mount.mount_point();
-                if logged.lock().insert(point.to_owned()) {
-                    tracing::error!(share = name, mount_point = %point.display(), "a mount inside a share is not served: {refusal}");
-                }
-                refusal.for_client(mount)
-            })
+            let admitted = sessions.admit(id, is_shared, mount);
+            refused_mounts::record(&name, mount.mount_point(), admitted.as_ref().err());
+            admitted.map_err(|refusal| refusal.for_client(mount))
         });
     }
 

@@ -7,6 +7,7 @@ pub mod coherence;
 pub mod directories;
 pub(crate) mod layout;
 pub(crate) mod name_peers;
+pub(crate) mod refused_mounts;
 pub(crate) mod restripe;
 pub mod share_monitor;
 
