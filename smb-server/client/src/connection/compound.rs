@@ -8,7 +8,7 @@ use smb_proto::{Command, Header};
 use tokio::sync::oneshot;
 
 use super::{CREDITS_WANTED, Connection, Pending, Reply, Sealing};
-use crate::client::error::ClientError;
+use crate::error::ClientError;
 
 impl Sealing {
     /// Encrypts a frame that has room for its prefix and the transform header.
@@ -47,7 +47,7 @@ impl Connection {
 
     /// Sends requests as one message, with this connection's session and message ids. Gives
     /// the id of each, and the receiver of its final answer.
-    pub(crate) async fn send_compound(
+    pub async fn send_compound(
         &self,
         elements: Vec<(Header, Vec<u8>)>,
     ) -> Result<Vec<(u64, oneshot::Receiver<Reply>)>, ClientError> {

@@ -14,7 +14,7 @@ use super::{ClientError, Connection};
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
 /// The negotiate context for some algorithms, with chaining.
-pub(in crate::client) fn offer(algorithms: &[u16]) -> Option<NegotiateContext> {
+pub(crate) fn offer(algorithms: &[u16]) -> Option<NegotiateContext> {
     (!algorithms.is_empty()).then(|| NegotiateContext::Compression {
         flags: 1,
         algorithms: algorithms.to_vec(),
@@ -22,7 +22,7 @@ pub(in crate::client) fn offer(algorithms: &[u16]) -> Option<NegotiateContext> {
 }
 
 impl Connection {
-    pub(in crate::client) fn agree_on_compression(&self, response: &NegotiateResponse) {
+    pub(crate) fn agree_on_compression(&self, response: &NegotiateResponse) {
         for context in &response.contexts {
             if let NegotiateContext::Compression { flags, algorithms } = context
                 && let Some(agreement) = Agreement::of(*flags, algorithms)

@@ -11,12 +11,12 @@ const SIGNED: u8 = 0x08;
 
 impl Connection {
     /// The encryption keys, which all channels of a session share.
-    pub(in crate::client) fn sealing(&self) -> Option<std::sync::Arc<super::Sealing>> {
+    pub(crate) fn sealing(&self) -> Option<std::sync::Arc<super::Sealing>> {
         self.inner.security.get()?.sealing.clone()
     }
 
     /// Signs a whole request for another connection with the session key of this one.
-    pub(in crate::client) fn sign_binding(&self, frame: &mut [u8]) {
+    pub(crate) fn sign_binding(&self, frame: &mut [u8]) {
         if let Some(security) = self.inner.security.get() {
             let message = &mut frame[PREFIX_SIZE..];
             message[FLAGS_AT] |= SIGNED;
