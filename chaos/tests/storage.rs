@@ -37,3 +37,8 @@ fn a_flush_covers_other_handles_and_nodes() {
 fn a_held_write_does_not_overwrite_newer_data_after_a_stop() {
     judge("--on fuse --answer late --leave sigterm --write blocking --depth 1");
 }
+
+#[test]
+fn a_node_with_a_held_write_can_be_drained() {
+    judge("--on fuse --answer late --leave drain --write blocking --depth 1 --hold 2");
+}

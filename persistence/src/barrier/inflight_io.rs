@@ -24,6 +24,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use persistence_model::{Barrier, Command, FileKey, OpenId};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 /// Parts that do not wait for each other.
 const SHARDS: usize = 16;
@@ -50,6 +51,8 @@ pub struct InflightIo {
 #[derive(Debug)]
 struct End {
     entry: u64,
+    /// Counted from the entry, because another node asks again every second.
+    deadline: Instant,
     /// By shard: tickets from here on were judged with the entry applied.
     before: [u64; SHARDS],
 }
@@ -137,6 +140,7 @@ impl InflightIo {
             let before = std::array::from_fn(|at| self.shards[at].lock().tickets);
             self.ends.lock().push(End {
                 entry: index,
+                deadline: Instant::now() + LAST_IO_MAX,
                 before,
             });
             self.ending.fetch_add(1, Ordering::SeqCst);
@@ -213,9 +217,9 @@ impl InflightIo {
     /// anything is answered at once, even if it took an open from an access: the client that is
     /// given that file next waits (`settled_up_to`).
     pub async fn drained(&self, index: u64) {
-        if self.ends(index) {
-            let last = self.until(|| !self.ends(index));
-            if tokio::time::timeout(LAST_IO_MAX, last).await.is_err() {
+        if let Some(deadline) = self.ends(index) {
+            let last = self.until(|| self.ends(index).is_none());
+            if tokio::time::timeout_at(deadline, last).await.is_err() {
                 tracing::warn!(
                     "access was revoked while a file system hangs: a client's pending write may \
                      still complete; check the share's storage"
@@ -227,17 +231,17 @@ impl InflightIo {
 
     /// Tells whether the answer to the entry `index` has to wait.
     pub(crate) fn hold_up(&self, index: u64) -> bool {
-        self.takes(index) || self.ends(index)
+        self.takes(index) || self.ends(index).is_some()
     }
 
     fn takes(&self, index: u64) -> bool {
         self.holds(|hold| hold.takes && hold.entries.contains(&index))
     }
 
-    /// Whether something still goes on that was announced before this entry ended rights.
-    fn ends(&self, index: u64) -> bool {
+    /// Until when an entry that ended rights waits for earlier I/O. None: that I/O has returned.
+    fn ends(&self, index: u64) -> Option<Instant> {
         if self.ending.load(Ordering::SeqCst) == 0 {
-            return false;
+            return None;
         }
         let mut ends = self.ends.lock();
         ends.retain(|end| {
@@ -248,7 +252,7 @@ impl InflightIo {
             self.shards.iter().zip(&end.before).any(goes_on)
         });
         self.ending.store(ends.len(), Ordering::SeqCst);
-        ends.iter().any(|end| end.entry == index)
+        Some(ends.iter().find(|end| end.entry == index)?.deadline)
     }
 
     /// The last entry up to `index` before which nothing was taken from an access that still goes
@@ -505,6 +509,8 @@ mod tests {
         assert!(wait.now_or_never().is_some(), "what began later was judged");
         inflight.applied(9, &disable, [], |_| true);
         let begun = tokio::time::Instant::now();
+        let first_try = tokio::time::timeout(Duration::from_secs(1), inflight.drained(9));
+        first_try.await.unwrap_err();
         inflight.drained(9).await;
         assert_eq!(begun.elapsed().as_secs(), LAST_IO_MAX.as_secs());
         drop(late);
