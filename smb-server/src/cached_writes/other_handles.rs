@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use persistence_model::{FileKey, NodeId, Open as Record, OpenId, State};
+use persistence_model::{FileKey, Incarnation, NodeId, Open as Record, OpenId, State};
 use smb_types::{AccessMask, CreateOptions, NtStatus};
 use tokio::{sync::oneshot, time::sleep};
 
@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Syncs the cached writes of all handles of an open's file, except those of the open itself.
 ///
 /// # Errors
-/// The status of a failed sync; FILE_NOT_AVAILABLE if a live node does not answer.
+/// The status of a failed sync; FILE_NOT_AVAILABLE if a node does not answer, or fails first.
 pub(crate) async fn sync_other_handles(server: &Arc<Server>, own: &Open) -> Result<(), NtStatus> {
     let nodes: BTreeSet<NodeId> = server.store.with_state(|state| {
         let others = writers(state, own.file).filter(|(_, open)| *open != own.open_id);
@@ -88,10 +88,21 @@ async fn sync_all(opens: &[Arc<Open>]) -> Result<(), NtStatus> {
     (results.into_iter()).try_for_each(|result| result.unwrap_or(Err(NtStatus::INTERNAL_ERROR)))
 }
 
-/// Returns when a node has synced its handles, or no longer has any.
+/// Succeeds only on the node's answer. That its handles have left the records proves nothing: the
+/// node may not know it yet, or may have lost its cache.
 async fn sync_at(server: &Server, node: NodeId, file: FileKey) -> Result<(), NtStatus> {
     let Some(peers) = server.reporter.peers.get() else {
         return Ok(());
+    };
+    let asked = server
+        .store
+        .with_state(|state| live_incarnation(state, node));
+    let is_same = || {
+        asked.is_some()
+            && asked
+                == server
+                    .store
+                    .with_state(|state| live_incarnation(state, node))
     };
     let answer = async {
         loop {
@@ -103,16 +114,20 @@ async fn sync_at(server: &Server, node: NodeId, file: FileKey) -> Result<(), NtS
             }
         }
     };
-    let has_writers = |state: &State| writers(state, file).any(|(at, _)| at == node);
-    let closed = async {
-        while server.store.with_state(has_writers) {
+    let ended = async {
+        while is_same() {
             sleep(PAUSE).await;
         }
     };
     tokio::select! {
         biased;
-        result = answer => result,
-        () = closed => Ok(()),
-        () = sleep(ANSWER_MAX) => Err(NtStatus::FILE_NOT_AVAILABLE),
+        result = answer => if is_same() { return result },
+        () = ended => {}
+        () = sleep(ANSWER_MAX) => {}
     }
+    Err(NtStatus::FILE_NOT_AVAILABLE)
+}
+
+fn live_incarnation(state: &State, node: NodeId) -> Option<Incarnation> {
+    Some(state.node(node).filter(|it| it.is_live())?.incarnation)
 }
