@@ -19,8 +19,8 @@ OPTIMISED := $(ENV) && CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo build -p holdfast -p 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "make %-14s %s\n", $$1, $$2}' Makefile
 
-demo: ## three nodes, one continuously available share, until Ctrl-C
-	@$(PROGRAM) demo $(ARGS)
+demo: ## three nodes; one is killed under a writing client, and the cluster stays up until Ctrl-C
+	@$(PROGRAM) demo --drill $(ARGS)
 
 check: ## format, clippy, and the tests that need no cluster; ARGS filters the tests by name
 	@chaos/scripts/setup.sh tests && $(ENV) && chaos/scripts/test.sh --quick $(ARGS)

@@ -33,6 +33,10 @@ pub struct ClientIdentity {
     pub client_guid: Guid,
     /// User name; empty for an anonymous logon.
     pub user: String,
+    /// The user's domain; empty for a local user.
+    pub domain: String,
+    /// The client's computer name.
+    pub machine: String,
     /// Password.
     pub password: String,
     /// Offer encryption, and use it for everything.
@@ -54,6 +58,8 @@ impl ClientIdentity {
         Self {
             client_guid: Guid(random()),
             user: user.to_owned(),
+            domain: String::new(),
+            machine: "CHAOS".to_owned(),
             password: password.to_owned(),
             encrypt: false,
             sign: true,
@@ -69,7 +75,7 @@ impl ClientIdentity {
         if self.user.is_empty() {
             return Credentials::Anonymous;
         }
-        Credentials::password(&self.user, "", &self.password)
+        Credentials::password(&self.user, &self.domain, &self.password)
     }
 }
 
@@ -132,8 +138,8 @@ impl Session {
     ) -> Result<Self, ClientError> {
         let mut preauth = PreauthHash::START;
         let negotiated = negotiate(connection, identity, &mut preauth).await?;
-        let mut initiator =
-            Initiator::new(InitiatorConfig::new(identity.credentials(), "CHAOS", ""));
+        let config = InitiatorConfig::new(identity.credentials(), &identity.machine, "");
+        let mut initiator = Initiator::new(config);
         let mut token = initiator.start()?;
         let mut session_id = bound.map_or(0, |session| session.session_id);
         let mut flags = SessionSetupFlags::default();

@@ -59,8 +59,11 @@ impl Watch {
     }
 
     fn security(&self, principal: &str) -> ClientSecurity {
-        let initiator =
-            NtlmInitiator::spnego(self.options.identity.credentials(), "CHAOS", principal);
+        let initiator = NtlmInitiator::spnego(
+            self.options.identity.credentials(),
+            &self.options.identity.machine,
+            principal,
+        );
         ClientSecurity {
             auth_type: initiator.auth_type(),
             level: AuthLevel::Integrity,
@@ -130,7 +133,7 @@ impl Watch {
             net_name: self.options.net_name.clone(),
             share_name: None,
             ip_address: own.smb.ip().to_string(),
-            client_name: "CHAOS".to_owned(),
+            client_name: self.options.identity.machine.clone(),
             ip_notification: false,
             keep_alive_s: 120,
         };

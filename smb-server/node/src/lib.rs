@@ -18,6 +18,7 @@ pub mod demo;
 pub mod discovery;
 pub mod doctor;
 pub mod domain;
+mod drill;
 pub mod exit;
 pub mod fence;
 mod health;

@@ -71,6 +71,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         }
         Command::Config(command) => command::config::run(command),
         Command::Doctor(args) => command::doctor::run(args),
+        Command::Drill(args) => block_on(command::drill::run(args)),
         Command::Status(args) => command::status::status(args),
         Command::Top(args) => command::top::run(args),
         Command::Sessions(args) => command::in_use::sessions(args),

@@ -151,6 +151,9 @@ pub struct NodeView {
     pub smb: Vec<SocketAddr>,
     /// The admin API.
     pub admin: SocketAddr,
+    /// The endpoint mapper, through which clients find the witness; left out before 0.5.0.
+    #[serde(default)]
+    pub mapper: Option<SocketAddr>,
     /// Opens attached to it.
     pub opens: usize,
     /// It votes.

@@ -149,6 +149,7 @@ fn node_views(state: &Records, own: &StoreStatus, quorum: &Quorum) -> Vec<NodeVi
             incarnation: node.incarnation.0,
             smb: node.addresses.smb.clone(),
             admin: node.addresses.admin,
+            mapper: Some(node.addresses.mapper),
             opens: state.open_count_of_node(node.id),
             voter: member.is_some_and(|member| member.voter),
             raft: member

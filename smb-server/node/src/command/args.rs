@@ -115,6 +115,9 @@ pub struct DemoArgs {
     /// with their own mounts
     #[arg(long, value_name = "PROGRAM", hide = true)]
     pub start_with: Option<PathBuf>,
+    /// Kill a node under a writing client, and show what survived. Killed nodes are started again
+    #[arg(long)]
+    pub drill: bool,
     /// Print only one line of JSON, when the cluster is ready
     #[arg(long)]
     pub json: bool,

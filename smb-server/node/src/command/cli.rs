@@ -25,7 +25,7 @@ const GROUPS: [(&str, &str); 7] = [
     ),
     (
         "Health and monitoring",
-        "status doctor top events audit trace support-bundle",
+        "status doctor drill top events audit trace support-bundle",
     ),
     (
         "Clients",
@@ -88,6 +88,8 @@ pub enum Command {
     Config(crate::command::config::ConfigCommand),
     /// Diagnose the nodes and suggest fixes. Exit code 78 if something does not work
     Doctor(LookArgs),
+    /// Test a failover under a writing client. Exit code 74 after a loss, 69 without a failover
+    Drill(crate::command::drill::DrillArgs),
     /// Show health, shares, floating IPs and nodes
     Status(StatusArgs),
     /// Show the load of nodes and shares, and waiting clients, until Ctrl-C

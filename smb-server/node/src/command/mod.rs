@@ -14,6 +14,7 @@ pub mod config;
 pub mod dns;
 pub mod doctor;
 pub mod domain;
+pub mod drill;
 pub mod events;
 pub mod group;
 pub mod import;

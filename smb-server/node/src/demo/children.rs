@@ -4,7 +4,7 @@
 use std::{
     fs::File,
     path::{Path, PathBuf},
-    process::Stdio,
+    process::{ExitStatus, Stdio},
     time::Duration,
 };
 
@@ -85,12 +85,22 @@ impl Children {
                     format!("node {} cannot be started: {e}", plan.number),
                 )
             })?;
+        self.all.retain(|earlier| earlier.number != plan.number);
         self.all.push(Running {
             number: plan.number,
             child,
             log: plan.log.clone(),
             is_over: false,
         });
+        Ok(())
+    }
+
+    /// Kills a node's process, and waits for its exit.
+    pub(crate) async fn kill(&mut self, number: u8) -> Result<(), Failure> {
+        let failed = |e| Failure::new(UNAVAILABLE, format!("cannot kill node {number}: {e}"));
+        for running in self.all.iter_mut().filter(|it| it.number == number) {
+            running.child.kill().await.map_err(failed)?;
+        }
         Ok(())
     }
 
@@ -125,12 +135,12 @@ impl Children {
     }
 
     /// Nodes that have ended since the last call, with how.
-    pub(crate) fn ended(&mut self) -> Vec<(u8, String)> {
+    pub(crate) fn ended(&mut self) -> Vec<(u8, ExitStatus)> {
         let mut ended = Vec::new();
         for running in self.all.iter_mut().filter(|running| !running.is_over) {
             if let Ok(Some(status)) = running.child.try_wait() {
                 running.is_over = true;
-                ended.push((running.number, status.to_string()));
+                ended.push((running.number, status));
             }
         }
         ended

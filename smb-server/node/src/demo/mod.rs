@@ -4,6 +4,7 @@
 //! other one, `serve` everywhere.
 
 mod children;
+mod drill;
 mod layout;
 mod show;
 
@@ -85,8 +86,16 @@ pub async fn run(args: &DemoArgs) -> Result<(), Failure> {
         progress.step("the directory already contains a cluster: its users and shares are kept");
     }
     let mut children = Children::new(dir, args.start_with.clone(), args.dir.is_none());
+    let mut report = None;
+    let starting = async {
+        start(&plans, &mut children, &mut progress).await?;
+        if args.drill {
+            report = drill::run(args, &plans, &mut children, &mut progress).await?;
+        }
+        Ok::<(), Failure>(())
+    };
     let result = tokio::select! {
-        started = start(&plans, &mut children, &mut progress) => started,
+        started = starting => started,
         () = stop.wait() => Err(Failure::new(0, "stopped before the cluster was ready")),
     };
     if let Err(failure) = result {
@@ -97,13 +106,14 @@ pub async fn run(args: &DemoArgs) -> Result<(), Failure> {
             Err(failure)
         };
     }
-    let ready = Ready::of_nodes(&plans, &children, is_new && !has_own_users).await?;
+    let mut ready = Ready::of_nodes(&plans, &children, is_new && !has_own_users).await?;
+    ready.drill = report;
     if args.json {
         say_json(&ready)?;
     } else {
         show::banner(&ready, dir);
     }
-    show::live(args.json, &plans, &mut children, &mut stop).await;
+    show::live(args, &plans, &mut children, &mut stop).await;
     progress.step("stopping");
     children.stop().await;
     if let DemoDirectory::Temporary(dir) = place {
@@ -165,7 +175,7 @@ pub(crate) struct Stop {
 }
 
 impl Stop {
-    fn new(watch_stdin: bool) -> Result<Self, Failure> {
+    pub(crate) fn new(watch_stdin: bool) -> Result<Self, Failure> {
         let orphaned = CancellationToken::new();
         if watch_stdin {
             let orphaned = orphaned.clone();
@@ -359,6 +369,8 @@ pub(crate) struct Ready {
     pub(crate) nodes: Vec<ReadyNode>,
     pub(crate) users: Vec<ReadyUser>,
     pub(crate) shares: Vec<ShareView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    drill: Option<crate::drill::Report>,
 }
 
 #[derive(Debug, serde::Serialize)]
@@ -409,6 +421,7 @@ impl Ready {
                 })
                 .collect(),
             shares,
+            drill: None,
         })
     }
 }

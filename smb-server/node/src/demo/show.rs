@@ -2,17 +2,18 @@
 
 use std::{
     io::{IsTerminal as _, Write as _},
+    os::unix::process::ExitStatusExt as _,
     path::Path,
     time::Duration,
 };
 
-use admin_api::{shares::ShareView, status::Status};
+use admin_api::{printable::shell_word, shares::ShareView, status::Status};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{
     LOOK_MAX, Ready, ReadyNode, ReadyUser, Stop, ask, children::Children, layout::NodePlan,
 };
-use crate::command::say;
+use crate::command::{args::DemoArgs, say};
 
 /// Pause between two looks at the nodes.
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
@@ -74,58 +75,108 @@ pub(crate) fn banner(ready: &Ready, dir: &Path) {
             None => say(&format!("  user {}", user.name)),
         }
     }
-    if let (Some(node), Some(share), Some(user)) = (
-        ready.nodes.first(),
-        ready.shares.first(),
-        ready.users.first(),
-    ) {
-        commands(node, share, user);
+    let share = ready.shares.iter().min_by_key(|share| !share.ca);
+    if let (Some(share), Some(user)) = (share, ready.users.first()) {
+        say("");
+        commands(&ready.nodes, share, user)
+            .iter()
+            .for_each(|line| say(line));
     }
     say("");
+    if cfg!(debug_assertions) {
+        say("This build is not optimised: measure speed with the package.");
+    }
     say("Ctrl-C stops the cluster.");
 }
 
-/// Lines to type.
-fn commands(node: &ReadyNode, share: &ShareView, user: &ReadyUser) {
+/// Lines to type. They use the first node, and the node to kill is the last.
+fn commands(nodes: &[ReadyNode], share: &ShareView, user: &ReadyUser) -> Vec<String> {
+    let Some(node) = nodes.first() else {
+        return Vec::new();
+    };
     let (address, port) = (node.address, node.smb_port);
-    say("");
-    say(&format!(
-        "  smbclient //{address}/{} -p {port} -U '{}'",
-        share.name, user.name
-    ));
-    let options = format!("port={port},vers=3.1.1,username={}", user.name);
-    say(&format!(
-        "  mount -t cifs //{address}/{} /mnt -o '{options}{}'",
-        share.name,
-        if share.ca {
-            ",persistenthandles,nostrictsync,closetimeo=0"
-        } else {
-            ""
+    let program = word(
+        &std::env::args_os()
+            .next()
+            .unwrap_or_default()
+            .to_string_lossy(),
+    );
+    let config = format!("--config {}", word(&node.config.to_string_lossy()));
+    let (path, name) = (
+        word(&format!("//{address}/{}", share.name)),
+        word(&user.name),
+    );
+    let mut options = format!("port={port},vers=3.1.1,username={}", user.name);
+    if share.ca {
+        options += ",persistenthandles,nostrictsync,closetimeo=0";
+    }
+    let mut lines = vec![
+        "Connect:".to_owned(),
+        format!("  smbclient {path} -p {port} -U {name}"),
+        format!("  mount -t cifs {path} /mnt -o {}", word(&options)),
+        format!(
+            "Show the status, and get a token for the dashboard at https://{address}:{}/",
+            node.admin_port
+        ),
+        format!("  {program} status {config}"),
+        format!("  {program} admin token add me --role operator {config}"),
+    ];
+    if let ([_, _, .., last], true) = (nodes, share.ca) {
+        lines.extend([
+            format!(
+                "Start a writer at node {}, then kill that node from another terminal:",
+                last.id
+            ),
+            format!(
+                "  {program} drill {} --user {name} --at {} {config}",
+                word(&share.name),
+                last.id
+            ),
+            format!("  kill -9 {}", last.pid),
+        ]);
+    }
+    lines
+}
+
+/// Quotes text for a shell if it needs that.
+fn word(text: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-,".contains(c);
+    if text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        shell_word(text)
+    }
+}
+
+/// Reports the nodes that have exited. `restarts`: those that were killed are started again.
+fn handle_exits(plans: &[NodePlan], children: &mut Children, restarts: bool) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (number, how) in children.ended() {
+        lines.push(format!("node {number} has exited: {how}"));
+        if restarts
+            && how.signal() == Some(libc::SIGKILL)
+            && let Some(plan) = plans.iter().find(|plan| plan.number == number)
+        {
+            lines.push(match children.start(plan) {
+                Ok(()) => format!(
+                    "node {number} starts again, with pid {}",
+                    children.pid(number).unwrap_or_default()
+                ),
+                Err(failure) => failure.message,
+            });
         }
-    ));
-    say(&format!(
-        "  kill -9 {}      (node {}; its clients fail over)",
-        node.pid, node.id
-    ));
-    say(&format!(
-        "  holdfast status --config {}",
-        node.config.display()
-    ));
-    say(&format!(
-        "  https://{address}:{}/      (dashboard; its token: holdfast admin token add me --role \
-         operator --config {})",
-        node.admin_port,
-        node.config.display()
-    ));
+    }
+    lines
 }
 
 /// Shows what the nodes do, until told to stop.
 pub(crate) async fn live(
-    is_json: bool,
+    args: &DemoArgs,
     plans: &[NodePlan],
     children: &mut Children,
     stop: &mut Stop,
 ) {
+    let is_json = args.json;
     let is_terminal = !is_json && std::io::stdout().is_terminal();
     let bar = is_terminal.then(|| {
         let style = ProgressStyle::with_template("{spinner} {msg}")
@@ -138,12 +189,8 @@ pub(crate) async fn live(
             () = stop.wait() => break,
             () = tokio::time::sleep(LOOK_PAUSE) => {}
         }
-        for (number, how) in children.ended() {
-            print_line(
-                is_json,
-                bar.as_ref(),
-                &format!("node {number} has exited: {how}"),
-            );
+        for line in handle_exits(plans, children, args.drill) {
+            print_line(is_json, bar.as_ref(), &line);
         }
         if is_json {
             continue;

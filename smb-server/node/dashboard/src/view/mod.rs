@@ -287,6 +287,7 @@ pub(crate) mod tests {
     pub(crate) fn status() -> Status {
         let node = |id: u64| NodeView {
             fence_failure: None,
+            mapper: None,
             id,
             name: format!("fs{id}"),
             state: NodeState::Up,
