@@ -38,6 +38,7 @@ each_check() {
   check rdma chaos/scripts/transports/rdma.sh "$holdfast"
   check soak "$chaos" soak --plot "$state/soak.svg"
   for name in fuse fuse-direct xfs ext4; do check "storage on $name" "$chaos" storage --on "$name"; done
+  check "storage at the leader" "$chaos" storage --answer late,after-exit --seed 2 --hold 25
   # Only a fence protects against a node that is cut off, or that dies on an unknown FUSE file system.
   check "storage without a fence" "$chaos" storage --no-fence --on fuse-direct,xfs,ext4 --answer late \
     --leave kill,restart,sigterm,panic,drain,failing-share,move,app-instance,close

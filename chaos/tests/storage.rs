@@ -42,3 +42,8 @@ fn a_held_write_does_not_overwrite_newer_data_after_a_stop() {
 fn a_node_with_a_held_write_can_be_drained() {
     judge("--on fuse --answer late --leave drain --write blocking --depth 1 --hold 2");
 }
+
+#[test]
+fn handles_leave_a_leader_behind_a_firewall() {
+    judge("--on fuse --answer late --leave firewall --write blocking --depth 1 --seed 2");
+}

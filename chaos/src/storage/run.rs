@@ -191,6 +191,10 @@ impl<'a> Trial<'a> {
             (self.run.scenario.leave == Departure::AppInstance).then(|| Guid(random()));
         let mut plan = writer.load.write.plan(writer.id);
         plan.options |= CreateOptions::WRITE_THROUGH;
+        if self.run.scenario.leave == Departure::ClientClose {
+            // A CLOSE that waits too long loses its connection, and this client does not repeat it.
+            plan.timeout = PATIENCE / 2;
+        }
         let mut client = Client::new(self.cluster, &writer.share, plan, app_instance);
         let handles = persevere(async || Ok(writer.open(&mut client, self.roles).await?)).await?;
         Ok((client, handles))

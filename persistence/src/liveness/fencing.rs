@@ -109,6 +109,10 @@ impl Fencing {
     /// Runs the fence until it succeeds. `None`: the verdict does not stand any more.
     async fn fence(&self, verdict: Verdict) -> Option<Evidence> {
         loop {
+            if super::unreachable_leader::hand_over(self.node()).await {
+                sleep(self.node().config.lease).await;
+                continue;
+            }
             // A former leader believes every other node silent, and must not fence any.
             if !self.grantor.confirm(verdict.authority).await {
                 sleep(RETRY_PAUSE).await;

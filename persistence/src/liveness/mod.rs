@@ -19,3 +19,4 @@ pub(crate) mod own_end;
 pub(crate) mod progress;
 pub(crate) mod quorum;
 pub(crate) mod stalled_nodes;
+pub(crate) mod unreachable_leader;

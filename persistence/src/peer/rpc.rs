@@ -67,6 +67,8 @@ pub(crate) enum Call {
     MayWrite { incarnation: Incarnation },
     /// The process of this incarnation of the sender has exited, and has abandoned no change.
     Exited { incarnation: Incarnation },
+    /// Can you connect to the sender? Answered with `Done` or `Refused`.
+    ProbeSender,
 }
 
 /// The answer.
@@ -209,6 +211,7 @@ mod tests {
         assert_eq!(encode(&Call::LiveIncarnation), [17]);
         assert_eq!(encode(&Call::MayWrite { incarnation }), [19, 4]);
         assert_eq!(encode(&Call::Exited { incarnation }), [20, 4]);
+        assert_eq!(encode(&Call::ProbeSender), [21]);
         assert_eq!(encode(&Answer::Live(Some(incarnation))), [12, 1, 4]);
         for answer in [Answer::Over, Answer::Renewed { lease_ms: 70_000 }] {
             assert_eq!(decode::<Answer>(&encode(&answer)), Some(answer));

@@ -11,6 +11,7 @@ use raftstore::{Admission, Admitted, JoinRequest, JoinTrial};
 
 use super::{Parts, Store};
 use crate::liveness::failure_detector::ATTEND;
+use crate::liveness::unreachable_leader;
 use crate::peer::app_message::{AskError, ProgramHandler};
 use crate::peer::codec;
 use crate::peer::rpc::{Answer, Call};
@@ -100,6 +101,7 @@ impl Parts {
             Call::Stopped { incarnation } => self.fencing.answer_stopped(from, incarnation),
             Call::MayWrite { incarnation } => self.fencing.answer_may_write(from, incarnation),
             Call::Exited { incarnation } => self.detector.answer_exited(from, incarnation),
+            Call::ProbeSender => unreachable_leader::answer_probe(&self.node, from).await,
             Call::LiveIncarnation => Answer::Live(self.node.live_incarnation(from)),
             Call::ConfirmDead { node, incarnation } => {
                 self.fencing.answer_confirmation(node, incarnation).await
