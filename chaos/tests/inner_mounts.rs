@@ -48,8 +48,8 @@ async fn health_reports_a_refused_and_a_hanging_mount() {
 }
 
 async fn check(dir: &Path) {
-    let script = "mkdir -m 777 local behind shared demo behind/mount && bindfs behind shared \
-        && mount -t tmpfs none shared/mount";
+    let script = "mkdir -m 777 local behind shared demo demo/share demo/plain behind/mount \
+        && bindfs behind shared && mount -t tmpfs none shared/mount";
     run(Command::new("sh").args(["-c", script]).current_dir(dir));
     let frozen = Frozen::make(&dir.join("local"));
     let start = dir.join("start");
