@@ -47,3 +47,8 @@ fn a_node_with_a_held_write_can_be_drained() {
 fn handles_leave_a_leader_behind_a_firewall() {
     judge("--on fuse --answer late --leave firewall --write blocking --depth 1 --seed 2");
 }
+
+#[test]
+fn a_restarted_node_does_not_confirm_the_end_of_an_abandoned_write() {
+    judge("--on fuse --answer after-exit --leave restart --write blocking --depth 1 --seed 2");
+}

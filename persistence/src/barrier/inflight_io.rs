@@ -17,7 +17,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use std::time::Duration;
 
@@ -45,6 +45,7 @@ pub struct InflightIo {
     /// How many of them there are.
     ending: AtomicUsize,
     drained: Notify,
+    is_incomplete: AtomicBool,
 }
 
 /// An entry that ended rights, with everything that was announced before it.
@@ -188,6 +189,17 @@ impl InflightIo {
                 takes: true,
             }));
         }
+    }
+
+    /// Whether an earlier process of this node may have left I/O behind. The node then confirms
+    /// nothing to other nodes, so they wait for the end of that incarnation. A daemon starts so,
+    /// because it notes an abandoned change only just before it serves.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.is_incomplete.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_incomplete(&self, is_incomplete: bool) {
+        self.is_incomplete.store(is_incomplete, Ordering::SeqCst);
     }
 
     /// Whether nothing goes on that touches a file.

@@ -119,6 +119,8 @@ impl LeaseRenewal {
 
     /// Has this node serve at these addresses from now on.
     pub(crate) fn serve(&self, addresses: NodeAddresses) {
+        let inflight = &self.proposer.node.replica.inflight;
+        inflight.set_incomplete(self.own_end.has_abandoned_change());
         self.addresses.send_replace(Some(addresses));
     }
 

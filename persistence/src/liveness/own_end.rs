@@ -52,12 +52,16 @@ impl OwnEnd {
         self.has_abandoned_change.store(true, Ordering::Relaxed);
     }
 
+    pub(crate) fn has_abandoned_change(&self) -> bool {
+        self.has_abandoned_change.load(Ordering::Relaxed)
+    }
+
     /// Tells whether the start of this process proves that the recorded incarnation cannot write.
     pub(crate) fn restart_is_evidence(&self) -> bool {
         let has_rebooted = self.node.with_state(|state| {
             (state.node(self.node.id)).is_some_and(|own| own.boot_id != self.boot_id)
         });
-        has_rebooted || !self.has_abandoned_change.load(Ordering::Relaxed)
+        has_rebooted || !self.has_abandoned_change()
     }
 
     /// Waits until a new incarnation may replace the recorded one. `None`: no incarnation is live.
@@ -70,6 +74,7 @@ impl OwnEnd {
             Some(former) => self.wait_for_fence(former).await,
         };
         self.has_abandoned_change.store(false, Ordering::Relaxed);
+        self.node.replica.inflight.set_incomplete(false);
         evidence
     }
 

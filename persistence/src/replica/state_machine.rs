@@ -563,6 +563,10 @@ impl Machine for StateMachine {
     }
 
     fn settled(&self, index: u64) -> Option<BoxFuture<'static, ()>> {
+        if self.inflight.is_incomplete() {
+            // The request times out, and is repeated.
+            return Some(std::future::pending().boxed());
+        }
         let inflight = self.inflight.clone();
         inflight
             .hold_up(index)

@@ -140,6 +140,7 @@ impl Store {
             Event::NodeDown { node, incarnation } if *node == own => own_lease.revoke(*incarnation),
             _ => {}
         }));
+        (replica.inflight).set_incomplete(!config.environment.refusal_proves_exit);
         let entrance = Arc::new(Entrance::default());
         let raft = RaftStore::start(raft_config(&config, &entrance), replica.clone()).await?;
         let node = Arc::new(LocalNode::new(config, replica, raft));

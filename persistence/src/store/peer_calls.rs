@@ -139,6 +139,9 @@ impl Parts {
             }
             Call::Program { question } => self.messages.answer(from, question).await,
             Call::Service { question } => self.services.answer(from, question).await,
+            Call::Consent { .. } if self.node.replica.inflight.is_incomplete() => {
+                Answer::Refused("the previous process may still write".to_owned())
+            }
             Call::Consent { grip } => self.proposer.consent(grip).await,
             Call::BringOpens => self.proposer.bring_all().await,
             Call::FindNewcomer { address, mark } => (self.node.raft.finds(&address, mark).await)
