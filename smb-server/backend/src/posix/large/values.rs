@@ -91,7 +91,22 @@ impl Node {
             self.in_store(copied.inspect_err(|_| _ = tree::remove(&all, &name)))?;
         }
         self.set_making_room(POINTER, name.as_bytes(), &annex)?;
+        self.sync_attributes()?;
         Ok(annex)
+    }
+
+    /// Makes a value's move between the attributes and the annex stable, even if the request is
+    /// not stable or fails later. Other nodes then sync only the value in its new place.
+    fn sync_attributes(&self) -> Result<()> {
+        // One journal keeps all changes of a local file system in order.
+        if self.mount()?.is_local() {
+            return Ok(());
+        }
+        match self.reopen(OFlags::RDONLY) {
+            // Only local file systems have kernel leases.
+            Err(error) if error.is_in_use() => Ok(()),
+            file => tree::sync(file?).map_err(|errno| self.error("fsync", errno)),
+        }
     }
 
     /// Sets an attribute that cannot be anywhere else; others make room for it.
@@ -152,7 +167,17 @@ impl Node {
         // A stream's attribute has a closing zero, its file has none.
         let end = value.len().saturating_sub(xname::is_stream(xattr).into());
         self.in_store(replace(annex, xattr, &value[..end], Some(&self.statx()?)))?;
-        self.remove_xattr(xattr).map(drop)
+        self.uncover(xattr)
+    }
+
+    /// Removes the attribute that hides a value in the annex.
+    fn uncover(&self, xattr: &str) -> Result<()> {
+        let Some(old) = self.xattr(xattr)? else {
+            return Ok(());
+        };
+        self.remove_xattr(xattr)?;
+        // Otherwise it could return after a power loss, and hide newer data.
+        (self.sync_attributes()).inspect_err(|_| _ = self.set_xattr(xattr, &old))
     }
 
     /// Sets the value of a descriptor's attribute.
@@ -299,6 +324,8 @@ impl Node {
         if self.large_value(xattr, false)?.is_none() {
             return Ok(false);
         }
+        // An attribute may have taken its place.
+        self.sync_attributes()?;
         let annex = self.own_annex()?;
         self.in_store(
             fs::unlinkat(&annex, xattr, AtFlags::empty()).and_then(|()| tree::sync(&annex)),
@@ -313,7 +340,7 @@ impl Node {
             return self.remove_value(old).map(drop);
         }
         let annex = self.own_annex()?;
-        self.remove_xattr(new)?;
+        self.uncover(new)?;
         self.in_store(fs::renameat(&annex, old, &annex, new).and_then(|()| tree::sync(&annex)))?;
         self.forget_long_name(old)
     }
