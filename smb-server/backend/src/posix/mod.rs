@@ -18,6 +18,7 @@ mod coherence;
 pub(crate) mod errno;
 mod file;
 mod give_name;
+mod journal_check;
 mod kernel_handle;
 mod kernel_lease;
 mod large;

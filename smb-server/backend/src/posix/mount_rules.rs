@@ -7,7 +7,9 @@ use super::CephClient;
 /// File system clients that need the same rules.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Client {
-    XfsOrExt4,
+    Xfs,
+    Ext4,
+    Ext3,
     Btrfs,
     Zfs,
     OtherLocal,
@@ -106,6 +108,8 @@ pub(super) struct Rules {
     pub(super) directory_locks: bool,
     /// A killed thread may return while its change is still on the way to the storage.
     pub(super) abandons_changes: bool,
+    /// A sync may succeed although its journal commit has failed (`journal_check`).
+    pub(super) hides_journal_abort: bool,
     /// Names that lead to snapshots or internal data. For NFS, those of the usual servers.
     pub(super) reserved: &'static [&'static str],
 }
@@ -115,10 +119,12 @@ impl Client {
         match (kind, CephClient::of(kind)) {
             (_, Some(CephClient::Kernel)) => Self::CephKernel,
             (_, Some(CephClient::Fuse)) => Self::CephFuse,
-            ("xfs" | "ext4", _) => Self::XfsOrExt4,
+            ("xfs", _) => Self::Xfs,
+            ("ext4", _) => Self::Ext4,
+            ("ext3", _) => Self::Ext3,
             ("btrfs", _) => Self::Btrfs,
             ("zfs", _) => Self::Zfs,
-            ("bcachefs" | "ext2" | "ext3" | "f2fs" | "tmpfs", _) => Self::OtherLocal,
+            ("bcachefs" | "ext2" | "f2fs" | "tmpfs", _) => Self::OtherLocal,
             ("gfs2" | "ocfs2", _) => Self::SharedDisk,
             ("gpfs", _) => Self::Gpfs,
             ("lustre", _) => Self::Lustre,
@@ -136,22 +142,24 @@ impl Rules {
     pub(super) fn of(kind: &str) -> Self {
         use {Client as C, Direct::*, Fence::*, Handles::*, Reach::*, Reads::*, Stable::*};
         let (yes, no, none): (_, _, &[&str]) = (true, false, &[]);
-        let (reach, reads, direct, stable, fence, handles, is_fuse, reuses_inodes, silent_close, directory_sync, directory_locks, abandons_changes, reserved) = match Client::of(kind) {
-            C::XfsOrExt4  => (Local,   Plain,       Aligned,    Monitored, Machine,  Portable,     no,  yes, yes, yes, yes, no,  none),
-            C::Btrfs      => (Local,   Plain,       Never,      Monitored, Machine,  Portable,     no,  yes, yes, yes, yes, no,  none),
-            C::Zfs        => (Local,   Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, yes, yes, yes, no,  &[".zfs"][..]),
-            C::OtherLocal => (Local,   Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, yes, yes, yes, no,  none),
-            C::SharedDisk => (Shared,  Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, yes, yes, yes, no,  none),
-            C::Gpfs       => (Shared,  Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, no,  yes, yes, yes, &[".snapshots"][..]),
-            C::Lustre     => (Shared,  Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, no,  yes, yes, yes, &[".lustre"][..]),
-            C::Nfs        => (Shared,  DirectMode,  Aligned,    Monitored, Machine,  Portable,     no,  yes, no,  no,  no,  yes, &[".snap", ".snapshot", ".zfs"][..]),
-            C::CephKernel => (Shared,  CheckSize,   AlsoStable, Monitored, Eviction, Portable,     no,  no,  no,  yes, yes, yes, &[".snap"][..]),
-            C::CephFuse   => (Shared,  BypassCache, Unaligned,  BySync,    Eviction, NotSnapshots, yes, no,  no,  yes, no,  no,  &[".snap"][..]),
-            C::Gluster    => (Shared,  Plain,       AlsoStable, ByFlag,    Machine,  Private,      yes, no,  no,  no,  no,  no,  &[".snaps", ".meta", ".gfid", ".glusterfs"][..]),
-            C::OtherFuse  => (Shared,  Plain,       Never,      BySync,    Machine,  Private,      yes, yes, no,  no,  no,  yes, none),
-            C::Unknown    => (Unknown, Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, no,  yes, yes, yes, none),
+        let (reach, reads, direct, stable, fence, handles, is_fuse, reuses_inodes, silent_close, directory_sync, directory_locks, abandons_changes, hides_journal_abort, reserved) = match Client::of(kind) {
+            C::Xfs        => (Local,   Plain,       Aligned,    Monitored, Machine,  Portable,     no,  yes, yes, yes, yes, no,  no,  none),
+            C::Ext4       => (Local,   Plain,       Aligned,    Monitored, Machine,  Portable,     no,  yes, yes, yes, yes, no,  yes, none),
+            C::Ext3       => (Local,   Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, yes, yes, yes, no,  yes, none),
+            C::Btrfs      => (Local,   Plain,       Never,      Monitored, Machine,  Portable,     no,  yes, yes, yes, yes, no,  no,  none),
+            C::Zfs        => (Local,   Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, yes, yes, yes, no,  no,  &[".zfs"][..]),
+            C::OtherLocal => (Local,   Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, yes, yes, yes, no,  no,  none),
+            C::SharedDisk => (Shared,  Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, yes, yes, yes, no,  no,  none),
+            C::Gpfs       => (Shared,  Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, no,  yes, yes, yes, no,  &[".snapshots"][..]),
+            C::Lustre     => (Shared,  Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, no,  yes, yes, yes, no,  &[".lustre"][..]),
+            C::Nfs        => (Shared,  DirectMode,  Aligned,    Monitored, Machine,  Portable,     no,  yes, no,  no,  no,  yes, no,  &[".snap", ".snapshot", ".zfs"][..]),
+            C::CephKernel => (Shared,  CheckSize,   AlsoStable, Monitored, Eviction, Portable,     no,  no,  no,  yes, yes, yes, no,  &[".snap"][..]),
+            C::CephFuse   => (Shared,  BypassCache, Unaligned,  BySync,    Eviction, NotSnapshots, yes, no,  no,  yes, no,  no,  no,  &[".snap"][..]),
+            C::Gluster    => (Shared,  Plain,       AlsoStable, ByFlag,    Machine,  Private,      yes, no,  no,  no,  no,  no,  no,  &[".snaps", ".meta", ".gfid", ".glusterfs"][..]),
+            C::OtherFuse  => (Shared,  Plain,       Never,      BySync,    Machine,  Private,      yes, yes, no,  no,  no,  yes, no,  none),
+            C::Unknown    => (Unknown, Plain,       Never,      ByFlag,    Machine,  Portable,     no,  yes, no,  yes, yes, yes, no,  none),
         };
-        Self { reach, reads, direct, stable, fence, handles, is_fuse, reuses_inodes, silent_close, directory_sync, directory_locks, abandons_changes, reserved }
+        Self { reach, reads, direct, stable, fence, handles, is_fuse, reuses_inodes, silent_close, directory_sync, directory_locks, abandons_changes, hides_journal_abort, reserved }
     }
 
     /// Tells whether another node can open this inode by its kernel file handle.

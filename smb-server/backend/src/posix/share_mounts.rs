@@ -15,6 +15,7 @@ use rustix::fs::{self, AtFlags, Statx, StatxFlags};
 use rustix::io::Errno;
 
 use super::errno::error;
+use super::journal_check::JournalThread;
 use super::mount_rules::{Fence, Reach, Rules};
 use super::mounts::{self, Mount, TableWatch};
 use super::node::STATX;
@@ -35,6 +36,7 @@ pub struct ShareMount {
     pub(super) kind: String,
     pub(super) rules: Rules,
     pub(super) page_cache: PageCache,
+    pub(super) journal_thread: JournalThread,
     /// The share's root, or the root of a CephFS mount. Other mounts must stay free to unmount.
     kept: Option<Arc<OwnedFd>>,
     /// None: this is the mount of the share's root.
@@ -90,6 +92,7 @@ impl ShareMount {
             kind,
             rules,
             page_cache: PageCache::new(rules.reads, device),
+            journal_thread: JournalThread::default(),
             kept: None,
             inner: None,
             is_asynchronous: OnceLock::new(),

@@ -219,7 +219,8 @@ impl Shared {
         match mount.node_file() {
             Some(file) => file.sync(&*mount.directory()?),
             None => self.node_file.sync(&self.root),
-        }
+        }?;
+        mount.check_journal(mount.directory()?, "")
     }
 
     /// Puts the names of a directory on disk, and its attributes; its descriptor may be O_PATH.
@@ -235,7 +236,8 @@ impl Shared {
             Mode::empty(),
         )
         .map_err(|e| error("open", path, e))?;
-        fs::fsync(fd).map_err(|e| error("fsync", path, e))
+        fs::fsync(&fd).map_err(|e| error("fsync", path, e))?;
+        mount.check_journal(fd, path)
     }
 
     /// Puts a file's metadata on disk where the caller wants it there.
@@ -253,9 +255,14 @@ impl Shared {
             // The client behind a kernel lease may give it up only after this request.
             // FUSE reports success without passing `syncfs` on.
             Err(error) if error.is_in_use() && !mount.rules.is_fuse => {
-                fs::syncfs(mount.directory()?).map_err(|e| node.error("syncfs", e))
+                fs::syncfs(mount.directory()?).map_err(|e| node.error("syncfs", e))?;
+                mount.check_journal(&node.fd, &node.path)
             }
-            file => fs::fsync(file?).map_err(|e| node.error("fsync", e)),
+            file => {
+                let file = file?;
+                fs::fsync(&file).map_err(|e| node.error("fsync", e))?;
+                mount.check_journal(file, &node.path)
+            }
         }
     }
 }

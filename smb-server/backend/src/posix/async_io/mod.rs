@@ -172,6 +172,10 @@ impl fmt::Debug for Prepared<'_> {
 impl PreparedTransfer for Prepared<'_> {
     fn submit(self: Box<Self>, data: &[u8], done: OnCompletion) {
         let (file, transfer) = (self.file, self.transfer);
+        let done = match transfer.write {
+            Some(Stability::Stable) => file.mount.with_journal_check(&file.node.fd, done),
+            Some(Stability::Cached) | None => done,
+        };
         match self.way {
             Way::Direct(context, fd) => context.submit(fd, file.request(transfer, data, done)),
             Way::SharedSync(announced) => {

@@ -92,7 +92,8 @@ impl PosixFile {
             } else {
                 self.shared.sync_node(&self.node, Stability::Stable)?;
             }
-            layered.map_or(Ok(()), |file| file.sync().map_err(failed))
+            layered.map_or(Ok(()), |file| file.sync().map_err(failed))?;
+            self.mount.check_journal(&self.node.fd, &self.node.path)
         })
     }
 
@@ -146,15 +147,16 @@ impl PosixFile {
             self.monitor_errors();
         }
         let start = syncs.start();
+        let checked = |synced: Result<()>| synced.and_then(|()| self.mount.check_journal(fd, path));
         if self.mount.rules.stable != Stable::BySync {
-            match syncs.sync_since(start, path, || write(ReadWriteFlags::DSYNC)) {
+            match syncs.sync_since(start, path, || checked(write(ReadWriteFlags::DSYNC))) {
                 Err(BackendError::NotSupported { .. }) => {}
                 done => return done,
             }
         }
         write(ReadWriteFlags::empty())?;
         syncs.sync_since(start, path, || {
-            fs::fdatasync(fd).map_err(|e| self.node.error("fdatasync", e))
+            checked(fs::fdatasync(fd).map_err(|e| self.node.error("fdatasync", e)))
         })
     }
 
