@@ -17,6 +17,7 @@ use axum::{
     extract::{Query, State},
     http::StatusCode,
 };
+use futures::{StreamExt as _, TryStreamExt as _};
 use persistence_model::{
     Command, Network, NodeId, Open, OpenId, OpenState, Outcome, Rejection, Session, SessionId,
     State as Records, client_ip, fold_path,
@@ -216,17 +217,25 @@ async fn end(admin: &Admin, command: Command) -> Result<Option<Outcome>, Problem
     }
 }
 
+/// The outcomes of those that were there. The commands run side by side, because each may wait for
+/// I/O that hangs.
+async fn end_all(admin: &Admin, commands: Vec<Command>) -> Result<Vec<Outcome>, Problem> {
+    const CONCURRENT_MAX: usize = 256;
+    let ends = futures::stream::iter(commands).map(|command| end(admin, command));
+    let outcomes: Vec<_> = ends.buffer_unordered(CONCURRENT_MAX).try_collect().await?;
+    Ok(outcomes.into_iter().flatten().collect())
+}
+
 async fn end_sessions(
     admin: &Admin,
     sessions: impl IntoIterator<Item = SessionId>,
 ) -> Result<Ended, Problem> {
     let mut ended = Ended::default();
-    for session in sessions {
-        if let Some(outcome) = end(admin, Command::SessionClose { session }).await? {
-            ended.sessions += 1;
-            if let Outcome::Disconnected { closed, .. } = outcome {
-                ended.handles += closed.len();
-            }
+    let close = |session| Command::SessionClose { session };
+    for outcome in end_all(admin, sessions.into_iter().map(close).collect()).await? {
+        ended.sessions += 1;
+        if let Outcome::Disconnected { closed, .. } = outcome {
+            ended.handles += closed.len();
         }
     }
     Ok(ended)
@@ -236,11 +245,10 @@ async fn end_handles(
     admin: &Admin,
     opens: impl IntoIterator<Item = OpenId>,
 ) -> Result<usize, Problem> {
-    let mut ended = 0;
-    for open in opens {
-        ended += usize::from(end(admin, Command::OpenClose { open }).await?.is_some());
-    }
-    Ok(ended)
+    let close = |open| Command::OpenClose { open };
+    Ok(end_all(admin, opens.into_iter().map(close).collect())
+        .await?
+        .len())
 }
 
 /// Handles that fit; reservations stay: a CREATE under way is answered.
