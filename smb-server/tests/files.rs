@@ -1255,6 +1255,18 @@ async fn the_negotiation_is_confirmed_or_the_connection_ends() {
 }
 
 #[tokio::test]
+async fn a_remote_client_is_offered_no_loopback_address() {
+    let rig = Rig::new();
+    let mut client = rig.connect_from([192, 0, 2, 1]);
+    client.negotiate(&[smb_types::Dialect::Smb311]).await;
+    assert_eq!(client.log_on("alice", "secret", 0).await, NtStatus::SUCCESS);
+    client.tree("plain").await;
+    let query = code::QUERY_NETWORK_INTERFACE_INFO;
+    let (status, output) = (ioctl(&mut client, query, FileId::ALL_ONES, Vec::new()).await).unwrap();
+    assert_eq!((status, output.len()), (NtStatus::SUCCESS, 0));
+}
+
+#[tokio::test]
 async fn codes_without_a_file_and_unknown_ones() {
     let rig = Rig::new();
     let mut client = rig.ready("plain").await;

@@ -94,16 +94,9 @@ async fn sync_at(server: &Server, node: NodeId, file: FileKey) -> Result<(), NtS
     let Some(peers) = server.reporter.peers.get() else {
         return Ok(());
     };
-    let asked = server
-        .store
-        .with_state(|state| live_incarnation(state, node));
-    let is_same = || {
-        asked.is_some()
-            && asked
-                == server
-                    .store
-                    .with_state(|state| live_incarnation(state, node))
-    };
+    let live = || (server.store).with_state(|state| live_incarnation(state, node));
+    let asked = live();
+    let is_same = || asked.is_some() && asked == live();
     let answer = async {
         loop {
             match peers::ask(&**peers, node, &Request::Flush(file), ANSWER_MAX).await {

@@ -53,6 +53,10 @@ pub(super) fn query(ctx: &RequestContext, request: &IoctlRequest) -> Result<Outp
             addresses.push(address);
         }
     }
+    // A client behind a port forwarding would look for a loopback address on its own machine.
+    if !ctx.connection.peer.ip().to_canonical().is_loopback() {
+        addresses.retain(|address| !address.is_loopback());
+    }
     let interfaces: Vec<NetworkInterface> = addresses
         .into_iter()
         .zip(UNKNOWN_INDEX_FIRST..)
