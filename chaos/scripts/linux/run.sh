@@ -1,6 +1,6 @@
 #!/bin/bash
 # `run.sh PROGRAM [CHECK...]`: the SMB client of the Linux kernel against three nodes, as root, in a network of its own.
-# Checks: trees, versions, links, watch, address, anonymous, quotas, posix, names. The guest is emulated: only the rates of
+# Checks: trees, versions, links, watch, address, demo, anonymous, quotas, posix, names. The guest is emulated: only the rates of
 # the limited links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64, or sid,
 # and HOLDFAST_LINUX_KILLS the number of kills in `names`.
 set -euo pipefail
@@ -172,6 +172,32 @@ check_address() {
   echo "address    $said synced writes over three kills of its holder, none lost, no error"
 }
 
+# `demo --listen`, with the password, the mount command and the processes to kill that it prints.
+check_demo() {
+  local said_there=$work/demo.log lines file victim killed=
+  ip address add 10.96.1.50/24 dev tap1
+  TMPDIR=$work "$program" demo --drill --listen 10.96.1.50 >"$said_there" 2>&1 &
+  pid[demo]=$!
+  until_so grep -q Ctrl-C "$said_there"
+  file=$(awk '$1 == "share" && $2 == "share" {print $NF}' "$said_there")/lines
+  guest "PASSWD=$(awk '$1 == "user" {print $4}' "$said_there") $(grep 'mount .*//10.96' "$said_there")"
+  guest "rm -f /run/stop; perl $here/write.pl /mnt/lines /run/stop >/run/written 2>&1 & writer=\$!"
+  has_grown() { (($(wc -l <"$file") > lines + 20)); }
+  names_victim() {
+    victim=$(tail -n 1 "$said_there" | sed -n 's/.*serving.*serving.*serving.*(pid \(.*\))/\1/p') && [[ $victim && $victim != "$killed" ]]
+  }
+  for _ in 1 2 3; do
+    lines=0 && until_so has_grown
+    until_so names_victim
+    kill -9 "$victim" && killed=$victim
+    lines=$(wc -l <"$file") && until_so has_grown
+  done
+  guest 'touch /run/stop; wait $writer; failed=$?; cat /run/written; [ $failed = 0 ] && umount /mnt'
+  seq "$said" | cmp - "$file"
+  echo "demo       $said synced writes through one address over three kills, none lost, no error"
+  kill "${pid[demo]}" && wait "${pid[demo]}" && unset 'pid[demo]'
+}
+
 # A program that changes names while the holder of its address is killed again and again.
 check_names() {
   local public=10.96.1.102 kills=${HOLDFAST_LINUX_KILLS:-10} kill holder round
@@ -282,7 +308,7 @@ guest_start "$HOLDFAST_LINUX_IMAGE" "$work/guest.log"
 guest "mkdir /run/mnt /run/old && uname -r"
 echo "Linux $said against three nodes"
 if (($# == 0)); then
-  set -- trees versions links watch address anonymous quotas
+  set -- trees versions links watch address demo anonymous quotas
   # Linux 6.12 mounts with the extensions, but git finds changes in a fresh clone.
   if ((${said%%.*} >= 7)); then set -- "$@" posix names; else echo "posix and names NOT RUN: they need Linux 7 (HOLDFAST_LINUX_KERNEL=sid)"; fi
 fi

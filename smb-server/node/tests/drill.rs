@@ -1,4 +1,4 @@
-//! `holdfast drill` and `holdfast demo --drill` on a real cluster.
+//! `holdfast drill`, and `holdfast demo` with `--drill` and `--listen`, on a real cluster.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::{
@@ -9,13 +9,16 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use holdfast::exit::{CONFIG, DATA, IO, NO_PERMISSION, UNAVAILABLE};
+use holdfast::exit::{CONFIG, DATA, IO, NO_PERMISSION, UNAVAILABLE, USAGE};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use smb_client::{
+    ClientIdentity, Endpoint, Mount, MountOptions, OpenPlan, PersistentFile, Session,
+};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_holdfast");
 
-/// A demo that has run its own drill. It starts killed nodes again.
+/// A demo that is ready.
 struct Demo {
     process: Child,
     ready: Value,
@@ -24,12 +27,10 @@ struct Demo {
 }
 
 impl Demo {
-    fn start() -> Self {
+    fn start(options: &str) -> Self {
         let mut process = Command::new(PROGRAM)
-            .args(
-                "demo --drill --json --ephemeral-ports --exit-with-stdin --loopback 127.92.1"
-                    .split(' '),
-            )
+            .args("demo --json --ephemeral-ports --exit-with-stdin".split(' '))
+            .args(options.split(' '))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -132,7 +133,7 @@ fn assert_passed(report: &Value, from_node: u64) {
 /// The cases share one cluster, whose start takes longer than they do.
 #[test]
 fn a_drill_passes_only_after_a_failover_without_a_loss() {
-    let demo = Demo::start();
+    let demo = Demo::start("--drill --loopback 127.92.1");
     assert_passed(&demo.ready["drill"], 3);
     assert_passed(&demo.drill("SHARE --user demo --at 2 --move", 0, drop).0, 2);
     refuses_bad_input(&demo);
@@ -224,4 +225,48 @@ fn restarts_only_its_own_service(demo: &Demo) {
     let (report, said) = demo.drill("share --user demo --restart", 0, drop);
     assert_passed(&report, 1);
     assert!(said.contains("disconnects all its clients"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_address_for_other_computers_survives_its_node() {
+    let demo = Demo::start("--listen 127.92.3.1:0 --loopback 127.92.3");
+    let smb = demo.ready["listen"].as_str().unwrap().parse().unwrap();
+    let documented = ClientIdentity::new("demo", "Holdfast1!");
+    assert!(Session::connect(smb, &documented, 0).await.is_err());
+    let identity =
+        ClientIdentity::new("demo", demo.ready["users"][0]["password"].as_str().unwrap());
+    let only = Endpoint {
+        id: 0,
+        smb,
+        mapper: None,
+    };
+    let options = MountOptions::new(vec![only], "HOLDFAST", "share", identity);
+    let mount = Mount::connect_at(options, 0).await.unwrap();
+    let file = PersistentFile::open(&mount, OpenPlan::read_write("f"))
+        .await
+        .unwrap();
+    let owner = || {
+        let listed = demo.command("handles --json").output().unwrap().stdout;
+        serde_json::from_slice::<Value>(&listed).unwrap()[0]["node"].clone()
+    };
+    file.write(0, "before ".into()).await.unwrap();
+    assert_eq!(owner(), 3);
+    let pid = demo.ready["nodes"][2]["pid"].as_i64().unwrap().try_into();
+    kill_process(Pid::from_raw(pid.unwrap()).unwrap(), Signal::KILL).unwrap();
+    file.write(7, "after".into()).await.unwrap();
+    assert_eq!(file.read(0, 12).await.unwrap(), "before after");
+    assert_ne!(owner(), 3);
+
+    for (address, code, remedy) in [
+        ("0.0.0.0", USAGE, "one IPv4 address"),
+        ("files", USAGE, "one IPv4 address"),
+        (&smb.to_string(), UNAVAILABLE, "another port"),
+    ] {
+        let output = demo
+            .command(&format!("demo --listen {address}"))
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(code.into()), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(remedy));
+    }
 }

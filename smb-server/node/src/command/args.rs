@@ -118,6 +118,10 @@ pub struct DemoArgs {
     /// Kill a node under a writing client, and show what survived. Killed nodes are started again
     #[arg(long)]
     pub drill: bool,
+    /// Serve other computers at this IPv4 address of this machine, whichever node fails. The user
+    /// demo gets a random password. The default port, 445, needs root
+    #[arg(long, value_name = "ADDRESS[:PORT]", conflicts_with = "dir", value_parser = crate::demo::listen_address)]
+    pub listen: Option<std::net::SocketAddrV4>,
     /// Print only one line of JSON, when the cluster is ready
     #[arg(long)]
     pub json: bool,
@@ -143,7 +147,7 @@ pub struct DemoArgs {
     #[arg(long, default_value = "HOLDFAST")]
     pub net_name: String,
     /// Node lease, ms
-    #[arg(long, value_name = "MS", default_value_t = 2000)]
+    #[arg(long, value_name = "MS", default_value_t = crate::config::Takeover::default().lease_ms)]
     pub lease_ms: u64,
     /// Close a connection whose client has acknowledged nothing for this long, ms
     #[arg(long, value_name = "MS", default_value_t = 20_000)]

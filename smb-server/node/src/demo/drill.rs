@@ -5,8 +5,7 @@ use smb_client::Event;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    PASSWORD, READY_MAX, USER, ask, children::Children, layout::NodePlan, show::Progress,
-    wait_ready,
+    READY_MAX, USER, ask, children::Children, layout::NodePlan, show::Progress, wait_ready,
 };
 use crate::{
     command::{args::DemoArgs, say, warn},
@@ -18,11 +17,12 @@ use crate::{
 /// Runs the drill. None: this demo cannot have one, and a warning has given the reason.
 pub(super) async fn run(
     args: &DemoArgs,
+    default_password: &str,
     plans: &[NodePlan],
     children: &mut Children,
     progress: &mut Progress,
 ) -> Result<Option<Report>, Failure> {
-    let (drill, victim, node) = match open(args, plans).await {
+    let (drill, victim, node) = match open(args, default_password, plans).await {
         Ok(opened) => opened,
         Err(failure) => {
             warn(&format!("the drill is skipped: {failure}"));
@@ -54,6 +54,7 @@ pub(super) async fn run(
 /// Returns the drill, and the plan and the id of its node.
 async fn open<'a>(
     args: &DemoArgs,
+    default_password: &str,
     plans: &'a [NodePlan],
 ) -> Result<(Drill, &'a NodePlan, u64), Failure> {
     let needs = |what| Failure::new(CONFIG, format!("it needs {what}"));
@@ -63,7 +64,7 @@ async fn open<'a>(
     let (user, password) = match args.users.first().and_then(|it| it.split_once(':')) {
         Some(own) => own,
         None if args.users_file.is_some() => return Err(needs("a --user beside --users-file")),
-        None => (USER, PASSWORD),
+        None => (USER, default_password),
     };
     let shares: Vec<ShareView> = ask(victim, "/api/v1/shares", READY_MAX).await?;
     let share = shares

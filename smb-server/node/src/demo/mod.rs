@@ -5,6 +5,7 @@
 
 mod children;
 mod drill;
+mod forwarder;
 mod layout;
 mod show;
 
@@ -21,6 +22,7 @@ use admin_api::{
     status::{NodeState, Status},
     users::UserView,
 };
+use futures::future::OptionFuture;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
@@ -37,6 +39,8 @@ use crate::{
 };
 
 use children::Children;
+use forwarder::Forwarder;
+pub(crate) use forwarder::listen_address;
 use layout::NodePlan;
 
 /// Longest wait for one node to serve.
@@ -73,11 +77,13 @@ impl DemoDirectory {
 /// A node did not start; the message is the node's own.
 pub async fn run(args: &DemoArgs) -> Result<(), Failure> {
     let mut stop = Stop::new(args.exit_with_stdin)?;
+    let forwarder = args.listen.map(Forwarder::bind).transpose()?;
+    let password = default_password(args);
     let place = place(args)?;
     let dir = place.path();
     let mut progress = show::Progress::new(args.json);
     let (plans, is_new) = layout::plan(args, dir)?;
-    let users = users(args)?;
+    let users = users(args, &password)?;
     let has_own_users = args.users_file.is_some() || !args.users.is_empty();
     if is_new {
         progress.step("creating the cluster");
@@ -90,7 +96,7 @@ pub async fn run(args: &DemoArgs) -> Result<(), Failure> {
     let starting = async {
         start(&plans, &mut children, &mut progress).await?;
         if args.drill {
-            report = drill::run(args, &plans, &mut children, &mut progress).await?;
+            report = drill::run(args, &password, &plans, &mut children, &mut progress).await?;
         }
         Ok::<(), Failure>(())
     };
@@ -106,14 +112,20 @@ pub async fn run(args: &DemoArgs) -> Result<(), Failure> {
             Err(failure)
         };
     }
-    let mut ready = Ready::of_nodes(&plans, &children, is_new && !has_own_users).await?;
+    let shown = (is_new && !has_own_users).then_some(password.as_str());
+    let mut ready = Ready::of_nodes(&plans, &children, shown).await?;
+    ready.listen = forwarder.as_ref().map(|it| it.address);
     ready.drill = report;
     if args.json {
         say_json(&ready)?;
     } else {
         show::banner(&ready, dir);
     }
-    show::live(args, &plans, &mut children, &mut stop).await;
+    let forwarder = forwarder.as_ref();
+    tokio::select! {
+        () = show::live(args, &plans, &mut children, &mut stop, forwarder) => {}
+        Some(never) = OptionFuture::from(forwarder.map(|it| it.serve(&plans))) => match never {},
+    }
     progress.step("stopping");
     children.stop().await;
     if let DemoDirectory::Temporary(dir) = place {
@@ -127,8 +139,18 @@ pub async fn run(args: &DemoArgs) -> Result<(), Failure> {
     Ok(())
 }
 
+/// The password of the default user: random if other computers can reach the demo.
+fn default_password(args: &DemoArgs) -> String {
+    match args.listen {
+        Some(_) => [(); 4]
+            .map(|()| hex::encode(smb_client::random::<2>()))
+            .join("-"),
+        None => PASSWORD.to_owned(),
+    }
+}
+
 /// The users of the arguments and of the file, or the default one.
-fn users(args: &DemoArgs) -> Result<Vec<Account>, Failure> {
+fn users(args: &DemoArgs, default_password: &str) -> Result<Vec<Account>, Failure> {
     let mut users = Vec::new();
     for user in &args.users {
         let (name, password) = user.split_once(':').ok_or_else(|| {
@@ -143,7 +165,7 @@ fn users(args: &DemoArgs) -> Result<Vec<Account>, Failure> {
         users.extend(UserList::read(file)?.accounts);
     }
     if users.is_empty() {
-        users.push(Account::new(USER, &Secret::new(PASSWORD)?));
+        users.push(Account::new(USER, &Secret::new(default_password)?));
     }
     Ok(users)
 }
@@ -371,6 +393,8 @@ pub(crate) struct Ready {
     pub(crate) shares: Vec<ShareView>,
     #[serde(skip_serializing_if = "Option::is_none")]
     drill: Option<crate::drill::Report>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    listen: Option<std::net::SocketAddr>,
 }
 
 #[derive(Debug, serde::Serialize)]
@@ -389,16 +413,16 @@ pub(crate) struct ReadyNode {
 #[derive(Debug, serde::Serialize)]
 pub(crate) struct ReadyUser {
     pub(crate) name: String,
-    /// Only of the default user, whose password is documented.
+    /// Only of the default user.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) password: Option<&'static str>,
+    pub(crate) password: Option<String>,
 }
 
 impl Ready {
     async fn of_nodes(
         plans: &[NodePlan],
         children: &Children,
-        made_own_user: bool,
+        default_password: Option<&str>,
     ) -> Result<Self, Failure> {
         let first = plans
             .first()
@@ -406,7 +430,7 @@ impl Ready {
         let status: Status = ask(first, "/api/v1/status", READY_MAX).await?;
         let users: Vec<UserView> = ask(first, "/api/v1/users", READY_MAX).await?;
         let shares: Vec<ShareView> = ask(first, "/api/v1/shares", READY_MAX).await?;
-        let password = |name: &str| (made_own_user && name == USER).then_some(PASSWORD);
+        let password = |name: &str| default_password.filter(|_| name == USER).map(str::to_owned);
         Ok(Self {
             net_name: status.net_name,
             nodes: plans
@@ -422,6 +446,7 @@ impl Ready {
                 .collect(),
             shares,
             drill: None,
+            listen: None,
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     io::{IsTerminal as _, Write as _},
+    net::SocketAddr,
     os::unix::process::ExitStatusExt as _,
     path::Path,
     time::Duration,
@@ -11,7 +12,8 @@ use admin_api::{printable::shell_word, shares::ShareView, status::Status};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{
-    LOOK_MAX, Ready, ReadyNode, ReadyUser, Stop, ask, children::Children, layout::NodePlan,
+    LOOK_MAX, Ready, ReadyNode, ReadyUser, Stop, ask, children::Children, forwarder::Forwarder,
+    layout::NodePlan,
 };
 use crate::command::{args::DemoArgs, say};
 
@@ -70,7 +72,7 @@ pub(crate) fn banner(ready: &Ready, dir: &Path) {
         ));
     }
     for user in &ready.users {
-        match user.password {
+        match &user.password {
             Some(password) => say(&format!("  user {}  password {password}", user.name)),
             None => say(&format!("  user {}", user.name)),
         }
@@ -81,6 +83,18 @@ pub(crate) fn banner(ready: &Ready, dir: &Path) {
         commands(&ready.nodes, share, user)
             .iter()
             .for_each(|line| say(line));
+        if let (Some(address), Some(last)) = (ready.listen, ready.nodes.last()) {
+            say("");
+            remote_commands(address, share, user)
+                .iter()
+                .for_each(|line| say(line));
+            if ready.nodes.len() >= 3 {
+                say(&format!(
+                    "While it writes, kill its node on this machine: kill -9 {}",
+                    last.pid
+                ));
+            }
+        }
     }
     say("");
     if cfg!(debug_assertions) {
@@ -106,14 +120,10 @@ fn commands(nodes: &[ReadyNode], share: &ShareView, user: &ReadyUser) -> Vec<Str
         word(&format!("//{address}/{}", share.name)),
         word(&user.name),
     );
-    let mut options = format!("port={port},vers=3.1.1,username={}", user.name);
-    if share.ca {
-        options += ",persistenthandles,nostrictsync,closetimeo=0";
-    }
     let mut lines = vec![
         "Connect:".to_owned(),
         format!("  smbclient {path} -p {port} -U {name}"),
-        format!("  mount -t cifs {path} /mnt -o {}", word(&options)),
+        mount_command((address, port).into(), share, user),
         format!(
             "Show the status, and get a token for the dashboard at https://{address}:{}/",
             node.admin_port
@@ -136,6 +146,49 @@ fn commands(nodes: &[ReadyNode], share: &ShareView, user: &ReadyUser) -> Vec<Str
         ]);
     }
     lines
+}
+
+fn mount_command(address: SocketAddr, share: &ShareView, user: &ReadyUser) -> String {
+    let path = format!("//{}/{}", address.ip(), share.name);
+    let mut options = format!("port={},vers=3.1.1,username={}", address.port(), user.name);
+    if share.ca {
+        options += ",hard,persistenthandles,nostrictsync,closetimeo=0";
+    }
+    format!("  mount -t cifs {} /mnt -o {}", word(&path), word(&options))
+}
+
+/// Lines to type on another computer.
+fn remote_commands(address: SocketAddr, share: &ShareView, user: &ReadyUser) -> Vec<String> {
+    let share_path = format!(r"\\{}\{}", address.ip(), share.name);
+    let (windows, port) = match address.port() {
+        445 => ("Windows", String::new()),
+        other => ("Windows 11 24H2 or newer", format!(" /tcpport:{other}")),
+    };
+    let [path, account, file] = [
+        &share_path,
+        &format!("/user:{}", user.name),
+        &format!(r"{share_path}\demo.bin"),
+    ]
+    .map(|it| powershell_word(it));
+    vec![
+        format!(
+            "Other computers connect to {address}; allow that port in this machine's firewall."
+        ),
+        "On Linux:".to_owned(),
+        mount_command(address, share, user),
+        format!("On {windows}, in PowerShell. This writes through one handle for a minute:"),
+        format!("  net use {path} * {account}{port}"),
+        format!("  $f = [IO.File]::Open({file}, 'Create', 'Write', 'None')"),
+        "  1..240 | % { $f.WriteByte($_); $f.Flush($true); $_; Start-Sleep -m 250 }; $f.Close()"
+            .to_owned(),
+    ]
+}
+
+/// Quotes text for PowerShell, which also takes typographic quotation marks as quotes.
+fn powershell_word(text: &str) -> String {
+    let count = |c| 1 + usize::from(matches!(c, '\'' | '\u{2018}'..='\u{201b}'));
+    let doubled = text.chars().flat_map(|c| std::iter::repeat_n(c, count(c)));
+    format!("'{}'", doubled.collect::<String>())
 }
 
 /// Quotes text for a shell if it needs that.
@@ -175,6 +228,7 @@ pub(crate) async fn live(
     plans: &[NodePlan],
     children: &mut Children,
     stop: &mut Stop,
+    forwarder: Option<&Forwarder>,
 ) {
     let is_json = args.json;
     let is_terminal = !is_json && std::io::stdout().is_terminal();
@@ -195,7 +249,17 @@ pub(crate) async fn live(
         if is_json {
             continue;
         }
-        let line = status_line(plans).await;
+        let mut line = status_line(plans).await;
+        if let Some(forwarder) = forwarder
+            && let Some(plan) = forwarder.node(plans)
+            && let Some(pid) = children.pid(plan.number)
+        {
+            line += &format!(
+                "   {} is node {} (pid {pid})",
+                forwarder.address.ip(),
+                plan.number
+            );
+        }
         match &bar {
             Some(bar) => {
                 bar.set_message(line);
