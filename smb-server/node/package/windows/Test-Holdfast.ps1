@@ -50,7 +50,7 @@ $Name = 'holdfast-test-' + [Guid]::NewGuid().ToString('N').Substring(0, 12)
 $Checks = New-Object Collections.ArrayList
 # What the steps have created and counted.
 $Run = @{ File = $null; Blocks = 0; Vm = $null; Sql = $null; HasDatabase = $false; Rows = 0
-    SqlError = $null; Connections = @(); IsVerified = $false }
+    SqlError = $null; Connections = @(); HasWrittenAll = $false; IsVerified = $false }
 
 function Add-Result([string] $Check, [string] $Result, [string] $Detail) {
     [void] $Checks.Add([ordered] @{ check = $Check; result = $Result; detail = $Detail })
@@ -113,11 +113,18 @@ function Get-SmbSocket {
         ForEach-Object { "$($_.LocalAddress):$($_.LocalPort)" }
 }
 
+# The loss of one channel is no failover: the session continues at its node on the others.
 function Test-Failover {
-    $now = @(Get-SmbSocket)
-    $lost = @($Run.Connections | Where-Object { $now -notcontains $_ })
-    if (-not $lost) { throw 'no TCP connection was lost: fail the serving node during the writes' }
-    "$($lost.Count) of $($Run.Connections.Count) connections were lost"
+    if (-not $Run.Connections) { throw "no TCP connection to $Server was found before the writes" }
+    $kept = @(Get-SmbSocket | Where-Object { $Run.Connections -contains $_ })
+    if ($kept) {
+        throw ("$($kept.Count) of $($Run.Connections.Count) TCP connections are still open: " +
+            'fail the serving node during the writes, with no other share of the cluster in use')
+    }
+    if (-not $Run.HasWrittenAll) { throw 'the handle did not survive the loss of its connections' }
+    # This block shows that the handle works after the loss, however late that came.
+    Write-NextBlock
+    "the handle survived the loss of all $($Run.Connections.Count) connections"
 }
 
 function Start-TestMachine {
@@ -175,15 +182,20 @@ function Test-Database {
     "$rows rows, and DBCC CHECKDB finds no error"
 }
 
+function Write-NextBlock {
+    $Run.File.Write((Get-Block $Run.Blocks), 0, $BlockBytes)
+    $Run.Blocks += 1
+}
+
 function Write-Block {
+    if ($Server) { $Run.Connections = @(Get-SmbSocket) }
     Write-Host "Writing for $Seconds s. Find $Name with 'holdfast handles', and run on its node:"
     Write-Host '    systemctl kill --kill-whom=main --signal=KILL holdfast'
     $clock = [Diagnostics.Stopwatch]::StartNew()
     $longest = 0
     while ($clock.Elapsed.TotalSeconds -lt $Seconds) {
         $began = $clock.ElapsedMilliseconds
-        $Run.File.Write((Get-Block $Run.Blocks), 0, $BlockBytes)
-        $Run.Blocks += 1
+        Write-NextBlock
         if ($Run.HasDatabase -and -not $Run.SqlError) { Add-Row }
         $longest = [Math]::Max($longest, $clock.ElapsedMilliseconds - $began)
         if ($Run.Blocks % 50 -eq 0) {
@@ -193,6 +205,7 @@ function Write-Block {
         Start-Sleep -Milliseconds 10
     }
     Write-Progress 'Writing' -Completed
+    $Run.HasWrittenAll = $true
     "$($Run.Blocks) blocks through one handle, longest pause $longest ms"
 }
 
@@ -245,7 +258,6 @@ try {
         $null = [IO.Directory]::CreateDirectory($Folder)
         $Run.File = [IO.FileStream]::new($BlockFile, [IO.FileMode]::CreateNew,
             [IO.FileAccess]::Write, [IO.FileShare]::None, 1, [IO.FileOptions]::WriteThrough)
-        if ($Server) { $Run.Connections = @(Get-SmbSocket) }
         $BlockFile
     }
     Invoke-Check 'Kerberos' { Test-Kerberos } -OverSmb
