@@ -2,10 +2,10 @@
 //! flush of the same disk and beside peers.
 //!
 //! `disk` is the yardstick, `commits` the store beside etcd, `opens` SMB beside another server,
-//! `rows` everyday requests beside smbd, `io` small reads and writes, `trouble` opens while
-//! something happens to the cluster, `handles` many handles of one client whose node dies, `wire`
-//! what nodes say to each other, `records` a store with many records, `witness` many clients that
-//! wait for news. Peers are measured in turns with ours, never alone.
+//! `rows` everyday requests beside smbd, `trouble` opens while something happens to the cluster,
+//! `handles` many handles of one client whose node dies, `wire` what nodes say to each other,
+//! `records` a store with many records, `witness` many clients that wait for news. Peers are
+//! measured in turns with ours, never alone.
 
 mod bare;
 mod beside;
@@ -16,13 +16,11 @@ pub mod etcd;
 mod files;
 mod handles;
 pub mod helper;
-mod io;
 mod mds;
 mod names;
 mod notify;
 mod office;
 pub mod opens;
-mod outage;
 pub mod printer;
 mod records;
 mod rows;
@@ -58,6 +56,7 @@ pub enum Section {
     /// Opens per second through SMB, and throughput
     Opens,
     /// Everyday requests to one node, beside smbd
+    #[value(alias = "io")]
     Rows,
     /// Many small files, and listings, beside smbd
     Files,
@@ -67,13 +66,10 @@ pub enum Section {
     Office,
     /// A directory that is watched at one node and changed at another
     Notify,
-    /// Small reads and writes through SMB, of one build or two
-    Io,
     /// Opens while the leader dies and while snapshots are taken
     Trouble,
-    /// From a kill to the next write, with `ca` on and off
-    Outage,
     /// Many handles of one client whose node dies
+    #[value(alias = "outage")]
     Handles,
     /// Messages and bytes between nodes per operation
     Wire,
@@ -89,7 +85,7 @@ pub enum Section {
 
 impl Section {
     /// Those of a whole run, in their order.
-    pub const EVERY: [Self; 17] = [
+    pub const EVERY: [Self; 15] = [
         Self::Disk,
         Self::Commits,
         Self::Deaths,
@@ -99,9 +95,7 @@ impl Section {
         Self::Names,
         Self::Office,
         Self::Notify,
-        Self::Io,
         Self::Trouble,
-        Self::Outage,
         Self::Handles,
         Self::Wire,
         Self::Records,
@@ -122,9 +116,7 @@ impl Section {
             Self::Names => "names",
             Self::Office => "office",
             Self::Notify => "notify",
-            Self::Io => "io",
             Self::Trouble => "trouble",
-            Self::Outage => "outage",
             Self::Handles => "handles",
             Self::Wire => "wire",
             Self::Records => "records",
@@ -272,14 +264,8 @@ pub async fn bench(options: &BenchOptions) -> anyhow::Result<bool> {
     if wants(Section::Notify) {
         notify::notify(printer, scale, &options.cluster).await?;
     }
-    if wants(Section::Io) {
-        io::io(printer, scale, &options.cluster, options.against.clone()).await?;
-    }
     if wants(Section::Trouble) {
         trouble::trouble(printer, scale, &options.cluster).await?;
-    }
-    if wants(Section::Outage) {
-        outage::outage(printer, scale, &options.cluster).await?;
     }
     if wants(Section::Handles) {
         good &= handles::handles(printer, scale, &options.cluster).await?;

@@ -459,11 +459,6 @@ impl Connection {
         }
     }
 
-    /// Sends a frame as it is, for tests of a server's manners.
-    pub async fn send_raw(&self, frame: &[u8]) -> Result<(), ClientError> {
-        self.send(frame).await
-    }
-
     async fn read_all(
         self,
         mut reader: Incoming,
