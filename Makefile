@@ -6,14 +6,14 @@ ARGS ?=
 # The commits of the released versions: 0.1.0, 0.2.0, 0.3.0 and 0.4.0.
 RELEASES := fd6b848 7e56df6a 3f7b26d8 555b86ae
 ENV := chaos/scripts/setup.sh && . chaos/scripts/env.sh
-BUILD := $(ENV) && cargo build -p holdfast -p chaos && exec $$CARGO_TARGET_DIR/debug
-# The program alone, with dependencies as every other build has them: nothing is compiled again for the tests.
-PROGRAM := $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && exec $$CARGO_TARGET_DIR/debug/holdfast
-# What computes for long is optimised. Only our own code is compiled anew for that: the dependencies are those of every build.
-OPTIMISED := $(ENV) && CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo build -p holdfast -p chaos && \
-  install -D -t $$CARGO_TARGET_DIR/optimised $$CARGO_TARGET_DIR/debug/{holdfast,chaos}
+SYSTEM := --config .cargo/system-tests.toml --features holdfast/jemalloc -p holdfast -p chaos
+BUILD := $(ENV) && cargo build $(SYSTEM) && exec $$CARGO_TARGET_DIR/debug
+# The dependencies get the features of the whole workspace, so nothing is compiled again for the tests.
+PROGRAM := $(ENV) && cargo build --bin holdfast && exec $$CARGO_TARGET_DIR/debug/holdfast
+# For what computes for long.
+OPTIMISED := $(ENV) optimised && cargo build --profile optimised --features holdfast/jemalloc --bin holdfast --bin chaos
 
-.PHONY: help demo check test package upgrade clusterfs storage machines systemd failover linux quic rdma conformance garbage soak chaos bench logons lint deny semver release-check
+.PHONY: help demo check test test-system package upgrade clusterfs storage machines systemd failover linux quic rdma conformance garbage soak chaos bench logons lint deny semver release-check
 .DEFAULT_GOAL := demo
 
 help: ## this list
@@ -22,20 +22,23 @@ help: ## this list
 demo: ## three nodes; one is killed under a writing client, and the cluster stays up until Ctrl-C
 	@$(PROGRAM) demo --drill $(ARGS)
 
-check: ## format, clippy, and the tests that need no cluster; ARGS filters the tests by name
-	@chaos/scripts/setup.sh tests && $(ENV) && chaos/scripts/test.sh --quick $(ARGS)
+check: lint ## format, clippy, and the tests that need no cluster; ARGS filters the tests by name
+	@$(ENV) && exec chaos/scripts/test.sh --quick $(ARGS)
 
-test: ## everything that must hold before landing; ARGS filters the tests by name
-	@chaos/scripts/setup.sh tests && $(ENV) && chaos/scripts/test.sh $(ARGS)
+test: ## every crate's tests, a few seeds and a real failover; needs no root; ARGS selects tests of any tier by name
+	@chaos/scripts/setup.sh client && $(ENV) && exec chaos/scripts/test.sh $(ARGS)
+
+test-system: ## lints, licences, cluster tests with Ceph, a domain and a browser, smbtorture, and 200 seeds; as root
+	@chaos/scripts/setup.sh tests && $(ENV) && exec chaos/scripts/test.sh --system $(ARGS)
 
 package: ## the Debian package and the RPM of the program, optimised
-	@$(ENV) && exec chaos/scripts/package.sh
+	@$(ENV) optimised && exec chaos/scripts/package.sh
 
 failover: ## kill nodes under writing clients and compare every acknowledged block
 	@$(BUILD)/chaos failover $(ARGS)
 
 upgrade: ## replace each released version (or FROM=COMMIT) by today's under clients that write
-	@$(ENV) && cargo build -p holdfast -p chaos && for commit in $(or $(FROM),$(RELEASES)); do \
+	@$(ENV) && cargo build $(SYSTEM) && for commit in $(or $(FROM),$(RELEASES)); do \
 	  from=$$(chaos/scripts/released.sh $$commit) && $$CARGO_TARGET_DIR/debug/chaos upgrade --from "$$from" $(ARGS) || exit; done
 
 clusterfs: ## three nodes on a GlusterFS mount each, the backend's tests on local file systems, then `make machines`
@@ -46,21 +49,21 @@ storage: ## real nodes on storage that stalls, fails and forgets: compare every 
 	@chaos/scripts/setup.sh tests && $(BUILD)/chaos storage $(ARGS)
 
 machines: ## three machines on CephFS, GlusterFS and NFS lose power, networks and servers; ARGS go to `chaos machines`; as root
-	@chaos/scripts/setup.sh machines && $(ENV) && chaos/scripts/machines/all.sh $(ARGS)
+	@chaos/scripts/setup.sh machines && $(OPTIMISED) && chaos/scripts/machines/all.sh $(ARGS)
 
 systemd: ## the package under systemd in containers: late addresses, a boot without quorum, a machine replaced; as root
-	@chaos/scripts/setup.sh machines && $(ENV) && chaos/scripts/machines/systemd.sh "$$(chaos/scripts/package.sh | sed -n 1p)" \
+	@chaos/scripts/setup.sh machines && $(ENV) optimised && chaos/scripts/machines/systemd.sh "$$(chaos/scripts/package.sh | sed -n 1p)" \
 	  "$$(chaos/scripts/released-package.sh $(lastword $(RELEASES)))"
 
 linux: ## the SMB client of Debian's kernel, under QEMU, against three nodes; as root
-	@chaos/scripts/setup.sh linux && $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && \
+	@chaos/scripts/setup.sh linux && $(ENV) && cargo build $(SYSTEM) --bin holdfast && \
 	  exec chaos/scripts/linux/run.sh $$CARGO_TARGET_DIR/debug/holdfast $(ARGS)
 
 quic: ## SMB over QUIC: Samba's client and test suite, kills, attacks, and rates with and without compression; as root
 	@chaos/scripts/setup.sh machines && $(OPTIMISED) && exec chaos/scripts/transports/quic.sh $$CARGO_TARGET_DIR/optimised $(ARGS)
 
 rdma: ## SMB Direct and compression with the Linux kernel's client, under QEMU, also over a kill; as root
-	@chaos/scripts/setup.sh machines && $(ENV) && cargo build -p holdfast -p chaos --bin holdfast && \
+	@chaos/scripts/setup.sh machines && $(ENV) && cargo build $(SYSTEM) --bin holdfast && \
 	  exec chaos/scripts/transports/rdma.sh $$CARGO_TARGET_DIR/debug/holdfast $(ARGS)
 
 conformance: ## smbtorture against one node and three, compared with the pass list in the tree
@@ -78,17 +81,17 @@ chaos: ## 6,000 simulated clusters, the workload on real nodes, silent clients, 
 	  $$CARGO_TARGET_DIR/optimised/chaos simulate --program workload --seeds 4000 && \
 	  $$CARGO_TARGET_DIR/optimised/chaos workload --kill --seeds 100 && \
 	  $$CARGO_TARGET_DIR/optimised/chaos clusterfs --on disk --on bindfs && \
-	  cargo build -p holdfast -p chaos && cargo test -p chaos --test all -- silence narrow_link --nocapture && \
+	  . chaos/scripts/env.sh && cargo build $(SYSTEM) && cargo test $(SYSTEM) --test all -- silence narrow_link --nocapture && \
 	  exec $$CARGO_TARGET_DIR/optimised/chaos storm $(ARGS)
 
 bench: ## throughput and latency beside a flush of the disk and beside peers, printed
-	@$(ENV) && chaos/scripts/bench.sh $(ARGS)
+	@$(ENV) optimised && chaos/scripts/bench.sh $(ARGS)
 
 logons: ## logons a second as a member of a domain, beside Samba's smbd as a member of the same one; as root
 	@chaos/scripts/setup.sh tests && $(OPTIMISED) && exec chaos/scripts/logons.sh $$CARGO_TARGET_DIR/optimised/holdfast $(ARGS)
 
 lint: ## format and clippy
-	@chaos/scripts/setup.sh tests && $(ENV) && cargo fmt --all --check && cargo clippy --workspace --all-targets -- -D warnings
+	@$(ENV) && cargo fmt --all --check && cargo clippy --workspace --all-targets -- -D warnings
 
 deny: ## licences, sources and known vulnerabilities of everything that the program is made of
 	@$(ENV) && chaos/scripts/deny.sh advisories $(ARGS)

@@ -9,8 +9,8 @@ if ! command -v etcd >/dev/null && command -v apt-get >/dev/null; then
 fi
 # smbd, for the rows beside it.
 chaos/scripts/setup.sh tests || echo "bench: smbd cannot be installed here; its rows will say that it is absent" >&2
-# As it is installed, and as the peers are: optimised. RocksDB is the one that every profile is linked with.
-cargo build --release -p holdfast -p chaos --features chaos/etcd || exit
+# As it is installed, and as the peers are: optimised.
+cargo build --release --features chaos/etcd,holdfast/jemalloc || exit
 chaos=$CARGO_TARGET_DIR/release/chaos
 if [ "${1:-}" = disks ]; then
   chaos/scripts/setup.sh machines && exec chaos/scripts/disks.sh "$chaos" "${@:2}"

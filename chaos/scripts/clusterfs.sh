@@ -3,7 +3,7 @@
 # Everything runs in namespaces that end with it. Arguments go to `chaos clusterfs`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-cargo build -p holdfast -p chaos
+cargo build --config .cargo/system-tests.toml --features holdfast/jemalloc -p holdfast -p chaos
 suites=()
 while read -r program; do suites+=(--suite "$program"); done < <(
   cargo test -p smb-backend --no-run --message-format=json-render-diagnostics |

@@ -7,7 +7,8 @@ cd "$(dirname "$0")/../.."
 PATH=$PATH:$CARGO_TARGET_DIR/tools/bin
 command -v cargo-deny >/dev/null || {
   echo "deny: compiling cargo-deny, once" >&2
-  CARGO_TARGET_DIR=$CARGO_TARGET_DIR/tools/target cargo install --quiet --debug --locked --root "$CARGO_TARGET_DIR/tools" cargo-deny || {
+  CARGO_TARGET_DIR=$CARGO_TARGET_DIR/tools/target CARGO_PROFILE_DEV_DEBUG=false \
+    cargo install --quiet --debug --locked --root "$CARGO_TARGET_DIR/tools" cargo-deny || {
     echo "deny: cargo-deny cannot be installed here (above): licences and sources were not compared" >&2
     exit 69
   }

@@ -20,10 +20,7 @@ password=Person-Password-1
 controller=127.0.107.1 holdfast=127.0.108.11 samba=127.0.109.1
 printf '%s\n' "127.0.0.1 localhost $(hostname)" "$controller dc1.hold.test dc1" "$holdfast holdfast.hold.test" "$samba member.hold.test member" >hosts
 mount --bind hosts /etc/hosts
-printf '%s\n' '[libdefaults]' 'default_realm = HOLD.TEST' 'dns_lookup_kdc = false' 'dns_lookup_realm = false' 'dns_canonicalize_hostname = false' \
-  'rdns = false' '[realms]' 'HOLD.TEST = {' "kdc = $controller" '}' '[domain_realm]' '.hold.test = HOLD.TEST' >krb5.conf
 export KRB5_CONFIG=$dir/krb5.conf KRB5CCNAME=$dir/tickets
-printf '%s\n' '[global]' 'workgroup = HOLD' 'realm = HOLD.TEST' >client.conf
 
 until_ok() { # until_ok WHAT COMMAND...: within a minute. Samba does not say when all of it serves: its clients find out.
   local what=$1 end=$((SECONDS + 60)); shift
@@ -33,12 +30,9 @@ until_ok() { # until_ok WHAT COMMAND...: within a minute. Samba does not say whe
 }
 
 echo "logons: making a domain" >&2
-samba-tool domain provision --domain=HOLD --realm=HOLD.TEST --server-role=dc --dns-backend=SAMBA_INTERNAL --host-name=dc1 \
-  --host-ip=$controller --adminpass=$password --targetdir="$dir/dc" "--option=server services=rpc, ldap, cldap, kdc, s3fs, winbindd" \
-  "--option=interfaces=$controller/8" "--option=bind interfaces only=yes" "--option=tls enabled=no" >provision.log 2>&1 ||
+"$scripts/domain.sh" $controller $password "s3fs, winbindd" >provision.log 2>&1 ||
   { tail -n 5 provision.log >&2; exit 1; }
 samba-tool user create ann $password --configfile=dc/etc/smb.conf >/dev/null
-samba-tool spn add ldap/dc1.hold.test 'DC1$' --configfile=dc/etc/smb.conf >/dev/null
 # Both have a winbindd at the place that Samba's packages have built in.
 mkdir -p /run/samba && mount -t tmpfs none /run/samba
 unshare --mount sh -ec 'mount -t tmpfs none /run/samba; exec samba --foreground --no-process-group --configfile="$0"' \

@@ -8,11 +8,12 @@ cd "$(dirname "$0")/../.."
 PATH=$PATH:$CARGO_TARGET_DIR/tools/bin
 command -v cargo-deb >/dev/null || {
   echo "package: compiling cargo-deb, once" >&2
-  CARGO_TARGET_DIR=$CARGO_TARGET_DIR/tools/target cargo install --quiet --debug --locked --root "$CARGO_TARGET_DIR/tools" cargo-deb@3.8.0
+  CARGO_TARGET_DIR=$CARGO_TARGET_DIR/tools/target CARGO_PROFILE_DEV_DEBUG=false \
+    cargo install --quiet --debug --locked --root "$CARGO_TARGET_DIR/tools" cargo-deb@3.8.0
   rm -rf "$CARGO_TARGET_DIR/tools/target"
 }
 began=$SECONDS
-cargo build --release -p holdfast --bin holdfast
+cargo build --release --features holdfast/jemalloc --bin holdfast
 took=$((SECONDS - began))
 release=$CARGO_TARGET_DIR/release
 rm -rf "$release/manual"

@@ -9,7 +9,7 @@ usage() {
   cat <<'END'
 make release-check [ARGS="[--table] [--json] [TEXT...]"]
 
-Builds the package of the current commit, runs the checks that `make test` lacks on its program, and prints one table.
+Builds the package of the current commit, runs the checks that are too long for CI on its program, and prints one table.
 Another run continues with the checks that have not passed. Needs root.
 
   TEXT     run only the checks with one of these texts in their name

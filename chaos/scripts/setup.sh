@@ -1,26 +1,35 @@
 #!/bin/bash
-# Installs what a fresh Debian or Ubuntu machine lacks: a C++ compiler and libclang (RocksDB), CMake (RDMA), MIT's Kerberos library, smbclient and
-# smbtorture (tests).
-# `setup.sh tests`: also a key distribution centre and a domain controller, ip and iptables, for tests in network namespaces, bindfs, for a mount of each node,
-# Chromium, promtool, tshark, strace and Ceph.
+# Installs what a fresh Debian or Ubuntu machine lacks for a build: Clang (RocksDB), CMake (RDMA), jq and MIT's Kerberos library.
+# Without apt, or without root and sudo, it names what is missing.
+# `setup.sh client`: also smbclient, for `make test`.
+# `setup.sh tests`: also what `make test-system` needs: smbtorture, a domain controller, Ceph, Chromium and smaller tools.
 # `setup.sh clusterfs`: also GlusterFS, bindfs and the programs that format file systems.
 # `setup.sh linux`: also QEMU, and what its guest is made of.
 # `setup.sh machines`: what `clusterfs` and `linux` need, Ceph, the NFS server, and what installs and boots a Debian in a container.
 # Starts and enables no service. Says nothing and changes nothing when all of it is there.
 set -euo pipefail
+# Where bindgen looks for it.
+has_libclang() {
+  local directory
+  [ ! -f "${LIBCLANG_PATH:-}" ] || return 0
+  for directory in "${LIBCLANG_PATH:-}" "$("${LLVM_CONFIG_PATH:-llvm-config}" --libdir 2>/dev/null)" \
+    $(tr : ' ' <<<"${LD_LIBRARY_PATH:-} ${LIBRARY_PATH:-}") /usr{,/local}/lib*{,/*,/*/lib*} /usr/local/llvm*/lib*; do
+    if compgen -G "$directory/libclang.so*" || compgen -G "$directory/libclang-[0-9]*.so*"; then return 0; fi
+  done >/dev/null
+  return 1
+}
 need=()
-command -v clang++ >/dev/null || need+=(clang)
+{ command -v clang++ >/dev/null && has_libclang; } || need+=(clang)
 command -v cc >/dev/null || need+=(gcc libc6-dev)
 command -v make >/dev/null || need+=(make)
 command -v cmake >/dev/null || need+=(cmake)
-ls /usr/lib/llvm-*/lib/libclang.so* /usr/lib/*/libclang*.so* >/dev/null 2>&1 || need+=(libclang-dev)
-command -v smbclient >/dev/null || need+=(smbclient)
-command -v smbtorture >/dev/null || need+=(samba-testsuite)
+[ -z "${1:-}" ] || command -v smbclient >/dev/null || need+=(smbclient)
 command -v jq >/dev/null || need+=(jq)
 { command -v krb5-config && pkg-config --exists mit-krb5-gssapi; } >/dev/null 2>&1 || need+=(libkrb5-dev pkg-config)
 if [ "${1:-}" = tests ]; then
   PATH=$PATH:/usr/sbin:/sbin
   command -v ip >/dev/null || need+=(iproute2)
+  command -v smbtorture >/dev/null || need+=(samba-testsuite)
   command -v iptables >/dev/null || need+=(iptables)
   command -v krb5kdc >/dev/null || need+=(krb5-kdc)
   command -v kadmin.local >/dev/null || need+=(krb5-admin-server)
@@ -81,12 +90,14 @@ if [[ ${1:-} =~ ^(linux|machines)$ ]]; then
   command -v tc >/dev/null || need+=(iproute2)
 fi
 if ((${#need[@]})); then
-  command -v apt-get >/dev/null || {
-    echo "setup: missing ${need[*]}, and there is no apt-get here: install them by hand, then run this again" >&2
+  {
+    command -v apt-get >/dev/null && { [ "$(id -u)" = 0 ] || command -v sudo >/dev/null; } &&
+      echo "setup: installing ${need[*]}" >&2 && "$(dirname "$0")/apt-install.sh" "${need[@]}"
+  } || {
+    echo "setup: these Debian packages, or your distribution's equivalents, are missing: ${need[*]}" >&2
+    echo "setup: install them, or add their programs to PATH, then run this again" >&2
     exit 69
   }
-  echo "setup: installing ${need[*]}" >&2
-  "$(dirname "$0")/apt-install.sh" "${need[@]}"
 fi
 command -v cargo >/dev/null || {
   echo "setup: no Rust toolchain (cargo): install Rust 1.95 or newer with rustup, then run this again" >&2

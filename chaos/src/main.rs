@@ -26,20 +26,9 @@ use clap::Parser as _;
 /// Part of a full soak that a quick one does.
 const QUICK_SOAK: f64 = 0.02;
 
-/// glibc's gives the buffers of long READs back at once, which slows the bench's client.
-#[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-/// As in the server: otherwise long requests would measure this client's page faults.
-#[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
-#[expect(unsafe_code, reason = "jemalloc reads a C string under this name")]
-#[unsafe(export_name = "_rjem_malloc_conf")]
-#[used]
-static ALLOCATOR_SETTINGS: &[u8; 21] = b"oversize_threshold:0\0";
-
 #[tokio::main]
 async fn main() -> ExitCode {
+    holdfast_allocator::configure();
     let cli = Cli::parse();
     if std::env::var_os("RUST_LOG").is_some() {
         tracing_subscriber::fmt()

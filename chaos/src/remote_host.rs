@@ -6,13 +6,13 @@
 //! namespace of their own, so that nothing of the machine is touched. Knows no SMB.
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::os::fd::AsFd as _;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use lab::Namespaces;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with, sockopt};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::net::TcpStream;
@@ -51,37 +51,6 @@ fn run(program: &str, arguments: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs a test once more in a network namespace of its own, where the variable `inside` is set;
-/// returns what it said.
-///
-/// # Errors
-/// No namespace can be made here, or the test failed.
-pub fn again_in_a_namespace(test: &str, inside: &str) -> anyhow::Result<String> {
-    let mut command = Command::new("unshare");
-    if !rustix::process::geteuid().is_root() {
-        command.args(["--user", "--map-root-user"]);
-    }
-    let own = std::env::current_exe().context("our own path is unknown")?;
-    let addresses: String = SERVERS
-        .iter()
-        .map(|server| format!("ip address add {server}/32 dev lo && "))
-        .collect();
-    let script = format!("ip link set lo up && {addresses} exec \"$0\" --exact {test} --nocapture");
-    let output = command
-        .args(["--net", "--", "sh", "-c", &script])
-        .arg(own)
-        .env(inside, "1")
-        .output()
-        .context("cannot run unshare")?;
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said).into_owned();
-    ensure!(
-        output.status.success() && said.contains("1 passed"),
-        "{test} in a network namespace: {said}"
-    );
-    Ok(said)
-}
-
 impl RemoteHost {
     /// Switches a machine on; `number` is its own among those that are on.
     ///
@@ -89,16 +58,8 @@ impl RemoteHost {
     /// No namespace can be made, or the interfaces cannot.
     pub fn start(number: u8) -> anyhow::Result<Self> {
         // It ends with this process, whatever ends it, and takes the interfaces along.
-        let mut holder = Command::new("unshare")
-            .args(["--net", "--", "sh", "-c", "echo && exec cat"])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .context("cannot run unshare")?;
-        let mut line = String::new();
-        BufReader::new(holder.stdout.take().context("it has an output")?).read_line(&mut line)?;
+        let holder = Namespaces::Network.hold("", "/".as_ref())?;
         let host = Self { holder, number };
-        ensure!(!line.is_empty(), "no network namespace can be made here");
         let (ours, theirs, pid) = (
             host.interface(),
             format!("remote{number}"),
@@ -113,7 +74,6 @@ impl RemoteHost {
             &format!("address add {}/24 dev {ours}", host.address(1)),
         )?;
         run("ip", &format!("link set {ours} up"))?;
-        host.inside("link set lo up")?;
         for channel in 1..=2 {
             host.inside(&format!(
                 "address add {}/24 dev {theirs}",

@@ -6,7 +6,7 @@
 //! namespace of your own: everything goes with it.
 
 use std::fs::Permissions;
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use holdfast::config::{Config, Ports};
+use lab::Namespaces;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::http;
@@ -79,21 +80,13 @@ pub fn ip(arguments: &str) -> anyhow::Result<()> {
 
 impl Machine {
     fn start(number: u8, directory: &Path) -> anyhow::Result<Self> {
-        let mut holder = Command::new("unshare")
-            .args(["--net", "--mount", "--", "sh", "-c", "echo && exec cat"])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .context("cannot run unshare")?;
-        let mut line = String::new();
-        BufReader::new(holder.stdout.take().context("it has an output")?).read_line(&mut line)?;
+        let holder = Namespaces::Network.hold("", directory)?;
         let machine = Self {
             number,
             holder,
             home: directory.join(format!("node-{number}")),
             node: None,
         };
-        ensure!(!line.is_empty(), "no network namespace can be made here");
         let (pid, address) = (machine.holder.id(), address(number));
         ip(&format!(
             "link add port{number} mtu {MTU} type veth peer name eth0 mtu {MTU} netns {pid}"
@@ -109,9 +102,7 @@ impl Machine {
         }
         std::fs::create_dir(&machine.home)?;
         let (name, data) = (format!("node-{number}"), machine.home.join("data"));
-        let mut config = Config::on_address(name, data, IpAddr::V4(address), PORTS);
-        // As in a demo: unoptimised nodes share two cores with other tests.
-        config.takeover.lease_ms = 2000;
+        let config = Config::on_address(name, data, IpAddr::V4(address), PORTS);
         config
             .write(&machine.config())
             .map_err(|failure| anyhow::anyhow!("{failure}"))?;

@@ -22,6 +22,7 @@ use chaos::client::{
 };
 use chaos::cluster::{CA_SHARE, PASSWORD, USER, program_beside_us};
 use chaos::switch::{NET_NAME, Switch};
+use lab::{Namespaces, Need};
 use rustix::process::Signal;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -29,8 +30,6 @@ use tokio_util::sync::CancellationToken;
 
 use names::NameServer;
 
-/// Set where the test runs in a namespace of its own.
-const INSIDE: &str = "HOLDFAST_ADDRESSES_INSIDE";
 /// More rounds with a silent holder than one. From the second on, a silent leader is waited for
 /// longer: the nodes remember the silences of the rounds before.
 const SILENT_ROUNDS: &str = "HOLDFAST_SILENT_ROUNDS";
@@ -418,49 +417,43 @@ async fn moved() {
     assert_eq!(held.broken, Vec::<String>::new());
 }
 
-async fn in_a_namespace(test: &'static str) {
-    let again = tokio::task::spawn_blocking(move || {
-        chaos::remote_host::again_in_a_namespace(&format!("addresses::{test}"), INSIDE)
-    });
-    eprintln!("{}", again.await.unwrap().unwrap());
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_knows_one_address_survives_every_node() {
-    if std::env::var_os(INSIDE).is_some() {
-        return inside().await;
+    if lab::isolated(Namespaces::Network, "").is_some() {
+        inside().await;
     }
-    in_a_namespace("a_client_that_knows_one_address_survives_every_node").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn addresses_and_names_follow_operators_and_faults() {
-    if std::env::var_os(INSIDE).is_some() {
-        return moved().await;
+    if lab::isolated(Namespaces::Network, "").is_some() {
+        moved().await;
     }
-    in_a_namespace("addresses_and_names_follow_operators_and_faults").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn announcements_are_repeated_and_may_fail() {
-    if std::env::var_os(INSIDE).is_some() {
-        return keeper::announcements_are_repeated_and_may_fail().await;
+    lab::require!(Need::Program("tc"));
+    if lab::isolated(Namespaces::Network, "").is_some() {
+        keeper::announcements_are_repeated_and_may_fail().await;
     }
-    in_a_namespace("announcements_are_repeated_and_may_fail").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_witness_and_the_dashboard_answer_at_a_floating_ip() {
-    if std::env::var_os(INSIDE).is_some() {
-        return services::answer_at_a_floating_ip().await;
+    lab::require!(
+        Need::Program("curl"),
+        Need::Program("rpcclient"),
+        Need::Program("smbtorture")
+    );
+    if lab::isolated(Namespaces::Network, "").is_some() {
+        services::answer_at_a_floating_ip().await;
     }
-    in_a_namespace("the_witness_and_the_dashboard_answer_at_a_floating_ip").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_holder_resets_quic_connections() {
-    if std::env::var_os(INSIDE).is_some() {
-        return quic::connections_follow_the_address().await;
+    if lab::isolated(Namespaces::Network, "").is_some() {
+        quic::connections_follow_the_address().await;
     }
-    in_a_namespace("the_next_holder_resets_quic_connections").await;
 }

@@ -3,6 +3,7 @@
 
 use chaos::client::{OpenPlan, Session, Tree, Try};
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD, PLAIN_SHARE, USER};
+use lab::Need;
 use serde_json::json;
 use smb_types::NtStatus;
 
@@ -148,6 +149,7 @@ async fn a_shadow_copy_outlives_its_node_and_half_a_one_is_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn smbtorture_makes_shadow_copies_with_signed_binds_in_both_syntaxes() {
+    lab::require!(Need::Program("smbtorture"));
     let options = ClusterOptions {
         nodes: 1,
         shares: vec!["fsrvp_share".to_owned()],

@@ -11,6 +11,7 @@ use chaos::client::{Mount, MountOptions, OpenPlan, PersistentFile, Timeline};
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD, USER};
 use chaos::replay::replay;
 use holdfast::config::{Config, FenceConfig};
+use lab::Need;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
@@ -140,6 +141,7 @@ async fn until_collected(cluster: &Cluster, nodes: &[usize]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trace_across_a_failover_is_read_by_tshark_and_replayed() {
+    lab::require!(Need::Program("tshark"));
     let (directory, options) = (tempfile::tempdir().unwrap(), ClusterOptions::default());
     let (file, cluster) = (
         directory.path().join("trace.pcapng"),

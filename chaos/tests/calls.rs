@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use bytes::Bytes;
 use chaos::client::{OpenPlan, Session, Tree, Try};
 use chaos::cluster::{Cluster, ClusterOptions, PLAIN_SHARE};
+use lab::Need;
 use rustix::process::{PTracer, Pid, Signal, kill_process, set_ptracer};
 use smb_types::{CreateDisposition, FileId};
 
@@ -165,6 +166,7 @@ async fn excess(tree: &Tree, file: FileId, limits: (Request, f64, f64)) -> Optio
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_make_few_calls_and_allocations() {
+    lab::require!(Need::Program("strace"));
     // Only kernels with Yama know it, and only they need it.
     _ = set_ptracer(PTracer::Any);
     let options = ClusterOptions {

@@ -4,6 +4,8 @@
 
 use std::process::Command;
 
+use lab::Need;
+
 fn on(kind: &str) {
     let program = env!("CARGO_BIN_EXE_chaos");
     let output = Command::new(program)
@@ -24,14 +26,12 @@ fn on(kind: &str) {
 
 #[test]
 fn three_nodes_work_on_a_mount_each_behind_fuse() {
-    if crate::can_mount(crate::FUSE) {
-        on("bindfs");
-    }
+    lab::require!(Need::Fuse);
+    on("bindfs");
 }
 
 #[test]
 fn three_nodes_work_on_a_disk_that_gets_full() {
-    if crate::can_mount(crate::LOOP) {
-        on("disk");
-    }
+    lab::require!(Need::LoopDevice);
+    on("disk");
 }

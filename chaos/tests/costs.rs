@@ -149,6 +149,9 @@ fn page_faults(pid: i32) -> usize {
 async fn the_longest_requests_use_their_memory_again() {
     const BYTES: usize = 8 << 20;
     const WRITES: usize = 32;
+    if !holdfast_allocator::IS_JEMALLOC {
+        return lab::lacks("a build with jemalloc");
+    }
     let (cluster, tree, file) = open_file().await;
     let data = Bytes::from(vec![7; BYTES]);
     let before = page_faults(cluster.nodes[0].pid);

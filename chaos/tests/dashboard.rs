@@ -12,6 +12,7 @@ use chaos::client::file::HeldLock;
 use chaos::client::{Mount, MountOptions, OpenPlan, PersistentFile, Session, Timeline, Tree, Try};
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PLAIN_SHARE};
 use chaos::soak::pages::OpenPages;
+use lab::Need;
 use smb_proto::message::lock::{LockElement, LockFlags};
 
 use browser::Browser;
@@ -93,6 +94,7 @@ async fn pictures(browser: &Browser, name: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_looks_after_a_cluster_in_a_browser() {
+    lab::require!(Need::Browser);
     let options = ClusterOptions {
         loopback: Some("127.0.141".to_owned()),
         ..ClusterOptions::default()

@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use chaos::cluster::{PASSWORD, USER, program_beside_us};
 use chaos::switch::{Switch, ip};
+use lab::Namespaces;
 
-/// Set where the test runs in a namespace of its own.
-const INSIDE: &str = "HOLDFAST_DISCOVERY_INSIDE";
 const PATIENCE: Duration = Duration::from_secs(120);
 const CLIENT: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 254);
 /// RFC 1035 4.1: one question, for the PTR records of `_smb._tcp.local`.
@@ -106,9 +105,7 @@ fn finder(address: [u8; 4]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn file_managers_find_the_cluster() {
-    if std::env::var_os(INSIDE).is_none() {
-        let name = "discovery::file_managers_find_the_cluster";
-        chaos::remote_host::again_in_a_namespace(name, INSIDE).unwrap();
+    if lab::isolated(Namespaces::Network, "").is_none() {
         return;
     }
     let users = format!("{USER}:{PASSWORD}");

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use chaos::client::{ClientError, ClientIdentity, OpenPlan, Session, Tree, Try};
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PLAIN_SHARE};
+use lab::Need;
 use smb_types::NtStatus;
 
 mod backup;
@@ -99,8 +100,6 @@ impl Domain {
         domain.tool(&["computer", "create", "HV1"]);
         domain.tool(&["user", "setpassword", "HV1$", &password]);
         domain.export_keys("HV1$");
-        // A controller with all its services gives itself this name.
-        domain.tool(&["spn", "add", "ldap/dc1.hold.test", "DC1$"]);
         domain.serve();
         domain
     }
@@ -126,38 +125,12 @@ impl Domain {
     }
 
     fn provision(&self) {
-        let target = format!("--targetdir={}", self.path("dc").display());
-        let made = Command::new("samba-tool")
-            .args(["domain", "provision", "--domain=HOLD", "--server-role=dc"])
-            .args(["--dns-backend=SAMBA_INTERNAL", "--host-name=dc1"])
-            .arg(format!("--realm={REALM}"))
-            .arg(format!("--host-ip={CONTROLLER}"))
-            .arg(format!("--adminpass={PASSWORD}"))
-            .arg(target)
-            // Nothing but what tickets need.
-            .arg("--option=server services=rpc, ldap, cldap, kdc")
-            .arg(format!("--option=interfaces={CONTROLLER}/8"))
-            .arg("--option=bind interfaces only=yes")
-            .arg("--option=tls enabled=no")
-            // The defaults belong to a Samba that runs on this machine.
-            .arg(format!(
-                "--option=pid directory={}",
-                self.path("dc").display()
-            ))
-            .arg(format!(
-                "--option=ncalrpc dir={}",
-                self.path("dc/rpc").display()
-            ))
+        let made = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/domain.sh"))
+            .args([CONTROLLER, PASSWORD])
+            .current_dir(self.folder.path())
             .output()
-            .expect("samba-tool, of Debian's samba-common-bin");
+            .unwrap();
         assert!(made.status.success(), "{}", said(&made));
-        let configuration = format!(
-            "[libdefaults]\n default_realm = {REALM}\n dns_lookup_kdc = false\n dns_lookup_realm = false\n dns_canonicalize_hostname = false\n \
-             rdns = false\n[realms]\n {REALM} = {{\n  kdc = {CONTROLLER}\n }}\n[domain_realm]\n .hold.test = {REALM}\n"
-        );
-        std::fs::write(self.path("krb5.conf"), configuration).unwrap();
-        let client = format!("[global]\n workgroup = HOLD\n realm = {REALM}\n");
-        std::fs::write(self.path("client.conf"), client).unwrap();
         let hosts = format!("127.0.0.1 localhost\n127.0.108.11 {HOST}\n");
         std::fs::write(self.path("hosts"), hosts).unwrap();
     }
@@ -366,9 +339,7 @@ async fn a_cluster_is_at_home_in_a_domain() {
     if let Ok(node) = std::env::var(backup::NODE) {
         return backup::converse(node.parse().unwrap()).await;
     }
-    if !super::can_mount(super::LOOP) {
-        return;
-    }
+    lab::require!(Need::Domain, Need::LoopDevice, Need::Program("smbtorture"));
     let mut domain = tokio::task::spawn_blocking(Domain::start).await.unwrap();
     assert!(domain.log_on("bob"));
     let cluster = Cluster::start(&ClusterOptions {

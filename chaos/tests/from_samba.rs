@@ -7,6 +7,7 @@ use chaos::bench::opens::tree;
 use chaos::bench::smbd::Smbd;
 use chaos::client::{OpenPlan, Try};
 use chaos::cluster::{Cluster, ClusterOptions};
+use lab::Need;
 use smb_proto::message::query_info::InfoType;
 use smb_proto::message::set_info::SetInfoRequest;
 use smb_proto::security::{Ace, AceFlags, SecurityDescriptor, SecurityInformation};
@@ -76,10 +77,7 @@ async fn rights(server: &Target, add: Option<Ace>) -> SecurityDescriptor {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_smbd_has_written_is_served_as_it_was() {
-    if !rustix::process::geteuid().is_root() {
-        crate::skip::skip("smbd needs root");
-        return;
-    }
+    lab::require!(Need::Root, Need::Program("smbd"));
     let dir = tempfile::tempdir().unwrap();
     let smbd = Smbd::start(dir.path(), "old", SETTINGS).await.unwrap();
     let old = &smbd.target;

@@ -10,13 +10,12 @@ use holdfast::{
     config::{Config, FenceConfig},
     data::identity,
 };
+use lab::{Namespaces, Need};
 use serde_json::Value;
 use smb_proto::message::lock::{LockElement, LockFlags};
 use tokio::process::Command;
 
 use crate::samba_tools::{install, operator, until};
-
-const INSIDE: &str = "HOLDFAST_HEALTH_INSIDE";
 
 async fn shell(script: &str) -> String {
     let output = Command::new("sh")
@@ -96,6 +95,7 @@ impl Views<'_> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn faults_of_the_configuration_are_found() {
+    lab::require!(Need::Program("curl"));
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let data =
         |cluster: &Cluster, node: usize| cluster.nodes[node].socket.parent().unwrap().to_owned();
@@ -144,6 +144,7 @@ async fn faults_of_the_configuration_are_found() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn faults_of_nodes_and_clients_are_found() {
+    lab::require!(Need::Program("curl"));
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let (file, home) = (
         cluster.directory().join("new.toml"),
@@ -261,6 +262,7 @@ pub(crate) async fn seen_without_users(program: &Path, config: &Path, code: &str
 /// A follower loses the leader and cannot be fenced; the third node still reaches both.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_listed_as_up_and_does_not_serve_is_found() {
+    lab::require!(Need::Program("curl"));
     let cluster = crate::fencing::with_failing_fence().await;
     let leader = cluster.leader().await.unwrap();
     let (apart, third) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -286,35 +288,12 @@ async fn a_node_that_is_listed_as_up_and_does_not_serve_is_found() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn faults_of_machines_are_found() {
-    if std::env::var_os(INSIDE).is_some() {
+    lab::require!(Need::Fuse, Need::Program("curl"));
+    let small_disk = "mkdir tmp; mount -t tmpfs -o size=1g none tmp; export TMPDIR=$PWD/tmp";
+    if lab::isolated(Namespaces::Machine, small_disk).is_some() {
         Box::pin(faults_of_machines()).await;
-        return Box::pin(mounts_that_cache()).await;
+        Box::pin(mounts_that_cache()).await;
     }
-    if !crate::can_mount(crate::FUSE) {
-        return;
-    }
-    let dir = tempfile::tempdir().unwrap();
-    let script = "ip link set lo up && mount -t tmpfs -o size=1g none \"$TMPDIR\" && exec \"$0\" --exact health::faults_of_machines_are_found";
-    let mut again = Command::new("unshare");
-    again
-        .args([
-            "--mount",
-            "--net",
-            "--pid",
-            "--fork",
-            "--mount-proc",
-            "sh",
-            "-ec",
-            script,
-        ])
-        .arg(std::env::current_exe().unwrap());
-    let output = again
-        .env("TMPDIR", dir.path())
-        .env(INSIDE, "1")
-        .output()
-        .await
-        .unwrap();
-    crate::assert_passed("on a small disk", &output);
 }
 
 async fn faults_of_machines() {

@@ -10,10 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use chaos::client::{ClientIdentity, OpenPlan, Session, Tree, Try};
 use chaos::cluster::{Cluster, ClusterOptions, PLAIN_SHARE, http};
+use lab::{Namespaces, Need};
 use tokio::task::JoinSet;
 
-/// Set for the run in the namespace: the directory that it may use.
-const INSIDE: &str = "HOLDFAST_TEST_HUNG_SHARE";
 /// Longer than any machine needs.
 const LONG: Duration = Duration::from_secs(240);
 /// The share that hangs.
@@ -211,38 +210,12 @@ async fn hangs(dir: &Path) {
     cluster.stop().await.unwrap();
 }
 
-/// Runs this test once more in a mount namespace.
-fn in_a_namespace(dir: &Path) -> std::process::Output {
-    let own = std::env::current_exe().unwrap();
-    Command::new("unshare")
-        .args(["--mount", "--propagation", "private", "--"])
-        .arg(own)
-        .args([
-            "--exact",
-            "hung_share::a_frozen_file_system_costs_its_own_share_only",
-            "--nocapture",
-        ])
-        .env(INSIDE, dir)
-        .output()
-        .unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_file_system_costs_its_own_share_only() {
-    if let Some(dir) = std::env::var_os(INSIDE) {
-        return tokio::time::timeout(LONG, hangs(Path::new(&dir)))
+    lab::require!(Need::LoopDevice);
+    if let Some(dir) = lab::isolated(Namespaces::Mounts, "") {
+        tokio::time::timeout(LONG, hangs(&dir))
             .await
-            .expect("nothing else hangs");
+            .expect("the test ends");
     }
-    if !crate::can_mount(crate::LOOP) {
-        // The same is tried with a file system that hangs in memory
-        // (smb-server/tests/hung_share.rs).
-        return;
-    }
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().to_owned();
-    let output = tokio::task::spawn_blocking(move || in_a_namespace(&path))
-        .await
-        .unwrap();
-    crate::assert_passed("in a mount namespace", &output);
 }

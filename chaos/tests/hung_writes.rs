@@ -10,12 +10,11 @@ use bytes::Bytes;
 use chaos::client::{OpenPlan, Try};
 use chaos::cluster::{Cluster, ClusterOptions, http};
 use futures::future::try_join_all;
+use lab::{Namespaces, Need};
 use smb_proto::message::lock::{LockElement, LockFlags};
 
 use crate::hung_share::{Frozen, run, tree};
 
-/// Set for the run in the namespace: the directory that it may use.
-const INSIDE: &str = "HOLDFAST_TEST_HUNG_WRITES";
 const SHARE: &str = "disks";
 const DEPTH: u32 = 32;
 const BLOCK: u32 = 8192;
@@ -99,25 +98,12 @@ async fn hang(dir: &Path) {
     cluster.stop().await.unwrap();
 }
 
-#[test]
-fn a_lock_at_another_node_and_a_close_wait_for_writes_in_the_storage() {
-    let name = "hung_writes::a_lock_at_another_node_and_a_close_wait_for_writes_in_the_storage";
-    if let Some(dir) = std::env::var_os(INSIDE) {
-        let hung =
-            async { tokio::time::timeout(Duration::from_secs(240), hang(Path::new(&dir))).await };
-        return tokio::runtime::Runtime::new()
-            .unwrap()
-            .block_on(hung)
-            .unwrap();
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_at_another_node_and_a_close_wait_for_writes_in_the_storage() {
+    lab::require!(Need::LoopDevice);
+    if let Some(dir) = lab::isolated(Namespaces::Mounts, "") {
+        tokio::time::timeout(Duration::from_secs(240), hang(&dir))
+            .await
+            .expect("the test ends");
     }
-    if !crate::can_mount(crate::LOOP) {
-        return;
-    }
-    let dir = tempfile::tempdir().unwrap();
-    let mut apart = Command::new("unshare");
-    apart.arg("--mount").arg(std::env::current_exe().unwrap());
-    apart
-        .args([name, "--exact", "--nocapture"])
-        .env(INSIDE, dir.path());
-    crate::assert_passed("with mounts of its own", &apart.output().unwrap());
 }

@@ -5,9 +5,9 @@ use std::{net::SocketAddr, path::Path};
 
 use chaos::bench::smbd::Smbd;
 use chaos::cluster::{Cluster, ClusterOptions, PASSWORD};
+use lab::{Namespaces, Need};
 use tokio::process::Command;
 
-const INSIDE: &str = "HOLDFAST_IMPORT_INSIDE";
 const USERS: [&str; 3] = ["ann", "bob", "cat"];
 /// Shares with their settings. Ann and Bob are in `team`; Ann alone is in `users`.
 const SHARES: [(&str, &str); 11] = [
@@ -78,31 +78,15 @@ async fn table(dir: &Path, at: SocketAddr, round: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn users_may_do_after_an_import_what_smbd_let_them() {
-    if std::env::var_os(INSIDE).is_some() {
-        return Box::pin(compare()).await;
-    }
-    if !rustix::process::geteuid().is_root() {
-        return crate::skip::skip("smbd needs root");
-    }
-    let dir = tempfile::tempdir().unwrap();
-    let script = r#"echo root:x:0:0::/root:/bin/sh >passwd; echo nobody:x:65534:65534::/:/bin/false >>passwd
+    lab::require!(Need::Root, Need::Program("smbd"), Need::Program("pdbedit"));
+    let script = r"echo root:x:0:0::/:/bin/sh >passwd; echo nobody:x:65534:65534::/:/bin/false >>passwd
         printf 'root:x:0:\nnogroup:x:65534:\nteam:x:3000:ann,bob\nusers:x:100:ann\n' >group
         id=2000; for user in ann bob cat; do id=$((id + 1))
           echo $user:x:$id:$id::/:/bin/false >>passwd; echo $user:x:$id: >>group; done
-        mount --bind passwd /etc/passwd; mount --bind group /etc/group
-        exec "$0" --nocapture --exact import_samba::users_may_do_after_an_import_what_smbd_let_them"#;
-    let mut again = Command::new("unshare");
-    again
-        .args(["--mount", "sh", "-ec", script])
-        .arg(std::env::current_exe().unwrap());
-    let output = again
-        .current_dir(dir.path())
-        .env(INSIDE, "1")
-        .output()
-        .await
-        .unwrap();
-    crate::assert_passed("with its own Unix users", &output);
-    eprintln!("{}", String::from_utf8_lossy(&output.stderr));
+        mount --bind passwd /etc/passwd; mount --bind group /etc/group";
+    if lab::isolated(Namespaces::Mounts, script).is_some() {
+        Box::pin(compare()).await;
+    }
 }
 
 async fn compare() {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use chaos::client::{ClientError, ClientIdentity, OpenPlan, Session, Tree, Try};
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD, USER, write_secret};
+use lab::Need;
 use serde_json::Value;
 use smb_proto::message::lock::{LockElement, LockFlags};
 use smb_types::{NtStatus, ShareAccess};
@@ -362,9 +363,7 @@ async fn what_is_in_use_is_seen_and_ended_at_any_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn foreign_administrators_see_and_end_it_over_rpc() {
-    if !rustix::process::geteuid().is_root() {
-        return crate::skip::skip("port 445 needs root");
-    }
+    lab::require!(Need::Root, Need::Program("net"));
     let world = World::start("127.0.123").await;
     let hers = world.open(0, PERSON, "hers").await;
     // It says how many there are, and their names nowhere.

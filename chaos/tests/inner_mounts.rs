@@ -9,12 +9,11 @@ use std::time::Duration;
 
 use chaos::client::{OpenPlan, Try};
 use chaos::cluster::{Cluster, ClusterOptions, Storage};
+use lab::{Namespaces, Need};
 use smb_types::NtStatus;
 
 use crate::hung_share::{Frozen, run, tree};
 
-/// Set for the run in the namespace: the directory that it may use.
-const INSIDE: &str = "HOLDFAST_TEST_INNER_MOUNTS";
 /// Longer than any machine needs.
 const LONG: Duration = Duration::from_secs(240);
 /// Gives each node a boot id of its own, so that the nodes count as separate machines.
@@ -27,24 +26,12 @@ exec unshare --mount sh -ec 'mount --bind "$0" /proc/sys/kernel/random/boot_id; 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn health_reports_a_refused_and_a_hanging_mount() {
-    if let Some(dir) = std::env::var_os(INSIDE) {
-        let checked = tokio::time::timeout(LONG, check(Path::new(&dir)));
-        return checked.await.unwrap();
+    lab::require!(Need::Fuse, Need::LoopDevice);
+    if let Some(dir) = lab::isolated(Namespaces::Machine, "") {
+        tokio::time::timeout(LONG, check(&dir))
+            .await
+            .expect("the test ends");
     }
-    if !crate::can_mount(&format!("{} && {}", crate::FUSE, crate::LOOP)) {
-        return;
-    }
-    let dir = tempfile::tempdir().unwrap();
-    let name = "inner_mounts::health_reports_a_refused_and_a_hanging_mount";
-    let output = tokio::process::Command::new("unshare")
-        .args(["--pid", "--kill-child", "--mount-proc", "--"])
-        .arg(std::env::current_exe().unwrap())
-        .args(["--exact", name, "--nocapture"])
-        .env(INSIDE, dir.path())
-        .output()
-        .await
-        .unwrap();
-    crate::assert_passed("in a mount namespace", &output);
 }
 
 async fn check(dir: &Path) {

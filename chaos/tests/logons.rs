@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use chaos::client::{ClientError, ClientIdentity, OpenPlan, Session, Tree, Try};
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions};
+use lab::Need;
 use serde_json::Value;
 use smb_proto::message::negotiate::SecurityMode;
 use smb_types::{NtStatus, ShareAccess};
@@ -437,13 +438,7 @@ async fn smbclient_encrypts_where_that_is_desired() {
 async fn smbclient_with_only_gmac_encrypts_or_is_named() {
     let gmac = "--option=client smb3 signing algorithms=AES-128-GMAC";
     let ccm = "--option=client smb3 encryption algorithms=AES-128-CCM";
-    let defaults = Command::new("testparm")
-        .args(["-sv", "/dev/null"])
-        .output()
-        .await;
-    if !defaults.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains("AES-128-GMAC")) {
-        return crate::skip::skip("this smbclient cannot sign with AES-GMAC");
-    }
+    lab::require!(Need::GmacClient);
     check_sessions([
         ("desired", &[gmac, ccm], true, false),
         ("offered", &[gmac], false, true),

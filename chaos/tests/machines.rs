@@ -4,19 +4,14 @@
 
 use std::process::Command;
 
+use lab::Need;
 use serde_json::Value;
-
-/// What the lab needs beyond FUSE.
-const OVERLAY: &str = "mkdir u w m && mount -t overlay -o lowerdir=/etc,upperdir=u,workdir=w etc m && unshare --net ip link add name lab type bridge";
 
 #[test]
 fn a_machine_on_cephfs_loses_power_and_its_session_is_evicted() {
-    if !crate::can_mount(&format!("{} && {OVERLAY}", crate::FUSE)) {
-        return;
-    }
+    lab::require!(Need::Ceph);
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
-        // A longer lease, because unoptimised nodes share two cores with other tests.
-        .args(["machines", "--json", "--disks", "1", "--lease-ms", "2000"])
+        .args(["machines", "--json", "--disks", "1"])
         .args([
             "--fault",
             "power-loss",
@@ -37,11 +32,9 @@ fn a_machine_on_cephfs_loses_power_and_its_session_is_evicted() {
 
 #[test]
 fn files_on_cephfs_keep_their_hard_links_and_their_sizes() {
-    if !crate::can_mount(&format!("{} && {OVERLAY}", crate::FUSE)) {
-        return;
-    }
+    lab::require!(Need::Ceph);
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
-        .args(["machines", "--lease-ms", "2000", "--exec"])
+        .args(["machines", "--exec"])
         .arg("$LAB_SH check hard_links && $LAB_SH check sizes")
         .output()
         .unwrap();

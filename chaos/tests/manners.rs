@@ -7,6 +7,7 @@ use std::process::Stdio;
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD, PLAIN_SHARE, USER};
 use chaos::garbage::{RESIDENT_KIB_MAX, garbage};
 use chaos::rng::Rng;
+use lab::Need;
 use tokio::process::Command;
 
 async fn run(command: &mut Command) -> (bool, String) {
@@ -46,6 +47,7 @@ async fn smbclient(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn foreign_rpc_clients_find_the_witness_and_register_with_it() {
+    lab::require!(Need::Program("smbtorture"));
     // Where no share is scale-out, the witness takes any name of a share (MS-SWN 3.1.4.5);
     // smbtorture wants wrong ones refused.
     let shares = vec!["out,ca,scaleout".to_owned()];

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use chaos::cluster::{Cluster, ClusterOptions, http};
+use lab::Need;
 use rustix::process::Signal;
 
 /// Runs promtool with this on its standard input.
@@ -37,12 +38,14 @@ fn promtool(arguments: &[&str], input: &str) {
 
 #[test]
 fn each_alert_is_raised_by_its_fault_and_none_without() {
+    lab::require!(Need::Program("promtool"));
     promtool(&["check", "rules", "docs/monitoring/alerts.yml"], "");
     promtool(&["test", "rules", "docs/monitoring/alerts_test.yml"], "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn prometheus_reads_what_a_node_says() {
+    lab::require!(Need::Program("promtool"));
     let options = ClusterOptions {
         nodes: 1,
         loopback: Some("127.0.127".to_owned()),

@@ -8,9 +8,8 @@ use bytes::Bytes;
 use chaos::client::{ClientIdentity, OpenPlan, Session, Tree, Try};
 use chaos::cluster::{CA_SHARE, PASSWORD, PLAIN_SHARE, USER, program_beside_us};
 use chaos::switch::{MTU, NET_NAME, Switch};
+use lab::Namespaces;
 
-/// Set where the test runs in a namespace of its own.
-const INSIDE: &str = "HOLDFAST_NARROW_LINK_INSIDE";
 /// Beyond what anything here takes on a machine that is busy with something else.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The node behind the port.
@@ -81,14 +80,7 @@ async fn inside() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_port_with_a_small_mtu_takes_its_node_out_of_service() {
-    if std::env::var_os(INSIDE).is_some() {
-        return inside().await;
+    if lab::isolated(Namespaces::Network, "").is_some() {
+        inside().await;
     }
-    let again = tokio::task::spawn_blocking(|| {
-        chaos::remote_host::again_in_a_namespace(
-            "narrow_link::a_port_with_a_small_mtu_takes_its_node_out_of_service",
-            INSIDE,
-        )
-    });
-    eprintln!("{}", again.await.unwrap().unwrap());
 }

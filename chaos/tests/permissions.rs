@@ -14,11 +14,10 @@ use chaos::client::{ClientIdentity, OpenPlan, Session, Tree, Try};
 use chaos::cluster::{
     CA_SHARE, Cluster, ClusterOptions, PASSWORD as USER_PASSWORD, PLAIN_SHARE, USER, write_secret,
 };
+use lab::{Namespaces, Need};
 use smb_types::CreateOptions;
 use tokio::process::Command;
 
-/// Set in the process that is in the namespace.
-const INSIDE: &str = "HOLDFAST_TEST_NAMESPACE";
 const PASSWORD: &str = "Person-Password-1";
 /// FILE_ALL_ACCESS and the rights that are taken out of it (MS-SMB2 2.2.13.1).
 const ALL: u32 = 0x001F_01FF;
@@ -398,12 +397,7 @@ async fn rules(world: &World) {
 
 /// On a share that maps, files belong on disk to who makes them, through whichever node.
 async fn owners_on_disk(world: &World) {
-    // Only who has all users' numbers can give files away.
-    let numbers = std::fs::read_to_string("/proc/self/uid_map").unwrap();
-    if !rustix::process::geteuid().is_root() || !numbers.trim_end().ends_with("4294967295") {
-        crate::skip::skip("only root can give files to other users");
-        return;
-    }
+    lab::require!(Need::Root);
     let password = write_secret(world.folder.path(), "password of carl", PASSWORD).unwrap();
     world
         .holdfast(&[
@@ -459,43 +453,10 @@ async fn inside(loopback: &str) {
     world.cluster.stop().await.unwrap();
 }
 
-/// Runs this test once more in a network namespace; None where none can be made.
-fn in_a_namespace() -> Option<std::process::Output> {
-    let unshare = || {
-        let mut command = std::process::Command::new("unshare");
-        if !rustix::process::geteuid().is_root() {
-            command.args(["--user", "--map-root-user"]);
-        }
-        command.args(["--net", "--", "sh", "-c"]);
-        command
-    };
-    let possible = unshare()
-        .arg("ip link set lo up")
-        .stderr(Stdio::null())
-        .status();
-    if !possible.is_ok_and(|status| status.success()) {
-        return None;
-    }
-    let own = std::env::current_exe().unwrap();
-    let again = "ip link set lo up && exec \"$0\" --exact permissions::two_users_and_what_one_may_do_with_the_files_of_the_other --nocapture";
-    Some(
-        unshare()
-            .arg(again)
-            .arg(Path::new(&own))
-            .env(INSIDE, "1")
-            .output()
-            .unwrap(),
-    )
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn two_users_and_what_one_may_do_with_the_files_of_the_other() {
-    if std::env::var_os(INSIDE).is_some() {
-        return inside("127.0.0").await;
-    }
-    match tokio::task::spawn_blocking(in_a_namespace).await.unwrap() {
-        Some(output) => crate::assert_passed("in a network namespace", &output),
-        None => inside("127.0.107").await,
+    if lab::isolated(Namespaces::Network, "").is_some() {
+        inside("127.0.0").await;
     }
 }
 
@@ -546,10 +507,10 @@ async fn a_cluster_of_an_ordinary_user_serves_files() {
         let output = tokio::task::spawn_blocking(as_an_ordinary_user)
             .await
             .unwrap();
-        return crate::assert_passed("as an ordinary user", &output);
+        return lab::assert_passed("as an ordinary user", &output);
     }
     let options = ClusterOptions {
-        loopback: Some("127.0.108".to_owned()),
+        loopback: Some("127.0.107".to_owned()),
         ..ClusterOptions::default()
     };
     let cluster = Cluster::start(&options).await.unwrap();

@@ -2,17 +2,15 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use chaos::cluster::{Cluster, ClusterOptions, PASSWORD, USER};
+use lab::Namespaces;
 
 use crate::samba_tools::{has, install, operator, samba};
 
-/// Set where the test runs in a network of its own: `smbcquotas` knows no port but 445.
-const INSIDE: &str = "HOLDFAST_QUOTAS_INSIDE";
-
 #[tokio::test(flavor = "multi_thread")]
 async fn administrators_set_them_and_users_see_their_own() {
-    if std::env::var_os(INSIDE).is_none() {
-        let name = "quotas::administrators_set_them_and_users_see_their_own";
-        return drop(chaos::remote_host::again_in_a_namespace(name, INSIDE).unwrap());
+    // `smbcquotas` knows no port but 445.
+    if lab::isolated(Namespaces::Network, "").is_none() {
+        return;
     }
     let options = ClusterOptions {
         nodes: 1,

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use chaos::client::{ClientIdentity, Session};
 use chaos::cluster::program_beside_us;
+use lab::Need;
 use serde_json::{Value, json};
 
 /// Users and their passwords.
@@ -381,9 +382,7 @@ async fn a_cluster_of_format_6_opens_whole_with_its_options_and_certificates() {
 /// Both clusters have the same addresses, so they run one after the other.
 #[tokio::test]
 async fn a_cluster_of_format_7_opens_whole_and_keeps_its_handles() {
-    if !crate::can_mount("mkdir m && truncate -s 8M d && mkfs.ext4 -q d && mount -o loop d m") {
-        return;
-    }
+    lab::require!(Need::LoopDevice, Need::SecurityAttributes);
     let mounts = format!("{MOUNT_DISK} && {MOUNT_CEPH}");
     opens_whole_with_files(FOURTH, &mounts, async |released| {
         released.reclaim_handles().await;
@@ -443,10 +442,7 @@ async fn opens_whole_with_files(
     compare_more: impl AsyncFnOnce(&Released),
 ) {
     // Only root can unpack its security descriptors, and put its shares where they were.
-    if !crate::can_mount("touch f && setfattr -n security.NTACL -v x f && mount -t tmpfs srv /srv")
-    {
-        return;
-    }
+    lab::require!(Need::Mounts, Need::SecurityAttributes);
     let released = Released::unpack(release);
     let running = start_and_compare(&released, released.in_place(mounts)).await;
     released.compare_list("locks", &["locks"], &["since", "node"]);

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use chaos::client::{Mount, MountOptions, OpenPlan, PersistentFile, Timeline};
 use chaos::cluster::http;
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PLAIN_SHARE};
+use lab::Need;
 use serde_json::{Value, json};
 
 /// Longer than anything takes here on a busy machine.
@@ -111,9 +112,7 @@ fn written(path: &Path) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_the_mount_does_not_serve_the_share() {
-    if !crate::can_mount("mkdir a && mount --bind a a") {
-        return;
-    }
+    lab::require!(Need::Mounts);
     let options = ClusterOptions {
         loopback: Some("127.0.117".to_owned()),
         ..ClusterOptions::default()

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use chaos::checker::rights::{self, Access, Holding};
 use chaos::client::{ClientError, ClientIdentity, Connection, OpenPlan, Session, Tree, Try};
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD, PLAIN_SHARE, USER};
-use chaos::remote_host::{self, RemoteHost, SERVERS};
+use chaos::remote_host::{RemoteHost, SERVERS};
+use lab::Namespaces;
 use smb_proto::message::lock::{LockElement, LockFlags};
 use smb_proto::message::oplock_break::{
     LeaseBreakAck, LeaseBreakNotification, OplockBreakResponse,
@@ -20,8 +21,6 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 /// Port of the nodes for remote clients.
 const PORT: u16 = 4451;
-/// Set where the test runs in a namespace of its own.
-const INSIDE: &str = "HOLDFAST_SILENCE_INSIDE";
 /// How long a client may acknowledge nothing.
 const CONNECTION_SILENCE: Duration = Duration::from_secs(4);
 /// How long a channel may not acknowledge a break.
@@ -371,11 +370,8 @@ async fn inside() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_lost_between_clients_and_nodes() {
-    if std::env::var_os(INSIDE).is_some() {
-        return inside().await;
+    let addresses = SERVERS.map(|server| format!("ip address add {server}/32 dev lo"));
+    if lab::isolated(Namespaces::Network, &addresses.join("\n")).is_some() {
+        inside().await;
     }
-    let again = tokio::task::spawn_blocking(|| {
-        remote_host::again_in_a_namespace("silence::what_is_lost_between_clients_and_nodes", INSIDE)
-    });
-    eprintln!("{}", again.await.unwrap().unwrap());
 }

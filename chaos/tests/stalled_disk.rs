@@ -10,12 +10,11 @@ use bytes::Bytes;
 use chaos::client::{OpenPlan, Try};
 use chaos::cluster::{Cluster, ClusterOptions, PLAIN_SHARE};
 use holdfast::config::{Config, FenceConfig, Takeover};
+use lab::{Namespaces, Need};
 use rustix::process::Signal;
 
 use crate::hung_share::{Frozen, run, tree};
 
-/// Set for the run in the namespace: the directory that it may use.
-const INSIDE: &str = "HOLDFAST_TEST_STALLED_DISK";
 /// Longer than any machine needs.
 const LONG: Duration = Duration::from_secs(240);
 /// Longer than a node lease, and than a leader waits for a commit.
@@ -24,25 +23,12 @@ const READ_PAUSE: Duration = Duration::from_millis(20);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_data_directories_cost_no_connection_and_run_no_fence() {
-    if let Some(dir) = std::env::var_os(INSIDE) {
-        return tokio::time::timeout(LONG, stalls(Path::new(&dir)))
+    lab::require!(Need::LoopDevice);
+    if let Some(dir) = lab::isolated(Namespaces::Machine, "") {
+        tokio::time::timeout(LONG, stalls(&dir))
             .await
-            .unwrap();
+            .expect("the test ends");
     }
-    if !crate::can_mount(crate::LOOP) {
-        return;
-    }
-    let dir = tempfile::tempdir().unwrap();
-    let name = "stalled_disk::frozen_data_directories_cost_no_connection_and_run_no_fence";
-    let output = tokio::process::Command::new("unshare")
-        .args(["--pid", "--kill-child", "--mount-proc", "--"])
-        .arg(std::env::current_exe().unwrap())
-        .args(["--exact", name, "--nocapture"])
-        .env(INSIDE, dir.path())
-        .output()
-        .await
-        .unwrap();
-    crate::assert_passed("in a mount namespace", &output);
 }
 
 async fn stalls(dir: &Path) {

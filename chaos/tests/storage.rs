@@ -3,10 +3,15 @@
 
 use std::process::Command;
 
+use lab::Need;
+
 fn judge(rows: &str) {
-    if !crate::can_mount(&format!("{} && {}", crate::FUSE, crate::LOOP)) {
-        return;
-    }
+    lab::require!(
+        Need::Fuse,
+        Need::LoopDevice,
+        Need::Program("mkfs.xfs"),
+        Need::Program("iptables")
+    );
     let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
     let output = command
         .arg("storage")
@@ -51,4 +56,18 @@ fn handles_leave_a_leader_behind_a_firewall() {
 #[test]
 fn a_restarted_node_does_not_confirm_the_end_of_an_abandoned_write() {
     judge("--on fuse --answer after-exit --leave restart --write blocking --depth 1 --seed 2");
+}
+
+/// With this seed, a stream moves into a file of its own, and all later writes at that node fail.
+#[test]
+fn a_stream_that_has_left_its_attribute_keeps_the_writes_of_the_next_node() {
+    judge(
+        "--on fuse-direct --answer enospc --leave client-close --write stream --depth 1 --seed 26",
+    );
+}
+
+/// One after the other, the closes would outlast the command's timeout.
+#[test]
+fn an_operator_closes_many_handles_whose_writes_hang() {
+    judge("--on fuse --answer late --leave close --write blocking,unaligned,copy,zero --hold 32");
 }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD, USER, program_beside_us};
+use lab::Need;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
@@ -26,9 +27,7 @@ async fn status(cluster: &Cluster, node: usize) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_a_copy_of_the_directory_does_not_serve_it() {
-    if !crate::can_mount("mkdir a && mount --bind a a") {
-        return;
-    }
+    lab::require!(Need::Mounts);
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let directory = cluster.directory().join("shares").join(CA_SHARE);
     let [first, _, third] = [0, 1, 2].map(|node| cluster.nodes[node].smb);

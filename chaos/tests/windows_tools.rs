@@ -5,6 +5,7 @@
 use chaos::client::{OpenPlan, Session, Tree, Try};
 use chaos::cluster::{Cluster, ClusterOptions, USER};
 use dcerpc_rs::{AuthLevel, ClientSecurity};
+use lab::Need;
 use smb_proto::context::{CreateContextRequest, DurableRequestV2};
 use smb_types::Guid;
 use witness::{NtlmInitiator, WitnessClient};
@@ -14,6 +15,7 @@ use crate::samba_tools::{has, node_log, operator, samba, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn windows_hosts_are_managed_and_diagnosed() {
+    lab::require!(Need::Program("net"));
     let options = ClusterOptions {
         loopback: Some("127.0.161".to_owned()),
         nodes: 1,

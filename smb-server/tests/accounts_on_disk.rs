@@ -8,6 +8,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use lab::Need;
 use persistence_model::{ClusterOption, Command as Record, Share, ShareOption, UnixUser};
 use smb_auth::NtHash;
 use smb_backend::{Backend, BackendError, PosixBackend};
@@ -161,10 +162,7 @@ async fn existing_folders_are_adopted_with_and_without_a_connection() {
 
 /// A member whose share `plain` has `map=on`, with ids from the directory. None without root.
 fn mapping(root: &Path, ids: &Arc<DomainIds>) -> Option<Rig> {
-    if !rustix::process::geteuid().is_root() {
-        crate::skip::skip("giving files to other users needs root");
-        return None;
-    }
+    lab::has_all(&[Need::Root]).then_some(())?;
     let rig = member(root, Arc::clone(ids));
     (rig.store).apply(&Record::ClusterOptionSet(ClusterOption::DirectoryIds, true));
     rig.set_share("plain", |share| share.map = true);

@@ -41,8 +41,6 @@ mod share_options;
 mod shared_storage;
 mod shared_use;
 mod silent;
-#[path = "../../chaos/tests/skip.rs"]
-mod skip;
 mod statuses;
 mod streams;
 mod symlinks;

@@ -8,6 +8,7 @@ use std::{
     sync::Arc,
 };
 
+use lab::Namespaces;
 use persistence_model::{Share, ShareOption};
 use smb_backend::{Backend, BackendError, Fault, FaultyBackend, Op, PosixBackend};
 use smb_proto::{
@@ -409,29 +410,6 @@ async fn old_and_new_bins_of_a_home_folder_expire() {
     assert_eq!(kept(&bin), [""; 0]);
 }
 
-/// Tells whether this process has mounts of its own. If not, runs the test again in one that has.
-fn has_own_mounts(test: &str) -> bool {
-    const INSIDE: &str = "HOLDFAST_TEST_OWN_MOUNTS";
-    if std::env::var_os(INSIDE).is_some() {
-        return true;
-    }
-    let may = Command::new("unshare").args(["--mount", "true"]).output();
-    if !may.is_ok_and(|output| output.status.success()) {
-        crate::skip::skip(&format!("{test} needs root"));
-        return false;
-    }
-    let mut again = Command::new("unshare");
-    again.arg("--mount").arg(std::env::current_exe().unwrap());
-    let output = again
-        .args([test, "--exact"])
-        .env(INSIDE, "1")
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains("1 passed"), "{said}");
-    false
-}
-
 fn run(line: &str, directory: &Path) {
     let mut shell = Command::new("sh");
     let status = shell.args(["-ec", line]).current_dir(directory).status();
@@ -440,7 +418,7 @@ fn run(line: &str, directory: &Path) {
 
 #[tokio::test]
 async fn each_mount_has_a_bin_that_expires() {
-    if !has_own_mounts("recycle_bin::each_mount_has_a_bin_that_expires") {
+    if lab::isolated(Namespaces::Mounts, "").is_none() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();

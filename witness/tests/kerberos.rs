@@ -18,6 +18,7 @@ use dcerpc_rs::security::auth_type;
 use dcerpc_rs::{
     Admission, AuthLevel, Client, ClientSecurity, Limits, SecurityContext, SecurityStep,
 };
+use lab::Need;
 use one_node::OneNode;
 use smb_auth::kerberos::{KerberosProvider as _, KerberosStep};
 use smb_auth::{AcceptorConfig, Account, Credentials, NtHash};
@@ -274,6 +275,7 @@ fn foreign(realm: &Realm, address: SocketAddr, options: &str) -> (bool, String) 
     reason = "the library takes its configuration from the environment"
 )]
 fn kerberos_alone_and_in_spnego_signs_and_seals() {
+    lab::require!(Need::Kdc, Need::Program("smbtorture"));
     let realm = Realm::start();
     // SAFETY: the only test of this program, and no thread is started yet that reads the
     // environment.

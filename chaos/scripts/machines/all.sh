@@ -3,8 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 # Optimised: emulated guests cannot carry the build of the tests.
-CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo build -p holdfast -p chaos
-chaos=$CARGO_TARGET_DIR/debug/chaos
+chaos=$CARGO_TARGET_DIR/optimised/chaos
 . chaos/scripts/machines/runs.sh
 if (($#)); then
   machines "$chaos" "$@"

@@ -1,10 +1,10 @@
-# Sourced by lab.sh: a GlusterFS volume with three replicas, set up and mounted as docs/operations/filesystems.md says.
+# Sourced by lab.sh and `chaos clusterfs`: a GlusterFS volume with three replicas, set up and mounted as docs/operations/filesystems.md says.
 
 G=$LAB/gluster
 gluster() { /usr/sbin/gluster --mode=script "$@"; }
 
 start_server() {
-  local cache
+  local cache end=$((SECONDS + 120))
   mkdir -p "$G"/{work/run,b1,b2,b3}
   # Its daemons and their command line meet at fixed paths: these are the lab's own.
   mount -t tmpfs tmpfs /run && mount -t tmpfs tmpfs /var/log && mkdir /run/gluster /var/log/glusterfs
@@ -21,11 +21,12 @@ option ping-timeout 0
 end-volume
 END
   glusterd -f "$G/glusterd.vol" -p "$G/glusterd.pid" -l "$G/glusterd.log" -L WARNING
-  await glusterd gluster volume list
+  until gluster volume list; do ((SECONDS < end)) && sleep 0.2 || return; done
   gluster volume create files replica 3 "$SERVER:$G"/b{1,2,3} force
   for cache in quick-read stat-prefetch io-cache read-ahead readdir-ahead write-behind open-behind; do
     gluster volume set files "performance.$cache" off
   done
+  # Otherwise each change of another node waits for a second.
   gluster volume set files cluster.post-op-delay-secs 0
   gluster volume start files
 }
@@ -34,8 +35,7 @@ install_client() { # N ETC
   echo "$SERVER:/files $MOUNT glusterfs attribute-timeout=0,entry-timeout=0,direct-io-mode=enable,log-file=/var/log/gluster.log 0 0" >"$2/fstab"
 }
 
-restart_server() {
-  kill -9 "$(cat "$G"/work/run/vols/files/*b3.pid)"
-  sleep 1
-  gluster volume start files force
-}
+kill_brick() { kill -9 "$(find "$G" -path '*/vols/files/*b3.pid' -exec cat {} +)"; }
+start_bricks() { gluster volume start files force; }
+restart_server() { kill_brick && sleep 1 && start_bricks; }
+stop_server() { gluster volume stop files force && kill "$(cat "$G/glusterd.pid")"; }

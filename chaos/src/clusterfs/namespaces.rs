@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::Context as _;
+use lab::Namespaces;
 use tokio::process::Command;
 
 /// Runs this program again, in namespaces of its own and with `--inside DIRECTORY` added to its
@@ -22,22 +23,8 @@ pub async fn enter(
         .prefix("holdfast-clusterfs-")
         .tempdir()
         .context("no temporary directory")?;
-    let mut command = Command::new("unshare");
-    command.args([
-        "--mount",
-        "--net",
-        "--pid",
-        "--fork",
-        "--kill-child",
-        "--mount-proc",
-        "--propagation",
-        "private",
-    ]);
-    if !is_root() {
-        command.args(["--user", "--map-root-user"]);
-    }
+    let mut command = Command::from(Namespaces::Machine.command(""));
     command
-        .arg("--")
         .arg(program)
         .args(arguments)
         .arg("--inside")

@@ -23,20 +23,10 @@ const LEFT_BYTES: u64 = 4 << 20;
 /// Mount options of FUSE: the kernel remembers nothing of a mount, which would be old when another
 /// one changes it.
 pub(super) const UNCACHED: &str = "attr_timeout=0,entry_timeout=0,negative_timeout=0";
-const VOLUME: &str = "holdfast";
+const VOLUME: &str = "files";
 /// How long its daemons may take.
 const START_LIMIT: Duration = Duration::from_secs(60);
-/// The caches that make one node see what another one wrote too late
-/// (docs/operations/filesystems.md).
-const CACHES: [&str; 7] = [
-    "quick-read",
-    "stat-prefetch",
-    "io-cache",
-    "read-ahead",
-    "readdir-ahead",
-    "write-behind",
-    "open-behind",
-];
+const GLUSTERFS_LAB: &str = include_str!("../../scripts/machines/glusterfs.sh");
 
 /// What is mounted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -106,14 +96,13 @@ impl Mounted {
             kind,
             place: place.to_owned(),
         };
-        for directory in ["data", "at", "run", "logs", "glusterd", "glusterd/run"]
+        for directory in ["data", "at", "logs"]
             .iter()
             .map(|d| (*d).to_owned())
             .chain(mounted.names())
         {
             std::fs::create_dir_all(place.join(directory))?;
         }
-        run("ip", &["link", "set", "lo", "up"]).await?;
         match kind {
             Kind::Glusterfs => mounted.start_glusterfs().await?,
             Kind::Bindfs => {
@@ -171,9 +160,7 @@ impl Mounted {
     }
 
     fn names(&self) -> Vec<String> {
-        (1..=NODES)
-            .flat_map(|n| [format!("b{n}"), format!("m{n}")])
-            .collect()
+        (1..=NODES).map(|n| format!("m{n}")).collect()
     }
 
     fn text(&self, name: &str) -> String {
@@ -246,65 +233,7 @@ impl Mounted {
     }
 
     async fn start_glusterfs(&self) -> anyhow::Result<()> {
-        // Its daemons and their command line meet at fixed paths: these are this namespace's own.
-        run("mount", &["-t", "tmpfs", "tmpfs", "/run"]).await?;
-        std::fs::create_dir_all("/run/gluster")?;
-        if Path::new("/var/lib/glusterd").is_dir() {
-            run("mount", &["-t", "tmpfs", "tmpfs", "/var/lib/glusterd"]).await?;
-        }
-        let settings = [
-            "type mgmt/glusterd".to_owned(),
-            format!("option working-directory {}", self.text("glusterd")),
-            format!("option run-directory {}", self.text("glusterd/run")),
-            "option transport-type socket".to_owned(),
-            "option transport.address-family inet".to_owned(),
-            format!("option transport.socket.bind-address {ADDRESS}"),
-            "option transport.socket.listen-port 24007".to_owned(),
-            "option ping-timeout 0".to_owned(),
-        ];
-        let volfile = self.text("glusterd.vol");
-        std::fs::write(
-            &volfile,
-            format!("volume management\n{}\nend-volume\n", settings.join("\n")),
-        )?;
-        run(
-            "glusterd",
-            &[
-                "-f",
-                &volfile,
-                "-p",
-                &self.text("run/glusterd.pid"),
-                "-l",
-                &self.text("logs/glusterd.log"),
-                "-L",
-                "WARNING",
-            ],
-        )
-        .await?;
-        until("glusterd answers", async || {
-            gluster(&["volume", "list"]).await.map(drop)
-        })
-        .await?;
-        let bricks: Vec<String> = (1..=NODES)
-            .map(|n| format!("{ADDRESS}:{}", self.text(&format!("b{n}"))))
-            .collect();
-        let mut create = vec!["volume", "create", VOLUME, "replica", "3"];
-        create.extend(bricks.iter().map(String::as_str));
-        create.push("force");
-        gluster(&create).await?;
-        for cache in CACHES {
-            gluster(&[
-                "volume",
-                "set",
-                VOLUME,
-                &format!("performance.{cache}"),
-                "off",
-            ])
-            .await?;
-        }
-        // Else each change of another node waits for a second.
-        gluster(&["volume", "set", VOLUME, "cluster.post-op-delay-secs", "0"]).await?;
-        gluster(&["volume", "start", VOLUME]).await?;
+        self.glusterfs("start_server").await?;
         for node in 1..=NODES {
             let (log, mount) = (
                 self.text(&format!("logs/m{node}.log")),
@@ -342,21 +271,18 @@ impl Mounted {
 
     /// Kills the process of one replica.
     pub(super) async fn brick_down(&self) -> anyhow::Result<()> {
-        let directory = self.place.join("glusterd/run/vols").join(VOLUME);
-        let files =
-            std::fs::read_dir(&directory).with_context(|| format!("no {}", directory.display()))?;
-        let last = files.flatten().find(|file| {
-            file.file_name()
-                .to_string_lossy()
-                .ends_with(&format!("b{NODES}.pid"))
-        });
-        let pid = std::fs::read_to_string(last.context("the brick has no process")?.path())?;
-        run("kill", &["-9", pid.trim()]).await.map(drop)
+        self.glusterfs("kill_brick").await
     }
 
     /// Starts it again.
     pub(super) async fn brick_up(&self) -> anyhow::Result<()> {
-        gluster(&["volume", "start", VOLUME, "force"])
+        self.glusterfs("start_bricks").await
+    }
+
+    /// Calls a function of the GlusterFS lab.
+    async fn glusterfs(&self, function: &str) -> anyhow::Result<()> {
+        let script = format!("LAB=$0 SERVER={ADDRESS}\n{GLUSTERFS_LAB}\n{function}");
+        run("bash", &["-euc", &script, &self.place.to_string_lossy()])
             .await
             .map(drop)
     }
@@ -371,16 +297,10 @@ impl Mounted {
             run("umount", &["--lazy", &self.text("data")]).await?;
         }
         if self.kind == Kind::Glusterfs {
-            gluster(&["volume", "stop", VOLUME, "force"]).await?;
-            let pid = std::fs::read_to_string(self.place.join("run/glusterd.pid"))?;
-            run("kill", &[pid.trim()]).await?;
+            self.glusterfs("stop_server").await?;
         }
         Ok(())
     }
-}
-
-async fn gluster(arguments: &[&str]) -> anyhow::Result<String> {
-    run("gluster", &[&["--mode=script"], arguments].concat()).await
 }
 
 async fn until(

@@ -17,6 +17,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
+use lab::{Namespaces, Need};
 use tokio::process::Command;
 
 pub use self::part::Part;
@@ -123,18 +124,12 @@ pub fn own_network() {
     if std::env::var_os(OWN_NETWORK).is_some() || !is_able {
         return;
     }
-    let command = |script: &str| {
-        let mut command = std::process::Command::new("unshare");
-        command.args(["--net", "--mount", "--", "sh", "-c", script]);
-        command
-    };
-    let possible = command("ip link set lo up").stderr(Stdio::null()).status();
-    let own = std::env::current_exe();
-    if let (Ok(status), Ok(own)) = (possible, own)
-        && status.success()
+    if Need::Mounts.is_met()
+        && Need::Network.is_met()
+        && let Ok(own) = std::env::current_exe()
     {
-        let again = "ip link set lo up && exec \"$0\" \"$@\"";
-        let error = command(again)
+        let error = Namespaces::Network
+            .command("")
             .arg(own)
             .args(std::env::args_os().skip(1))
             .env(OWN_NETWORK, "1")

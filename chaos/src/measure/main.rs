@@ -21,11 +21,6 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 
-/// As the program has it (docs/design/data-path.md, Memory allocator).
-#[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
 /// What the stores cost by themselves; `chaos bench` runs this
 #[derive(Debug, Parser)]
 #[command(version)]
@@ -88,6 +83,7 @@ enum Measurement {
 }
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
+    holdfast_allocator::configure();
     let runtime = || {
         tokio::runtime::Builder::new_multi_thread()
             .enable_all()

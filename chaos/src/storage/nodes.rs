@@ -20,7 +20,7 @@ use crate::clusterfs::run_program;
 pub(super) const NODES: usize = 3;
 pub(super) const POLL: Duration = Duration::from_millis(20);
 
-/// Gives a node its own mounts, the fence, and the default node lease in place of the demo's.
+/// Gives a node its own mounts, the fence, and the default node lease, which older demos lack.
 const START: &str = r#"#!/bin/sh -e
 here=${0%/*} id=$1
 shift

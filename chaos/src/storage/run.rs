@@ -23,7 +23,6 @@ use super::writer::{Handles, Writer};
 use crate::checker::versions::Versions;
 use crate::client::random;
 use crate::cluster::Cluster;
-use crate::clusterfs::run_program;
 use crate::rng::Rng;
 
 /// How long the writers get to reach the fault. A longer stall would make the share fail first.
@@ -40,7 +39,6 @@ pub(super) async fn run(
     run: &Run,
     directory: &Path,
 ) -> anyhow::Result<Vec<Findings>> {
-    run_program("ip", &["link", "set", "lo", "up"]).await?;
     let mut mounts = Mounts::new(run.scenario.on, directory).await?;
     let mut findings = vec![Findings::default(); run.loads.len()];
     let result = async {

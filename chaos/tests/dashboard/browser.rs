@@ -46,7 +46,7 @@ impl Browser {
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
-            .expect("chromedriver is installed: chaos/scripts/setup.sh tests");
+            .expect("chromedriver is installed");
         let mut lines = BufReader::new(driver.stdout.take().unwrap()).lines();
         let port = loop {
             let line = lines.next_line().await.unwrap().expect("the driver starts");
@@ -227,8 +227,10 @@ impl Browser {
 
     /// The top of the page, small: docs/dashboard.png is a copy of it.
     pub(super) async fn picture_for_readme(&self) {
-        let clip = json!({"x": 0, "y": 0, "width": 1265, "height": 790, "scale": 0.7});
+        self.appear((1440, 1000), false).await;
+        let clip = json!({"x": 0, "y": 0, "width": 1425, "height": 775, "scale": 0.7});
         self.capture("readme", json!({"clip": clip})).await;
+        self.appear(super::DESK, false).await;
     }
 
     async fn capture(&self, name: &str, params: Value) {

@@ -2,6 +2,7 @@
 
 use chaos::client::{ClientIdentity, OpenPlan, Session, Tree, Try};
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD, PLAIN_SHARE, USER};
+use lab::Need;
 
 use super::{Browser, DESK, ENTER, done, pictures};
 use crate::samba_tools::samba;
@@ -22,6 +23,7 @@ async fn log_on(browser: &Browser, user: &str, password: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_sets_up_a_share_in_a_browser() {
+    lab::require!(Need::Browser);
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     for share in [CA_SHARE, PLAIN_SHARE] {
         done(&cluster, &["share", "remove", share]).await;

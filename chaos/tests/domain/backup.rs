@@ -50,7 +50,7 @@ pub(super) async fn is_made_from_two_addresses(domain: &Domain, cluster: &Cluste
     let mut host = domain.client(std::env::current_exe().unwrap(), "vss");
     host.args(["--exact", "domain::a_cluster_is_at_home_in_a_domain"])
         .env(NODE, cluster.nodes[0].smb.to_string());
-    crate::assert_passed(
+    lab::assert_passed(
         "as a Hyper-V host",
         &tokio::process::Command::from(host).output().await.unwrap(),
     );

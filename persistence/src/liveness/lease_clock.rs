@@ -71,15 +71,9 @@ mod tests {
             assert!(clock.instant_of(clock.now()) <= Instant::now());
             return;
         }
-        let suspended = || {
-            let mut unshare = Command::new("unshare");
-            unshare.args(["-UrTf", "--boottime", &SUSPENDED_S.to_string()]);
-            unshare
-        };
-        if !(suspended().arg("true").output()).is_ok_and(|probe| probe.status.success()) {
-            return eprintln!("SKIPPED: no time namespaces");
-        }
-        let output = suspended()
+        lab::require!(lab::Need::TimeNamespace);
+        let output = Command::new("unshare")
+            .args(["-UrTf", "--boottime", &SUSPENDED_S.to_string()])
             .arg(std::env::current_exe().unwrap())
             .arg("lease_clock::tests::counts_a_suspend")
             .env("WAS_SUSPENDED", "1")

@@ -1,9 +1,6 @@
 //! Asynchronous transfers on real file systems, mounted for the test in a namespace of its own.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-#[path = "../../../chaos/tests/skip.rs"]
-mod skip;
-
 mod apart;
 
 use std::io::{BufRead as _, BufReader};
@@ -13,6 +10,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, mpsc};
 
 use apart::{apart, sh};
+use lab::Need;
 use smb_backend::{
     Backend as _, BackendFile, Completion, OpenHow, PosixBackend, Range, RelPath, Stability,
     Transfer, Want,
@@ -99,28 +97,30 @@ fn mix(directory: &Path) {
 
 #[test]
 fn direct_and_buffered_opens_of_one_file_see_each_others_bytes() {
-    let test = "direct_and_buffered_opens_of_one_file_see_each_others_bytes";
-    apart(test, "mkfs.xfs && command -v bindfs", |dir| {
-        sh(
-            "for kind in ext4 xfs; do truncate -s 300M $kind.image; mkfs.$kind -q $kind.image
+    apart(
+        &[Need::LoopDevice, Need::Fuse, Need::Program("mkfs.xfs")],
+        |dir| {
+            sh(
+                "for kind in ext4 xfs; do truncate -s 300M $kind.image; mkfs.$kind -q $kind.image
                mkdir $kind; mount -o loop $kind.image $kind; done
              mkdir below fuse; bindfs below fuse",
-            dir,
-        );
-        for kind in ["ext4", "xfs", "fuse"] {
-            mix(&dir.join(kind));
-        }
-        sh("umount fuse", dir);
-        let file = open(&dir.join("xfs"));
-        let at_the_end = submit(&*file, Transfer::unbuffered_read(block(BLOCKS)), &[]);
-        assert!(matches!(at_the_end.recv(), Ok(Completion::Declined)));
-        let unaligned = Range {
-            offset: 512,
-            ..block(0)
-        };
-        let unaligned = Transfer::write(unaligned, Stability::Stable, true);
-        assert!(!file.async_io().unwrap().accepts(unaligned));
-    });
+                dir,
+            );
+            for kind in ["ext4", "xfs", "fuse"] {
+                mix(&dir.join(kind));
+            }
+            sh("umount fuse", dir);
+            let file = open(&dir.join("xfs"));
+            let at_the_end = submit(&*file, Transfer::unbuffered_read(block(BLOCKS)), &[]);
+            assert!(matches!(at_the_end.recv(), Ok(Completion::Declined)));
+            let unaligned = Range {
+                offset: 512,
+                ..block(0)
+            };
+            let unaligned = Transfer::write(unaligned, Stability::Stable, true);
+            assert!(!file.async_io().unwrap().accepts(unaligned));
+        },
+    );
 }
 
 /// Listens, and submits writes when the storage stands still. No thread of it waits for them.
@@ -156,7 +156,7 @@ fn a_killed_process_keeps_its_port_until_its_writes_have_ended() {
     if let Some(directory) = std::env::var_os(VICTIM) {
         be_the_victim(Path::new(&directory));
     }
-    apart(test, "fsfreeze", |dir| {
+    apart(&[Need::LoopDevice, Need::Program("fsfreeze")], |dir| {
         sh(
             "mkdir outer inner; truncate -s 64M image; mkfs.ext4 -q image; mount -o loop image outer
              truncate -s 32M outer/image; mkfs.ext4 -q -O ^has_journal outer/image

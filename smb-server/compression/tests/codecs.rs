@@ -7,6 +7,7 @@ mod entry;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
+use lab::Need;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use smb_compression::{Agreement, Algorithm, Error};
@@ -69,6 +70,7 @@ fn huffman_blocks_of_samba_are_decoded() {
 
 #[test]
 fn the_lz4_program_decodes_our_blocks() {
+    lab::require!(Need::Program("lz4"));
     let block = encoded(Algorithm::Lz4, &lines());
     // The legacy frame format: a magic number, and each block behind its length.
     let header = [0x184C_2102, u32::try_from(block.len()).unwrap()].map(u32::to_le_bytes);
@@ -77,7 +79,7 @@ fn the_lz4_program_decodes_our_blocks() {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .expect("`make test` installs lz4");
+        .expect("lz4 runs");
     let frame = [header.concat(), block].concat();
     lz4.stdin.take().unwrap().write_all(&frame).unwrap();
     assert!(lz4.wait_with_output().unwrap().stdout == lines());

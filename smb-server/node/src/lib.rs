@@ -29,9 +29,6 @@ pub mod network;
 pub mod observer;
 pub mod process;
 pub mod service;
-#[cfg(test)]
-#[path = "../../../chaos/tests/skip.rs"]
-mod skip;
 pub mod storage;
 mod support;
 

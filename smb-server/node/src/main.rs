@@ -16,9 +16,6 @@ use holdfast::{
     service::daemon,
 };
 
-#[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
-mod jemalloc;
-
 /// Threads for what is neither the SMB service nor the replication.
 const WORKERS: usize = 2;
 
@@ -57,8 +54,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Serve(args) => {
             stop_on_panic();
             c_allocator::configure();
-            #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
-            jemalloc::configure();
+            holdfast_allocator::configure();
             holdfast::process::descriptors::exceed_limits(false);
             block_on(daemon::serve(args))
         }

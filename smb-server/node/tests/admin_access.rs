@@ -1,9 +1,6 @@
 //! The admin API of real nodes: TLS, socket credentials, roles, and the audit log.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-#[path = "../../../chaos/tests/skip.rs"]
-mod skip;
-
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
     net::{SocketAddr, TcpStream},
@@ -25,6 +22,7 @@ use holdfast::{
     exit::{DATA, NO_PERMISSION, USAGE},
 };
 use hyper::{Method, StatusCode};
+use lab::Need;
 use persistence::{ClusterCa, any_node_name, cluster_of_authority};
 use rustls::{
     ClientConfig, RootCertStore,
@@ -497,10 +495,7 @@ fn check_audit(demo: &Demo) {
 
 #[test]
 fn the_socket_admits_no_other_user() {
-    if !rustix::process::geteuid().is_root() {
-        skip::skip("only root can run a process as another user");
-        return;
-    }
+    lab::require!(Need::Root);
     let demo = Demo::start(1, "127.0.123");
     let program = demo.dir.path().join("holdfast");
     std::fs::copy(PROGRAM, &program).unwrap();

@@ -3,6 +3,7 @@
 
 use std::{os::unix::fs::MetadataExt as _, path::Path};
 
+use lab::Need;
 use persistence_model::{Command as Record, ShareOption, UnixUser};
 use smb_types::{AccessMask, Dialect, NtStatus};
 
@@ -79,9 +80,7 @@ async fn file_mode_alone_keeps_other_users_out_at_every_depth() {
 
 #[tokio::test]
 async fn a_setgid_directory_passes_its_group_to_every_depth() {
-    if !rustix::process::geteuid().is_root() {
-        return crate::skip::skip("giving files to other groups needs root");
-    }
+    lab::require!(Need::Root);
     let directory = tempfile::tempdir().unwrap();
     let rig = on_disk(directory.path());
     let force = |gid| {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use smb_backend::{Backend, BackendError, ByKernelHandle, OpenHow, PosixBackend, Stability, Want};
 use smb_types::CreateDisposition;
 
-use crate::{open_as, p, skip::skip};
+use crate::{open_as, p};
 
 #[test]
 fn a_file_a_stream_and_a_directory_are_opened_after_a_move_out_of_the_share() {
@@ -21,7 +21,7 @@ fn a_file_a_stream_and_a_directory_are_opened_after_a_move_out_of_the_share() {
     let files = [r"d\f", r"d\f:s", "d"].map(|name| open_as(&first, name, &creating));
     let [Some(file), Some(stream), Some(directory)] = files.each_ref().map(|it| it.kernel_handle())
     else {
-        return skip("the temporary directory has no kernel file handles");
+        return lab::lacks("a temporary directory with kernel file handles");
     };
     let keys = files.map(|file| file.key());
     fs::rename(at("share/d"), at("away")).unwrap();
@@ -37,7 +37,7 @@ fn a_file_a_stream_and_a_directory_are_opened_after_a_move_out_of_the_share() {
         opened.map(|opened| opened.file)
     };
     if matches!(open(&file, None), Err(BackendError::NotSupported { .. })) {
-        return skip("open_by_handle_at needs CAP_DAC_READ_SEARCH");
+        return lab::lacks("CAP_DAC_READ_SEARCH");
     }
     let again = [(&file, None), (&stream, Some("s")), (&directory, None)];
     let again = again.map(|(handle, stream)| open(handle, stream).unwrap());
@@ -74,11 +74,11 @@ fn a_deleted_file_is_missing_while_another_one_takes_its_inode_number() {
         fs::write(&file, "").unwrap();
         let handle = open_as(&backend, "f", &OpenHow::existing(Want::READ_WRITE)).kernel_handle();
         let Some(handle) = handle else {
-            return skip("the temporary directory has no kernel file handles");
+            return lab::lacks("a temporary directory with kernel file handles");
         };
         let opened = open(&handle);
         if matches!(opened, Err(BackendError::NotSupported { .. })) {
-            return skip("open_by_handle_at needs CAP_DAC_READ_SEARCH");
+            return lab::lacks("CAP_DAC_READ_SEARCH");
         }
         opened.unwrap();
         fs::remove_file(&file).unwrap();

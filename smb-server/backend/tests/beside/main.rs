@@ -9,8 +9,6 @@ mod links;
 mod mapped_names;
 mod replacing;
 mod rewrite;
-#[path = "../../../../chaos/tests/skip.rs"]
-mod skip;
 mod snapshots;
 
 use std::sync::Arc;

@@ -318,19 +318,8 @@ mod tests {
                 .unwrap()
                 .success()
         };
-        if std::env::var_os("IN_OWN_NETWORK").is_none() {
-            if !run("unshare --net true") {
-                return crate::skip::skip("a network namespace needs root");
-            }
-            let mut again = Command::new("unshare");
-            again.arg("--net").arg(std::env::current_exe().unwrap());
-            let output = again
-                .arg("comes_late_becomes")
-                .env("IN_OWN_NETWORK", "1")
-                .output()
-                .unwrap();
-            let said = String::from_utf8_lossy(&output.stdout);
-            return assert!(said.contains("ok. 1 passed"), "{said}");
+        if lab::isolated(lab::Namespaces::Network, "").is_none() {
+            return;
         }
         assert!(run(
             "ip link add one index 70 type veth peer name two && ip link set one up && ip link set two up"

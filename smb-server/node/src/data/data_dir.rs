@@ -257,9 +257,7 @@ mod tests {
 
     #[test]
     fn what_root_makes_belongs_to_the_directorys_owner() {
-        if !rustix::process::geteuid().is_root() {
-            return crate::skip::skip("only root can give files to another user");
-        }
+        lab::require!(lab::Need::Root);
         let dir = tempfile::tempdir().unwrap();
         chown(dir.path(), Some(SERVICE), Some(SERVICE)).unwrap();
         let made = dir.path().join("a/b");

@@ -270,9 +270,7 @@ mod tests {
     #[test]
     fn the_nodes_user_can_read_what_root_saves() {
         use std::os::unix::fs::{MetadataExt as _, chown};
-        if !rustix::process::geteuid().is_root() {
-            return crate::skip::skip("only root can give files to another user");
-        }
+        lab::require!(lab::Need::Root);
         let dir = tempfile::tempdir().unwrap();
         chown(dir.path(), Some(65534), Some(65534)).unwrap();
         let authority = ClusterCa::create().unwrap();

@@ -115,12 +115,10 @@ fn ethtool(index: u32, command: u8, kinds: &[u16]) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use std::{num::NonZeroU32, process::Command};
+    use std::num::NonZeroU32;
 
     use super::*;
 
-    /// Set in the process that has a network of its own.
-    const INSIDE: &str = "HOLDFAST_LINKS_INSIDE";
     /// A veth says 10 Gbit/s, a bridge without ports nothing.
     const NETWORK: &str = "
         ip link add many index 71 numrxqueues 4 numtxqueues 4 type veth \
@@ -129,20 +127,12 @@ mod tests {
         ip address add 192.0.2.1/32 dev many
         ip address add 192.0.2.2/32 dev one label one:alias
         ip address add 192.0.2.3/32 dev silent
-        for link in many one silent; do ip link set $link up; done
-        exec \"$0\" --exact network::links::tests::the_kernel_tells_unless_the_configuration_does";
+        for link in many one silent; do ip link set $link up; done";
 
     #[test]
     fn the_kernel_tells_unless_the_configuration_does() {
-        if std::env::var_os(INSIDE).is_none() {
-            let output = Command::new("unshare")
-                .args(["--user", "--map-root-user", "--net", "sh", "-ec", NETWORK])
-                .arg(std::env::current_exe().unwrap())
-                .env(INSIDE, "1")
-                .output()
-                .unwrap();
-            let said = String::from_utf8_lossy(&output.stdout);
-            return assert!(said.contains("ok. 1 passed"), "{output:?}");
+        if lab::isolated(lab::Namespaces::Network, NETWORK).is_none() {
+            return;
         }
         let all = |configured| {
             let links = SystemLinks::new(configured);

@@ -7,8 +7,6 @@ mod namespace;
 mod package;
 mod setup;
 mod share_options;
-#[path = "../../../../chaos/tests/skip.rs"]
-mod skip;
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
@@ -24,6 +22,7 @@ use holdfast::{
     data::identity,
     exit::{CONFIG, DATA, NO_INPUT, USAGE},
 };
+use lab::Need;
 use serde_json::Value;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_holdfast");
@@ -227,9 +226,7 @@ fn an_init_that_failed_can_be_corrected() {
 
 #[test]
 fn what_root_prepares_a_services_user_can_run() {
-    if !rustix::process::geteuid().is_root() {
-        return skip::skip("only root can run a process as another user");
-    }
+    lab::require!(Need::Root);
     let machine = Machine::new([127, 0, 124, 2].into());
     let data = &machine.config.data_dir;
     std::fs::create_dir(data).unwrap();

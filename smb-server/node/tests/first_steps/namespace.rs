@@ -7,21 +7,21 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
+use lab::{Namespaces, Need};
+
 use crate::{Node, PROGRAM, path_with, wait_until};
 
 /// Its only address.
 pub(crate) const ADDRESS: &str = "192.0.2.11";
 
-/// Makes the machine in the directory `$0`, and keeps it until standard input ends.
-const MAKE: &str = r#"
-cd "$0" && mkdir etc run lib bin && cp /etc/passwd /etc/group etc
+/// Makes the machine in its directory.
+const MAKE: &str = "
+mkdir etc run lib bin && cp /etc/passwd /etc/group etc
 echo 'hosts: files' >etc/nsswitch.conf
-ip link set lo up
 ip link add eth0 type veth peer name wire
 ip address add 192.0.2.11/24 dev eth0
 ip link set eth0 up && ip link set wire up
-mount -n --bind run /run && mount -n --bind lib /var/lib && mount -n --bind etc /etc
-echo ready && exec cat"#;
+mount -n --bind run /run && mount -n --bind lib /var/lib && mount -n --bind etc /etc";
 
 pub(crate) struct Namespace {
     holder: Node,
@@ -31,19 +31,9 @@ pub(crate) struct Namespace {
 impl Namespace {
     /// Without root there is none, and the test counts as skipped.
     pub(crate) fn new() -> Option<Self> {
-        if !rustix::process::geteuid().is_root() {
-            crate::skip::skip("a network namespace needs root");
-            return None;
-        }
+        lab::has_all(&[Need::Root, Need::Network]).then_some(())?;
         let dir = tempfile::tempdir().unwrap();
-        let mut unshare = Command::new("unshare");
-        unshare.args(["--net", "--mount", "sh", "-ec", MAKE]);
-        let unshare = unshare.arg(dir.path()).stdin(Stdio::piped());
-        let mut holder = Node(unshare.stdout(Stdio::piped()).spawn().unwrap());
-        let mut line = String::new();
-        let mut output = BufReader::new(holder.0.stdout.as_mut().unwrap());
-        output.read_line(&mut line).unwrap();
-        assert_eq!(line, "ready\n");
+        let holder = Node(Namespaces::Network.hold(MAKE, dir.path()).unwrap());
         Some(Self { holder, dir })
     }
 

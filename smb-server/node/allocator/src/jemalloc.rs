@@ -1,5 +1,6 @@
 //! The program's allocator, for what all threads allocate and free all the time
 //! (docs/design/data-path.md, Memory allocator).
+#![cfg(all(target_arch = "x86_64", target_env = "gnu"))]
 
 use std::{ffi::CStr, ptr};
 
