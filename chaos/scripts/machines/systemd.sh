@@ -59,6 +59,18 @@ at 1 'holdfast ip add 192.0.2.20/24 && holdfast status && holdfast doctor'
 smbclient //192.0.2.20/data -U "ann%$PASSWORD" -c 'put /etc/hostname hostname'
 at 3 '! ss -ltn | grep -E ":(445|135) "'
 
+echo "== a drill that restarts the service, and one whose node is killed"
+drill="echo $PASSWORD | holdfast drill data --user ann --password-stdin"
+at 1 "$drill --restart"
+healthy 1
+at 1 "$drill --at 2 --wait 120" >"$LAB/drill.out" 2>&1 &
+writer=$!
+await writer grep 'fail node' "$LAB/drill.out"
+at 2 'systemctl kill --kill-whom=main --signal=KILL holdfast'
+wait $writer || { cat "$LAB/drill.out"; false; }
+tail -n 5 "$LAB/drill.out"
+healthy 2
+
 echo "== reload, programs that mount and change the user, a disabled unit"
 at 1 'pid=$(systemctl show -P MainPID holdfast); systemctl reload holdfast; test $pid = $(systemctl show -P MainPID holdfast)
   test $(readlink /proc/$pid/ns/mnt) = $(readlink /proc/1/ns/mnt); grep -q "NoNewPrivs:.0" /proc/$pid/status

@@ -2,7 +2,6 @@
 //! own, so that commands run with their default paths and ports.
 
 use std::{
-    io::{BufRead as _, BufReader},
     path::PathBuf,
     process::{Command, Output, Stdio},
 };
