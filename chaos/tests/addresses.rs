@@ -120,7 +120,17 @@ impl Drop for Monitor {
 /// An operator's command at any node that runs.
 fn operator(switch: &Switch, at: usize, arguments: &str) -> serde_json::Value {
     let all: Vec<&str> = arguments.split(' ').chain(["--json"]).collect();
-    serde_json::from_str(&switch.command(at, &all, "").unwrap()).unwrap()
+    let end = Instant::now() + PATIENCE;
+    loop {
+        match switch.command(at, &all, "") {
+            // On a busy machine a node may lose its lease at any time.
+            Err(error)
+                if arguments.starts_with("ip move")
+                    && error.to_string().contains("the lease has expired")
+                    && Instant::now() < end => {}
+            said => return serde_json::from_str(&said.unwrap()).unwrap(),
+        }
+    }
 }
 
 /// The index of the node that has an address.

@@ -94,7 +94,9 @@ pub fn has_all(needs: &[Need]) -> bool {
         return true;
     };
     match missing {
-        Need::GmacClient => report_skip("needs testparm, and an smbclient that signs with AES-GMAC"),
+        Need::GmacClient => {
+            report_skip("needs testparm, and an smbclient that signs with AES-GMAC")
+        }
         Need::Program(name) => lacks(name),
         _ => lacks(&format!("{missing:?}")),
     }

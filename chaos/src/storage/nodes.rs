@@ -168,6 +168,9 @@ pub(super) async fn shadow_copy(cluster: &Cluster) -> anyhow::Result<String> {
     let arguments = [
         format!("--port={}", address.port()),
         format!("--user={USER}%{PASSWORD}"),
+        // Its files are named by its process id, which clients in other namespaces may have too.
+        format!("--option=lock directory={}", cluster.directory().display()),
+        format!("--option=private dir={}", cluster.directory().display()),
         format!("--command=fss_create_expose backup rw {CA_SHARE}"),
         address.ip().to_string(),
     ];

@@ -65,6 +65,20 @@ pub(super) async fn idle(address: SocketAddr) -> Session {
     tokio::time::timeout(PATIENCE, connected).await.unwrap()
 }
 
+/// An idle client of each address. While the holder lacks its lease, clients reach other nodes.
+async fn idle_at_holder(switch: &Switch) -> [Session; 2] {
+    let connected = async {
+        loop {
+            let [four, six] = [idle(smb(FOUR)).await, idle(smb(SIX)).await];
+            both_are(switch, OTHER, true).await;
+            if four.echo().await.is_ok() && six.echo().await.is_ok() {
+                return [four, six];
+            }
+        }
+    };
+    tokio::time::timeout(PATIENCE, connected).await.unwrap()
+}
+
 pub(super) async fn no_client_is_left_waiting(switch: &mut Switch, monitor: &Monitor) {
     for address in [FOUR, SIX] {
         operator(switch, OTHER, &format!("ip move {address} {}", HOLDER + 1));
@@ -72,7 +86,7 @@ pub(super) async fn no_client_is_left_waiting(switch: &mut Switch, monitor: &Mon
     let writer = Writer::start(smb(SIX));
     writer.pause().await;
     for fault in [Fault::Drain, Fault::Share, Fault::Kill, Fault::Cable] {
-        let sessions = [idle(smb(FOUR)).await, idle(smb(SIX)).await];
+        let sessions = idle_at_holder(switch).await;
         fault.set(switch, true);
         for session in sessions {
             let closed = tokio::time::timeout(PATIENCE, session.connection.closed()).await;
