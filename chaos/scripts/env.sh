@@ -8,7 +8,8 @@ if [ -f "$CARGO_TARGET_DIR/clone" ] && [ "$(<"$CARGO_TARGET_DIR/clone")" != "$PW
     rm -rf "$CARGO_TARGET_DIR"/*/.fingerprint/"$package"-*
   done
 fi
-mkdir -p "$CARGO_TARGET_DIR" && echo "$PWD" >"$CARGO_TARGET_DIR/clone"
+# Renamed, so that a command that starts at the same time never reads an empty file.
+mkdir -p "$CARGO_TARGET_DIR" && echo "$PWD" >"$CARGO_TARGET_DIR/clone.$$" && mv -f "$CARGO_TARGET_DIR"/clone{.$$,}
 if ROCKSDB_LIB_DIR=$(chaos/scripts/rocksdb.sh "$([ "${1:-}" = optimised ] && echo 2 || echo 0)"); then
   export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1
 else
