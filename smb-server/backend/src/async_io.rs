@@ -72,4 +72,14 @@ pub trait AsyncIo: Send + Sync {
 pub trait PreparedTransfer: Send + Sync + Debug {
     /// Starts it; `data` is empty for a read. Blocks while the file system takes no further request.
     fn submit(self: Box<Self>, data: &[u8], done: OnCompletion);
+
+    /// Takes over the check that some file systems need after a stable write, which saves a thread
+    /// switch. [`Completion::Written`] then holds only after it has passed the returned check.
+    #[must_use]
+    fn take_final_check(&mut self) -> Option<FinalCheck> {
+        None
+    }
 }
+
+/// Turns a provisional completion into the final one. May block.
+pub type FinalCheck = Box<dyn FnOnce(Completion) -> Completion + Send>;

@@ -36,7 +36,7 @@ pub use api::{
     AtHand, Backend, BackendFile, ByKernelHandle, CreateArgs, DirEntry, Ea, Entry, MustBe, OpenHow,
     Opened, Overwrite, Range, Stability, StreamInfo, SyncFailures, Walk, Want, WritePath,
 };
-pub use async_io::{AsyncIo, Completion, OnCompletion, PreparedTransfer, Transfer};
+pub use async_io::{AsyncIo, Completion, FinalCheck, OnCompletion, PreparedTransfer, Transfer};
 pub use change_mark::{ChangeMark, MarkedChange};
 pub use dir_cursor::DirCursor;
 pub use error::{BackendError, Result};

@@ -22,11 +22,15 @@ pub(super) fn is_unbuffered(open: &Open) -> bool {
     (open.create_options).contains(CreateOptions::NO_INTERMEDIATE_BUFFERING)
 }
 
+fn has_company(open: &Open) -> bool {
+    open.channel_sequence.lock().in_progress() > 1
+}
+
 /// The file's asynchronous side, if a transfer is to go that way.
 pub(super) fn way_for(open: &Open, transfer: Transfer) -> Option<&dyn AsyncIo> {
     // A write-through write gains only beside others.
-    let has_company = || open.channel_sequence.lock().in_progress() > 1;
-    if !(transfer.is_unbuffered || (transfer.write == Some(Stability::Stable) && has_company())) {
+    if !(transfer.is_unbuffered || (transfer.write == Some(Stability::Stable) && has_company(open)))
+    {
         return None;
     }
     let way = open.below().ok()?.async_io()?;
@@ -55,7 +59,7 @@ pub(super) async fn perform(
         Some(in_flight) => in_flight,
         None => turn::wait(caller, io, || depth.progress(), depth.enter(flow, bytes)).await?,
     };
-    let prepared = blocking(|| way.prepare(transfer));
+    let mut prepared = blocking(|| way.prepare(transfer));
     // A submission may block, and the next ones would only block more threads behind it.
     let submitter = &open.optional().submitters[usize::from(transfer.write.is_some())];
     let submitting = match submitter.try_lock() {
@@ -63,12 +67,16 @@ pub(super) async fn perform(
         Err(_) => turn::wait(caller, io, || depth.progress(), submitter.lock()).await?,
     };
     conflicts::check_still_owned(caller, open)?;
+    // Concurrent writes share one check, on a thread of the backend.
+    let is_lone_write = transfer.write.is_some() && !has_company(open);
+    let check = is_lone_write.then(|| prepared.take_final_check()).flatten();
     let (tell, mut told) = oneshot::channel();
     let (held, in_storage) = (access.take(), traffic::in_flight(caller, open));
+    let is_checked_here = check.is_some();
     let submit = || {
         let done = move |completion| {
-            drop((in_flight, in_storage));
-            _ = tell.send((completion, held));
+            let in_progress = is_checked_here.then_some((in_flight, in_storage));
+            _ = tell.send((completion, held, in_progress));
         };
         prepared.submit(data, Box::new(done));
     };
@@ -89,7 +97,10 @@ pub(super) async fn perform(
             "the storage has dropped a request",
         )
     };
-    let (completion, held) = ended.map_err(lost)?;
+    let (completion, held, _in_progress) = ended.map_err(lost)?;
     *access = held;
-    Ok(completion)
+    Ok(match check {
+        Some(check) => blocking(|| check(completion)),
+        None => completion,
+    })
 }

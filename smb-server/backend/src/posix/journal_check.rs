@@ -11,7 +11,7 @@ use rustix::io::Errno;
 
 use super::ShareMount;
 use super::errno::error;
-use crate::{Completion, OnCompletion, Result};
+use crate::{Completion, FinalCheck, OnCompletion, Result};
 
 const ABSENT_ATTRIBUTE: &str = "user.holdfast.absent";
 
@@ -45,15 +45,21 @@ impl ShareMount {
         }
     }
 
+    /// [`Self::check_journal`] for the thread that waits for a stable asynchronous write.
+    pub(super) fn final_check(self: &Arc<Self>, file: &Arc<OwnedFd>) -> FinalCheck {
+        let (mount, file) = (Arc::clone(self), Arc::clone(file));
+        Box::new(move |completion| match completion {
+            Completion::Written if mount.check_journal(&file, "").is_err() => Completion::Declined,
+            other => other,
+        })
+    }
+
     /// Adds [`Self::check_journal`] to the completion of a stable asynchronous write.
     pub(super) fn with_journal_check(
         self: &Arc<Self>,
         file: &Arc<OwnedFd>,
         done: OnCompletion,
     ) -> OnCompletion {
-        if !self.rules.hides_journal_abort {
-            return done;
-        }
         let thread = self.journal_thread.0.get_or_init(start_thread).clone();
         let (mount, file) = (Arc::clone(self), Arc::clone(file));
         Box::new(move |completion| {

@@ -220,7 +220,10 @@ impl Shared {
             Some(file) => file.sync(&*mount.directory()?),
             None => self.node_file.sync(&self.root),
         }?;
-        mount.check_journal(mount.directory()?, "")
+        match mount.rules.hides_journal_abort {
+            true => mount.check_journal(mount.directory()?, ""),
+            false => Ok(()),
+        }
     }
 
     /// Puts the names of a directory on disk, and its attributes; its descriptor may be O_PATH.

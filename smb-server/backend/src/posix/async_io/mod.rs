@@ -21,8 +21,8 @@ use self::shared_sync::{Announced, SharedSync};
 use super::errno::error;
 use super::file::PosixFile;
 use crate::{
-    AsyncIo, BackendFile as _, Completion, OnCompletion, PreparedTransfer, Stability, Transfer,
-    WritePath,
+    AsyncIo, BackendFile as _, Completion, FinalCheck, OnCompletion, PreparedTransfer, Stability,
+    Transfer, WritePath,
 };
 pub use fuse_limits::FuseLimits;
 pub(super) use method::is_asynchronous;
@@ -147,6 +147,8 @@ impl AsyncIo for PosixFile {
             file: self,
             transfer,
             way,
+            needs_journal_check: transfer.write == Some(Stability::Stable)
+                && self.mount.rules.hides_journal_abort,
         })
     }
 }
@@ -161,6 +163,7 @@ struct Prepared<'a> {
     file: &'a PosixFile,
     transfer: Transfer,
     way: Way<'a>,
+    needs_journal_check: bool,
 }
 
 impl fmt::Debug for Prepared<'_> {
@@ -172,9 +175,9 @@ impl fmt::Debug for Prepared<'_> {
 impl PreparedTransfer for Prepared<'_> {
     fn submit(self: Box<Self>, data: &[u8], done: OnCompletion) {
         let (file, transfer) = (self.file, self.transfer);
-        let done = match transfer.write {
-            Some(Stability::Stable) => file.mount.with_journal_check(&file.node.fd, done),
-            Some(Stability::Cached) | None => done,
+        let done = match self.needs_journal_check {
+            true => file.mount.with_journal_check(&file.node.fd, done),
+            false => done,
         };
         match self.way {
             Way::Direct(context, fd) => context.submit(fd, file.request(transfer, data, done)),
@@ -191,6 +194,11 @@ impl PreparedTransfer for Prepared<'_> {
             }
             Way::None => done(Completion::Declined),
         }
+    }
+
+    fn take_final_check(&mut self) -> Option<FinalCheck> {
+        let file = self.file;
+        std::mem::take(&mut self.needs_journal_check).then(|| file.mount.final_check(&file.node.fd))
     }
 }
 
