@@ -35,6 +35,9 @@ pub struct FailoverView {
     /// The clients that have come back for their handles, in that order; no more than 50 of each
     /// node.
     pub clients: Vec<ReturnView>,
+    /// The live nodes that did not answer. What only they have seen is missing.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing_nodes: Vec<u64>,
 }
 
 /// One client that has come back.

@@ -30,6 +30,9 @@ pub struct SessionView {
     /// How it is connected; left out when its node does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protocol: Option<SessionProtocol>,
+    /// Why its node did not report the protocol.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
 }
 
 /// What a session's client has negotiated.

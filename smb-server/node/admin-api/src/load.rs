@@ -12,6 +12,9 @@ pub struct LoadView {
     pub interval_s: u64,
     /// One for each interval since the node was started, the last day at most.
     pub samples: Vec<LoadSample>,
+    /// The live nodes that did not answer, and are missing from the sum.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_nodes: Vec<u64>,
 }
 
 /// One interval. Lengths of time are exact to a quarter.

@@ -34,7 +34,7 @@ use tokio_util::sync::CancellationToken;
 pub use beside::Service;
 pub(crate) use beside::beside_smb;
 pub(crate) use netlink::with_lifetime;
-pub(crate) use system::{Objection, check, is_reserved};
+pub(crate) use system::{CheckFloatingIp, Objection, check, is_reserved};
 pub use system::{System, remove_former};
 
 /// Longest pause between two extensions; never more than a part of what is left of the lease.

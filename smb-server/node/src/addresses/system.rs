@@ -29,7 +29,7 @@ use super::{
     Interfaces, Refusal, Service, beside,
     keep::{Reply, Request, named},
 };
-use crate::{config::Config, network::smb_listeners::SmbListeners};
+use crate::{config::Config, network::smb_listeners::SmbListeners, peers::PeerCall};
 
 /// The file in the data directory that names the addresses that this node may have.
 const FILE: &str = "public-addresses";
@@ -421,6 +421,15 @@ fn interface_of(
         return Err(format!("{name} has no link"));
     }
     Ok(name.clone())
+}
+
+/// Checks whether a node could have a floating IP.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct CheckFloatingIp(pub(crate) admin_api::addresses::AddressAdd);
+
+impl PeerCall for CheckFloatingIp {
+    const NAME: &str = "floating_ip";
+    type Reply = Option<Objection>;
 }
 
 #[cfg(test)]

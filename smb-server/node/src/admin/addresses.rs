@@ -10,7 +10,7 @@ use persistence_model::{Node, NodeId};
 use super::{Admin, Problem};
 use crate::{
     network::smb_listeners::{ListenRequest, Reply},
-    service::peer,
+    peers,
 };
 
 /// Addresses of one request.
@@ -58,18 +58,9 @@ pub(super) async fn change(
 }
 
 async fn ask(admin: &Admin, node: NodeId, question: ListenRequest) -> Result<Reply, Problem> {
-    let answer = peer::ask(
-        &admin.store,
-        node,
-        &peer::Request::Addresses(question),
-        CHANGE_MAX,
-    )
-    .await;
-    answer.map_err(|none| {
-        let because = format!(
-            "{}; `holdfast status` shows which addresses it has",
-            none.because
-        );
+    let answer = peers::ask(&admin.store, node, &question, CHANGE_MAX).await;
+    answer.map_err(|error| {
+        let because = format!("{error}; `holdfast status` shows which addresses it has");
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, because)
     })
 }

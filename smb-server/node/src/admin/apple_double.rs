@@ -1,6 +1,6 @@
 //! Starts the conversion of Samba's Apple metadata, and reports its progress.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use admin_api::apple_double::{
     AppleDoubleRequest, AppleDoubleView, SKIPPED_FILES_MAX, SkippedFile,
@@ -20,24 +20,23 @@ use smb_server::{
 use smb_types::NtStatus;
 
 use super::{Admin, Problem, change::Answer, shares::path_in_share};
-
-/// Finished jobs whose result is kept.
-const FINISHED_MAX: usize = 10;
+use crate::jobs::{self, Jobs};
 
 /// A share, a path in it, and whether it is a dry run.
 type Key = (ShareId, RelPath, bool);
 
 /// The jobs of this process.
-static JOBS: Mutex<BTreeMap<Key, Job>> = Mutex::new(BTreeMap::new());
+static JOBS: Jobs<Key, Job> = Jobs::empty();
+
+type Job = jobs::Job<Mutex<Progress>, Result<(), Refusal>>;
 
 #[derive(Default)]
-struct Job {
+struct Progress {
     view: AppleDoubleView,
     skipped: Vec<SkippedFile>,
-    failure: Option<Refusal>,
 }
 
-impl Job {
+impl Progress {
     fn count(&mut self, path: &RelPath, step: Step) {
         self.view.files += 1;
         self.view.converted += u64::from(matches!(step, Step::Converted));
@@ -53,28 +52,31 @@ impl Job {
             self.skipped.push(file);
         }
     }
+}
 
-    fn answer(&self, path: &str) -> Answer<AppleDoubleView> {
-        let Some(refusal) = &self.failure else {
-            return Ok(Json(self.view.clone()));
-        };
-        let (status, because) = match refusal.status {
-            NtStatus::OBJECT_NAME_NOT_FOUND | NtStatus::OBJECT_PATH_NOT_FOUND => (
-                StatusCode::NOT_FOUND,
-                format!("{path:?} does not exist in the share: check the path"),
-            ),
-            NtStatus::ACCESS_DENIED => (StatusCode::CONFLICT, refusal.because.to_owned()),
-            status => (
-                StatusCode::SERVICE_UNAVAILABLE,
-                format!(
-                    "the conversion stopped after {} files: {} ({status}); check `holdfast \
+fn answer(job: &Job, path: &str) -> Answer<AppleDoubleView> {
+    let result = job.result();
+    let mut view = job.progress.lock().view.clone();
+    let Some(Err(refusal)) = result else {
+        view.done = result.is_some();
+        return Ok(Json(view));
+    };
+    let (status, because) = match refusal.status {
+        NtStatus::OBJECT_NAME_NOT_FOUND | NtStatus::OBJECT_PATH_NOT_FOUND => (
+            StatusCode::NOT_FOUND,
+            format!("{path:?} does not exist in the share: check the path"),
+        ),
+        NtStatus::ACCESS_DENIED => (StatusCode::CONFLICT, refusal.because.to_owned()),
+        status => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!(
+                "the conversion stopped after {} files: {} ({status}); check `holdfast \
                      status`, and run it again",
-                    self.view.files, refusal.because
-                ),
+                view.files, refusal.because
             ),
-        };
-        Err(Problem::new(status, because))
-    }
+        ),
+    };
+    Err(Problem::new(status, because))
 }
 
 /// Starts a conversion, unless the same one is in progress.
@@ -87,19 +89,12 @@ pub(super) async fn convert(
         let because = "this node serves no clients now: use another node";
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, because)
     })?;
-    let (mut jobs, key) = (JOBS.lock(), (share.id, path, request.dry_run));
-    if let Some(running) = jobs.get(&key).filter(|job| !job.view.done) {
-        return running.answer(&request.path);
-    }
-    if jobs.len() >= FINISHED_MAX {
-        jobs.retain(|_, job| !job.view.done);
-    }
-    let mut job = Job::default();
-    job.view.dry_run = request.dry_run;
-    let answer = job.answer(&request.path);
-    jobs.insert(key.clone(), job);
-    tokio::spawn(run(server, share.name, key));
-    answer
+    let (key, mut progress) = ((share.id, path, request.dry_run), Progress::default());
+    progress.view.dry_run = request.dry_run;
+    let job = JOBS.start(key.clone(), progress.into(), |job| {
+        run(server, share.name, key, job)
+    });
+    answer(&job, &request.path)
 }
 
 pub(super) async fn last(
@@ -107,33 +102,32 @@ pub(super) async fn last(
     Query(request): Query<AppleDoubleRequest>,
 ) -> Answer<AppleDoubleView> {
     let (share, path) = path_in_share(&admin, &request.name, &request.path)?;
-    let jobs = JOBS.lock();
-    let job = jobs
-        .get(&(share.id, path, request.dry_run))
+    let job = JOBS
+        .last(&(share.id, path, request.dry_run))
         .ok_or_else(|| {
             let because = "this node has no result of such a conversion: run it again";
             Problem::new(StatusCode::NOT_FOUND, because)
         })?;
-    job.answer(&request.path)
+    answer(&job, &request.path)
 }
 
-async fn run(server: Arc<Server>, share: String, key: Key) {
-    let report = |path: &RelPath, step| {
-        if let Some(job) = JOBS.lock().get_mut(&key) {
-            job.count(path, step);
-        }
-    };
-    let result = convert_tree(&server, &share, &key.1, key.2, report).await;
-    if let Some(job) = JOBS.lock().get_mut(&key) {
-        job.view.skipped_files = std::mem::take(&mut job.skipped);
-        (job.view.done, job.failure) = (true, result.err());
-        tracing::info!(
-            share,
-            dry_run = key.2,
-            converted = job.view.converted,
-            skipped = job.view.skipped,
-            failure = job.failure.as_ref().map(|refusal| refusal.because),
-            "the conversion of AppleDouble files has finished"
-        );
-    }
+async fn run(
+    server: Arc<Server>,
+    share: String,
+    (_, path, dry_run): Key,
+    job: Arc<Job>,
+) -> Result<(), Refusal> {
+    let report = |path: &RelPath, step| job.progress.lock().count(path, step);
+    let result = convert_tree(&server, &share, &path, dry_run, report).await;
+    let Progress { view, skipped } = &mut *job.progress.lock();
+    view.skipped_files = std::mem::take(skipped);
+    tracing::info!(
+        share,
+        dry_run,
+        converted = view.converted,
+        skipped = view.skipped,
+        failure = result.as_ref().err().map(|refusal| refusal.because),
+        "the conversion of AppleDouble files has finished"
+    );
+    result
 }

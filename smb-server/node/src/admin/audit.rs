@@ -4,22 +4,19 @@ use std::{sync::Arc, time::Duration};
 
 use admin_api::{
     answer::Done,
-    audit::{CommandNote, Entries, Entry, LIMIT_DEFAULT},
-    witness::Silent,
+    audit::{CommandNote, Entries, LIMIT_DEFAULT},
 };
 use axum::{
     Json,
     extract::{Query, State},
     http::StatusCode,
 };
-use futures::future::join_all;
-use persistence_model::{Node, NodeId};
 use serde::Deserialize;
 
 use super::{Admin, Problem, change::Answer};
 use crate::{
-    audit::READ_ENTRIES_MAX,
-    service::peer::{self, AuditPage},
+    audit::{READ_ENTRIES_MAX, remote::ReadAudit},
+    peers::{self, Replies},
 };
 
 /// Timeout for one page of another node.
@@ -53,23 +50,23 @@ pub(super) async fn list(
         unanswered: Vec::new(),
     };
     if wanted.all_nodes {
-        let others: Vec<NodeId> = admin.store.with_state(|state| {
-            state
-                .nodes()
-                .filter(|node| Node::is_live(node) && node.id != admin.store.node())
-                .map(|node| node.id)
-                .collect()
-        });
-        let answers = join_all(others.iter().map(|node| of_node(&admin, *node, limit))).await;
-        for (node, answer) in others.into_iter().zip(answers) {
-            match answer {
-                Ok(entries) => found.entries.extend(entries),
-                Err(because) => found.unanswered.push(Silent {
-                    node: node.0,
-                    because,
-                }),
-            }
-        }
+        let ask = |node| {
+            peers::ask_pages(
+                &admin.store,
+                node,
+                ReadAudit {
+                    before: None,
+                    limit,
+                },
+                ASK_MAX,
+            )
+        };
+        let Replies { answered, missing } =
+            Replies::gather(peers::live_others(&admin.store), ask).await;
+        found
+            .entries
+            .extend(answered.into_iter().flat_map(|(_, entries)| entries));
+        found.unanswered = missing;
     }
     found
         .entries
@@ -78,22 +75,6 @@ pub(super) async fn list(
         .entries
         .drain(..found.entries.len().saturating_sub(limit));
     Ok(Json(found))
-}
-
-/// The newest entries of another node.
-async fn of_node(admin: &Admin, node: NodeId, limit: usize) -> Result<Vec<Entry>, String> {
-    let mut all: Vec<Entry> = Vec::new();
-    loop {
-        let before = all.last().map(|last| last.number);
-        let page = peer::audit_of(&admin.store, node, before, limit - all.len(), ASK_MAX).await?;
-        let AuditPage { entries, more } = page;
-        let is_over = !more || entries.is_empty();
-        all.extend(entries);
-        all.truncate(limit);
-        if is_over || all.len() == limit {
-            return Ok(all);
-        }
-    }
 }
 
 /// Does nothing itself: the layer around every operator route writes the audit line.

@@ -1,41 +1,8 @@
 //! The load of the whole cluster, from the curves of its nodes.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use admin_api::load::{LoadSample, LoadView};
-use persistence::Store;
-use persistence_model::NodeId;
-
-use crate::service::peer::{self, Request};
-
-/// Samples in one answer between nodes.
-const PAGE_SAMPLES: usize = 120;
-/// Pages of a day.
-const PAGES_MAX: usize = 13;
-
-/// The first samples after a time.
-pub(crate) fn page(load: &LoadView, after_unix_s: u64) -> Vec<LoadSample> {
-    let later = load
-        .samples
-        .iter()
-        .filter(|sample| sample.at_unix_s > after_unix_s);
-    later.take(PAGE_SAMPLES).copied().collect()
-}
-
-/// Another node's samples, as far as it answers.
-pub(super) async fn of_node(store: &Store, node: NodeId, timeout: Duration) -> Vec<LoadSample> {
-    let mut all: Vec<LoadSample> = Vec::new();
-    for _ in 0..PAGES_MAX {
-        let after_unix_s = all.last().map_or(0, |sample| sample.at_unix_s);
-        let page = peer::ask(store, node, &Request::Load { after_unix_s }, timeout).await;
-        let page: Vec<LoadSample> = page.unwrap_or_default();
-        all.extend(&page);
-        if page.len() < PAGE_SAMPLES {
-            break;
-        }
-    }
-    all
-}
 
 /// Adds the counts of each interval up, and takes the longest of its times.
 pub(super) fn sum(own: LoadView, others: Vec<Vec<LoadSample>>) -> LoadView {
@@ -57,6 +24,7 @@ pub(super) fn sum(own: LoadView, others: Vec<Vec<LoadSample>>) -> LoadView {
     }
     LoadView {
         node: 0,
+        missing_nodes: Vec::new(),
         interval_s,
         samples: all.into_values().collect(),
     }
@@ -76,6 +44,7 @@ mod tests {
         };
         let own = LoadView {
             node: 1,
+            missing_nodes: Vec::new(),
             interval_s: 60,
             samples: vec![sample(61, 1, 9), sample(121, 2, 1)],
         };

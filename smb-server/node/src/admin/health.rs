@@ -19,6 +19,8 @@ use crate::{
 
 /// Findings of this age are exported again: scrapes need no token, and must not load the cluster.
 const EXPORTED_MAX: Duration = Duration::from_secs(10);
+/// Longest wait for the status of a node that is known to be reachable.
+const CONDITION_MAX: Duration = Duration::from_secs(3);
 /// Pause between two checks for the hooks.
 const HOOKS_PAUSE: Duration = Duration::from_secs(10);
 
@@ -32,8 +34,8 @@ pub(super) struct Report {
 pub(super) async fn report(admin: &Admin, quorum: &Quorum) -> Report {
     let members = quorum.members.iter();
     let others = members.filter(|(id, seen)| **id != quorum.node && seen.reach.answers());
-    let mut nodes = observed::conditions(admin, others.map(|(id, _)| *id).collect()).await;
-    nodes.retain(|node| node.error.is_none());
+    let all = observed::conditions(admin, others.map(|(id, _)| *id).collect(), CONDITION_MAX).await;
+    let (nodes, missing): (Vec<_>, Vec<_>) = all.into_iter().partition(|node| node.error.is_none());
     let own = admin.store.status();
     let findings = admin.store.with_state(|records| {
         health::findings(&Facts {
@@ -42,6 +44,7 @@ pub(super) async fn report(admin: &Admin, quorum: &Quorum) -> Report {
             quorum,
             records,
             nodes: &nodes,
+            missing: &missing,
         })
     });
     for code in Code::ALL {

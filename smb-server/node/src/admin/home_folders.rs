@@ -1,11 +1,8 @@
 //! Begins the assignment of a home folder to another account, and reports its progress.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
 };
 
 use admin_api::home_folders::{HomeAssign, HomeAssignView, HomeFolder};
@@ -14,7 +11,6 @@ use axum::{
     extract::{Query, State},
     http::StatusCode,
 };
-use parking_lot::Mutex;
 use persistence_model::ShareId;
 use smb_server::{
     access::Token,
@@ -24,15 +20,17 @@ use smb_server::{
 use smb_types::{Sid, upcase::eq_ignore_case};
 
 use super::{Admin, Problem, change::Answer, shares::named};
+use crate::jobs::{self, Jobs};
 
 /// The last assignment of each folder on this node.
-static JOBS: Mutex<BTreeMap<(ShareId, String), Arc<Job>>> = Mutex::new(BTreeMap::new());
+static JOBS: Jobs<(ShareId, String), Job> = Jobs::empty();
 
-struct Job {
+/// An assignment. Its result is the previous owner.
+type Job = jobs::Job<Progress, Result<Option<Sid>, AssignError>>;
+
+struct Progress {
     owner: Sid,
     files: AtomicU64,
-    /// The previous owner.
-    result: OnceLock<Result<Option<Sid>, AssignError>>,
 }
 
 pub(super) async fn assign(
@@ -44,27 +42,23 @@ pub(super) async fn assign(
     let owner = account_for(&admin, &user, &folder).await?;
     let server = admin.current.read().clone();
     let server = server.ok_or_else(|| problem(&AssignError::NotServed))?;
-    let (mut jobs, key) = (JOBS.lock(), (share.id, folder.to_lowercase()));
-    match jobs.get(&key).filter(|job| job.result.get().is_none()) {
-        Some(running) if running.owner == owner => return view(running),
-        Some(_) => {
-            let because = "the folder is being assigned to another user: wait until that has ended";
-            return Err(Problem::new(StatusCode::CONFLICT, because));
-        }
-        None => {}
-    }
-    let job = Arc::new(Job {
-        owner,
+    let progress = Progress {
+        owner: owner.clone(),
         files: AtomicU64::new(0),
-        result: OnceLock::new(),
-    });
-    jobs.insert(key, Arc::clone(&job));
-    let begun = view(&job);
-    tokio::spawn(async move {
-        let assigned = home_folders::assign(&server, (&name, &folder), &job.owner, &job.files);
-        _ = job.result.set(assigned.await);
-    });
-    begun
+    };
+    let job = JOBS.start(
+        (share.id, folder.to_lowercase()),
+        progress,
+        |job| async move {
+            let Progress { owner, files } = &job.progress;
+            home_folders::assign(&server, (&name, &folder), owner, files).await
+        },
+    );
+    if job.progress.owner != owner {
+        let because = "the folder is being assigned to another user: wait until that has ended";
+        return Err(Problem::new(StatusCode::CONFLICT, because));
+    }
+    view(&job)
 }
 
 pub(super) async fn last(
@@ -72,7 +66,7 @@ pub(super) async fn last(
     Query(of): Query<HomeFolder>,
 ) -> Answer<HomeAssignView> {
     let key = (named(&admin, &of.name)?.id, of.folder.to_lowercase());
-    let job = JOBS.lock().get(&key).cloned().ok_or_else(|| {
+    let job = JOBS.last(&key).ok_or_else(|| {
         let because = "this node has not assigned the folder since its start";
         Problem::new(StatusCode::NOT_FOUND, because)
     })?;
@@ -121,12 +115,12 @@ fn problem(error: &AssignError) -> Problem {
 }
 
 fn view(job: &Job) -> Answer<HomeAssignView> {
-    let result = job.result.get().map(Result::as_ref).transpose();
+    let result = job.result().map(Result::as_ref).transpose();
     let previous = result.map_err(problem)?;
     Ok(Json(HomeAssignView {
         done: previous.is_some(),
-        files: job.files.load(Ordering::Relaxed),
-        owner: job.owner.to_string(),
+        files: job.progress.files.load(Ordering::Relaxed),
+        owner: job.progress.owner.to_string(),
         previous_owner: previous.and_then(Option::as_ref).map(Sid::to_string),
     }))
 }

@@ -36,7 +36,7 @@ pub(super) async fn check(
         return Err(Problem::new(StatusCode::CONFLICT, because));
     }
     let check = check::begin(&admin.store, volume, body.repair);
-    if body.repair && !check.repair {
+    if body.repair && !check.progress.repair {
         return Err(Problem::new(
             StatusCode::CONFLICT,
             "a check without repair is in progress: try again when it has finished",
@@ -60,12 +60,14 @@ pub(super) async fn last(
 
 fn view(check: &Check) -> Answer<CheckView> {
     let found = check
-        .result
-        .get()
+        .result()
         .cloned()
         .transpose()
         .map_err(|because| Problem::new(StatusCode::SERVICE_UNAVAILABLE, because))?;
-    let (done, files) = (found.is_some(), check.files.load(Ordering::Relaxed));
+    let (done, files) = (
+        found.is_some(),
+        check.progress.files.load(Ordering::Relaxed),
+    );
     let LargeValues {
         owners,
         copies,
@@ -77,7 +79,7 @@ fn view(check: &Check) -> Answer<CheckView> {
     } = found.unwrap_or_default();
     Ok(Json(CheckView {
         done,
-        repair: check.repair,
+        repair: check.progress.repair,
         files,
         owners,
         copies,

@@ -16,14 +16,15 @@ use axum::{
     extract::{Query, State},
     http::StatusCode,
 };
-use futures::future::join_all;
-use persistence_model::{Node, NodeId};
-use serde::de::DeserializeOwned;
+use persistence_model::NodeId;
 
 use super::{Admin, Problem, caller::Requester, change::Answer, token::view_of};
 use crate::{
-    observer::{count_from_outage, merge},
-    service::peer::{self, Request},
+    observer::{
+        calls::{Condition, Failovers, Load, Top},
+        count_from_outage, merge,
+    },
+    peers::{self, Replies},
 };
 
 /// Longest wait for another node: one that has just died is not declared dead yet.
@@ -48,38 +49,20 @@ pub(super) async fn caller(
     }))
 }
 
-fn live_others(admin: &Admin) -> Vec<NodeId> {
-    admin.store.with_state(|records| {
-        let live = records.nodes().filter(|node| Node::is_live(node));
-        live.map(|node| node.id)
-            .filter(|node| *node != admin.store.node())
-            .collect()
-    })
-}
-
-async fn ask_each<T: DeserializeOwned>(
-    admin: &Admin,
-    nodes: Vec<NodeId>,
-    request: &Request,
-) -> Vec<(NodeId, Result<T, String>)> {
-    let asked = nodes.into_iter().map(|node| async move {
-        let answer = peer::ask(&admin.store, node, request, ASK_MAX).await;
-        (node, answer.map_err(|none| none.because))
-    });
-    join_all(asked).await
-}
-
 /// The conditions of this node and of these others.
-pub(super) async fn conditions(admin: &Admin, others: Vec<NodeId>) -> Vec<NodeCondition> {
-    let others = ask_each::<NodeCondition>(admin, others, &Request::Condition);
-    let (own, others) = tokio::join!(admin.observer.condition(), others);
+pub(super) async fn conditions(
+    admin: &Admin,
+    others: Vec<NodeId>,
+    timeout: Duration,
+) -> Vec<NodeCondition> {
+    let others = peers::ask_all(&admin.store, others, &Condition, timeout);
+    let (own, Replies { answered, missing }) = tokio::join!(admin.observer.condition(), others);
     let mut nodes = vec![own];
-    nodes.extend(others.into_iter().map(|(node, told)| {
-        told.unwrap_or_else(|because| NodeCondition {
-            node: node.0,
-            error: Some(because),
-            ..NodeCondition::default()
-        })
+    nodes.extend(answered.into_iter().map(|(_, condition)| condition));
+    nodes.extend(missing.into_iter().map(|silent| NodeCondition {
+        node: silent.node,
+        error: Some(silent.because),
+        ..NodeCondition::default()
     }));
     nodes.sort_by_key(|node| node.node);
     nodes
@@ -87,15 +70,20 @@ pub(super) async fn conditions(admin: &Admin, others: Vec<NodeId>) -> Vec<NodeCo
 
 /// GET /api/v1/nodes.
 pub(super) async fn nodes(State(admin): State<Arc<Admin>>) -> Json<Vec<NodeCondition>> {
-    Json(conditions(&admin, live_others(&admin)).await)
+    Json(conditions(&admin, peers::live_others(&admin.store), ASK_MAX).await)
 }
 
 /// GET /api/v1/failovers, the newest first.
 pub(super) async fn failovers(State(admin): State<Arc<Admin>>) -> Json<Vec<FailoverView>> {
     let mut all: BTreeMap<(u64, u64), FailoverView> = BTreeMap::new();
-    let others =
-        ask_each::<Vec<FailoverView>>(&admin, live_others(&admin), &Request::Failovers).await;
-    let others = others.into_iter().filter_map(|(_, told)| told.ok());
+    let Replies { answered, missing } = peers::ask_all(
+        &admin.store,
+        peers::live_others(&admin.store),
+        &Failovers,
+        ASK_MAX,
+    )
+    .await;
+    let others = answered.into_iter().map(|(_, failovers)| failovers);
     for failover in std::iter::once(admin.observer.failovers())
         .chain(others)
         .flatten()
@@ -107,7 +95,10 @@ pub(super) async fn failovers(State(admin): State<Arc<Admin>>) -> Json<Vec<Failo
         }
     }
     let mut all: Vec<FailoverView> = all.into_values().collect();
-    all.iter_mut().for_each(count_from_outage);
+    for failover in &mut all {
+        count_from_outage(failover);
+        failover.missing_nodes = missing.iter().map(|silent| silent.node).collect();
+    }
     all.sort_by(|a, b| b.ended.cmp(&a.ended));
     Json(all)
 }
@@ -121,20 +112,29 @@ pub(super) async fn load(
     if !of.cluster {
         return Json(own);
     }
-    let others = live_others(&admin).into_iter();
-    let others = others.map(|node| super::cluster_load::of_node(&admin.store, node, ASK_MAX));
-    Json(super::cluster_load::sum(own, join_all(others).await))
+    let ask = |node| peers::ask_pages(&admin.store, node, Load { after_unix_s: 0 }, ASK_MAX);
+    let Replies { answered, missing } =
+        Replies::gather(peers::live_others(&admin.store), ask).await;
+    let others = answered.into_iter().map(|(_, samples)| samples).collect();
+    Json(LoadView {
+        missing_nodes: missing.iter().map(|silent| silent.node).collect(),
+        ..super::cluster_load::sum(own, others)
+    })
 }
 
 /// GET /api/v1/top.
 pub(super) async fn top(State(admin): State<Arc<Admin>>, Query(of): Query<OfTop>) -> Json<TopView> {
     let mut all = admin.observer.top(of.sort);
-    for (node, told) in ask_each(&admin, live_others(&admin), &Request::Top(of.sort)).await {
-        match told {
-            Ok(top) => all.add(top),
-            Err(_) => all.missing_nodes.push(node.0),
-        }
-    }
+    let Replies { answered, missing } = peers::ask_all(
+        &admin.store,
+        peers::live_others(&admin.store),
+        &Top(of.sort),
+        ASK_MAX,
+    )
+    .await;
+    answered.into_iter().for_each(|(_, top)| all.add(top));
+    all.missing_nodes
+        .extend(missing.iter().map(|silent| silent.node));
     Json(all.first(of.sort))
 }
 

@@ -14,8 +14,8 @@ use tokio::time::{sleep, timeout};
 
 use super::{Admin, Problem, change::Answer};
 use crate::{
-    addresses::{self, Objection},
-    service::peer::{self, Request},
+    addresses::{self, CheckFloatingIp, Objection},
+    peers,
 };
 
 /// Longest wait for the nodes concerned.
@@ -103,10 +103,10 @@ async fn check(admin: &Admin, wanted: &AddressAdd) -> Result<(), Problem> {
     if is_known || address.is_loopback() || address.is_multicast() || address.is_unspecified() {
         return Ok(());
     }
-    let request = &Request::FloatingIp(wanted.clone());
+    let request = &CheckFloatingIp(wanted.clone());
     let ask = |node| async move {
         // A node that does not answer may be able to have it.
-        let answer = peer::ask(&admin.store, node, request, CHECK_MAX).await;
+        let answer = peers::ask(&admin.store, node, request, CHECK_MAX).await;
         (node, answer.unwrap_or(None))
     };
     let (mut reasons, mut is_in_use) = (Vec::new(), false);

@@ -18,7 +18,7 @@ use super::{
     change::Answer,
     shares::{bad, named, user_on_disk},
 };
-use crate::storage::directories::on_thread;
+use crate::may_hang;
 
 /// Users in a list.
 const USERS_MAX: usize = 1000;
@@ -40,7 +40,8 @@ async fn with_quotas<T: Send + 'static>(
     let server = server.filter(|server| server.share_health.is_served(record.id));
     let share = server.ok_or_else(not_served)?.share(name).await;
     let share = share.map_err(|_| not_served())?;
-    let done = on_thread(move || share.quotas().map(|quotas| work(&*quotas)).transpose()).await;
+    let done =
+        may_hang::briefly(move || share.quotas().map(|quotas| work(&*quotas)).transpose()).await;
     let done = done.ok_or_else(|| unavailable("its file system does not answer"))?;
     done.map_err(|error| unavailable(&error.to_string()))
 }

@@ -6,22 +6,24 @@ use std::{
     time::{Duration, Instant},
 };
 
-use admin_api::answer::Done;
-use admin_api::changes::{Planned, Step};
-use admin_api::snapshots::{
-    METHODS, OfSnapshots, ShareSnapshotsView, SnapshotAdd, SnapshotCreate, SnapshotRemove,
-    SnapshotSchedule, SnapshotView,
+use admin_api::{
+    answer::Done,
+    changes::{Planned, Step},
+    snapshots::{
+        METHODS, OfSnapshots, ShareSnapshotsView, SnapshotAdd, SnapshotCreate, SnapshotRemove,
+        SnapshotSchedule, SnapshotView,
+    },
 };
 use axum::{
     Json,
     extract::{Query, State},
     http::StatusCode,
 };
-use persistence_model::CEPHFS_SNAPSHOTS_KEPT;
-use persistence_model::SnapshotMethod::{self, Btrfs, Cephfs, Copies, Program, Zfs};
 use persistence_model::{
-    Command, Rejection, Retention, SCHEDULED_MAX, SNAPSHOTS_MAX, Share, ShareSnapshots, Snapshot,
-    SnapshotCommand, SnapshotOrigin, SnapshotState, State as Records,
+    CEPHFS_SNAPSHOTS_KEPT, Command, Rejection, Retention, SCHEDULED_MAX, SNAPSHOTS_MAX, Share,
+    ShareSnapshots, Snapshot, SnapshotCommand,
+    SnapshotMethod::{self, Btrfs, Cephfs, Copies, Program, Zfs},
+    SnapshotOrigin, SnapshotState, State as Records,
 };
 use smb_backend::SnapshotTool;
 use smb_server::{
@@ -35,6 +37,7 @@ use super::{
     change::Answer,
     shares::{bad, named, planning::id_of},
 };
+use crate::may_hang;
 
 /// In the order of [`METHODS`].
 const CHOICES: [Option<SnapshotMethod>; METHODS.len()] = [
@@ -203,7 +206,9 @@ pub(super) async fn list(
     let free = |path: Option<String>| Some(crate::data::identity::room(Path::new(&path?)).ok()?.0);
     let asked = timeout(
         PATIENCE,
-        snapshots::on_thread(move || Ok(paths.into_iter().map(free).collect::<Vec<_>>())),
+        may_hang::run(move || {
+            Ok::<_, may_hang::NoResult>(paths.into_iter().map(free).collect::<Vec<_>>())
+        }),
     );
     let mut free = asked.await.into_iter().flatten().flatten();
     let view = |share| ShareSnapshotsView {
@@ -238,8 +243,9 @@ async fn mark_missing(all: &mut [SnapshotView]) {
         path.symlink_metadata()
             .is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
     };
-    let checked =
-        snapshots::on_thread(move || Ok(paths.into_iter().map(is_missing).collect::<Vec<_>>()));
+    let checked = may_hang::run(move || {
+        Ok::<_, may_hang::NoResult>(paths.into_iter().map(is_missing).collect::<Vec<_>>())
+    });
     let missing = timeout(PATIENCE, checked)
         .await
         .into_iter()
@@ -282,9 +288,9 @@ async fn measured(mut all: Vec<ShareSnapshotsView>) -> Result<Vec<ShareSnapshots
         }
         Ok(all)
     };
-    snapshots::on_thread(measure)
+    may_hang::run(measure)
         .await
-        .map_err(|error| Problem::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
+        .map_err(|error: String| Problem::new(StatusCode::SERVICE_UNAVAILABLE, error))
 }
 
 pub(super) async fn create(
@@ -387,7 +393,7 @@ pub(super) async fn check_schedule(
             let has_it =
                 move || rustix::fs::getxattr(path, "ceph.dir.entries", &mut [0; 32]).is_ok();
             admin.config.programs.snapshot.is_none()
-                && crate::storage::directories::on_thread(has_it).await == Some(true)
+                && may_hang::briefly(has_it).await == Some(true)
         }
     };
     if is_cephfs {

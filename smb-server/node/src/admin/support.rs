@@ -19,7 +19,6 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{get, post},
 };
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures::{Stream, StreamExt as _, future::join_all, stream};
 use persistence::Store;
 use persistence_model::{Node, NodeId};
@@ -29,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Admin, Problem};
 use crate::{
-    service::peer::{self, Request},
+    peers::{self, PeerError},
     support::{
         files::{Files, FilesPage},
         trace::TraceStep,
@@ -81,7 +80,7 @@ async fn files(State(admin): State<Arc<Admin>>) -> Response {
             let fetched = fetch_files(&store, node).await;
             NodeFiles {
                 node: node.0,
-                error: fetched.as_ref().err().cloned(),
+                error: fetched.as_ref().err().map(PeerError::to_string),
                 files: fetched.unwrap_or_default(),
             }
         }
@@ -90,21 +89,13 @@ async fn files(State(admin): State<Arc<Admin>>) -> Response {
     lines(all.collect::<stream::FuturesUnordered<_>>())
 }
 
-async fn fetch_files(store: &Store, node: NodeId) -> Result<Files, String> {
-    let (id, mut all) = (new_id().get(), Vec::new());
-    loop {
-        let request = Request::SupportFiles(FilesPage {
-            id,
-            offset: all.len(),
-        });
-        let page = peer::ask::<Option<String>>(store, node, &request, FILES_TIMEOUT).await;
-        let page = (page.map_err(|none| none.because)?)
-            .ok_or("another support bundle is being collected: try again")?;
-        if page.is_empty() {
-            return serde_json::from_slice(&all).map_err(|error| error.to_string());
-        }
-        (STANDARD.decode_vec(page, &mut all)).map_err(|error| error.to_string())?;
-    }
+async fn fetch_files(store: &Store, node: NodeId) -> Result<Files, PeerError> {
+    let first = FilesPage {
+        id: new_id().get(),
+        offset: 0,
+    };
+    let json = peers::ask_pages(store, node, first, FILES_TIMEOUT).await?;
+    serde_json::from_slice(&json).map_err(|_| PeerError::Unexpected(node))
 }
 
 /// A running trace.
@@ -179,9 +170,9 @@ async fn trace(
 
 impl Collector {
     async fn ask(&self, node: NodeId, step: TraceStep) -> TraceLine {
-        let answer = peer::ask(&self.store, node, &Request::Trace(step), COLLECT_TIMEOUT).await;
-        let line = answer.unwrap_or_else(|none| TraceLine {
-            error: Some(none.because),
+        let answer = peers::ask(&self.store, node, &step, COLLECT_TIMEOUT).await;
+        let line = answer.unwrap_or_else(|error| TraceLine {
+            error: Some(error.to_string()),
             ..TraceLine::default()
         });
         TraceLine {

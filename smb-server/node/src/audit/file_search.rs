@@ -11,6 +11,10 @@ use smb_server::file_audit::Operation;
 use smb_types::upcase::{eq_ignore_case, upcase};
 
 use super::file_access::files;
+use crate::{
+    may_hang,
+    peers::{PagedCall, PeerCall},
+};
 
 /// The form of a time; any beginning of it from the day on can be searched for.
 const TIME: &str = "0000-00-00T00:00:00.000Z";
@@ -194,9 +198,27 @@ impl Search {
                 .audit_size,
             data_dir.to_owned(),
         );
-        tokio::task::spawn_blocking(move || self.page(&data_dir, log_bytes, page_bytes))
+        may_hang::start(move || self.page(&data_dir, log_bytes, page_bytes))
             .await
             .ok()
+    }
+}
+
+impl PeerCall for Search {
+    const NAME: &str = "file_audit";
+    type Reply = Page;
+}
+
+impl PagedCall for Search {
+    type Item = FileAccess;
+
+    fn follow(
+        &self,
+        page: Self::Reply,
+        items: &mut Vec<FileAccess>,
+    ) -> Result<Option<Self>, &'static str> {
+        items.extend(page.events);
+        Ok((page.is_cut && items.len() < self.limit()).then(|| self.after(items)))
     }
 }
 

@@ -11,6 +11,7 @@ pub(crate) mod file_access;
 pub(crate) mod file_search;
 mod files;
 mod log;
+pub(crate) mod remote;
 mod rpc;
 mod syslog;
 mod user;

@@ -16,7 +16,6 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-pub use admin_api::doctor::{Examined, Finding, Verdict};
 use admin_api::{
     health::{self, Code, Severity},
     shares::ShareView,
@@ -29,8 +28,11 @@ use serde::{Deserialize, Serialize};
 use crate::{
     config::Config,
     fence::Fencer,
-    service::peer::{self, Request},
+    may_hang,
+    peers::{self, PeerCall},
 };
+
+pub use admin_api::doctor::{Examined, Finding, Verdict};
 
 /// Timeout for the answer of a node: it tries ports that may be silent.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
@@ -50,7 +52,7 @@ pub(crate) struct NodeReport {
 pub(crate) async fn report(store: &Store, config: &Arc<Config>, fencer: &Fencer) -> NodeReport {
     let on_machine = {
         let config = Arc::clone(config);
-        tokio::task::spawn_blocking(move || machine::examine(&config, true))
+        may_hang::start(move || machine::examine(&config, true))
     };
     let (mut findings, fence, mounts) = tokio::join!(
         node::examine(store, config),
@@ -59,7 +61,13 @@ pub(crate) async fn report(store: &Store, config: &Arc<Config>, fencer: &Fencer)
     );
     findings.extend(fence);
     findings.extend(mounts);
-    findings.extend(on_machine.await.unwrap_or_default());
+    findings.extend(on_machine.await.unwrap_or_else(|_| {
+        vec![Finding::doubtful(
+            "answer",
+            "the machine was not checked: no thread can be started",
+            "raise TasksMax in the service",
+        )]
+    }));
     NodeReport {
         findings,
         clock_ms: unix_ms(),
@@ -142,15 +150,15 @@ fn of_health(finding: &health::Finding) -> Finding {
 
 async fn of_other(store: &Store, node: NodeId) -> Vec<Finding> {
     let asked = unix_ms();
-    match peer::ask::<NodeReport>(store, node, &Request::Examine, ANSWER_MAX).await {
+    match peers::ask(store, node, &Examine, ANSWER_MAX).await {
         Ok(report) => {
             let mut findings = report.findings;
             findings.push(clock(report.clock_ms, (asked, unix_ms())));
             findings
         }
-        Err(none) => vec![Finding::doubtful(
+        Err(error) => vec![Finding::doubtful(
             "answer",
-            none.because,
+            error.to_string(),
             "run `holdfast doctor` on that node",
         )],
     }
@@ -178,6 +186,15 @@ fn unix_ms() -> u64 {
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
     u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Has a node run the tests of `holdfast doctor`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Examine;
+
+impl PeerCall for Examine {
+    const NAME: &str = "examine";
+    type Reply = NodeReport;
 }
 
 #[cfg(test)]

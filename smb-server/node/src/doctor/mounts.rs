@@ -4,7 +4,7 @@ use persistence::Store;
 use smb_backend::FuseLimits;
 
 use super::Finding;
-use crate::storage::directories::on_thread;
+use crate::may_hang;
 
 /// A host sends 32 requests to each of its disks.
 const REQUESTS_MIN: u32 = 64;
@@ -24,7 +24,16 @@ pub(super) async fn examine(store: &Store) -> Vec<Finding> {
         mounts.dedup_by(|a, b| a.mount_point == b.mount_point);
         mounts.iter().filter_map(judge).collect()
     };
-    on_thread(look).await.unwrap_or_default()
+    let unknown = || {
+        Finding::doubtful(
+            "shares",
+            "the mounts were not checked: a file system does not answer",
+            "`holdfast status` names the share",
+        )
+    };
+    may_hang::briefly(look)
+        .await
+        .unwrap_or_else(|| vec![unknown()])
 }
 
 fn judge(mount: &FuseLimits) -> Option<Finding> {

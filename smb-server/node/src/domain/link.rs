@@ -28,7 +28,7 @@ use super::{
     present,
     wire::{Claim, DomainRequest, NameWord, Reply},
 };
-use crate::service::peer::{self, NoReply, Request};
+use crate::peers;
 
 /// How long a client waits for its domain's answer.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -116,7 +116,6 @@ impl DomainLink {
 
     /// Asks the node that leads. While the lead changes hands it waits for who has it next.
     async fn ask(&self, question: DomainRequest) -> Result<Reply, String> {
-        let question = Request::Domain(question);
         let mut because = "the cluster has no leader".to_owned();
         let answer = timeout(ANSWER_MAX, async {
             let mut leaders = self.store.watch_leader();
@@ -128,7 +127,7 @@ impl DomainLink {
                 let node = leader.map_or(self.store.node(), |leader| NodeId(leader.node_id));
                 let answer = tokio::select! {
                     biased;
-                    answer = peer::ask(&self.store, node, &question, ANSWER_MAX) => answer,
+                    answer = peers::ask(&self.store, node, &question, ANSWER_MAX) => answer,
                     // A dead one does not say that it is.
                     _ = leaders.wait_for(|now| *now != leader) => continue,
                 };
@@ -137,13 +136,10 @@ impl DomainLink {
                         because,
                         does_not_lead: true,
                         ..
-                    })
-                    | Err(NoReply {
-                        because,
-                        is_worth_waiting: true,
                     }) => because,
+                    Err(error) if error.is_transient() => error.to_string(),
                     Ok(reply) => return Ok(reply),
-                    Err(none) => return Err(none.because),
+                    Err(error) => return Err(error.to_string()),
                 };
                 _ = leaders.wait_for(|now| *now != leader).await;
             }

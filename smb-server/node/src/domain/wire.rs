@@ -12,6 +12,8 @@ use smb_auth::{
 };
 use smb_types::NtStatus;
 
+use crate::peers::PeerCall;
+
 /// A question on its way to the node that leads.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -225,6 +227,11 @@ impl Reply {
             does_not_lead: true,
         }
     }
+}
+
+impl PeerCall for DomainRequest {
+    const NAME: &str = "domain";
+    type Reply = Reply;
 }
 
 #[cfg(test)]

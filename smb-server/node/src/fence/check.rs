@@ -7,6 +7,7 @@ use persistence::Store;
 use persistence_model::{
     CEPH_FENCE, Command, FenceCommand, FenceSettings, Node, NodeId, Outcome, Share,
 };
+use serde::{Deserialize, Serialize};
 use smb_backend::CephMount;
 
 use super::{
@@ -18,8 +19,8 @@ use super::{
 use crate::{
     config::{Config, FenceConfig},
     doctor::Finding,
-    service::peer::{self, Request},
-    storage::directories::on_thread,
+    may_hang,
+    peers::{self, PeerCall},
 };
 
 /// Longest check of one level; another node waits for `doctor`'s answer a little longer.
@@ -64,7 +65,7 @@ impl Fencer {
             let all = [CephMount::at(path)].into_iter().chain(inner);
             Vec::from_iter(all.map(|mount| (share.name.clone(), mount)))
         };
-        let mounts = on_thread(move || shares.into_iter().flat_map(mount).collect());
+        let mounts = may_hang::briefly(move || shares.into_iter().flat_map(mount).collect());
         mounts.await.unwrap_or_default()
     }
 
@@ -153,8 +154,8 @@ impl Fencer {
             live.map(|node| node.id).collect()
         });
         let ask = |node| async move {
-            let answer = peer::ask(&self.store, node, &Request::CheckEviction, 2 * CHECK_MAX).await;
-            let checked: Result<(), String> = answer.unwrap_or_else(|none| Err(none.because));
+            let answer = peers::ask(&self.store, node, &CheckEviction, 2 * CHECK_MAX).await;
+            let checked: Result<(), String> = answer.unwrap_or_else(|error| Err(error.to_string()));
             let error = checked.err()?;
             Some(format!("node {node} cannot evict CephFS sessions: {error}"))
         };
@@ -282,4 +283,13 @@ async fn examine_program(program: &Program, node: &Node) -> Finding {
             "repair the fence: while every level fails, the handles of a dead machine stay blocked",
         ),
     }
+}
+
+/// Checks whether a node could evict CephFS sessions.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct CheckEviction;
+
+impl PeerCall for CheckEviction {
+    const NAME: &str = "check_eviction";
+    type Reply = Result<(), String>;
 }

@@ -11,7 +11,7 @@ use persistence_model::{Event, Incarnation, Node, NodeId};
 use tokio::task::JoinSet;
 
 use super::{Fencer, ceph::Mount, eviction::with_addresses, journal};
-use crate::storage::directories::on_thread;
+use crate::may_hang;
 
 /// A mount that lives answers within milliseconds.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -72,19 +72,14 @@ fn mounts_of(fencer: &Fencer, node: NodeId, incarnation: Incarnation) -> Vec<(Pa
 
 async fn check(fencer: Arc<Fencer>, node: NodeId, directory: PathBuf, mount: Mount) {
     let (share_path, session) = (directory.clone(), mount.session.clone());
-    let on_mount = on_thread(move || super::inner_mounts::directory_on(&share_path, &session));
+    let on_mount =
+        may_hang::briefly(move || super::inner_mounts::directory_on(&share_path, &session));
     let directory = on_mount.await.unwrap_or(directory);
-    let (sender, answer) = tokio::sync::oneshot::channel();
     let asked = directory.clone();
-    let ask = move || {
-        smb_backend::wait_for_mount_of(&asked, node.0);
-        // The receiver is gone when the session was evicted.
-        let _ = sender.send(());
-    };
-    let thread = std::thread::Builder::new().name("mount-check".to_owned());
-    if thread.spawn(ask).is_err() {
+    let Ok(answer) = may_hang::try_start(move || smb_backend::wait_for_mount_of(&asked, node.0))
+    else {
         return;
-    }
+    };
     let client = mount.session.client;
     let judge = async {
         for _ in 0..TRIES {
@@ -134,5 +129,5 @@ async fn mds_answers(directory: &std::path::Path, fencer: &Fencer) -> bool {
     let (directory, own) = (directory.to_owned(), fencer.store.node().0);
     let flush =
         move || smb_backend::JournalFlusher::open(&directory, own).is_some_and(|file| file.flush());
-    on_thread(flush).await == Some(true)
+    may_hang::briefly(flush).await == Some(true)
 }

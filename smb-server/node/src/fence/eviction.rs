@@ -5,6 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use futures::{FutureExt as _, future::select_ok};
 use persistence_model::{CephSession, NodeId, Share, State};
+use serde::{Deserialize, Serialize};
 
 use super::{
     Fencer,
@@ -12,7 +13,7 @@ use super::{
     journal,
     monitors::{AskMonitors as _, MonitorCommand, Monitors},
 };
-use crate::service::peer::{self, Request};
+use crate::peers::{self, PeerCall};
 
 /// The other nodes are asked too when an eviction takes longer: the leader may have lost the storage
 /// network.
@@ -102,9 +103,9 @@ impl Fencer {
         node: NodeId,
         clients: Vec<u64>,
     ) -> Result<(), String> {
-        let request = Request::Evict { node, clients };
-        let answer = peer::ask(&self.store, by, &request, self.timeout()).await;
-        answer.unwrap_or_else(|none| Err(none.because))
+        let request = Evict { node, clients };
+        let answer = peers::ask(&self.store, by, &request, self.timeout()).await;
+        answer.unwrap_or_else(|error| Err(error.to_string()))
     }
 
     /// This node's sessions under a share, if the fence would evict them.
@@ -218,4 +219,18 @@ impl Fencer {
             Err(_) => false,
         }
     }
+}
+
+/// Evicts CephFS sessions.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Evict {
+    /// The node that has recorded the sessions.
+    pub(crate) node: NodeId,
+    /// Their client ids.
+    pub(crate) clients: Vec<u64>,
+}
+
+impl PeerCall for Evict {
+    const NAME: &str = "evict";
+    type Reply = Result<(), String>;
 }

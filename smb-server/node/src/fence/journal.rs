@@ -14,6 +14,9 @@ use std::{
 use parking_lot::Mutex;
 use persistence::Store;
 use persistence_model::{CephSession, Node, NodeId};
+use tokio::sync::oneshot::error::TryRecvError;
+
+use crate::may_hang;
 
 /// Pause between two syncs.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -41,22 +44,18 @@ pub(super) fn flush_after_end_of(store: &Store, node: NodeId, session: &CephSess
     let flush = move || {
         let directory = super::inner_mounts::directory_on(&directory, &session);
         let asked = directory.clone();
-        let end = named().spawn(move || smb_backend::wait_for_mount_of(&asked, node.0));
+        let mut end = may_hang::start(move || smb_backend::wait_for_mount_of(&asked, node.0));
         let (began, mut until) = (Instant::now(), Instant::now() + AFTER_END);
         let file = smb_backend::JournalFlusher::open(&directory, own.0);
         while Instant::now() < until && file.as_ref().is_some_and(|file| file.flush()) {
-            if end.as_ref().is_ok_and(|end| !end.is_finished()) && began.elapsed() < END_MAX {
+            if end.try_recv() == Err(TryRecvError::Empty) && began.elapsed() < END_MAX {
                 until = Instant::now() + AFTER_END;
             }
             thread::sleep(PAUSE);
         }
         RUNNING.lock().remove(&client);
     };
-    if named().spawn(flush).is_err() {
+    if may_hang::try_start(flush).is_err() {
         RUNNING.lock().remove(&client);
     }
-}
-
-fn named() -> thread::Builder {
-    thread::Builder::new().name("mds-journal".to_owned())
 }

@@ -8,7 +8,7 @@ mod blocklist;
 pub mod ceph;
 pub(crate) mod check;
 mod dead_mounts;
-mod eviction;
+pub(crate) mod eviction;
 pub(crate) mod inner_mounts;
 mod journal;
 pub mod librados;

@@ -16,16 +16,17 @@ use persistence_model::{Incarnation, Node};
 use smb_backend::{CephClient, CephMount};
 use tokio::{
     process::Command,
-    sync::oneshot::{self, Receiver},
+    sync::oneshot::Receiver,
     time::{Instant, sleep, timeout},
 };
 
 use super::{
-    Fencer, blocklist, ceph,
-    ceph::Mount,
+    Fencer, blocklist,
+    ceph::{self, Mount},
     eviction::with_addresses,
     inner_mounts::{REMOUNTING, is_in_served_share},
 };
+use crate::may_hang;
 
 /// Pause between two rounds; the longer one on a node without CephFS.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -278,21 +279,12 @@ impl Watched {
 
 /// Asks a mount for its client id on a thread that may never return. None: it has failed.
 fn session_at(point: PathBuf) -> Receiver<Option<u64>> {
-    let (sender, answer) = oneshot::channel();
-    let look = move || {
+    may_hang::start(move || {
         let mount = std::fs::metadata(&point)
             .ok()
             .and_then(|_| CephMount::at(&point));
-        // The receiver is gone if the mount was replaced.
-        let _ = sender.send(mount.and_then(|mount| mount.session).map(|(_, id)| id));
-    };
-    // Without a thread the receiver fails, which counts as no answer.
-    drop(
-        std::thread::Builder::new()
-            .name("mount-check".to_owned())
-            .spawn(look),
-    );
-    answer
+        mount.and_then(|mount| mount.session).map(|(_, id)| id)
+    })
 }
 
 /// Searches the output of `findmnt --raw`, which writes a blank as `\x20`.

@@ -40,6 +40,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) records: &'a Records,
     /// Of the nodes that answer, this one included.
     pub(crate) nodes: &'a [NodeCondition],
+    /// The reachable nodes whose status did not arrive, each with its error.
+    pub(crate) missing: &'a [NodeCondition],
 }
 
 impl Facts<'_> {

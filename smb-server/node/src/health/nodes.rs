@@ -20,6 +20,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         found.extend(not_started(facts));
         found.extend(no_file_server(facts));
     }
+    found.extend(facts.missing.iter().map(|node| status_unknown(facts, node)));
     for node in facts.nodes {
         let (name, id) = (facts.name(node.node), node.node);
         let machine = node.machine.iter();
@@ -308,4 +309,18 @@ fn of_services(name: &str, machine: &MachineFacts) -> Vec<Finding> {
         )
     });
     audit.chain(ids).chain(unmapped).chain(transports).collect()
+}
+
+fn status_unknown(facts: &Facts<'_>, node: &NodeCondition) -> Finding {
+    let (name, error) = (
+        facts.name(node.node),
+        node.error.as_deref().unwrap_or_default(),
+    );
+    let message = format!("the health of {name} is unknown ({error})");
+    Finding::new(
+        Code::NodeStatusUnknown,
+        message,
+        "run `holdfast status` on that node",
+    )
+    .at(node.node)
 }

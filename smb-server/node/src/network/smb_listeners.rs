@@ -28,6 +28,7 @@ use crate::{
         direct,
         quic::Quic,
     },
+    peers::PeerCall,
 };
 
 /// Where nothing else is configured.
@@ -416,4 +417,9 @@ async fn accept(
     open.send_modify(|open| {
         open.remove(&address);
     });
+}
+
+impl PeerCall for ListenRequest {
+    const NAME: &str = "addresses";
+    type Reply = Reply;
 }

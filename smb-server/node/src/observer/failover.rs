@@ -150,6 +150,7 @@ impl Failover {
             noticed_ms: self.notices.map(|(at, _)| self.ms(at)),
             notices: self.notices.map_or(0, |(_, count)| count),
             clients: clients.collect(),
+            missing_nodes: Vec::new(),
         }
     }
 

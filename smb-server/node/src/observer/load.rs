@@ -149,6 +149,7 @@ impl Load {
 
     pub(super) fn view(&self, node: u64) -> LoadView {
         LoadView {
+            missing_nodes: Vec::new(),
             node,
             interval_s: (LOOK_PAUSE * LOOKS_OF_SAMPLE).as_secs(),
             samples: self.kept.lock().samples.iter().copied().collect(),

@@ -2,6 +2,7 @@
 //! failovers, recent events. For operators; nothing is decided by it, and it begins anew with the
 //! process.
 
+pub(crate) mod calls;
 mod failover;
 mod journal;
 mod load;

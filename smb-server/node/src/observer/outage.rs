@@ -11,6 +11,7 @@ use persistence::Store;
 use persistence_model::{Incarnation, NodeId};
 
 use super::Journal;
+use crate::may_hang;
 
 /// In the data directory. Its modification time is the last moment at which this node served while
 /// the cluster had clients. It does not exist while there are none, so an idle node writes nothing.
@@ -73,7 +74,7 @@ pub(super) async fn follow(store: &Store, data_dir: &Path, journal: &Journal) {
                     }
                     false => std::fs::remove_file(file),
                 };
-                _ = tokio::task::spawn_blocking(mark).await;
+                _ = may_hang::start(mark).await;
             }
             is_marked = has_clients;
         } else if let Some(began) = served.filter(|_| !is_out) {

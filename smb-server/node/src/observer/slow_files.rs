@@ -1,16 +1,14 @@
 //! The open files whose failover would be slow because of their CephFS layout. They are looked at
 //! when they are asked for, on a thread that may hang, so an idle node does nothing.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use admin_api::health::SlowFile;
-use parking_lot::Mutex;
 use smb_backend::Striping;
 use smb_server::{Server, state::Open};
 use smb_types::AccessMask;
+
+use crate::may_hang::cached::Cached;
 
 /// A file is reported if its recovery would take this long.
 const SLOW: Duration = Duration::from_secs(5);
@@ -18,21 +16,9 @@ const SLOW: Duration = Duration::from_secs(5);
 const SLOW_AT_BEST: Duration = Duration::from_secs(30);
 /// Files that a node reports.
 const FILES_MAX: usize = 10;
-/// Longest wait for a look; the last result is shown instead.
-const WAIT_MAX: Duration = Duration::from_millis(200);
-/// A result is valid for this long, and for a hundred times as long as it took.
-const VALID_MIN: Duration = Duration::from_secs(2);
-const VALID_MAX: Duration = Duration::from_mins(5);
 
 #[derive(Default)]
-pub(super) struct SlowFiles(Arc<Mutex<Found>>);
-
-#[derive(Default)]
-struct Found {
-    is_looking: bool,
-    valid_until: Option<Instant>,
-    files: Vec<SlowFile>,
-}
+pub(super) struct SlowFiles(Cached<(), Vec<SlowFile>>);
 
 impl SlowFiles {
     /// The slowest first.
@@ -40,31 +26,11 @@ impl SlowFiles {
         let Some(server) = server else {
             return Vec::new();
         };
-        let (began, (done, is_done)) = (Instant::now(), tokio::sync::oneshot::channel());
-        {
-            let mut last = self.0.lock();
-            if last.is_looking || last.valid_until.is_some_and(|until| began < until) {
-                return last.files.clone();
-            }
-            last.is_looking = true;
-        }
-        let kept = Arc::clone(&self.0);
-        let look = move || {
-            let files = slowest(server.opens().into_iter().filter_map(|open| slow(&open)));
-            let valid = (began.elapsed() * 100).clamp(VALID_MIN, VALID_MAX);
-            *kept.lock() = Found {
-                is_looking: false,
-                valid_until: Some(Instant::now() + valid),
-                files,
-            };
-            _ = done.send(());
-        };
-        let thread = std::thread::Builder::new().name("slow-files".to_owned());
-        if thread.spawn(look).is_err() {
-            self.0.lock().is_looking = false;
-        }
-        _ = tokio::time::timeout(WAIT_MAX, is_done).await;
-        self.0.lock().files.clone()
+        self.0
+            .get((), move |()| {
+                slowest(server.opens().into_iter().filter_map(|open| slow(&open)))
+            })
+            .await
     }
 }
 

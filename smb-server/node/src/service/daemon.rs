@@ -28,7 +28,7 @@ use crate::{
     config::Config,
     data::{data_dir, disk_space, identity, moved},
     discovery,
-    domain::DomainLink,
+    domain::{DomainLink, secure_channel::SecureChannel},
     exit::{DATA, Failure, UNAVAILABLE},
     fence::{self, Fencer},
     hooks::{Hooks, NodeName},
@@ -207,16 +207,16 @@ impl Services {
             share_ios: Arc::clone(&rpc.share_ios),
             journal,
         });
-        let (audit, fencer) = (&self.audit, &self.fencer);
-        peer_dispatch::answer(
-            store,
-            config,
-            &registrations,
-            &smb_listeners,
-            &observer,
-            audit,
-            fencer,
-        );
+        peer_dispatch::serve(peer_dispatch::Parts {
+            store: store.clone(),
+            config: Arc::clone(config),
+            audit: self.audit.clone(),
+            fencer: Arc::clone(&self.fencer),
+            channel: SecureChannel::new(store.clone()),
+            registrations: Arc::downgrade(&registrations),
+            listeners: Arc::downgrade(&smb_listeners),
+            observer: Arc::downgrade(&observer),
+        });
         tasks.spawn(Arc::clone(&observer).run(stop.clone()));
         let parts = smb_service::Parts {
             config: Arc::clone(config),

@@ -3,7 +3,7 @@
 pub mod cluster_view;
 pub mod daemon;
 mod keytab_report;
-pub mod peer;
+
 mod peer_dispatch;
 pub mod registrations;
 pub mod rpc_logons;

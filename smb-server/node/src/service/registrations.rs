@@ -6,8 +6,7 @@
 
 use std::{collections::VecDeque, net::IpAddr, sync::Arc, time::Duration};
 
-use admin_api::witness::{Found, NotifyResult, RegistrationView, Silent, ToldAt};
-use futures::future::join_all;
+use admin_api::witness::{Found, NotifyResult, RegistrationView, ToldAt};
 use parking_lot::Mutex;
 use persistence::Store;
 use persistence_model::{Node, NodeId};
@@ -15,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use witness::{Address, ClusterEvent, WitnessService, table::RegistrationView as TableView};
 
-use crate::service::peer::{self, NoReply, odd};
+use crate::peers::{self, PagedCall, PeerCall, PeerError, Replies};
 
 /// Longest wait for one answer of one node.
 const ASK_MAX: Duration = Duration::from_secs(2);
@@ -24,8 +23,6 @@ const ASK_MAX: Duration = Duration::from_secs(2);
 const DO_MAX: Duration = Duration::from_secs(10);
 /// Pause before a node that did not answer is asked again.
 const ASK_PAUSE: Duration = Duration::from_millis(100);
-/// An answer gets no further registration when it has so many bytes.
-const PAGE_BYTES: usize = 32 << 10;
 /// An answer has at most so many registrations.
 const PAGE_REGISTRATIONS: usize = 256;
 /// Requests that a node remembers, so that one that comes twice is carried out once.
@@ -139,45 +136,39 @@ impl Registrations {
 
     /// The registrations of every live node.
     pub async fn list(&self) -> Found {
-        let nodes = self.live();
-        let pages = join_all(nodes.iter().map(|node| self.list_of(*node))).await;
-        let mut found = Found::default();
-        for (node, pages) in nodes.into_iter().zip(pages) {
-            match pages {
-                Ok(registrations) => found.registrations.extend(registrations),
-                Err(none) => found.unanswered.push(Silent {
-                    node: node.0,
-                    because: none.because,
-                }),
-            }
+        let ask = |node| {
+            peers::ask_pages(
+                &self.store,
+                node,
+                RegistrationsRequest::List { after: None },
+                ASK_MAX,
+            )
+        };
+        let Replies { answered, missing } = Replies::gather(self.live(), ask).await;
+        Found {
+            registrations: answered.into_iter().flat_map(|(_, all)| all).collect(),
+            unanswered: missing,
         }
-        found
     }
 
     /// Has every live node carry out a request, and waits until each has, or is declared dead: then
     /// its registrations are gone anyway.
     pub async fn carry_out(&self, request: &Request) -> NotifyResult {
         let id = uuid::Uuid::new_v4().to_string();
-        let nodes = self.live();
-        let done = join_all(nodes.iter().map(|node| self.have_done(*node, &id, request))).await;
-        let mut told = NotifyResult::default();
-        for (node, done) in nodes.into_iter().zip(done) {
-            match done {
-                Ok(Some(registrations)) => {
-                    told.registrations += registrations;
-                    told.nodes.push(ToldAt {
-                        node: node.0,
-                        registrations,
-                    });
-                }
-                Ok(None) => {}
-                Err(none) => told.unanswered.push(Silent {
-                    node: node.0,
-                    because: none.because,
-                }),
-            }
+        let done = Replies::gather(self.live(), |node| self.have_done(node, &id, request)).await;
+        let told = |(node, count): (NodeId, Option<usize>)| {
+            Some(ToldAt {
+                node: node.0,
+                registrations: count?,
+            })
+        };
+        let nodes: Vec<ToldAt> = done.answered.into_iter().filter_map(told).collect();
+        NotifyResult {
+            registrations: nodes.iter().map(|node| node.registrations).sum(),
+            nodes,
+            unanswered: done.missing,
+            owner: None,
         }
-        told
     }
 
     fn live(&self) -> Vec<NodeId> {
@@ -190,43 +181,25 @@ impl Registrations {
         })
     }
 
-    async fn list_of(&self, node: NodeId) -> Result<Vec<RegistrationView>, NoReply> {
-        let mut all: Vec<RegistrationView> = Vec::new();
-        loop {
-            let after = all.last().map(|last| last.id.clone());
-            match self.ask(node, RegistrationsRequest::List { after }).await? {
-                Reply::Page {
-                    registrations,
-                    more,
-                } => {
-                    let is_over = !more || registrations.is_empty();
-                    all.extend(registrations);
-                    if is_over {
-                        return Ok(all);
-                    }
-                }
-                Reply::Done { .. } | Reply::Nonsense => return Err(odd(node)),
-            }
-        }
-    }
-
     /// `None`: the node has died meanwhile.
     async fn have_done(
         &self,
         node: NodeId,
         id: &str,
         request: &Request,
-    ) -> Result<Option<usize>, NoReply> {
+    ) -> Result<Option<usize>, PeerError> {
         let deadline = Instant::now() + DO_MAX;
         loop {
             let question = RegistrationsRequest::Do {
                 id: id.to_owned(),
                 request: request.clone(),
             };
-            let none = match self.ask(node, question).await {
+            let error = match self.ask(node, question).await {
                 Ok(Reply::Done { registrations }) => return Ok(Some(registrations)),
-                Ok(Reply::Page { .. } | Reply::Nonsense) => return Err(odd(node)),
-                Err(none) => none,
+                Ok(Reply::Page { .. } | Reply::Nonsense) => {
+                    return Err(PeerError::Unexpected(node));
+                }
+                Err(error) => error,
             };
             if !self
                 .store
@@ -234,24 +207,18 @@ impl Registrations {
             {
                 return Ok(None);
             }
-            if !none.is_worth_waiting || Instant::now() > deadline {
-                return Err(none);
+            if !error.is_transient() || Instant::now() > deadline {
+                return Err(error);
             }
             tokio::time::sleep(ASK_PAUSE).await;
         }
     }
 
-    async fn ask(&self, node: NodeId, question: RegistrationsRequest) -> Result<Reply, NoReply> {
+    async fn ask(&self, node: NodeId, question: RegistrationsRequest) -> Result<Reply, PeerError> {
         if node == self.store.node() {
             return Ok(self.answer(question));
         }
-        peer::ask(
-            &self.store,
-            node,
-            &peer::Request::Witness(question),
-            ASK_MAX,
-        )
-        .await
+        peers::ask(&self.store, node, &question, ASK_MAX).await
     }
 
     pub(crate) fn answer(&self, question: RegistrationsRequest) -> Reply {
@@ -271,23 +238,13 @@ impl Registrations {
         };
         let views = self.service.registrations_after(after, PAGE_REGISTRATIONS);
         let is_full = views.len() == PAGE_REGISTRATIONS;
-        let (mut registrations, mut bytes) = (Vec::new(), 0);
-        for view in views
+        let views = views
             .into_iter()
-            .map(|view| registration_view(node, view, &self.service))
-        {
-            bytes += serde_json::to_vec(&view).map_or(0, |text| text.len());
-            if bytes > PAGE_BYTES && !registrations.is_empty() {
-                return Reply::Page {
-                    registrations,
-                    more: true,
-                };
-            }
-            registrations.push(view);
-        }
+            .map(|view| registration_view(node, view, &self.service));
+        let (registrations, more) = peers::first_page(views);
         Reply::Page {
             registrations,
-            more: is_full,
+            more: more || is_full,
         }
     }
 
@@ -379,5 +336,34 @@ fn registration_view(node: NodeId, view: TableView, service: &WitnessService) ->
         sent: view.sent,
         queued: view.queued,
         client_address: service.client_address(view.id),
+    }
+}
+
+impl PeerCall for RegistrationsRequest {
+    const NAME: &str = "witness";
+    type Reply = Reply;
+}
+
+impl PagedCall for RegistrationsRequest {
+    type Item = RegistrationView;
+
+    fn follow(
+        &self,
+        page: Self::Reply,
+        items: &mut Vec<RegistrationView>,
+    ) -> Result<Option<Self>, &'static str> {
+        let Reply::Page {
+            registrations,
+            more,
+        } = page
+        else {
+            return Err("it is no list of registrations");
+        };
+        let after = registrations
+            .last()
+            .filter(|_| more)
+            .map(|last| last.id.clone());
+        items.extend(registrations);
+        Ok(after.is_some().then_some(Self::List { after }))
     }
 }

@@ -1,34 +1,44 @@
 //! Checks of the large values on a volume: on request, and a week after some may have become free.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
-use std::sync::{Arc, OnceLock, atomic::AtomicU64};
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
-use parking_lot::Mutex;
 use persistence::Store;
 use persistence_model::{NodeId, Share, State};
 use smb_backend::{LargeValues, check_large_values, has_retired_values};
-use smb_server::snapshots::{is_caretaker, on_thread};
+use smb_server::snapshots::is_caretaker;
 
 use super::backends::{open, text};
+use crate::{
+    jobs::{Job, Jobs},
+    may_hang,
+};
 
 const PAUSE: Duration = Duration::from_hours(6);
 /// A check walks all files, so it is rare.
 const RETIRED_MAX: Duration = Duration::from_hours(7 * 24);
 
 /// The last check of each volume in this process.
-static CHECKS: Mutex<BTreeMap<u64, Arc<Check>>> = Mutex::new(BTreeMap::new());
+static CHECKS: Jobs<u64, Check> = Jobs::empty();
 
-#[derive(Debug, Default)]
-pub(crate) struct Check {
+/// A running or finished check.
+pub(crate) type Check = Job<Progress, Result<LargeValues, String>>;
+
+/// How far a check is.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    /// It also repairs what it finds.
     pub(crate) repair: bool,
+    /// The files that it has visited.
     pub(crate) files: AtomicU64,
-    pub(crate) result: OnceLock<Result<LargeValues, String>>,
 }
 
 pub(crate) fn last(volume: u64) -> Option<Arc<Check>> {
-    CHECKS.lock().get(&volume).cloned()
+    CHECKS.last(&volume)
 }
 
 /// Begins a check, or gives the one that is under way.
@@ -48,31 +58,19 @@ fn shares_on(state: &State, volume: u64) -> BTreeMap<String, Share> {
 }
 
 fn begin_with(shares: BTreeMap<String, Share>, volume: u64, repair: bool) -> Arc<Check> {
-    let mut checks = CHECKS.lock();
-    if let Some(running) = checks
-        .get(&volume)
-        .filter(|check| check.result.get().is_none())
-    {
-        return Arc::clone(running);
-    }
-    let check = Arc::new(Check {
-        repair,
-        ..Check::default()
-    });
-    let (counting, ending) = (Arc::clone(&check), Arc::clone(&check));
-    let work = move || {
-        let backends: Result<Vec<_>, _> = shares.values().map(open).collect();
-        backends
-            .and_then(|backends| check_large_values(&backends, repair, &counting.files))
-            .map_err(text)
-    };
-    tokio::spawn(async move {
-        let result = on_thread(work).await;
+    let files = AtomicU64::new(0);
+    CHECKS.start(volume, Progress { repair, files }, |check| async move {
+        let work = move || {
+            let backends: Result<Vec<_>, _> = shares.values().map(open).collect();
+            backends
+                .and_then(|backends| check_large_values(&backends, repair, &check.progress.files))
+                .map_err(text)
+        };
+
+        let result = may_hang::run(work).await;
         tracing::info!(volume, repair, ?result, "large values checked");
-        ending.result.get_or_init(|| result);
-    });
-    checks.insert(volume, Arc::clone(&check));
-    check
+        result
+    })
 }
 
 /// Never ends.
@@ -96,9 +94,9 @@ fn cared_for(state: &State, node: NodeId) -> Vec<Share> {
 /// Each once: a second repair at once would free the values that the first has just retired.
 async fn due_volumes(shares: Vec<Share>, age: Duration) -> BTreeSet<u64> {
     let is_due = move |share: &&Share| has_retired_values(Path::new(&share.settings.path), age);
-    let due = on_thread(move || {
+    let due = may_hang::start(move || {
         let due = shares.iter().filter(is_due);
-        Ok(due.map(|share| share.settings.volume.id).collect())
+        due.map(|share| share.settings.volume.id).collect()
     });
     due.await.unwrap_or_default()
 }
@@ -145,7 +143,10 @@ mod tests {
         assert!(shares(NodeId(store.node().0 + 1)).is_empty());
         assert_eq!(due(Duration::ZERO).await, [id].into());
         let check = begin_with(store.with_state(|state| shares_on(state, id)), id, true);
-        let found = on_thread(move || check.result.wait().clone()).await;
+        while check.result().is_none() {
+            tokio::task::yield_now().await;
+        }
+        let found = check.result().unwrap().as_ref();
         assert_eq!(found.unwrap().deleted, 1);
         assert!(due(Duration::ZERO).await.is_empty());
     }

@@ -15,7 +15,10 @@ use persistence_model::{Coherence, Node, NodeId};
 use serde::{Deserialize, Serialize};
 use smb_backend::{CoherenceCheck, Sight, change_for_check, look_for_check};
 
-use crate::service::peer::{self, Request};
+use crate::{
+    may_hang,
+    peers::{self, PeerCall},
+};
 
 /// How often something is changed.
 const ROUNDS: u32 = 30;
@@ -56,7 +59,7 @@ fn unix_ms() -> u64 {
 
 /// Carries out a step for another node.
 pub(crate) async fn answer(step: CoherenceStep) -> Report {
-    let done = tokio::task::spawn_blocking(move || {
+    let done = may_hang::start(move || {
         if step.change {
             change_for_check(&step.path, step.id, step.round)?;
         }
@@ -91,7 +94,7 @@ pub(crate) async fn verify(store: &Store, path: PathBuf) -> Result<Coherence, St
     let id = uuid::Uuid::new_v4().as_u64_pair().0;
     let begun = {
         let path = path.clone();
-        tokio::task::spawn_blocking(move || CoherenceCheck::begin(&path, id)).await
+        may_hang::start(move || CoherenceCheck::begin(&path, id)).await
     };
     let shown = path.display().to_string();
     let check = match begun {
@@ -101,7 +104,7 @@ pub(crate) async fn verify(store: &Store, path: PathBuf) -> Result<Coherence, St
     };
     let found = rounds(store, &nodes, &path, id).await;
     // Removing it may take as long as everything else on a slow file system.
-    let _ = tokio::task::spawn_blocking(move || drop(check)).await;
+    let _ = may_hang::start(move || drop(check)).await;
     found
 }
 
@@ -150,9 +153,9 @@ async fn rounds(
 async fn ask(store: &Store, node: NodeId, step: CoherenceStep) -> Result<(Sight, u32), String> {
     let path = step.path.display().to_string();
     let before = unix_ms();
-    let report = peer::ask(store, node, &Request::Coherence(step), STEP_MAX).await;
+    let report = peers::ask(store, node, &step, STEP_MAX).await;
     let after = unix_ms();
-    match report.map_err(|none| format!("node {node} does not take part: {}", none.because))? {
+    match report.map_err(|error| format!("node {node} does not take part: {error}"))? {
         Report::Seen { sight, clock_ms } => {
             let apart = before
                 .saturating_sub(clock_ms)
@@ -196,4 +199,9 @@ fn faults(found: &Coherence) -> Vec<String> {
     .into_iter()
     .flatten()
     .collect()
+}
+
+impl PeerCall for CoherenceStep {
+    const NAME: &str = "coherence";
+    type Reply = Report;
 }

@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 use smb_backend::BackendError;
 use smb_types::Guid;
 
-use crate::service::peer;
+use crate::{
+    may_hang,
+    peers::{self, PeerCall},
+};
 
-/// Timeout for file system calls.
-const FILE_SYSTEM_TIMEOUT: Duration = Duration::from_secs(4);
 /// Timeout for another node's answer.
 const PEER_TIMEOUT: Duration = Duration::from_secs(6);
 
@@ -29,7 +30,7 @@ pub(crate) struct DirectoryView {
 
 /// Inspects a directory of this node.
 pub(crate) async fn inspect(path: String) -> DirectoryView {
-    let inspected = on_thread(move || smb_backend::inspect_root(Path::new(&path))).await;
+    let inspected = may_hang::briefly(move || smb_backend::inspect_root(Path::new(&path))).await;
     match inspected {
         Some(Ok(root)) => DirectoryView {
             marker: root.marker,
@@ -47,25 +48,6 @@ pub(crate) async fn inspect(path: String) -> DirectoryView {
     }
 }
 
-/// Runs file system calls on their own thread; None after a timeout.
-pub(crate) async fn on_thread<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Option<T> {
-    let (teller, told) = tokio::sync::oneshot::channel();
-    let works = move || {
-        // The receiver is gone after a timeout.
-        let _ = teller.send(work());
-    };
-    std::thread::Builder::new()
-        .name("directory".to_owned())
-        .spawn(works)
-        .ok()?;
-    tokio::time::timeout(FILE_SYSTEM_TIMEOUT, told)
-        .await
-        .ok()?
-        .ok()
-}
-
 /// The directory at this path as all other live nodes see it.
 pub(crate) async fn ask_peers(store: &Store, path: &str) -> Vec<(NodeId, DirectoryView)> {
     let own = store.node();
@@ -77,14 +59,14 @@ pub(crate) async fn ask_peers(store: &Store, path: &str) -> Vec<(NodeId, Directo
             .collect()
     });
     let asked = nodes.into_iter().map(|node| async move {
-        let request = peer::Request::Directory {
+        let request = InspectDirectory {
             path: path.to_owned(),
         };
-        let view = peer::ask(store, node, &request, PEER_TIMEOUT).await;
+        let view = peers::ask(store, node, &request, PEER_TIMEOUT).await;
         (
             node,
-            view.unwrap_or_else(|none| DirectoryView {
-                problem: Some(none.because),
+            view.unwrap_or_else(|error| DirectoryView {
+                problem: Some(error.to_string()),
                 ..DirectoryView::default()
             }),
         )
@@ -195,8 +177,20 @@ pub(crate) async fn identify_on_thread(
 ) -> Result<Volume, String> {
     let known = others.iter().find_map(|(_, view)| view.volume);
     let directory: Arc<Path> = Path::new(path).into();
-    let done = on_thread(move || identify_volume(&directory, wanted, &shares, known)).await;
+    let done = may_hang::briefly(move || identify_volume(&directory, wanted, &shares, known)).await;
     done.unwrap_or_else(|| Err(format!("{path}: the file system does not answer")))
+}
+
+/// Inspects the directory at a share's path.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct InspectDirectory {
+    /// The absolute path.
+    pub(crate) path: String,
+}
+
+impl PeerCall for InspectDirectory {
+    const NAME: &str = "directory";
+    type Reply = DirectoryView;
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use admin_api::printable::shell_word;
 use persistence_model::ShareSettings;
 use smb_backend::{DirectoryStriping, Striping};
 
-use super::directories::on_thread;
+use crate::may_hang;
 
 /// Sets the layout of a share that becomes continuously available; returns a note about it.
 pub(crate) async fn set_default(settings: &ShareSettings) -> Option<String> {
@@ -15,7 +15,7 @@ pub(crate) async fn set_default(settings: &ShareSettings) -> Option<String> {
         return None;
     }
     let directory = PathBuf::from(path);
-    let found = on_thread(move || smb_backend::stripe_directory(&directory)).await;
+    let found = may_hang::briefly(move || smb_backend::stripe_directory(&directory)).await;
     let layout = Striping::FOR_DISKS;
     let command = format!(
         "setfattr -n ceph.dir.layout -v '{layout}' {}",

@@ -4,10 +4,14 @@ use std::time::Duration;
 
 use persistence::Store;
 use persistence_model::NodeId;
+use serde::{Deserialize, Serialize};
 use smb_backend::{NameChange, NamePeers, recent_name_changes};
 use tokio::runtime::Handle;
 
-use crate::service::peer::{self, Request};
+use crate::{
+    may_hang,
+    peers::{self, PeerCall},
+};
 
 /// After so long the directory is read instead. A question is no longer on its way.
 const ANSWER_MAX: Duration = Duration::from_millis(100);
@@ -41,8 +45,8 @@ impl NamePeers for OtherNodes {
         let within = within + ANSWER_MAX;
         let (sender, answers) = std::sync::mpsc::channel();
         self.runtime.spawn(async move {
-            let request = Request::NameChanges { inode, within };
-            let ask = |node| peer::ask::<Changes>(&store, node, &request, ANSWER_MAX);
+            let request = NameChanges { inode, within };
+            let ask = |node| peers::ask(&store, node, &request, ANSWER_MAX);
             sender.send(futures::future::try_join_all(others.into_iter().map(ask)).await)
         });
         let answers = answers.recv_timeout(ANSWER_MAX).ok()?.ok()?;
@@ -56,8 +60,21 @@ impl NamePeers for OtherNodes {
     }
 }
 
-pub(crate) async fn answer(inode: u64, within: Duration) -> Changes {
-    let changes = tokio::task::spawn_blocking(move || recent_name_changes(inode, within));
+/// Answers another node.
+pub(crate) async fn answer(NameChanges { inode, within }: NameChanges) -> Changes {
+    let changes = may_hang::start(move || recent_name_changes(inode, within));
     let fields = |change: NameChange| (change.before, change.after, change.added);
     Some(changes.await.ok()??.into_iter().map(fields).collect())
+}
+
+/// Fetches a node's latest changes to a large directory.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct NameChanges {
+    inode: u64,
+    within: Duration,
+}
+
+impl PeerCall for NameChanges {
+    const NAME: &str = "name_changes";
+    type Reply = Changes;
 }

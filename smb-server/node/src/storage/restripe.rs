@@ -1,63 +1,44 @@
 //! Rewrites a closed file on CephFS with the layout that makes its failover fast.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use admin_api::restripe::RestripeView;
 use parking_lot::Mutex;
 use persistence_model::{Share, ShareId};
 use smb_backend::{Backend as _, BackendError, FileKey, PosixBackend, RelPath, Rewrite};
-use smb_server::{Refusal, Server, exclusive_open::ExclusiveOpen, snapshots::on_thread};
+use smb_server::{Refusal, Server, exclusive_open::ExclusiveOpen};
 
 use super::backends::{open, text};
-
-/// Finished jobs whose result is kept.
-const FINISHED_MAX: usize = 100;
+use crate::{
+    jobs::{self, Jobs},
+    may_hang,
+};
 
 /// A share, and a path as the operator has typed it.
 type Key = (ShareId, String);
 
 /// The jobs of this process.
-static JOBS: Mutex<BTreeMap<Key, Arc<Job>>> = Mutex::new(BTreeMap::new());
+static JOBS: Jobs<Key, Job> = Jobs::empty();
 
-/// How far a rewrite is, or why it has failed.
-pub(crate) type Job = Mutex<Result<RestripeView, String>>;
-
-fn is_running(job: &Job) -> bool {
-    job.lock().as_ref().is_ok_and(|view| !view.done)
-}
-
-fn update(job: &Job, change: impl FnOnce(&mut RestripeView)) {
-    if let Ok(view) = &mut *job.lock() {
-        change(view);
-    }
-}
+/// A rewrite. Its result tells whether the file was replaced.
+pub(crate) type Job = jobs::Job<Mutex<RestripeView>, Result<bool, String>>;
 
 pub(crate) fn last(share: ShareId, path: &RelPath) -> Option<Arc<Job>> {
-    JOBS.lock().get(&(share, path.to_smb())).cloned()
+    JOBS.last(&(share, path.to_smb()))
 }
 
 /// Begins a rewrite, or returns the one that is under way.
 pub(crate) fn begin(server: Arc<Server>, share: Share, path: RelPath) -> Arc<Job> {
-    let (mut jobs, key) = (JOBS.lock(), (share.id, path.to_smb()));
-    if let Some(running) = jobs.get(&key).filter(|job| is_running(job)) {
-        return Arc::clone(running);
-    }
-    if jobs.len() >= FINISHED_MAX {
-        jobs.retain(|_, job| is_running(job));
-    }
-    let job = Arc::new(Mutex::new(Ok(RestripeView::default())));
-    jobs.insert(key, Arc::clone(&job));
-    let own = Arc::clone(&job);
-    tokio::spawn(async move {
-        let (name, file) = (share.name.clone(), path.to_string());
-        let result = run(&server, share, path, &own).await;
-        tracing::info!(share = name, file, ?result, "restriping has ended");
-        match result {
-            Ok(rewritten) => update(&own, |view| (view.done, view.rewritten) = (true, rewritten)),
-            Err(because) => *own.lock() = Err(because),
-        }
-    });
-    job
+    JOBS.start(
+        (share.id, path.to_smb()),
+        Mutex::default(),
+        |job| async move {
+            let (name, file) = (share.name.clone(), path.to_string());
+            let result = run(&server, share, path, &job).await;
+            tracing::info!(share = name, file, ?result, "restriping has ended");
+            result
+        },
+    )
 }
 
 /// Tells whether the file was replaced.
@@ -69,12 +50,12 @@ async fn run(
 ) -> Result<bool, String> {
     let served = server.share(&share.name).await;
     let served = served.map_err(|refusal| format!("{}: use another node", refusal.because))?;
-    let (backend, path, key) = on_thread(move || find(&share, &path)).await?;
+    let (backend, path, key) = may_hang::run(move || find(&share, &path)).await?;
     let exclusive = ExclusiveOpen::open(server, served, (path.clone(), key), "restripe").await;
     let exclusive = Arc::new(exclusive.map_err(refused)?);
     let (held, job) = (Arc::clone(&exclusive), Arc::clone(job));
     let runtime = tokio::runtime::Handle::current();
-    let result = on_thread(move || {
+    let result = may_hang::run(move || {
         let rewrite = backend.begin_rewrite(&path, key).map_err(text)?;
         if !copy(&rewrite, &held, &job)? {
             return Ok(false);
@@ -119,17 +100,19 @@ fn find(share: &Share, path: &RelPath) -> Result<(PosixBackend, RelPath, FileKey
 /// False: the file has the layout already.
 fn copy(rewrite: &Rewrite, exclusive: &ExclusiveOpen, job: &Job) -> Result<bool, String> {
     let (old, new) = rewrite.stripings().ok_or("the file is not on CephFS")?;
-    update(job, |view| {
-        (view.old_layout, view.new_layout) = (old.to_string(), new.to_string());
-        view.size_bytes = rewrite.size();
-    });
+    *job.progress.lock() = RestripeView {
+        old_layout: old.to_string(),
+        new_layout: new.to_string(),
+        size_bytes: rewrite.size(),
+        ..RestripeView::default()
+    };
     if old == new {
         return Ok(false);
     }
     let set = rewrite.set_striping(new);
     set.map_err(|error| format!("{error}: the key of the mount needs the flag `p`"))?;
     let copied = rewrite.copy(&|bytes| {
-        update(job, |view| view.copied_bytes += bytes);
+        job.progress.lock().copied_bytes += bytes;
         exclusive.is_open()
     });
     match copied {

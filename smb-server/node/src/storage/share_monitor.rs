@@ -10,7 +10,6 @@ mod check;
 mod isolation;
 mod places;
 mod schedule;
-mod threads;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,13 +29,10 @@ use smb_server::{Server, connection_loss, events};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::isolation::answer_probe;
-pub(super) use self::schedule::check_interval;
 use self::{
     check::{Check, CheckState, Running, calls_hang},
     places::Places,
     schedule::{Due, Schedule},
-    threads::Threads,
 };
 use super::admission;
 use crate::{
@@ -47,6 +43,9 @@ use crate::{
         registrations::{AddressWord, Registrations, Request},
     },
 };
+
+pub(crate) use self::isolation::{ProbeStorage, answer_probe};
+pub(super) use self::schedule::check_interval;
 
 /// Shares that are opened at one time before a client asks for them.
 const OPENING_MAX: usize = 4;
@@ -137,7 +136,7 @@ impl ShareMonitor {
         let mut hung = server.config.share_ios.hung();
         let mut hung_before = BTreeSet::new();
         let (mut schedule, mut places) = (Schedule::default(), Places::watch());
-        let (threads, mut steps) = (Threads::default(), FuturesUnordered::new());
+        let mut steps = FuturesUnordered::new();
         self.read_shares(&mut schedule, &mut places);
         // Whose check something has made necessary.
         let mut concerned: Vec<ShareId> = Vec::new();
@@ -147,7 +146,7 @@ impl ShareMonitor {
                 schedule.ask(share, now);
             }
             while let Some(due) = schedule.next(now, |share| places.mount_of(share)) {
-                steps.push(self.begin(&server, &threads, due));
+                steps.push(self.begin(&server, due));
             }
             tokio::select! {
                 () = ended.cancelled() => return,
@@ -160,7 +159,7 @@ impl ShareMonitor {
                     }
                     Progress::Waits(share, running) => {
                         schedule.answered(share.id, Instant::now());
-                        steps.push(self.wait_for(&server, &threads, *share, running).boxed());
+                        steps.push(self.wait_for(&server, *share, running).boxed());
                     }
                     Progress::Done(share) => schedule.done(share, Instant::now()),
                     Progress::Declined(share) => schedule.declined(share, Instant::now()),
@@ -216,12 +215,7 @@ impl ShareMonitor {
     }
 
     /// Does what is due.
-    fn begin<'a>(
-        &'a self,
-        server: &'a Arc<Server>,
-        threads: &'a Threads,
-        due: Due,
-    ) -> BoxFuture<'a, Progress> {
+    fn begin<'a>(&'a self, server: &'a Arc<Server>, due: Due) -> BoxFuture<'a, Progress> {
         let (Due::Look(id) | Due::HangsWithOthers(id)) = due;
         let Some(share) = self.store.with_state(|state| state.share(id).cloned()) else {
             return ready(Progress::Done(id)).boxed();
@@ -256,8 +250,8 @@ impl ShareMonitor {
             || hangs_somewhere
             || calls_hang(server, id)
             || self.is_space_test_due(server, id);
-        match Running::start(server, threads, &share, probes) {
-            Ok(running) => self.wait_for(server, threads, share, running).boxed(),
+        match Running::start(server, &share, probes) {
+            Ok(running) => self.wait_for(server, share, running).boxed(),
             Err(error) => {
                 tracing::warn!(share = share.name, %error, "share not checked: no thread could be started");
                 ready(Progress::Done(id)).boxed()
@@ -292,15 +286,9 @@ impl ShareMonitor {
     }
 
     /// Waits for the file system. While it does not answer, the share hangs.
-    async fn wait_for(
-        &self,
-        server: &Arc<Server>,
-        threads: &Threads,
-        share: Share,
-        mut running: Running,
-    ) -> Progress {
+    async fn wait_for(&self, server: &Arc<Server>, share: Share, mut running: Running) -> Progress {
         loop {
-            match running.next(server, threads, &share).await {
+            match running.next(server, &share).await {
                 CheckState::Done(check) => return Progress::Answered(Box::new(share), check),
                 CheckState::Lost => return Progress::Done(share.id),
                 CheckState::Hung => self.apply(server, &share, &Check::hung()).await,

@@ -8,13 +8,15 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::{config::Config, process::logging};
+use crate::{
+    config::Config,
+    peers::{PAGE_BYTES, PagedCall, PeerCall},
+    process::logging,
+};
 
 /// The text of each file, by its name.
 pub(crate) type Files = BTreeMap<String, String>;
 
-/// With Base64, this much fits into an answer between nodes.
-const PAGE_BYTES: usize = 32 << 10;
 const JOURNAL_WAIT: Duration = Duration::from_secs(10);
 const JOURNAL_BYTES_MAX: usize = 4 << 20;
 
@@ -85,5 +87,25 @@ async fn journal() -> String {
         }
         Ok(Err(error)) => format!("cannot run journalctl: {error}\n"),
         Err(_) => "journalctl has timed out\n".to_owned(),
+    }
+}
+
+impl PeerCall for FilesPage {
+    const NAME: &str = "support_files";
+    type Reply = Option<String>;
+}
+
+impl PagedCall for FilesPage {
+    type Item = u8;
+
+    fn follow(&self, page: Self::Reply, items: &mut Vec<u8>) -> Result<Option<Self>, &'static str> {
+        let page = page.ok_or("another support bundle is being collected; try again")?;
+        STANDARD
+            .decode_vec(&page, items)
+            .or(Err("it is not Base64"))?;
+        Ok((!page.is_empty()).then_some(Self {
+            id: self.id,
+            offset: items.len(),
+        }))
     }
 }

@@ -7,6 +7,8 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 use smb_server::trace::{self, Record};
 
+use crate::peers::PeerCall;
+
 /// With Base64 and JSON, this much fits into an answer between nodes.
 const PAGE_BYTES: usize = 30 << 10;
 
@@ -47,4 +49,9 @@ fn view(record: &Record) -> TracedMessage {
         bytes: STANDARD.encode(&record.bytes),
         length: record.length,
     }
+}
+
+impl PeerCall for TraceStep {
+    const NAME: &str = "trace";
+    type Reply = TraceLine;
 }

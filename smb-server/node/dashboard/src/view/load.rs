@@ -48,6 +48,9 @@ fn markup(load: &LoadView, now: u64) -> Markup {
             @if load.node == 0 { a href="/load?here=true" { "This node only" } }
             @else { a href="/load" { "The whole cluster" } }
         }
+        @for node in &load.missing_nodes {
+            p.doubtful { "Node " (node) " did not answer, so its load is missing." }
+        }
         @if load.samples.is_empty() {
             p { "The charts appear one minute after the node starts." }
         } @else {
@@ -100,6 +103,7 @@ mod tests {
             ..LoadSample::default()
         };
         let load = LoadView {
+            missing_nodes: Vec::new(),
             node: 1,
             interval_s: 60,
             samples: vec![sample],

@@ -8,6 +8,7 @@ use std::{
 use admin_api::in_use::{SessionProtocol, SessionView};
 use futures::future::join_all;
 use persistence_model::{NodeId, SessionId};
+use serde::{Deserialize, Serialize};
 use smb_auth::SigningAlgorithm;
 use smb_server::{Server, state::Session};
 
@@ -16,7 +17,7 @@ use crate::{
         Admin,
         policy::{cipher_word, dialect_word},
     },
-    service::peer::{self, Request},
+    peers::{self, PeerCall},
 };
 
 /// As many as fit into one answer.
@@ -75,13 +76,30 @@ pub(super) async fn add(admin: &Admin, sessions: &mut [(SessionId, SessionView)]
             let answer = if node == admin.store.node() {
                 Ok(of_sessions(admin.observer.server().as_deref(), &ids))
             } else {
-                peer::ask(&admin.store, node, &Request::SessionProtocols(ids), ASK_MAX).await
+                peers::ask(&admin.store, node, &SessionProtocols(ids), ASK_MAX).await
             };
-            let Ok(protocols) = answer else { return };
+            let protocols = match answer {
+                Ok(protocols) => protocols,
+                Err(error) => {
+                    sessions
+                        .iter_mut()
+                        .for_each(|(_, view)| view.error = Some(error.to_string()));
+                    return;
+                }
+            };
             for ((_, view), protocol) in part.iter_mut().zip(protocols) {
                 view.protocol = protocol;
             }
         }
     });
     join_all(at_nodes).await;
+}
+
+/// Asks a node how these sessions are connected.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SessionProtocols(pub(crate) Vec<u64>);
+
+impl PeerCall for SessionProtocols {
+    const NAME: &str = "session_protocols";
+    type Reply = Vec<Option<SessionProtocol>>;
 }

@@ -80,6 +80,7 @@ pub(super) fn session_view(records: &Records, session: &Session, wall: Wall) -> 
         since: wall.text(records, session.opened_at),
         age_s: wall.age_s(session.opened_at),
         protocol: None,
+        error: None,
     }
 }
 

@@ -26,6 +26,7 @@ pub(super) fn of(admin: &Admin, draft: &Draft) -> Vec<String> {
             quorum: &quorum,
             records,
             nodes: &[],
+            missing: &[],
         })
     };
     let mut new = findings(after);

@@ -14,6 +14,7 @@ use smb_types::Guid;
 use super::bad;
 use crate::{
     admin::{Admin, Problem},
+    may_hang,
     storage::{
         coherence::{self, verify},
         directories::{self, DirectoryView},
@@ -27,8 +28,7 @@ const LOOK_MAX: Duration = Duration::from_secs(5);
 pub(super) async fn check(path: &str) -> Result<(), Problem> {
     if Path::new(path).is_absolute() && is_directory(Path::new(path)).await? {
         let path = std::path::PathBuf::from(path);
-        let checked =
-            smb_server::snapshots::on_thread(move || directories::check_not_reserved(&path));
+        let checked = may_hang::run(move || directories::check_not_reserved(&path));
         return checked.await.map_err(bad);
     }
     Err(bad(format!(
@@ -77,7 +77,7 @@ pub(super) async fn create(path: &str) -> Result<(), Problem> {
             error.to_string()
         })
     };
-    let created = directories::on_thread(create).await;
+    let created = may_hang::briefly(create).await;
     let created = created.unwrap_or_else(|| Err("the file system does not answer".to_owned()));
     created.map_err(|because| bad(format!("{path} cannot be created: {because}")))
 }
@@ -115,8 +115,8 @@ pub(super) fn check_unused(records: &Records, share: &Share) -> Result<(), Strin
 async fn is_directory(path: &Path) -> Result<bool, Problem> {
     let path = path.to_owned();
     let shown = path.display().to_string();
-    match tokio::time::timeout(LOOK_MAX, tokio::task::spawn_blocking(move || path.is_dir())).await {
-        Ok(looked) => Ok(looked.unwrap_or_default()),
+    match may_hang::within(LOOK_MAX, move || path.is_dir()).await {
+        Ok(is_directory) => Ok(is_directory),
         Err(_) => Err(bad(format!(
             "the file system of {shown} does not answer at this node: check its mount, then try again"
         ))),

@@ -25,6 +25,7 @@ use crate::{
         planned::{Draft, Item},
         witness,
     },
+    may_hang,
     storage::{directories, layout},
 };
 
@@ -321,7 +322,7 @@ pub(in crate::admin) async fn confirm_volume_ids(
     for (id, path) in paths {
         let timeout = format!("{}: the file system does not answer", path.display());
         let shares = directory::served_shares(admin, None);
-        let found = directories::on_thread(move || directories::id_of_neighbour(&path, &shares));
+        let found = may_hang::briefly(move || directories::id_of_neighbour(&path, &shares));
         let found = found.await.ok_or_else(|| bad(timeout))?;
         has_new_id |= found.is_none();
         for directory in new.iter_mut().filter(|it| it.volume.id == id) {

@@ -56,8 +56,13 @@ pub(in crate::admin) async fn last_restripe(
 }
 
 fn view(job: &Job) -> Answer<RestripeView> {
-    let view = job.lock().clone().map(Json);
-    view.map_err(|because| Problem::new(StatusCode::CONFLICT, because))
+    let result = job.result().cloned().transpose();
+    let rewritten = result.map_err(|because| Problem::new(StatusCode::CONFLICT, because))?;
+    Ok(Json(RestripeView {
+        done: rewritten.is_some(),
+        rewritten: rewritten == Some(true),
+        ..job.progress.lock().clone()
+    }))
 }
 
 /// A share, and a path in it as an operator has typed it.

@@ -12,10 +12,8 @@ use tokio::time::Instant;
 
 use crate::{
     admin::{Admin, Problem, change::carry_out},
-    storage::{
-        admission::ownership::{other_owner, takeover_wait},
-        directories::on_thread,
-    },
+    may_hang,
+    storage::admission::ownership::{other_owner, takeover_wait},
 };
 
 /// Time for the checks of a share before and after a takeover.
@@ -24,7 +22,7 @@ const POLL: Duration = Duration::from_millis(100);
 
 async fn marker_at(path: &str) -> Option<Marker> {
     let path = PathBuf::from(path);
-    on_thread(move || smb_backend::inspect_volume(&path).ok()?.marker).await?
+    may_hang::briefly(move || smb_backend::inspect_volume(&path).ok()?.marker).await?
 }
 
 fn conflict(message: String) -> Problem {

@@ -14,8 +14,8 @@ use super::{
     decision::{Comparison, Facts, Peer, Phase},
 };
 use crate::{
-    service::peer::{self, Request},
-    storage::directories::on_thread,
+    may_hang,
+    peers::{self, PeerCall},
 };
 
 /// Longest wait for other nodes while clients may be waiting for this one.
@@ -101,8 +101,8 @@ pub(super) async fn ask(
     share: ShareId,
     question: Question,
 ) -> Option<Answer> {
-    let request = Request::ShareDirectory(share, question);
-    peer::ask(store, node, &request, LONG).await.ok()
+    let request = ShareDirectory(share, question);
+    peers::ask(store, node, &request, LONG).await.ok()
 }
 
 impl Admission {
@@ -226,7 +226,7 @@ impl Admission {
         let entry = self.entry(share);
         let Directory { path, root, .. } = entry.state.lock().directory.clone()?;
         let thread = Arc::clone(&entry.threads).try_acquire_owned().ok()?;
-        let done = on_thread(move || {
+        let done = may_hang::briefly(move || {
             let _thread = thread;
             match step {
                 Step::Create => file.create(&path, root).map(|()| true),
@@ -237,4 +237,13 @@ impl Admission {
         let log = |error: &_| tracing::debug!(%error, ?step, "share directories not compared");
         done.await?.inspect_err(log).ok()
     }
+}
+
+/// A step of the check that two nodes have the same directory of a share.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ShareDirectory(pub(crate) ShareId, pub(crate) Question);
+
+impl PeerCall for ShareDirectory {
+    const NAME: &str = "share_directory";
+    type Reply = Answer;
 }

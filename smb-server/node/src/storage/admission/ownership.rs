@@ -5,10 +5,9 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use persistence::Store;
 use persistence_model::{Command, Share, VolumeCommand, VolumeOwnership, VolumeRefusal, level};
 use smb_backend::{Marker, VolumeOwner, VolumeStatus};
-use smb_server::snapshots::on_thread;
 
 use super::{Admission, Entry, RECORD_MAX};
-use crate::storage::share_monitor::check_interval;
+use crate::{may_hang, storage::share_monitor::check_interval};
 
 /// Set for the nodes of a cluster that is thrown away when it stops. Such a cluster leaves its name
 /// out of the markers, or the next one would be refused.
@@ -102,7 +101,7 @@ impl Admission {
         );
         self.spawn(async move {
             let mark = move || owner.mark(&path, uuid).map_err(|error| error.to_string());
-            if let Err(error) = on_thread(mark).await {
+            if let Err(error) = may_hang::run(mark).await {
                 tracing::warn!(
                     share = name,
                     error,
@@ -119,7 +118,7 @@ impl Admission {
             share.settings.volume.marker,
         );
         let write = move || owner.take_over(&path, uuid).map_err(|e| e.to_string());
-        let failure = on_thread(write).await.err();
+        let failure = may_hang::run(write).await.err();
         let failure = failure.map(|text| text.chars().take(ERROR_CHARS_MAX).collect::<String>());
         entry.state.lock().takeover_failure.clone_from(&failure);
         if failure.is_none() {

@@ -15,7 +15,7 @@ use smb_backend::FileSystem;
 use tokio::time::Instant;
 
 use super::{Admission, Entry, RECORD_MAX};
-use crate::storage::directories::on_thread;
+use crate::may_hang;
 
 /// How long the shares of a file system use the result of one search.
 const SEARCH_VALID: Duration = Duration::from_secs(5);
@@ -180,7 +180,7 @@ impl Admission {
         // A share that was last seen here may be in service, whatever its path leads to now.
         let is_seen = |share: &ShareId| self.entry(*share).state.lock().is_on(file_system);
         let seen: BTreeSet<ShareId> = all.iter().map(|it| it.0).filter(is_seen).collect();
-        on_thread(move || {
+        may_hang::briefly(move || {
             let is_on_it = file_system.path_test();
             all.retain(|(id, path, _)| seen.contains(id) || is_on_it(path));
             let (same, other): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.2.id == own);

@@ -11,12 +11,12 @@ use persistence_model::{Share, ShareId, ShareTrouble};
 use smb_backend::{RootId, StorageProbe, VolumeStatus};
 use smb_server::{Server, StoreExt as _, state::share_health::diagnose};
 use tokio::{
-    sync::oneshot::{self, Receiver},
+    sync::oneshot::Receiver,
     time::{Instant, timeout, timeout_at},
 };
 
-use super::{schedule::HUNG_AFTER, threads::Threads};
-use crate::fence::inner_mounts::has_failing_mount;
+use super::schedule::HUNG_AFTER;
+use crate::{fence::inner_mounts::has_failing_mount, may_hang};
 
 /// When a check takes longer, a probe finds out whether the storage answers at all.
 const SLOW_AFTER: Duration = Duration::from_secs(2);
@@ -72,20 +72,14 @@ pub(super) struct Running {
 
 impl Running {
     /// `probes`: also write to the storage.
-    pub(super) fn start(
-        server: &Arc<Server>,
-        threads: &Threads,
-        share: &Share,
-        probes: bool,
-    ) -> io::Result<Self> {
-        let (sender, result) = oneshot::channel();
+    pub(super) fn start(server: &Arc<Server>, share: &Share, probes: bool) -> io::Result<Self> {
         let probe = probes.then(|| probe_of(server, share));
         let (share, calls_hang) = (share.clone(), calls_hang(server, share.id));
         let node = server.store.node().0;
         let own = server.store.node();
         let storage = (server.store).with_state(|state| state.last_node_storage(own).cloned());
         let sessions = storage.unwrap_or_default().ceph;
-        threads.run(move || {
+        let result = may_hang::try_start(move || {
             let probed = probe.map(|probe| probe());
             let mut check = inspect(&share, probed, calls_hang);
             if check.trouble.is_none()
@@ -100,8 +94,7 @@ impl Running {
             {
                 check.trouble = Some(ShareTrouble::Failing);
             }
-            // The receiver is gone if the incarnation has ended.
-            let _ = sender.send(check);
+            check
         })?;
         Ok(Self {
             result,
@@ -110,21 +103,14 @@ impl Running {
     }
 
     /// Waits for news, [`HUNG_AFTER`] at most.
-    pub(super) async fn next(
-        &mut self,
-        server: &Server,
-        threads: &Threads,
-        share: &Share,
-    ) -> CheckState {
+    pub(super) async fn next(&mut self, server: &Server, share: &Share) -> CheckState {
         let hung_at = Instant::now() + HUNG_AFTER;
         if let Ok(result) = timeout(SLOW_AFTER, &mut self.result).await {
             return result.map_or(CheckState::Lost, CheckState::Done);
         }
         // Only an open share has a probe that needs neither its root nor its marker.
         if self.probe.is_none() && server.share_in_use(share.id).is_some() {
-            let ((sender, answer), probe) = (oneshot::channel(), probe_of(server, share));
-            let started = threads.run(move || _ = sender.send(probe()));
-            self.probe = started.ok().map(|()| answer);
+            self.probe = may_hang::try_start(probe_of(server, share)).ok();
         }
         let Self { result, probe } = self;
         let answers = async {

@@ -14,10 +14,11 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use persistence_model::{NodeId, NodeState, Share, ShareId, ShareTrouble};
+use serde::{Deserialize, Serialize};
 use smb_backend::StorageProbe;
 use smb_server::{Server, connection_loss};
 use tokio::{
-    sync::oneshot::{self, Receiver},
+    sync::oneshot::Receiver,
     time::{sleep, timeout},
 };
 
@@ -28,7 +29,8 @@ use super::{
 };
 use crate::{
     fence::Fencer,
-    service::peer::{self, Request},
+    may_hang,
+    peers::{self, PeerCall},
 };
 
 /// Pause between two looks at the calls in progress; the longer one without the ceph fence.
@@ -92,7 +94,7 @@ impl ShareMonitor {
     /// Returns when a write to this node's own file in the share has returned.
     async fn judge(&self, server: &Arc<Server>, share: Share) {
         let (clients, began) = (self.fencer.own_sessions_under(&share), Instant::now());
-        let probe = on_own_thread(probe_of(server, &share));
+        let probe = may_hang::start(probe_of(server, &share));
         let mut probe = std::pin::pin!(probe.map(drop));
         let isolated = async {
             let (mut statfs, mut hang) = (None, Hang::new(began));
@@ -151,7 +153,7 @@ impl ShareMonitor {
     async fn reaches_monitors(&self, share: &Share, statfs: &mut Option<Receiver<()>>) -> bool {
         let path = share.settings.path.clone();
         let ask = move || _ = rustix::fs::statfs(Path::new(&path));
-        let asked = statfs.get_or_insert_with(|| on_own_thread(ask));
+        let asked = statfs.get_or_insert_with(|| may_hang::start(ask));
         // All threads of `ceph-fuse` may wait for an OSD, and the mount's own monitor may be the one
         // that has died. A new connection takes long on a busy machine.
         let by_own_connections = async {
@@ -193,9 +195,9 @@ impl ShareMonitor {
             let others = up.filter(|node| node.id != own && !node.is_voter_only());
             others.map(|node| node.id).collect()
         });
-        let request = &Request::ProbeStorage { share, must_evict };
+        let request = &ProbeStorage { share, must_evict };
         let ask = |other| async move {
-            let answer = peer::ask(&self.store, other, request, 2 * OTHER_PROBE_MAX).await;
+            let answer = peers::ask(&self.store, other, request, 2 * OTHER_PROBE_MAX).await;
             (answer == Ok(true)).then_some(other)
         };
         let mut answers: FuturesUnordered<_> = others.into_iter().map(ask).collect();
@@ -208,12 +210,11 @@ impl ShareMonitor {
     }
 }
 
-/// Answers another node's [`Request::ProbeStorage`].
+/// Answers another node's [`ProbeStorage`].
 pub(crate) async fn answer_probe(
     server: Option<Arc<Server>>,
     fencer: &Fencer,
-    share: ShareId,
-    must_evict: bool,
+    ProbeStorage { share, must_evict }: ProbeStorage,
 ) -> bool {
     let store = fencer.store();
     let (Some(server), Some(share)) = (server, store.with_state(|s| s.share(share).cloned()))
@@ -226,7 +227,7 @@ pub(crate) async fn answer_probe(
         return false;
     }
     let works = async {
-        let probed = on_own_thread(probe_of(&server, &share)).await;
+        let probed = may_hang::start(probe_of(&server, &share)).await;
         let is_unwritable = share.settings.read_only && probed == Ok(StorageProbe::Unknown);
         (probed == Ok(StorageProbe::Answers) || is_unwritable)
             && (!must_evict || fencer.monitors_answer().await)
@@ -234,11 +235,15 @@ pub(crate) async fn answer_probe(
     timeout(OTHER_PROBE_MAX, works).await == Ok(true) && store.lease_valid()
 }
 
-/// The receiver fails if no thread could be started.
-fn on_own_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Receiver<T> {
-    let (sender, result) = oneshot::channel();
-    let thread = std::thread::Builder::new().name("share-probe".to_owned());
-    // The receiver may have given up.
-    drop(thread.spawn(move || _ = sender.send(work())));
-    result
+/// Has a node write to a share's storage now.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ProbeStorage {
+    share: ShareId,
+    /// Ceph's monitors must answer too.
+    must_evict: bool,
+}
+
+impl PeerCall for ProbeStorage {
+    const NAME: &str = "probe_storage";
+    type Reply = bool;
 }

@@ -13,6 +13,8 @@ use tokio::{
     time::Instant,
 };
 
+use crate::may_hang;
+
 /// Least time between two looks at the mount table. The first change is seen at once.
 const TABLE_PAUSE: Duration = Duration::from_millis(200);
 
@@ -26,11 +28,10 @@ pub(super) fn set_roots(store: &persistence::Store) {
     });
     smb_backend::set_former_share_roots(former);
     smb_backend::set_share_roots(roots);
-    if let Some(removed) = RemovedShares::take() {
-        let thread = std::thread::Builder::new().name("removed-shares".to_owned());
-        if let Err(error) = thread.spawn(move || removed.record()) {
-            tracing::warn!(%error, "removed share not recorded by this node");
-        }
+    if let Some(removed) = RemovedShares::take()
+        && let Err(error) = may_hang::try_start(move || removed.record())
+    {
+        tracing::warn!(%error, "removed share not recorded by this node");
     }
 }
 

@@ -11,6 +11,8 @@ use parking_lot::Mutex;
 
 /// Threads that are kept without work.
 const IDLE_MAX: usize = 4;
+/// Enough for a recursive walk of the deepest directory tree.
+const STACK_BYTES: usize = 32 << 20;
 
 type Work = Box<dyn FnOnce() + Send>;
 type Idle = Mutex<Vec<mpsc::Sender<Work>>>;
@@ -22,7 +24,7 @@ pub(super) struct Threads {
 }
 
 impl Threads {
-    /// Has a thread do it.
+    /// Runs the work on an idle thread, or starts a new thread.
     ///
     /// # Errors
     /// The system starts no thread.
@@ -37,7 +39,8 @@ impl Threads {
         }
         let idle = Arc::downgrade(&self.idle);
         thread::Builder::new()
-            .name("share-check".to_owned())
+            .name("may-hang".to_owned())
+            .stack_size(STACK_BYTES)
             .spawn(move || serve(work, &idle))
             .map(drop)
     }
