@@ -4,120 +4,26 @@
 mod by_kernel_handle;
 mod open_how;
 mod stability;
+mod values;
 
-use std::any::Any;
-use std::fmt::Debug;
-use std::os::fd::BorrowedFd;
-use std::sync::Arc;
+use std::{any::Any, fmt::Debug, os::fd::BorrowedFd, sync::Arc};
 
-use smb_types::FileTime;
-use smb_types::access::{CreateAction, FileAttributes};
+use smb_types::{
+    FileTime,
+    access::{CreateAction, FileAttributes},
+};
 
-use crate::piecewise::write_zeros;
 use crate::{
     BackendError, Capabilities, DescriptorStore, FileKey, FileKind, Metadata, RelPath, Result,
-    Security, SetBasic, UnixOwner, VolumeInfo,
+    Security, SetBasic, VolumeInfo, piecewise::write_zeros,
 };
+pub use values::{
+    AtHand, CreateArgs, DirEntry, Ea, Entry, MustBe, Overwrite, Range, StreamInfo, Want,
+};
+
 pub use by_kernel_handle::ByKernelHandle;
 pub use open_how::OpenHow;
 pub use stability::{Stability, SyncFailures, WritePath};
-
-/// What the descriptor must be good for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Want {
-    /// Read data, or list a directory.
-    pub read: bool,
-    /// Write data.
-    pub write: bool,
-}
-
-impl Want {
-    /// Attributes, security and names only; needs no read permission.
-    pub const PATH_ONLY: Self = Self {
-        read: false,
-        write: false,
-    };
-    /// Read data.
-    pub const READ: Self = Self {
-        read: true,
-        write: false,
-    };
-    /// Write data.
-    pub const WRITE: Self = Self {
-        read: false,
-        write: true,
-    };
-    /// Both.
-    pub const READ_WRITE: Self = Self {
-        read: true,
-        write: true,
-    };
-}
-
-/// Which kind the caller insists on.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum MustBe {
-    /// Takes either; what is created is what `CreateArgs::kind` says.
-    #[default]
-    Either,
-    /// NON_DIRECTORY_FILE: else `IsADirectory`.
-    File,
-    /// DIRECTORY_FILE: else `NotADirectory`.
-    Directory,
-}
-
-/// One extended attribute.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Ea {
-    /// Its name; compared without case.
-    pub name: String,
-    /// Its value; setting an empty one removes the attribute.
-    pub value: Vec<u8>,
-}
-
-/// What a new file gets.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CreateArgs {
-    /// File or directory.
-    pub kind: FileKind,
-    /// DOS attributes; the caller adds ARCHIVE where Windows does.
-    pub attributes: FileAttributes,
-    /// A self-relative security descriptor to store.
-    pub security_descriptor: Option<Vec<u8>>,
-    /// Extended attributes.
-    pub eas: Vec<Ea>,
-    /// Bytes to reserve; 0 for none.
-    pub allocation: u64,
-    /// POSIX mode; None is 0666 or 0777 less the umask.
-    pub mode: Option<u32>,
-    /// Whom it belongs to on disk; None: the server's own user.
-    pub owner: Option<UnixOwner>,
-}
-
-impl Default for CreateArgs {
-    fn default() -> Self {
-        Self {
-            kind: FileKind::File,
-            attributes: FileAttributes::ARCHIVE,
-            security_descriptor: None,
-            eas: Vec::new(),
-            allocation: 0,
-            mode: None,
-            owner: None,
-        }
-    }
-}
-
-/// What overwriting leaves behind: no data, no named streams, no old extended attributes.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Overwrite {
-    /// The attributes that replace the old ones.
-    pub attributes: FileAttributes,
-    /// The extended attributes that replace the old ones.
-    pub eas: Vec<Ea>,
-    /// Bytes to reserve; 0 for none.
-    pub allocation: u64,
-}
 
 /// What `open` gives.
 #[derive(Clone, Debug)]
@@ -145,46 +51,6 @@ pub struct Walk {
     /// Without `end`: the directory that holds the path, if the backend has it open for
     /// [`Want::PATH_ONLY`] anyway.
     pub directory: Option<Arc<dyn BackendFile>>,
-}
-
-/// What `lookup` gives.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Entry {
-    /// Metadata, with the key.
-    pub metadata: Metadata,
-    /// The path with the spelling on disk.
-    pub path: RelPath,
-}
-
-/// One line of a directory.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DirEntry {
-    /// The name as on disk.
-    pub name: String,
-    /// Its metadata.
-    pub metadata: Metadata,
-    /// What [`BackendFile::ea_lengths_of`] says of it; None as long as it was not asked.
-    pub ea_lengths: Option<Vec<(usize, usize)>>,
-}
-
-/// One named stream.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StreamInfo {
-    /// Its name, without colons and `$DATA`.
-    pub name: String,
-    /// Its size.
-    pub size: u64,
-    /// Bytes it takes.
-    pub allocation: u64,
-}
-
-/// A stretch of bytes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Range {
-    /// First byte.
-    pub offset: u64,
-    /// Count.
-    pub length: u64,
 }
 
 /// A file system under a share. Names are compared without case; an exact match wins and costs one
@@ -358,17 +224,6 @@ pub trait Backend: Send + Sync + Debug {
     fn observer(&self) -> Option<crate::Observer> {
         None
     }
-}
-
-/// What [`BackendFile::read_at_hand`] has appended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AtHand {
-    /// So many bytes: all that were asked for, or all up to the end of the file.
-    Whole(usize),
-    /// So many bytes; for what follows a read would have to wait.
-    InPart(usize),
-    /// Nothing: the file system does not tell.
-    Unknown,
 }
 
 /// An open file, directory or stream. It stays usable after its name is gone or changed.

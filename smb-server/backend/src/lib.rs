@@ -32,9 +32,12 @@ mod xname;
 
 pub mod name;
 
+pub use crate::api::{
+    AtHand, CreateArgs, DirEntry, Ea, Entry, MustBe, Overwrite, Range, StreamInfo, Want,
+};
+pub use crate::posix::PosixBackend;
 pub use api::{
-    AtHand, Backend, BackendFile, ByKernelHandle, CreateArgs, DirEntry, Ea, Entry, MustBe, OpenHow,
-    Opened, Overwrite, Range, Stability, StreamInfo, SyncFailures, Walk, Want, WritePath,
+    Backend, BackendFile, ByKernelHandle, OpenHow, Opened, Stability, SyncFailures, Walk, WritePath,
 };
 pub use async_io::{AsyncIo, Completion, FinalCheck, OnCompletion, PreparedTransfer, Transfer};
 pub use change_mark::{ChangeMark, MarkedChange};
@@ -52,7 +55,7 @@ pub use posix::touch_marker;
 pub use posix::{
     CephClient, CephMount, CoherenceCheck, JournalFlusher, KernelLease, LAYER_ENTRIES_MAX,
     LargeValues, MountPoints, NameChange, NamePeers, Observed, Observer, OutsideChange,
-    OutsideKind, PosixBackend, RemovedShares, RootId, RootStatus, Sight, SnapshotJob, SnapshotMade,
+    OutsideKind, RemovedShares, RootId, RootStatus, Sight, SnapshotJob, SnapshotMade,
     SnapshotProgress, SnapshotTool, change_for_check, check_large_values, ensure_marker,
     forget_unmounted, has_retired_values, inspect_root, is_out_of_space, is_same_directory,
     is_same_volume, look_for_check, probe_storage_at, recent_name_changes, replace_marker,

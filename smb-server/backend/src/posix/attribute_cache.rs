@@ -1,13 +1,15 @@
 //! The attributes that every open reads, kept while their file's change time stands. On CephFS
 //! each read is a round trip to ceph-fuse, or a request to the MDS.
 
-use std::collections::HashMap;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
 
 use parking_lot::Mutex;
 use rustix::fs::Statx;
 
-use super::page_cache::device;
+use super::stat::device;
 use crate::Result;
 
 /// A file that has not changed for so long shows the next change in its change time, even if the

@@ -5,21 +5,30 @@
 //! named here; the rest of this room asks here and has a safe way without it
 //! (docs/design/files.md, Capabilities of file systems).
 
-use std::os::fd::{AsFd, OwnedFd};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-use rustix::fs::{
-    self, AtFlags, FallocateFlags, Mode, OFlags, RenameFlags, SeekFrom, Timespec, Timestamps,
-    XattrFlags,
+use std::{
+    os::fd::{AsFd, OwnedFd},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
-use rustix::io::{self, Errno, ReadWriteFlags};
 
-use super::node::{STATX, key_of};
-use super::update_lock;
-use super::{mount_rules::Rules, mounts};
-use crate::Capabilities;
-use crate::name::MARKER;
-use crate::xname::{VALUE_BYTES_MAX, XATTR_NAME_BYTES_MAX};
+use rustix::{
+    fs::{
+        self, AtFlags, FallocateFlags, Mode, OFlags, RenameFlags, SeekFrom, Timespec, Timestamps,
+        XattrFlags,
+    },
+    io::{self, Errno, ReadWriteFlags},
+};
+
+use super::{
+    mount_rules::Rules,
+    mounts,
+    stat::{STATX, key_of},
+    update_lock,
+};
+use crate::{
+    Capabilities,
+    name::MARKER,
+    xname::{VALUE_BYTES_MAX, XATTR_NAME_BYTES_MAX},
+};
 
 /// Larger than any block.
 const HOLE_BYTES: u64 = 16 << 20;

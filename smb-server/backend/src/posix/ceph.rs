@@ -1,12 +1,13 @@
 //! What identifies a CephFS mount to its metadata servers. Runs no program.
 
-use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
+use std::{
+    os::fd::OwnedFd,
+    path::{Path, PathBuf},
+};
 
 use rustix::fs;
 
-use super::node::read_growing;
-use super::{PosixBackend, marker, mounts};
+use super::{ceph_client::CephClient, marker, mounts, stat::read_growing};
 
 /// A mount of CephFS, by the kernel's client or by ceph-fuse.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -16,34 +17,6 @@ pub struct CephMount {
     /// The fsid of its cluster and its client id; None where the client does not report them
     /// (Linux before 5.12).
     pub session: Option<(String, u64)>,
-}
-
-/// The program behind a CephFS mount.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CephClient {
-    /// The kernel's client.
-    Kernel,
-    /// ceph-fuse.
-    Fuse,
-}
-
-impl CephClient {
-    /// The client behind a file system type. None: that is not CephFS.
-    #[must_use]
-    pub fn of(kind: &str) -> Option<Self> {
-        match kind {
-            "ceph" => Some(Self::Kernel),
-            "fuse.ceph-fuse" => Some(Self::Fuse),
-            _ => None,
-        }
-    }
-
-    /// The client that is mounted on exactly this path. Asks no file system.
-    #[must_use]
-    pub fn mounted_on(mount_point: &Path) -> Option<Self> {
-        let mount = mounts::containing(mount_point).filter(|mount| mount.point == mount_point)?;
-        Self::of(&mount.kind)
-    }
 }
 
 pub(super) fn is_cephfs(kind: &str) -> bool {
@@ -83,15 +56,6 @@ impl CephMount {
             mount_point: mount.point,
             session: text("ceph.cluster_fsid").zip(client),
         })
-    }
-}
-
-impl PosixBackend {
-    /// The mount that the share is on, if that is CephFS.
-    #[must_use]
-    pub fn ceph_mount(&self) -> Option<CephMount> {
-        let shared = &self.shared;
-        is_cephfs(&shared.capabilities.kind).then(|| CephMount::of(&shared.root))?
     }
 }
 

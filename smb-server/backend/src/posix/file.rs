@@ -8,29 +8,37 @@ mod ranges;
 mod room;
 mod writes;
 
-use std::any::Any;
-use std::fmt::Debug;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
+use std::{
+    any::Any,
+    fmt::Debug,
+    os::fd::{AsFd, BorrowedFd, OwnedFd},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+};
 
-use rustix::buffer::spare_capacity;
-use rustix::fs::{self, FallocateFlags, Statx, Timespec, Timestamps};
-use rustix::io::{self, Errno};
+use rustix::{
+    buffer::spare_capacity,
+    fs::{self, FallocateFlags, Statx, Timespec, Timestamps},
+    io::{self, Errno},
+};
 use smb_types::{FileAttributes, FileTime};
 
-use super::async_io::AsyncState;
-use super::ceph_cache::Reader;
-use super::node::{Node, kind_of};
-use super::share_mounts::ShareMount;
-use super::shared::{Shared, change_dosattrib};
-use super::snapshot::LayeredFile;
-use super::symlink::{Symlink, is_symlink};
-use super::sync_errors::SyncErrors;
-use crate::meta::STORED_ATTRIBUTES;
+use super::{
+    async_io::AsyncState,
+    node::Node,
+    node_cache::Reader,
+    share_mounts::ShareMount,
+    shared::{Shared, change_dosattrib},
+    snapshot::LayeredFile,
+    stat::{is_symlink, kind_of},
+    symlink::Symlink,
+    sync_errors::SyncErrors,
+};
 use crate::{
     AtHand, BackendError, BackendFile, DirEntry, Ea, FileKey, FileKind, Metadata, Overwrite, Range,
-    Result, Security, SetBasic, Stability, StreamInfo, WritePath,
+    Result, Security, SetBasic, Stability, StreamInfo, WritePath, meta::STORED_ATTRIBUTES,
 };
 
 /// The kernel's largest offset.

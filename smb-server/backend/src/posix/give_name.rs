@@ -7,10 +7,12 @@
 
 use std::os::fd::OwnedFd;
 
-use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, RenameFlags};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, FileType, Mode, OFlags, RenameFlags},
+    io::Errno,
+};
 
-use super::node::STATX;
+use super::stat::STATX;
 
 /// A name in an open directory.
 #[derive(Clone, Copy, Debug)]

@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
 
-use super::marker::RootId;
-use super::mounts::{self, Mount};
+use super::{
+    mounts::{self, Mount},
+    root_id::RootId,
+};
 
 /// Longest wait in place. A client that works gives a file back in milliseconds.
 const WAIT_MAX: Duration = Duration::from_secs(1);

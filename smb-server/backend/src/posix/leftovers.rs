@@ -5,13 +5,12 @@
 
 use std::os::fd::{AsFd, OwnedFd};
 
-use rustix::fs::{self, AtFlags, FileType, OFlags};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, FileType, OFlags},
+    io::Errno,
+};
 
-use super::mapped_names::shown;
-use super::node::Node;
-use super::resolve::for_each_raw;
-use super::{PosixBackend, rewrite, tree};
+use super::{PosixBackend, mapped_names::shown, node::Node, resolve::for_each_raw, rewrite, tree};
 use crate::{RelPath, Result};
 
 impl PosixBackend {

@@ -4,26 +4,34 @@
 //! It is a file rather than an extended attribute because every backup tool and file system keeps
 //! files. Clients can neither list nor open it (`name::is_speakable`).
 
-use std::io::Read as _;
-use std::os::fd::{AsRawFd as _, OwnedFd};
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::{
+    io::Read as _,
+    os::{
+        fd::{AsRawFd as _, OwnedFd},
+        unix::fs::MetadataExt as _,
+    },
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicU64, Ordering},
+    time::{Duration, Instant},
+};
 
-use rustix::fs::{self, Access, AtFlags, Mode, OFlags, RenameFlags, Statx, StatxFlags};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, Access, AtFlags, Mode, OFlags, RenameFlags, Statx, StatxFlags},
+    io::Errno,
+};
 use smb_types::Guid;
 
-use super::errno::error;
-use super::marker_owner::VolumeOwner;
-use super::node::STATX;
-use super::page_cache::PageCache;
-use super::volumes::{self, FileSystem, UNIQUE_MOUNT};
-use super::{ceph, mounts};
-use crate::key::fnv1a;
-use crate::name::MARKER;
-use crate::{BackendError, Result};
+use super::{
+    ceph,
+    errno::error,
+    marker_owner::VolumeOwner,
+    mounts,
+    page_cache::PageCache,
+    root_id::RootId,
+    stat::STATX,
+    volumes::{self, FileSystem},
+};
+use crate::{BackendError, Result, key::fnv1a, name::MARKER};
 
 /// Start of the first line, before the UUID.
 const WORD: &str = "holdfast-volume ";
@@ -34,32 +42,6 @@ pub(super) const BYTES_MAX: usize = 4096;
 /// Timeout for another node to finish writing a marker that it has created.
 const FILL_MAX: Duration = Duration::from_secs(5);
 const FILL_PAUSE: Duration = Duration::from_millis(20);
-
-/// Identity of a directory on this machine; changes with every remount.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct RootId {
-    pub(super) device: (u32, u32),
-    mount: u64,
-    inode: u64,
-}
-
-impl RootId {
-    pub(super) fn of(root: &OwnedFd) -> Result<Self> {
-        // Kernels before 6.8 return the reusable mount id instead.
-        let stat = fs::statx(
-            root,
-            "",
-            AtFlags::EMPTY_PATH,
-            StatxFlags::INO | StatxFlags::MNT_ID | UNIQUE_MOUNT,
-        );
-        let stat = stat.map_err(|e| error("statx", "", e))?;
-        Ok(Self {
-            device: (stat.stx_dev_major, stat.stx_dev_minor),
-            mount: stat.stx_mnt_id,
-            inode: stat.stx_ino,
-        })
-    }
-}
 
 /// A file system with less free space than this is full: writes fail before the last block is
 /// taken.

@@ -9,14 +9,17 @@
 
 mod async_io;
 mod attribute_cache;
+mod backend;
 mod capabilities;
 mod ceph;
 mod ceph_cache;
+mod ceph_client;
 mod ceph_read;
 mod change_time;
 mod coherence;
 pub(crate) mod errno;
 mod file;
+mod file_handle;
 mod give_name;
 mod journal_check;
 mod kernel_handle;
@@ -33,9 +36,11 @@ mod name_changes;
 mod names;
 mod nfs_direct;
 mod node;
+mod node_cache;
 mod node_file;
 mod observer;
 mod open;
+mod open_streams;
 mod owner_write;
 mod page_cache;
 mod program;
@@ -45,11 +50,14 @@ mod replace;
 mod reserved_names;
 mod resolve;
 mod rewrite;
+mod root_id;
 mod share_mounts;
+mod share_setup;
 mod shared;
 mod snapshot;
 mod sparse_copy;
 mod stale_handles;
+mod stat;
 mod stream;
 mod striping;
 mod symlink;
@@ -60,46 +68,54 @@ mod visibility;
 mod volumes;
 mod way;
 
-use std::os::fd::{AsFd, OwnedFd};
-use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::{
+    os::fd::{AsFd, OwnedFd},
+    path::Path,
+    sync::{Arc, atomic::AtomicBool},
+};
 
-use rustix::fs::{self, AtFlags, Mode, OFlags};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, Mode, OFlags},
+    io::Errno,
+};
 use smb_types::Guid;
 
-use self::attribute_cache::AttributeCache;
-use self::errno::{error, walk_error};
-use self::file::PosixFile;
-use self::names::KnownNames;
-use self::node::{Home, Node, STATX, creation_of, kind_of};
-use self::node_file::NodeFile;
-use self::resolve::{open_beneath, respell, spell};
-use self::shared::{Descriptors, Shared, attribute_bytes, umask};
-use self::stream::{OpenStreams, StreamFile};
-use self::update_lock::UpdateLocks;
-use self::volumes::Claim;
-use crate::api::still_there;
-use crate::meta::cluster_of;
-use crate::security::is_unfinished;
-
-pub use coherence::{CoherenceCheck, Sight, change_for_check, look_for_check};
-
+use self::{
+    attribute_cache::AttributeCache,
+    errno::{error, walk_error},
+    file::PosixFile,
+    names::KnownNames,
+    node::{Home, Node},
+    node_file::NodeFile,
+    open_streams::OpenStreams,
+    resolve::{open_beneath, respell, spell},
+    shared::{Descriptors, Shared, attribute_bytes, umask},
+    stat::{STATX, creation_of, kind_of},
+    stream::StreamFile,
+    update_lock::UpdateLocks,
+    volumes::Claim,
+};
 use crate::{
     Backend, BackendError, BackendFile, Capabilities, CreateArgs, DescriptorStore, Entry, FileKey,
     FileKind, Metadata, MustBe, OpenHow, Opened, RelPath, Result, Security, Stability, StreamInfo,
-    VolumeInfo, Walk,
+    VolumeInfo, Walk, api::still_there, meta::cluster_of, security::is_unfinished,
 };
+pub use backend::PosixBackend;
+
+pub use coherence::{CoherenceCheck, Sight, change_for_check, look_for_check};
+
+pub use self::ceph_client::CephClient;
+pub use self::root_id::RootId;
+pub use self::snapshot::{SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
 pub use async_io::FuseLimits;
-pub use ceph::{CephClient, CephMount};
+pub use ceph::CephMount;
 pub use kernel_lease::KernelLease;
 pub use large::{LargeValues, RemovedShares, check_large_values, has_retired_values};
 pub use lease::waits_for_program;
 #[expect(deprecated, reason = "released in 0.2.0")]
 pub use marker::touch_marker;
 pub use marker::{
-    Marker, RootId, RootStatus, VolumeStatus, ensure_marker, inspect_root, inspect_volume,
+    Marker, RootStatus, VolumeStatus, ensure_marker, inspect_root, inspect_volume,
     is_same_directory, is_same_volume, replace_marker, volume_of_marker,
 };
 pub use marker_owner::VolumeOwner;
@@ -110,19 +126,13 @@ pub use observer::{Observed, Observer, OutsideChange, OutsideKind};
 pub use reserved_names::reserved_name_above;
 pub use rewrite::Rewrite;
 pub use share_mounts::ShareMount;
-pub use snapshot::{LAYER_ENTRIES_MAX, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
+pub use snapshot::LAYER_ENTRIES_MAX;
 pub use striping::{DirectoryStriping, Striping, stripe_directory};
 pub use visibility::VisibilityFile;
 pub use volumes::{FileSystem, forget_unmounted, set_former_share_roots, set_share_roots};
 
 /// How often a lookup starts again because another node has changed the spelling of the name.
 const SPELLING_TRIES: usize = 64;
-
-/// The posix backend.
-#[derive(Clone, Debug)]
-pub struct PosixBackend {
-    shared: Arc<Shared>,
-}
 
 impl PosixBackend {
     /// Opens a directory without checking its marker.
@@ -181,7 +191,7 @@ impl PosixBackend {
         };
         let mounts = share_mounts::ShareMounts::new(&root);
         names.mounts = Some(Arc::clone(&mounts));
-        let device = page_cache::device_of(&root);
+        let device = stat::device_of(&root);
         let attributes = AttributeCache::new(device.filter(|_| mounts.root.page_cache.is_ceph()));
         let shared = Shared {
             root,

@@ -6,15 +6,14 @@
 //! A file enters the mode at its first direct transfer, not at the open. Since Linux 6.17, and in
 //! older kernels with its fixes, it leaves the mode at each SETATTR, fallocate and copy.
 
-use std::io;
-use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
+use std::{
+    io,
+    os::fd::{AsFd, AsRawFd as _, BorrowedFd},
+};
 
 use rustix::fs;
-use rustix::io::Errno;
 
-use super::ceph_cache::open_uncached;
-use super::node::Node;
-use super::page_cache::PageCache;
+use super::{ceph_cache::open_uncached, page_cache::PageCache};
 
 impl PageCache {
     /// Runs a call that sets the size, space, times, owner or mode of a file, or that copies it.
@@ -27,17 +26,6 @@ impl PageCache {
         let result = call();
         enter_direct_mode(file.as_fd());
         result
-    }
-}
-
-impl Node {
-    /// See [`PageCache::keeping_direct_mode`].
-    pub(super) fn keeping_direct_mode<T>(
-        &self,
-        call: impl FnOnce() -> Result<T, Errno>,
-    ) -> Result<T, Errno> {
-        let mount = self.mount().map_err(|_| Errno::NODEV)?;
-        mount.page_cache.keeping_direct_mode(&self.fd, call)
     }
 }
 

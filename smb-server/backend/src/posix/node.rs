@@ -4,45 +4,43 @@
 //! Most descriptors are opened with O_PATH, for which the kernel refuses the `f…` calls; these go
 //! through `/proc/self/fd`, which costs several times as much.
 
-use std::os::fd::{AsRawFd, OwnedFd};
-use std::sync::{Arc, OnceLock};
-
-use rustix::fs::{
-    self, AtFlags, FileType, Mode, OFlags, Statx, StatxFlags, StatxTimestamp, Timespec, Timestamps,
-    XattrFlags,
+use std::{
+    os::fd::{AsRawFd, OwnedFd},
+    sync::{Arc, OnceLock},
 };
-use rustix::fs::{Gid, Uid};
-use rustix::io::Errno;
+
+use rustix::{
+    fs::{
+        self, AtFlags, Gid, Mode, OFlags, Statx, StatxFlags, StatxTimestamp, Timespec, Timestamps,
+        Uid, XattrFlags,
+    },
+    io::Errno,
+};
 use smb_types::{FileAttributes, FileTime};
 
-use super::attribute_cache::AttributeCache;
-use super::errno::error;
-use super::large::LargeStore;
-use super::lease;
-use super::owner_write::readable_by_node;
-use super::share_mounts::{ShareMount, ShareMounts, cached_statx};
-use super::snapshot::{Layer, LayeredFile};
-use super::symlink::is_symlink;
-use super::volumes::{self, SUBVOLUME};
-use crate::dosattrib::{self, DosAttrib};
-use crate::meta::{SYMLINK_MODE, cluster_of, shown_allocation, visible_attributes};
-use crate::security::decode_posix_acl;
-use crate::xname::{self, VALUE_BYTES_MAX};
+use super::{
+    attribute_cache::AttributeCache,
+    errno::error,
+    large::LargeStore,
+    lease,
+    owner_write::readable_by_node,
+    share_mounts::{ShareMount, ShareMounts},
+    snapshot::{Layer, LayeredFile},
+    stat::{STATX, cached_statx, creation_of, is_symlink, key_of, kind_of, read_growing},
+};
 use crate::{
     BackendError, Ea, FileKey, FileKind, Metadata, PosixEntry, Result, Security, StoredDescriptor,
-    StreamInfo, name, ntacl,
+    StreamInfo,
+    dosattrib::{self, DosAttrib},
+    meta::{SYMLINK_MODE, cluster_of, shown_allocation, visible_attributes},
+    name, ntacl,
+    security::decode_posix_acl,
+    xname::{self, VALUE_BYTES_MAX},
 };
 
-/// What statx is asked for.
-pub(super) const STATX: StatxFlags = StatxFlags::BASIC_STATS
-    .union(StatxFlags::BTIME)
-    .union(StatxFlags::MNT_ID)
-    .union(SUBVOLUME);
 /// The kernel's names of POSIX access lists.
 const POSIX_ACL: &str = "system.posix_acl_access";
 const POSIX_DEFAULT_ACL: &str = "system.posix_acl_default";
-/// Holds the descriptor of a directory, which has 268 bytes and more.
-const FIRST_BUFFER_BYTES: usize = 1024;
 
 /// A descriptor, and what it is good for.
 #[derive(Clone, Debug)]
@@ -524,57 +522,6 @@ impl Node {
 /// What a stream takes: extended attributes are kept in words.
 pub(super) fn stream_allocation(size: u64) -> u64 {
     size.next_multiple_of(8)
-}
-
-/// Calls with a small buffer first and a larger one while the kernel says that it does not fit.
-pub(super) fn read_growing(
-    mut read: impl FnMut(&mut [u8]) -> Result<usize, Errno>,
-) -> Result<Vec<u8>, Errno> {
-    let mut size = FIRST_BUFFER_BYTES;
-    loop {
-        let mut buffer = vec![0; size];
-        match read(&mut buffer) {
-            Ok(n) => {
-                buffer.truncate(n);
-                return Ok(buffer);
-            }
-            // In steps: the allocator clears a buffer of 64 KiB by giving its pages back.
-            Err(Errno::RANGE) if size < VALUE_BYTES_MAX => size = VALUE_BYTES_MAX.min(8 * size),
-            Err(e) => return Err(e),
-        }
-    }
-}
-
-/// The key of what statx saw.
-pub(super) fn key_of(stat: &Statx) -> FileKey {
-    let volume = volumes::of(stat);
-    let generation = if stat.stx_mask & StatxFlags::BTIME.bits() == 0 || !volume.has_stable_births {
-        0
-    } else {
-        let seconds = u64::try_from(stat.stx_btime.tv_sec).unwrap_or(0);
-        seconds
-            .wrapping_mul(1_000_000_000)
-            .wrapping_add(u64::from(stat.stx_btime.tv_nsec))
-    };
-    FileKey::new(volume.id, stat.stx_ino, generation)
-}
-
-/// File or directory.
-pub(super) fn kind_of(stat: &Statx) -> FileKind {
-    match FileType::from_raw_mode(stat.stx_mode.into()) {
-        FileType::Directory => FileKind::Directory,
-        _ => FileKind::File,
-    }
-}
-
-/// When a file was made, as far as the file system knows.
-pub(super) fn creation_of(stat: &Statx) -> FileTime {
-    let time = if stat.stx_mask & StatxFlags::BTIME.bits() == 0 {
-        stat.stx_mtime
-    } else {
-        stat.stx_btime
-    };
-    FileTime::from_unix(time.tv_sec, time.tv_nsec)
 }
 
 /// The space that a file's data take: its blocks without the one of its attributes, which is among

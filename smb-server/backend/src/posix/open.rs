@@ -1,26 +1,33 @@
 //! Opening what has a name, and making what has none: between a look and a creation other nodes may
 //! do the same.
 
-use std::os::fd::{AsFd, OwnedFd};
-use std::sync::Arc;
+use std::{
+    os::fd::{AsFd, OwnedFd},
+    sync::Arc,
+};
 
-use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, Statx};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, FileType, Mode, OFlags, Statx},
+    io::Errno,
+};
 use smb_types::{CreateAction, CreateDisposition};
 
-use super::PosixBackend;
-use super::errno::{error, walk_error};
-use super::file::PosixFile;
-use super::mapped_names::{has_stand_ins, on_disk};
-use super::node::{Node, creation_of, kind_of};
-use super::resolve::{Resolved, open_beneath, respell, spell};
-use crate::disposition::{Decision, when_found, when_missing};
-use crate::dosattrib::DosAttrib;
-use crate::meta::STORED_ATTRIBUTES;
-use crate::security::SET_GROUP_ID;
+use super::{
+    PosixBackend,
+    errno::{error, walk_error},
+    file::PosixFile,
+    mapped_names::{has_stand_ins, on_disk},
+    node::Node,
+    resolve::{Resolved, open_beneath, respell, spell},
+    stat::{creation_of, kind_of},
+};
 use crate::{
     BackendError, BackendFile, CreateArgs, FileKind, OpenHow, Opened, Overwrite, RelPath, Result,
     Stability, UNFINISHED_MODE, Want,
+    disposition::{Decision, when_found, when_missing},
+    dosattrib::DosAttrib,
+    meta::STORED_ATTRIBUTES,
+    security::SET_GROUP_ID,
 };
 
 /// How often an open starts over because the name came or went in between.

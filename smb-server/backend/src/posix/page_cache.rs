@@ -12,36 +12,25 @@
 
 use std::os::fd::{AsFd, OwnedFd};
 
-use rustix::fs::{self, AtFlags, FileType, OFlags, Statx, StatxFlags};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, FileType, OFlags, Statx, StatxFlags},
+    io::Errno,
+};
 
-use super::mount_rules::{Reads, Rules};
-use super::mounts;
-use super::nfs_direct::enter_direct_mode;
-use super::node::Node;
+use super::{
+    mount_rules::{Reads, Rules},
+    mounts,
+    stat::{cached_stat, device, device_of},
+};
 
 /// How the files of one mount must be read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PageCache {
     /// The device of a `ceph-fuse` mount, whose page cache is not coherent.
-    fuse: Option<(u32, u32)>,
+    pub(super) fuse: Option<(u32, u32)>,
     /// The device of an NFS mount.
-    nfs: Option<(u32, u32)>,
+    pub(super) nfs: Option<(u32, u32)>,
     is_ceph_kernel: bool,
-}
-
-/// Asks no file system.
-fn cached_stat(fd: impl AsFd) -> Option<Statx> {
-    let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
-    fs::statx(fd, "", flags, StatxFlags::TYPE | StatxFlags::SIZE).ok()
-}
-
-pub(super) const fn device(stat: &Statx) -> (u32, u32) {
-    (stat.stx_dev_major, stat.stx_dev_minor)
-}
-
-pub(super) fn device_of(fd: impl AsFd) -> Option<(u32, u32)> {
-    cached_stat(fd).as_ref().map(device)
 }
 
 impl PageCache {
@@ -106,20 +95,6 @@ impl PageCache {
         Ok(())
     }
 
-    /// Call it for the descriptor of each new [`Node`].
-    pub(super) fn prepare(self, node: &Node) -> Result<(), Errno> {
-        if node.readable {
-            bypass(self.fuse.or(self.nfs), &node.fd)?;
-        }
-        if node.writable && self.is_nfs_file(&node.fd) {
-            if !node.readable {
-                bypass(self.nfs, &node.fd)?;
-            }
-            enter_direct_mode(node.fd.as_fd());
-        }
-        Ok(())
-    }
-
     /// Tells whether this is a regular file on the NFS mount.
     pub(super) fn is_nfs_file(self, file: impl AsFd) -> bool {
         is_file_on(self.nfs, file)
@@ -136,7 +111,7 @@ fn is_file_on(mount: Option<(u32, u32)>, file: impl AsFd) -> bool {
 }
 
 /// Sets O_DIRECT on a regular file of this device.
-fn bypass(mount: Option<(u32, u32)>, file: impl AsFd) -> Result<(), Errno> {
+pub(super) fn bypass(mount: Option<(u32, u32)>, file: impl AsFd) -> Result<(), Errno> {
     // Another file system may be mounted inside, and need aligned requests.
     if is_file_on(mount, &file)
         && let Err(error) = fs::fcntl_setfl(&file, OFlags::DIRECT | OFlags::NONBLOCK)

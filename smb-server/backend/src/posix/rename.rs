@@ -2,15 +2,24 @@
 
 use std::os::fd::{AsFd, OwnedFd};
 
-use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, Statx};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, FileType, Mode, OFlags, Statx},
+    io::Errno,
+};
 
-use super::errno::{error, pair_error, walk_error};
-use super::give_name::{self, rename_to_free};
-use super::mapped_names::{on_disk, shown_path};
-use super::node::{Node, STATX, key_of, kind_of};
-use super::resolve::{Resolved, open_straight, spell};
-use super::{Attempt, PosixBackend, large, replace, rewrite, volumes};
+use super::{
+    Attempt, PosixBackend,
+    errno::{error, pair_error, walk_error},
+    give_name::{self, rename_to_free},
+    large,
+    mapped_names::{on_disk, shown_path},
+    node::Node,
+    replace,
+    resolve::{Resolved, open_straight, spell},
+    rewrite,
+    stat::{STATX, key_of, kind_of},
+    volumes,
+};
 use crate::{Backend as _, BackendError, FileKey, FileKind, RelPath, Result, Stability};
 
 /// Who has a name: the name as spelled on disk, the file, its kind.

@@ -1,26 +1,39 @@
 //! Replaces a file by a copy of itself: CephFS sets a layout only on an empty file. Keeping clients
 //! away meanwhile is the caller's job.
 
-use std::fs::File;
-use std::io;
-use std::os::fd::{AsFd as _, OwnedFd};
-use std::os::unix::fs::FileExt as _;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::{
+    fs::File,
+    io,
+    os::{
+        fd::{AsFd as _, OwnedFd},
+        unix::fs::FileExt as _,
+    },
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 
-use rustix::fs::{self, Advice, AtFlags, FileType, Gid, Mode, OFlags, Statx, StatxTimestamp};
-use rustix::fs::{Timespec, Timestamps, Uid};
-use rustix::io::Errno;
+use rustix::{
+    fs::{
+        self, Advice, AtFlags, FileType, Gid, Mode, OFlags, Statx, StatxTimestamp, Timespec,
+        Timestamps, Uid,
+    },
+    io::Errno,
+};
 
-use super::errno::walk_error;
-use super::large::{POINTER, random_name};
-use super::mapped_names::on_disk;
-use super::node::{Node, STATX, creation_of};
-use super::resolve::open_straight;
-use super::{PosixBackend, Striping, lease, tree};
-use crate::dosattrib::DosAttrib;
-use crate::name::MARKER;
-use crate::{BackendError, FileKey, RelPath, Result};
+use super::{
+    PosixBackend, Striping,
+    errno::walk_error,
+    large::{POINTER, random_name},
+    lease,
+    mapped_names::on_disk,
+    node::Node,
+    resolve::open_straight,
+    stat::{STATX, creation_of},
+    tree,
+};
+use crate::{BackendError, FileKey, RelPath, Result, dosattrib::DosAttrib, name::MARKER};
 
 /// Bytes that one thread copies in one step, and the threads.
 const STEP_BYTES: usize = 4 << 20;

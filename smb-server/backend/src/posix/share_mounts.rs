@@ -3,27 +3,35 @@
 //! Each is classified once, and every open file carries its mount. A mount inside the share must be
 //! admitted before a file on it is opened. Knows nothing of the cluster that admits it.
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::os::fd::{AsFd, OwnedFd};
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    os::fd::{AsFd, OwnedFd},
+    path::{Path, PathBuf},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use parking_lot::Mutex;
-use rustix::fs::{self, AtFlags, Statx, StatxFlags};
-use rustix::io::Errno;
+use rustix::{
+    fs::{Statx, StatxFlags},
+    io::Errno,
+};
 
-use super::errno::error;
-use super::journal_check::JournalThread;
-use super::mount_rules::{Fence, Reach, Rules};
-use super::mounts::{self, Mount, TableWatch};
-use super::node::STATX;
-use super::node_file::NodeFile;
-use super::page_cache::{PageCache, device, device_of};
-use super::{CephMount, PosixBackend, async_io, marker};
-use crate::name::MARKER;
-use crate::{BackendError, ChangeMark, MarkedChange, Result, StorageProbe};
+use super::{
+    CephMount, async_io,
+    errno::error,
+    journal_check::JournalThread,
+    marker,
+    mount_rules::{Fence, Reach, Rules},
+    mounts::{self, Mount, TableWatch},
+    node_file::NodeFile,
+    page_cache::PageCache,
+    stat::{cached_statx, device, device_of},
+};
+use crate::{BackendError, ChangeMark, MarkedChange, Result, StorageProbe, name::MARKER};
 
 /// Decides whether a mount inside a share may be used. It may block.
 type Admit = Box<dyn Fn(&Arc<ShareMount>) -> Result<()> + Send + Sync>;
@@ -59,7 +67,7 @@ pub(super) struct ShareMounts {
     /// None: the kernel reports no mount ids (before Linux 5.8).
     root_id: Option<u64>,
     /// This node, and its check of inner mounts.
-    admission: OnceLock<(u64, Admit)>,
+    pub(super) admission: OnceLock<(u64, Admit)>,
     known: Mutex<Known>,
 }
 
@@ -71,16 +79,6 @@ struct Known {
     admitted: BTreeMap<(u64, (u32, u32)), Arc<ShareMount>>,
     /// The mounts below the root, whether they were used or not.
     listed: Vec<Mount>,
-}
-
-/// The attributes that the kernel has cached. Asks no other machine.
-pub(super) fn cached_statx(fd: impl AsFd) -> Result<Statx, Errno> {
-    fs::statx(
-        fd,
-        "",
-        AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC,
-        STATX,
-    )
 }
 
 impl ShareMount {
@@ -306,33 +304,5 @@ impl ShareMounts {
             _forgotten = stale.collect();
         }
         look(known)
-    }
-}
-
-impl PosixBackend {
-    /// Calls `admit` before the first file on a mount inside the share is opened, and again after
-    /// the mount table has changed. An error refuses the open. Only the first call counts.
-    ///
-    /// CephFS mounts that exist now are admitted in the background, so that a failover finds them
-    /// ready.
-    pub fn admit_mounts_with(
-        &self,
-        node: u64,
-        admit: impl Fn(&Arc<ShareMount>) -> Result<()> + Send + Sync + 'static,
-    ) {
-        let all = &self.shared.home.mounts;
-        all.admission.get_or_init(|| (node, Box::new(admit)));
-        let inside = mounts::below(&self.shared.root).into_iter();
-        for line in inside.filter(|line| Rules::of(&line.kind).fence == Fence::Eviction) {
-            let all = Arc::clone(all);
-            let admit =
-                move || drop(marker::open(&line.point).and_then(|it| all.of_descriptor(it)));
-            // After a failure, the first open on the mount tries again and reports the error.
-            drop(
-                std::thread::Builder::new()
-                    .name("inner-mount".to_owned())
-                    .spawn(admit),
-            );
-        }
     }
 }

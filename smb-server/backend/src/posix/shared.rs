@@ -1,29 +1,33 @@
 //! What the backend and its open files share: the root, what the file system can do, and what is
 //! remembered of it.
 
-use std::collections::BTreeMap;
-use std::os::fd::OwnedFd;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock, Weak};
+use std::{
+    any::Any,
+    collections::BTreeMap,
+    os::fd::OwnedFd,
+    sync::{Arc, OnceLock, Weak, atomic::AtomicBool},
+};
 
 use parking_lot::Mutex;
-use rustix::fs::{self, AtFlags, Mode, OFlags, Statx, XattrFlags};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, Mode, OFlags, Statx, XattrFlags},
+    io::Errno,
+};
 use smb_types::{FileAttributes, FileTime};
 
-use super::errno::error;
-use super::marker;
-use super::names::KnownNames;
-use super::node::{Home, Node, STATX, creation_of, kind_of};
-use super::node_file::NodeFile;
-use super::share_mounts::{ShareMount, cached_statx};
-use super::snapshot::OverlayState;
-use super::stream::OpenStreams;
-use super::symlink::is_symlink;
-use super::update_lock::{OuterShare, UpdateLock, UpdateLocks};
-use super::volumes::Claim;
-use crate::dosattrib::DosAttrib;
-use crate::{Capabilities, FileKind, Quotas, Result, Stability, ntacl};
+use super::{
+    errno::error,
+    marker,
+    names::KnownNames,
+    node::{Home, Node},
+    node_file::NodeFile,
+    open_streams::OpenStreams,
+    share_mounts::ShareMount,
+    stat::{STATX, cached_statx, creation_of, is_symlink, kind_of},
+    update_lock::{OuterShare, UpdateLock, UpdateLocks},
+    volumes::Claim,
+};
+use crate::{Capabilities, FileKind, Quotas, Result, Stability, dosattrib::DosAttrib, ntacl};
 
 /// What the backend and its open files share.
 #[derive(Debug)]
@@ -46,7 +50,8 @@ pub(super) struct Shared {
     /// Its snapshots that have open files, by volume id.
     pub(super) snapshots: Mutex<BTreeMap<u64, Weak<Self>>>,
     /// The same for its writable layers that started empty.
-    pub(super) overlays: Mutex<BTreeMap<u64, Weak<OverlayState>>>,
+    /// The type belongs to `snapshot`, which is built on this file.
+    pub(super) overlays: Mutex<BTreeMap<u64, Weak<dyn Any + Send + Sync>>>,
     /// Of a snapshot: the root of its share.
     pub(super) origin: Option<Arc<OwnedFd>>,
     /// Keeps the quotas in the place of the kernel.

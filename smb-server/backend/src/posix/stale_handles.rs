@@ -6,11 +6,12 @@
 
 use std::sync::Arc;
 
-use rustix::fs::{self, AtFlags, StatxFlags};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, StatxFlags},
+    io::Errno,
+};
 
-use super::errno::error;
-use super::{Attempt, PosixBackend};
+use super::{Attempt, PosixBackend, errno::error};
 use crate::{
     Backend, BackendError, BackendFile, Capabilities, CreateArgs, DescriptorStore, Entry, FileKey,
     Metadata, OpenHow, Opened, RelPath, Result, Security, Stability, StreamInfo, VolumeInfo, Walk,

@@ -4,75 +4,26 @@
 //! Each change rewrites the attribute while the file is held (`hold`). A stream that outgrows it
 //! becomes a file in the store of large values (`large`).
 
-use smb_types::CreateAction;
-use std::any::Any;
-use std::collections::BTreeMap;
-use std::fmt::Debug;
-use std::sync::{Arc, Weak};
+use std::{any::Any, fmt::Debug, sync::Arc};
 
 use parking_lot::Mutex;
 use rustix::fs::Statx;
+use smb_types::CreateAction;
 
-use super::file::PosixFile;
-use super::large::is_out_of_room;
-use super::node::{Node, stream_allocation};
-use super::shared::Shared;
-use crate::disposition::{Decision, when_found, when_missing};
-use crate::meta::visible_attributes;
-use crate::piecewise::copy_through;
-use crate::xname::STREAM_BYTES_MAX;
+use super::{
+    file::PosixFile,
+    large::is_out_of_room,
+    node::{Node, stream_allocation},
+    shared::Shared,
+};
 use crate::{
     BackendError, BackendFile, DirEntry, Ea, FileKey, FileKind, Metadata, OpenHow, Overwrite,
     Range, Result, Security, SetBasic, Stability, StreamInfo, Want, WritePath,
+    disposition::{Decision, when_found, when_missing},
+    meta::visible_attributes,
+    piecewise::copy_through,
+    xname::STREAM_BYTES_MAX,
 };
-
-/// The attribute that holds an open stream at the moment.
-type StreamAttribute = Mutex<String>;
-
-/// The attributes that hold the open streams of this node, by file: who has a stream open follows
-/// it when it is renamed.
-#[derive(Debug, Default)]
-pub(super) struct OpenStreams(Mutex<BTreeMap<(FileKey, String), Weak<StreamAttribute>>>);
-
-impl OpenStreams {
-    /// The place that all opens of a stream share.
-    fn opened(&self, file: FileKey, xattr: String) -> Arc<StreamAttribute> {
-        let mut open = self.0.lock();
-        let key = (file, xattr);
-        if let Some(place) = open.get(&key).and_then(Weak::upgrade) {
-            return place;
-        }
-        let place = Arc::new(Mutex::new(key.1.clone()));
-        open.insert(key, Arc::downgrade(&place));
-        place
-    }
-
-    /// A stream has moved to another attribute.
-    pub(super) fn renamed(&self, file: FileKey, old: &str, new: &str) {
-        let mut open = self.0.lock();
-        let Some(place) = open.remove(&(file, old.to_owned())) else {
-            return;
-        };
-        if let Some(place) = place.upgrade() {
-            new.clone_into(&mut place.lock());
-        }
-        open.insert((file, new.to_owned()), place);
-    }
-
-    /// Forgets a stream with its last open.
-    fn closed(&self, file: FileKey, place: &Arc<StreamAttribute>) {
-        let mut open = self.0.lock();
-        if Arc::strong_count(place) == 1 {
-            let key = (file, place.lock().clone());
-            if open
-                .get(&key)
-                .is_some_and(|known| std::ptr::eq(known.as_ptr(), Arc::as_ptr(place)))
-            {
-                open.remove(&key);
-            }
-        }
-    }
-}
 
 impl Drop for StreamFile {
     fn drop(&mut self) {

@@ -1,21 +1,22 @@
 //! The striping of CephFS files. It decides how long the MDS needs to recover a file that an evicted
 //! client had open for writing: docs/design/files.md, File layouts on CephFS.
 
-use std::fmt;
-use std::os::fd::{AsFd, OwnedFd};
-use std::path::Path;
-use std::time::Duration;
+use std::{
+    fmt,
+    os::fd::{AsFd, OwnedFd},
+    path::Path,
+    time::Duration,
+};
 
-use rustix::fs::{self, AtFlags, OFlags, XattrFlags};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, OFlags, XattrFlags},
+    io::Errno,
+};
 
-use super::errno::error;
-use super::file::PosixFile;
-use super::large::random_name;
-use super::node::read_growing;
-use super::{CephMount, marker, tree};
-use crate::name::MARKER;
-use crate::{BackendFile, Result};
+use super::{
+    CephMount, errno::error, file::PosixFile, large::random_name, marker, stat::read_growing, tree,
+};
+use crate::{BackendFile, Result, name::MARKER};
 
 const FILE_LAYOUT: &str = "ceph.file.layout";
 const DIRECTORY_LAYOUT: &str = "ceph.dir.layout";

@@ -1,20 +1,14 @@
 //! A symbolic link of the file system as a file: clients see a reparse point that cannot be changed.
 
-use rustix::fs::{self, FileType, Statx};
-use rustix::io::Errno;
+use rustix::{fs, io::Errno};
 
-use super::mapped_names::shown_path;
-use super::node::Node;
+use super::{mapped_names::shown_path, node::Node};
 use crate::{FileExtras, Result};
 
 /// IO_REPARSE_TAG_SYMLINK.
 const TAG: u32 = 0xA000_000C;
 /// Bytes between ReparseDataLength's header and the names.
 const FIXED_BYTES: u16 = 12;
-
-pub(super) fn is_symlink(stat: &Statx) -> bool {
-    FileType::from_raw_mode(stat.stx_mode.into()) == FileType::Symlink
-}
 
 /// An open symbolic link.
 #[derive(Debug)]

@@ -3,17 +3,24 @@
 //! The name was never used before, so no cache can answer the lookup. Each pair of nodes has a
 //! directory of its own for these files, on which no third machine holds CephFS capabilities.
 
-use std::os::fd::{AsFd as _, OwnedFd};
-use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::{
+    os::fd::{AsFd as _, OwnedFd},
+    path::Path,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
-use rustix::fs::{self, AtFlags, Mode, OFlags};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, Mode, OFlags},
+    io::Errno,
+};
 
-use super::errno::error;
-use super::marker::{self, RootId};
-use super::node_file::directory_of;
-use super::resolve::{for_each_raw, open_beneath};
+use super::{
+    errno::error,
+    marker,
+    node_file::directory_of,
+    resolve::{for_each_raw, open_beneath},
+    root_id::RootId,
+};
 use crate::{BackendError, Result};
 
 /// A file of this age was left by a node that died during a check, seconds.

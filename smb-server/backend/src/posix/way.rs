@@ -1,18 +1,24 @@
 //! The way to a path: what is kept about the rights to each directory on it, where links lead, and
 //! what is at its end.
 
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::sync::Arc;
+use std::{
+    os::fd::{AsFd, AsRawFd, OwnedFd},
+    sync::Arc,
+};
 
-use rustix::fs::{self, AtFlags, OFlags, Statx};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, OFlags, Statx},
+    io::Errno,
+};
 
-use super::PosixBackend;
-use super::file::PosixFile;
-use super::mapped_names::shown_path;
-use super::node::{Node, STATX};
-use super::resolve::{Resolved, find_in, open_entry, open_listable_straight, open_straight};
-use super::symlink::is_symlink;
+use super::{
+    PosixBackend,
+    file::PosixFile,
+    mapped_names::shown_path,
+    node::Node,
+    resolve::{Resolved, find_in, open_entry, open_listable_straight, open_straight},
+    stat::{STATX, is_symlink},
+};
 use crate::{BackendError, BackendFile, FileKind, Metadata, RelPath, Result, Security, Walk};
 
 /// How often a path is followed while its file keeps being replaced.

@@ -2,16 +2,26 @@
 
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 
-use rustix::fs::{self, AtFlags, FileType, Mode, OFlags};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, FileType, Mode, OFlags},
+    io::Errno,
+};
 
-use super::super::mapped_names::{on_disk, shown_path};
-use super::super::node::{Node, STATX, read_growing};
-use super::super::replace::{open_again, open_entry};
-use super::super::resolve::{DIRECTORY_NAMES_MAX, for_each_name, open_beneath};
-use super::PosixFile;
-use crate::dosattrib::DosAttrib;
-use crate::{BackendError, DirEntry, Result, xname};
+use super::{
+    super::{
+        mapped_names::{on_disk, shown_path},
+        node::Node,
+        replace::{open_again, open_entry},
+        resolve::{DIRECTORY_NAMES_MAX, for_each_name, open_beneath},
+    },
+    PosixFile,
+};
+use crate::{
+    BackendError, DirEntry, Result,
+    dosattrib::DosAttrib,
+    posix::stat::{STATX, read_growing},
+    xname,
+};
 
 impl PosixFile {
     /// The names in a directory, without those of special files.

@@ -4,19 +4,25 @@
 //! a descriptor without a file is retired first, where it can still be used, and removed when a
 //! later walk finds no file either. Snapshots have copies of their own.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::os::fd::OwnedFd;
-use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    os::fd::OwnedFd,
+    path::Path,
+    sync::atomic::{AtomicU64, Ordering},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
-use rustix::fs::{self, AtFlags, OFlags, Statx};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, OFlags, Statx},
+    io::Errno,
+};
 
-use super::super::{PosixBackend, errno::error, kind_of, marker, node::Node, shared::Shared, tree};
-use super::walk::{Visitor, walk, walk_below};
-use super::{ANNEXES, DESCRIPTORS, LargeStore, POINTER, STORE, Section, errno, owner_prefix};
-use crate::{FileKind, Result, StoredDescriptor};
+use super::{
+    super::{errno::error, kind_of, marker, node::Node, shared::Shared, tree},
+    ANNEXES, DESCRIPTORS, LargeStore, POINTER, STORE, Section, errno, owner_prefix,
+    walk::{Visitor, walk, walk_below},
+};
+use crate::{FileKind, Result, StoredDescriptor, posix::PosixBackend};
 
 /// An empty file in a store with descriptors, last modified when the last repair began.
 const CHECKED: &str = "checked";

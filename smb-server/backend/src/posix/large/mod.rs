@@ -11,18 +11,21 @@ mod stores;
 mod values;
 mod walk;
 
-use std::io::{Read as _, Write as _};
-use std::os::fd::OwnedFd;
-use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::{
+    io::{Read as _, Write as _},
+    os::fd::OwnedFd,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+};
 
 use aws_lc_rs::digest::{SHA256, digest};
-use rustix::fs::{self, AtFlags, OFlags, Statx};
-use rustix::io::{Errno, Result};
+use rustix::{
+    fs::{self, AtFlags, OFlags, Statx},
+    io::{Errno, Result},
+};
 
-use super::node::key_of;
-use super::snapshot::Supplement;
-use super::tree;
+use super::{snapshot::Supplement, stat::key_of, tree};
+
 pub use check::{LargeValues, check_large_values, has_retired_values};
 pub(super) use gather::Gathering;
 pub use stores::RemovedShares;
@@ -84,22 +87,11 @@ pub(super) struct LargeStore {
 }
 
 /// Whether the store may be written.
-pub(super) struct Condition(Box<dyn Fn() -> bool + Send + Sync>);
+pub(super) struct Condition(pub(super) Box<dyn Fn() -> bool + Send + Sync>);
 
 impl std::fmt::Debug for Condition {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Condition")
-    }
-}
-
-impl super::PosixBackend {
-    /// Refuses large values until this says that all nodes can read them. Counts once.
-    pub fn keep_large_values_if(&self, all_read_them: impl Fn() -> bool + Send + Sync + 'static) {
-        self.shared
-            .home
-            .large
-            .condition
-            .get_or_init(|| Condition(Box::new(all_read_them)));
     }
 }
 

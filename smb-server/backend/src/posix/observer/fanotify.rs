@@ -1,14 +1,16 @@
 //! fanotify(7) with names: says which process made a change. Needs Linux 5.17, and a file system
 //! that names its directories by handles.
 
-use std::collections::BTreeMap;
-use std::io;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::{
+    collections::BTreeMap,
+    io,
+    os::fd::{AsFd, BorrowedFd},
+};
 
 use nix::sys::fanotify::{EventFFlags, Fanotify, InitFlags, MarkFlags, MaskFlags};
 
-use super::super::kernel_handle;
 use super::queue::{BUFFER_BYTES, Event, Located, MarkId, Queue};
+use crate::posix::file_handle::{HEAD_BYTES, of};
 
 const WANTED: MaskFlags = MaskFlags::FAN_CREATE
     .union(MaskFlags::FAN_DELETE)
@@ -105,12 +107,12 @@ fn located(record: &[u8]) -> Option<Located> {
 
 fn split_handle(bytes: &[u8]) -> Option<(MarkId, &[u8])> {
     let length = usize::try_from(u32::from_ne_bytes(*bytes.first_chunk()?)).ok()?;
-    let (handle, rest) = bytes.split_at_checked(kernel_handle::HEAD_BYTES + length)?;
+    let (handle, rest) = bytes.split_at_checked(HEAD_BYTES + length)?;
     Some((handle.into(), rest))
 }
 
 fn handle_of(directory: impl AsFd) -> io::Result<MarkId> {
-    let handle = kernel_handle::of(&directory, AT_HANDLE_FID);
-    let (handle, _) = handle.or_else(|_| kernel_handle::of(&directory, 0))?;
+    let handle = of(&directory, AT_HANDLE_FID);
+    let (handle, _) = handle.or_else(|_| of(&directory, 0))?;
     Ok(handle.into())
 }

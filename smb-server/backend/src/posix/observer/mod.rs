@@ -7,18 +7,19 @@ mod fanotify;
 mod inotify;
 mod queue;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::os::fd::{AsFd as _, AsRawFd, OwnedFd, RawFd};
-use std::sync::{Arc, Weak};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    os::fd::{AsFd as _, AsRawFd, OwnedFd, RawFd},
+    sync::{Arc, Weak},
+};
 
 use rustix::fs::{FileType, OFlags};
 
-use self::inotify::Inotify;
-use self::queue::{Event, Located, MarkId, Queue};
-use super::PosixBackend;
-use super::mapped_names::shown;
-use super::resolve::for_each_raw;
-use super::shared::Shared;
+use self::{
+    inotify::Inotify,
+    queue::{Event, Located, MarkId, Queue},
+};
+use super::{PosixBackend, mapped_names::shown, resolve::for_each_raw, shared::Shared};
 use crate::RelPath;
 
 /// Marks of one share, beyond which trees are not followed further down. Each keeps an inode in the

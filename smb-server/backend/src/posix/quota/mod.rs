@@ -4,8 +4,7 @@
 mod kernel;
 mod program;
 
-use std::path::Path;
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use super::{PosixBackend, shared::Shared};
 use crate::Quotas;

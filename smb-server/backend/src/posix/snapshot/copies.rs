@@ -1,28 +1,31 @@
 //! A snapshot as a copy of each file: a hard link to the copy before if the file is unchanged, else
 //! shared blocks, else its data. Never a link to the file itself, which is changed in place.
 
-use std::ffi::{CStr, CString};
-use std::fs::File;
-use std::io;
-use std::os::fd::{AsFd, OwnedFd};
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, UNIX_EPOCH};
-
-use rustix::fs::{
-    self, AtFlags, FileType, Gid, Mode, OFlags, Statx, StatxTimestamp, Timespec, Timestamps, Uid,
-    XattrFlags,
+use std::{
+    ffi::{CStr, CString},
+    fs::File,
+    io,
+    os::fd::{AsFd, OwnedFd},
+    sync::atomic::Ordering::Relaxed,
+    time::{Duration, UNIX_EPOCH},
 };
-use rustix::io::{Errno, Result};
 
-use super::super::{
-    large::STORE,
-    lease,
-    node::{STATX, read_growing},
-    share_mounts::ShareMounts,
-    sparse_copy, tree,
+use rustix::{
+    fs::{
+        self, AtFlags, FileType, Gid, Mode, OFlags, Statx, StatxTimestamp, Timespec, Timestamps,
+        Uid, XattrFlags,
+    },
+    io::{Errno, Result},
 };
-use super::{Layer, SnapshotJob, SnapshotMade, SnapshotProgress};
-use crate::name::MARKER;
+
+use super::{
+    super::{large::STORE, lease, share_mounts::ShareMounts, sparse_copy, tree},
+    Layer, SnapshotJob, SnapshotMade, SnapshotProgress,
+};
+use crate::{
+    name::MARKER,
+    posix::stat::{STATX, read_growing},
+};
 
 /// At a copy: the file and its last change.
 const ORIGIN: &str = "user.holdfast.origin";

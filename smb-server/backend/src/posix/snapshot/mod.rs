@@ -4,111 +4,35 @@
 mod btrfs;
 mod cephfs;
 mod copies;
+mod gathering;
+mod job;
 mod layer;
 mod supplement;
 mod zfs;
 
-use std::io;
-use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Weak};
-use std::time::{Duration, SystemTime};
+use std::{
+    io,
+    os::fd::OwnedFd,
+    path::Path,
+    sync::{Arc, Weak, atomic::AtomicBool},
+    time::SystemTime,
+};
 
 use rustix::fs::{self, AtFlags};
 
+use self::job::PROGRAM_MAX;
 use super::{
     KnownNames, PosixBackend, UpdateLocks, errno::error, large::LargeStore, marker, node::Home,
     program, shared::Shared, tree,
 };
 use crate::Result;
-pub use layer::LAYER_ENTRIES_MAX;
+
+pub(super) use job::SNAPSHOTS;
+pub use job::{SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
+
+pub use self::layer::lifecycle::LAYER_ENTRIES_MAX;
 pub(super) use layer::{Layer, LayeredFile, Overlay, OverlayState};
 pub(super) use supplement::Supplement;
-
-/// In the root of a share: its copies, or btrfs snapshots.
-const SNAPSHOTS: &str = ".holdfast-volume.snapshots";
-/// A program is killed after this time.
-const PROGRAM_MAX: Duration = Duration::from_mins(10);
-
-/// A way to make snapshots.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SnapshotTool {
-    /// Of the subvolume that the share is.
-    Btrfs,
-    /// Of the dataset that holds the share.
-    Zfs,
-    /// Of a directory of CephFS.
-    Ceph,
-    /// File by file.
-    Copies,
-    /// By a program of the operator's.
-    Program(PathBuf),
-}
-
-impl SnapshotTool {
-    /// The bytes that only the snapshot at this path holds now; None where that cannot be asked.
-    ///
-    /// # Errors
-    /// The file system's program is missing, fails, or takes longer than `limit`.
-    pub fn held_bytes(&self, path: &str, limit: Duration) -> io::Result<Option<u64>> {
-        let said = match self {
-            Self::Btrfs => program::run(
-                Path::new("btrfs"),
-                &["filesystem", "du", "-s", "--raw", path],
-                limit,
-            )?,
-            Self::Zfs if path.starts_with('/') => zfs::sizes(path, limit)?,
-            _ => return Ok(None),
-        };
-        // Both end with a line of all its bytes and its own.
-        let own = said
-            .lines()
-            .last()
-            .and_then(|line| line.split_whitespace().nth(1)?.parse().ok());
-        own.map(Some)
-            .ok_or_else(|| io::Error::other(format!("no size in {said:?}")))
-    }
-}
-
-/// One snapshot.
-#[derive(Clone, Debug)]
-pub struct SnapshotJob {
-    /// How it is made.
-    pub tool: SnapshotTool,
-    /// The path of the share's root.
-    pub directory: String,
-    /// Unique on the file system: letters, digits, dots and dashes.
-    pub name: String,
-    /// Location of an earlier copy, with which unchanged files are shared.
-    pub previous: Option<String>,
-    /// A file that has not changed for so long has no write under way.
-    pub quiet_after: Duration,
-    /// A backup program is going to change it.
-    pub writable: bool,
-}
-
-/// How far a copy has come.
-#[derive(Debug, Default)]
-pub struct SnapshotProgress {
-    /// Files and directories.
-    pub files: AtomicU64,
-    /// New room.
-    pub bytes: AtomicU64,
-    /// Set to end it.
-    pub is_cancelled: AtomicBool,
-}
-
-/// A snapshot that is on disk.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SnapshotMade {
-    /// For [`crate::Backend::snapshot`].
-    pub location: String,
-    /// New room that it took; None where it takes room only as the share changes.
-    pub bytes: Option<u64>,
-    /// The first files that it lacks, or that may be torn.
-    pub flaws: Vec<String>,
-}
 
 /// Has the operator's program make a snapshot; returns its location.
 fn by_program(path: &Path, job: &SnapshotJob) -> io::Result<String> {
@@ -159,7 +83,7 @@ impl PosixBackend {
             ..job.clone()
         };
         let mut made = self.make_snapshot(&read_only, progress)?;
-        layer::make_empty(&self.shared.root, job, &mut made)?;
+        layer::lifecycle::make_empty(&self.shared.root, job, &mut made)?;
         Ok(made)
     }
 
@@ -202,7 +126,7 @@ impl PosixBackend {
             SnapshotTool::Ceph => {
                 made.location = cephfs::make(root, name)?;
                 if job.writable {
-                    layer::make(root, job, progress, &mut made)?;
+                    layer::lifecycle::make(root, job, progress, &mut made)?;
                 }
             }
             SnapshotTool::Program(path) => made.location = by_program(path, job)?,
@@ -254,7 +178,7 @@ impl PosixBackend {
             job.writable && job.tool == SnapshotTool::Ceph,
             LAYER_ENTRIES_MAX,
         );
-        Ok(!needs_layer || layer::fits(&self.shared.root, 0, &mut left)?)
+        Ok(!needs_layer || layer::lifecycle::fits(&self.shared.root, 0, &mut left)?)
     }
 
     /// Removes as much of a snapshot as there is.
@@ -264,7 +188,7 @@ impl PosixBackend {
     pub fn remove_snapshot(&self, job: &SnapshotJob) -> io::Result<()> {
         let name = job.name.as_str();
         supplement::remove(&self.shared.root, name)?;
-        layer::remove(&self.shared.root, name)?;
+        layer::lifecycle::remove(&self.shared.root, name)?;
         let below = |directory| tree::directory(&self.shared.root, directory);
         let done = match &job.tool {
             SnapshotTool::Btrfs => below(SNAPSHOTS).and_then(|all| btrfs::remove(&all, name)),
@@ -313,7 +237,8 @@ impl PosixBackend {
     /// Opens a writable layer that started empty; None for any other location.
     pub(super) fn open_overlay(&self, location: &str, volume: u64) -> Result<Option<Overlay>> {
         let share = &self.shared;
-        if let Some(state) = share.overlays.lock().get(&volume).and_then(Weak::upgrade) {
+        let known = share.overlays.lock().get(&volume).and_then(Weak::upgrade);
+        if let Some(state) = known.and_then(|state| state.downcast().ok()) {
             return Ok(Some(Overlay(state)));
         }
         let found = Layer::open_for_overlay(&share.root, location);
@@ -329,7 +254,7 @@ impl PosixBackend {
         let overlay = Overlay::new(upper, lower, volume);
         let mut open = share.overlays.lock();
         open.retain(|_, overlay| overlay.strong_count() > 0);
-        open.insert(volume, Arc::downgrade(&overlay.0));
+        open.insert(volume, Arc::<OverlayState>::downgrade(&overlay.0));
         Ok(Some(overlay))
     }
 

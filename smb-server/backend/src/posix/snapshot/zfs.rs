@@ -1,11 +1,16 @@
 //! Snapshots of the dataset that holds a share, by zfs(8).
 
-use std::io;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::{
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
-use super::super::{mounts, program::run};
-use super::{PROGRAM_MAX, SNAPSHOTS};
+use super::{
+    super::{mounts, program::run},
+    SNAPSHOTS,
+    job::PROGRAM_MAX,
+};
 
 /// Ends the name of a clone, and of its mount point.
 pub(super) const CLONE: &str = ".clone";

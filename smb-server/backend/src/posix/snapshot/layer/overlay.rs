@@ -15,14 +15,14 @@ use parking_lot::Mutex;
 use smb_types::{CreateAction, CreateDisposition};
 
 use self::file::OverlayFile;
-use crate::api::still_there;
-use crate::disposition::{Decision, when_found, when_missing};
-use crate::posix::{PosixBackend, update_lock::UpdateLocks};
-use crate::security::is_unfinished;
 use crate::{
     Backend, BackendError, BackendFile, Capabilities, CreateArgs, DescriptorStore, Entry, FileKey,
     FileKind, Metadata, MustBe, Observer, OpenHow, Opened, Overwrite, Quotas, RelPath, Result,
     Security, Stability, StorageProbe, StreamInfo, VolumeInfo, Walk, Want,
+    api::still_there,
+    disposition::{Decision, when_found, when_missing},
+    posix::{PosixBackend, update_lock::UpdateLocks},
+    security::is_unfinished,
 };
 
 /// In the layer's directory: a directory for each changed entry of the snapshot.

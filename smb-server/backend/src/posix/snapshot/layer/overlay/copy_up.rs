@@ -4,23 +4,35 @@
 //! published directory is never empty, so only one node's rename succeeds, and no lock is needed.
 //! A crash leaves at most a temporary directory, which is removed with the layer.
 
-use std::ffi::CString;
-use std::fs::File;
-use std::os::fd::{AsFd as _, OwnedFd};
-use std::sync::Arc;
+use std::{
+    ffi::CString,
+    fs::File,
+    os::fd::{AsFd as _, OwnedFd},
+    sync::Arc,
+};
 
-use rustix::fs::{self, AtFlags, Mode, OFlags};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, Mode, OFlags},
+    io::Errno,
+};
 
-use super::super::{Layer, map_name};
-use super::lookup::{Item, directory_of};
-use super::{CHANGED, COPY, NAME, ORIGIN, Overlay};
-use crate::posix::errno::error;
-use crate::posix::mapped_names::path_on_disk;
-use crate::posix::node::{STATX, creation_of};
-use crate::posix::snapshot::copies::{copy_metadata, stat_of};
-use crate::posix::{large::random_name, sparse_copy, tree};
-use crate::{FileKind, RelPath, Result};
+use super::{
+    super::{Layer, map_name},
+    CHANGED, COPY, NAME, ORIGIN, Overlay,
+    lookup::{Item, directory_of},
+};
+use crate::{
+    FileKind, RelPath, Result,
+    posix::{
+        errno::error,
+        large::random_name,
+        mapped_names::path_on_disk,
+        snapshot::copies::{copy_metadata, stat_of},
+        sparse_copy,
+        stat::{STATX, creation_of},
+        tree,
+    },
+};
 
 const NEW_FILE: OFlags = OFlags::WRONLY.union(OFlags::CREATE).union(OFlags::EXCL);
 

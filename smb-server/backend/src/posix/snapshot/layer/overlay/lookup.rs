@@ -3,22 +3,32 @@
 //! A name of the snapshot is valid until its `name` entry has left its directory in `changed`. From
 //! then on, only the copy of the parent directory decides what has that name.
 
-use std::collections::BTreeSet;
-use std::os::fd::{AsFd as _, OwnedFd};
-use std::sync::Arc;
+use std::{
+    collections::BTreeSet,
+    os::fd::{AsFd as _, OwnedFd},
+    sync::Arc,
+};
 
 use aws_lc_rs::digest::{SHA256, digest};
-use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, Statx};
-use rustix::io::Errno;
+use rustix::{
+    fs::{self, AtFlags, FileType, Mode, OFlags, Statx},
+    io::Errno,
+};
 
 use super::{CHANGED, COPY, NAME, ORIGIN, Overlay};
-use crate::name::{self, SET_ASIDE};
-use crate::posix::errno::error;
-use crate::posix::mapped_names::shown;
-use crate::posix::node::{Node, kind_of};
-use crate::posix::resolve::{find_in, for_each_name, open_beneath};
-use crate::posix::{PosixBackend, tree};
-use crate::{BackendError, FileKey, FileKind, Metadata, RelPath, Result, Security};
+use crate::{
+    BackendError, FileKey, FileKind, Metadata, RelPath, Result, Security,
+    name::{self, SET_ASIDE},
+    posix::{
+        PosixBackend,
+        errno::error,
+        mapped_names::shown,
+        node::Node,
+        resolve::{find_in, for_each_name, open_beneath},
+        stat::kind_of,
+        tree,
+    },
+};
 
 /// Most symbolic links on one path, as in Linux.
 const LINKS_MAX: usize = 40;

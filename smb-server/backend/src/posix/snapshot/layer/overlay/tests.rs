@@ -385,7 +385,7 @@ fn the_format_stays_and_an_older_version_cannot_open_it() {
     );
     // Version 0.3.0 opens every location this way.
     assert!(share.live().snapshot_view(LOCATION, 7).is_err());
-    super::super::remove(&share.live().shared.root, "s").unwrap();
+    crate::posix::snapshot::layer::lifecycle::remove(&share.live().shared.root, "s").unwrap();
     assert!(!share.0.path().join(LAYER).exists());
 }
 
