@@ -1,6 +1,7 @@
 //! The configuration file of one node (TOML). Shares and users are not in it: they are records of
 //! the cluster.
 
+pub mod addresses;
 mod forms;
 mod machine;
 mod settings;
@@ -18,7 +19,7 @@ use smb_server::{Limits, state::MemoryBudget, transport::direct::MEMORY_BYTES_MI
 
 use crate::{
     exit::{CONFIG, Failure},
-    input::text_file::Text,
+    text_file::Text,
 };
 
 pub use machine::{InterfaceConfig, Programs};
@@ -504,6 +505,9 @@ pub struct Ports {
     /// The other nodes.
     pub raft: u16,
 }
+
+/// The configuration that the service of the package reads.
+pub(crate) const CONFIG_FILE: &str = "/etc/holdfast/holdfast.toml";
 
 #[cfg(test)]
 mod tests {

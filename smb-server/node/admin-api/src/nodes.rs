@@ -174,3 +174,6 @@ pub struct ShareRate {
     /// Bytes written.
     pub written_bytes: u64,
 }
+
+/// Nodes answer at different moments: a busy cluster commits fewer entries than this in between.
+pub const BEHIND_MAX: u64 = 10_000;

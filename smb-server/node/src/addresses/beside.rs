@@ -9,7 +9,7 @@ use std::{
 use dcerpc_rs::{Forwarder, Listener};
 use tokio::task::JoinSet;
 
-use crate::{config::Config, network::bind::bind_ahead, service::startup::RpcPorts};
+use crate::{config::Config, network::bind::bind_ahead};
 
 /// Pause after an accept that failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -71,4 +71,9 @@ pub(super) fn open(services: &[Service], address: IpAddr, silence: Duration) -> 
         });
     }
     tasks
+}
+
+pub(crate) struct RpcPorts {
+    pub(crate) mapper: Listener,
+    pub(crate) witness: Listener,
 }

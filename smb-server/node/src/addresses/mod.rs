@@ -8,7 +8,7 @@
 //! else when the end of an incarnation gives it to another node.
 
 mod address_file;
-mod beside;
+pub(crate) mod beside;
 mod card;
 mod frames;
 pub mod keep;

@@ -19,7 +19,7 @@ use smb_server::{
 };
 use smb_types::NtStatus;
 
-use super::{Admin, Problem, change::Answer, shares::path_in_share};
+use super::{Admin, Problem, problem::Answer, shares::path_in_share};
 use crate::jobs::{self, Jobs};
 
 /// A share, a path in it, and whether it is a dry run.

@@ -13,7 +13,7 @@ use axum::{
 };
 use serde::Deserialize;
 
-use super::{Admin, Problem, change::Answer};
+use super::{Admin, Problem, problem::Answer};
 use crate::{
     audit::{READ_ENTRIES_MAX, remote::ReadAudit},
     peers::{self, Replies},

@@ -9,7 +9,7 @@
 use std::{
     net::SocketAddr,
     sync::Arc,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime},
 };
 
 use axum::{
@@ -24,7 +24,10 @@ use persistence::Store;
 use persistence_model::{AdminRole, AdminToken};
 
 use super::{Admin, Problem, listen::canonical, logon::Logon, problem::ErrorText, token};
-use crate::audit::{AuditResult, Entry, Origin, redacted};
+use crate::{
+    audit::{AuditResult, Entry, Origin, redacted},
+    clock::unix_s,
+};
 
 /// Delay of the answer to an invalid token.
 const INVALID_TOKEN_DELAY: Duration = Duration::from_millis(500);
@@ -32,6 +35,8 @@ const INVALID_TOKEN_DELAY: Duration = Duration::from_millis(500);
 pub(super) const INVALID_TOKEN_LINES_PER_MINUTE: u32 = 10;
 /// Longest body of a request, bytes.
 const BODY_BYTES_MAX: usize = 64 << 10;
+/// The largest request with several steps.
+pub(super) const CHANGE_BYTES_MAX: usize = 16 << 20;
 /// Timeout for the body of a request.
 const BODY_MAX: Duration = Duration::from_secs(10);
 
@@ -142,12 +147,6 @@ fn identify(
         })),
         Peer::Socket { .. } | Peer::Network(_) => Ok(None),
     }
-}
-
-pub(crate) fn unix_s(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_secs()
 }
 
 /// A token of the cluster, or the one that stands for a logon by password.
@@ -312,7 +311,7 @@ async fn change(admin: Arc<Admin>, requester: Requester, request: Request, next:
     let (parts, body) = request.into_parts();
     let has_steps = line.1 == admin_api::changes::COMMIT;
     let most = if has_steps {
-        super::planned::BODY_BYTES_MAX
+        CHANGE_BYTES_MAX
     } else {
         BODY_BYTES_MAX
     };

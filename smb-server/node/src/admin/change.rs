@@ -17,7 +17,7 @@ use smb_auth::NtHash;
 use smb_types::Sid;
 use tokio::time::Instant;
 
-use super::{Admin, Problem, groups::unix_user};
+use super::{Admin, Problem, groups::unix_user, problem::Answer};
 
 /// Pause between two looks at the handles of a node that is being drained.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
@@ -38,8 +38,6 @@ fn written(admin: &Admin, token: &persistence::JoinToken) -> Token {
     };
     Token { token }
 }
-
-pub(super) type Answer<T> = Result<Json<T>, Problem>;
 
 fn check_seconds(seconds: u64) -> Result<(), Problem> {
     if seconds == 0 || seconds > TOKEN_SECONDS_MAX {

@@ -43,7 +43,7 @@ mod with_kerberos {
     use axum::{http::StatusCode, routing::post};
 
     use super::{
-        super::{Problem, change::Answer},
+        super::{Problem, problem::Answer},
         *,
     };
     use crate::domain::membership::{self, DomainError, JoinPlan, Login};

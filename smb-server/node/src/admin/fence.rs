@@ -6,7 +6,7 @@ use admin_api::{answer::Done, nodes::NodeWord, settings::SettingsChange, shares:
 use axum::{Json, extract::State, http::StatusCode};
 use persistence_model::{Command, FenceCommand, FenceSettings, NodeId};
 
-use super::{Admin, Problem, change::Answer};
+use super::{Admin, Problem, problem::Answer};
 use crate::fence::check::find_programs;
 
 pub(super) async fn confirm_dead(

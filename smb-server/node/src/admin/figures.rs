@@ -3,7 +3,11 @@
 
 pub mod help;
 
-use std::{fmt::Write as _, sync::Arc, time::Duration, time::SystemTime};
+use std::{
+    fmt::Write as _,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use axum::{Extension, extract::State};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};

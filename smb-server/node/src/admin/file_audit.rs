@@ -10,7 +10,7 @@ use axum::{
 };
 use persistence_model::NodeId;
 
-use super::{Admin, Problem, change::Answer};
+use super::{Admin, Problem, problem::Answer};
 use crate::{
     audit::file_search::Search,
     peers::{self, PeerError, Replies},

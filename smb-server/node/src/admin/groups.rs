@@ -5,10 +5,10 @@ use std::sync::Arc;
 use admin_api::groups::{GroupRequest, GroupView, MemberRequest};
 use axum::{Json, extract::State, http::StatusCode};
 use persistence_model::{Command, ConfigCommand, Group, State as Records, UnixUser};
+use smb_server::principal::{name_of, sid_of};
 use smb_types::Sid;
 
-use super::{Admin, Problem, shares::bad};
-use smb_server::principal::{name_of, sid_of};
+use super::{Admin, Problem, problem::bad};
 
 /// # Errors
 /// A group on disk without a user.

@@ -19,7 +19,7 @@ use smb_server::{
 };
 use smb_types::{Sid, upcase::eq_ignore_case};
 
-use super::{Admin, Problem, change::Answer, shares::named};
+use super::{Admin, Problem, problem::Answer, shares::lookup::named};
 use crate::jobs::{self, Jobs};
 
 /// The last assignment of each folder on this node.

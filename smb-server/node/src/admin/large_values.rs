@@ -13,7 +13,7 @@ use axum::{
 };
 use smb_backend::LargeValues;
 
-use super::{Admin, Problem, change::Answer, shares::named};
+use super::{Admin, Problem, problem::Answer, shares::lookup::named};
 use crate::storage::check::{self, Check};
 
 pub(super) async fn check(

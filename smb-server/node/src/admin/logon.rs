@@ -28,11 +28,11 @@ use witness::{Attempt, LogonWatch as _};
 
 use super::{
     Admin, Problem,
-    caller::{Requester, read_body, unix_s},
-    change::Answer,
+    caller::{Requester, read_body},
+    problem::Answer,
     token::{TokenText, hash_of, view_of},
 };
-use crate::{health::access::OPERATORS, service::rpc_logons::RpcLogons};
+use crate::{clock::unix_s, health::access::OPERATORS, rpc_logons::RpcLogons};
 
 /// The members of this group are viewers.
 const VIEWERS: &str = "dashboard-viewers";

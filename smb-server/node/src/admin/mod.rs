@@ -14,7 +14,6 @@ pub mod change;
 pub(crate) mod cluster_load;
 mod doctor;
 pub mod domain;
-pub(crate) mod event_names;
 pub mod events;
 pub mod faults;
 mod fence;
@@ -40,6 +39,7 @@ mod request_id;
 pub mod settings;
 pub mod shares;
 mod snapshots;
+mod state;
 mod support;
 pub mod token;
 pub mod view;
@@ -47,7 +47,6 @@ pub mod witness;
 
 use std::sync::Arc;
 
-use ::witness::WitnessService;
 use admin_api::{changes::Step, hooks::HooksView};
 use axum::{
     Extension, Json, Router,
@@ -57,71 +56,18 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{get, post},
 };
-use metrics_exporter_prometheus::PrometheusHandle;
-use parking_lot::Mutex;
-use persistence::{Faults, Store};
+use caller::{Guard, Requester};
 use persistence_model::{AdminRole, Share, ShareTrouble};
 use serde::Deserialize;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 
-use crate::{
-    audit::AuditLog,
-    config::Config,
-    domain::DomainLink,
-    fence::Fencer,
-    hooks::Hooks,
-    network::smb_listeners::SmbListeners,
-    observer::Observer,
-    rate_limit::PerMinute,
-    service::{registrations::Registrations, smb_service},
-};
-use listen::tls::ServerCertificates;
+use crate::rate_limit::PerMinute;
 
 pub use caller::Peer;
-pub(crate) use caller::unix_s;
-use caller::{Guard, Requester};
+
 pub(crate) use logon::Logons;
 pub use problem::Problem;
-
-/// What the admin API looks at.
-pub struct Admin {
-    pub(crate) store: Store,
-    pub(crate) witness: Arc<WitnessService>,
-    pub(crate) registrations: Arc<Registrations>,
-    pub(crate) domain: Arc<DomainLink>,
-    pub(crate) hooks: Arc<Hooks>,
-    pub(crate) smb_listeners: Arc<SmbListeners>,
-    pub(crate) current: smb_service::Current,
-    pub(crate) observer: Arc<Observer>,
-    pub(crate) config: Arc<Config>,
-    pub(crate) fencer: Arc<Fencer>,
-    /// Only where they are asked for.
-    pub(crate) faults: Option<Faults>,
-    pub(crate) metrics: PrometheusHandle,
-    /// Certificates of the port.
-    pub(crate) shown: Arc<ServerCertificates>,
-    pub(crate) audit: AuditLog,
-    /// Running changes; shutdown waits for them.
-    pub(crate) tasks: TaskTracker,
-    /// Limit of log lines about invalid tokens.
-    pub(crate) invalid_tokens: Mutex<PerMinute>,
-    /// When the health metric was last set.
-    pub(crate) health_judged: Mutex<Option<std::time::Instant>>,
-    /// Held while a change is committed, so that this node's changes do not outdate each other.
-    pub(crate) committing: tokio::sync::Mutex<()>,
-    /// Logons by password.
-    pub(crate) logons: Logons,
-}
-
-impl Admin {
-    /// The name that clients use.
-    fn cluster_name(&self) -> String {
-        let name = self
-            .store
-            .with_state(|state| Some(state.cluster()?.net_name.clone()));
-        name.unwrap_or_default()
-    }
-}
+pub use state::Admin;
 
 /// The limit of log lines about invalid tokens.
 #[must_use]
@@ -152,7 +98,7 @@ pub fn router(admin: &Arc<Admin>, stop: CancellationToken) -> Router {
         for_viewers.route_layer(from_fn_with_state(Arc::clone(admin), majority::dated));
     let decisions =
         decisions().route_layer(from_fn_with_state(Arc::clone(admin), majority::required));
-    let decisions = decisions.layer(DefaultBodyLimit::max(planned::BODY_BYTES_MAX));
+    let decisions = decisions.layer(DefaultBodyLimit::max(caller::CHANGE_BYTES_MAX));
     Router::new()
         .route("/healthz", get(health))
         .route("/metrics", get(figures::metrics))
@@ -167,7 +113,7 @@ pub fn router(admin: &Arc<Admin>, stop: CancellationToken) -> Router {
             },
         ))
         .merge(guarded(
-            for_operators().layer(DefaultBodyLimit::max(planned::BODY_BYTES_MAX)),
+            for_operators().layer(DefaultBodyLimit::max(caller::CHANGE_BYTES_MAX)),
             Guard {
                 role: AdminRole::Operator,
                 is_audited: false,

@@ -18,7 +18,7 @@ use axum::{
 };
 use persistence_model::NodeId;
 
-use super::{Admin, Problem, caller::Requester, change::Answer, token::view_of};
+use super::{Admin, Problem, caller::Requester, problem::Answer, token::view_of};
 use crate::{
     observer::{
         calls::{Condition, Failovers, Load, Top},

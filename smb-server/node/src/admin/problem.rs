@@ -76,3 +76,9 @@ impl From<Rejection> for Problem {
         }
     }
 }
+
+pub(super) type Answer<T> = Result<Json<T>, Problem>;
+
+pub(super) fn bad(error: impl Into<String>) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, error)
+}

@@ -12,7 +12,7 @@ use persistence::Scope;
 use persistence_model::{AddressCommand, Command, NodeId, Outcome, PublicAddress, Rejection};
 use tokio::time::{sleep, timeout};
 
-use super::{Admin, Problem, change::Answer};
+use super::{Admin, Problem, problem::Answer};
 use crate::{
     addresses::{self, CheckFloatingIp, Objection},
     peers,

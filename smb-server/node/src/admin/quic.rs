@@ -10,24 +10,21 @@ use axum::{Json, extract::State, http::StatusCode};
 use persistence_model::{ClusterOption, Command, QuicKeys, State as Records};
 use rustls::pki_types::UnixTime;
 
-use super::{
-    Admin, Problem,
-    change::{Answer, carry_out},
+use super::{Admin, Problem, change::carry_out, problem::Answer};
+use crate::{
+    network::quic::{
+        keys::{self, view_of_records},
+        server_chain,
+        server_name::KnownNames,
+    },
     policy,
 };
-use crate::network::quic::{keys, server_chain, server_name::KnownNames};
 
 /// The PEM text of one setting.
 const PEM_BYTES_MAX: usize = 32 << 10;
 
-/// None: QUIC is off.
-pub(crate) fn view(records: &Records) -> Option<QuicView> {
-    let keys = keys::of_records(records)?;
-    keys::view(keys, policy::of_records(records).quic_port).ok()
-}
-
 pub(super) async fn show(State(admin): State<Arc<Admin>>) -> Json<Option<QuicView>> {
-    Json(admin.store.with_state(view))
+    Json(admin.store.with_state(view_of_records))
 }
 
 pub(super) async fn set(
@@ -39,7 +36,7 @@ pub(super) async fn set(
         let port = policy::of_records(records).quic_port;
         (keys::of_records(records).cloned(), port, records.level())
     });
-    let previous = admin.store.with_state(view).map(|old| old.names);
+    let previous = admin.store.with_state(view_of_records).map(|old| old.names);
     let mut reset_secret = [0; 32];
     aws_lc_rs::rand::fill(&mut reset_secret).expect("the system has random numbers");
     let old_authorities = old.as_ref().map(|old| old.client_authorities.clone());

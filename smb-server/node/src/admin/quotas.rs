@@ -15,8 +15,8 @@ use smb_backend::{BackendError, Quota, Quotas};
 
 use super::{
     Admin, Problem,
-    change::Answer,
-    shares::{bad, named, user_on_disk},
+    problem::{Answer, bad},
+    shares::{lookup::named, user_on_disk},
 };
 use crate::may_hang;
 

@@ -8,6 +8,7 @@ use axum::{Json, extract::State, http::StatusCode};
 use persistence_model::{ClusterOption, ClusterSettings, Command, State as Records};
 
 use super::{Admin, Problem, planned::Draft, policy};
+use crate::policy::of_records;
 
 /// The settings with these options.
 fn applied(change: &SettingsChange, before: &ClusterSettings) -> ClusterSettings {
@@ -51,7 +52,7 @@ pub(super) async fn show(State(admin): State<Arc<Admin>>) -> Json<SettingsView> 
     let fence = fence.unwrap_or_default();
     Json(SettingsView {
         net_name,
-        policy: admin.store.with_state(policy::of_records),
+        policy: admin.store.with_state(of_records),
         fence: fence.levels,
         fence_timeout_ms: fence.timeout_ms,
         signing: Demand::of(settings.signing_required),

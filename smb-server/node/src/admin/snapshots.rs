@@ -34,8 +34,8 @@ use tokio::{sync::Semaphore, time::timeout};
 
 use super::{
     Admin, Problem,
-    change::Answer,
-    shares::{bad, named, planning::id_of},
+    problem::{Answer, bad},
+    shares::{lookup::named, planning::id_of},
 };
 use crate::may_hang;
 

@@ -15,7 +15,8 @@ use aws_lc_rs::{digest, rand};
 use axum::{Json, extract::State, http::StatusCode};
 use persistence_model::{AdminRole, AdminToken, Command, Outcome, Rejection};
 
-use super::{Admin, Problem, caller::unix_s, change::Answer};
+use super::{Admin, Problem, problem::Answer};
+use crate::clock::unix_s;
 
 /// Prefix of every token, so that secret scanners and people recognize one.
 const PREFIX: &str = "hfadmin1-";

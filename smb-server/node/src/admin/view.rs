@@ -14,9 +14,9 @@ use axum::{
 };
 use persistence::{Quorum, Reach, StoreStatus};
 use persistence_model::{Node, NodeId, NodeState, State as Records};
+use smb_server::principal::name_of;
 
 use super::{Admin, caller::Requester};
-use smb_server::principal::name_of;
 
 pub(super) async fn status(
     State(admin): State<Arc<Admin>>,

@@ -8,8 +8,8 @@ use axum::{Json, extract::State, http::StatusCode};
 use persistence_model::{Node, NodeId, NodeState};
 
 use super::{Admin, Problem};
-use crate::service::{
-    cluster_view::addresses,
+use crate::{
+    network::interfaces::addresses,
     registrations::{AddressWord, Request},
 };
 

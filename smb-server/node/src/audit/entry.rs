@@ -1,10 +1,7 @@
 //! One line of the audit log, and the redaction of secrets in it.
 
-use std::time::SystemTime;
-
 use admin_api::audit::Entry;
 use serde_json::Value;
-use time::OffsetDateTime;
 
 /// Longest request body in a line, bytes of JSON.
 const BODY_BYTES_MAX: usize = 4096;
@@ -29,18 +26,6 @@ pub(super) fn fit(entry: &mut Entry) {
     {
         error.truncate(end);
     }
-}
-
-/// RFC 3339 in UTC with milliseconds.
-pub(crate) fn time_text(time: SystemTime) -> String {
-    let time = OffsetDateTime::from(time);
-    let (year, month, day) = time.to_calendar_date();
-    let (hour, minute, second, ms) = time.to_hms_milli();
-    // Fixed width: entries of several nodes are sorted by this text.
-    format!(
-        "{year:04}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z",
-        u8::from(month)
-    )
 }
 
 /// The body of a request without secrets. Of a body that is not JSON only the length is kept.

@@ -16,8 +16,8 @@ use tokio::sync::oneshot;
 use super::{
     files::RotatedFiles,
     syslog::{LOSS_SHOWN, Syslog},
-    time_text,
 };
+use crate::clock::time_text;
 
 /// Events that may wait for the disk.
 const QUEUE_MAX: usize = 32_768;

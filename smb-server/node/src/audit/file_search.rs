@@ -193,9 +193,7 @@ impl Search {
         page_bytes: usize,
     ) -> Option<Page> {
         let (log_bytes, data_dir) = (
-            store
-                .with_state(crate::admin::policy::of_records)
-                .audit_size,
+            store.with_state(crate::policy::of_records).audit_size,
             data_dir.to_owned(),
         );
         may_hang::start(move || self.page(&data_dir, log_bytes, page_bytes))

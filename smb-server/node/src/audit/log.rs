@@ -12,10 +12,10 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{
     AuditResult, DIRECTORY, Entry,
-    entry::{fit, time_text},
+    entry::fit,
     files::{RotatedFiles, make_private, open_private},
 };
-use crate::rate_limit::PerMinute;
+use crate::{clock::time_text, rate_limit::PerMinute};
 
 /// Queued lines; further ones are lost while the disk hangs.
 const QUEUE_MAX: usize = 1024;

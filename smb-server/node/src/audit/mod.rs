@@ -18,7 +18,7 @@ mod user;
 
 pub use admin_api::audit::{AuditResult, Entries, Entry, Origin};
 pub use entry::redacted;
-pub(crate) use entry::time_text;
+
 pub(crate) use log::READ_ENTRIES_MAX;
 pub use log::{AuditLog, append_once};
 pub use user::user_name;

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use admin_api::{nodes::NodeCondition, status::Status};
+use admin_api::{
+    nodes::{BEHIND_MAX, NodeCondition},
+    status::Status,
+};
 use serde::Serialize;
 
 use crate::{
@@ -12,7 +15,6 @@ use crate::{
         output::{say, say_json},
     },
     exit::{Failure, UNAVAILABLE},
-    health::BEHIND_MAX,
 };
 
 /// The output with `--json`.

@@ -1,10 +1,8 @@
 //! Words of the command line: `[ID@]HOST:PORT`, `NAME[=DIR][,ca][,scaleout][,encrypt]`.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    path::PathBuf,
-};
+use std::{net::SocketAddrV4, path::PathBuf};
 
+use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
 
 /// `--node [ID@]HOST:PORT`.
@@ -55,49 +53,6 @@ impl std::str::FromStr for NodeAddress {
             port: port.parse().map_err(|_| bad())?,
         })
     }
-}
-
-/// Reads the address of a service, without blanks around it.
-///
-/// # Errors
-/// It is no address with a port; the message has an example with this one.
-pub fn service_address(text: &str, port: u16) -> Result<SocketAddr, String> {
-    let text = text.trim();
-    if let Ok(address) = text.parse() {
-        return Ok(address);
-    }
-    let example = format!("like 192.0.2.11:{port} or [2001:db8::11]:{port}");
-    let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
-    Err(match text.parse::<IpAddr>() {
-        Ok(IpAddr::V4(ip)) => format!("{text:?} has no port: write {ip}:{port}"),
-        Ok(IpAddr::V6(_)) => {
-            format!("{text:?}: put an IPv6 address in brackets before its port, {example}")
-        }
-        Err(_) if host.parse::<IpAddr>().is_ok() => {
-            format!("{text:?} has an invalid port: write a number from 1 to 65535, {example}")
-        }
-        Err(_) if host.contains(char::is_alphabetic) && !host.contains(['/', ':', ' ']) => format!(
-            "{text:?} is a host name: write its IP address, {example}; `getent ahosts {host}` \
-             shows it"
-        ),
-        Err(_) => format!("{text:?} is not an address with a port: write one {example}"),
-    })
-}
-
-/// `--add ADDRESS:PORT` of SMB.
-///
-/// # Errors
-/// As [`service_address`].
-pub fn smb_address(text: &str) -> Result<SocketAddr, String> {
-    service_address(text, 445)
-}
-
-/// A node's `listen.raft`.
-///
-/// # Errors
-/// As [`service_address`].
-pub fn raft_address(text: &str) -> Result<SocketAddr, String> {
-    service_address(text, 7450)
 }
 
 /// `--share NAME[=DIR][,ca][,scaleout][,encrypt]`.
@@ -174,6 +129,18 @@ impl std::str::FromStr for ShareArg {
         }
         Ok(share)
     }
+}
+
+/// Parses the value of `--listen`.
+pub(crate) fn listen_address(text: &str) -> Result<SocketAddrV4, String> {
+    let address = (text.parse()).or_else(|_| text.parse().map(|ip| SocketAddrV4::new(ip, 445)));
+    (address.ok())
+        .filter(|it| {
+            !(it.ip().is_unspecified() || it.ip().is_multicast() || it.ip().is_broadcast())
+        })
+        .ok_or_else(|| {
+            "write one IPv4 address of this machine, as `ip address` lists it".to_owned()
+        })
 }
 
 #[cfg(test)]

@@ -120,7 +120,7 @@ pub struct DemoArgs {
     pub drill: bool,
     /// Serve other computers at this IPv4 address of this machine, whichever node fails. The user
     /// demo gets a random password. The default port, 445, needs root
-    #[arg(long, value_name = "ADDRESS[:PORT]", conflicts_with = "dir", value_parser = crate::demo::listen_address)]
+    #[arg(long, value_name = "ADDRESS[:PORT]", conflicts_with = "dir", value_parser = super::arg_types::listen_address)]
     pub listen: Option<std::net::SocketAddrV4>,
     /// Print only one line of JSON, when the cluster is ready
     #[arg(long)]

@@ -8,7 +8,7 @@ use super::{say, say_json, setup, warn};
 use crate::{
     client::AdminClient,
     command::args::LookArgs,
-    config::Config,
+    config::{CONFIG_FILE, Config},
     doctor::machine,
     exit::{CONFIG, Failure, UNAVAILABLE},
     network::interfaces,
@@ -36,7 +36,7 @@ pub fn run(args: &LookArgs) -> Result<(), Failure> {
 fn examine(args: &LookArgs) -> Result<Vec<Examined>, Failure> {
     let (file, is_local) = (&args.at.config, args.at.node.is_none());
     // Another file that is missing was mistyped.
-    if is_local && file == Path::new(setup::CONFIG_FILE) && matches!(file.try_exists(), Ok(false)) {
+    if is_local && file == Path::new(CONFIG_FILE) && matches!(file.try_exists(), Ok(false)) {
         warn(&format!(
             "{} does not exist. This is what `holdfast setup` would find on this machine",
             file.display()

@@ -11,34 +11,35 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use admin_api::shares::ShareView;
+use accounts::Accounts;
 use admin_api::{
     changes::Step,
     policy::{Policy, PolicyChange},
     settings::{SettingsChange, SettingsView},
+    shares::ShareView,
 };
+use batch::{Batch, Kind};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use smb_types::upcase::upcase;
 
 use super::{
-    say, say_json, setup,
+    say, say_json,
     user_import::{self, Imported},
     warn,
 };
 use crate::{
     client::AdminClient,
     command::args::At,
+    config::CONFIG_FILE,
     exit::{DATA, Failure},
     input::{
         samba_conf::{self, LeftOut, SambaConf, SambaShare, sharesec::Permissions},
         secret::Account,
-        text_file::Text,
         user_list::UserList,
     },
+    text_file::Text,
 };
-use accounts::Accounts;
-use batch::{Batch, Kind};
 
 /// Where Samba keeps its configuration.
 const SMB_CONF: &str = "/etc/samba/smb.conf";
@@ -250,7 +251,7 @@ fn source_and_node(args: &SambaArgs) -> (PathBuf, At) {
     if !is_sambas {
         return (SMB_CONF.into(), at);
     }
-    let own = std::env::var_os("HOLDFAST_CONFIG").unwrap_or_else(|| setup::CONFIG_FILE.into());
+    let own = std::env::var_os("HOLDFAST_CONFIG").unwrap_or_else(|| CONFIG_FILE.into());
     (std::mem::replace(&mut at.config, own.into()), at)
 }
 

@@ -15,10 +15,8 @@ use clap::{Args, Subcommand};
 use super::{say, say_json, warn};
 use crate::{
     client::AdminClient,
-    command::{
-        arg_types::{raft_address, smb_address},
-        args::{At, LookArgs, NodeArgs, TokenArgs},
-    },
+    command::args::{At, LookArgs, NodeArgs, TokenArgs},
+    config::addresses::{raft_address, smb_address},
     exit::{Failure, UNAVAILABLE, USAGE},
 };
 

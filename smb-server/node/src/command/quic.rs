@@ -13,7 +13,7 @@ use crate::{
     client::AdminClient,
     command::args::LookArgs,
     exit::{DATA, Failure},
-    input::text_file::Text,
+    text_file::Text,
 };
 
 /// `quic`.

@@ -22,7 +22,9 @@ use self::{
 };
 use super::{
     init::{self, Beginning, Membership},
-    join, say, say_json, warn,
+    join, say, say_json,
+    share_settings::settings,
+    warn,
 };
 use crate::{
     command::{arg_types::ShareArg, args::Local},
@@ -34,8 +36,6 @@ use crate::{
     network::interfaces,
 };
 
-/// The configuration that the service of the package reads.
-pub(super) const CONFIG_FILE: &str = "/etc/holdfast/holdfast.toml";
 /// Data directory of a new configuration.
 const DATA_DIR: &str = "/var/lib/holdfast";
 /// Ports of a new configuration.
@@ -150,7 +150,7 @@ impl Plan {
         let file = &args.at.config;
         // Before any question is asked.
         for share in args.shares.iter().filter(|_| !args.joins()) {
-            init::settings(share)?;
+            settings(share)?;
         }
         let is_kept = file.exists();
         let config = if is_kept {
@@ -284,7 +284,7 @@ fn goal(args: &SetupArgs) -> Result<Goal, Failure> {
                 return Ok(None);
             }
             let share = text.parse::<ShareArg>()?;
-            init::settings(&share).map_err(|failure| failure.message)?;
+            settings(&share).map_err(|failure| failure.message)?;
             Ok(Some(share))
         })?;
         shares.extend(share);
@@ -580,5 +580,12 @@ mod tests {
         assert!(file.exists());
         drop(written);
         assert!(!file.exists(), "what failed leaves nothing behind");
+    }
+
+    #[test]
+    fn the_example_is_not_taken_for_a_file_of_sambas() {
+        use crate::input::samba_conf::is_sambas;
+        let own = example();
+        assert!(!is_sambas(&own) && !is_sambas(&format!("{own}path = \"/a\"")));
     }
 }

@@ -13,8 +13,9 @@ use admin_api::{
 use clap::{Args, Subcommand};
 
 use super::{
-    init::{existing, settings, settings_elsewhere},
-    say, say_json, warn,
+    say, say_json,
+    share_settings::{existing, settings, settings_elsewhere},
+    warn,
 };
 use crate::{
     client::AdminClient,

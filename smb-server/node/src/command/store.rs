@@ -17,7 +17,7 @@ use serde::Serialize;
 
 use super::{local_audit, say, say_json};
 use crate::{
-    command::arg_types::raft_address,
+    config::addresses::raft_address,
     data::{
         identity::{self, RECORDS},
         moved,

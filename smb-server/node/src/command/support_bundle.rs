@@ -147,7 +147,7 @@ fn archive(files: &Files, out: impl Write) -> io::Result<()> {
         header.set_mode(0o600);
         header.set_uid(0);
         header.set_gid(0);
-        header.set_mtime(crate::admin::unix_s(std::time::SystemTime::now()));
+        header.set_mtime(crate::clock::unix_s(std::time::SystemTime::now()));
         archive.append_data(
             &mut header,
             format!("holdfast-support/{name}"),

@@ -7,8 +7,10 @@ use std::{
 
 use serde::{Deserialize, Deserializer, de::Error as _};
 
-use super::{Config, FenceConfig};
-use crate::command::arg_types::{service_address, smb_address};
+use super::{
+    Config, FenceConfig,
+    addresses::{service_address, smb_address},
+};
 
 /// An address; the port is the one of the example when it is none.
 pub(super) fn address<'de, const PORT: u16, D: Deserializer<'de>>(

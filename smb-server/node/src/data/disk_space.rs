@@ -14,7 +14,7 @@ pub(crate) async fn watch(config: Arc<Config>, stop: CancellationToken) {
     let mut warned = u64::MAX;
     loop {
         match identity::room(&config.data_dir) {
-            Ok((free, _)) if free < crate::health::DISK_LOW_BYTES => {
+            Ok((free, _)) if free < self::DISK_LOW_BYTES => {
                 // Again when half of what was left is gone.
                 if free < warned / 2 {
                     warned = free;
@@ -36,3 +36,6 @@ pub(crate) async fn watch(config: Arc<Config>, stop: CancellationToken) {
         }
     }
 }
+
+/// Free bytes for a data directory below which its node may soon stop.
+pub(crate) const DISK_LOW_BYTES: u64 = 2 << 30;

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use persistence::{ClusterCa, Keeper, NodeIdentity};
 use serde::{Serialize, de::DeserializeOwned};
 
+use super::server_certificates::ServerCertificates;
 use crate::{
-    admin::listen::tls::ServerCertificates,
     data::data_dir::{self, Draft},
     exit::{CANNOT_CREATE, DATA, Failure, IO, NO_INPUT},
 };

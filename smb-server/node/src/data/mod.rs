@@ -4,3 +4,4 @@ pub mod data_dir;
 pub(crate) mod disk_space;
 pub mod identity;
 pub mod moved;
+pub mod server_certificates;

@@ -21,18 +21,6 @@ use crate::exit::{CONFIG, Failure, NO_PERMISSION, UNAVAILABLE};
 const CONNECTIONS_MAX: usize = 128;
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// Parses the value of `--listen`.
-pub(crate) fn listen_address(text: &str) -> Result<SocketAddrV4, String> {
-    let address = (text.parse()).or_else(|_| text.parse().map(|ip| SocketAddrV4::new(ip, 445)));
-    (address.ok())
-        .filter(|it| {
-            !(it.ip().is_unspecified() || it.ip().is_multicast() || it.ip().is_broadcast())
-        })
-        .ok_or_else(|| {
-            "write one IPv4 address of this machine, as `ip address` lists it".to_owned()
-        })
-}
-
 pub(crate) struct Forwarder {
     pub(super) address: SocketAddr,
     listener: TcpListener,

@@ -40,7 +40,6 @@ use crate::{
 
 use children::Children;
 use forwarder::Forwarder;
-pub(crate) use forwarder::listen_address;
 use layout::NodePlan;
 
 /// Longest wait for one node to serve.

@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::soap::{Device, MESSAGE_BYTES_MAX, Message, Stamp};
-use crate::{admin::unix_s, network::interfaces::Interface, rate_limit::PerMinute};
+use crate::{clock::unix_s, network::interfaces::Interface, rate_limit::PerMinute};
 
 const UDP_PORT: u16 = 3702;
 const HTTP_PORT: u16 = 5357;

@@ -226,7 +226,7 @@ fn disk(data_dir: &Path, is_running: bool) -> Vec<Finding> {
         )),
     }
     if let Ok((free, _)) = identity::room(dir)
-        && free < crate::health::DISK_LOW_BYTES
+        && free < crate::data::disk_space::DISK_LOW_BYTES
         && !is_running
     {
         findings.push(Finding::doubtful(

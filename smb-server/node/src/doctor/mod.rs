@@ -11,10 +11,7 @@ mod node;
 mod shares;
 pub(crate) mod witness;
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{sync::Arc, time::Duration};
 
 use admin_api::{
     health::{self, Code, Severity},
@@ -26,6 +23,7 @@ use persistence_model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    clock::unix_ms,
     config::Config,
     fence::Fencer,
     may_hang,
@@ -179,13 +177,6 @@ fn clock(theirs: u64, (from, to): (u64, u64)) -> Finding {
         "synchronize both clocks with chrony or systemd-timesyncd: Kerberos tickets are refused at \
          a difference of five minutes or more",
     )
-}
-
-fn unix_ms() -> u64 {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Has a node run the tests of `holdfast doctor`.

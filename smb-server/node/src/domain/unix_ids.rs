@@ -24,7 +24,7 @@ use smb_types::Sid;
 use tokio::{process::Command, sync::Notify};
 
 use super::adcli;
-use crate::service::smb_service::Current;
+use crate::current::Current;
 
 const FILE: &str = "domain-ids.ldif";
 const REFRESH: Duration = Duration::from_secs(900);

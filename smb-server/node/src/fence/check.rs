@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use admin_api::doctor::Finding;
 use futures::future::join_all;
 use persistence::Store;
 use persistence_model::{
@@ -18,7 +19,6 @@ use super::{
 };
 use crate::{
     config::{Config, FenceConfig},
-    doctor::Finding,
     may_hang,
     peers::{self, PeerCall},
 };

@@ -19,12 +19,8 @@ use persistence_model::{NodeId, State as Records};
 
 pub(crate) use shares::fullest;
 
-/// Free bytes for a data directory below which its node may soon stop.
-pub(crate) const DISK_LOW_BYTES: u64 = 2 << 30;
 /// Days of a certificate below which its renewal has failed for months.
 pub(crate) const CERTIFICATE_LOW_DAYS: i64 = 30;
-/// Nodes answer at different moments: a busy cluster commits fewer entries than this in between.
-pub(crate) const BEHIND_MAX: u64 = 10_000;
 const SHARE_FULL_PERCENT: u64 = 95;
 const DESCRIPTORS_HIGH_PERCENT: u64 = 80;
 /// A user notices a wait of this length.

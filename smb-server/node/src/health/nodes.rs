@@ -2,15 +2,14 @@
 
 use admin_api::{
     health::{Code, Finding, MachineFacts},
-    nodes::NodeCondition,
+    nodes::{BEHIND_MAX, NodeCondition},
     size::bytes,
 };
 use persistence::Reach;
 use persistence_model::{Node, NodeId, NodeState};
 
-use super::{
-    BEHIND_MAX, CERTIFICATE_LOW_DAYS, DESCRIPTORS_HIGH_PERCENT, DISK_LOW_BYTES, Facts, problem,
-};
+use super::{CERTIFICATE_LOW_DAYS, DESCRIPTORS_HIGH_PERCENT, Facts, problem};
+use crate::data::disk_space::DISK_LOW_BYTES;
 
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found: Vec<Finding> = quorum(facts).into_iter().collect();

@@ -4,8 +4,8 @@ use admin_api::health::{Code, Finding};
 
 use super::{CERTIFICATE_LOW_DAYS, Facts};
 use crate::{
-    admin::policy,
     network::quic::{access::Unmatched, keys},
+    policy,
 };
 
 pub(super) fn findings(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
@@ -15,7 +15,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
 }
 
 fn certificate(facts: &Facts<'_>) -> Option<Finding> {
-    let days = crate::admin::quic::view(facts.records)?.certificate.days;
+    let days = keys::view_of_records(facts.records)?.certificate.days;
     let (code, message) = match days {
         ..0 => (Code::QuicCertificateExpired, "has expired".to_owned()),
         0..CERTIFICATE_LOW_DAYS => (

@@ -2,6 +2,7 @@
 
 pub mod samba_conf;
 pub mod secret;
-pub(crate) mod text_file;
 pub(crate) mod typed_path;
 pub mod user_list;
+
+pub use crate::text_file;

@@ -9,15 +9,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub use admin_api::Secret;
 use clap::Args;
 use smb_auth::NtHash;
 
 use crate::{
     command::output::warn,
     exit::{DATA, Failure, USAGE},
-    input::text_file::Text,
+    text_file::Text,
 };
+
+pub use admin_api::Secret;
 
 /// What there is where there is no terminal.
 const PASSWORD_INSTEAD: &str = "--password-stdin or --password-file FILE";

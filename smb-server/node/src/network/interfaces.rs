@@ -1,8 +1,9 @@
 //! The addresses of this machine that clients and other nodes may use.
 
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags};
+use persistence_model::Node;
 
 use crate::exit::{Failure, UNAVAILABLE};
 
@@ -48,4 +49,13 @@ const fn is_of_link(address: IpAddr) -> bool {
         IpAddr::V4(v4) => v4.is_link_local(),
         IpAddr::V6(v6) => v6.is_unicast_link_local(),
     }
+}
+
+/// The addresses at which clients reach a node.
+pub(crate) fn addresses(node: &Node) -> BTreeSet<IpAddr> {
+    node.addresses
+        .smb
+        .iter()
+        .map(|address| address.ip().to_canonical())
+        .collect()
 }

@@ -6,7 +6,7 @@ use admin_api::failovers::{FailoverView, ReturnView};
 use persistence::Death;
 use persistence_model::{Incarnation, NodeId, OpenId};
 
-use crate::audit::time_text;
+use crate::clock::time_text;
 
 /// Clients of one failover that are kept, and told.
 const CLIENTS_MAX: usize = 50;

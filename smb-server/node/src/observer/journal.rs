@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use persistence::{Death, PlacedEvent, Scope, Store, WatchError};
 use persistence_model::{BreakFailure, Event, Incarnation, NodeId, OpenId};
 
-use super::{client_of, failover::Failover, outage::Outage};
-use crate::{admin::event_names::named_line, audit::time_text, service::smb_service::Current};
+use super::{client_of, event_names::named_line, failover::Failover, outage::Outage};
+use crate::{clock::time_text, current::Current};
 
 /// Events that are kept.
 const EVENTS_MAX: usize = 200;

@@ -17,7 +17,7 @@ use persistence_model::ShareId;
 use smb_server::state::{ShareIos, TrafficCounts};
 use smb_types::durations::DurationCounts;
 
-use crate::admin::unix_s;
+use crate::clock::unix_s;
 
 /// Between two looks at the counters.
 const LOOK_PAUSE: Duration = Duration::from_secs(5);

@@ -3,6 +3,8 @@
 //! process.
 
 pub(crate) mod calls;
+pub(crate) mod event_lines;
+pub(crate) mod event_names;
 mod failover;
 mod journal;
 mod load;
@@ -25,17 +27,17 @@ use admin_api::{
     nodes::{NodeCondition, ShareRate},
     top::{TopOrder, TopView},
 };
+use load::Load;
 use persistence::Store;
 use persistence_model::{FileKey, Open, SessionId, ShareId, State as Records};
 use smb_server::state::{ShareIos, TrafficCounts, Wait};
 use tokio_util::sync::CancellationToken;
 use witness::WitnessService;
 
+use crate::{config::Config, current::Current, health::machine};
+
 pub(crate) use failover::{count_from_outage, merge};
 pub use journal::Journal;
-
-use crate::{config::Config, health::machine, service::smb_service::Current};
-use load::Load;
 
 /// Waiting requests that are told.
 const WAITS_MAX: usize = 100;

@@ -12,8 +12,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    admin::listen::tls::ServerCertificates,
     config::Config,
+    data::server_certificates::ServerCertificates,
     exit::{Failure, UNAVAILABLE},
     process::logging,
 };

@@ -18,7 +18,7 @@ use witness::{
     message::Address,
 };
 
-use crate::{domain::service_names, observer::Journal};
+use crate::{domain::service_names, network::interfaces::addresses, observer::Journal};
 
 /// The records, looked at with the witness's eyes.
 pub struct Records {
@@ -142,15 +142,6 @@ impl ClusterView for Records {
 /// A share that one node owns is one of a scale-out server's: its clients register for it by name.
 fn is_sofs(share: &persistence_model::Share) -> bool {
     share.settings.scaleout || share.owner.is_some()
-}
-
-/// The addresses at which clients reach a node.
-pub(crate) fn addresses(node: &Node) -> BTreeSet<IpAddr> {
-    node.addresses
-        .smb
-        .iter()
-        .map(|address| address.ip().to_canonical())
-        .collect()
 }
 
 /// What the witness was told of a node.

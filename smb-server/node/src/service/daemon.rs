@@ -17,16 +17,17 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use witness::{NtlmSecurity, WitnessService};
 
 use crate::{
-    addresses,
+    addresses::{self, beside::RpcPorts},
     admin::{
         self, Admin,
-        listen::{Listeners, socket::Socket, tls::ServerCertificates},
+        listen::{Listeners, socket::Socket},
         shares::RemoteShares,
     },
     audit::AuditLog,
     command::args::ServeArgs,
     config::Config,
-    data::{data_dir, disk_space, identity, moved},
+    current::Current,
+    data::{data_dir, disk_space, identity, moved, server_certificates::ServerCertificates},
     discovery,
     domain::{DomainLink, secure_channel::SecureChannel},
     exit::{DATA, Failure, UNAVAILABLE},
@@ -43,13 +44,12 @@ use crate::{
         smb_runtime::SmbRuntime,
         thread_limit,
     },
+    registrations::Registrations,
+    rpc_logons::RpcLogons,
     service::{
         cluster_view::{Carrier, Records},
-        peer_dispatch,
-        registrations::Registrations,
-        rpc_logons::RpcLogons,
-        smb_service,
-        startup::{self, Ports, Prepared, RpcPorts},
+        peer_dispatch, smb_service,
+        startup::{self, Ports, Prepared},
         voter,
     },
     storage::share_monitor::ShareMonitor,
@@ -198,7 +198,7 @@ impl Services {
         let rpc = self.rpc(&witness, ports.rpc);
         let (domain, remote_shares) = (Arc::clone(&rpc.domain), rpc.shares.clone());
         let logons = admin::Logons::new(store, &rpc.failed_logons);
-        let current = smb_service::Current::new(RwLock::new(None));
+        let current = Current::new(RwLock::new(None));
         let observer = Observer::new(Observed {
             store: store.clone(),
             config: Arc::clone(config),

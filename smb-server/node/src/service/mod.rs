@@ -5,9 +5,9 @@ pub mod daemon;
 mod keytab_report;
 
 mod peer_dispatch;
-pub mod registrations;
-pub mod rpc_logons;
 pub mod smb_service;
 pub(crate) mod startup;
 pub mod store_adapter;
 pub(crate) mod voter;
+
+pub use crate::{registrations, rpc_logons};

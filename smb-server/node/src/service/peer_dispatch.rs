@@ -4,7 +4,6 @@ use std::sync::{Arc, Weak};
 
 use persistence::Store;
 
-use super::registrations::{Registrations, RegistrationsRequest};
 use crate::{
     addresses::{self, CheckFloatingIp},
     admin::in_use::protocols::{self, SessionProtocols},
@@ -19,6 +18,7 @@ use crate::{
         calls::{Condition, Failovers, Load, Top},
     },
     peers::{PAGE_BYTES, Router},
+    registrations::{Registrations, RegistrationsRequest},
     storage::{
         admission::exchange::{self, ShareDirectory},
         coherence::{self, CoherenceStep},

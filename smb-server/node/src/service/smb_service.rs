@@ -6,7 +6,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use parking_lot::RwLock;
 use persistence::Store;
 use persistence_model::{Event, Incarnation};
 use smb_server::{Server, ServerConfig, SystemClock, access::DomainIds};
@@ -20,12 +19,10 @@ use crate::{
     network::{links::SystemLinks, smb_listeners::SmbListeners},
     process::{descriptors, service_manager},
     service::{daemon::Rpc, keytab_report, store_adapter::IncarnationStore},
-    storage::{self, Storage},
-    storage::{admission::Admission, share_monitor::ShareMonitor},
+    storage::{self, Storage, admission::Admission, share_monitor::ShareMonitor},
 };
 
-/// Service of the present incarnation.
-pub type Current = Arc<RwLock<Option<Arc<Server>>>>;
+pub use crate::current::Current;
 
 /// What the SMB service of an incarnation needs.
 pub struct Parts {
@@ -64,7 +61,7 @@ pub async fn run(parts: Parts, stop: CancellationToken) {
     let audit_written = lasting
         .file_audit
         .start(data_dir.clone(), store.node().0, move || {
-            let policy = store.with_state(crate::admin::policy::of_records);
+            let policy = store.with_state(crate::policy::of_records);
             Choices {
                 bytes_max: policy.audit_size,
                 syslog: policy.audit_syslog.then(|| SYSLOG.into()),

@@ -8,9 +8,9 @@ use persistence::NodeIdentity;
 use tokio::net::TcpListener;
 
 use crate::{
-    admin::listen::tls::ServerCertificates,
+    addresses::beside::RpcPorts,
     config::Config,
-    data::identity,
+    data::{identity, server_certificates::ServerCertificates},
     exit::{Failure, NO_INPUT, NO_PERMISSION},
     kerberos::{self, Keytab},
     network::bind::{bind, try_address},
@@ -34,11 +34,6 @@ pub(crate) struct Ports {
     pub(crate) smb: BTreeMap<SocketAddr, TcpListener>,
     /// None: the node only votes.
     pub(crate) rpc: Option<RpcPorts>,
-}
-
-pub(crate) struct RpcPorts {
-    pub(crate) mapper: Listener,
-    pub(crate) witness: Listener,
 }
 
 /// Why a node does not start.

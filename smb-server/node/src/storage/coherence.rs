@@ -4,10 +4,7 @@
 //! Records and leases keep clients apart; they cannot help when a node reads from a cache what
 //! another one wrote over long ago.
 
-use std::{
-    path::PathBuf,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{path::PathBuf, time::Duration};
 
 use admin_api::shares::CoherenceView;
 use persistence::Store;
@@ -16,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use smb_backend::{CoherenceCheck, Sight, change_for_check, look_for_check};
 
 use crate::{
+    clock::unix_ms,
     may_hang,
     peers::{self, PeerCall},
 };
@@ -48,13 +46,6 @@ pub(crate) enum Report {
     },
     /// The node could not take part.
     Failed { because: String },
-}
-
-fn unix_ms() -> u64 {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Carries out a step for another node.

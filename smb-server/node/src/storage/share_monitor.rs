@@ -38,10 +38,8 @@ use super::admission;
 use crate::{
     fence::Fencer,
     hooks::{HookEvent, Hooks, KnownNodes},
-    service::{
-        cluster_view::addresses,
-        registrations::{AddressWord, Registrations, Request},
-    },
+    network::interfaces::addresses,
+    registrations::{AddressWord, Registrations, Request},
 };
 
 pub(crate) use self::isolation::{ProbeStorage, answer_probe};

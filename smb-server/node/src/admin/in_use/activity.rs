@@ -10,7 +10,8 @@ use axum::{Json, extract::State};
 use persistence_model::{Class, Open, Share, ShareId, State as Records, client_ip};
 use smb_types::LeaseState;
 
-use super::{super::Admin, views::client_of};
+use super::views::client_of;
+use crate::admin::Admin;
 
 /// Clients that are told.
 const CLIENTS_MAX: usize = 500;

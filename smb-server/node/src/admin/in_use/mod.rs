@@ -4,8 +4,6 @@ pub(super) mod activity;
 pub(crate) mod protocols;
 mod views;
 
-use views::{Wall, client_of, handle_view, lock_view, session_view};
-
 use std::sync::Arc;
 
 use admin_api::{
@@ -23,11 +21,9 @@ use persistence_model::{
     State as Records, client_ip, fold_path,
 };
 use smb_types::upcase::upcase;
+use views::{Wall, client_of, handle_view, lock_view, session_view};
 
-use super::{
-    Admin, Problem,
-    change::{Answer, carry_out},
-};
+use super::{Admin, Problem, change::carry_out, problem::Answer};
 
 /// A filter whose words have been understood.
 struct Wanted {

@@ -13,11 +13,9 @@ use smb_auth::SigningAlgorithm;
 use smb_server::{Server, state::Session};
 
 use crate::{
-    admin::{
-        Admin,
-        policy::{cipher_word, dialect_word},
-    },
+    admin::Admin,
     peers::{self, PeerCall},
+    policy::{cipher_word, dialect_word},
 };
 
 /// As many as fit into one answer.

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use admin_api::in_use::{HandleView, LockView, SessionView};
 use persistence_model::{ByteRangeLock, LogTime, Open, Session, State as Records};
 
-use crate::{admin::Admin, audit::time_text};
+use crate::{admin::Admin, clock::time_text};
 
 /// Log time in the words of a clock on the wall.
 #[derive(Clone, Copy)]

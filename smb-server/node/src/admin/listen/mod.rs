@@ -4,7 +4,6 @@
 //! may leave an answer unread. Passes each request on with its [`Peer`]. Knows no routes.
 
 pub mod socket;
-pub mod tls;
 mod write_timeout;
 
 use std::{

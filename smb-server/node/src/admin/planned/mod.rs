@@ -21,11 +21,10 @@ use axum::{
 use persistence_model::Rejection;
 use serde::de::DeserializeOwned;
 
-pub(super) use self::{draft::Draft, steps::Item};
-use super::{Admin, Problem, change::Answer, shares::planning};
+use super::{Admin, Problem, problem::Answer, shares::planning};
 
-/// The largest request with several steps.
-pub(super) const BODY_BYTES_MAX: usize = 16 << 20;
+pub(super) use self::{draft::Draft, steps::Item};
+
 /// How often a change is planned again because another one came between.
 const TRIES: usize = 16;
 

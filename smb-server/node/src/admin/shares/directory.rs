@@ -11,9 +11,8 @@ use smb_backend::{Backend as _, OpenHow, PosixBackend, RelPath, Want};
 use smb_server::access::share_acl;
 use smb_types::Guid;
 
-use super::bad;
 use crate::{
-    admin::{Admin, Problem},
+    admin::{Admin, Problem, problem::bad},
     may_hang,
     storage::{
         coherence::{self, verify},

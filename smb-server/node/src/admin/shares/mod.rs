@@ -2,6 +2,7 @@
 
 mod directory;
 mod features;
+pub(super) mod lookup;
 mod options;
 pub(super) mod planning;
 mod preset;
@@ -17,8 +18,6 @@ pub use remote::RemoteShares;
 pub(in crate::admin) use restripe::{last_restripe, path_in_share, restripe};
 pub(in crate::admin) use view::troubles;
 
-use view::view;
-
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use admin_api::{
@@ -33,8 +32,13 @@ use axum::{
 };
 use futures::future::join_all;
 use persistence_model::{Command, Outcome, Rejection, Share, ShareId, ShareSettings};
+use view::view;
 
-use super::{Admin, Problem, change::Answer};
+use self::lookup::{named, no_such_share};
+use super::{
+    Admin, Problem,
+    problem::{Answer, bad},
+};
 use crate::storage::{
     admission::exchange::compare_everywhere,
     coherence::{self, verify},
@@ -227,19 +231,4 @@ async fn note(admin: &Admin, name: &str, edit: impl Fn(&mut ShareSettings)) -> R
         }
     }
     Err(Rejection::Changed.into())
-}
-
-pub(super) fn bad(error: impl Into<String>) -> Problem {
-    Problem::new(StatusCode::BAD_REQUEST, error)
-}
-
-pub(super) fn named(admin: &Admin, name: &str) -> Result<persistence_model::Share, Problem> {
-    let share = admin
-        .store
-        .with_state(|state| state.share_by_name(name).cloned());
-    share.ok_or_else(|| no_such_share(name))
-}
-
-fn no_such_share(name: &str) -> Problem {
-    Problem::new(StatusCode::NOT_FOUND, format!("there is no share {name:?}"))
 }

@@ -18,11 +18,16 @@ use persistence_model::{
     SharePlacement, ShareSettings, State as Records, Volume, level,
 };
 
-use super::{bad, check_owned, directory, features, named, no_such_share, options, volume};
+use super::{
+    check_owned, directory, features,
+    lookup::{named, no_such_share},
+    options, volume,
+};
 use crate::{
     admin::{
         Admin, Problem,
         planned::{Draft, Item},
+        problem::bad,
         witness,
     },
     may_hang,

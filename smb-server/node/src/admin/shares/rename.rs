@@ -8,7 +8,7 @@ use persistence_model::{
     State as Records, VolumeOwnership, level,
 };
 
-use super::no_such_share;
+use super::lookup::no_such_share;
 use crate::admin::{Admin, Problem, planned::Draft};
 
 pub(in crate::admin) fn plan(

@@ -11,9 +11,12 @@ use axum::{
 use persistence_model::{Share, ShareOption};
 use smb_backend::RelPath;
 
-use super::{bad, named};
+use super::lookup::named;
 use crate::{
-    admin::{Admin, Problem, change::Answer},
+    admin::{
+        Admin, Problem,
+        problem::{Answer, bad},
+    },
     storage::restripe::{self, Job},
 };
 

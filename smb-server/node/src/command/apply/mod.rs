@@ -15,6 +15,8 @@ use admin_api::{
     users::UserView,
 };
 use clap::Args;
+use file::ClusterFile;
+use plan::Plan;
 use serde::Serialize;
 
 use super::{say, say_json, warn};
@@ -22,10 +24,8 @@ use crate::{
     client::{AdminClient, confirm},
     command::args::{At, LookArgs},
     exit::{DATA, Failure},
-    input::text_file::Text,
+    text_file::Text,
 };
-use file::ClusterFile;
-use plan::Plan;
 
 /// How often the configuration is read while other operators change it.
 const READ_TRIES: usize = 8;

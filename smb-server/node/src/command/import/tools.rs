@@ -10,10 +10,8 @@ use super::SambaArgs;
 use crate::{
     command::warn,
     exit::{DATA, Failure},
-    input::{
-        samba_conf::sharesec::{self, Permissions},
-        text_file::Text,
-    },
+    input::samba_conf::sharesec::{self, Permissions},
+    text_file::Text,
 };
 
 /// The output of a program. None: it is not installed, or has failed.

@@ -14,10 +14,9 @@ use admin_api::{
 };
 use tokio::process::Command;
 
-use super::CONFIG_FILE;
 use crate::{
     command::output::warn,
-    config::Config,
+    config::{CONFIG_FILE, Config},
     exit::{Failure, UNAVAILABLE},
 };
 

@@ -208,8 +208,6 @@ fn a_client_must_pass_the_lists_of_server_and_share() {
 #[test]
 fn a_file_of_sambas_is_told_from_a_nodes() {
     assert!(is_sambas("[global]\n") && is_sambas("[a]\nPath = /a\nbroken"));
-    let own = crate::command::setup::example();
-    assert!(!is_sambas(&own) && !is_sambas(&format!("{own}path = \"/a\"")));
 }
 
 #[test]

@@ -16,6 +16,7 @@ use super::{
     name,
     pem::{authorities, certificates, dns_names, fingerprint, parsed},
 };
+use crate::policy;
 
 /// None: QUIC is off.
 pub(crate) fn of_records(records: &Records) -> Option<&QuicKeys> {
@@ -85,4 +86,10 @@ pub(crate) fn tls(keys: &QuicKeys, allow: Vec<String>, deny: Vec<String>) -> Res
         config: Arc::new(config.try_into().map_err(|_| "no cipher suite for QUIC")?),
         admits: Box::new(move |chain| lists.admits(chain)),
     })
+}
+
+/// None: QUIC is off.
+pub(crate) fn view_of_records(records: &Records) -> Option<QuicView> {
+    let keys = of_records(records)?;
+    view(keys, policy::of_records(records).quic_port).ok()
 }

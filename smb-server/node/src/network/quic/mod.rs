@@ -36,7 +36,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::problems::Attempts;
-use crate::admin::policy;
+use crate::policy;
 
 /// A burst of datagrams that does not fit is lost.
 const SOCKET_BUFFER_BYTES: usize = 8 << 20;

@@ -6,7 +6,7 @@ use tracing::Level;
 
 use super::FORMAT;
 use crate::{
-    audit::time_text,
+    clock::time_text,
     exit::{CONFIG, Failure},
 };
 

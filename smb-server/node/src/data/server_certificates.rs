@@ -249,7 +249,7 @@ fn key_of(identity: &NodeIdentity) -> Result<Arc<CertifiedKey>, String> {
 mod tests {
     use persistence::ClusterCa;
 
-    use super::*;
+    use crate::data::server_certificates::*;
 
     fn write(dir: &std::path::Path, identity: &NodeIdentity) -> AdminConfig {
         let files = AdminConfig {

@@ -90,7 +90,7 @@ fn windows_1252(bytes: &[u8]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::text_file::*;
 
     fn text(bytes: &[u8]) -> Option<(String, bool)> {
         Text::decode(bytes).map(|text| (text.text, text.is_latin))

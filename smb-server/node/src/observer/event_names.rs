@@ -5,7 +5,7 @@ use persistence::PlacedEvent;
 use persistence_model::{Event, FileKey, LeaseId, Node, Party, ShareId, State as Records};
 use smb_types::LeaseState;
 
-use super::events::{became, line_of};
+use super::event_lines::{became, line_of};
 
 /// An event as a line. None: it is of no interest to operators.
 pub(crate) fn named_line(records: &Records, placed: &PlacedEvent) -> Option<EventLine> {
