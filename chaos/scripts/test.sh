@@ -71,7 +71,7 @@ crate_jobs() {
   while IFS=$'\t' read -r directory kind name program; do
     case $directory:$kind:$name in
       chaos:test:*) continue ;;
-      smb-server/node:test:tidy | smb-server/node:test:interface) starts_clusters=0 ;;
+      smb-server/node:test:tidy | smb-server/node:test:interface | smb-server/node:test:import_cycles) starts_clusters=0 ;;
       raftstore:test:* | persistence:test:* | smb-server/node:test:*) starts_clusters=1 ;;
       *) starts_clusters=0 ;;
     esac

@@ -7,39 +7,19 @@
 #![recursion_limit = "256"]
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "tests"))]
 
-pub mod addresses;
-pub mod admin;
-pub mod audit;
-pub mod client;
-pub mod clock;
 pub mod command;
-pub mod config;
-pub mod current;
-pub mod data;
 pub mod demo;
-pub mod discovery;
-pub mod doctor;
-pub mod domain;
 mod drill;
-pub mod exit;
-pub mod fence;
-mod health;
-pub mod hooks;
-pub mod input;
-pub mod jobs;
-pub mod kerberos;
-pub mod may_hang;
-pub mod network;
-pub mod observer;
-pub mod peers;
-pub mod policy;
-pub mod process;
-pub mod registrations;
-pub mod rpc_logons;
 pub mod service;
-pub mod storage;
-mod support;
-pub mod text_file;
 
 pub use exit::Failure;
+pub use holdfast_admin::admin;
+pub use holdfast_base::{
+    clock, config, current, data, exit, hooks, jobs, may_hang, peers, policy, process, text_file,
+};
+pub use holdfast_cli::{client, input};
+pub use holdfast_domain::{domain, kerberos, rpc_logons};
+pub use holdfast_monitor::{audit, doctor, health, observer, support};
+pub use holdfast_network::{addresses, discovery, network, registrations};
+pub use holdfast_storage::{fence, storage};
 pub use smb_server::rate_limit;

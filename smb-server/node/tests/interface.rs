@@ -265,6 +265,13 @@ fn today() -> BTreeSet<String> {
     let mut files = Vec::new();
     for room in [
         "src",
+        "base/src",
+        "network/src",
+        "domain/src",
+        "storage/src",
+        "monitor/src",
+        "admin/src",
+        "cli/src",
         "admin-api/src",
         "../src",
         "../../persistence/src",
@@ -274,14 +281,15 @@ fn today() -> BTreeSet<String> {
         sources(&here(room), &mut files);
     }
     let shown = [
-        "src/admin",
+        "admin/src/admin",
         "src/command",
-        "src/audit",
-        "src/config/settings.rs",
+        "cli/src/command",
+        "monitor/src/audit",
+        "base/src/config/settings.rs",
         "src/demo",
-        "src/doctor",
-        "src/input/samba_conf.rs",
-        "src/hooks",
+        "monitor/src/doctor",
+        "cli/src/input/samba_conf.rs",
+        "base/src/hooks",
         "admin-api/src",
     ]
     .map(here);
@@ -294,7 +302,7 @@ fn today() -> BTreeSet<String> {
             fields(code, &mut lines);
         }
     }
-    let text = std::fs::read_to_string(here("src/exit.rs")).unwrap();
+    let text = std::fs::read_to_string(here("base/src/exit.rs")).unwrap();
     for code in text.split("pub const ").skip(1) {
         let code = code.split(';').next().unwrap_or_default();
         lines.insert(format!("exit {}", code.replace(": u8 =", "")));
@@ -304,7 +312,7 @@ fn today() -> BTreeSet<String> {
     let kinds = kinds.split("];").next().unwrap_or_default();
     let kinds = kinds.split('"').skip(1).step_by(2);
     lines.extend(kinds.map(|kind| format!("event {kind}")));
-    let hooks = std::fs::read_to_string(here("src/hooks/mod.rs")).unwrap();
+    let hooks = std::fs::read_to_string(here("base/src/hooks/mod.rs")).unwrap();
     let called = hooks.split("fn word(").nth(1).unwrap_or_default();
     let called = called.split("fn ").next().unwrap_or_default();
     let called = called.split('"').skip(1).step_by(2);
@@ -315,7 +323,7 @@ fn today() -> BTreeSet<String> {
 /// The routes of the server's sources.
 fn served() -> BTreeSet<String> {
     let (mut files, mut lines) = (Vec::new(), BTreeSet::new());
-    sources(&here("src"), &mut files);
+    sources(&here("admin/src"), &mut files);
     for file in files {
         let text = std::fs::read_to_string(&file).unwrap();
         let code = text.split("#[cfg(test)]").next().unwrap_or_default();

@@ -86,7 +86,7 @@ fn configuration() {
         None => "none".to_owned(),
     };
     let (code, mut rows) = (
-        source("src/config.rs") + &source("src/config/machine.rs"),
+        source("base/src/config.rs") + &source("base/src/config/machine.rs"),
         Vec::new(),
     );
     for (prefix, name) in TABLES {
@@ -284,7 +284,7 @@ fn health_codes() {
 
 #[test]
 fn exit_codes() {
-    let code = source("src/exit.rs");
+    let code = source("base/src/exit.rs");
     let rows = documented(&code).into_iter().filter_map(|(line, text)| {
         let number = line.split_once(": u8 = ")?.1.trim_end_matches(';');
         Some(row(&[number, &text]))

@@ -1,0 +1,289 @@
+//! What operators can change. Every change is a command in the log; it holds on every node when the
+//! answer comes.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use admin_api::{
+    answer::{Done, Named},
+    nodes::{
+        CreateTokenRequest, DRAIN_SECONDS_MAX, Drain, Drained, Moved, NodeWord, Remove, Replace,
+        Token,
+    },
+    users::UserChange,
+};
+use axum::{Json, extract::State, http::StatusCode};
+use persistence_model::{Command, NodeId, OpenId, Outcome, level};
+use smb_auth::NtHash;
+use smb_types::Sid;
+use tokio::time::Instant;
+
+use super::{Admin, Problem, groups::unix_user, problem::Answer};
+
+/// Pause between two looks at the handles of a node that is being drained.
+const LOOK_PAUSE: Duration = Duration::from_millis(100);
+/// How long a drain waits for the other nodes to be able to take over.
+const OTHERS_WAIT: Duration = Duration::from_secs(5);
+/// Handles that are looked at while nothing is applied.
+const OPENS_AT_ONCE: usize = 1000;
+/// Longest validity of a join token, s.
+const TOKEN_SECONDS_MAX: u64 = 7 * 24 * 3600;
+
+/// With check digits as soon as every program that may join reads them.
+fn written(admin: &Admin, token: &persistence::JoinToken) -> Token {
+    let is_read = admin.store.status().level >= level::CHECKED_TOKENS;
+    let token = if is_read {
+        token.checked()
+    } else {
+        token.to_string()
+    };
+    Token { token }
+}
+
+fn check_seconds(seconds: u64) -> Result<(), Problem> {
+    if seconds == 0 || seconds > TOKEN_SECONDS_MAX {
+        return Err(Problem::new(
+            StatusCode::BAD_REQUEST,
+            format!("seconds must be 1 to {TOKEN_SECONDS_MAX}"),
+        ));
+    }
+    Ok(())
+}
+
+pub(super) async fn carry_out(admin: &Admin, command: Command) -> Answer<Done> {
+    match admin.store.propose(command).await? {
+        Outcome::Rejected(rejection) => Err(rejection.into()),
+        _ => Ok(Json(Done { done: true })),
+    }
+}
+
+fn hash(text: &str) -> Result<[u8; 16], Problem> {
+    let bad = || {
+        Problem::new(
+            StatusCode::BAD_REQUEST,
+            "nt_hash must be 32 hexadecimal digits",
+        )
+    };
+    NtHash::from_hex(text)
+        .map(|hash| *hash.expose())
+        .ok_or_else(bad)
+}
+
+/// The SID of another server's user: none that is built in, the cluster's own or its domain's.
+fn foreign_sid(admin: &Admin, text: &str) -> Result<Sid, Problem> {
+    let is_foreign = |sid: &Sid| {
+        admin.store.with_state(|state| {
+            let domain = state.domain().and_then(|domain| domain.name.as_ref());
+            let is_of_domain = domain
+                .is_some_and(|(_, own)| sid.sub_authorities.starts_with(&own.sub_authorities));
+            sid.is_of_domain()
+                && smb_server::access::Token::may_come_from_a_domain(state, sid)
+                && !is_of_domain
+        })
+    };
+    let because = || {
+        Problem::new(
+            StatusCode::BAD_REQUEST,
+            format!("{text} is not the SID of a user of another server"),
+        )
+    };
+    text.parse().ok().filter(is_foreign).ok_or_else(because)
+}
+
+pub(super) fn add_user(admin: &Admin, user: &UserChange) -> Result<Command, Problem> {
+    let sid = user.sid.as_deref().map(|sid| foreign_sid(admin, sid));
+    Ok(Command::UserAdd {
+        unix: unix_user(user.uid, user.gid)?,
+        nt_hash: hash(&user.nt_hash)?,
+        name: user.name.clone(),
+        sid: sid.transpose()?,
+    })
+}
+
+pub(super) fn set_password(user: &UserChange) -> Result<Command, Problem> {
+    Ok(Command::UserSetPassword {
+        nt_hash: hash(&user.nt_hash)?,
+        name: user.name.clone(),
+    })
+}
+
+pub(super) async fn user_add(
+    State(admin): State<Arc<Admin>>,
+    Json(user): Json<UserChange>,
+) -> Answer<Done> {
+    carry_out(&admin, add_user(&admin, &user)?).await
+}
+
+pub(super) async fn user_password(
+    State(admin): State<Arc<Admin>>,
+    Json(user): Json<UserChange>,
+) -> Answer<Done> {
+    carry_out(&admin, set_password(&user)?).await
+}
+
+pub(super) async fn user_unlock(
+    State(admin): State<Arc<Admin>>,
+    Json(user): Json<Named>,
+) -> Answer<Done> {
+    carry_out(&admin, Command::UserUnlock { name: user.name }).await
+}
+
+pub(super) async fn token_create(
+    State(admin): State<Arc<Admin>>,
+    Json(body): Json<CreateTokenRequest>,
+) -> Answer<Token> {
+    check_seconds(body.seconds)?;
+    let token = admin
+        .store
+        .create_token(Duration::from_secs(body.seconds))
+        .await?;
+    Ok(Json(written(&admin, &token)))
+}
+
+pub(super) async fn node_drain(
+    State(admin): State<Arc<Admin>>,
+    Json(drain): Json<Drain>,
+) -> Answer<Drained> {
+    if drain.wait_s > DRAIN_SECONDS_MAX {
+        return Err(Problem::new(
+            StatusCode::BAD_REQUEST,
+            format!("wait_s must be 0 to {DRAIN_SECONDS_MAX}"),
+        ));
+    }
+    let node = NodeId(drain.id);
+    let mut leaving = Leaving::new(node);
+    leaving.update_and_count(&admin);
+    let from = Instant::now();
+    admin.store.drain(node, drain.on).await?;
+    let deadline = Instant::now() + Duration::from_secs(if drain.on { drain.wait_s } else { 0 });
+    while leaving.update_and_count(&admin) > 0 && Instant::now() < deadline {
+        tokio::time::sleep(LOOK_PAUSE).await;
+    }
+    // A node that has just been restarted needs a moment.
+    let deadline = deadline.min(Instant::now() + OTHERS_WAIT);
+    let risks = loop {
+        let quorum = admin.store.quorum().await;
+        let risks = (admin.store).with_state(|records| {
+            holdfast_monitor::health::stopping::risks(&quorum, records, node)
+        });
+        if risks.is_empty() || Instant::now() >= deadline {
+            break risks;
+        }
+        tokio::time::sleep(LOOK_PAUSE).await;
+    };
+    let leader = admin.store.leader();
+    Ok(Json(Drained {
+        node: drain.id,
+        draining: drain.on,
+        leader: leader.map(|leader| leader.0),
+        handles: leaving.opens.len(),
+        waited_ms: u64::try_from(from.elapsed().as_millis()).unwrap_or(u64::MAX),
+        safe_to_stop: drain.on
+            && leaving.opens.is_empty()
+            && leader != Some(node)
+            && risks.is_empty(),
+        risks,
+    }))
+}
+
+/// The handles of a node whose clients were asked to move.
+struct Leaving {
+    node: NodeId,
+    opens: BTreeSet<OpenId>,
+}
+
+impl Leaving {
+    fn new(node: NodeId) -> Self {
+        Self {
+            node,
+            opens: BTreeSet::new(),
+        }
+    }
+
+    /// Looks which are there; those that are closed, or served by another node, are gone. A handle
+    /// between two nodes is not: its client may still be on its way.
+    fn update_and_count(&mut self, admin: &Admin) -> usize {
+        // One session after the other: no entry is applied while a session is looked at.
+        let sessions: Vec<_> = admin.store.with_state(|state| {
+            state
+                .sessions_of_node(self.node)
+                .map(|session| session.id)
+                .collect()
+        });
+        for session in sessions {
+            admin.store.with_state(|state| {
+                self.opens
+                    .extend(state.opens_of_session(session).map(|open| open.id))
+            });
+        }
+        let all: Vec<OpenId> = self.opens.iter().copied().collect();
+        for some in all.chunks(OPENS_AT_ONCE) {
+            admin.store.with_state(|state| {
+                let stays = |id: &OpenId| {
+                    state
+                        .open(*id)
+                        .is_some_and(|open| open.owner.is_none_or(|owner| owner.node == self.node))
+                };
+                some.iter()
+                    .filter(|id| !stays(id))
+                    .for_each(|id| _ = self.opens.remove(id));
+            });
+        }
+        self.opens.len()
+    }
+}
+
+pub(super) async fn node_promote(
+    State(admin): State<Arc<Admin>>,
+    Json(node): Json<NodeWord>,
+) -> Answer<Done> {
+    admin.store.promote(NodeId(node.id)).await?;
+    Ok(Json(Done { done: true }))
+}
+
+pub(super) async fn node_replace(
+    State(admin): State<Arc<Admin>>,
+    Json(body): Json<Replace>,
+) -> Answer<Token> {
+    check_seconds(body.seconds)?;
+    let token = admin
+        .store
+        .replace(
+            NodeId(body.id),
+            body.force,
+            Duration::from_secs(body.seconds),
+        )
+        .await?;
+    Ok(Json(written(&admin, &token)))
+}
+
+pub(super) async fn node_address(
+    State(admin): State<Arc<Admin>>,
+    Json(moved): Json<Moved>,
+) -> Answer<Done> {
+    admin
+        .store
+        .change_address(NodeId(moved.id), &moved.raft.to_string())
+        .await?;
+    Ok(Json(Done { done: true }))
+}
+
+pub(super) async fn node_remove(
+    State(admin): State<Arc<Admin>>,
+    Json(body): Json<Remove>,
+) -> Answer<Done> {
+    admin.store.remove(NodeId(body.id), body.force).await?;
+    Ok(Json(Done { done: true }))
+}
+
+pub(super) async fn snapshot(State(admin): State<Arc<Admin>>) -> Answer<Done> {
+    admin.store.snapshot().await?;
+    Ok(Json(Done { done: true }))
+}
+
+pub(super) async fn node_lead(
+    State(admin): State<Arc<Admin>>,
+    Json(node): Json<NodeWord>,
+) -> Answer<Done> {
+    admin.store.transfer_leader(NodeId(node.id)).await?;
+    Ok(Json(Done { done: true }))
+}

@@ -1,0 +1,49 @@
+//! The cluster's fence: its setting, and an operator's word in its place.
+
+use std::sync::Arc;
+
+use admin_api::{answer::Done, nodes::NodeWord, settings::SettingsChange, shares::Added};
+use axum::{Json, extract::State, http::StatusCode};
+use holdfast_storage::fence::check::find_programs;
+use persistence_model::{Command, FenceCommand, FenceSettings, NodeId};
+
+use super::{Admin, Problem, problem::Answer};
+
+pub(super) async fn confirm_dead(
+    State(admin): State<Arc<Admin>>,
+    Json(node): Json<NodeWord>,
+) -> Answer<Done> {
+    admin.store.confirm_dead(NodeId(node.id)).await?;
+    Ok(Json(Done { done: true }))
+}
+
+pub(super) async fn detect(State(admin): State<Arc<Admin>>) -> Json<Added> {
+    Json(Added {
+        done: true,
+        warnings: admin.fencer.adopt_cephfs().await,
+    })
+}
+
+/// The command for the part of a change of settings that is about the fence, if it has one.
+pub(super) fn command_for(
+    records: &persistence_model::State,
+    change: &SettingsChange,
+) -> Result<Option<Command>, Problem> {
+    if change.fence.is_none() && change.fence_timeout_ms.is_none() {
+        return Ok(None);
+    }
+    let instead_of = records.fence_settings().cloned();
+    let mut settings = instead_of.clone().unwrap_or_default();
+    settings.levels = change.fence.clone().unwrap_or(settings.levels);
+    settings.timeout_ms = change.fence_timeout_ms.unwrap_or(settings.timeout_ms);
+    let is_default = settings == FenceSettings::default();
+    let checked = settings.check().and_then(|()| find_programs(&settings));
+    checked.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error))?;
+    let command = Command::Fence(FenceCommand::Set {
+        settings,
+        instead_of,
+    });
+    // The output of `cluster show` may be set again, also while the cluster is being upgraded.
+    let is_early = records.level() < command.format();
+    Ok((!(is_default && is_early)).then_some(command))
+}

@@ -1,0 +1,142 @@
+//! What the nodes have seen of themselves: condition, load, failovers, recent events. Of all live
+//! nodes, whichever is asked; load and events of the asked one.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use admin_api::{
+    events::RecentEvent,
+    failovers::FailoverView,
+    load::{LoadView, OfLoad},
+    nodes::NodeCondition,
+    tokens::CallerView,
+    top::{OfTop, TopView},
+};
+use axum::{
+    Extension, Json,
+    extract::{Query, State},
+    http::StatusCode,
+};
+use holdfast_base::peers::{self, Replies};
+use holdfast_monitor::observer::{
+    calls::{Condition, Failovers, Load, Top},
+    count_from_outage, merge,
+};
+use persistence_model::NodeId;
+
+use super::{Admin, Problem, caller::Requester, problem::Answer, token::view_of};
+
+/// Longest wait for another node: one that has just died is not declared dead yet.
+const ASK_MAX: Duration = Duration::from_millis(500);
+
+/// GET /api/v1/caller.
+pub(super) async fn caller(
+    State(admin): State<Arc<Admin>>,
+    Extension(requester): Extension<Requester>,
+) -> Answer<CallerView> {
+    // The layer around this route has refused everyone without a role.
+    let caller = requester.caller.as_ref().ok_or_else(|| {
+        Problem::new(
+            StatusCode::UNAUTHORIZED,
+            "this request needs an admin token or the local admin socket",
+        )
+    })?;
+    Ok(Json(CallerView {
+        name: requester.name().to_owned(),
+        role: view_of(caller.role),
+        net_name: admin.cluster_name(),
+    }))
+}
+
+/// The conditions of this node and of these others.
+pub(super) async fn conditions(
+    admin: &Admin,
+    others: Vec<NodeId>,
+    timeout: Duration,
+) -> Vec<NodeCondition> {
+    let others = peers::ask_all(&admin.store, others, &Condition, timeout);
+    let (own, Replies { answered, missing }) = tokio::join!(admin.observer.condition(), others);
+    let mut nodes = vec![own];
+    nodes.extend(answered.into_iter().map(|(_, condition)| condition));
+    nodes.extend(missing.into_iter().map(|silent| NodeCondition {
+        node: silent.node,
+        error: Some(silent.because),
+        ..NodeCondition::default()
+    }));
+    nodes.sort_by_key(|node| node.node);
+    nodes
+}
+
+/// GET /api/v1/nodes.
+pub(super) async fn nodes(State(admin): State<Arc<Admin>>) -> Json<Vec<NodeCondition>> {
+    Json(conditions(&admin, peers::live_others(&admin.store), ASK_MAX).await)
+}
+
+/// GET /api/v1/failovers, the newest first.
+pub(super) async fn failovers(State(admin): State<Arc<Admin>>) -> Json<Vec<FailoverView>> {
+    let mut all: BTreeMap<(u64, u64), FailoverView> = BTreeMap::new();
+    let Replies { answered, missing } = peers::ask_all(
+        &admin.store,
+        peers::live_others(&admin.store),
+        &Failovers,
+        ASK_MAX,
+    )
+    .await;
+    let others = answered.into_iter().map(|(_, failovers)| failovers);
+    for failover in std::iter::once(admin.observer.failovers())
+        .chain(others)
+        .flatten()
+    {
+        let key = (failover.node, failover.incarnation);
+        match all.get_mut(&key) {
+            Some(known) => merge(known, failover),
+            None => _ = all.insert(key, failover),
+        }
+    }
+    let mut all: Vec<FailoverView> = all.into_values().collect();
+    for failover in &mut all {
+        count_from_outage(failover);
+        failover.missing_nodes = missing.iter().map(|silent| silent.node).collect();
+    }
+    all.sort_by(|a, b| b.ended.cmp(&a.ended));
+    Json(all)
+}
+
+/// GET /api/v1/load.
+pub(super) async fn load(
+    State(admin): State<Arc<Admin>>,
+    Query(of): Query<OfLoad>,
+) -> Json<LoadView> {
+    let own = admin.observer.load();
+    if !of.cluster {
+        return Json(own);
+    }
+    let ask = |node| peers::ask_pages(&admin.store, node, Load { after_unix_s: 0 }, ASK_MAX);
+    let Replies { answered, missing } =
+        Replies::gather(peers::live_others(&admin.store), ask).await;
+    let others = answered.into_iter().map(|(_, samples)| samples).collect();
+    Json(LoadView {
+        missing_nodes: missing.iter().map(|silent| silent.node).collect(),
+        ..super::cluster_load::sum(own, others)
+    })
+}
+
+/// GET /api/v1/top.
+pub(super) async fn top(State(admin): State<Arc<Admin>>, Query(of): Query<OfTop>) -> Json<TopView> {
+    let mut all = admin.observer.top(of.sort);
+    let Replies { answered, missing } = peers::ask_all(
+        &admin.store,
+        peers::live_others(&admin.store),
+        &Top(of.sort),
+        ASK_MAX,
+    )
+    .await;
+    answered.into_iter().for_each(|(_, top)| all.add(top));
+    all.missing_nodes
+        .extend(missing.iter().map(|silent| silent.node));
+    Json(all.first(of.sort))
+}
+
+/// GET /api/v1/events/recent, the newest first.
+pub(super) async fn recent_events(State(admin): State<Arc<Admin>>) -> Json<Vec<RecentEvent>> {
+    Json(admin.observer.journal().events())
+}

@@ -1,0 +1,191 @@
+//! The directory of a share: whether it can be one, at this node and at the others.
+
+use std::{os::unix::fs::DirBuilderExt as _, path::Path, time::Duration};
+
+use admin_api::shares::ShareView;
+use axum::http::StatusCode;
+use holdfast_base::may_hang;
+use holdfast_storage::storage::{
+    coherence::{self, verify},
+    directories::{self, DirectoryView},
+};
+use persistence_model::{
+    Coherence, NodeId, Share, ShareId, ShareSettings, State as Records, level,
+};
+use smb_backend::{Backend as _, OpenHow, PosixBackend, RelPath, Want};
+use smb_server::access::share_acl;
+use smb_types::Guid;
+
+use crate::admin::{Admin, Problem, problem::bad};
+
+/// Longest wait for the file system of a directory that an operator names.
+const LOOK_MAX: Duration = Duration::from_secs(5);
+
+/// Refuses what is no directory of this node.
+pub(super) async fn check(path: &str) -> Result<(), Problem> {
+    if Path::new(path).is_absolute() && is_directory(Path::new(path)).await? {
+        let path = std::path::PathBuf::from(path);
+        let checked = may_hang::run(move || directories::check_not_reserved(&path));
+        return checked.await.map_err(bad);
+    }
+    Err(bad(format!(
+        "{path} is not a directory of this node; create it on every node first, and use its absolute path"
+    )))
+}
+
+/// Checks the directory of a new share. False: it is still to be created.
+pub(super) async fn check_new(share: &ShareView) -> Result<bool, Problem> {
+    let path = Path::new(&share.path);
+    match path
+        .parent()
+        .filter(|_| share.create_directory && path.is_absolute())
+    {
+        Some(parent) if !is_directory(path).await? => {
+            if path
+                .file_name()
+                .is_none_or(|name| name.as_encoded_bytes().starts_with(b"."))
+            {
+                return Err(bad(
+                    "a new directory needs a name that does not begin with a dot",
+                ));
+            }
+            check(&parent.to_string_lossy()).await.map(|()| false)
+        }
+        _ => check(&share.path).await.map(|()| true),
+    }
+}
+
+/// Creates a directory to which all users of the cluster can write, and no other local user.
+pub(super) async fn create(path: &str) -> Result<(), Problem> {
+    let directory = Path::new(path).to_owned();
+    let create = move || {
+        std::fs::DirBuilder::new()
+            .mode(0o750)
+            .create(&directory)
+            .map_err(|error| error.to_string())?;
+        let root = PosixBackend::open_root(&directory)
+            .and_then(|backend| backend.open(&RelPath::root(), &OpenHow::existing(Want::READ)));
+        let set = root.and_then(|root| {
+            root.file
+                .set_security_descriptor(&share_acl::of_new_directory())
+        });
+        set.map_err(|error| {
+            _ = std::fs::remove_dir(&directory);
+            error.to_string()
+        })
+    };
+    let created = may_hang::briefly(create).await;
+    let created = created.unwrap_or_else(|| Err("the file system does not answer".to_owned()));
+    created.map_err(|because| bad(format!("{path} cannot be created: {because}")))
+}
+
+/// Handles, and files that are to be deleted, are of one directory.
+pub(super) fn check_unused(records: &Records, share: &Share) -> Result<(), String> {
+    let name = &share.name;
+    if records.level() < level::MOVED_SHARES {
+        return Err(
+            "the directory of a share can only be changed when all nodes run this version: \
+            `holdfast status` shows which do not"
+                .to_owned(),
+        );
+    }
+    match records.opens_of_share(share.id).len() {
+        0 => {}
+        open => {
+            return Err(format!(
+                "{open} handles are open in {name}, or may be reclaimed: close them before you change the directory; `holdfast handles --share {name}` shows them"
+            ));
+        }
+    }
+    if records
+        .pending_deletes()
+        .any(|delete| delete.share == share.id)
+    {
+        return Err(format!(
+            "files of {name} are still to be deleted in the old directory: try again when a node that serves the share has done it"
+        ));
+    }
+    Ok(())
+}
+
+/// Tells whether a path is a directory, without waiting for ever for its file system.
+async fn is_directory(path: &Path) -> Result<bool, Problem> {
+    let path = path.to_owned();
+    let shown = path.display().to_string();
+    match may_hang::within(LOOK_MAX, move || path.is_dir()).await {
+        Ok(is_directory) => Ok(is_directory),
+        Err(_) => Err(bad(format!(
+            "the file system of {shown} does not answer at this node: check its mount, then try again"
+        ))),
+    }
+}
+
+/// Settings of the shares that are served at this node: their file systems answer.
+pub(super) fn served_shares(admin: &Admin, but: Option<ShareId>) -> Vec<ShareSettings> {
+    let server = admin.current.read().clone();
+    let is_seen = |share: &Share| {
+        Some(share.id) != but
+            && server
+                .as_ref()
+                .is_some_and(|server| server.share_health.is_served(share.id))
+    };
+    let shares: Vec<Share> = admin
+        .store
+        .with_state(|state| state.shares().cloned().collect());
+    let seen = shares.into_iter().filter(is_seen);
+    seen.map(|share| share.settings).collect()
+}
+
+/// A warning for each node without a directory with this marker at `path`.
+pub(super) async fn missing_at(admin: &Admin, path: &str, marker: Guid) -> Vec<String> {
+    let missing = |(node, view): (NodeId, DirectoryView)| {
+        let because = match (view.problem, view.marker) {
+            (Some(problem), _) => problem,
+            (None, Some(found)) if found == marker => return None,
+            (None, Some(_)) => "the directory there has the marker of another share".to_owned(),
+            (None, None) => "the directory there has no marker".to_owned(),
+        };
+        Some(format!(
+            "node {node} does not serve the share until its file system is mounted at {path}: {because}"
+        ))
+    };
+    directories::ask_peers(&admin.store, path)
+        .await
+        .into_iter()
+        .filter_map(missing)
+        .collect()
+}
+
+/// Has the nodes look at each other's changes in the directory of a new share that promises that
+/// nothing is lost. None: there is one node.
+pub(super) async fn coherent(
+    admin: &Admin,
+    path: &str,
+    force: bool,
+) -> Result<Option<Coherence>, Problem> {
+    if admin.store.with_state(|state| {
+        state
+            .nodes()
+            .filter(|node| node.is_live() && !node.is_voter_only())
+            .count()
+    }) < 2
+    {
+        return Ok(None);
+    }
+    let advice = "mount it as described in docs/operations/filesystems.md, or add the share without ca; --force adds it anyway";
+    match verify(&admin.store, path.into()).await {
+        Ok(found) if found.is_good() || force => Ok(Some(found)),
+        Ok(found) => {
+            let faults = coherence::view(&found).faults.join(", ");
+            Err(Problem::new(
+                StatusCode::CONFLICT,
+                format!("the nodes do not see each other's changes in {path}: {faults}; {advice}"),
+            ))
+        }
+        Err(_) if force => Ok(None),
+        Err(because) => Err(Problem::new(
+            StatusCode::CONFLICT,
+            format!("{because}; --force adds the share anyway"),
+        )),
+    }
+}

@@ -1,0 +1,89 @@
+//! Shows what a change costs: on a terminal as a question before it, otherwise as warnings after it.
+
+use std::{io::IsTerminal as _, time::Duration};
+
+use admin_api::{
+    changes::{COMMIT, Change, ChangePlan, PLAN},
+    shares::Added,
+};
+use holdfast_base::exit::{DATA, Failure};
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::AdminClient;
+use crate::command::output::warn;
+
+fn can_ask() -> bool {
+    std::io::stdin().is_terminal()
+        && std::io::stderr().is_terminal()
+        && std::env::var_os("HOLDFAST_YES").is_none_or(|it| it.is_empty())
+}
+
+/// Prints the consequences of a plan, and asks whether to go on if there is a terminal.
+pub fn confirm(plan: &ChangePlan) -> Result<(), Failure> {
+    plan.consequences.iter().for_each(|line| warn(line));
+    if plan.consequences.is_empty() || !can_ask() {
+        return Ok(());
+    }
+    warn("make this change? [y/N]");
+    let mut answer = String::new();
+    let is_read = std::io::stdin().read_line(&mut answer).is_ok();
+    if is_read && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
+        return Ok(());
+    }
+    Err(Failure::new(DATA, "nothing was changed"))
+}
+
+impl AdminClient {
+    /// Sends a request that changes the configuration, and prints its warnings.
+    pub fn change(&self, route: &str, body: &impl Serialize) -> Result<(), Failure> {
+        let (added, shown) = self.change_quietly(route, body)?;
+        let warnings = added.warnings.iter().filter(|line| !shown.contains(line));
+        warnings.for_each(|line| warn(line));
+        Ok(())
+    }
+
+    /// Sends such a request. Returns its answer, and the consequences that a terminal has shown.
+    pub(crate) fn change_quietly(
+        &self,
+        route: &str,
+        body: &impl Serialize,
+    ) -> Result<(Added, Vec<String>), Failure> {
+        if can_ask() {
+            return self.post_confirmed(route, body);
+        }
+        Ok((self.post(route, body)?, Vec::new()))
+    }
+
+    /// Shows the consequences of a request, and then sends it. Returns its answer, and the
+    /// consequences.
+    pub(crate) fn post_confirmed<T: DeserializeOwned>(
+        &self,
+        route: &str,
+        body: &impl Serialize,
+    ) -> Result<(T, Vec<String>), Failure> {
+        // The request itself reports a refusal, and works with a node that cannot plan.
+        let plan = Change::of(route, body).and_then(|change| self.post(PLAN, &change).ok());
+        let plan: ChangePlan = plan.unwrap_or_default();
+        confirm(&plan)?;
+        let mut path = route.to_owned();
+        if can_ask() && !plan.consequences.is_empty() {
+            path += &format!("?version={}", plan.version);
+        }
+        Ok((self.post(&path, body)?, plan.consequences))
+    }
+
+    /// Commits a planned change. Each new directory is checked at every node, so a change with many
+    /// steps gets more time.
+    pub(crate) fn commit(
+        &mut self,
+        change: &impl Serialize,
+        planned: &ChangePlan,
+        steps: usize,
+    ) -> Result<ChangePlan, Failure> {
+        let progress = indicatif::ProgressBar::new_spinner()
+            .with_message("checking the directories, and committing");
+        progress.enable_steady_tick(Duration::from_millis(200));
+        self.wait_longer(Duration::from_secs(5 * steps as u64));
+        self.post(&format!("{COMMIT}?version={}", planned.version), change)
+    }
+}

@@ -1,0 +1,178 @@
+//! `holdfast audit`: shows changes and refused requests.
+
+use admin_api::{
+    audit::{AuditResult, Entries, Entry, LIMIT_DEFAULT},
+    file_audit::{FileAccess, FileAccesses, FileSearch},
+    witness::Silent,
+};
+use clap::{Args, Subcommand};
+use holdfast_base::exit::{Failure, UNAVAILABLE};
+
+use super::{say, say_json};
+use crate::{client::AdminClient, command::args::At};
+
+/// `audit`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub struct AuditArgs {
+    /// Another log than that of administration.
+    #[command(subcommand)]
+    pub log: Option<OtherLog>,
+    /// Which node to ask.
+    #[command(flatten)]
+    pub at: At,
+    /// Number of entries, newest first
+    #[arg(long, value_name = "N", default_value_t = LIMIT_DEFAULT)]
+    pub limit: usize,
+    /// Include the entries of all running nodes
+    #[arg(long)]
+    pub all_nodes: bool,
+    /// Print one JSON object per line
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// The other logs.
+#[derive(Debug, Subcommand)]
+pub enum OtherLog {
+    /// Search the file access logs of all nodes; see the share option `audit`
+    Files(Box<FilesArgs>),
+}
+
+/// `audit files`.
+#[derive(Debug, Args)]
+pub struct FilesArgs {
+    /// Which node to ask.
+    #[command(flatten)]
+    pub at: At,
+    /// Which events.
+    #[command(flatten)]
+    pub search: FileSearch,
+    /// Print one JSON object per line
+    #[arg(long)]
+    pub json: bool,
+}
+
+fn files(args: &FilesArgs) -> Result<(), Failure> {
+    let fields = serde_json::json!(args.search);
+    let given = fields
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, value)| !value.is_null());
+    let pairs = given.map(|(name, value)| {
+        let text = value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned);
+        format!("{name}={}", admin_api::escaped(&text))
+    });
+    let path = format!(
+        "/api/v1/audit/files?{}",
+        pairs.collect::<Vec<_>>().join("&")
+    );
+    let found: FileAccesses = AdminClient::patient(&args.at)?.get(&path)?;
+    for event in &found.events {
+        if args.json {
+            say_json(event)?
+        } else {
+            say(&access_line(event))
+        }
+    }
+    all_answered(&found.unanswered)
+}
+
+fn access_line(event: &FileAccess) -> String {
+    let FileAccess {
+        time,
+        node,
+        user,
+        client,
+        share,
+        operation,
+        path,
+        result,
+        ..
+    } = event;
+    if let Some(count) = event.dropped {
+        return format!("{time}  node {node:<3} {count} events were dropped here");
+    }
+    let to = event
+        .new_path
+        .as_ref()
+        .map_or_else(String::new, |new| format!(" -> {new}"));
+    let user = if user.is_empty() { "(anonymous)" } else { user };
+    format!(
+        "{time}  node {node:<3} {user:<16} {client:<22} {operation:<14} {result:<13} {share}\\{path}{to}"
+    )
+}
+
+/// `holdfast audit`. Exit code 69 when a live node did not answer.
+///
+/// # Errors
+/// The node cannot be asked, or refuses.
+pub fn run(args: &AuditArgs) -> Result<(), Failure> {
+    if let Some(OtherLog::Files(args)) = &args.log {
+        return files(args);
+    }
+    let path = format!(
+        "/api/v1/audit?limit={}&all_nodes={}",
+        args.limit, args.all_nodes
+    );
+    let found: Entries = AdminClient::of(&args.at)?.get(&path)?;
+    for entry in &found.entries {
+        if args.json {
+            say_json(entry)?
+        } else {
+            say(&line(entry))
+        }
+    }
+    all_answered(&found.unanswered)
+}
+
+fn all_answered(unanswered: &[Silent]) -> Result<(), Failure> {
+    if unanswered.is_empty() {
+        return Ok(());
+    }
+    let nodes: Vec<&str> = unanswered
+        .iter()
+        .map(|silent| silent.because.as_str())
+        .collect();
+    Err(Failure::new(
+        UNAVAILABLE,
+        format!(
+            "{}; their audit entries are missing: try again",
+            nodes.join("; ")
+        ),
+    ))
+}
+
+fn line(entry: &Entry) -> String {
+    let from = match (&entry.from.address, entry.from.uid) {
+        (Some(address), _) => address.to_string(),
+        (None, Some(uid)) => format!("uid {uid} pid {}", entry.from.pid.unwrap_or_default()),
+        (None, None) => "unknown".to_owned(),
+    };
+    let what = match entry.result {
+        AuditResult::Done => "done",
+        AuditResult::Forbidden => "REFUSED",
+        AuditResult::Failed => "failed",
+    };
+    let role = entry.role.as_deref().unwrap_or("-");
+    let body = entry
+        .body
+        .as_ref()
+        .map_or(String::new(), |body| format!("   {body}"));
+    let error = entry
+        .error
+        .as_ref()
+        .map_or(String::new(), |error| format!("   {error}"));
+    let left_out = if entry.left_out > 0 {
+        format!("   ({} earlier refusals not logged)", entry.left_out)
+    } else {
+        String::new()
+    };
+    format!(
+        "{}  node {:<3} {:<16} {role:<9} {from:<22} {what:<8} {} {} {}{body}{error}{left_out}",
+        entry.time, entry.node, entry.who, entry.status, entry.method, entry.route
+    )
+}

@@ -1,0 +1,47 @@
+//! What the cluster loses if one node stops.
+
+use persistence::Quorum;
+use persistence_model::{Node, NodeId, State as Records};
+
+/// Shares that a message names.
+const NAMES_MAX: usize = 5;
+
+/// Empty if the other nodes can take over.
+pub fn risks(quorum: &Quorum, records: &Records, node: NodeId) -> Vec<String> {
+    let stays = |id: NodeId| {
+        let answers =
+            id == quorum.node || quorum.members.get(&id).is_some_and(|it| it.reach.answers());
+        id != node && answers && !quorum.stalled.contains_key(&id)
+    };
+    let voters = quorum
+        .members
+        .iter()
+        .filter(|(id, seen)| seen.votes && stays(**id));
+    let (left, all, mut risks) = (voters.count(), quorum.voters(), Vec::new());
+    if left <= all / 2 {
+        risks.push(format!(
+            "only {left} of {all} voters would be left, which is no quorum"
+        ));
+    }
+    let is_server = |it: &&Node| it.is_live() && !it.is_voter_only();
+    let Some(own) = records.node(node).filter(is_server) else {
+        return risks;
+    };
+    let others: Vec<_> = records
+        .nodes()
+        .filter(|it| is_server(it) && stays(it.id))
+        .collect();
+    let shares = records
+        .shares()
+        .filter(|share| own.serves(share.id) && !others.iter().any(|it| it.serves(share.id)));
+    let names: Vec<_> = shares
+        .take(NAMES_MAX)
+        .map(|share| share.name.as_str())
+        .collect();
+    if others.is_empty() {
+        risks.push("no other node serves clients".to_owned());
+    } else if !names.is_empty() {
+        risks.push(format!("no other node serves {}", names.join(", ")));
+    }
+    risks
+}

@@ -1,0 +1,224 @@
+//! Evicts CephFS sessions, from Ceph 16 on: the key, the `ceph` program, and the fence script.
+//!
+//! An eviction is an entry in the blocklist. Knows nothing of nodes.
+
+use std::{net::IpAddr, path::Path, time::Duration};
+
+use holdfast_base::exit::{Failure, UNAVAILABLE};
+use persistence::run_fence_program;
+use persistence_model::{CephSession, MountAddress};
+use serde::{Deserialize, Serialize};
+use tokio::process::Command;
+
+use super::{
+    blocklist, mds,
+    monitors::{AskMonitors, MonitorCommand, Monitors},
+};
+
+/// The Ceph user of the fence. Without its keyring, Ceph's default user is taken.
+pub(super) const USER: &str = "holdfast-fence";
+pub(super) const KEYRING: &str = "/etc/ceph/ceph.client.holdfast-fence.keyring";
+/// Longest run of one command; callers have shorter limits of their own.
+const COMMAND_MAX: Duration = Duration::from_mins(10);
+/// No client has this address (RFC 5737): removing it from the blocklist tries the permission and
+/// changes nothing.
+const NO_CLIENT: &str = "192.0.2.255:0/1";
+
+/// A session to evict; also an element of `HOLDFAST_CEPH_SESSIONS`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Mount {
+    #[serde(flatten)]
+    pub(super) session: CephSession,
+    /// None if its node has not recorded it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) address: Option<String>,
+}
+
+/// How an operator gets a key that may evict.
+#[must_use]
+pub fn key_remedy() -> String {
+    format!(
+        "install ceph-common, run `ceph auth get-or-create client.{USER} mon 'allow r, allow command \"osd blocklist\"' mds 'allow *' -o {KEYRING}` with an admin key, and copy that file to every node"
+    )
+}
+
+/// Limits the time that Ceph may take.
+pub(super) async fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, String>>,
+) -> Result<T, String> {
+    let late = || format!("Ceph did not answer within {} s", limit.as_secs());
+    let done = tokio::time::timeout(limit, work).await;
+    done.unwrap_or_else(|_| Err(late()))
+}
+
+/// Runs the `ceph` program.
+pub(super) async fn run(words: &[String]) -> Result<String, String> {
+    let mut command = Command::new("ceph");
+    if Path::new(KEYRING).exists() {
+        command.args(["--id", USER, "--keyring", KEYRING]);
+    }
+    command.args(["--connect-timeout", "5"]).args(words);
+    run_fence_program(command, COMMAND_MAX).await
+}
+
+/// Refuses mounts of another Ceph cluster than that of the monitors.
+pub(super) async fn check_cluster(
+    monitors: &impl AskMonitors,
+    fsids: &[&str],
+) -> Result<(), String> {
+    #[derive(Deserialize)]
+    struct Cluster {
+        fsid: String,
+    }
+    let Cluster { fsid } = monitors.read(MonitorCommand::Fsid).await?;
+    match fsids
+        .iter()
+        .find(|other| !other.eq_ignore_ascii_case(&fsid))
+    {
+        None => Ok(()),
+        Some(other) => Err(format!(
+            "the share is on Ceph cluster {other}, but /etc/ceph/ceph.conf refers to {fsid}"
+        )),
+    }
+}
+
+/// Blocklists these mounts, and returns their addresses. An MDS is asked only for an address that
+/// was not recorded; a mount that no MDS knows either has been unmounted or evicted already.
+pub(super) async fn evict(
+    monitors: &impl AskMonitors,
+    mounts: &[Mount],
+) -> Result<Vec<String>, String> {
+    let fsids: Vec<&str> = mounts.iter().map(|m| m.session.fsid.as_str()).collect();
+    check_cluster(monitors, &fsids).await?;
+    let mut addresses: Vec<String> = mounts.iter().filter_map(|m| m.address.clone()).collect();
+    blocklist::add_all(monitors, &addresses).await?;
+    let unknown = mounts.iter().filter(|mount| mount.address.is_none());
+    let ids: Vec<u64> = unknown.map(|mount| mount.session.client).collect();
+    let found = mds::addresses_of(monitors, &ids).await;
+    let found = found.map_err(|error| format!("the address of a mount is not known: {error}"))?;
+    let found: Vec<String> = found.into_iter().flatten().collect();
+    blocklist::add_all(monitors, &found).await?;
+    addresses.extend(found);
+    Ok(addresses)
+}
+
+/// Tells whether each of these mounts still has the session that it had at its address. The
+/// blocklist alone cannot tell: its entries expire, and an operator can remove them.
+pub(super) async fn are_alive(
+    monitors: &impl AskMonitors,
+    mounts: &[MountAddress],
+) -> Result<bool, String> {
+    let fsids: Vec<&str> = mounts.iter().map(|mount| mount.fsid.as_str()).collect();
+    check_cluster(monitors, &fsids).await?;
+    for mount in mounts {
+        if blocklist::contains(monitors, &mount.address).await? {
+            return Ok(false);
+        }
+    }
+    let ids: Vec<u64> = mounts.iter().map(|mount| mount.client).collect();
+    let found = mds::addresses_of(monitors, &ids).await?;
+    let recorded = mounts.iter().map(|mount| Some(mount.address.as_str()));
+    Ok(found.iter().map(Option::as_deref).eq(recorded))
+}
+
+/// Tries everything that an eviction of these mounts needs, and evicts nothing.
+pub(super) async fn check(monitors: &Monitors, mounts: &[(String, u64)]) -> Result<(), String> {
+    let fsids: Vec<&str> = mounts.iter().map(|(fsid, _)| fsid.as_str()).collect();
+    check_cluster(monitors, &fsids).await?;
+    let permission = MonitorCommand::BlocklistRemove { address: NO_CLIENT };
+    monitors.ask(permission).await?;
+    let is_listed = |clients: &[mds::Client], id: u64| clients.iter().any(|client| client.id == id);
+    let missing = |clients: &[mds::Client]| mounts.iter().find(|(_, id)| !is_listed(clients, *id));
+    let clients = mds::clients(monitors, |clients| missing(clients).is_none()).await?;
+    match missing(&clients) {
+        None => Ok(()),
+        Some((_, id)) => Err(format!(
+            "no MDS lists client.{id}: that mount was evicted or unmounted"
+        )),
+    }
+}
+
+/// `holdfast evict-ceph`, which the packaged fence script `ceph` runs: evicts the sessions in
+/// `HOLDFAST_CEPH_SESSIONS`, or those that come from the node's address.
+///
+/// # Errors
+/// Nothing was evicted.
+pub fn run_script(only_check: bool) -> Result<(), Failure> {
+    let variable = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
+    let run = async {
+        let monitors = Monitors::default();
+        if only_check {
+            return check(&monitors, &[]).await;
+        }
+        if let Some(recorded) = variable("HOLDFAST_CEPH_SESSIONS") {
+            let mounts: Vec<Mount> =
+                serde_json::from_str(&recorded).map_err(|error| error.to_string())?;
+            return evict(&monitors, &mounts).await.map(drop);
+        }
+        let address = variable("FENCE_ADDRESS").or_else(|| variable("HOLDFAST_NODE_ADDRESS"));
+        let address = address.ok_or("HOLDFAST_NODE_ADDRESS is not set")?;
+        let ip = address
+            .parse()
+            .or_else(|_| address.parse().map(|at: std::net::SocketAddr| at.ip()));
+        let ip: IpAddr = ip.map_err(|_| format!("{address:?} is not an IP address"))?;
+        let clients = mds::clients(&monitors, |_| false).await?;
+        let meant = clients.iter().filter(|client| client.ip() == Some(ip));
+        let addresses: Vec<String> = meant.map(|client| client.address().to_owned()).collect();
+        if addresses.is_empty() {
+            return Err(format!(
+                "the node has recorded no CephFS session, and none comes from {ip}"
+            ));
+        }
+        blocklist::add_all(&monitors, &addresses).await
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let done = runtime
+        .map_err(|error| error.to_string())
+        .and_then(|runtime| runtime.block_on(within(COMMAND_MAX, run)));
+    done.map_err(|error| Failure::new(UNAVAILABLE, error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Has one lasting entry, and no MDS.
+    struct MonitorsAlone;
+
+    impl AskMonitors for MonitorsAlone {
+        async fn ask(&self, command: MonitorCommand<'_>) -> Result<String, String> {
+            Ok(match command {
+                MonitorCommand::Fsid => r#"{"fsid":"A"}"#,
+                MonitorCommand::FsDump => {
+                    r#"{"filesystems":[{"mdsmap":{"fs_name":"vms","max_file_size":1,"in":[0],"info":{}}}]}"#
+                }
+                _ => r#"[{"addr":"192.0.2.11:0/7","until":"2105-01-01T00:00:00.000000+0000"}]"#,
+            }
+            .to_owned())
+        }
+    }
+
+    /// As a fence program gets it.
+    fn mount(fsid: &str, address: &str) -> [Mount; 1] {
+        let json = format!(
+            r#"[{{"fsid":"{fsid}","client":4115,"mount_point":"/srv","share":1{address}}}]"#
+        );
+        serde_json::from_str(&json).unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_a_mount_without_a_recorded_address_needs_an_mds() {
+        let recorded = r#","address":"192.0.2.11:0/7""#;
+        let evicted = evict(&MonitorsAlone, &mount("a", recorded)).await;
+        assert_eq!(evicted.unwrap(), ["192.0.2.11:0/7"]);
+        let error = evict(&MonitorsAlone, &mount("a", "")).await.unwrap_err();
+        assert!(error.contains("rank 0 of vms has no active MDS"), "{error}");
+        let error = evict(&MonitorsAlone, &mount("b", recorded))
+            .await
+            .unwrap_err();
+        assert!(error.contains("Ceph cluster b"), "{error}");
+    }
+}

@@ -1,0 +1,295 @@
+//! Whether the fence would work, found out without fencing: for `doctor`, `setup` and `share add`.
+
+use std::time::Duration;
+
+use admin_api::doctor::Finding;
+use futures::future::join_all;
+use holdfast_base::{
+    config::{Config, FenceConfig},
+    may_hang,
+    peers::{self, PeerCall},
+};
+use persistence::Store;
+use persistence_model::{
+    CEPH_FENCE, Command, FenceCommand, FenceSettings, Node, NodeId, Outcome, Share,
+};
+use serde::{Deserialize, Serialize};
+use smb_backend::CephMount;
+
+use super::{
+    Fencer, Level, ceph,
+    mds::{FileSystem, FsDump},
+    monitors::{AskMonitors as _, MonitorCommand},
+    programs::Program,
+};
+
+/// Longest check of one level; another node waits for `doctor`'s answer a little longer.
+const CHECK_MAX: Duration = Duration::from_secs(12);
+/// The monitors collect changes for this long before they commit them; their default is 1 s.
+const PROPOSE_INTERVAL_S: f64 = 0.1;
+const SLOW_FAILOVER: &str = "when a machine loses power, its open files stay blocked for about a minute, until Ceph times its session out";
+
+/// Refuses a level whose program this node does not have.
+pub fn find_programs(settings: &FenceSettings) -> Result<(), String> {
+    let named = settings.levels.iter().filter(|name| *name != CEPH_FENCE);
+    named
+        .map(|name| Program::named(name, CHECK_MAX).find())
+        .try_for_each(|found| found.map(drop))
+}
+
+/// Why this node could not run one of its fence programs.
+pub fn missing_program(store: &Store, config: &Config) -> Option<String> {
+    let settings = store.with_state(|state| state.fence_settings().cloned());
+    let configured = match &config.takeover.fence {
+        FenceConfig::Command { program, .. } => Some(Program {
+            path: program.clone(),
+            args: Vec::new(),
+            timeout: CHECK_MAX,
+        }),
+        FenceConfig::None | FenceConfig::Watchdog { .. } => None,
+    };
+    let of_cluster = settings.and_then(|settings| find_programs(&settings).err());
+    of_cluster.or_else(|| configured?.find().err())
+}
+
+impl Fencer {
+    /// The mounts of the continuously available shares at this node. None: it is not CephFS.
+    async fn ca_shares(&self) -> Vec<(String, Option<CephMount>)> {
+        let shares: Vec<Share> = self.store.with_state(|state| {
+            let ca = state.shares().filter(|share| share.settings.ca);
+            ca.cloned().collect()
+        });
+        let mount = |share: Share| {
+            let path = share.settings.path.as_ref();
+            let inner = CephMount::inside(path).into_iter().map(Some);
+            let all = [CephMount::at(path)].into_iter().chain(inner);
+            Vec::from_iter(all.map(|mount| (share.name.clone(), mount)))
+        };
+        let mounts = may_hang::briefly(move || shares.into_iter().flat_map(mount).collect());
+        mounts.await.unwrap_or_default()
+    }
+
+    /// Checks that this node could evict its own mounts and those that the other nodes have
+    /// recorded.
+    pub async fn check_eviction(&self) -> Result<(), String> {
+        let mut mounts = Vec::new();
+        for (share, mount) in self.ca_shares().await {
+            if let Some(mount) = mount {
+                let unknown = || {
+                    format!(
+                        "the CephFS client under {share} does not report ceph.client_id: that needs Linux 5.12 or ceph-fuse 16"
+                    )
+                };
+                mounts.push(mount.session.ok_or_else(unknown)?);
+            }
+        }
+        self.store.with_state(|state| {
+            let well = state
+                .nodes()
+                .filter(|n| n.is_live() && n.troubles.is_empty());
+            let storage = well.filter_map(|node| state.node_storage(node.id, node.incarnation));
+            let sessions = storage.flat_map(|storage| &storage.ceph);
+            mounts.extend(sessions.map(|session| (session.fsid.clone(), session.client)));
+        });
+        ceph::within(CHECK_MAX, ceph::check(&self.monitors, &mounts)).await
+    }
+
+    /// If a continuously available share is on CephFS: checks on every node that eviction works,
+    /// and makes it the cluster's fence unless the operator has chosen one. Returns what the
+    /// operator has to know.
+    pub async fn adopt_cephfs(&self) -> Vec<String> {
+        let shares = self.ca_shares().await;
+        if shares.iter().all(|(_, mount)| mount.is_none()) {
+            return Vec::new();
+        }
+        let chosen = self
+            .store
+            .with_state(|state| state.fence_settings().cloned());
+        if chosen
+            .as_ref()
+            .is_some_and(|chosen| !chosen.evicts_ceph_sessions())
+        {
+            return vec![format!(
+                "CephFS without the ceph fence: {SLOW_FAILOVER}. For a failover within seconds put ceph first in `holdfast cluster set fence=`"
+            )];
+        }
+        let failures = self.check_eviction_everywhere().await;
+        if !failures.is_empty() {
+            let (effect, then) = match chosen {
+                Some(_) => ("the ceph fence cannot run on every node", ""),
+                None => (
+                    SLOW_FAILOVER,
+                    "; then run `holdfast cluster set fence=ceph`",
+                ),
+            };
+            let remedy = format!("{effect}. To fix that, {}{then}", ceph::key_remedy());
+            return failures.into_iter().chain([remedy]).collect();
+        }
+        if chosen.is_some() {
+            return Vec::new();
+        }
+        let set = FenceCommand::Set {
+            settings: FenceSettings {
+                levels: vec![CEPH_FENCE.to_owned()],
+                ..FenceSettings::default()
+            },
+            instead_of: None,
+        };
+        vec![match self.store.propose(Command::Fence(set)).await {
+            Ok(Outcome::Done) => {
+                "CephFS detected, and eviction works on every node: the cluster's fence is now ceph"
+                    .to_owned()
+            }
+            _ => format!(
+                "the fence was not set, so {SLOW_FAILOVER}: run `holdfast cluster set fence=ceph`"
+            ),
+        }]
+    }
+
+    async fn check_eviction_everywhere(&self) -> Vec<String> {
+        let nodes: Vec<NodeId> = self.store.with_state(|state| {
+            let live = state
+                .nodes()
+                .filter(|node| node.is_live() && !node.is_voter_only());
+            live.map(|node| node.id).collect()
+        });
+        let ask = |node| async move {
+            let answer = peers::ask(&self.store, node, &CheckEviction, 2 * CHECK_MAX).await;
+            let checked: Result<(), String> = answer.unwrap_or_else(|error| Err(error.to_string()));
+            let error = checked.err()?;
+            Some(format!("node {node} cannot evict CephFS sessions: {error}"))
+        };
+        let answers = join_all(nodes.into_iter().map(ask)).await;
+        answers.into_iter().flatten().collect()
+    }
+
+    /// Checks every level from this node, for every other node.
+    pub async fn examine(&self) -> Vec<Finding> {
+        let own = self.store.node();
+        let others: Vec<Node> = self.store.with_state(|state| {
+            let others = state
+                .nodes()
+                .filter(|node| node.id != own && !node.is_voter_only());
+            others.cloned().collect()
+        });
+        if others.is_empty() {
+            return Vec::new();
+        }
+        let (mut levels, mut shares) = (self.levels(), self.ca_shares().await);
+        // As the leader it has a file server evict CephFS sessions.
+        if self
+            .store
+            .with_state(|state| state.node(own).is_some_and(Node::is_voter_only))
+        {
+            levels.retain(|level| !matches!(level, Level::Ceph));
+            shares.clear();
+        }
+        let checks = levels
+            .iter()
+            .map(|level| self.examine_level(level, &others));
+        let mut findings = join_all(checks).await.concat();
+        let has_more = levels.iter().any(|level| !matches!(level, Level::Ceph));
+        let on = |ceph: bool| shares.iter().find(|(_, mount)| mount.is_some() == ceph);
+        if let Some((share, _)) = on(true).filter(|_| !self.evicts()) {
+            findings.push(Finding::doubtful(
+                "fence",
+                format!(
+                    "{share} is on CephFS, and the cluster's fence is not ceph: {SLOW_FAILOVER}"
+                ),
+                format!(
+                    "{}; then run `holdfast cluster set fence=ceph`",
+                    ceph::key_remedy()
+                ),
+            ));
+        }
+        if let Some((share, _)) = on(false).filter(|_| !has_more) {
+            findings.push(Finding::doubtful(
+                "fence",
+                format!("none is configured, and {share} is continuously available: a frozen machine could finish a write after a failover and corrupt a file"),
+                "`holdfast cluster set fence=NAME`: docs/operations/fencing.md has a fence for each kind of machine",
+            ));
+        }
+        findings
+    }
+
+    /// Ceph's settings that limit failovers and virtual disks. What cannot be read is left out.
+    async fn examine_ceph(&self) -> Vec<Finding> {
+        let interval = self
+            .monitors
+            .read::<serde_json::Value>(MonitorCommand::ProposeInterval);
+        let dump = self.monitors.read::<FsDump>(MonitorCommand::FsDump);
+        let (interval, dump) = tokio::join!(
+            ceph::within(CHECK_MAX, interval),
+            ceph::within(CHECK_MAX, dump)
+        );
+        // A number or a string, depending on the version of Ceph.
+        let seconds =
+            |value: serde_json::Value| value.as_f64().or_else(|| value.as_str()?.parse().ok());
+        let mut findings = Vec::new();
+        if let Some(seconds) = interval
+            .ok()
+            .and_then(seconds)
+            .filter(|s| *s > PROPOSE_INTERVAL_S)
+        {
+            findings.push(Finding::doubtful(
+                "fence",
+                format!("Ceph's paxos_propose_interval is {seconds} s, which delays an eviction by up to that time"),
+                format!("run `ceph config set mon paxos_propose_interval {PROPOSE_INTERVAL_S}`"),
+            ));
+        }
+        for FileSystem { mdsmap } in dump.into_iter().flat_map(|dump| dump.filesystems) {
+            let (name, size) = (mdsmap.fs_name, admin_api::size::bytes(mdsmap.max_file_size));
+            findings.push(Finding::good(
+                "shares",
+                format!("files on CephFS {name} can have {size}; for larger virtual disks, run `ceph fs set {name} max_file_size BYTES`"),
+            ));
+        }
+        findings
+    }
+
+    async fn examine_level(&self, level: &Level, others: &[Node]) -> Vec<Finding> {
+        match level {
+            Level::Ceph => {
+                let (checked, settings) = tokio::join!(self.check_eviction(), self.examine_ceph());
+                let eviction = match checked {
+                    Ok(()) => Finding::good("fence", "ceph: this node can evict CephFS sessions"),
+                    Err(error) => {
+                        Finding::bad("fence", format!("ceph: {error}"), ceph::key_remedy())
+                    }
+                };
+                [eviction].into_iter().chain(settings).collect()
+            }
+            Level::Program(program) => {
+                join_all(others.iter().map(|node| examine_program(program, node))).await
+            }
+            Level::Watchdog => vec![Finding::good("fence", "a watchdog is configured")],
+        }
+    }
+}
+
+async fn examine_program(program: &Program, node: &Node) -> Finding {
+    let (path, name) = (program.path.display(), &node.name);
+    let checked = tokio::time::timeout(CHECK_MAX, program.check(name)).await;
+    match checked.unwrap_or_else(|_| Err(format!("{path} does not answer"))) {
+        Ok(true) => Finding::good("fence", format!("{path} can fence {name}")),
+        Ok(false) => Finding::doubtful(
+            "fence",
+            format!("{path} has no check, so it is unknown whether it can fence {name}"),
+            "add `check NODE` to the program: docs/operations/fencing.md",
+        ),
+        Err(error) => Finding::bad(
+            "fence",
+            format!("{name} cannot be fenced: {error}"),
+            "repair the fence: while every level fails, the handles of a dead machine stay blocked",
+        ),
+    }
+}
+
+/// Checks whether a node could evict CephFS sessions.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CheckEviction;
+
+impl PeerCall for CheckEviction {
+    const NAME: &str = "check_eviction";
+    type Reply = Result<(), String>;
+}

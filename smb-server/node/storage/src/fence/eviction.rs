@@ -1,0 +1,236 @@
+//! Which node evicts whose CephFS sessions: the leader those of a silent node, and another node those
+//! of a node that cannot reach Ceph.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use futures::{FutureExt as _, future::select_ok};
+use holdfast_base::peers::{self, PeerCall};
+use persistence_model::{CephSession, NodeId, Share, State};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Fencer,
+    ceph::{self, Mount},
+    journal,
+    monitors::{AskMonitors as _, MonitorCommand, Monitors},
+};
+
+/// The other nodes are asked too when an eviction takes longer: the leader may have lost the storage
+/// network.
+const ASK_OTHERS_AFTER: Duration = Duration::from_secs(3);
+/// Longest check of the connection to the monitors.
+const PREPARE_MAX: Duration = Duration::from_secs(5);
+/// Ceph's health checks under which I/O can hang at some clients and not at others.
+const STALLING_CHECKS: [&str; 9] = [
+    "SLOW_OPS",
+    "OSD_DOWN",
+    "OSDMAP_FLAGS",
+    "OSD_FULL",
+    "POOL_FULL",
+    "PG_AVAILABILITY",
+    "FS_DEGRADED",
+    "MDS_SLOW_METADATA_IO",
+    "MDS_SLOW_REQUEST",
+];
+
+/// Sessions that a node has reported last, each with its address.
+pub(super) fn with_addresses(state: &State, node: NodeId, sessions: &[CephSession]) -> Vec<Mount> {
+    let mount = |session: &CephSession| Mount {
+        session: session.clone(),
+        address: state.mount_address(node, session).map(str::to_owned),
+    };
+    sessions.iter().map(mount).collect()
+}
+
+impl Fencer {
+    /// Evicts from here, or through the other nodes: this one may lack the key, or the storage
+    /// network.
+    pub(super) async fn evict_by_any_node(
+        &self,
+        node: NodeId,
+        mounts: &[Mount],
+    ) -> Result<(), String> {
+        if mounts.is_empty() {
+            return Ok(());
+        }
+        let mut here = std::pin::pin!(self.evict(node, mounts));
+        let by_others = self.evict_by_others(node, mounts);
+        match tokio::time::timeout(ASK_OTHERS_AFTER, &mut here).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(error)) => {
+                tracing::warn!(
+                    node = node.0,
+                    error,
+                    "CephFS sessions not evicted: asking the other nodes"
+                );
+                by_others.await.or(Err(error))
+            }
+            Err(_) => {
+                let mut by_others = std::pin::pin!(by_others);
+                tokio::select! {
+                    done = &mut here => match done {
+                        Ok(()) => Ok(()),
+                        Err(error) => by_others.await.or(Err(error)),
+                    },
+                    done = &mut by_others => match done {
+                        Ok(()) => Ok(()),
+                        Err(_) => here.await,
+                    },
+                }
+            }
+        }
+    }
+
+    /// Asks all other live nodes at once, because one of them may be dead too.
+    async fn evict_by_others(&self, node: NodeId, mounts: &[Mount]) -> Result<(), String> {
+        let own = self.store.node();
+        let others: Vec<NodeId> = self.store.with_state(|state| {
+            let live = state.nodes().filter(|other| other.is_live());
+            let ids = live.map(|other| other.id);
+            ids.filter(|id| *id != own && *id != node).collect()
+        });
+        if others.is_empty() {
+            return Err("no other node is up".to_owned());
+        }
+        let clients: Vec<u64> = mounts.iter().map(|mount| mount.session.client).collect();
+        let ask = |other| self.ask_to_evict(other, node, clients.clone()).boxed();
+        select_ok(others.into_iter().map(ask)).await.map(drop)
+    }
+
+    async fn ask_to_evict(
+        &self,
+        by: NodeId,
+        node: NodeId,
+        clients: Vec<u64>,
+    ) -> Result<(), String> {
+        let request = Evict { node, clients };
+        let answer = peers::ask(&self.store, by, &request, self.timeout()).await;
+        answer.unwrap_or_else(|error| Err(error.to_string()))
+    }
+
+    /// This node's sessions under a share, if the fence would evict them.
+    pub(crate) fn own_sessions_under(&self, share: &Share) -> Vec<u64> {
+        if !self.evicts() {
+            return Vec::new();
+        }
+        let mut sessions = self.storage_of(self.store.node()).ceph;
+        // The eviction of a mount inside the share stops no write to the share's own volume.
+        sessions.retain(|session| self.root_sessions.lock().contains(&session.client));
+        self.store.with_state(|state| {
+            let is_under = |session: &&CephSession| {
+                let first = state.share(session.share);
+                first.is_some_and(|first| first.settings.volume.id == share.settings.volume.id)
+            };
+            let under = sessions.iter().filter(is_under);
+            under.map(|session| session.client).collect()
+        })
+    }
+
+    /// Has another node evict sessions of this one, so that writes that hang in them never arrive.
+    pub(crate) async fn evict_own(&self, by: NodeId, clients: Vec<u64>) -> Result<(), String> {
+        self.ask_to_evict(by, self.store.node(), clients).await
+    }
+
+    /// Evicts for another node. Only sessions that the named node has recorded are touched.
+    pub async fn answer_evict(&self, node: NodeId, clients: &[u64]) -> Result<(), String> {
+        let mut mounts = self.mounts_of(node);
+        mounts.retain(|mount| clients.contains(&mount.session.client));
+        if !self.evicts() || mounts.len() != clients.len() {
+            return Err(format!("node {node} has other CephFS sessions by now"));
+        }
+        self.evict(node, &mounts).await
+    }
+
+    /// The mounts of a node's present incarnation.
+    pub(super) fn mounts_of(&self, node: NodeId) -> Vec<Mount> {
+        let sessions = self.storage_of(node).ceph;
+        self.store
+            .with_state(|state| with_addresses(state, node, &sessions))
+    }
+
+    pub(super) async fn evict(&self, node: NodeId, mounts: &[Mount]) -> Result<(), String> {
+        let evict = ceph::evict(&*self.monitors, mounts);
+        let addresses = ceph::within(self.timeout(), evict).await?;
+        let clients: Vec<u64> = mounts.iter().map(|mount| mount.session.client).collect();
+        if addresses.is_empty() {
+            tracing::warn!(node = node.0, ?clients, "CephFS sessions had ended already");
+            return Ok(());
+        }
+        tracing::warn!(
+            node = node.0,
+            ?clients,
+            ?addresses,
+            "CephFS sessions evicted and blocklisted"
+        );
+        for mount in mounts {
+            journal::flush_after_end_of(&self.store, node, &mount.session);
+        }
+        Ok(())
+    }
+
+    /// Replaces a dead connection to the monitors ahead of a fence, or opens the first one.
+    pub(super) fn prepare_connection(&self) {
+        if self.is_preparing.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let (monitors, is_preparing) = (self.monitors.clone(), self.is_preparing.clone());
+        tokio::spawn(async move {
+            // The fence reports what fails. The pause keeps a node that stays late from costing more.
+            let ask = ceph::within(PREPARE_MAX, monitors.ask(MonitorCommand::Fsid));
+            drop(tokio::join!(ask, tokio::time::sleep(PREPARE_MAX)));
+            is_preparing.store(false, Ordering::Release);
+        });
+    }
+
+    /// Tells whether the monitors have a quorum and answer this node. Waits while they are silent.
+    pub(crate) async fn monitors_answer(&self) -> bool {
+        self.monitors
+            .ask(MonitorCommand::BlocklistList)
+            .await
+            .is_ok()
+    }
+
+    /// Tells whether any monitor accepts a new connection from this node. Waits while none does.
+    pub(crate) async fn reaches_a_monitor() -> bool {
+        Monitors::default().ask(MonitorCommand::Fsid).await.is_ok()
+    }
+
+    /// Tells whether Ceph reports none of the problems that make I/O hang, and no OSD stands still.
+    pub(crate) async fn ceph_reports_no_stall(&self) -> bool {
+        #[derive(serde::Deserialize)]
+        struct Health {
+            checks: std::collections::BTreeMap<String, serde::de::IgnoredAny>,
+        }
+        let health = self.monitors.read::<Health>(MonitorCommand::Health);
+        let stalls = |health: &Health| {
+            STALLING_CHECKS
+                .iter()
+                .any(|c| health.checks.contains_key(*c))
+        };
+        let health = ceph::within(PREPARE_MAX, health).await;
+        if !health.is_ok_and(|health| !stalls(&health)) {
+            return false;
+        }
+        let osds = self
+            .monitors
+            .read::<super::osds::OsdMap>(MonitorCommand::OsdDump);
+        match ceph::within(PREPARE_MAX, osds).await {
+            Ok(osds) => !osds.has_stalled_osd().await,
+            Err(_) => false,
+        }
+    }
+}
+
+/// Evicts CephFS sessions.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Evict {
+    /// The node that has recorded the sessions.
+    pub node: NodeId,
+    /// Their client ids.
+    pub clients: Vec<u64>,
+}
+
+impl PeerCall for Evict {
+    const NAME: &str = "evict";
+    type Reply = Result<(), String>;
+}

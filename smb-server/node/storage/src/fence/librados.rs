@@ -1,0 +1,174 @@
+//! `holdfast ceph-connection`: a child process of a node that keeps a connection to Ceph's monitors
+//! open. librados is loaded at run time, and only here, so that it can neither crash nor hang a node.
+//!
+//! It prints one line when it has connected or failed to, and then answers each line of its input,
+//! a monitor command, with one line. Each answer is a `Result` in JSON. It knows no command.
+#![allow(unsafe_code, reason = "calls the C interface of librados")]
+
+use std::{
+    ffi::{CStr, CString, c_char, c_int, c_void},
+    io::{self, Write as _},
+    path::Path,
+    ptr,
+};
+
+use holdfast_base::exit::{Failure, UNAVAILABLE};
+use libloading::Library;
+
+use super::ceph::{KEYRING, USER};
+
+/// The name of the hidden command.
+pub(super) const COMMAND: &str = "ceph-connection";
+/// The timeouts end a process whose node has died while the monitors do not answer.
+const SETTINGS: [(&CStr, &CStr); 5] = [
+    (c"admin_socket", c""),
+    (c"log_file", c""),
+    (c"log_to_stderr", c"false"),
+    (c"client_mount_timeout", c"60"),
+    (c"rados_mon_op_timeout", c"60"),
+];
+
+// The types of rados/librados.h.
+type Cluster = *mut c_void;
+type Create = unsafe extern "C" fn(*mut Cluster, *const c_char) -> c_int;
+type ReadFile = unsafe extern "C" fn(Cluster, *const c_char) -> c_int;
+type Set = unsafe extern "C" fn(Cluster, *const c_char, *const c_char) -> c_int;
+type Connect = unsafe extern "C" fn(Cluster) -> c_int;
+type Free = unsafe extern "C" fn(*mut c_char);
+type MonCommand = unsafe extern "C" fn(
+    Cluster,
+    *const *const c_char,
+    usize,
+    *const c_char,
+    usize,
+    *mut *mut c_char,
+    *mut usize,
+    *mut *mut c_char,
+    *mut usize,
+) -> c_int;
+
+/// A connection. It ends with the process.
+struct Rados {
+    cluster: Cluster,
+    command: MonCommand,
+    free: Free,
+}
+
+impl Rados {
+    fn connect() -> io::Result<Self> {
+        // SAFETY: the library's initializers have no preconditions. It is never unloaded.
+        let library = unsafe { Library::new("librados.so.2") }.map_err(io::Error::other)?;
+        let library: &Library = Box::leak(Box::new(library));
+        let has_key = Path::new(KEYRING).exists();
+        let (user, keyring) = (CString::new(USER)?, CString::new(KEYRING)?);
+        let mut cluster = ptr::null_mut();
+        // SAFETY: each symbol has the type of its declaration, every string ends with NUL and
+        // outlives its call, and `cluster` is used only after `rados_create` has succeeded.
+        unsafe {
+            let create: Create = symbol(library, c"rados_create")?;
+            let read_file: ReadFile = symbol(library, c"rados_conf_read_file")?;
+            let set: Set = symbol(library, c"rados_conf_set")?;
+            let connect: Connect = symbol(library, c"rados_connect")?;
+            let id = if has_key { user.as_ptr() } else { ptr::null() };
+            checked(create(&raw mut cluster, id))?;
+            checked(read_file(cluster, ptr::null()))?;
+            let key = has_key.then_some((c"keyring", keyring.as_c_str()));
+            for (name, value) in SETTINGS.into_iter().chain(key) {
+                checked(set(cluster, name.as_ptr(), value.as_ptr()))?;
+            }
+            checked(connect(cluster))?;
+            Ok(Self {
+                cluster,
+                command: symbol(library, c"rados_mon_command")?,
+                free: symbol(library, c"rados_buffer_free")?,
+            })
+        }
+    }
+
+    fn run(&self, command: &str) -> Result<String, String> {
+        let command = CString::new(command).map_err(|error| error.to_string())?;
+        let commands = [command.as_ptr()];
+        let (mut output, mut output_bytes) = (ptr::null_mut(), 0);
+        let (mut status, mut status_bytes) = (ptr::null_mut(), 0);
+        // SAFETY: the cluster is connected, and librados sets each buffer together with its length.
+        let (code, output, status) = unsafe {
+            let code = (self.command)(
+                self.cluster,
+                commands.as_ptr(),
+                commands.len(),
+                c"".as_ptr(),
+                0,
+                &raw mut output,
+                &raw mut output_bytes,
+                &raw mut status,
+                &raw mut status_bytes,
+            );
+            (
+                code,
+                self.take(output, output_bytes),
+                self.take(status, status_bytes),
+            )
+        };
+        match checked(code) {
+            Ok(()) => Ok(output),
+            Err(error) if status.is_empty() => Err(error.to_string()),
+            Err(error) => Err(format!("{status}: {error}")),
+        }
+    }
+
+    /// Copies a buffer and frees it.
+    ///
+    /// # Safety
+    /// It is null, or librados has returned it with this length.
+    unsafe fn take(&self, buffer: *mut c_char, bytes: usize) -> String {
+        if buffer.is_null() {
+            return String::new();
+        }
+        // SAFETY: by the caller's promise; it is freed once, after its last use.
+        unsafe {
+            let text = std::slice::from_raw_parts(buffer.cast::<u8>(), bytes);
+            let text = String::from_utf8_lossy(text).into_owned();
+            (self.free)(buffer);
+            text
+        }
+    }
+}
+
+/// # Safety
+/// `T` is the type of that function.
+unsafe fn symbol<T: Copy>(library: &Library, name: &CStr) -> io::Result<T> {
+    // SAFETY: by the caller's promise.
+    let found = unsafe { library.get::<T>(name.to_bytes_with_nul()) };
+    found.map(|function| *function).map_err(io::Error::other)
+}
+
+/// librados returns a negative errno.
+fn checked(code: c_int) -> io::Result<()> {
+    if code < 0 {
+        return Err(io::Error::from_raw_os_error(code.saturating_neg()));
+    }
+    Ok(())
+}
+
+/// Runs until its input ends.
+///
+/// # Errors
+/// The node is gone.
+pub fn run() -> Result<(), Failure> {
+    let answer = |result: Result<String, String>| {
+        let mut output = io::stdout().lock();
+        serde_json::to_writer(&mut output, &result)?;
+        writeln!(output)?;
+        output.flush()
+    };
+    let serve = || {
+        let rados = match Rados::connect() {
+            Ok(rados) => rados,
+            Err(error) => return answer(Err(error.to_string())),
+        };
+        answer(Ok(String::new()))?;
+        let mut commands = io::stdin().lines();
+        commands.try_for_each(|command| answer(rados.run(&command?)))
+    };
+    serve().map_err(|error| Failure::new(UNAVAILABLE, error.to_string()))
+}

@@ -1,0 +1,193 @@
+//! The fence of a silent node: the levels of the cluster's setting in order, then `takeover.fence`
+//! of this node's configuration, until one succeeds.
+//!
+//! Knows nothing of when a node is silent, or of what follows from its death.
+
+pub mod arguments;
+mod blocklist;
+pub mod ceph;
+pub mod check;
+mod dead_mounts;
+pub mod eviction;
+pub(crate) mod inner_mounts;
+mod journal;
+pub mod librados;
+mod mds;
+mod monitors;
+mod osds;
+mod programs;
+mod remount;
+pub mod sessions;
+
+use std::{
+    sync::{Arc, Weak, atomic::AtomicBool},
+    time::Duration,
+};
+
+use futures::{FutureExt as _, future::BoxFuture};
+use persistence::{Fence, FenceAgent, Store};
+use persistence_model::{CEPH_FENCE, FenceSettings, Node, NodeId, NodeStorage};
+
+use self::{monitors::Monitors, programs::Program};
+
+pub use dead_mounts::evict_dead_mounts;
+pub use remount::remount_evicted;
+
+/// One way to fence a node.
+#[derive(Debug)]
+enum Level {
+    /// Evicts its CephFS sessions.
+    Ceph,
+    Program(Program),
+    /// Waits until the watchdog has reset its machine.
+    Watchdog,
+}
+
+/// Fences nodes while this one leads.
+pub struct Fencer {
+    store: Store,
+    /// `takeover.fence`.
+    configured: Fence,
+    monitors: Arc<Monitors>,
+    /// The connection to the monitors is being checked, or just was.
+    is_preparing: Arc<AtomicBool>,
+    /// The client ids of this node's CephFS mounts that hold the root of a share.
+    root_sessions: parking_lot::Mutex<Vec<u64>>,
+}
+
+impl Fencer {
+    /// Makes the fence that the store uses for as long as the result lives.
+    #[must_use]
+    pub fn install(store: &Store, configured: Fence) -> Arc<Self> {
+        let fencer = Arc::new(Self {
+            store: store.clone(),
+            configured,
+            monitors: Arc::default(),
+            is_preparing: Arc::default(),
+            root_sessions: parking_lot::Mutex::default(),
+        });
+        store.fence_with(Arc::new(Agent(Arc::downgrade(&fencer))));
+        fencer
+    }
+
+    pub(crate) const fn store(&self) -> &Store {
+        &self.store
+    }
+
+    fn settings(&self) -> FenceSettings {
+        let settings = self.store.with_state(|s| s.fence_settings().cloned());
+        settings.unwrap_or_default()
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(self.settings().timeout_ms.into())
+    }
+
+    /// Tells whether the cluster's fence evicts CephFS sessions.
+    pub(crate) fn evicts(&self) -> bool {
+        self.settings().evicts_ceph_sessions()
+    }
+
+    fn levels(&self) -> Vec<Level> {
+        let named = |name: &String| match name.as_str() {
+            CEPH_FENCE => Level::Ceph,
+            name => Level::Program(Program::named(name, self.timeout())),
+        };
+        let last = match self.configured.clone() {
+            Fence::None => None,
+            Fence::Command {
+                program,
+                args,
+                timeout,
+            } => Some(Level::Program(Program {
+                path: program,
+                args,
+                timeout,
+            })),
+            Fence::Watchdog { .. } => Some(Level::Watchdog),
+        };
+        let settings = self.settings();
+        settings.levels.iter().map(named).chain(last).collect()
+    }
+
+    /// The storage of a node's present incarnation. One that has reported none uses no CephFS.
+    fn storage_of(&self, node: NodeId) -> NodeStorage {
+        let reported = self.store.with_state(|state| {
+            let incarnation = state.node(node)?.incarnation;
+            state.node_storage(node, incarnation).cloned()
+        });
+        reported.unwrap_or(NodeStorage {
+            ceph: Vec::new(),
+            has_other: true,
+        })
+    }
+
+    /// Tells whether the levels cut a node off from all its storage.
+    fn covers(&self, node: NodeId) -> bool {
+        let storage = self.storage_of(node);
+        self.levels().iter().any(|level| match level {
+            Level::Ceph => !storage.has_other && !storage.ceph.is_empty(),
+            Level::Program(_) | Level::Watchdog => true,
+        })
+    }
+
+    async fn fence(&self, node: &Node) -> Result<(), String> {
+        // It has written to no share.
+        if node.is_voter_only() {
+            return Ok(());
+        }
+        let (levels, storage) = (self.levels(), self.storage_of(node.id));
+        let (mounts, mut failures) = (self.mounts_of(node.id), Vec::new());
+        for (number, level) in levels.iter().enumerate() {
+            let done = match level {
+                Level::Ceph => self.evict_by_any_node(node.id, &mounts).await,
+                Level::Program(program) => program.fence(node, &mounts).await,
+                Level::Watchdog => self.configured.fence(node).await,
+            };
+            // An eviction does not cut a node off from other storage, so another level must. A node
+            // without sessions may not have reported its storage.
+            let needs_more = storage.has_other || storage.ceph.is_empty();
+            let is_partial = matches!(level, Level::Ceph) && needs_more && levels.len() > 1;
+            match done {
+                Ok(()) if is_partial => {}
+                // Nothing was done, and nothing else can be.
+                Ok(()) if matches!(level, Level::Ceph) && storage.ceph.is_empty() => return Ok(()),
+                Ok(()) => {
+                    tracing::warn!(node = node.id.0, level = number + 1, "node fenced");
+                    return Ok(());
+                }
+                Err(error) => failures.push(error),
+            }
+        }
+        if failures.is_empty() {
+            return Ok(());
+        }
+        Err(failures.join("; "))
+    }
+}
+
+/// The store's handle on the fence, which in turn has the store.
+struct Agent(Weak<Fencer>);
+
+impl FenceAgent for Agent {
+    fn fence<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<(), String>> {
+        let fence = async move {
+            let fencer = self.0.upgrade().ok_or("the leader is shutting down")?;
+            fencer.fence(node).await
+        };
+        fence.boxed()
+    }
+
+    fn covers(&self, node: NodeId) -> bool {
+        self.0.upgrade().is_some_and(|fencer| fencer.covers(node))
+    }
+
+    fn prepare(&self, node: NodeId) {
+        if let Some(fencer) = self.0.upgrade()
+            && fencer.evicts()
+            && !fencer.storage_of(node).ceph.is_empty()
+        {
+            fencer.prepare_connection();
+        }
+    }
+}

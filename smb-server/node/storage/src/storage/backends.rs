@@ -1,0 +1,208 @@
+//! The file systems of shares, as the file service gets them: opened, and with their snapshots.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use futures::future::BoxFuture;
+use holdfast_base::config::Programs;
+use persistence_model::{
+    Share, ShareId, ShareSettings, SnapshotContent, SnapshotMethod, WriteCache, level,
+};
+use smb_backend::{
+    Backend, BackendError, PosixBackend, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool,
+};
+use smb_server::{
+    BackendFactory,
+    snapshots::{SnapshotMaker, SnapshotOrder},
+};
+
+use super::{name_peers, refused_mounts};
+use crate::{fence::sessions::StorageSessions, storage::admission::Admission};
+
+/// Longer than a write takes on a file system that does not hang.
+const QUIET_AFTER: Duration = Duration::from_secs(30);
+/// The message for a node that has no snapshot program.
+pub const NO_PROGRAM: &str =
+    "the method `program` needs programs.snapshot in the configuration of every node";
+
+/// Opens the backends of shares, and makes their snapshots.
+pub struct Storage {
+    /// Decides whether this node may use a share's directory.
+    pub admission: Arc<Admission>,
+    /// The operator's snapshot and quota programs.
+    pub programs: Programs,
+    /// The records.
+    pub store: persistence::Store,
+    /// Records the CephFS sessions for the fence.
+    pub sessions: Arc<StorageSessions>,
+    /// Runs the calls to other nodes.
+    pub runtime: tokio::runtime::Handle,
+}
+
+/// Only with its marker: nothing is done in the place of a missing mount.
+pub(super) fn open(share: &Share) -> Result<PosixBackend, BackendError> {
+    let ShareSettings { path, volume, .. } = &share.settings;
+    PosixBackend::open_share(Path::new(path), volume.marker, volume.id)
+}
+
+pub(super) fn text(error: impl ToString) -> String {
+    error.to_string()
+}
+
+impl BackendFactory for Storage {
+    fn backend(&self, share: &Share) -> Result<Arc<dyn Backend>, BackendError> {
+        let store = self.store.clone();
+        let peers = Arc::new(name_peers::OtherNodes {
+            store: store.clone(),
+            runtime: self.runtime.clone(),
+        });
+        let backend = self
+            .open(share)?
+            .for_node(store.node().0)
+            .with_name_peers(peers);
+        let recorded = self.sessions.opened(share.id, backend.ceph_mount());
+        recorded.map_err(|error| BackendError::Io {
+            op: "recording the CephFS session",
+            path: share.settings.path.clone(),
+            source: std::io::Error::other(error),
+        })?;
+        self.guard_inner_mounts(share, &backend);
+        backend
+            .keep_large_values_if(move || store.with_state(|state| state.level()) >= level::LARGE);
+        Ok(Arc::new(match &self.programs.quota {
+            Some(program) => backend.with_quota_program(program, &share.settings.path),
+            None => backend,
+        }))
+    }
+
+    fn is_cache_alive<'a>(
+        &'a self,
+        share: ShareId,
+        cache: &'a WriteCache,
+    ) -> BoxFuture<'a, Option<bool>> {
+        Box::pin(self.sessions.are_alive(share, &cache.ceph))
+    }
+}
+
+impl Storage {
+    fn guard_inner_mounts(&self, share: &Share, backend: &PosixBackend) {
+        let (sessions, id, name) = (Arc::clone(&self.sessions), share.id, share.name.clone());
+        let is_shared = backend.capabilities().shared;
+        backend.admit_mounts_with(self.store.node().0, move |mount| {
+            let admitted = sessions.admit(id, is_shared, mount);
+            refused_mounts::record(&name, mount.mount_point(), admitted.as_ref().err());
+            admitted.map_err(|refusal| refusal.for_client(mount))
+        });
+    }
+
+    fn has_lazy_layers(&self) -> bool {
+        self.store.with_state(|state| state.level()) >= level::LAZY_LAYER
+    }
+
+    /// Opens a share's directory if this node may serve it. Nothing is written there before.
+    fn open(&self, share: &Share) -> Result<PosixBackend, BackendError> {
+        let path = &share.settings.path;
+        let refused = |because: &str| BackendError::MarkerMismatch {
+            path: format!("{path} ({because})"),
+        };
+        let volume = smb_backend::inspect_volume(Path::new(path))?;
+        match volume.root.marker {
+            None => return Err(BackendError::MarkerMissing { path: path.clone() }),
+            Some(marker) if marker != share.settings.volume.marker => {
+                return Err(BackendError::MarkerMismatch { path: path.clone() });
+            }
+            Some(_) => {}
+        }
+        let root = volume.root.root;
+        let admitted = self.admission.admit_blocking(share, volume);
+        admitted.map_err(|because| refused(&because))?;
+        let backend = open(share)?;
+        if backend.volume()?.root != Some(root) {
+            return Err(refused("mounted again while it was opened"));
+        }
+        Ok(backend)
+    }
+
+    fn job(&self, order: &SnapshotOrder) -> Result<SnapshotJob, String> {
+        let SnapshotOrder {
+            share,
+            name,
+            method,
+            previous,
+            writable,
+        } = order.clone();
+        let tool = match method {
+            SnapshotMethod::Btrfs => SnapshotTool::Btrfs,
+            SnapshotMethod::Zfs => SnapshotTool::Zfs,
+            SnapshotMethod::Cephfs => SnapshotTool::Ceph,
+            SnapshotMethod::Copies => SnapshotTool::Copies,
+            SnapshotMethod::Program => {
+                SnapshotTool::Program(self.programs.snapshot.clone().ok_or(NO_PROGRAM)?)
+            }
+        };
+        Ok(SnapshotJob {
+            tool,
+            directory: share.settings.path,
+            name,
+            previous,
+            quiet_after: QUIET_AFTER,
+            writable,
+        })
+    }
+}
+
+impl SnapshotMaker for Storage {
+    fn best_method(&self, share: &Share) -> Result<SnapshotMethod, String> {
+        Ok(match self.open(share).map_err(text)?.snapshot_tool() {
+            SnapshotTool::Btrfs => SnapshotMethod::Btrfs,
+            SnapshotTool::Zfs => SnapshotMethod::Zfs,
+            SnapshotTool::Ceph => SnapshotMethod::Cephfs,
+            SnapshotTool::Copies => SnapshotMethod::Copies,
+            SnapshotTool::Program(_) => SnapshotMethod::Program,
+        })
+    }
+
+    fn make(
+        &self,
+        order: &SnapshotOrder,
+        progress: &SnapshotProgress,
+    ) -> Result<SnapshotContent, String> {
+        let (backend, job) = (self.open(&order.share).map_err(text)?, self.job(order)?);
+        let made = if self.has_lazy_layers() {
+            backend.make_snapshot_lazily(&job, progress)
+        } else {
+            backend.make_snapshot(&job, progress)
+        };
+        let SnapshotMade {
+            location,
+            bytes,
+            flaws,
+        } = made.map_err(text)?;
+        Ok(SnapshotContent {
+            location,
+            bytes,
+            flaws,
+        })
+    }
+
+    fn check_complete(&self, order: &SnapshotOrder) -> Result<(), String> {
+        let (backend, job) = (self.open(&order.share).map_err(text)?, self.job(order)?);
+        if !self.has_lazy_layers() && !backend.is_small_enough(&job).map_err(text)? {
+            return Err(format!(
+                "the backup asks for auto-recovery, which on CephFS is limited to {} files and directories until every node runs this version: finish the upgrade",
+                smb_backend::LAYER_ENTRIES_MAX
+            ));
+        }
+        backend.left_out(&job).map_err(text)?.first().map_or(Ok(()), |path| {
+            Err(format!(
+                "{path:?} is a nested subvolume, dataset or mount, which a snapshot leaves out: move it out of the share and give it a share of its own"
+            ))
+        })
+    }
+
+    fn remove(&self, order: &SnapshotOrder) -> Result<(), String> {
+        self.open(&order.share)
+            .map_err(text)?
+            .remove_snapshot(&self.job(order)?)
+            .map_err(text)
+    }
+}

@@ -1,0 +1,582 @@
+//! Monitor of the file systems under this node's shares. Reports their health to the cluster, moves
+//! clients away from shares that the node cannot serve, and triggers hooks.
+//!
+//! A share is checked at start, after changes of the mount table that concern it, on request, and
+//! periodically. A file system that hangs keeps the thread that asks it, and delays no other share.
+//! A share hangs when a write to this node's own file there does: other files may be waiting for a
+//! dead machine.
+
+mod check;
+mod isolation;
+mod places;
+mod schedule;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::ready,
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use holdfast_base::hooks::{HookEvent, Hooks, KnownNodes};
+use holdfast_network::{
+    network::interfaces::addresses,
+    registrations::{AddressWord, Registrations, Request},
+};
+use parking_lot::Mutex;
+use persistence::{Scope, Store, WatchError};
+use persistence_model::{
+    Command, Event, Node, NodeId, NodeState, Outcome, Share, ShareId, ShareTrouble,
+};
+use smb_server::{Server, connection_loss, events};
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use self::{
+    check::{Check, CheckState, Running, calls_hang},
+    places::Places,
+    schedule::{Due, Schedule},
+};
+use super::admission;
+use crate::fence::Fencer;
+
+pub use self::isolation::{ProbeStorage, answer_probe};
+pub(super) use self::schedule::check_interval;
+
+/// Shares that are opened at one time before a client asks for them.
+const OPENING_MAX: usize = 4;
+/// A share that hangs or became read-only is left to its clients while other nodes serve it for so
+/// long: by then they have found out whether it is the same for them, and this node whether its
+/// trouble has ended with theirs.
+const MOVE_AFTER: Duration = Duration::from_secs(20);
+/// Time between two writes that find out whether a CephFS data pool is full.
+const SPACE_TEST_INTERVAL: Duration = Duration::from_secs(15);
+/// Timeout for recording a share's health in the cluster.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Monitors the shares of one node.
+pub struct ShareMonitor {
+    store: Store,
+    registrations: Arc<Registrations>,
+    hooks: Arc<Hooks>,
+    fencer: Arc<Fencer>,
+    /// Limits the shares that are opened at one time before a client asks for them.
+    opening: Arc<Semaphore>,
+    /// Shares that hang or became read-only.
+    ailing: Mutex<BTreeMap<ShareId, Ailing>>,
+    /// When shares were last tested for a full data pool.
+    space_tested: Mutex<BTreeMap<ShareId, Instant>>,
+}
+
+/// A share that is better used at another node, if there is one.
+struct Ailing {
+    trouble: ShareTrouble,
+    /// Since when other nodes have served it meanwhile.
+    since: Instant,
+    /// Its clients were asked to move.
+    is_left: bool,
+}
+
+/// What has come of something that was due.
+enum Progress {
+    /// A file system has answered.
+    Answered(Box<Share>, Check),
+    /// A check waits for a single file, and the storage answers.
+    Waits(Box<Share>, Running),
+    /// A check has had its consequences.
+    Done(ShareId),
+    /// This node only votes, and has reported that it does not serve the share.
+    Declined(ShareId),
+    /// A share was found to hang without a check of its own.
+    Reported,
+}
+
+impl ShareMonitor {
+    /// Creates the monitor; [`Self::run`] starts it.
+    #[must_use]
+    pub fn new(
+        store: Store,
+        registrations: Arc<Registrations>,
+        hooks: Arc<Hooks>,
+        fencer: Arc<Fencer>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            store,
+            registrations,
+            hooks,
+            fencer,
+            opening: Arc::new(Semaphore::new(OPENING_MAX)),
+            ailing: Mutex::default(),
+            space_tested: Mutex::default(),
+        })
+    }
+
+    /// The node's fence.
+    pub fn fencer(&self) -> Arc<Fencer> {
+        Arc::clone(&self.fencer)
+    }
+
+    /// Runs for one incarnation of the node.
+    pub async fn run(self: Arc<Self>, server: Arc<Server>, ended: CancellationToken) {
+        tokio::select! {
+            () = self.check_shares(Arc::clone(&server), ended) => {}
+            () = self.watch_isolation(&server) => {}
+        }
+    }
+
+    async fn check_shares(&self, server: Arc<Server>, ended: CancellationToken) {
+        let own = self.store.node();
+        let (mut nodes, position) = self
+            .store
+            .with_state_at(|state, position| (KnownNodes::new(own, state), position));
+        let mut events = self.store.watch(position, Scope::News);
+        let mut hung = server.config.share_ios.hung();
+        let mut hung_before = BTreeSet::new();
+        let (mut schedule, mut places) = (Schedule::default(), Places::watch());
+        let mut steps = FuturesUnordered::new();
+        self.read_shares(&mut schedule, &mut places);
+        // Whose check something has made necessary.
+        let mut concerned: Vec<ShareId> = Vec::new();
+        loop {
+            let now = Instant::now();
+            for share in concerned.drain(..) {
+                schedule.ask(share, now);
+            }
+            while let Some(due) = schedule.next(now, |share| places.mount_of(share)) {
+                steps.push(self.begin(&server, due));
+            }
+            tokio::select! {
+                () = ended.cancelled() => return,
+                () = sleep_until(schedule.wakes_at(now)) => {}
+                Some(step) = steps.next() => match step {
+                    Progress::Answered(share, check) => {
+                        schedule.answered(share.id, Instant::now());
+                        places.seen(share.id, check.path.clone());
+                        steps.push(self.finish(&server, *share, check));
+                    }
+                    Progress::Waits(share, running) => {
+                        schedule.answered(share.id, Instant::now());
+                        steps.push(self.wait_for(&server, *share, running).boxed());
+                    }
+                    Progress::Done(share) => schedule.done(share, Instant::now()),
+                    Progress::Declined(share) => schedule.declined(share, Instant::now()),
+                    Progress::Reported => {}
+                },
+                () = places.changed() => concerned = places.concerned(),
+                share = server.share_health.share_to_check() => concerned.push(share),
+                () = server.share_health.check_requested() => concerned = places.shares(),
+                Ok(()) = hung.changed() => {
+                    let now: BTreeSet<ShareId> = hung.borrow_and_update().keys().copied().collect();
+                    concerned.extend(now.symmetric_difference(&hung_before));
+                    hung_before = now;
+                }
+                event = events.next() => match event.as_ref().map(|placed| &*placed.event) {
+                    Ok(event) => {
+                        self.trigger(nodes.follow(event));
+                        if let Event::PublicAddress { .. } = event {
+                            self.trigger(self.store.with_state(|s| nodes.compare_addresses(s)));
+                        }
+                        if let Event::ShareChanged { .. } = event {
+                            self.read_shares(&mut schedule, &mut places);
+                        }
+                        concerned.extend(share_to_check(event, own));
+                    }
+                    Err(WatchError::Gap { .. }) => {
+                        let (missed, position) = self
+                            .store
+                            .with_state_at(|state, position| (nodes.compare(state), position));
+                        self.trigger(missed);
+                        events = self.store.watch(position, Scope::News);
+                        concerned.extend(self.read_shares(&mut schedule, &mut places));
+                    }
+                    Err(WatchError::Stopped) => return,
+                },
+            }
+        }
+    }
+
+    /// Takes over which shares there are; new ones are due.
+    fn read_shares(&self, schedule: &mut Schedule, places: &mut Places) -> BTreeSet<ShareId> {
+        let shares = self
+            .store
+            .with_state(|state| places.set_shares(state.shares()));
+        places::set_roots(&self.store);
+        schedule.set_shares(&shares, Instant::now());
+        shares
+    }
+
+    fn trigger(&self, events: impl IntoIterator<Item = HookEvent>) {
+        for event in events {
+            self.hooks.trigger(event);
+        }
+    }
+
+    /// Does what is due.
+    fn begin<'a>(&'a self, server: &'a Arc<Server>, due: Due) -> BoxFuture<'a, Progress> {
+        let (Due::Look(id) | Due::HangsWithOthers(id)) = due;
+        let Some(share) = self.store.with_state(|state| state.share(id).cloned()) else {
+            return ready(Progress::Done(id)).boxed();
+        };
+        let own = self.store.node();
+        if self
+            .store
+            .with_state(|state| state.node(own).is_some_and(Node::is_voter_only))
+        {
+            let decline = async move {
+                let trouble = Some(ShareTrouble::NoDirectory);
+                server.share_health.record_check(id, trouble);
+                self.report(server, &share, trouble).await;
+                Progress::Declined(id)
+            };
+            return decline.boxed();
+        }
+        if due == Due::HangsWithOthers(id) {
+            let tell = async move {
+                self.apply(server, &share, &Check::hung()).await;
+                Progress::Reported
+            };
+            return tell.boxed();
+        }
+        let hangs_somewhere = self.store.with_state(|state| {
+            state
+                .nodes()
+                .any(|node| node.is_live() && node.troubles.get(&id) == Some(&ShareTrouble::Hung))
+        });
+        // What is only read may come from a cache.
+        let probes = server.share_health.take_probe_request(id)
+            || hangs_somewhere
+            || calls_hang(server, id)
+            || self.is_space_test_due(server, id);
+        match Running::start(server, &share, probes) {
+            Ok(running) => self.wait_for(server, share, running).boxed(),
+            Err(error) => {
+                tracing::warn!(share = share.name, %error, "share not checked: no thread could be started");
+                ready(Progress::Done(id)).boxed()
+            }
+        }
+    }
+
+    /// CephFS reports free space although its data pool has reached its quota: only a write shows
+    /// that. One share of each mount is tested, and every share that is known to be full.
+    fn is_space_test_due(&self, server: &Server, share: ShareId) -> bool {
+        let own = self.store.node();
+        let (is_first_of_mount, has_ceph) = self.store.with_state(|state| {
+            let sessions = state
+                .last_node_storage(own)
+                .map(|storage| &storage.ceph[..]);
+            let sessions = sessions.unwrap_or_default();
+            (
+                sessions.iter().any(|s| s.share == share),
+                !sessions.is_empty(),
+            )
+        });
+        if has_ceph && server.share_health.trouble(share) == Some(ShareTrouble::Full) {
+            return true;
+        }
+        let mut tested = self.space_tested.lock();
+        tested.retain(|_, at| at.elapsed() < SPACE_TEST_INTERVAL);
+        let is_due = is_first_of_mount && !tested.contains_key(&share);
+        if is_due {
+            tested.insert(share, Instant::now());
+        }
+        is_due
+    }
+
+    /// Waits for the file system. While it does not answer, the share hangs.
+    async fn wait_for(&self, server: &Arc<Server>, share: Share, mut running: Running) -> Progress {
+        loop {
+            match running.next(server, &share).await {
+                CheckState::Done(check) => return Progress::Answered(Box::new(share), check),
+                CheckState::Lost => return Progress::Done(share.id),
+                CheckState::Hung => self.apply(server, &share, &Check::hung()).await,
+                CheckState::Waits => {
+                    let before = server.share_health.trouble(share.id);
+                    self.apply(server, &share, &Check::waiting(before)).await;
+                    return Progress::Waits(Box::new(share), running);
+                }
+            }
+        }
+    }
+
+    /// Opens a continuously available share on shared storage before a client asks for it. That
+    /// writes to its root, which would wait for a dead machine just when its clients come.
+    fn open_early(&self, server: &Arc<Server>, share: &Share) {
+        if !share.settings.ca
+            || server.share_in_use(share.id).is_some()
+            || server.share_io(share).oldest().is_some()
+        {
+            return;
+        }
+        let (server, name) = (Arc::clone(server), share.name.clone());
+        let opening = Arc::clone(&self.opening);
+        tokio::spawn(async move {
+            let _turn = opening.acquire().await;
+            // A failure is logged, and the next check tries again.
+            drop(server.share(&name).await);
+        });
+    }
+
+    fn finish<'a>(
+        &'a self,
+        server: &'a Arc<Server>,
+        share: Share,
+        mut check: Check,
+    ) -> BoxFuture<'a, Progress> {
+        let finish = async move {
+            check.trouble = admission::judge(&share, check.volume.as_deref(), check.trouble).await;
+            self.apply(server, &share, &check).await;
+            admission::record(share.id).await;
+            Progress::Done(share.id)
+        };
+        finish.boxed()
+    }
+
+    /// Acts on the result of a check.
+    async fn apply(&self, server: &Arc<Server>, share: &Share, check: &Check) {
+        let now = check.trouble;
+        let before = server.share_health.record_check(share.id, now);
+        let was_served = before.is_none_or(ShareTrouble::is_served);
+        let is_served = now.is_none_or(ShareTrouble::is_served);
+        let is_remounted = check.has_lost_descriptors
+            || check
+                .root
+                .is_some_and(|root| !server.is_root_of(share.id, root));
+        // What hangs may go on.
+        let is_gone = |trouble: Option<ShareTrouble>| {
+            trouble.is_some_and(|trouble| !trouble.is_served() && trouble != ShareTrouble::Hung)
+        };
+        if (!is_gone(before) && is_gone(now)) || (is_served && is_remounted) {
+            let clients = connection_loss::drop_share(server, share.id);
+            let (name, path, count) = (&share.name, &share.settings.path, clients.len());
+            match now {
+                Some(trouble) if !is_served => {
+                    tracing::error!(
+                        share = name,
+                        path,
+                        clients = count,
+                        "share not served at this node: {trouble}"
+                    );
+                }
+                _ => tracing::warn!(
+                    share = name,
+                    path,
+                    clients = count,
+                    "share reopened: its file system was remounted, or has reconnected"
+                ),
+            }
+            self.move_clients(share, clients);
+        }
+        if before != now {
+            self.trigger_share_hook(share, before, now);
+        }
+        if !was_served && is_served {
+            tracing::info!(
+                share = share.name,
+                path = share.settings.path,
+                "share served again at this node"
+            );
+            events::start_due_deletions(server);
+        }
+        if is_served && check.is_shared {
+            self.open_early(server, share);
+        }
+        self.report(server, share, now).await;
+        self.leave_to_others(server, share, now).await;
+    }
+
+    fn trigger_share_hook(
+        &self,
+        share: &Share,
+        before: Option<ShareTrouble>,
+        now: Option<ShareTrouble>,
+    ) {
+        let is_unmounted = |trouble: ShareTrouble| {
+            matches!(
+                trouble,
+                ShareTrouble::NoDirectory | ShareTrouble::NoMarker | ShareTrouble::OtherVolume
+            )
+        };
+        if let Some(trouble) = now.filter(|trouble| trouble.is_served()) {
+            tracing::warn!(
+                share = share.name,
+                path = share.settings.path,
+                "share degraded at this node: {trouble}"
+            );
+        }
+        let share = Box::new(share.clone());
+        self.hooks.trigger(match (before, now) {
+            (_, Some(trouble)) if is_unmounted(trouble) => HookEvent::Unmount(share, trouble),
+            (_, Some(trouble)) => HookEvent::Unhealthy(share, trouble),
+            (Some(trouble), None) if is_unmounted(trouble) => HookEvent::Mount(share),
+            (_, None) => HookEvent::Healthy(share),
+        });
+    }
+
+    /// Moves the clients of a share that hangs or became read-only to nodes where it did not, if
+    /// there are such.
+    async fn leave_to_others(
+        &self,
+        server: &Arc<Server>,
+        share: &Share,
+        now: Option<ShareTrouble>,
+    ) {
+        // A CephFS mount that hangs is left together with its eviction, or not at all.
+        let is_ailing = |trouble: &ShareTrouble| match trouble {
+            ShareTrouble::Hung => self.fencer.own_sessions_under(share).is_empty(),
+            other => *other == ShareTrouble::ReadOnly,
+        };
+        let Some(trouble) = now.filter(is_ailing) else {
+            self.ailing.lock().remove(&share.id);
+            return;
+        };
+        let is_same = |entry: &&Ailing| entry.trouble == trouble;
+        if self
+            .ailing
+            .lock()
+            .get(&share.id)
+            .filter(is_same)
+            .is_some_and(|entry| entry.is_left)
+        {
+            return;
+        }
+        let is_served_elsewhere = !self.fit_addresses(share.id).is_empty()
+            && self.serves_elsewhere(share, false).await.is_some();
+        {
+            let mut ailing = self.ailing.lock();
+            let before = ailing
+                .get(&share.id)
+                .filter(is_same)
+                .filter(|_| is_served_elsewhere);
+            let since = before.map_or_else(Instant::now, |entry| entry.since);
+            let is_left = since.elapsed() >= MOVE_AFTER;
+            ailing.insert(
+                share.id,
+                Ailing {
+                    trouble,
+                    since,
+                    is_left,
+                },
+            );
+            if !is_left {
+                return;
+            }
+        }
+        // Read-only files can be read on; what hangs keeps its clients from looking elsewhere.
+        let clients = if trouble == ShareTrouble::Hung {
+            connection_loss::drop_share(server, share.id)
+        } else {
+            connection_loss::clients_of_share(server, share.id)
+        };
+        self.send_away(share, trouble, clients);
+    }
+
+    fn send_away(&self, share: &Share, trouble: ShareTrouble, clients: BTreeSet<IpAddr>) {
+        let (name, count) = (&share.name, clients.len());
+        tracing::warn!(
+            share = name,
+            clients = count,
+            "{trouble}, at this node only: its clients are moved to other nodes"
+        );
+        self.move_clients(share, clients);
+    }
+
+    /// SMB addresses of the other nodes where the share has no trouble.
+    fn fit_addresses(&self, share: ShareId) -> BTreeSet<IpAddr> {
+        let own = self.store.node();
+        self.store.with_state(|state| {
+            let is_fit = |node: &&Node| {
+                node.id != own && node.state == NodeState::Up && !node.troubles.contains_key(&share)
+            };
+            state.nodes().filter(is_fit).flat_map(addresses).collect()
+        })
+    }
+
+    /// Sends these clients, through their witnesses, to nodes where the share has no trouble.
+    fn move_clients(&self, share: &Share, clients: BTreeSet<IpAddr>) {
+        let to = self.fit_addresses(share.id);
+        let from = self.store.with_state(|state| {
+            state
+                .node(self.store.node())
+                .map(addresses)
+                .unwrap_or_default()
+        });
+        if clients.is_empty() || to.is_empty() {
+            return;
+        }
+        let to = to
+            .into_iter()
+            .map(|ip| AddressWord { ip, online: true })
+            .collect();
+        let request = Request::LeaveNode {
+            from: from.into_iter().collect(),
+            clients: clients.into_iter().collect(),
+            to,
+        };
+        let (registrations, share) = (Arc::clone(&self.registrations), share.name.clone());
+        tokio::spawn(async move {
+            let told = registrations.carry_out(&request).await;
+            tracing::info!(
+                share,
+                registrations = told.registrations,
+                "clients of the share asked to move to other nodes"
+            );
+        });
+    }
+
+    /// Records the trouble in the cluster unless it is recorded. The next check retries on failure.
+    async fn report(&self, server: &Server, share: &Share, trouble: Option<ShareTrouble>) {
+        let (node, Some(by)) = (self.store.node(), self.store.incarnation()) else {
+            return;
+        };
+        let recorded = self.store.with_state(|state| {
+            state
+                .node(node)
+                .and_then(|node| node.troubles.get(&share.id).copied())
+        });
+        if !server.share_health.take_handover(share.id) && recorded == trouble {
+            return;
+        }
+        let command = Command::ShareReport {
+            node,
+            by,
+            share: share.id,
+            trouble,
+        };
+        match tokio::time::timeout(REPORT_TIMEOUT, self.store.propose(command)).await {
+            Ok(Ok(Outcome::Done)) => {}
+            Ok(Ok(outcome)) => {
+                tracing::debug!(share = share.name, ?outcome, "share health not recorded")
+            }
+            Ok(Err(error)) => {
+                tracing::debug!(share = share.name, %error, "share health not recorded; retrying")
+            }
+            Err(_) => tracing::debug!(
+                share = share.name,
+                "share health not recorded in time; retrying"
+            ),
+        }
+    }
+}
+
+/// The share that an event makes worth a look.
+fn share_to_check(event: &Event, own: NodeId) -> Option<ShareId> {
+    match event {
+        Event::ShareChanged { share } => Some(*share),
+        // Is it the same here?
+        Event::ShareTrouble {
+            node,
+            share,
+            trouble: Some(_),
+        } if *node != own => Some(*share),
+        _ => None,
+    }
+}
+
+async fn sleep_until(instant: Option<Instant>) {
+    match instant {
+        Some(instant) => tokio::time::sleep_until(instant.into()).await,
+        None => std::future::pending().await,
+    }
+}
