@@ -126,21 +126,6 @@ fn words(code: &str, lines: &mut BTreeSet<String>) {
     }
 }
 
-fn routes(code: &str, lines: &mut BTreeSet<String>) {
-    for route in code.split(".route(").skip(1) {
-        let path = route.split('"').nth(1).unwrap_or_default();
-        let Some((_, handlers)) = route.split_once(',') else {
-            continue;
-        };
-        for method in ["get", "post"] {
-            let handler = handlers.trim_start().trim_start_matches("planned::");
-            if handler.starts_with(&format!("{method}(")) {
-                lines.insert(format!("route {method} {path}"));
-            }
-        }
-    }
-}
-
 /// Fields and variants of what is printed with `--json` and answered by the admin API.
 fn fields(code: &str, lines: &mut BTreeSet<String>) {
     for item in code.split("Serialize").skip(1) {
@@ -259,6 +244,9 @@ fn today() -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     commands(&Cli::command(), "holdfast", &mut lines);
     fields_of_options(&mut lines);
+    // A node does not start unless each of them has a handler.
+    let routes = admin_api::routes::ROUTES.iter();
+    lines.extend(routes.map(|route| format!("route {} {}", route.method, route.path)));
     for config in whole_configurations() {
         settings(&config, "", &mut lines);
     }
@@ -297,7 +285,7 @@ fn today() -> BTreeSet<String> {
         let text = std::fs::read_to_string(&file).unwrap();
         let code = text.split("#[cfg(test)]").next().unwrap_or_default();
         words(code, &mut lines);
-        routes(code, &mut lines);
+
         if shown.iter().any(|room| file.starts_with(room)) {
             fields(code, &mut lines);
         }
@@ -318,27 +306,6 @@ fn today() -> BTreeSet<String> {
     let called = called.split('"').skip(1).step_by(2);
     lines.extend(called.map(|hook| format!("hook {hook}")));
     lines
-}
-
-/// The routes of the server's sources.
-fn served() -> BTreeSet<String> {
-    let (mut files, mut lines) = (Vec::new(), BTreeSet::new());
-    sources(&here("admin/src"), &mut files);
-    for file in files {
-        let text = std::fs::read_to_string(&file).unwrap();
-        let code = text.split("#[cfg(test)]").next().unwrap_or_default();
-        routes(code, &mut lines);
-    }
-    lines
-}
-
-#[test]
-fn the_description_of_the_api_has_the_routes_of_the_server() {
-    let described: BTreeSet<String> = admin_api::routes::ROUTES
-        .iter()
-        .map(|route| format!("route {} {}", route.method, route.path))
-        .collect();
-    assert_eq!(described, served());
 }
 
 #[test]

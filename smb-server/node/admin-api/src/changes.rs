@@ -13,11 +13,11 @@ use crate::{
 };
 
 /// The route that commits a [`Change`].
-pub const COMMIT: &str = "/api/v1/changes";
+pub const COMMIT: &str = crate::routes::PostChanges::PATH;
 /// The route that only plans it.
-pub const PLAN: &str = "/api/v1/changes/plan";
+pub const PLAN: &str = crate::routes::PostChangesPlan::PATH;
 /// The route that lists all of its steps that would be refused.
-pub const REFUSALS: &str = "/api/v1/changes/refusals";
+pub const REFUSALS: &str = crate::routes::PostChangesRefusals::PATH;
 
 /// One request, as its own route takes it.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

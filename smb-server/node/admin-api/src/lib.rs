@@ -9,6 +9,7 @@ pub mod addresses;
 pub mod answer;
 pub mod apple_double;
 pub mod audit;
+pub mod call;
 pub mod certificates;
 pub mod changes;
 pub mod client;

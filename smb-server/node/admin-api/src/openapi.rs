@@ -5,7 +5,8 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     answer::Problem,
-    routes::{Form, ROUTES, Route},
+    call::{Form, Route},
+    routes::ROUTES,
 };
 
 /// The prefix of a reference to a schema.

@@ -9,7 +9,9 @@ use std::{
 
 use admin_api::{
     answer::Problem,
+    call::Call,
     in_use::Activity,
+    routes::{GetActivity, GetCaller},
     tokens::{CallerView, Role},
 };
 use axum::{
@@ -111,7 +113,7 @@ impl Api {
 
     /// Asks for the name and role of the caller.
     pub(crate) async fn know_caller(&mut self) -> Result<(), Failed> {
-        self.caller = Some(self.get("/api/v1/caller").await?);
+        self.caller = Some(self.call(GetCaller).await?);
         Ok(())
     }
 
@@ -153,12 +155,26 @@ impl Api {
         }
         // A task of its own: what it takes has its own pause, and counts for no page.
         let own = self.clone();
-        let asked = async move { timed(own.get::<Activity>("/api/v1/activity")).await };
+        let asked = async move { timed(own.call(GetActivity)).await };
         let asked = tokio::spawn(asked).await;
         let (activity, busy) = asked.map_err(|error| nonsense(&error))?;
         let activity = activity?;
         *last = Some((activity.clone(), Instant::now() + busy * PAUSES));
         Ok(activity)
+    }
+
+    /// Sends a request, and decodes its response.
+    ///
+    /// # Errors
+    /// The node cannot be reached, or refuses.
+    pub(crate) async fn call<C: Call<Reply: DeserializeOwned>>(
+        &self,
+        call: C,
+    ) -> Result<C::Reply, Failed> {
+        match call.body() {
+            Some(body) => self.post(&call.target(), &body).await,
+            None => self.get(&call.target()).await,
+        }
     }
 
     /// GET.

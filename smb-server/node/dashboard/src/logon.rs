@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use admin_api::tokens::{CreatedAdminToken, PasswordLogon};
+use admin_api::{routes::PostLogon, tokens::PasswordLogon};
 use axum::{
     extract::{Request, State},
     http::{HeaderMap, HeaderValue, StatusCode, header},
@@ -115,10 +115,7 @@ pub(crate) async fn log_on(State(dashboard): State<Arc<Dashboard>>, request: Req
             dashboard.api.of_stranger(extensions.clone()),
             PasswordLogon { user, password },
         );
-        match stranger
-            .post::<CreatedAdminToken>("/api/v1/logon", &logon)
-            .await
-        {
+        match stranger.call(PostLogon(&logon)).await {
             Ok(created) => token = created.token,
             Err(failed) => return (failed.status, form(Some(&failed.text))).into_response(),
         }

@@ -8,6 +8,7 @@ use std::{
     time::Instant,
 };
 
+use admin_api::routes::GetBackup;
 use indicatif::{ProgressBar, ProgressStyle};
 use persistence::{Backup, BackupError, BackupHead, BackupSize, ClusterCa, OpenError};
 use persistence_model::RestoreOptions;
@@ -140,7 +141,7 @@ fn take(args: &BackupArgs, to: &Path) -> Result<(), Failure> {
     let began = Instant::now();
     let staged = staged(to);
     let client = AdminClient::of(&args.at)?;
-    let stream = client.stream("/api/v1/backup")?;
+    let stream = client.stream(GetBackup::PATH)?;
     let taken = copy(stream, &staged, args.json).and_then(|backup| {
         put_in_place(&staged, to)?;
         Ok(backup)

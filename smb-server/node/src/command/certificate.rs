@@ -2,7 +2,10 @@
 
 use std::path::PathBuf;
 
-use admin_api::certificates::{CertificateView, RenewalView, Retired};
+use admin_api::{
+    certificates::{CertificateView, RenewalView, Retired},
+    routes::{GetCertificates, PostAuthorityRenew, PostAuthorityRetire, PostCertificatesRotate},
+};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
@@ -82,8 +85,8 @@ pub fn run(command: &CertificateCommand) -> Result<(), Failure> {
     match command {
         CertificateCommand::Show(args) => show(args),
         CertificateCommand::Rotate(args) => {
-            let view: CertificateView = AdminClient::patient(&args.at)?
-                .post("/api/v1/certificates/rotate", &serde_json::json!({}))?;
+            let view: CertificateView =
+                AdminClient::patient(&args.at)?.call(PostCertificatesRotate)?;
             if args.json {
                 return say_json(&view);
             }
@@ -101,7 +104,7 @@ pub fn run(command: &CertificateCommand) -> Result<(), Failure> {
 }
 
 fn all(args: &LookArgs) -> Result<Vec<CertificateView>, Failure> {
-    AdminClient::patient(&args.at)?.get("/api/v1/certificates")
+    AdminClient::patient(&args.at)?.call(GetCertificates)
 }
 
 fn show(args: &LookArgs) -> Result<(), Failure> {
@@ -161,8 +164,7 @@ pub fn authority(command: &AuthorityCommand) -> Result<(), Failure> {
     match command {
         AuthorityCommand::Show(args) => show_authorities(args),
         AuthorityCommand::Renew(args) => {
-            let renewal: RenewalView = AdminClient::patient(&args.at)?
-                .post("/api/v1/authority/renew", &serde_json::json!({}))?;
+            let renewal: RenewalView = AdminClient::patient(&args.at)?.call(PostAuthorityRenew)?;
             if args.json {
                 return say_json(&renewal);
             }
@@ -187,8 +189,7 @@ pub fn authority(command: &AuthorityCommand) -> Result<(), Failure> {
             Ok(())
         }
         AuthorityCommand::Retire(args) => {
-            let retired: Retired = AdminClient::patient(&args.at)?
-                .post("/api/v1/authority/retire", &serde_json::json!({}))?;
+            let retired: Retired = AdminClient::patient(&args.at)?.call(PostAuthorityRetire)?;
             if args.json {
                 return say_json(&retired);
             }

@@ -2,7 +2,10 @@
 
 use std::{net::Ipv4Addr, path::Path};
 
-use admin_api::doctor::{Examined, Finding, Verdict};
+use admin_api::{
+    doctor::{Examined, Finding, Verdict},
+    routes::GetDoctor,
+};
 
 use super::{say, say_json, setup, warn};
 use crate::{
@@ -43,7 +46,7 @@ fn examine(args: &LookArgs) -> Result<Vec<Examined>, Failure> {
         ));
         return Ok(vec![of_new_machine()?]);
     }
-    match AdminClient::patient(&args.at)?.get("/api/v1/doctor") {
+    match AdminClient::patient(&args.at)?.call(GetDoctor) {
         Err(failure) if failure.code == UNAVAILABLE && is_local => {
             warn(&format!("{failure}. Only the local machine is checked"));
             Ok(vec![of_machine(&Config::read(file)?)])

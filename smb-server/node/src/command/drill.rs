@@ -6,6 +6,7 @@ use std::{io::IsTerminal as _, time::Duration};
 
 use admin_api::{
     client::Connection,
+    routes::{GetStatus, PostWitnessMove},
     status::Status,
     witness::{ClientMove, NotifyResult},
 };
@@ -67,7 +68,7 @@ pub async fn run(args: &DrillArgs) -> Result<(), Failure> {
     let admin = Connection { endpoint, token };
     let user = args.user.clone().map_or_else(ask_user, Ok)?;
     let password = args.password.of_existing(&user)?;
-    let status: Status = answered(admin.get("/api/v1/status")).await?;
+    let status: Status = answered(admin.call(GetStatus)).await?;
     let servers = servers(&status, &args.share);
     let other_than = |node| {
         servers
@@ -153,7 +154,7 @@ async fn move_client(admin: &Connection, client: &str, to: u64) -> Result<(), Fa
     ));
     let client = client.to_owned();
     let notified: NotifyResult =
-        answered(admin.post("/api/v1/witness/move", &ClientMove { client, to })).await?;
+        answered(admin.call(PostWitnessMove(&ClientMove { client, to }))).await?;
     if notified.registrations == 0 {
         return Err(Failure::new(
             UNAVAILABLE,

@@ -6,9 +6,9 @@
 use std::{path::Path, time::Duration};
 
 use admin_api::{
-    answer::Done,
     audit::{AuditResult, CommandNote, Entry, Origin},
     client::{Connection, Endpoint, ErrorKind},
+    routes::PostAuditCommands,
 };
 use serde_json::Value;
 
@@ -93,11 +93,7 @@ async fn write(
         command: command.to_owned(),
         about: about.clone(),
     };
-    let told = tokio::time::timeout(
-        TELL_MAX,
-        connection.post::<Done>("/api/v1/audit/commands", &told),
-    )
-    .await;
+    let told = tokio::time::timeout(TELL_MAX, connection.call(PostAuditCommands(&told))).await;
     match told.map_err(|_| "the node does not answer".to_owned())? {
         Ok(_) => return Ok(()),
         Err(error) if error.kind != ErrorKind::Unreachable => return Err(error.message),

@@ -7,7 +7,13 @@ use std::{
     time::Duration,
 };
 
-use admin_api::support::NodeFiles;
+use admin_api::{
+    routes::{
+        GetAddresses, GetCertificates, GetDoctor, GetDomain, GetFailovers, GetMetrics, GetNodes,
+        GetStatus, GetSupport, GetWitness,
+    },
+    support::NodeFiles,
+};
 use clap::Args;
 use flate2::{Compression, write::GzEncoder};
 use indicatif::ProgressBar;
@@ -28,16 +34,16 @@ use crate::{
     },
 };
 
-/// The routes below /api/v1 whose answers are in a bundle.
+/// The routes whose answers are in a bundle.
 const ROUTES: [&str; 8] = [
-    "status",
-    "nodes",
-    "failovers",
-    "witness",
-    "addresses",
-    "certificates",
-    "domain",
-    "doctor",
+    GetStatus::PATH,
+    GetNodes::PATH,
+    GetFailovers::PATH,
+    GetWitness::PATH,
+    GetAddresses::PATH,
+    GetCertificates::PATH,
+    GetDomain::PATH,
+    GetDoctor::PATH,
 ];
 
 /// `support-bundle`.
@@ -106,15 +112,16 @@ pub fn run(args: &SupportBundleArgs) -> Result<(), Failure> {
 impl Bundle {
     fn collect(&mut self, client: &AdminClient, progress: &ProgressBar) -> Result<(), Failure> {
         progress.set_message("collecting logs");
-        client.values("/api/v1/support", None::<&()>, |node: NodeFiles| {
+        client.values(GetSupport::PATH, None::<&()>, |node: NodeFiles| {
             let name = format!("node-{}", node.node);
             self.add_directory(&name, node.files);
             self.missing.extend(node.error.map(|error| (name, error)));
             true
         })?;
-        for route in ROUTES {
+        for path in ROUTES {
+            let route = path.rsplit('/').next().unwrap_or(path);
             progress.set_message(format!("collecting {route}"));
-            let answer = client.get::<serde_json::Value>(&format!("/api/v1/{route}"));
+            let answer = client.get::<serde_json::Value>(path);
             self.add(
                 &format!("{route}.json"),
                 answer.map(|value| format!("{value:#}\n")),
@@ -122,7 +129,10 @@ impl Bundle {
         }
         self.add("export.toml", apply::export_text(client));
         let read = |body| io::read_to_string(body).map_err(|e| Failure::new(IO, e.to_string()));
-        self.add("metrics.txt", client.stream("/metrics").and_then(read));
+        self.add(
+            "metrics.txt",
+            client.stream(GetMetrics::PATH).and_then(read),
+        );
         Ok(())
     }
 

@@ -7,7 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use admin_api::support::{TRACE_SECONDS_MAX, TraceLine, TraceRequest, TracedMessage};
+use admin_api::{
+    routes::PostTrace,
+    support::{TRACE_SECONDS_MAX, TraceLine, TraceRequest, TracedMessage},
+};
 use clap::Args;
 use futures::FutureExt as _;
 use indicatif::ProgressBar;
@@ -83,7 +86,7 @@ pub fn run(args: &TraceArgs) -> Result<(), Failure> {
     let (mut messages, mut bytes) = (Vec::<(u64, TracedMessage)>::new(), 0);
     let (mut summary, mut began, progress) = (Summary::default(), None, ProgressBar::new_spinner());
     let mut interrupted: Option<Instant> = None;
-    let ended = client.values("/api/v1/trace", Some(&request), |line: TraceLine| {
+    let ended = client.values(PostTrace::PATH, Some(&request), |line: TraceLine| {
         let began = began.get_or_insert_with(|| {
             warn(&format!(
                 "recording for {} s: reproduce the problem now",

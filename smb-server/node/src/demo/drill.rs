@@ -1,6 +1,10 @@
 //! `holdfast demo --drill`: kills the last node under a writing client, and starts it again.
 
-use admin_api::{shares::ShareView, status::Status};
+use admin_api::{
+    routes::{GetShares, GetStatus},
+    shares::ShareView,
+    status::Status,
+};
 use smb_client::Event;
 use tokio_util::sync::CancellationToken;
 
@@ -66,12 +70,12 @@ async fn open<'a>(
         None if args.users_file.is_some() => return Err(needs("a --user beside --users-file")),
         None => (USER, default_password),
     };
-    let shares: Vec<ShareView> = ask(victim, "/api/v1/shares", READY_MAX).await?;
+    let shares: Vec<ShareView> = ask(victim, GetShares, READY_MAX).await?;
     let share = shares
         .iter()
         .find(|share| share.ca)
         .ok_or_else(|| needs("a share with ca"))?;
-    let status: Status = ask(victim, "/api/v1/status", READY_MAX).await?;
+    let status: Status = ask(victim, GetStatus, READY_MAX).await?;
     let target = Target::new(
         &status,
         &share.name,

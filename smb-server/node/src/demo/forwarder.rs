@@ -10,7 +10,7 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-use admin_api::status::Status;
+use admin_api::routes::GetStatus;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
@@ -99,7 +99,7 @@ impl Forwarder {
     async fn connect(&self, plans: &[NodePlan]) -> io::Result<TcpStream> {
         let in_turn = plans.iter().rev().enumerate().cycle();
         for (index, plan) in in_turn.skip(self.current.load(Relaxed)).take(plans.len()) {
-            let status = ask::<Status>(plan, "/api/v1/status", LOOK_MAX).await;
+            let status = ask(plan, GetStatus, LOOK_MAX).await;
             let socket = TcpSocket::new_v4()?;
             // The node must not take the client for a local one, and offer it loopback addresses.
             socket.bind((self.address.ip(), 0).into())?;

@@ -9,26 +9,30 @@ mod forwarder;
 mod layout;
 mod show;
 
-use std::os::unix::fs::PermissionsExt as _;
 use std::{
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
 use admin_api::{
+    call::Call,
     client::{Connection, Endpoint},
     nodes::{CreateTokenRequest, Token},
+    routes::{GetShares, GetStatus, GetUsers, PostTokens},
     shares::ShareView,
     status::{NodeState, Status},
     users::UserView,
 };
+use children::Children;
+use forwarder::Forwarder;
 use futures::future::OptionFuture;
+use layout::NodePlan;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    command::{self, init::Beginning, say_json},
-    command::{arg_types::ShareArg, args::DemoArgs},
+    command::{self, arg_types::ShareArg, args::DemoArgs, init::Beginning, say_json},
     data::identity,
     exit::{CANNOT_CREATE, CONFIG, Failure, UNAVAILABLE, USAGE},
     input::{
@@ -37,10 +41,6 @@ use crate::{
     },
     service::daemon,
 };
-
-use children::Children;
-use forwarder::Forwarder;
-use layout::NodePlan;
 
 /// Longest wait for one node to serve.
 const READY_MAX: Duration = Duration::from_secs(60);
@@ -172,12 +172,12 @@ fn users(args: &DemoArgs, default_password: &str) -> Result<Vec<Account>, Failur
 /// GET from a node's socket with a timeout.
 async fn ask<T: serde::de::DeserializeOwned>(
     plan: &NodePlan,
-    path: &str,
+    call: impl Call<Reply = T>,
     limit: Duration,
 ) -> Result<T, Failure> {
     let connection = connection(plan);
     let late = |_| Failure::new(UNAVAILABLE, format!("node {} does not answer", plan.number));
-    let answered = tokio::time::timeout(limit, connection.get(path)).await;
+    let answered = tokio::time::timeout(limit, connection.call(call)).await;
     Ok(answered.map_err(late)??)
 }
 
@@ -317,12 +317,9 @@ async fn start(
     for (plan, _) in plans.iter().zip(&known).filter(|(_, known)| !**known) {
         progress.step(&format!("node {} joins", plan.number));
         let token: Token = connection(&plans[0])
-            .post(
-                "/api/v1/tokens",
-                &CreateTokenRequest {
-                    seconds: TOKEN_SECONDS,
-                },
-            )
+            .call(PostTokens(&CreateTokenRequest {
+                seconds: TOKEN_SECONDS,
+            }))
             .await?;
         command::join::run(&plan.config, &Secret::new(token.token)?, None).await?;
         children.start(plan)?;
@@ -341,7 +338,7 @@ async fn start(
     for plan in plans {
         loop {
             children.check()?;
-            let status = ask::<Status>(plan, "/api/v1/status", LOOK_MAX).await;
+            let status = ask(plan, GetStatus, LOOK_MAX).await;
             if status.is_ok_and(|s| s.serving && voters(&s)) {
                 break;
             }
@@ -365,7 +362,7 @@ async fn wait_ready(plan: &NodePlan, children: &mut Children) -> Result<(), Fail
     let deadline = Instant::now() + READY_MAX;
     loop {
         children.check()?;
-        let status = ask::<Status>(plan, "/api/v1/status", LOOK_MAX).await;
+        let status = ask(plan, GetStatus, LOOK_MAX).await;
         if status.is_ok_and(|status| status.serving) {
             return Ok(());
         }
@@ -426,9 +423,9 @@ impl Ready {
         let first = plans
             .first()
             .ok_or_else(|| Failure::new(CONFIG, "a demo has at least one node"))?;
-        let status: Status = ask(first, "/api/v1/status", READY_MAX).await?;
-        let users: Vec<UserView> = ask(first, "/api/v1/users", READY_MAX).await?;
-        let shares: Vec<ShareView> = ask(first, "/api/v1/shares", READY_MAX).await?;
+        let status: Status = ask(first, GetStatus, READY_MAX).await?;
+        let users: Vec<UserView> = ask(first, GetUsers, READY_MAX).await?;
+        let shares: Vec<ShareView> = ask(first, GetShares, READY_MAX).await?;
         let password = |name: &str| default_password.filter(|_| name == USER).map(str::to_owned);
         Ok(Self {
             net_name: status.net_name,

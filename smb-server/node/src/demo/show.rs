@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use admin_api::{printable::shell_word, shares::ShareView, status::Status};
+use admin_api::{printable::shell_word, routes::GetStatus, shares::ShareView, status::Status};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{
@@ -289,12 +289,9 @@ fn print_line(is_json: bool, bar: Option<&ProgressBar>, line: &str) {
 
 /// One line: leader, state of each node, opens.
 async fn status_line(plans: &[NodePlan]) -> String {
-    let looks = plans.iter().map(|plan| async {
-        (
-            plan.number,
-            ask::<Status>(plan, "/api/v1/status", LOOK_MAX).await.ok(),
-        )
-    });
+    let looks = plans
+        .iter()
+        .map(|plan| async { (plan.number, ask(plan, GetStatus, LOOK_MAX).await.ok()) });
     let statuses: Vec<(u8, Option<Status>)> = futures::future::join_all(looks).await;
     // The node that has seen most knows best.
     let Some(best) = statuses

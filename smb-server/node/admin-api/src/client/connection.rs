@@ -19,6 +19,7 @@ use super::{
 use crate::{
     Secret,
     answer::{Problem, STALE},
+    call::Call,
 };
 
 /// Longest answer that is not streamed, bytes.
@@ -105,6 +106,20 @@ impl Connection {
             .await?
             .whole()
             .await
+    }
+
+    /// Sends a request, and decodes its response.
+    ///
+    /// # Errors
+    /// The node cannot be reached, or refuses.
+    pub async fn call<C: Call<Reply: DeserializeOwned>>(
+        &self,
+        call: C,
+    ) -> Result<C::Reply, ClientError> {
+        match call.body() {
+            Some(body) => self.post(&call.target(), &body).await,
+            None => self.get(&call.target()).await,
+        }
     }
 
     /// GET.

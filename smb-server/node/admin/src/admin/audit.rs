@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use admin_api::{
     answer::Done,
     audit::{CommandNote, Entries, LIMIT_DEFAULT},
+    routes::OfAudit,
 };
 use axum::{
     Json,
@@ -13,23 +14,15 @@ use axum::{
 };
 use holdfast_base::peers::{self, Replies};
 use holdfast_monitor::audit::{READ_ENTRIES_MAX, remote::ReadAudit};
-use serde::Deserialize;
 
 use super::{Admin, Problem, problem::Answer};
 
 /// Timeout for one page of another node.
 const ASK_MAX: Duration = Duration::from_secs(5);
 
-#[derive(Debug, Deserialize)]
-pub(super) struct Wanted {
-    limit: Option<usize>,
-    #[serde(default)]
-    all_nodes: bool,
-}
-
 pub(super) async fn list(
     State(admin): State<Arc<Admin>>,
-    Query(wanted): Query<Wanted>,
+    Query(wanted): Query<OfAudit>,
 ) -> Answer<Entries> {
     let limit = wanted.limit.unwrap_or(LIMIT_DEFAULT);
     if !(1..=READ_ENTRIES_MAX).contains(&limit) {
@@ -47,7 +40,7 @@ pub(super) async fn list(
         entries: own,
         unanswered: Vec::new(),
     };
-    if wanted.all_nodes {
+    if wanted.all_nodes == Some(true) {
         let ask = |node| {
             peers::ask_pages(
                 &admin.store,

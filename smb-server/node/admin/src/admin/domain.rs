@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use admin_api::domain::DomainView;
-use axum::{Json, Router, extract::State, routing::get};
+use admin_api::{domain::DomainView, routes};
+use axum::{Json, extract::State};
 use persistence_model::Domain;
 
-use super::Admin;
+use super::{Admin, routing::Routes};
 
 fn view(domain: &Domain) -> DomainView {
     DomainView {
@@ -22,8 +22,8 @@ fn view(domain: &Domain) -> DomainView {
 }
 
 /// What anyone may look at.
-pub(super) fn for_viewers() -> Router<Arc<Admin>> {
-    Router::new().route("/api/v1/domain", get(show))
+pub(super) fn for_viewers() -> Routes {
+    Routes::default().on::<routes::GetDomain, _>(show)
 }
 
 async fn show(State(admin): State<Arc<Admin>>) -> Json<Option<DomainView>> {
@@ -40,7 +40,7 @@ mod with_kerberos {
         answer::Done,
         domain::{JoinBody, LeaveBody, LoginBody},
     };
-    use axum::{http::StatusCode, routing::post};
+    use axum::http::StatusCode;
 
     use super::{
         super::{Problem, problem::Answer},
@@ -48,11 +48,11 @@ mod with_kerberos {
     };
     use holdfast_domain::domain::membership::{self, DomainError, JoinPlan, Login};
 
-    pub(in super::super) fn decisions() -> Router<Arc<Admin>> {
-        Router::new()
-            .route("/api/v1/domain/join", post(join))
-            .route("/api/v1/domain/leave", post(leave))
-            .route("/api/v1/domain/rotate", post(rotate))
+    pub(in super::super) fn decisions() -> Routes {
+        Routes::default()
+            .on::<routes::PostDomainJoin, _>(join)
+            .on::<routes::PostDomainLeave, _>(leave)
+            .on::<routes::PostDomainRotate, _>(rotate)
     }
 
     impl From<DomainError> for Problem {
@@ -112,8 +112,8 @@ mod with_kerberos {
 
 /// Changes of the membership: this program was built without Kerberos.
 #[cfg(not(feature = "krb5"))]
-pub(super) fn decisions() -> Router<Arc<Admin>> {
-    use axum::{http::StatusCode, routing::any};
+pub(super) fn decisions() -> Routes {
+    use axum::http::StatusCode;
 
     let refused = || async {
         super::Problem::new(
@@ -121,5 +121,8 @@ pub(super) fn decisions() -> Router<Arc<Admin>> {
             "this node's binary was built without Kerberos; build it without --no-default-features",
         )
     };
-    Router::new().route("/api/v1/domain/{what}", any(refused))
+    Routes::default()
+        .on::<routes::PostDomainJoin, _>(refused)
+        .on::<routes::PostDomainLeave, _>(refused)
+        .on::<routes::PostDomainRotate, _>(refused)
 }

@@ -8,19 +8,20 @@
 
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
-use admin_api::events::{EventLine, FILE_CHANGED, GAP, IDLE_LINE, KINDS};
+use admin_api::{
+    events::{EventLine, FILE_CHANGED, GAP, IDLE_LINE, KINDS},
+    routes,
+};
 use axum::{
-    Extension, Router,
+    Extension,
     body::Body,
-    extract::{Query, State},
+    extract::Query,
     http::{StatusCode, header},
     response::{IntoResponse, Response},
-    routing::get,
 };
 use holdfast_monitor::observer::event_names::named_line;
 use parking_lot::Mutex;
 use persistence::{EventStream, PlacedEvent, Scope, Store, WatchError};
-use serde::Deserialize;
 use smb_server::{
     Limit, Limits,
     permits::{NoPermit, Permit, Permits},
@@ -29,7 +30,7 @@ use smb_server::{
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::{Admin, Problem, caller::Requester};
+use super::{Admin, Problem, caller::Requester, routing::Routes};
 
 /// Log lines about refused watchers per minute.
 const LINES_PER_MINUTE: u32 = 6;
@@ -42,15 +43,6 @@ const PIECE_BYTES: usize = 64 << 10;
 /// Counter of refused watchers.
 const REFUSED: &str = "holdfast_event_watchers_refused_total";
 
-/// What is asked for.
-#[derive(Debug, Default, Deserialize)]
-struct EventsQuery {
-    from: Option<String>,
-    kinds: Option<String>,
-    node: Option<u64>,
-    seconds: Option<u64>,
-}
-
 struct Watching {
     admin: Arc<Admin>,
     places: Arc<Permits<String>>,
@@ -59,7 +51,7 @@ struct Watching {
 }
 
 /// The route. Answers end when `stop` fires.
-pub(super) fn router(admin: Arc<Admin>, stop: CancellationToken) -> Router<Arc<Admin>> {
+pub(super) fn router(admin: Arc<Admin>, stop: CancellationToken) -> Routes {
     metrics::counter!(REFUSED).increment(0);
     let watching = Watching {
         admin,
@@ -67,15 +59,15 @@ pub(super) fn router(admin: Arc<Admin>, stop: CancellationToken) -> Router<Arc<A
         lines: Mutex::new(PerMinute::new(LINES_PER_MINUTE)),
         stop,
     };
-    Router::new()
-        .route("/api/v1/events", get(events))
-        .with_state(Arc::new(watching))
+    let watching = Arc::new(watching);
+    let handler = move |requester, query| events(Arc::clone(&watching), requester, query);
+    Routes::default().on::<routes::GetEvents, _>(handler)
 }
 
 async fn events(
-    State(watching): State<Arc<Watching>>,
+    watching: Arc<Watching>,
     Extension(requester): Extension<Requester>,
-    Query(query): Query<EventsQuery>,
+    Query(query): Query<routes::OfEvents>,
 ) -> Result<Response, Problem> {
     let kinds = kinds(query.kinds.as_deref())?;
     let scope = if kinds.contains(FILE_CHANGED) {

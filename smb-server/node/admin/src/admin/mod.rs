@@ -36,6 +36,7 @@ pub mod public_addresses;
 pub mod quic;
 mod quotas;
 mod request_id;
+mod routing;
 pub mod settings;
 pub mod shares;
 mod snapshots;
@@ -47,20 +48,23 @@ pub mod witness;
 
 use std::sync::Arc;
 
-use admin_api::{changes::Step, hooks::HooksView};
+use admin_api::{
+    changes::Step,
+    hooks::HooksView,
+    routes::{self, OfShare},
+};
 use axum::{
     Extension, Json, Router,
-    extract::{DefaultBodyLimit, Query, State},
+    extract::{Query, State},
     http::{Extensions, StatusCode},
-    middleware::from_fn_with_state,
     response::{IntoResponse as _, Response},
-    routing::{get, post},
 };
-use caller::{Guard, Requester};
-use persistence_model::{AdminRole, Share, ShareTrouble};
-use serde::Deserialize;
+use caller::Requester;
+use persistence_model::{Share, ShareTrouble};
 use smb_server::rate_limit::PerMinute;
 use tokio_util::sync::CancellationToken;
+
+use self::routing::Routes;
 
 pub use caller::Peer;
 
@@ -86,47 +90,19 @@ pub fn start(admin: Arc<Admin>, listeners: listen::Listeners, stop: &Cancellatio
 
 /// All routes. Endless answers end when `stop` fires.
 pub fn router(admin: &Arc<Admin>, stop: CancellationToken) -> Router {
-    let guarded = |routes: Router<Arc<Admin>>, guard: Guard| {
-        routes.route_layer(from_fn_with_state(
-            (Arc::clone(admin), guard),
-            caller::check_role,
-        ))
-    };
-    let for_viewers = for_viewers().merge(events::router(Arc::clone(admin), stop.clone()));
-    let for_viewers =
-        for_viewers.route_layer(from_fn_with_state(Arc::clone(admin), majority::dated));
-    let decisions =
-        decisions().route_layer(from_fn_with_state(Arc::clone(admin), majority::required));
-    let decisions = decisions.layer(DefaultBodyLimit::max(caller::CHANGE_BYTES_MAX));
-    Router::new()
-        .route("/healthz", get(health))
-        .route("/metrics", get(figures::metrics))
-        .route("/api/v1/status", get(view::status))
-        .route("/api/v1/openapi.json", get(description))
-        .route("/api/v1/logon", post(logon::log_on))
-        .merge(guarded(
-            for_viewers,
-            Guard {
-                role: AdminRole::Viewer,
-                is_audited: false,
-            },
-        ))
-        .merge(guarded(
-            for_operators().layer(DefaultBodyLimit::max(caller::CHANGE_BYTES_MAX)),
-            Guard {
-                role: AdminRole::Operator,
-                is_audited: false,
-            },
-        ))
-        .merge(guarded(
-            changes().merge(decisions).merge(support::router(stop)),
-            Guard {
-                role: AdminRole::Operator,
-                is_audited: true,
-            },
-        ))
-        .layer(from_fn_with_state(Arc::clone(admin), caller::check_token))
-        .with_state(Arc::clone(admin))
+    Routes::default()
+        .on::<routes::GetHealthz, _>(health)
+        .on::<routes::GetMetrics, _>(figures::metrics)
+        .on::<routes::GetStatus, _>(view::status)
+        .on::<routes::GetOpenapi, _>(description)
+        .on::<routes::PostLogon, _>(logon::log_on)
+        .merge(for_viewers())
+        .merge(events::router(Arc::clone(admin), stop.clone()))
+        .merge(for_operators())
+        .merge(changes())
+        .merge(decisions())
+        .merge(support::router(stop))
+        .into_router(admin)
 }
 
 /// The API, and the pages that are made from it.
@@ -142,140 +118,119 @@ pub fn with_pages(admin: &Arc<Admin>, stop: CancellationToken) -> Router {
     all.layer(axum::middleware::from_fn(request_id::named))
 }
 
-fn for_viewers() -> Router<Arc<Admin>> {
-    Router::new()
-        .route("/api/v1/sessions", get(in_use::sessions))
-        .route("/api/v1/handles", get(in_use::handles))
-        .route("/api/v1/locks", get(in_use::locks))
-        .route("/api/v1/clients/blocked", get(in_use::blocks))
-        .route("/api/v1/activity", get(in_use::activity::show))
-        .route("/api/v1/caller", get(observed::caller))
-        .route("/api/v1/nodes", get(observed::nodes))
-        .route("/api/v1/failovers", get(observed::failovers))
-        .route("/api/v1/load", get(observed::load))
-        .route("/api/v1/top", get(observed::top))
-        .route("/api/v1/events/recent", get(observed::recent_events))
-        .route("/api/v1/users", get(view::users))
-        .route("/api/v1/groups", get(groups::list))
-        .route("/api/v1/settings", get(settings::show))
-        .route("/api/v1/shares", get(shares::list))
-        .route("/api/v1/addresses", get(public_addresses::list))
-        .route("/api/v1/shares/acl", get(shares::acl))
-        .route("/api/v1/shares/snapshots", get(snapshots::list))
-        .route("/api/v1/shares/quotas", get(quotas::list))
-        .route("/api/v1/certificates", get(certificate::list))
-        .route("/api/v1/quic", get(quic::show))
-        .route("/api/v1/witness", get(witness::list))
-        .route("/api/v1/authorities", get(token::authorities))
-        .route("/api/v1/admin/tokens", get(token::list))
+fn for_viewers() -> Routes {
+    Routes::default()
+        .on::<routes::GetSessions, _>(in_use::sessions)
+        .on::<routes::GetHandles, _>(in_use::handles)
+        .on::<routes::GetLocks, _>(in_use::locks)
+        .on::<routes::GetClientsBlocked, _>(in_use::blocks)
+        .on::<routes::GetActivity, _>(in_use::activity::show)
+        .on::<routes::GetCaller, _>(observed::caller)
+        .on::<routes::GetNodes, _>(observed::nodes)
+        .on::<routes::GetFailovers, _>(observed::failovers)
+        .on::<routes::GetLoad, _>(observed::load)
+        .on::<routes::GetTop, _>(observed::top)
+        .on::<routes::GetEventsRecent, _>(observed::recent_events)
+        .on::<routes::GetUsers, _>(view::users)
+        .on::<routes::GetGroups, _>(groups::list)
+        .on::<routes::GetSettings, _>(settings::show)
+        .on::<routes::GetShares, _>(shares::list)
+        .on::<routes::GetAddresses, _>(public_addresses::list)
+        .on::<routes::GetSharesAcl, _>(shares::acl)
+        .on::<routes::GetSharesSnapshots, _>(snapshots::list)
+        .on::<routes::GetSharesQuotas, _>(quotas::list)
+        .on::<routes::GetCertificates, _>(certificate::list)
+        .on::<routes::GetQuic, _>(quic::show)
+        .on::<routes::GetWitness, _>(witness::list)
+        .on::<routes::GetAuthorities, _>(token::authorities)
+        .on::<routes::GetAdminTokens, _>(token::list)
         .merge(domain::for_viewers())
 }
 
-fn for_operators() -> Router<Arc<Admin>> {
-    Router::new()
-        .route("/api/v1/audit", get(audit::list))
-        .route("/api/v1/audit/files", get(file_audit::search))
-        .route("/api/v1/shares/check", get(large_values::last))
-        .route("/api/v1/shares/restripe", get(shares::last_restripe))
-        .route(
-            "/api/v1/shares/convert-apple-double",
-            get(apple_double::last),
-        )
-        .route("/api/v1/shares/assign-home", get(home_folders::last))
-        .route("/api/v1/shares/validate", post(shares::validate))
-        .route("/api/v1/changes/plan", post(planned::post_plan))
-        .route("/api/v1/changes/refusals", post(planned::post_refusals))
-        .route("/api/v1/hooks", get(hooks))
-        .route("/api/v1/doctor", get(doctor::examine))
+fn for_operators() -> Routes {
+    Routes::default()
+        .on::<routes::GetAudit, _>(audit::list)
+        .on::<routes::GetAuditFiles, _>(file_audit::search)
+        .on::<routes::GetSharesCheck, _>(large_values::last)
+        .on::<routes::GetSharesRestripe, _>(shares::last_restripe)
+        .on::<routes::GetSharesConvertAppleDouble, _>(apple_double::last)
+        .on::<routes::GetSharesAssignHome, _>(home_folders::last)
+        .on::<routes::PostSharesValidate, _>(shares::validate)
+        .on::<routes::PostChangesPlan, _>(planned::post_plan)
+        .on::<routes::PostChangesRefusals, _>(planned::post_refusals)
+        .on::<routes::GetHooks, _>(hooks)
+        .on::<routes::GetDoctor, _>(doctor::examine)
 }
 
 /// What is decided by a majority.
-fn decisions() -> Router<Arc<Admin>> {
-    Router::new()
-        .route("/api/v1/changes", post(planned::post_commit))
-        .route("/api/v1/users", post(change::user_add))
-        .route("/api/v1/users/password", post(change::user_password))
-        .route("/api/v1/users/enable", planned::post(Step::UserEnable))
-        .route("/api/v1/users/unlock", post(change::user_unlock))
-        .route("/api/v1/users/remove", planned::post(Step::UserRemove))
-        .route("/api/v1/settings", planned::post(Step::Settings))
-        .route("/api/v1/users/map", planned::post(Step::UserMap))
-        .route("/api/v1/groups", planned::post(Step::GroupAdd))
-        .route("/api/v1/groups/set", planned::post(Step::GroupSet))
-        .route("/api/v1/groups/remove", planned::post(Step::GroupRemove))
-        .route("/api/v1/groups/member", planned::post(Step::GroupMember))
-        .route("/api/v1/addresses", post(public_addresses::add))
-        .route("/api/v1/addresses/move", post(public_addresses::relocate))
-        .route("/api/v1/addresses/remove", post(public_addresses::remove))
-        .route("/api/v1/shares", planned::post(Step::ShareAdd))
-        .route("/api/v1/shares/set", planned::post(Step::ShareSet))
-        .route("/api/v1/shares/verify", post(shares::check))
-        .route("/api/v1/shares/acl", planned::post(Step::ShareAcl))
-        .route("/api/v1/shares/adopt", post(shares::adopt))
-        .route("/api/v1/shares/rename", planned::post(Step::ShareRename))
-        .route("/api/v1/shares/remove", planned::post(Step::ShareRemove))
-        .route("/api/v1/shares/check", post(large_values::check))
-        .route("/api/v1/shares/restripe", post(shares::restripe))
-        .route(
-            "/api/v1/shares/convert-apple-double",
-            post(apple_double::convert),
-        )
-        .route("/api/v1/shares/assign-home", post(home_folders::assign))
-        .route("/api/v1/shares/snapshots", post(snapshots::create))
-        .route("/api/v1/shares/snapshots/add", post(snapshots::add))
-        .route("/api/v1/shares/snapshots/remove", post(snapshots::remove))
-        .route(
-            "/api/v1/shares/snapshots/schedule",
-            post(snapshots::schedule),
-        )
-        .route("/api/v1/sessions/close", post(in_use::close_sessions))
-        .route("/api/v1/handles/close", post(in_use::close_handles))
-        .route("/api/v1/clients/block", post(in_use::block))
-        .route("/api/v1/clients/unblock", post(in_use::unblock))
-        .route("/api/v1/tokens", post(change::token_create))
-        .route("/api/v1/nodes/drain", post(change::node_drain))
-        .route("/api/v1/nodes/remove", post(change::node_remove))
-        .route("/api/v1/nodes/confirm-dead", post(fence::confirm_dead))
-        .route("/api/v1/fence/detect", post(fence::detect))
-        .route("/api/v1/nodes/lead", post(change::node_lead))
-        .route("/api/v1/nodes/promote", post(change::node_promote))
-        .route("/api/v1/nodes/replace", post(change::node_replace))
-        .route("/api/v1/nodes/address", post(change::node_address))
-        .route("/api/v1/nodes/addresses", post(addresses::change))
-        .route(
-            "/api/v1/authority/renew",
-            post(certificate::renew_authority),
-        )
-        .route(
-            "/api/v1/authority/retire",
-            post(certificate::retire_authority),
-        )
-        .route("/api/v1/quic", post(quic::set))
-        .route("/api/v1/quic/off", post(quic::off))
-        .route("/api/v1/witness/move-share", post(witness::share_move))
-        .route("/api/v1/admin/tokens", post(token::create))
-        .route("/api/v1/admin/tokens/remove", post(token::remove))
+fn decisions() -> Routes {
+    Routes::default()
+        .on::<routes::PostChanges, _>(planned::post_commit)
+        .on::<routes::PostUsers, _>(change::user_add)
+        .on::<routes::PostUsersPassword, _>(change::user_password)
+        .on::<routes::PostUsersEnable, _>(planned::post(Step::UserEnable))
+        .on::<routes::PostUsersUnlock, _>(change::user_unlock)
+        .on::<routes::PostUsersRemove, _>(planned::post(Step::UserRemove))
+        .on::<routes::PostSettings, _>(planned::post(Step::Settings))
+        .on::<routes::PostUsersMap, _>(planned::post(Step::UserMap))
+        .on::<routes::PostGroups, _>(planned::post(Step::GroupAdd))
+        .on::<routes::PostGroupsSet, _>(planned::post(Step::GroupSet))
+        .on::<routes::PostGroupsRemove, _>(planned::post(Step::GroupRemove))
+        .on::<routes::PostGroupsMember, _>(planned::post(Step::GroupMember))
+        .on::<routes::PostAddresses, _>(public_addresses::add)
+        .on::<routes::PostAddressesMove, _>(public_addresses::relocate)
+        .on::<routes::PostAddressesRemove, _>(public_addresses::remove)
+        .on::<routes::PostShares, _>(planned::post(Step::ShareAdd))
+        .on::<routes::PostSharesSet, _>(planned::post(Step::ShareSet))
+        .on::<routes::PostSharesVerify, _>(shares::check)
+        .on::<routes::PostSharesAcl, _>(planned::post(Step::ShareAcl))
+        .on::<routes::PostSharesAdopt, _>(shares::adopt)
+        .on::<routes::PostSharesRename, _>(planned::post(Step::ShareRename))
+        .on::<routes::PostSharesRemove, _>(planned::post(Step::ShareRemove))
+        .on::<routes::PostSharesCheck, _>(large_values::check)
+        .on::<routes::PostSharesRestripe, _>(shares::restripe)
+        .on::<routes::PostSharesConvertAppleDouble, _>(apple_double::convert)
+        .on::<routes::PostSharesAssignHome, _>(home_folders::assign)
+        .on::<routes::PostSharesSnapshots, _>(snapshots::create)
+        .on::<routes::PostSharesSnapshotsAdd, _>(snapshots::add)
+        .on::<routes::PostSharesSnapshotsRemove, _>(snapshots::remove)
+        .on::<routes::PostSharesSnapshotsSchedule, _>(snapshots::schedule)
+        .on::<routes::PostSessionsClose, _>(in_use::close_sessions)
+        .on::<routes::PostHandlesClose, _>(in_use::close_handles)
+        .on::<routes::PostClientsBlock, _>(in_use::block)
+        .on::<routes::PostClientsUnblock, _>(in_use::unblock)
+        .on::<routes::PostTokens, _>(change::token_create)
+        .on::<routes::PostNodesDrain, _>(change::node_drain)
+        .on::<routes::PostNodesRemove, _>(change::node_remove)
+        .on::<routes::PostNodesConfirmDead, _>(fence::confirm_dead)
+        .on::<routes::PostFenceDetect, _>(fence::detect)
+        .on::<routes::PostNodesLead, _>(change::node_lead)
+        .on::<routes::PostNodesPromote, _>(change::node_promote)
+        .on::<routes::PostNodesReplace, _>(change::node_replace)
+        .on::<routes::PostNodesAddress, _>(change::node_address)
+        .on::<routes::PostNodesAddresses, _>(addresses::change)
+        .on::<routes::PostAuthorityRenew, _>(certificate::renew_authority)
+        .on::<routes::PostAuthorityRetire, _>(certificate::retire_authority)
+        .on::<routes::PostQuic, _>(quic::set)
+        .on::<routes::PostQuicOff, _>(quic::off)
+        .on::<routes::PostWitnessMoveShare, _>(witness::share_move)
+        .on::<routes::PostAdminTokens, _>(token::create)
+        .on::<routes::PostAdminTokensRemove, _>(token::remove)
         .merge(domain::decisions())
 }
 
 /// What changes something without the records, or takes password hashes out of the cluster.
-fn changes() -> Router<Arc<Admin>> {
-    Router::new()
-        .route("/api/v1/snapshot", post(change::snapshot))
-        .route("/api/v1/certificates/rotate", post(certificate::rotate))
-        .route("/api/v1/shares/quotas", post(quotas::set))
-        .route("/api/v1/backup", get(backup::stream))
-        .route("/api/v1/faults/links", post(faults::links))
-        .route("/api/v1/witness/move", post(witness::client_move))
-        .route("/api/v1/witness/unregister", post(witness::unregister))
-        .route("/api/v1/witness/notify", post(witness::notify))
-        .route("/api/v1/audit/commands", post(audit::note))
-}
-
-/// Query of /healthz.
-#[derive(Debug, Deserialize)]
-struct OfShare {
-    share: Option<String>,
+fn changes() -> Routes {
+    Routes::default()
+        .on::<routes::PostSnapshot, _>(change::snapshot)
+        .on::<routes::PostCertificatesRotate, _>(certificate::rotate)
+        .on::<routes::PostSharesQuotas, _>(quotas::set)
+        .on::<routes::GetBackup, _>(backup::stream)
+        .on::<routes::PostFaultsLinks, _>(faults::links)
+        .on::<routes::PostWitnessMove, _>(witness::client_move)
+        .on::<routes::PostWitnessUnregister, _>(witness::unregister)
+        .on::<routes::PostWitnessNotify, _>(witness::notify)
+        .on::<routes::PostAuditCommands, _>(audit::note)
 }
 
 /// 200 while the node holds its lease and serves at least one share, or the share in the query;

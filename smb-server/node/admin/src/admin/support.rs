@@ -8,16 +8,16 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use admin_api::support::{
-    NodeFiles, TRACE_CLIENTS_MAX, TRACE_SECONDS_MAX, TraceLine, TraceRequest,
+use admin_api::{
+    routes,
+    support::{NodeFiles, TRACE_CLIENTS_MAX, TRACE_SECONDS_MAX, TraceLine, TraceRequest},
 };
 use axum::{
-    Json, Router,
+    Json,
     body::Body,
     extract::State,
     http::{StatusCode, header},
     response::{IntoResponse as _, Response},
-    routing::{get, post},
 };
 use futures::{Stream, StreamExt as _, future::join_all, stream};
 use holdfast_base::peers::{self, PeerError};
@@ -31,7 +31,7 @@ use serde::Serialize;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::{Admin, Problem};
+use super::{Admin, Problem, routing::Routes};
 
 /// A node that dies takes the messages of this last interval with it.
 const COLLECT_INTERVAL: Duration = Duration::from_millis(50);
@@ -42,11 +42,11 @@ const FILES_TIMEOUT: Duration = Duration::from_secs(20);
 const LINES_MAX: usize = 64;
 
 /// Traces end when `stop` fires.
-pub(super) fn router(stop: CancellationToken) -> Router<Arc<Admin>> {
+pub(super) fn router(stop: CancellationToken) -> Routes {
     let trace = move |State(admin), Json(request)| trace(admin, request, stop.clone());
-    Router::new()
-        .route("/api/v1/support", get(files))
-        .route("/api/v1/trace", post(trace))
+    Routes::default()
+        .on::<routes::GetSupport, _>(files)
+        .on::<routes::PostTrace, _>(trace)
 }
 
 fn new_id() -> NonZeroU32 {

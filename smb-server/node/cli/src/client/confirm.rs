@@ -3,7 +3,9 @@
 use std::{io::IsTerminal as _, time::Duration};
 
 use admin_api::{
-    changes::{COMMIT, Change, ChangePlan, PLAN},
+    call::Call,
+    changes::{COMMIT, Change, ChangePlan},
+    routes::PostChangesPlan,
     shares::Added,
 };
 use holdfast_base::exit::{DATA, Failure};
@@ -35,7 +37,12 @@ pub fn confirm(plan: &ChangePlan) -> Result<(), Failure> {
 
 impl AdminClient {
     /// Sends a request that changes the configuration, and prints its warnings.
-    pub fn change(&self, route: &str, body: &impl Serialize) -> Result<(), Failure> {
+    pub(crate) fn change(&self, call: impl Call<Reply = Added>) -> Result<(), Failure> {
+        self.change_at(&call.target(), &call.body())
+    }
+
+    /// [`Self::change`] for a route or a body without its type.
+    pub fn change_at(&self, route: &str, body: &impl Serialize) -> Result<(), Failure> {
         let (added, shown) = self.change_quietly(route, body)?;
         let warnings = added.warnings.iter().filter(|line| !shown.contains(line));
         warnings.for_each(|line| warn(line));
@@ -62,7 +69,8 @@ impl AdminClient {
         body: &impl Serialize,
     ) -> Result<(T, Vec<String>), Failure> {
         // The request itself reports a refusal, and works with a node that cannot plan.
-        let plan = Change::of(route, body).and_then(|change| self.post(PLAN, &change).ok());
+        let plan =
+            Change::of(route, body).and_then(|change| self.call(PostChangesPlan(&change)).ok());
         let plan: ChangePlan = plan.unwrap_or_default();
         confirm(&plan)?;
         let mut path = route.to_owned();

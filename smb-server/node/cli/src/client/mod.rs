@@ -11,6 +11,7 @@ use std::{
 
 use admin_api::{
     Secret,
+    call::Call,
     client::{Answer, ClientError, Connection, Endpoint, encode},
 };
 use axum::body::Bytes;
@@ -86,6 +87,17 @@ impl AdminClient {
     /// Adds to the timeout of each request.
     pub(crate) fn wait_longer(&mut self, more: Duration) {
         self.limit += more;
+    }
+
+    /// Sends a request, and decodes its response.
+    ///
+    /// # Errors
+    /// The node cannot be reached, or refuses.
+    pub fn call<C: Call<Reply: DeserializeOwned>>(&self, call: C) -> Result<C::Reply, Failure> {
+        match call.body() {
+            Some(body) => self.post(&call.target(), &body),
+            None => self.get(&call.target()),
+        }
     }
 
     /// GET.

@@ -8,8 +8,9 @@ use std::{
 };
 
 use admin_api::{
-    answer::{Done, Named},
+    answer::Named,
     certificates::Authorities,
+    routes::{GetAdminTokens, GetAuthorities, PostAdminTokens, PostAdminTokensRemove},
     tokens::{AdminTokenView, CreateAdminToken, CreatedAdminToken, DAYS_MAX, Role},
 };
 use clap::{Args, Subcommand};
@@ -85,12 +86,9 @@ pub fn run(command: &AdminCommand) -> Result<(), Failure> {
         AdminCommand::Token(AdminTokenCommand::Add(args)) => add(args),
         AdminCommand::Token(AdminTokenCommand::List(args)) => list(args),
         AdminCommand::Token(AdminTokenCommand::Remove(args)) => {
-            AdminClient::of(&args.at)?.post::<Done>(
-                "/api/v1/admin/tokens/remove",
-                &Named {
-                    name: args.name.clone(),
-                },
-            )?;
+            AdminClient::of(&args.at)?.call(PostAdminTokensRemove(&Named {
+                name: args.name.clone(),
+            }))?;
             say(&format!("removed {}", args.name));
             Ok(())
         }
@@ -104,8 +102,7 @@ fn add(args: &TokenAddArgs) -> Result<(), Failure> {
         role: args.role,
         days: args.days,
     };
-    let made: CreatedAdminToken =
-        AdminClient::of(&args.at)?.post("/api/v1/admin/tokens", &wanted)?;
+    let made: CreatedAdminToken = AdminClient::of(&args.at)?.call(PostAdminTokens(&wanted))?;
     if args.json {
         return say_json(&made);
     }
@@ -116,7 +113,7 @@ fn add(args: &TokenAddArgs) -> Result<(), Failure> {
 }
 
 fn list(args: &LookArgs) -> Result<(), Failure> {
-    let tokens: Vec<AdminTokenView> = AdminClient::of(&args.at)?.get("/api/v1/admin/tokens")?;
+    let tokens: Vec<AdminTokenView> = AdminClient::of(&args.at)?.call(GetAdminTokens)?;
     if args.json {
         return say_json(&tokens);
     }
@@ -149,7 +146,7 @@ struct Written<'a> {
 }
 
 fn ca(args: &CaArgs) -> Result<(), Failure> {
-    let authorities: Authorities = AdminClient::of(&args.at)?.get("/api/v1/authorities")?;
+    let authorities: Authorities = AdminClient::of(&args.at)?.call(GetAuthorities)?;
     if let Some(to) = &args.to {
         write(to, &authorities.pem)?;
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use admin_api::{
     nodes::{BEHIND_MAX, NodeCondition},
+    routes::{GetNodes, GetStatus},
     status::Status,
 };
 use holdfast_base::exit::{Failure, UNAVAILABLE};
@@ -55,8 +56,8 @@ pub(super) fn run(args: &LookArgs) -> Result<(), Failure> {
 
 /// The asked node's status, and a condition for each node, also for those that are down.
 pub(super) fn of_all_nodes(client: &AdminClient) -> Result<(Status, Vec<NodeCondition>), Failure> {
-    let mut nodes: Vec<NodeCondition> = client.get("/api/v1/nodes")?;
-    let status: Status = client.get("/api/v1/status")?;
+    let mut nodes: Vec<NodeCondition> = client.call(GetNodes)?;
+    let status: Status = client.call(GetStatus)?;
     for known in &status.nodes {
         if nodes.iter().all(|node| node.node != known.id) {
             nodes.push(NodeCondition {

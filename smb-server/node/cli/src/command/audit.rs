@@ -3,6 +3,7 @@
 use admin_api::{
     audit::{AuditResult, Entries, Entry, LIMIT_DEFAULT},
     file_audit::{FileAccess, FileAccesses, FileSearch},
+    routes::{GetAudit, GetAuditFiles, OfAudit},
     witness::Silent,
 };
 use clap::{Args, Subcommand};
@@ -54,23 +55,7 @@ pub struct FilesArgs {
 }
 
 fn files(args: &FilesArgs) -> Result<(), Failure> {
-    let fields = serde_json::json!(args.search);
-    let given = fields
-        .as_object()
-        .into_iter()
-        .flatten()
-        .filter(|(_, value)| !value.is_null());
-    let pairs = given.map(|(name, value)| {
-        let text = value
-            .as_str()
-            .map_or_else(|| value.to_string(), str::to_owned);
-        format!("{name}={}", admin_api::escaped(&text))
-    });
-    let path = format!(
-        "/api/v1/audit/files?{}",
-        pairs.collect::<Vec<_>>().join("&")
-    );
-    let found: FileAccesses = AdminClient::patient(&args.at)?.get(&path)?;
+    let found: FileAccesses = AdminClient::patient(&args.at)?.call(GetAuditFiles(&args.search))?;
     for event in &found.events {
         if args.json {
             say_json(event)?
@@ -114,11 +99,11 @@ pub fn run(args: &AuditArgs) -> Result<(), Failure> {
     if let Some(OtherLog::Files(args)) = &args.log {
         return files(args);
     }
-    let path = format!(
-        "/api/v1/audit?limit={}&all_nodes={}",
-        args.limit, args.all_nodes
-    );
-    let found: Entries = AdminClient::of(&args.at)?.get(&path)?;
+    let query = OfAudit {
+        limit: Some(args.limit),
+        all_nodes: Some(args.all_nodes),
+    };
+    let found: Entries = AdminClient::of(&args.at)?.call(GetAudit(&query))?;
     for entry in &found.entries {
         if args.json {
             say_json(entry)?

@@ -2,6 +2,7 @@
 
 use admin_api::{
     policy::Policy,
+    routes::{GetSettings, PostSettings},
     settings::{SettingsChange, SettingsView},
 };
 use clap::{Args, Subcommand};
@@ -51,7 +52,7 @@ pub struct SetArgs {
 pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
     match command {
         ClusterCommand::Show(args) => {
-            let settings: SettingsView = AdminClient::of(&args.at)?.get("/api/v1/settings")?;
+            let settings: SettingsView = AdminClient::of(&args.at)?.call(GetSettings)?;
             if args.json {
                 return say_json(&settings);
             }
@@ -59,7 +60,7 @@ pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
             Ok(())
         }
         ClusterCommand::Set(args) => {
-            AdminClient::of(&args.at)?.change("/api/v1/settings", &change(&args.options)?)?;
+            AdminClient::of(&args.at)?.change(PostSettings(&change(&args.options)?))?;
             say("changed");
             Ok(())
         }

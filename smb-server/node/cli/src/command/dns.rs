@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use admin_api::{addresses::PublicAddressView, status::Status};
+use admin_api::{
+    addresses::PublicAddressView,
+    routes::{GetAddresses, GetStatus},
+    status::Status,
+};
 use clap::Args;
 use holdfast_base::exit::{Failure, USAGE};
 
@@ -59,8 +63,8 @@ pub fn run(args: &DnsArgs) -> Result<(), Failure> {
         return Err(Failure::new(USAGE, because));
     }
     let client = AdminClient::of(&args.at)?;
-    let public: Vec<PublicAddressView> = client.get("/api/v1/addresses")?;
-    let status: Status = client.get("/api/v1/status")?;
+    let public: Vec<PublicAddressView> = client.call(GetAddresses)?;
+    let status: Status = client.call(GetStatus)?;
     let all = records(&status, &public, &zone, args.ttl);
     if args.json {
         return say_json(&all);

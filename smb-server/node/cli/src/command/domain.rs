@@ -6,8 +6,8 @@ use std::{
 };
 
 use admin_api::{
-    answer::Done,
     domain::{DomainView, JoinBody, LeaveBody, LoginBody},
+    routes::{GetDomain, PostDomainJoin, PostDomainLeave, PostDomainRotate},
 };
 use clap::{Args, Subcommand};
 use holdfast_base::exit::Failure;
@@ -92,7 +92,7 @@ pub fn run(command: &DomainCommand) -> Result<(), Failure> {
     match command {
         DomainCommand::Join(args) => join(args),
         DomainCommand::Status(args) => {
-            let domain: Option<DomainView> = AdminClient::of(&args.at)?.get("/api/v1/domain")?;
+            let domain: Option<DomainView> = AdminClient::of(&args.at)?.call(GetDomain)?;
             if args.json {
                 return say_json(&domain);
             }
@@ -106,7 +106,7 @@ pub fn run(command: &DomainCommand) -> Result<(), Failure> {
             Ok(())
         }
         DomainCommand::Rotate(args) => {
-            AdminClient::patient(&args.at)?.post::<Done>("/api/v1/domain/rotate", &())?;
+            AdminClient::patient(&args.at)?.call(PostDomainRotate)?;
             say("the computer account's password was changed; every node has the new keys");
             Ok(())
         }
@@ -114,7 +114,7 @@ pub fn run(command: &DomainCommand) -> Result<(), Failure> {
             let login = login(args.user.as_deref(), &args.password)?;
             let is_removed = login.is_some();
             let client = AdminClient::patient(&args.at)?;
-            client.post::<Done>("/api/v1/domain/leave", &LeaveBody { login })?;
+            client.call(PostDomainLeave(&LeaveBody { login }))?;
             say(if is_removed {
                 "left the domain; the computer account was removed"
             } else {
@@ -138,7 +138,7 @@ fn join(args: &JoinArgs) -> Result<(), Failure> {
         login: login(args.user.as_deref(), &args.password)?,
     };
     let client = AdminClient::patient(&args.at)?;
-    let domain: DomainView = client.post("/api/v1/domain/join", &body)?;
+    let domain: DomainView = client.call(PostDomainJoin(&body))?;
     lines(&domain, unix_s()).iter().for_each(|line| say(line));
     Ok(())
 }

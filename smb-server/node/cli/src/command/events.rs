@@ -3,8 +3,10 @@
 use std::{path::Path, time::Duration};
 
 use admin_api::{
+    call::Call as _,
     client::{Connection, Endpoint},
     events::{EventLine, GAP, IDLE_LINE},
+    routes::{GetEvents, GetStatus, OfEvents},
     status::Status,
 };
 use clap::Args;
@@ -142,21 +144,13 @@ impl<'a> Watcher<'a> {
 
     fn listen_with(&mut self, client: &AdminClient) -> Result<Left, Failure> {
         self.learn_nodes(client)?;
-        let mut path = format!(
-            "/api/v1/events?seconds={}",
-            if self.args.follow { ANSWER_SECONDS } else { 0 }
-        );
-        let kinds = if self.args.kinds.is_empty() {
-            None
-        } else {
-            Some(self.args.kinds.join(","))
+        let query = OfEvents {
+            from: self.position.clone(),
+            kinds: Some(self.args.kinds.join(",")).filter(|kinds| !kinds.is_empty()),
+            node: self.args.only_node,
+            seconds: Some(if self.args.follow { ANSWER_SECONDS } else { 0 }),
         };
-        let node = self.args.only_node.map(|node| node.to_string());
-        for (name, value) in [("from", &self.position), ("kinds", &kinds), ("node", &node)] {
-            if let Some(value) = value {
-                path += &format!("&{name}={value}");
-            }
-        }
+        let path = GetEvents(&query).target();
         let mut left = Left::Done;
         let (args, position, heard) = (self.args, &mut self.position, &mut self.heard);
         client.get_lines(&path, |text| {
@@ -184,7 +178,7 @@ impl<'a> Watcher<'a> {
     /// Learns the endpoints of the other nodes, for failover. They need a token and the
     /// authorities.
     fn learn_nodes(&mut self, client: &AdminClient) -> Result<(), Failure> {
-        let status: Status = client.get("/api/v1/status").map_err(needs_a_token)?;
+        let status: Status = client.call(GetStatus).map_err(needs_a_token)?;
         let (Some(authorities), Some(_)) = (&self.authorities, &self.token) else {
             return Ok(());
         };

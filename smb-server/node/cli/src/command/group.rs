@@ -3,6 +3,7 @@
 use admin_api::{
     answer::Named,
     groups::{GroupRequest, GroupView, MemberRequest},
+    routes::{GetGroups, PostGroups, PostGroupsMember, PostGroupsRemove, PostGroupsSet},
 };
 use clap::{Args, Subcommand};
 use holdfast_base::exit::Failure;
@@ -105,7 +106,7 @@ pub fn run(command: &GroupCommand) -> Result<(), Failure> {
                 no_gid: false,
                 sid: None,
             };
-            AdminClient::of(at)?.change("/api/v1/groups", &request)?;
+            AdminClient::of(at)?.change(PostGroups(&request))?;
             say(&format!("added {name}"));
         }
         GroupCommand::Set(SetArgs {
@@ -122,22 +123,19 @@ pub fn run(command: &GroupCommand) -> Result<(), Failure> {
                 no_gid: *no_gid,
                 sid: None,
             };
-            AdminClient::of(at)?.change("/api/v1/groups/set", &request)?;
+            AdminClient::of(at)?.change(PostGroupsSet(&request))?;
             say(&format!("changed {name}"));
         }
         GroupCommand::Remove(args) => {
-            AdminClient::of(&args.at)?.change(
-                "/api/v1/groups/remove",
-                &Named {
-                    name: args.name.clone(),
-                },
-            )?;
+            AdminClient::of(&args.at)?.change(PostGroupsRemove(&Named {
+                name: args.name.clone(),
+            }))?;
             say(&format!("removed {}", args.name));
         }
         GroupCommand::Member(MemberCommand::Add(args)) => member(args, true)?,
         GroupCommand::Member(MemberCommand::Remove(args)) => member(args, false)?,
         GroupCommand::List(args) => {
-            let groups: Vec<GroupView> = AdminClient::of(&args.at)?.get("/api/v1/groups")?;
+            let groups: Vec<GroupView> = AdminClient::of(&args.at)?.call(GetGroups)?;
             if args.json {
                 return say_json(&groups);
             }
@@ -166,7 +164,7 @@ fn member(args: &MemberArgs, on: bool) -> Result<(), Failure> {
         member: member.clone(),
         on,
     };
-    AdminClient::of(at)?.change("/api/v1/groups/member", &request)?;
+    AdminClient::of(at)?.change(PostGroupsMember(&request))?;
     say(&if on {
         format!("{member} is a member of {group}")
     } else {

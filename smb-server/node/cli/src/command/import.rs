@@ -15,7 +15,8 @@ use accounts::Accounts;
 use admin_api::{
     changes::Step,
     policy::{Policy, PolicyChange},
-    settings::{SettingsChange, SettingsView},
+    routes::{GetSettings, GetShares},
+    settings::SettingsChange,
     shares::ShareView,
 };
 use batch::{Batch, Kind};
@@ -168,7 +169,7 @@ fn translate(
     }
     let added = taken.users.as_ref().map_or(&[][..], |users| &users.added);
     let mut accounts = Accounts::new(client, added, sids.clone(), batch)?;
-    let known: Vec<ShareView> = client.get("/api/v1/shares")?;
+    let known: Vec<ShareView> = client.call(GetShares)?;
     let known: BTreeSet<String> = known.iter().map(|share| upcase(&share.name)).collect();
     for share in conf.shares.clone() {
         if known.contains(&upcase(&share.name)) {
@@ -203,7 +204,7 @@ fn settings(
     wanted: PolicyChange,
     batch: &mut Batch,
 ) -> Result<Vec<String>, Failure> {
-    let present = client.get::<SettingsView>("/api/v1/settings")?.policy;
+    let present = client.call(GetSettings)?.policy;
     let pairs = present
         .options()
         .into_iter()

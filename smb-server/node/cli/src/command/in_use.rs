@@ -2,8 +2,12 @@
 //! that is ended.
 
 use admin_api::{
-    answer::Done,
-    in_use::{BlockRequest, BlockView, Ended, Ending, Filter, HandleView, LockView, SessionView},
+    call::Call,
+    in_use::{BlockRequest, BlockView, Ended, Ending, Filter},
+    routes::{
+        GetClientsBlocked, GetHandles, GetLocks, GetSessions, PostClientsBlock, PostClientsUnblock,
+        PostHandlesClose, PostSessionsClose,
+    },
 };
 use clap::{Args, Subcommand};
 use holdfast_base::exit::{Failure, USAGE};
@@ -100,9 +104,9 @@ pub struct UnblockArgs {
 
 fn find<T: serde::de::DeserializeOwned + serde::Serialize>(
     args: &FindArgs,
-    path: &str,
+    call: impl Call<Reply = Vec<T>>,
 ) -> Result<Option<Vec<T>>, Failure> {
-    let found: Vec<T> = AdminClient::of(&args.at)?.get(&args.filter.applied_to(path))?;
+    let found: Vec<T> = AdminClient::of(&args.at)?.call(call)?;
     if args.json {
         say_json(&found)?;
         return Ok(None);
@@ -115,7 +119,7 @@ fn find<T: serde::de::DeserializeOwned + serde::Serialize>(
 /// # Errors
 /// The node cannot be asked.
 pub fn sessions(args: &FindArgs) -> Result<(), Failure> {
-    let Some(sessions) = find::<SessionView>(args, "/api/v1/sessions")? else {
+    let Some(sessions) = find(args, GetSessions(&args.filter))? else {
         return Ok(());
     };
     for s in &sessions {
@@ -145,7 +149,7 @@ pub fn sessions(args: &FindArgs) -> Result<(), Failure> {
 /// # Errors
 /// The node cannot be asked.
 pub fn handles(args: &FindArgs) -> Result<(), Failure> {
-    let Some(handles) = find::<HandleView>(args, "/api/v1/handles")? else {
+    let Some(handles) = find(args, GetHandles(&args.filter))? else {
         return Ok(());
     };
     for h in &handles {
@@ -168,7 +172,7 @@ pub fn handles(args: &FindArgs) -> Result<(), Failure> {
 /// # Errors
 /// The node cannot be asked.
 pub fn locks(args: &FindArgs) -> Result<(), Failure> {
-    let Some(locks) = find::<LockView>(args, "/api/v1/locks")? else {
+    let Some(locks) = find(args, GetLocks(&args.filter))? else {
         return Ok(());
     };
     for l in &locks {
@@ -225,7 +229,7 @@ fn print_ended(ended: Ended, json: bool) -> Result<(), Failure> {
 /// The node cannot be asked, or refuses.
 pub fn session(command: &SessionCommand) -> Result<(), Failure> {
     let SessionCommand::Close(args) = command;
-    end(args, "/api/v1/sessions/close")
+    end(args, PostSessionsClose::PATH)
 }
 
 /// `holdfast handle`.
@@ -234,7 +238,7 @@ pub fn session(command: &SessionCommand) -> Result<(), Failure> {
 /// The node cannot be asked, or refuses.
 pub fn handle(command: &HandleCommand) -> Result<(), Failure> {
     let HandleCommand::Close(args) = command;
-    end(args, "/api/v1/handles/close")
+    end(args, PostHandlesClose::PATH)
 }
 
 /// `holdfast client`.
@@ -249,7 +253,7 @@ pub fn client(command: &ClientCommand) -> Result<(), Failure> {
                 reason: args.reason.clone(),
             };
             print_ended(
-                AdminClient::of(&args.at)?.post("/api/v1/clients/block", &request)?,
+                AdminClient::of(&args.at)?.call(PostClientsBlock(&request))?,
                 args.json,
             )
         }
@@ -258,13 +262,12 @@ pub fn client(command: &ClientCommand) -> Result<(), Failure> {
                 client: args.client.clone(),
                 reason: String::new(),
             };
-            AdminClient::of(&args.at)?.post::<Done>("/api/v1/clients/unblock", &request)?;
+            AdminClient::of(&args.at)?.call(PostClientsUnblock(&request))?;
             say(&format!("{} is unblocked", args.client));
             Ok(())
         }
         ClientCommand::List(args) => {
-            let blocks: Vec<BlockView> =
-                AdminClient::of(&args.at)?.get("/api/v1/clients/blocked")?;
+            let blocks: Vec<BlockView> = AdminClient::of(&args.at)?.call(GetClientsBlocked)?;
             if args.json {
                 return say_json(&blocks);
             }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use admin_api::{
     addresses::{AddressAdd, AddressMove, AddressWord, PublicAddressView},
     answer::Done,
+    routes::{GetAddresses, PostAddresses, PostAddressesMove, PostAddressesRemove},
 };
 use clap::{Args, Subcommand};
 use holdfast_base::exit::Failure;
@@ -111,7 +112,7 @@ fn add(args: &AddArgs) -> Result<(), Failure> {
     let (Subnet { address, prefix }, interface) = (args.address, args.interface.clone());
     let client = AdminClient::patient(&args.at)?;
     let all: Vec<PublicAddressView> = if args.if_missing {
-        client.get("/api/v1/addresses")?
+        client.call(GetAddresses)?
     } else {
         Vec::new()
     };
@@ -125,7 +126,7 @@ fn add(args: &AddArgs) -> Result<(), Failure> {
             interface,
             node: args.to,
         };
-        return show(&client.post("/api/v1/addresses", &request)?, args.json);
+        return show(&client.call(PostAddresses(&request))?, args.json);
     };
     if args.json {
         let mut view = serde_json::json!(existing);
@@ -149,14 +150,14 @@ pub fn run(command: &IpCommand) -> Result<(), Failure> {
                 node: args.to,
             };
             let client = AdminClient::patient(&args.at)?;
-            show(&client.post("/api/v1/addresses/move", &request)?, args.json)
+            show(&client.call(PostAddressesMove(&request))?, args.json)
         }
         IpCommand::Remove(args) => {
             let request = AddressWord {
                 address: args.address,
             };
             let client = AdminClient::patient(&args.at)?;
-            let done: Done = client.post("/api/v1/addresses/remove", &request)?;
+            let done: Done = client.call(PostAddressesRemove(&request))?;
             if args.json {
                 return say_json(&done);
             }
@@ -164,8 +165,7 @@ pub fn run(command: &IpCommand) -> Result<(), Failure> {
             Ok(())
         }
         IpCommand::List(args) => {
-            let all: Vec<PublicAddressView> =
-                AdminClient::of(&args.at)?.get("/api/v1/addresses")?;
+            let all: Vec<PublicAddressView> = AdminClient::of(&args.at)?.call(GetAddresses)?;
             if args.json {
                 return say_json(&all);
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin_api::{answer::Done, shares::ShareView};
+use admin_api::{routes::PostSharesValidate, shares::ShareView};
 use holdfast_base::exit::Failure;
 use smb_types::upcase::upcase;
 
@@ -22,7 +22,5 @@ pub(super) fn validate(
     if let Some(entries) = &mut share.initial_acl {
         entries.retain(|entry| !pending.contains(&upcase(&entry.who)));
     }
-    client
-        .post::<Done>("/api/v1/shares/validate", &share)
-        .map(drop)
+    client.call(PostSharesValidate(&share)).map(drop)
 }

@@ -8,6 +8,10 @@ use admin_api::{
         Addresses, AddressesChange, CreateTokenRequest, DRAIN_SECONDS_MAX, Drain, Drained, Moved,
         NodeWord, Remove, Replace, Token,
     },
+    routes::{
+        GetStatus, PostNodesAddress, PostNodesAddresses, PostNodesConfirmDead, PostNodesDrain,
+        PostNodesLead, PostNodesPromote, PostNodesRemove, PostNodesReplace, PostTokens,
+    },
     status::Status,
 };
 use clap::{Args, Subcommand};
@@ -157,7 +161,7 @@ pub struct AddressesArgs {
 pub fn run(command: &NodeCommand) -> Result<(), Failure> {
     match command {
         NodeCommand::List(args) => {
-            let status: Status = AdminClient::of(&args.at)?.get("/api/v1/status")?;
+            let status: Status = AdminClient::of(&args.at)?.call(GetStatus)?;
             if args.json {
                 return say_json(&status.nodes);
             }
@@ -184,8 +188,8 @@ pub fn run(command: &NodeCommand) -> Result<(), Failure> {
         }
         NodeCommand::Drain(args) => drain(args),
         NodeCommand::Undrain(args) => undrain(args),
-        NodeCommand::Lead(args) => post(args, "/api/v1/nodes/lead", "leads"),
-        NodeCommand::Promote(args) => post(args, "/api/v1/nodes/promote", "votes"),
+        NodeCommand::Lead(args) => post(args, PostNodesLead::PATH, "leads"),
+        NodeCommand::Promote(args) => post(args, PostNodesPromote::PATH, "votes"),
         NodeCommand::ConfirmDead(args) => confirm_dead(args),
         NodeCommand::Remove(args) => remove(args),
         NodeCommand::Replace(args) => replace(args),
@@ -199,7 +203,7 @@ fn confirm_dead(args: &ConfirmDeadArgs) -> Result<(), Failure> {
     if !args.yes {
         ask_whether_off(id)?;
     }
-    let done: Done = client.post("/api/v1/nodes/confirm-dead", &NodeWord { id })?;
+    let done: Done = client.call(PostNodesConfirmDead(&NodeWord { id }))?;
     if args.json {
         return say_json(&done);
     }
@@ -233,7 +237,7 @@ fn remove(args: &RemoveArgs) -> Result<(), Failure> {
         id: args.id,
         force: args.force,
     };
-    let done: Done = AdminClient::patient(&args.at)?.post("/api/v1/nodes/remove", &body)?;
+    let done: Done = AdminClient::patient(&args.at)?.call(PostNodesRemove(&body))?;
     if args.json {
         return say_json(&done);
     }
@@ -250,7 +254,7 @@ fn replace(args: &ReplaceArgs) -> Result<(), Failure> {
         force: args.force,
         seconds: args.seconds,
     };
-    let token: Token = AdminClient::patient(&args.at)?.post("/api/v1/nodes/replace", &body)?;
+    let token: Token = AdminClient::patient(&args.at)?.call(PostNodesReplace(&body))?;
     if args.json {
         return say_json(&token);
     }
@@ -265,13 +269,10 @@ fn replace(args: &ReplaceArgs) -> Result<(), Failure> {
 }
 
 fn address(args: &AddressArgs) -> Result<(), Failure> {
-    let done: Done = AdminClient::patient(&args.at)?.post(
-        "/api/v1/nodes/address",
-        &Moved {
-            id: args.id,
-            raft: args.raft,
-        },
-    )?;
+    let done: Done = AdminClient::patient(&args.at)?.call(PostNodesAddress(&Moved {
+        id: args.id,
+        raft: args.raft,
+    }))?;
     if args.json {
         return say_json(&done);
     }
@@ -288,7 +289,7 @@ fn addresses(args: &AddressesArgs) -> Result<(), Failure> {
         add: args.add.clone(),
         remove: args.remove.clone(),
     };
-    let now: Addresses = AdminClient::patient(&args.at)?.post("/api/v1/nodes/addresses", &body)?;
+    let now: Addresses = AdminClient::patient(&args.at)?.call(PostNodesAddresses(&body))?;
     if args.json {
         return say_json(&now);
     }
@@ -307,12 +308,9 @@ fn addresses(args: &AddressesArgs) -> Result<(), Failure> {
 /// # Errors
 /// The node cannot be asked, or does not hold the cluster's authority.
 pub fn token(args: &TokenArgs) -> Result<(), Failure> {
-    let token: Token = AdminClient::of(&args.at)?.post(
-        "/api/v1/tokens",
-        &CreateTokenRequest {
-            seconds: args.seconds,
-        },
-    )?;
+    let token: Token = AdminClient::of(&args.at)?.call(PostTokens(&CreateTokenRequest {
+        seconds: args.seconds,
+    }))?;
     if args.json {
         return say_json(&token);
     }
@@ -327,7 +325,7 @@ fn drain(args: &DrainArgs) -> Result<(), Failure> {
         on: true,
         wait_s: args.wait,
     };
-    let drained: Drained = AdminClient::patient(&args.at)?.post("/api/v1/nodes/drain", &body)?;
+    let drained: Drained = AdminClient::patient(&args.at)?.call(PostNodesDrain(&body))?;
     let leads = drained.leader == Some(args.id);
     if args.json {
         say_json(&drained)?;
@@ -386,7 +384,7 @@ fn undrain(args: &NodeArgs) -> Result<(), Failure> {
         on: false,
         wait_s: 0,
     };
-    let drained: Drained = AdminClient::patient(&args.at)?.post("/api/v1/nodes/drain", &body)?;
+    let drained: Drained = AdminClient::patient(&args.at)?.call(PostNodesDrain(&body))?;
     if args.json {
         return say_json(&drained);
     }

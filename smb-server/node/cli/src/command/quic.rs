@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use admin_api::{
     answer::Done,
     quic::{QuicSet, QuicView},
+    routes::{GetQuic, PostQuic, PostQuicOff},
 };
 use clap::{Args, Subcommand};
 use holdfast_base::{
@@ -67,7 +68,7 @@ fn pem(path: &Path) -> Result<String, Failure> {
 /// A file cannot be read, or the node refuses.
 pub fn run(command: &QuicCommand) -> Result<(), Failure> {
     let (view, look): (Option<QuicView>, _) = match command {
-        QuicCommand::Show(look) => (AdminClient::patient(&look.at)?.get("/api/v1/quic")?, look),
+        QuicCommand::Show(look) => (AdminClient::patient(&look.at)?.call(GetQuic)?, look),
         QuicCommand::Set(args) => {
             let client_ca = args.client_ca.as_deref().map(pem).transpose()?;
             let new = QuicSet {
@@ -77,11 +78,10 @@ pub fn run(command: &QuicCommand) -> Result<(), Failure> {
                 client_ca: client_ca.or(args.no_client_ca.then(String::new)),
             };
             let client = AdminClient::patient(&args.look.at)?;
-            (client.post("/api/v1/quic", &new)?, &args.look)
+            (Some(client.call(PostQuic(&new))?), &args.look)
         }
         QuicCommand::Off(look) => {
-            let _: Done =
-                AdminClient::patient(&look.at)?.post("/api/v1/quic/off", &serde_json::json!({}))?;
+            let _: Done = AdminClient::patient(&look.at)?.call(PostQuicOff)?;
             (None, look)
         }
     };

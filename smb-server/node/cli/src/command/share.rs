@@ -5,6 +5,10 @@ use std::path::Path;
 use admin_api::{
     answer::Named,
     changes::ShareRename,
+    routes::{
+        GetShares, GetSharesAcl, PostShares, PostSharesAcl, PostSharesAdopt, PostSharesRemove,
+        PostSharesRename, PostSharesSet, PostSharesVerify,
+    },
     shares::{
         AclChange, AclStep, Added, CoherenceView, EntryView, Preset, ShareOptions, ShareSet,
         ShareView,
@@ -210,36 +214,29 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
             }
             let name = args.name.clone();
             let set = ShareSet { name, options };
-            AdminClient::patient(&args.at)?.change("/api/v1/shares/set", &set)?;
+            AdminClient::patient(&args.at)?.change_at(PostSharesSet::PATH, &set)?;
             say(&format!("changed {}", args.name));
             Ok(())
         }
         ShareCommand::Acl(command) => acl(command),
         ShareCommand::Adopt(args) => {
-            let added: Added = AdminClient::patient(&args.at)?.post(
-                "/api/v1/shares/adopt",
-                &Named {
-                    name: args.name.clone(),
-                },
-            )?;
+            let added: Added = AdminClient::patient(&args.at)?.call(PostSharesAdopt(&Named {
+                name: args.name.clone(),
+            }))?;
             say(&format!("adopted the directory of {}", args.name));
             added.warnings.iter().for_each(|warning| warn(warning));
             Ok(())
         }
         ShareCommand::Rename(RenameArgs { share, new_name }) => {
             let (name, to) = (share.name.clone(), new_name.clone());
-            AdminClient::patient(&share.at)?
-                .change("/api/v1/shares/rename", &ShareRename { name, to })?;
+            AdminClient::patient(&share.at)?.change(PostSharesRename(&ShareRename { name, to }))?;
             say(&format!("renamed {} to {new_name}", share.name));
             Ok(())
         }
         ShareCommand::Remove(args) => {
-            AdminClient::of(&args.at)?.change(
-                "/api/v1/shares/remove",
-                &Named {
-                    name: args.name.clone(),
-                },
-            )?;
+            AdminClient::of(&args.at)?.change(PostSharesRemove(&Named {
+                name: args.name.clone(),
+            }))?;
             say(&format!("removed {}", args.name));
             Ok(())
         }
@@ -249,7 +246,7 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
         ShareCommand::ConvertAppleDouble(args) => super::share_apple_double::run(args),
         ShareCommand::Restripe(args) => super::share_restripe::run(args),
         ShareCommand::List(args) => {
-            let shares: Vec<ShareView> = AdminClient::of(&args.at)?.get("/api/v1/shares")?;
+            let shares: Vec<ShareView> = AdminClient::of(&args.at)?.call(GetShares)?;
             if args.json {
                 return say_json(&shares);
             }
@@ -260,12 +257,9 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
 }
 
 fn verify(args: &VerifyArgs) -> Result<(), Failure> {
-    let found: CoherenceView = AdminClient::patient(&args.at)?.post(
-        "/api/v1/shares/verify",
-        &Named {
-            name: args.name.clone(),
-        },
-    )?;
+    let found: CoherenceView = AdminClient::patient(&args.at)?.call(PostSharesVerify(&Named {
+        name: args.name.clone(),
+    }))?;
     if args.json {
         say_json(&found)?;
     } else {
@@ -344,7 +338,7 @@ fn add(args: &ShareArgs) -> Result<(), Failure> {
         owner: args.owner,
         ..ShareView::new(&name, options)
     };
-    let (added, shown) = client.change_quietly("/api/v1/shares", &share)?;
+    let (added, shown) = client.change_quietly(PostShares::PATH, &share)?;
     if args.json {
         return say_json(&added);
     }
@@ -357,10 +351,10 @@ fn add(args: &ShareArgs) -> Result<(), Failure> {
 fn acl(command: &AclCommand) -> Result<(), Failure> {
     let (at, name, change) = match command {
         AclCommand::Show(args) => {
-            let entries: Vec<EntryView> = AdminClient::of(&args.at)?.get(&format!(
-                "/api/v1/shares/acl?name={}",
-                admin_api::escaped(&args.name)
-            ))?;
+            let entries: Vec<EntryView> =
+                AdminClient::of(&args.at)?.call(GetSharesAcl(&Named {
+                    name: args.name.clone(),
+                }))?;
             if args.json {
                 return say_json(&entries);
             }
@@ -378,13 +372,10 @@ fn acl(command: &AclCommand) -> Result<(), Failure> {
         ),
         AclCommand::Reset(args) => (&args.at, &args.name, AclStep::Reset),
     };
-    AdminClient::of(at)?.change(
-        "/api/v1/shares/acl",
-        &AclChange {
-            name: name.clone(),
-            change,
-        },
-    )?;
+    AdminClient::of(at)?.change(PostSharesAcl(&AclChange {
+        name: name.clone(),
+        change,
+    }))?;
     say(&format!("changed {name}"));
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use admin_api::{
     apple_double::{AppleDoubleRequest, AppleDoubleView},
-    escaped,
+    routes::{GetSharesConvertAppleDouble, PostSharesConvertAppleDouble},
 };
 use holdfast_base::exit::{DATA, Failure};
 use indicatif::{HumanCount, ProgressBar};
@@ -12,7 +12,6 @@ use indicatif::{HumanCount, ProgressBar};
 use super::{say, say_json, share::VerifyArgs};
 use crate::client::AdminClient;
 
-const ROUTE: &str = "/api/v1/shares/convert-apple-double";
 /// Between two requests for the progress.
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -34,14 +33,14 @@ pub(super) fn run(ConvertArgs { of, path, dry_run }: &ConvertArgs) -> Result<(),
     let mut request = AppleDoubleRequest::default();
     (request.name, request.dry_run) = (of.name.clone(), *dry_run);
     request.path = path.clone().unwrap_or_default();
-    let (name, path) = (escaped(&request.name), escaped(&request.path));
-    let query = format!("{ROUTE}?name={name}&path={path}&dry_run={dry_run}");
-    let mut view: AppleDoubleView = client.post(ROUTE, &request)?;
+
+    let mut view: AppleDoubleView = client.call(PostSharesConvertAppleDouble(&request))?;
     let progress = ProgressBar::new_spinner();
     while !view.done {
         progress.set_message(summary(&view));
         std::thread::sleep(PAUSE);
-        view = (client.get(&query)).inspect_err(|_| progress.finish_and_clear())?;
+        view = (client.call(GetSharesConvertAppleDouble(&request)))
+            .inspect_err(|_| progress.finish_and_clear())?;
     }
     progress.finish_and_clear();
     if of.json {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use admin_api::{
-    escaped,
-    home_folders::{HomeAssign, HomeAssignView},
+    home_folders::{HomeAssign, HomeAssignView, HomeFolder},
+    routes::{GetSharesAssignHome, PostSharesAssignHome},
 };
 use holdfast_base::exit::Failure;
 use indicatif::ProgressBar;
@@ -12,7 +12,6 @@ use indicatif::ProgressBar;
 use super::{say, say_json, share::VerifyArgs};
 use crate::client::AdminClient;
 
-const ROUTE: &str = "/api/v1/shares/assign-home";
 /// Between two questions to the node.
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -35,17 +34,17 @@ pub(super) fn run(AssignHomeArgs { of, folder, user }: &AssignHomeArgs) -> Resul
         folder: folder.clone(),
         user: user.clone(),
     };
-    let mut view: HomeAssignView = client.post(ROUTE, &request)?;
+    let mut view: HomeAssignView = client.call(PostSharesAssignHome(&request))?;
     let progress = ProgressBar::new_spinner();
-    let query = format!(
-        "{ROUTE}?name={}&folder={}",
-        escaped(&of.name),
-        escaped(folder)
-    );
+    let query = HomeFolder {
+        name: of.name.clone(),
+        folder: folder.clone(),
+    };
     while !view.done {
         progress.set_message(format!("{} files and directories", view.files));
         std::thread::sleep(PAUSE);
-        view = (client.get(&query)).inspect_err(|_| progress.finish_and_clear())?;
+        view = (client.call(GetSharesAssignHome(&query)))
+            .inspect_err(|_| progress.finish_and_clear())?;
     }
     progress.finish_and_clear();
     if of.json {

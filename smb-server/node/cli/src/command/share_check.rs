@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use admin_api::{
-    escaped,
+    answer::Named,
     large_values::{CheckRequest, CheckView},
+    routes::{GetSharesCheck, PostSharesCheck},
 };
 use holdfast_base::exit::{DATA, Failure};
 use indicatif::{HumanCount, ProgressBar};
@@ -28,17 +29,16 @@ pub struct CheckArgs {
 
 pub(super) fn run(CheckArgs { of, repair }: &CheckArgs) -> Result<(), Failure> {
     let (client, progress) = (AdminClient::patient(&of.at)?, ProgressBar::new_spinner());
-    let mut check: CheckView = client.post(
-        "/api/v1/shares/check",
-        &CheckRequest {
-            name: of.name.clone(),
-            repair: *repair,
-        },
-    )?;
+    let mut check: CheckView = client.call(PostSharesCheck(&CheckRequest {
+        name: of.name.clone(),
+        repair: *repair,
+    }))?;
     while !check.done {
         progress.set_message(format!("{} files", HumanCount(check.files)));
         std::thread::sleep(PAUSE);
-        check = client.get(&format!("/api/v1/shares/check?name={}", escaped(&of.name)))?;
+        check = client.call(GetSharesCheck(&Named {
+            name: of.name.clone(),
+        }))?;
     }
     progress.finish_and_clear();
     if of.json {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use admin_api::{
-    escaped,
     restripe::{RestripeRequest, RestripeView},
+    routes::{GetSharesRestripe, PostSharesRestripe},
     size::bytes,
 };
 use holdfast_base::exit::Failure;
@@ -13,7 +13,6 @@ use indicatif::{ProgressBar, ProgressStyle};
 use super::{say, say_json, share::VerifyArgs};
 use crate::client::AdminClient;
 
-const ROUTE: &str = "/api/v1/shares/restripe";
 /// Between two questions to the node.
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -33,17 +32,17 @@ pub(super) fn run(RestripeArgs { of, file }: &RestripeArgs) -> Result<(), Failur
         name: of.name.clone(),
         path: file.clone(),
     };
-    let mut view: RestripeView = client.post(ROUTE, &request)?;
+    let mut view: RestripeView = client.call(PostSharesRestripe(&request))?;
     let style = ProgressStyle::with_template("{bar:40} {bytes}/{total_bytes}  {eta} left");
     let progress =
         ProgressBar::no_length().with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
-    let query = format!("{ROUTE}?name={}&path={}", escaped(&of.name), escaped(file));
+
     while !view.done {
         progress.set_length(view.size_bytes);
         progress.set_position(view.copied_bytes);
         std::thread::sleep(PAUSE);
         view = client
-            .get(&query)
+            .call(GetSharesRestripe(&request))
             .inspect_err(|_| progress.finish_and_clear())?;
     }
     progress.finish_and_clear();

@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use admin_api::{
     answer::Done,
-    escaped,
+    routes::{
+        GetSharesSnapshots, PostSharesSnapshots, PostSharesSnapshotsAdd, PostSharesSnapshotsRemove,
+        PostSharesSnapshotsSchedule,
+    },
     snapshots::{
-        METHODS, ShareSnapshotsView, SnapshotAdd, SnapshotCreate, SnapshotRemove, SnapshotSchedule,
-        SnapshotView,
+        METHODS, OfSnapshots, ShareSnapshotsView, SnapshotAdd, SnapshotCreate, SnapshotRemove,
+        SnapshotSchedule, SnapshotView,
     },
 };
 use clap::{Args, Subcommand};
@@ -17,7 +20,6 @@ use indicatif::{HumanBytes, HumanCount, ProgressBar};
 use super::{say, say_json};
 use crate::{client::AdminClient, command::args::LookArgs};
 
-const ROUTE: &str = "/api/v1/shares/snapshots";
 /// Between two questions about a snapshot that is being made.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -122,13 +124,12 @@ pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
             },
         ),
         SnapshotCommand::Remove { of, snapshot } => {
-            let done: Done = of.post(
-                "/remove",
+            let done: Done = AdminClient::patient(&of.ask.at)?.call(PostSharesSnapshotsRemove(
                 &SnapshotRemove {
                     share: of.share.clone(),
                     snapshot: snapshot.clone(),
                 },
-            )?;
+            ))?;
             show(&of.ask, &done, |_| {
                 format!(
                     "{snapshot} is hidden from clients; it is listed until its disk space is freed"
@@ -153,7 +154,7 @@ pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
                 weekly,
             };
             let client = AdminClient::patient(&of.ask.at)?;
-            let (view, _) = client.post_confirmed(&format!("{ROUTE}/schedule"), &request)?;
+            let (view, _) = client.post_confirmed(PostSharesSnapshotsSchedule::PATH, &request)?;
             show(&of.ask, &view, heading)
         }
         SnapshotCommand::Add { of, time, path } => {
@@ -162,35 +163,29 @@ pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
                 snapshot: time.clone(),
                 path: path.clone(),
             };
-            show(&of.ask, &of.post("/add", &request)?, line)
+            show(
+                &of.ask,
+                &AdminClient::patient(&of.ask.at)?.call(PostSharesSnapshotsAdd(&request))?,
+                line,
+            )
         }
     }
 }
 
-impl OfShare {
-    fn post<T: serde::de::DeserializeOwned>(
-        &self,
-        verb: &str,
-        body: &impl serde::Serialize,
-    ) -> Result<T, Failure> {
-        AdminClient::patient(&self.ask.at)?.post(&format!("{ROUTE}{verb}"), body)
-    }
-}
-
 fn list(client: &AdminClient, share: Option<&str>) -> Result<Vec<ShareSnapshotsView>, Failure> {
-    client.get(&share.map_or_else(
-        || ROUTE.to_owned(),
-        |share| format!("{ROUTE}?share={}", escaped(share)),
-    ))
+    client.call(GetSharesSnapshots(&OfSnapshots {
+        share: share.map(str::to_owned),
+        room: false,
+    }))
 }
 
 fn measured(ask: &LookArgs, share: Option<&str>) -> Result<Vec<ShareSnapshotsView>, Failure> {
     let progress = ProgressBar::new_spinner().with_message("measuring");
     progress.enable_steady_tick(PAUSE);
-    let only = share
-        .map(|share| format!("&share={}", escaped(share)))
-        .unwrap_or_default();
-    AdminClient::patient(&ask.at)?.get(&format!("{ROUTE}?room=true{only}"))
+    AdminClient::patient(&ask.at)?.call(GetSharesSnapshots(&OfSnapshots {
+        share: share.map(str::to_owned),
+        room: true,
+    }))
 }
 
 fn create(of: &OfShare, wait_s: Option<u64>) -> Result<SnapshotView, Failure> {
@@ -198,13 +193,10 @@ fn create(of: &OfShare, wait_s: Option<u64>) -> Result<SnapshotView, Failure> {
         AdminClient::patient(&of.ask.at)?,
         ProgressBar::new_spinner(),
     );
-    let mut snapshot: SnapshotView = client.post(
-        ROUTE,
-        &SnapshotCreate {
-            share: of.share.clone(),
-            wait_s,
-        },
-    )?;
+    let mut snapshot: SnapshotView = client.call(PostSharesSnapshots(&SnapshotCreate {
+        share: of.share.clone(),
+        wait_s,
+    }))?;
     while snapshot.state == "making" {
         progress.set_message(format!(
             "{}, {} files",

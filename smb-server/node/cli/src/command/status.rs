@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use admin_api::{
     health::{Code, Finding, Severity},
     hooks::HooksView,
+    routes::{GetHooks, GetStatus},
     size::bytes,
     status::{BriefStatus, NodeState, NodeView, Status},
 };
@@ -59,14 +60,14 @@ pub fn status(args: &StatusArgs) -> Result<(), Failure> {
 fn ask(args: &StatusArgs) -> Result<serde_json::Value, Failure> {
     let (client, began) = (AdminClient::of(&args.look.at)?, Instant::now());
     loop {
-        let answer = client.get::<serde_json::Value>("/api/v1/status");
+        let answer = client.get::<serde_json::Value>(GetStatus::PATH);
         let is_final = match &answer {
             Ok(status) => status["serving"] == true,
             Err(failure) => failure.code != UNAVAILABLE,
         };
         // The findings of the first such answer may be from just before the node served.
         if is_final && answer.is_ok() && args.wait > 0 {
-            return client.get("/api/v1/status");
+            return client.get(GetStatus::PATH);
         }
         if is_final || began.elapsed().as_secs() >= args.wait {
             return answer;
@@ -246,7 +247,7 @@ impl Check {
 
 /// One line for a monitoring system.
 fn check(args: &LookArgs) -> Result<(), Failure> {
-    let asked = AdminClient::of(&args.at).and_then(|client| client.get::<Status>("/api/v1/status"));
+    let asked = AdminClient::of(&args.at).and_then(|client| client.call(GetStatus));
     let (check, nodes) = match asked {
         Ok(status) => (Check::of(&findings_of(&status)), status.nodes.len()),
         Err(error) => (Check::unknown(error.message), 0),
@@ -269,7 +270,7 @@ fn check(args: &LookArgs) -> Result<(), Failure> {
 
 /// Shows the last runs of the event hooks.
 fn hooks(args: &LookArgs) -> Result<(), Failure> {
-    let view: HooksView = AdminClient::of(&args.at)?.get("/api/v1/hooks")?;
+    let view: HooksView = AdminClient::of(&args.at)?.call(GetHooks)?;
     if args.json {
         return say_json(&view);
     }

@@ -1,6 +1,9 @@
 //! The lists of `top` that show files, clients and users.
 
-use admin_api::top::{IoRate, TopView};
+use admin_api::{
+    routes::GetTop,
+    top::{IoRate, OfTop, TopOrder, TopView},
+};
 use clap::ValueEnum;
 use holdfast_base::exit::Failure;
 use indicatif::BinaryBytes;
@@ -32,11 +35,11 @@ pub enum Order {
 /// Asks all nodes.
 pub(super) fn fetch(client: &AdminClient, order: Order) -> Result<TopView, Failure> {
     let sort = match order {
-        Order::Iops => "iops",
-        Order::Throughput => "throughput",
-        Order::Latency => "latency",
+        Order::Iops => TopOrder::Iops,
+        Order::Throughput => TopOrder::Throughput,
+        Order::Latency => TopOrder::Latency,
     };
-    client.get(&format!("/api/v1/top?sort={sort}"))
+    client.call(GetTop(&OfTop { sort }))
 }
 
 impl Subject {

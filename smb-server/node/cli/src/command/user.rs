@@ -2,6 +2,10 @@
 
 use admin_api::{
     answer::{Done, Named},
+    routes::{
+        GetUsers, PostUsers, PostUsersEnable, PostUsersMap, PostUsersPassword, PostUsersRemove,
+        PostUsersUnlock,
+    },
     users::{UserChange, UserEnable, UserMapping, UserView},
 };
 use clap::{Args, Subcommand};
@@ -108,7 +112,7 @@ pub fn run(command: &UserCommand) -> Result<(), Failure> {
             args,
             None,
             None,
-            "/api/v1/users/password",
+            PostUsersPassword::PATH,
             "changed",
         ),
         UserCommand::Map(args) => {
@@ -117,7 +121,7 @@ pub fn run(command: &UserCommand) -> Result<(), Failure> {
                 uid: args.uid,
                 gid: args.gid,
             };
-            AdminClient::of(&args.at)?.change("/api/v1/users/map", &mapping)?;
+            AdminClient::of(&args.at)?.change(PostUsersMap(&mapping))?;
             say(&args.uid.map_or_else(
                 || format!("{} has no Unix uid", args.name),
                 |uid| format!("{} is user {uid} on disk", args.name),
@@ -127,12 +131,9 @@ pub fn run(command: &UserCommand) -> Result<(), Failure> {
         UserCommand::Enable(args) => enable(args, true),
         UserCommand::Disable(args) => enable(args, false),
         UserCommand::Unlock(args) => {
-            AdminClient::of(&args.at)?.post::<Done>(
-                "/api/v1/users/unlock",
-                &Named {
-                    name: args.name.clone(),
-                },
-            )?;
+            AdminClient::of(&args.at)?.call(PostUsersUnlock(&Named {
+                name: args.name.clone(),
+            }))?;
             say(&format!("unlocked {}", args.name));
             Ok(())
         }
@@ -140,12 +141,12 @@ pub fn run(command: &UserCommand) -> Result<(), Failure> {
             let named = Named {
                 name: args.name.clone(),
             };
-            AdminClient::of(&args.at)?.change("/api/v1/users/remove", &named)?;
+            AdminClient::of(&args.at)?.change(PostUsersRemove(&named))?;
             say(&format!("removed {}", args.name));
             Ok(())
         }
         UserCommand::List(args) => {
-            let users: Vec<UserView> = AdminClient::of(&args.at)?.get("/api/v1/users")?;
+            let users: Vec<UserView> = AdminClient::of(&args.at)?.call(GetUsers)?;
             if args.json {
                 return say_json(&users);
             }
@@ -170,7 +171,7 @@ pub fn run(command: &UserCommand) -> Result<(), Failure> {
 fn add(args: &AddArgs) -> Result<(), Failure> {
     let (client, name) = (client_for(&args.user)?, &args.user.user);
     let users: Vec<UserView> = if args.if_missing {
-        client.get("/api/v1/users")?
+        client.call(GetUsers)?
     } else {
         Vec::new()
     };
@@ -180,7 +181,7 @@ fn add(args: &AddArgs) -> Result<(), Failure> {
             &args.user,
             args.uid,
             args.gid,
-            "/api/v1/users",
+            PostUsers::PATH,
             "added",
         );
     };
@@ -235,7 +236,7 @@ fn enable(args: &NameArgs, enabled: bool) -> Result<(), Failure> {
         name: args.name.clone(),
         enabled,
     };
-    AdminClient::of(&args.at)?.change("/api/v1/users/enable", &body)?;
+    AdminClient::of(&args.at)?.change(PostUsersEnable(&body))?;
     say(&format!(
         "{} {}",
         if enabled { "enabled" } else { "disabled" },

@@ -7,6 +7,7 @@ use admin_api::{
     answer::Done,
     changes::{Change, REFUSALS, RefusedStep, Step},
     client::Connection,
+    routes::GetUsers,
     users::{UserChange, UserEnable, UserView},
 };
 use clap::Args;
@@ -101,7 +102,7 @@ pub(super) fn import(
     is_dry_run: bool,
     add_all: impl FnOnce(&[&Account]) -> Result<Vec<Result<(), Failure>>, Failure>,
 ) -> Result<Imported, Failure> {
-    let known: Vec<UserView> = client.get("/api/v1/users")?;
+    let known: Vec<UserView> = client.call(GetUsers)?;
     let known: BTreeSet<String> = known.iter().map(|user| upcase(&user.name)).collect();
     let (existing, new): (Vec<&Account>, Vec<&Account>) = list
         .accounts

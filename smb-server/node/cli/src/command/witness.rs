@@ -2,7 +2,12 @@
 
 use std::net::IpAddr;
 
-use admin_api::witness::{ClientMove, Found, Notify, NotifyResult, ShareMove, Silent, Unregister};
+use admin_api::{
+    routes::{
+        GetWitness, PostWitnessMove, PostWitnessMoveShare, PostWitnessNotify, PostWitnessUnregister,
+    },
+    witness::{ClientMove, Found, Notify, NotifyResult, ShareMove, Silent, Unregister},
+};
 use clap::{ArgGroup, Args, Subcommand};
 use holdfast_base::exit::{DATA, Failure, UNAVAILABLE};
 
@@ -140,7 +145,7 @@ pub fn run(command: &WitnessCommand) -> Result<(), Failure> {
                 client: args.client.clone(),
                 to: args.to,
             };
-            let told = AdminClient::of(&args.at)?.post("/api/v1/witness/move", &body)?;
+            let told = AdminClient::of(&args.at)?.call(PostWitnessMove(&body))?;
             let nobody = format!(
                 "no client {} is registered at the moment; it is notified if it registers within 30 s",
                 args.client
@@ -154,7 +159,7 @@ pub fn run(command: &WitnessCommand) -> Result<(), Failure> {
                 client: args.client.clone(),
             };
             let told: NotifyResult =
-                AdminClient::of(&args.at)?.post("/api/v1/witness/move-share", &body)?;
+                AdminClient::of(&args.at)?.call(PostWitnessMoveShare(&body))?;
             if let Some(owner) = told.owner {
                 if args.json {
                     return say_json(&told);
@@ -176,7 +181,7 @@ pub fn run(command: &WitnessCommand) -> Result<(), Failure> {
                 client: args.client.clone(),
                 id: args.id.clone(),
             };
-            let told = AdminClient::of(&args.at)?.post("/api/v1/witness/unregister", &body)?;
+            let told = AdminClient::of(&args.at)?.call(PostWitnessUnregister(&body))?;
             say_told(
                 &told,
                 args.json,
@@ -192,7 +197,7 @@ pub fn run(command: &WitnessCommand) -> Result<(), Failure> {
                 offline: args.offline.clone(),
                 client: args.client.clone(),
             };
-            let told = AdminClient::of(&args.at)?.post("/api/v1/witness/notify", &body)?;
+            let told = AdminClient::of(&args.at)?.call(PostWitnessNotify(&body))?;
             say_told(
                 &told,
                 args.json,
@@ -204,7 +209,7 @@ pub fn run(command: &WitnessCommand) -> Result<(), Failure> {
 }
 
 fn list(args: &ListArgs) -> Result<(), Failure> {
-    let mut found: Found = AdminClient::of(&args.at)?.get("/api/v1/witness")?;
+    let mut found: Found = AdminClient::of(&args.at)?.call(GetWitness)?;
     found
         .registrations
         .retain(|r| args.only_node.is_none_or(|node| r.node == node));

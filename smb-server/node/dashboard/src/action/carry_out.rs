@@ -4,6 +4,10 @@ use admin_api::{
     answer::Done,
     in_use::{BlockRequest, Ended, Ending, Filter},
     nodes::{Drain, Drained, NodeWord},
+    routes::{
+        PostClientsBlock, PostClientsUnblock, PostHandlesClose, PostNodesConfirmDead,
+        PostNodesDrain, PostSessionsClose, PostWitnessMove, PostWitnessMoveShare,
+    },
     witness::{ClientMove, NotifyResult, ShareMove},
 };
 use axum::http::StatusCode;
@@ -28,7 +32,7 @@ pub(super) async fn carry_out(
                 client: client.clone(),
                 to: destination(fields)?,
             };
-            let told: NotifyResult = api.post("/api/v1/witness/move", &body).await?;
+            let told: NotifyResult = api.call(PostWitnessMove(&body)).await?;
             Ok(match told.registrations {
                 0 => format!(
                     "{client} is no longer registered with the witness, so it was not notified."
@@ -42,7 +46,7 @@ pub(super) async fn carry_out(
                 to: destination(fields)?,
                 client: None,
             };
-            let _: NotifyResult = api.post("/api/v1/witness/move-share", &body).await?;
+            let _: NotifyResult = api.call(PostWitnessMoveShare(&body)).await?;
             Ok(format!(
                 "Node {} owns {share} now; its clients move there.",
                 body.to
@@ -53,7 +57,7 @@ pub(super) async fn carry_out(
                 ids: vec![id.clone()],
                 ..Ending::default()
             };
-            let _: Ended = api.post("/api/v1/handles/close", &body).await?;
+            let _: Ended = api.call(PostHandlesClose(&body)).await?;
             Ok("The handle is closed.".to_owned())
         }
         Action::LogOff { client } => {
@@ -64,7 +68,7 @@ pub(super) async fn carry_out(
                 },
                 ..Ending::default()
             };
-            let ended: Ended = api.post("/api/v1/sessions/close", &body).await?;
+            let ended: Ended = api.call(PostSessionsClose(&body)).await?;
             Ok(of_ended(client, ended))
         }
         Action::Block { client } => {
@@ -72,7 +76,7 @@ pub(super) async fn carry_out(
                 client: client.clone(),
                 reason: fields.get("reason").cloned().unwrap_or_default(),
             };
-            let ended: Ended = api.post("/api/v1/clients/block", &body).await?;
+            let ended: Ended = api.call(PostClientsBlock(&body)).await?;
             Ok(format!("{client} is blocked. {}", of_ended(client, ended)))
         }
         Action::Unblock { client } => {
@@ -80,7 +84,7 @@ pub(super) async fn carry_out(
                 client: client.clone(),
                 reason: String::new(),
             };
-            let _: Done = api.post("/api/v1/clients/unblock", &body).await?;
+            let _: Done = api.call(PostClientsUnblock(&body)).await?;
             Ok(format!("{client} is unblocked."))
         }
     }
@@ -88,7 +92,7 @@ pub(super) async fn carry_out(
 
 async fn confirm_dead(api: &Api, node: u64) -> Result<String, Failed> {
     let body = NodeWord { id: node };
-    let _: Done = api.post("/api/v1/nodes/confirm-dead", &body).await?;
+    let _: Done = api.call(PostNodesConfirmDead(&body)).await?;
     Ok(format!(
         "Node {node} is declared dead: its handles and floating IPs go to the other nodes."
     ))
@@ -100,7 +104,7 @@ async fn drain(api: &Api, node: u64, on: bool) -> Result<String, Failed> {
         on,
         wait_s: 0,
     };
-    let drained: Drained = api.post("/api/v1/nodes/drain", &body).await?;
+    let drained: Drained = api.call(PostNodesDrain(&body)).await?;
     Ok(match (on, drained.safe_to_stop) {
         (false, _) => format!("Node {node} is back in service."),
         _ if !drained.risks.is_empty() => {

@@ -2,6 +2,7 @@
 
 use admin_api::{
     in_use::{ClientView, Filter, HandleView, SessionView},
+    routes::{GetHandles, GetSessions, GetStatus},
     status::{NodeState, Status},
 };
 use maud::{Markup, html};
@@ -80,7 +81,7 @@ pub(super) async fn of(api: &Api, action: &Action) -> Result<Preview, Failed> {
 
 /// The nodes that serve, to choose from.
 async fn destinations(api: &Api) -> Result<Markup, Failed> {
-    let status: Status = api.get("/api/v1/status").await?;
+    let status: Status = api.call(GetStatus).await?;
     Ok(html! {
         label for="to" { "To node" }
         select #to name="to" {
@@ -92,14 +93,14 @@ async fn destinations(api: &Api) -> Result<Markup, Failed> {
 }
 
 async fn drain(api: &Api, node: u64) -> Result<Preview, Failed> {
-    let status: Status = api.get("/api/v1/status").await?;
+    let status: Status = api.call(GetStatus).await?;
     let activity = api.activity().await?;
     let at_node = Filter {
         node: Some(node),
         limit: Some(HANDLES_SHOWN),
         ..Filter::default()
     };
-    let handles = api.get(&at_node.applied_to("/api/v1/handles")).await?;
+    let handles = api.call(GetHandles(&at_node)).await?;
     let clients = activity.clients.iter();
     let clients: Vec<&ClientView> = clients.filter(|c| c.nodes.contains(&node)).collect();
     let others = status.nodes.iter();
@@ -158,7 +159,7 @@ async fn close(api: &Api, id: &str, place: &Filter) -> Result<Preview, Failed> {
         limit: Some(HANDLES_MAX),
         ..place.clone()
     };
-    let mut handles: Vec<HandleView> = api.get(&place.applied_to("/api/v1/handles")).await?;
+    let mut handles: Vec<HandleView> = api.call(GetHandles(&place)).await?;
     handles.retain(|handle| handle.id == id);
     let line = match handles.first() {
         Some(handle) => format!(
@@ -189,8 +190,8 @@ async fn of_client(
         limit: Some(HANDLES_MAX),
         ..Filter::default()
     };
-    let mut handles: Vec<HandleView> = api.get(&filter.applied_to("/api/v1/handles")).await?;
-    let sessions: Vec<SessionView> = api.get(&filter.applied_to("/api/v1/sessions")).await?;
+    let mut handles: Vec<HandleView> = api.call(GetHandles(&filter)).await?;
+    let sessions: Vec<SessionView> = api.call(GetSessions(&filter)).await?;
     let line = format!(
         "It has {} and {}.",
         count(sessions.len(), "session"),

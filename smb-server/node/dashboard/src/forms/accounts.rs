@@ -3,6 +3,10 @@
 use admin_api::{
     answer::Named,
     groups::{GroupRequest, GroupView, MemberRequest},
+    routes::{
+        GetGroups, GetUsers, PostGroups, PostGroupsMember, PostGroupsRemove, PostUsers,
+        PostUsersEnable, PostUsersPassword, PostUsersRemove, PostUsersUnlock,
+    },
     users::{UserChange, UserEnable, UserView},
 };
 use smb_auth::NtHash;
@@ -12,8 +16,8 @@ use crate::api::{Api, Failed};
 
 /// A field for a user or a group.
 pub(super) async fn input(api: &Api, name: &'static str) -> Result<Input, Failed> {
-    let users: Vec<UserView> = api.get("/api/v1/users").await?;
-    let groups: Vec<GroupView> = api.get("/api/v1/groups").await?;
+    let users: Vec<UserView> = api.call(GetUsers).await?;
+    let groups: Vec<GroupView> = api.call(GetGroups).await?;
     let known = groups
         .into_iter()
         .map(|group| group.name)
@@ -58,38 +62,38 @@ fn of_user(name: &str, user: &str) -> Option<Form> {
         Input::new("again", "Repeat the password", Kind::Password),
     ];
     Some(match name {
-        "user-add" => Form::new("Add a user", ("Add", "/api/v1/users"), with_password)
+        "user-add" => Form::new("Add a user", ("Add", PostUsers::PATH), with_password)
             .asks([Input::new("user", "Name", Kind::Required)])
             .asks(passwords)
             .asks([Input::new("uid", "Unix uid", Kind::Number)
                 .help("Optional. For quotas, and shares that map users.")]),
         "user-password" => Form::new(
             format!("Set the password of {user}"),
-            ("Save", "/api/v1/users/password"),
+            ("Save", PostUsersPassword::PATH),
             with_password,
         )
         .asks(passwords),
         "user-enable" => Form::new(
             format!("Enable {user}"),
-            ("Enable", "/api/v1/users/enable"),
+            ("Enable", PostUsersEnable::PATH),
             enable(true),
         )
         .says("The user can log on again."),
         "user-disable" => Form::new(
             format!("Disable {user}"),
-            ("Disable", "/api/v1/users/enable"),
+            ("Disable", PostUsersEnable::PATH),
             enable(false),
         )
         .warns("The user cannot log on until it is enabled."),
         "user-unlock" => Form::new(
             format!("Unlock {user}"),
-            ("Unlock", "/api/v1/users/unlock"),
+            ("Unlock", PostUsersUnlock::PATH),
             named("user"),
         )
         .says("Its count of failed logons is reset."),
         "user-remove" => Form::new(
             format!("Remove {user}"),
-            ("Remove", "/api/v1/users/remove"),
+            ("Remove", PostUsersRemove::PATH),
             named("user"),
         )
         .warns("Its files stay. A new user of the same name does not get its permissions."),
@@ -108,32 +112,32 @@ async fn of_group(api: &Api, name: &str, group: &str) -> Result<Option<Form>, Fa
         }
     };
     Ok(Some(match name {
-        "group-add" => Form::new("Add a group", ("Add", "/api/v1/groups"), new_group).asks([
+        "group-add" => Form::new("Add a group", ("Add", PostGroups::PATH), new_group).asks([
             Input::new("group", "Name", Kind::Required),
             Input::new("comment", "Comment", Kind::Text),
             Input::new("gid", "Unix gid", Kind::Number).help("Optional."),
         ]),
         "group-remove" => Form::new(
             format!("Remove the group {group}"),
-            ("Remove", "/api/v1/groups/remove"),
+            ("Remove", PostGroupsRemove::PATH),
             named("group"),
         )
         .warns("Permission entries for the group no longer apply to its members."),
         "member-add" => Form::new(
             format!("Add a member to {group}"),
-            ("Add", "/api/v1/groups/member"),
+            ("Add", PostGroupsMember::PATH),
             member(true),
         )
         .asks([input(api, "member").await?]),
         "member-remove" => {
-            let groups: Vec<GroupView> = api.get("/api/v1/groups").await?;
+            let groups: Vec<GroupView> = api.call(GetGroups).await?;
             let members = groups
                 .into_iter()
                 .find(|known| known.name == group)
                 .map(|known| known.members);
             Form::new(
                 format!("Remove a member from {group}"),
-                ("Remove", "/api/v1/groups/member"),
+                ("Remove", PostGroupsMember::PATH),
                 member(false),
             )
             .asks([Input::new(

@@ -5,6 +5,10 @@ use std::net::IpAddr;
 use admin_api::{
     addresses::{AddressAdd, AddressMove, AddressWord},
     domain::{JoinBody, LeaveBody, LoginBody},
+    routes::{
+        GetSettings, GetStatus, PostAddresses, PostAddressesMove, PostAddressesRemove,
+        PostDomainJoin, PostDomainLeave, PostSettings,
+    },
     settings::{OPTION_NAMES, SettingsChange, SettingsView, option_info},
     status::{NodeState, Status},
 };
@@ -29,7 +33,7 @@ async fn of_address(api: &Api, name: &str, shown: &str) -> Result<Option<Form>, 
     Ok(Some(match name {
         "ip-add" => Form::new(
             "Add a floating IP",
-            ("Add", "/api/v1/addresses"),
+            ("Add", PostAddresses::PATH),
             new_address,
         )
         .says(
@@ -49,15 +53,11 @@ async fn of_address(api: &Api, name: &str, shown: &str) -> Result<Option<Form>, 
             };
             Form::new(
                 format!("Move {shown}"),
-                ("Move", "/api/v1/addresses/move"),
+                ("Move", PostAddressesMove::PATH),
                 body,
             )
             .warns("Its clients lose their connections and reconnect.")
-            .asks([Input::new(
-                "node",
-                "To",
-                nodes(&api.get("/api/v1/status").await?),
-            )])
+            .asks([Input::new("node", "To", nodes(&api.call(GetStatus).await?))])
         }
         "ip-remove" => {
             let body = |values: &Values<'_>| {
@@ -67,7 +67,7 @@ async fn of_address(api: &Api, name: &str, shown: &str) -> Result<Option<Form>, 
             };
             Form::new(
                 format!("Remove {shown}"),
-                ("Remove", "/api/v1/addresses/remove"),
+                ("Remove", PostAddressesRemove::PATH),
                 body,
             )
             .warns("Its clients lose their connections. Remove it from DNS first.")
@@ -79,17 +79,17 @@ async fn of_address(api: &Api, name: &str, shown: &str) -> Result<Option<Form>, 
 async fn of_settings(api: &Api, name: &str) -> Result<Option<Form>, Failed> {
     Ok(Some(match name {
         "settings" => {
-            let now: SettingsView = api.get("/api/v1/settings").await?;
+            let now: SettingsView = api.call(GetSettings).await?;
             let body = |values: &Values<'_>| {
                 let mut change = SettingsChange::default();
                 values
                     .changed(&OPTION_NAMES, |name, value| change.set(name, value))
                     .map(|()| change)
             };
-            Form::new("Settings", ("Save", "/api/v1/settings"), body)
+            Form::new("Settings", ("Save", PostSettings::PATH), body)
                 .asks(Input::of_options(&option_info(), &now.options()))
         }
-        "domain-join" => Form::new("Join a domain", ("Join", "/api/v1/domain/join"), |values| {
+        "domain-join" => Form::new("Join a domain", ("Join", PostDomainJoin::PATH), |values| {
             Ok(join(values))
         })
         .says("A computer account with the cluster's name is created. The password is not stored.")
@@ -106,7 +106,7 @@ async fn of_settings(api: &Api, name: &str) -> Result<Option<Form>, Failed> {
         ]),
         "domain-leave" => Form::new(
             "Leave the domain",
-            ("Leave", "/api/v1/domain/leave"),
+            ("Leave", PostDomainLeave::PATH),
             |values| {
                 Ok(LeaveBody {
                     login: login(values),

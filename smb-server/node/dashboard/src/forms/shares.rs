@@ -2,8 +2,14 @@
 
 use admin_api::{
     answer::Named,
+    call::Call as _,
     changes::ShareRename,
     quotas::{QuotaSet, QuotasView},
+    routes::{
+        GetSharesQuotas, PostShares, PostSharesAcl, PostSharesQuotas, PostSharesRemove,
+        PostSharesRename, PostSharesSet, PostSharesSnapshots, PostSharesSnapshotsRemove,
+        PostSharesSnapshotsSchedule,
+    },
     shares::{
         AclChange, AclStep, EntryView, OPTION_NAMES, Preset, ShareOptions, ShareSet, ShareView,
         option_info,
@@ -36,7 +42,7 @@ pub(super) async fn form(
                     "Remove {} from the permissions of {share}",
                     values.raw("who")
                 ),
-                ("Remove", "/api/v1/shares/acl"),
+                ("Remove", PostSharesAcl::PATH),
             );
             let change = |values: &Values<'_>| AclStep::Remove {
                 who: values.raw("who"),
@@ -59,7 +65,7 @@ pub(super) async fn form(
             };
             Form::new(
                 format!("Take a snapshot of {share}"),
-                ("Create", "/api/v1/shares/snapshots"),
+                ("Create", PostSharesSnapshots::PATH),
                 create,
             )
             .says("Clients are asked to flush their caches. The snapshot stays until deleted.")
@@ -73,7 +79,7 @@ pub(super) async fn form(
             };
             Form::new(
                 format!("Delete {} of {share}", values.raw("snapshot")),
-                ("Delete", "/api/v1/shares/snapshots/remove"),
+                ("Delete", PostSharesSnapshotsRemove::PATH),
                 remove,
             )
             .warns("The previous versions in it are lost permanently.")
@@ -117,7 +123,7 @@ fn add() -> Form {
     let uses = uses.map(|(name, label)| (name.to_owned(), label.to_owned()));
     let preset = Input::new("for", "Use", Kind::Choice(uses.collect()))
         .help("Adds the options that suit this use, such as continuous availability for Hyper-V.");
-    let form = Form::new("Add a share", ("Add", "/api/v1/shares"), body)
+    let form = Form::new("Add a share", ("Add", PostShares::PATH), body)
         .says("Every user may connect, unless you restrict access below.")
         .asks([Input::new("name", "Name", Kind::Required), preset])
         .asks(inputs);
@@ -138,7 +144,7 @@ fn set(share: &ShareView) -> Form {
     };
     Form::new(
         format!("Options of {}", share.name),
-        ("Save", "/api/v1/shares/set"),
+        ("Save", PostSharesSet::PATH),
         body,
     )
     .says("Options apply to connected clients, too. Changing home folders or the forced identity closes all handles.")
@@ -154,7 +160,7 @@ fn rename(share: &str) -> Form {
     };
     Form::new(
         format!("Rename the share {share}"),
-        ("Rename", "/api/v1/shares/rename"),
+        ("Rename", PostSharesRename::PATH),
         body,
     )
     .warns("Clients must connect to the new name. Options, permissions and snapshots stay.")
@@ -172,7 +178,7 @@ async fn remove(api: &Api, name: &str) -> Result<Form, Failed> {
     };
     Ok(Form::new(
         format!("Remove the share {name}"),
-        ("Remove", "/api/v1/shares/remove"),
+        ("Remove", PostSharesRemove::PATH),
         body,
     )
     .warns(format!(
@@ -208,7 +214,7 @@ async fn permission(api: &Api, name: &str) -> Result<Form, Failed> {
     );
     let form = Form::new(
         format!("Add a permission to {name}"),
-        ("Add", "/api/v1/shares/acl"),
+        ("Add", PostSharesAcl::PATH),
         body,
     )
     .says("A user gets what both the share permissions and the file's own permissions allow.")
@@ -238,7 +244,7 @@ async fn schedule(api: &Api, share: &str) -> Result<Form, Failed> {
     };
     Ok(Form::new(
         format!("Snapshot schedule of {share}"),
-        ("Save", "/api/v1/shares/snapshots/schedule"),
+        ("Save", PostSharesSnapshotsSchedule::PATH),
         body,
     )
     .says("Users see snapshots as Previous Versions. A lower number deletes the oldest ones.")
@@ -254,10 +260,12 @@ async fn schedule(api: &Api, share: &str) -> Result<Form, Failed> {
 
 async fn quota(api: &Api, share: &str, user: &str) -> Result<Form, Failed> {
     let quotas: QuotasView = api
-        .get(&format!(
-            "/api/v1/shares/quotas?name={}",
-            admin_api::escaped(share)
-        ))
+        .get(
+            &GetSharesQuotas(&Named {
+                name: share.to_owned(),
+            })
+            .target(),
+        )
         .await?;
     let now = quotas
         .users
@@ -293,7 +301,7 @@ async fn quota(api: &Api, share: &str, user: &str) -> Result<Form, Failed> {
     };
     Ok(Form::new(
         format!("Quota on {share}"),
-        ("Save", "/api/v1/shares/quotas"),
+        ("Save", PostSharesQuotas::PATH),
         body,
     )
     .says("The quota applies to the share's whole file system.")

@@ -1,13 +1,13 @@
 //! The floating IPs.
 
-use admin_api::{addresses::PublicAddressView, status::Status};
+use admin_api::{addresses::PublicAddressView, routes::GetStatus, status::Status};
 use maud::html;
 
 use super::{Section, offer, table, text};
 use crate::api::{Api, Failed};
 
 pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
-    let status: Status = api.get("/api/v1/status").await?;
+    let status: Status = api.call(GetStatus).await?;
     let name = |id: u64| {
         let node = status.nodes.iter().find(|node| node.id == id);
         node.map_or_else(|| id.to_string(), |node| node.name.clone())

@@ -1,6 +1,9 @@
 //! The newest lines of all nodes' audit logs.
 
-use admin_api::audit::{Entries, Entry};
+use admin_api::{
+    audit::{Entries, Entry},
+    routes::{GetAudit, OfAudit},
+};
 use maud::html;
 
 use super::{Key, Listing, Section, audit_text::sentence, date, text};
@@ -8,7 +11,12 @@ use crate::api::{Api, Failed};
 
 pub(super) async fn sections(api: &Api, listing: &Listing) -> Result<Vec<Section>, Failed> {
     api.require_operator()?;
-    let log: Entries = api.get("/api/v1/audit?all_nodes=true&limit=1000").await?;
+    let log: Entries = api
+        .call(GetAudit(&OfAudit {
+            limit: Some(1000),
+            all_nodes: Some(true),
+        }))
+        .await?;
     let lines: Vec<_> = log
         .entries
         .iter()

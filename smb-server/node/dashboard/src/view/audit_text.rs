@@ -2,7 +2,7 @@
 
 use admin_api::{
     audit::{AuditResult, Entry},
-    routes::ROUTES,
+    routes::{PostShares, ROUTES},
     shares::ShareView,
 };
 use serde_json::{Value, json};
@@ -89,7 +89,7 @@ pub(super) fn sentence(entry: &Entry) -> String {
             format!("“{}”", route.map_or(&*entry.route, |it| it.about)),
         )
     };
-    if let ("/api/v1/shares", Some(fields)) = (&*entry.route, body.as_object_mut()) {
+    if let (PostShares::PATH, Some(fields)) = (&*entry.route, body.as_object_mut()) {
         let default = json!(ShareView::default());
         fields.retain(|name, value| default[name] != *value);
     }

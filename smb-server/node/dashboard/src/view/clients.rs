@@ -1,7 +1,8 @@
 //! Connected clients by node, blocked ones, and registrations at the witness.
 
 use admin_api::{
-    in_use::{Activity, BlockView, ClientView, SessionView},
+    in_use::{Activity, BlockView, ClientView, Filter, SessionView},
+    routes::{GetClientsBlocked, GetSessions, GetWitness},
     witness::Found,
 };
 use maud::{Markup, html};
@@ -13,12 +14,15 @@ use crate::api::{Api, Failed};
 const SESSIONS_MAX: usize = 100;
 
 pub(super) async fn sections(api: &Api, listing: &Listing) -> Result<Vec<Section>, Failed> {
-    let sessions = format!("/api/v1/sessions?limit={SESSIONS_MAX}");
+    let sessions = Filter {
+        limit: Some(SESSIONS_MAX),
+        ..Filter::default()
+    };
     let (activity, sessions, blocks, witness) = tokio::join!(
         api.activity(),
-        api.get::<Vec<SessionView>>(&sessions),
-        api.get::<Vec<BlockView>>("/api/v1/clients/blocked"),
-        api.get::<Found>("/api/v1/witness"),
+        api.call(GetSessions(&sessions)),
+        api.call(GetClientsBlocked),
+        api.call(GetWitness),
     );
     let is_operator = api.is_operator();
     Ok(vec![

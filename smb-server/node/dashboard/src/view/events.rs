@@ -1,6 +1,6 @@
 //! The last events.
 
-use admin_api::events::RecentEvent;
+use admin_api::{events::RecentEvent, routes::GetEventsRecent};
 use maud::{Markup, html};
 
 use super::{Key, Listing, Section, clock, link};
@@ -10,7 +10,7 @@ const COLUMNS: [&str; 3] = ["Time", "Event", "What"];
 const NONE: &str = "No events since this node was started.";
 
 pub(super) async fn sections(api: &Api, listing: &Listing) -> Result<Vec<Section>, Failed> {
-    let events: Vec<RecentEvent> = api.get("/api/v1/events/recent").await?;
+    let events: Vec<RecentEvent> = api.call(GetEventsRecent).await?;
     let keys = |it: &RecentEvent| [&it.time, &it.event.kind, &it.event.text].map(Key::text);
     let markup = html! {
         p .quiet {

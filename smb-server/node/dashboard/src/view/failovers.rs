@@ -1,6 +1,9 @@
 //! Ends of nodes, and how their clients came back.
 
-use admin_api::failovers::{FailoverView, ReturnView};
+use admin_api::{
+    failovers::{FailoverView, ReturnView},
+    routes::GetFailovers,
+};
 use maud::{Markup, html};
 
 use super::{Section, clock};
@@ -10,7 +13,7 @@ use crate::{
 };
 
 pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
-    let failovers: Vec<FailoverView> = api.get("/api/v1/failovers").await?;
+    let failovers: Vec<FailoverView> = api.call(GetFailovers).await?;
     let markup = html! {
         p .quiet {
             "Times are measured from the last contact with the node. The nodes that observed a \

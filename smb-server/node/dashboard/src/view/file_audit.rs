@@ -3,6 +3,7 @@
 use admin_api::{
     escaped,
     file_audit::{FileAccess, FileAccesses, LIMIT_DEFAULT},
+    routes::GetAuditFiles,
 };
 use maud::{Markup, html};
 
@@ -27,7 +28,7 @@ pub(super) async fn sections(api: &Api, fields: &Fields) -> Result<Vec<Section>,
     api.require_operator()?;
     let typed = |name: &str| fields.get(name).map_or("", |text| text.trim());
     let is_denied = fields.contains_key("denied");
-    let mut route = format!("/api/v1/audit/files?denied={is_denied}");
+    let mut route = format!("{}?denied={is_denied}", GetAuditFiles::PATH);
     for (name, ..) in INPUTS.iter().filter(|(name, ..)| !typed(name).is_empty()) {
         route += &format!("&{name}={}", escaped(typed(name)));
     }

@@ -3,6 +3,7 @@
 use admin_api::{
     in_use::{Activity, BreakView, Filter, HandleView},
     nodes::NodeCondition,
+    routes::{GetHandles, GetNodes},
 };
 use maud::{Markup, html};
 
@@ -17,11 +18,11 @@ pub(super) async fn sections(api: &Api, filter: &Filter) -> Result<Vec<Section>,
         limit: Some(HANDLES_MAX),
         ..filter.clone()
     };
-    let handles = limited.applied_to("/api/v1/handles");
+
     let (activity, nodes, handles) = tokio::join!(
         api.activity(),
-        api.get::<Vec<NodeCondition>>("/api/v1/nodes"),
-        api.get::<Vec<HandleView>>(&handles),
+        api.call(GetNodes),
+        api.call(GetHandles(&limited)),
     );
     let (activity, nodes) = (activity?, nodes?);
     let is_operator = api.is_operator();

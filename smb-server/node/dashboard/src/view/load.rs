@@ -2,7 +2,10 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use admin_api::load::{LoadSample, LoadView};
+use admin_api::{
+    load::{LoadSample, LoadView, OfLoad},
+    routes::GetLoad,
+};
 use maud::{Markup, html};
 
 use super::{Section, bytes};
@@ -18,7 +21,9 @@ const SPAN_MAX_S: u64 = 24 * 3600;
 
 pub(super) async fn sections(api: &Api, is_cluster: bool) -> Result<Vec<Section>, Failed> {
     let load: LoadView = api
-        .get(&format!("/api/v1/load?cluster={is_cluster}"))
+        .call(GetLoad(&OfLoad {
+            cluster: is_cluster,
+        }))
         .await?;
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)

@@ -3,9 +3,9 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use admin_api::{
-    events::RecentEvent,
     in_use::{Activity, ShareUse},
     nodes::{NodeCondition, ShareRate},
+    routes::{GetEventsRecent, GetNodes, GetStatus},
     status::{NodeState, NodeView, Status},
 };
 use maud::{Markup, html};
@@ -23,10 +23,10 @@ const SHARES: usize = 20;
 
 pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     let (status, nodes, activity, recent) = tokio::join!(
-        api.get::<Status>("/api/v1/status"),
-        api.get::<Vec<NodeCondition>>("/api/v1/nodes"),
+        api.call(GetStatus),
+        api.call(GetNodes),
         api.activity(),
-        api.get::<Vec<RecentEvent>>("/api/v1/events/recent"),
+        api.call(GetEventsRecent),
     );
     let (status, nodes, activity, mut recent) = (status?, nodes?, activity?, recent?);
     recent.truncate(EVENTS);

@@ -2,6 +2,7 @@
 
 use admin_api::{
     domain::DomainView,
+    routes::{GetDomain, GetSettings},
     settings::{SettingsView, option_info},
 };
 use maud::html;
@@ -10,8 +11,8 @@ use super::{Section, offer, option_rows, table};
 use crate::api::{Api, Failed};
 
 pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
-    let settings: SettingsView = api.get("/api/v1/settings").await?;
-    let domain: Option<DomainView> = api.get("/api/v1/domain").await?;
+    let settings: SettingsView = api.call(GetSettings).await?;
+    let domain: Option<DomainView> = api.call(GetDomain).await?;
     let rows = option_rows(&option_info(), &settings.options());
     let settings = html! {
         (table(["Setting", "Value"], rows, ""))

@@ -1,12 +1,14 @@
 //! The shares, and one share with its options, permissions, snapshots and quotas.
 
 use admin_api::{
+    answer::Named,
+    call::Call as _,
     escaped,
     health::ShareSpace,
     quotas::{QuotaView, QuotasView},
+    routes::{GetCaller, GetShares, GetSharesQuotas, GetSharesSnapshots},
     shares::{EntryView, ShareView, option_info},
-    snapshots::{ShareSnapshotsView, SnapshotView},
-    tokens::CallerView,
+    snapshots::{OfSnapshots, ShareSnapshotsView, SnapshotView},
 };
 use axum::http::StatusCode;
 use maud::{Markup, html};
@@ -20,7 +22,7 @@ pub(crate) fn address(share: &str) -> String {
 }
 
 pub(crate) async fn named(api: &Api, name: &str) -> Result<ShareView, Failed> {
-    let shares: Vec<ShareView> = api.get("/api/v1/shares").await?;
+    let shares: Vec<ShareView> = api.call(GetShares).await?;
     let found = shares
         .into_iter()
         .find(|share| share.name.to_lowercase() == name.to_lowercase());
@@ -32,10 +34,10 @@ pub(crate) async fn named(api: &Api, name: &str) -> Result<ShareView, Failed> {
 
 pub(crate) async fn snapshots_of(api: &Api, share: &str) -> Result<ShareSnapshotsView, Failed> {
     let all: Vec<ShareSnapshotsView> = api
-        .get(&format!(
-            "/api/v1/shares/snapshots?share={}",
-            escaped(share)
-        ))
+        .call(GetSharesSnapshots(&OfSnapshots {
+            share: Some(share.to_owned()),
+            room: false,
+        }))
         .await?;
     Ok(all.into_iter().next().unwrap_or_default())
 }
@@ -55,8 +57,8 @@ fn unc_path(cluster: &str, share: &ShareView) -> String {
 }
 
 pub(super) async fn list(api: &Api, listing: &Listing) -> Result<Vec<Section>, Failed> {
-    let cluster = api.get::<CallerView>("/api/v1/caller").await?.net_name;
-    let shares: Vec<ShareView> = api.get("/api/v1/shares").await?;
+    let cluster = api.call(GetCaller).await?.net_name;
+    let shares: Vec<ShareView> = api.call(GetShares).await?;
     let row = |share: &ShareView| {
         let tags = [
             (share.ca, "CA"),
@@ -102,7 +104,10 @@ pub(super) async fn list(api: &Api, listing: &Listing) -> Result<Vec<Section>, F
 
 pub(super) async fn one(api: &Api, name: &str) -> Result<Vec<Section>, Failed> {
     let share = named(api, name).await?;
-    let route = format!("/api/v1/shares/quotas?name={}", escaped(name));
+    let route = GetSharesQuotas(&Named {
+        name: name.to_owned(),
+    })
+    .target();
     let (snapshots, quotas) = tokio::join!(snapshots_of(api, name), api.get(&route));
     Ok(vec![
         Section::new("options", options(api, &share)),

@@ -1,6 +1,9 @@
 //! The busiest and the slowest files, clients and users.
 
-use admin_api::top::{IoRate, TopOrder, TopView};
+use admin_api::{
+    routes::GetTop,
+    top::{IoRate, OfTop, TopOrder, TopView},
+};
 use maud::{Markup, html};
 
 use super::{Section, bytes, table, text};
@@ -20,7 +23,7 @@ pub(super) fn query(order: TopOrder) -> String {
 }
 
 pub(super) async fn sections(api: &Api, order: TopOrder) -> Result<Vec<Section>, Failed> {
-    let top: TopView = api.get(&format!("/api/v1/top{}", query(order))).await?;
+    let top: TopView = api.call(GetTop(&OfTop { sort: order })).await?;
     Ok(vec![Section::new("top", markup(&top, order))])
 }
 

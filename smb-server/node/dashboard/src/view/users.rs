@@ -1,14 +1,18 @@
 //! The cluster's own users and groups.
 
-use admin_api::{groups::GroupView, users::UserView};
+use admin_api::{
+    groups::GroupView,
+    routes::{GetGroups, GetUsers},
+    users::UserView,
+};
 use maud::{Markup, html};
 
 use super::{Key, Listing, Section, offer, some_names, text};
 use crate::api::{Api, Failed};
 
 pub(super) async fn sections(api: &Api, listing: &Listing) -> Result<Vec<Section>, Failed> {
-    let users: Vec<UserView> = api.get("/api/v1/users").await?;
-    let groups: Vec<GroupView> = api.get("/api/v1/groups").await?;
+    let users: Vec<UserView> = api.call(GetUsers).await?;
+    let groups: Vec<GroupView> = api.call(GetGroups).await?;
     let table = (
         "users",
         ["User", "State", "Groups", "Actions"],

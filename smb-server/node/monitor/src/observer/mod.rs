@@ -71,7 +71,6 @@ pub struct Observed {
     /// The shares' file systems.
     pub share_ios: Arc<ShareIos>,
     /// What happens.
-    /// The recent events and the failovers.
     pub journal: Arc<Journal>,
 }
 
@@ -111,6 +110,7 @@ impl Observer {
         }
     }
 
+    /// The recent events and the failovers.
     pub fn journal(&self) -> &Journal {
         &self.journal
     }

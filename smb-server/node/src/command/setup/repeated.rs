@@ -1,6 +1,6 @@
 //! `holdfast setup --if-missing` on a machine that has been set up.
 
-use admin_api::status::Status;
+use admin_api::{routes::GetStatus, status::Status};
 
 use super::{
     Membership, Progress, SetUp, SetupArgs, kept_config,
@@ -31,7 +31,7 @@ pub async fn run(args: &SetupArgs) -> Result<(), Failure> {
     if !args.no_start && start_service(&args.at.config).await? {
         wait_until_it_serves(&config).await?;
     }
-    let status: Option<Status> = connection(&config).get("/api/v1/status").await.ok();
+    let status: Option<Status> = connection(&config).call(GetStatus).await.ok();
     if let (Some(status), Some(wanted)) = (&status, &args.net_name)
         && status.serving
         && !status.net_name.eq_ignore_ascii_case(wanted)

@@ -9,6 +9,7 @@ use std::{
 use admin_api::{
     client::{ClientError, Connection, Endpoint},
     nodes::{CreateTokenRequest, Token},
+    routes::{GetStatus, PostFenceDetect, PostTokens},
     shares::Added,
     status::Status,
 };
@@ -73,7 +74,7 @@ pub(super) async fn wait_until_it_serves(config: &Config) -> Result<(), Failure>
     let until = Instant::now() + SERVING_MAX;
     warn("waiting until the node is in service");
     loop {
-        let status: Result<Status, ClientError> = connection.get("/api/v1/status").await;
+        let status: Result<Status, ClientError> = connection.call(GetStatus).await;
         if status.is_ok_and(|status| status.serving) {
             return Ok(());
         }
@@ -93,15 +94,13 @@ pub(super) async fn next_token(config: &Config) -> Option<String> {
     let wanted = CreateTokenRequest {
         seconds: TOKEN_SECONDS,
     };
-    let token: Result<Token, ClientError> =
-        connection(config).post("/api/v1/tokens", &wanted).await;
+    let token: Result<Token, ClientError> = connection(config).call(PostTokens(&wanted)).await;
     token.ok().map(|token| token.token)
 }
 
 /// Has the node check eviction if a continuously available share is on CephFS; returns what the
 /// operator has to know. If the node cannot be asked, `holdfast doctor` reports the same.
 pub(super) async fn check_cephfs(config: &Config) -> Vec<String> {
-    let checked: Result<Added, ClientError> =
-        connection(config).post("/api/v1/fence/detect", &()).await;
+    let checked: Result<Added, ClientError> = connection(config).call(PostFenceDetect).await;
     checked.map(|checked| checked.warnings).unwrap_or_default()
 }

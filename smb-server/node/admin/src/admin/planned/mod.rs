@@ -16,8 +16,8 @@ use axum::{
     Json,
     extract::{Query, State},
     http::StatusCode,
-    routing::MethodRouter,
 };
+use futures::future::BoxFuture;
 use persistence_model::Rejection;
 use serde::de::DeserializeOwned;
 
@@ -31,16 +31,16 @@ const TRIES: usize = 16;
 /// The route of one kind of step.
 pub(super) fn post<T: DeserializeOwned + Send + 'static>(
     step: fn(T) -> Step,
-) -> MethodRouter<Arc<Admin>> {
-    axum::routing::post(
-        move |State(admin): State<Arc<Admin>>, Query(planned): Query<Planned>, Json(body)| async move {
-            let plan = commit(&admin, vec![step(body).into()], planned.version).await?;
-            Ok::<_, Problem>(Json(Added {
-                done: true,
-                warnings: [plan.consequences, plan.warnings].concat(),
-            }))
-        },
-    )
+) -> impl Fn(State<Arc<Admin>>, Query<Planned>, Json<T>) -> Committing + Clone {
+    move |State(admin), Query(planned), Json(body)| Box::pin(commit_one(admin, step(body), planned))
+}
+
+async fn commit_one(admin: Arc<Admin>, step: Step, planned: Planned) -> Answer<Added> {
+    let plan = commit(&admin, vec![step.into()], planned.version).await?;
+    Ok(Json(Added {
+        done: true,
+        warnings: [plan.consequences, plan.warnings].concat(),
+    }))
 }
 
 /// POST /api/v1/changes/plan.
@@ -153,3 +153,5 @@ pub(super) async fn commit(
         Rejection::Changed.to_string(),
     ))
 }
+
+type Committing = BoxFuture<'static, Answer<Added>>;

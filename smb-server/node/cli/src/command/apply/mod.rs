@@ -9,9 +9,10 @@ use std::path::PathBuf;
 use admin_api::{
     changes::{ChangePlan, PLAN},
     groups::GroupView,
+    routes::{GetGroups, GetSettings, GetShares, GetSharesSnapshots, GetUsers},
     settings::SettingsView,
     shares::ShareView,
-    snapshots::ShareSnapshotsView,
+    snapshots::{OfSnapshots, ShareSnapshotsView},
     users::UserView,
 };
 use clap::Args;
@@ -65,14 +66,17 @@ struct Present {
 
 impl Present {
     fn read(client: &AdminClient) -> Result<Self, Failure> {
-        let mut shares: Vec<ShareView> = client.get("/api/v1/shares")?;
+        let mut shares: Vec<ShareView> = client.call(GetShares)?;
         // Those of shadow copies belong to a backup program.
         shares.retain(|share| !share.name.contains("@{"));
         Ok(Self {
-            settings: client.get("/api/v1/settings")?,
-            users: client.get("/api/v1/users")?,
-            groups: client.get("/api/v1/groups")?,
-            snapshots: client.get("/api/v1/shares/snapshots")?,
+            settings: client.call(GetSettings)?,
+            users: client.call(GetUsers)?,
+            groups: client.call(GetGroups)?,
+            snapshots: client.call(GetSharesSnapshots(&OfSnapshots {
+                share: None,
+                room: false,
+            }))?,
             shares,
         })
     }

@@ -2,7 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use admin_api::{changes::ChangePlan, shares::AclStep};
+use admin_api::{
+    changes::ChangePlan,
+    routes::{PostGroups, PostSharesAcl, PostSharesSet},
+    shares::AclStep,
+};
 use holdfast_base::exit::{DATA, Failure};
 use serde_json::{Value, json};
 use smb_types::upcase::upcase;
@@ -19,7 +23,7 @@ pub(super) fn check(client: &AdminClient, plan: &Plan) -> Result<ChangePlan, Fai
     for request in plan
         .requests
         .iter()
-        .filter(|it| it.route == "/api/v1/groups")
+        .filter(|it| it.route == PostGroups::PATH)
     {
         let name = request.body["name"].as_str().unwrap_or_default();
         if !request.body["sid"].is_null() {
@@ -69,10 +73,10 @@ fn parts(request: &Request) -> Vec<(&'static str, Value)> {
     let mut body = request.body.clone();
     let fields = body
         .as_object_mut()
-        .filter(|_| request.route == "/api/v1/shares/set");
+        .filter(|_| request.route == PostSharesSet::PATH);
     let acl = fields.and_then(|fields| serde_json::from_value(fields.remove("acl")?).ok());
     let acl = acl.map(|acl| json!({ "name": body["name"], "change": AclStep::Replace(acl) }));
-    let first = acl.map(|body| ("/api/v1/shares/acl", body));
+    let first = acl.map(|body| (PostSharesAcl::PATH, body));
     first.into_iter().chain([(request.route, body)]).collect()
 }
 

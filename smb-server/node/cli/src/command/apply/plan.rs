@@ -6,6 +6,10 @@ use admin_api::{
     answer::Named,
     groups::{GroupRequest, GroupView, MemberRequest},
     options::OptionValue,
+    routes::{
+        PostGroups, PostGroupsMember, PostGroupsRemove, PostGroupsSet, PostSettings, PostShares,
+        PostSharesAcl, PostSharesRemove, PostSharesSet, PostSharesSnapshotsSchedule,
+    },
     settings::SettingsChange,
     shares::{AclChange, AclStep, EntryView, ShareOptions, ShareUpdate, ShareView},
     snapshots::{METHODS, SnapshotSchedule},
@@ -77,7 +81,7 @@ impl Plan {
         let shares = shares
             .iter()
             .filter(|(key, _)| !named_shares.contains(*key));
-        let shares = shares.map(|(_, share)| ("share", "/api/v1/shares/remove", &share.name));
+        let shares = shares.map(|(_, share)| ("share", PostSharesRemove::PATH, &share.name));
         let groups = groups
             .iter()
             .filter(|(key, group)| !named_groups.contains(*key) && !group.built_in);
@@ -92,7 +96,7 @@ impl Plan {
                 ));
             }
         }
-        let groups = groups.map(|(_, group)| ("group", "/api/v1/groups/remove", &group.name));
+        let groups = groups.map(|(_, group)| ("group", PostGroupsRemove::PATH, &group.name));
         for (kind, route, name) in shares.chain(groups) {
             if prunes {
                 plan.add(
@@ -140,7 +144,7 @@ impl Plan {
         if !texts.is_empty() {
             self.add(
                 format!("set {}", texts.join(", ")),
-                "/api/v1/settings",
+                PostSettings::PATH,
                 &change,
             );
         }
@@ -156,7 +160,7 @@ impl Plan {
             sid: group.sid.clone().filter(|_| before.is_none()),
         };
         let Some(before) = before else {
-            return self.add(format!("add group {name}"), "/api/v1/groups", &request);
+            return self.add(format!("add group {name}"), PostGroups::PATH, &request);
         };
         if before.gid != group.gid
             || group
@@ -166,7 +170,7 @@ impl Plan {
         {
             self.add(
                 format!("change group {name}"),
-                "/api/v1/groups/set",
+                PostGroupsSet::PATH,
                 &request,
             );
         }
@@ -202,7 +206,7 @@ impl Plan {
                 let (group, member) = (group.to_owned(), member.clone());
                 self.add(
                     text,
-                    "/api/v1/groups/member",
+                    PostGroupsMember::PATH,
                     &MemberRequest { group, member, on },
                 );
             }
@@ -221,7 +225,7 @@ impl Plan {
         match before {
             None => self.add(
                 format!("add share {name}: {}", wanted.path),
-                "/api/v1/shares",
+                PostShares::PATH,
                 &wanted,
             ),
             Some(before) if before.asymmetric != wanted.asymmetric => {
@@ -257,7 +261,7 @@ impl Plan {
             let text = format!(
                 "keep {hourly} hourly, {daily} daily and {weekly} weekly snapshots of {name} ({method})"
             );
-            self.add(text, "/api/v1/shares/snapshots/schedule", &schedule);
+            self.add(text, PostSharesSnapshotsSchedule::PATH, &schedule);
         }
         Ok(())
     }
@@ -273,14 +277,14 @@ impl Plan {
         let Some((text, options)) = changed_options(before, wanted)? else {
             if let Some(text) = of_acl {
                 let change = AclStep::Replace(acl);
-                self.add(text, "/api/v1/shares/acl", &AclChange { name, change });
+                self.add(text, PostSharesAcl::PATH, &AclChange { name, change });
             }
             return Ok(());
         };
         let update = ShareUpdate::new(name, options, of_acl.is_some().then_some(acl));
         self.requests.push(Request {
             texts: of_acl.into_iter().chain([text]).collect(),
-            route: "/api/v1/shares/set",
+            route: PostSharesSet::PATH,
             body: serde_json::json!(update),
         });
         Ok(())

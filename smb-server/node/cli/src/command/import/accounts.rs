@@ -7,8 +7,8 @@ use std::{
 
 use admin_api::{
     changes::Step,
-    domain::DomainView,
     groups::{GroupRequest, GroupView, MemberRequest},
+    routes::{GetDomain, GetGroups, GetUsers},
     users::{UserMapping, UserView},
 };
 use holdfast_base::exit::{DATA, Failure};
@@ -47,8 +47,8 @@ impl<'a> Accounts<'a> {
         sids: BTreeMap<String, String>,
         batch: &'a mut Batch,
     ) -> Result<Self, Failure> {
-        let users: Vec<UserView> = client.get("/api/v1/users")?;
-        let groups: Vec<GroupView> = client.get("/api/v1/groups")?;
+        let users: Vec<UserView> = client.call(GetUsers)?;
+        let groups: Vec<GroupView> = client.call(GetGroups)?;
         let users: BTreeSet<&String> = users.iter().map(|user| &user.name).chain(added).collect();
         let names = users
             .iter()
@@ -57,9 +57,7 @@ impl<'a> Accounts<'a> {
         let mut accounts = Self {
             client,
             batch,
-            is_in_domain: client
-                .get::<Option<DomainView>>("/api/v1/domain")?
-                .is_some(),
+            is_in_domain: client.call(GetDomain)?.is_some(),
             names: names.map(|name| upcase(name)).collect(),
             users: users
                 .iter()

@@ -5,7 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api::changes::{Change, ChangePlan, PLAN, REFUSALS, RefusedStep, Step};
+use admin_api::{
+    changes::{Change, ChangePlan, REFUSALS, RefusedStep, Step},
+    routes::{PostChangesPlan, PostChangesRefusals},
+};
 use holdfast_base::exit::{DATA, Failure};
 use smb_types::upcase::upcase;
 
@@ -75,7 +78,7 @@ impl Batch {
             return Ok(());
         }
         let (route, body) = step.request();
-        client.change(&route, &body)
+        client.change_at(&route, &body)
     }
 
     /// Plans the steps, and commits them unless this is a dry run. False: some were refused, and
@@ -86,7 +89,7 @@ impl Batch {
             return Ok(true);
         }
         let change = Change { steps };
-        let refused: Vec<RefusedStep> = client.post(REFUSALS, &change)?;
+        let refused: Vec<RefusedStep> = client.call(PostChangesRefusals(&change))?;
         let refused = refused
             .iter()
             .filter_map(|it| Some((subjects.get(it.step)?, &it.because)));
@@ -99,7 +102,7 @@ impl Batch {
             }
             return Ok(false);
         }
-        let mut planned: ChangePlan = client.post(PLAN, &change)?;
+        let mut planned: ChangePlan = client.call(PostChangesPlan(&change))?;
         if self.is_dry_run {
             planned.consequences.iter().for_each(|line| warn(line));
         } else {
