@@ -263,14 +263,10 @@ impl Switch {
     /// There is none.
     pub fn kill_keeper(&self, index: usize) -> anyhow::Result<()> {
         let node = (self.machines[index].node.as_ref()).context("it does not run")?;
-        let parent = format!("\nPPid:\t{}\n", node.id());
-        let keeper = std::fs::read_dir("/proc")?.flatten().find_map(|process| {
-            let read = |name| std::fs::read_to_string(process.path().join(name)).ok();
-            if !read("status")?.contains(&parent) || !read("cmdline")?.contains("keep-addresses") {
-                return None;
-            }
-            Pid::from_raw(process.file_name().to_str()?.parse().ok()?)
-        });
+        let keeper = crate::cluster::descendant(
+            node.id().cast_signed(),
+            &["run-programs", "keep-addresses"],
+        );
         let keeper = keeper.context("the node has no keeper")?;
         Ok(kill_process(keeper, Signal::KILL)?)
     }

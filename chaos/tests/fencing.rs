@@ -113,18 +113,8 @@ async fn a_fence_that_fails_is_critical_until_an_operator_confirms_the_death() {
 
 /// The `watch-exit` process of a node.
 async fn watcher_of(cluster: &Cluster, node: usize) -> Pid {
-    let parent = format!("PPid:\t{}\n", cluster.nodes[node].pid);
-    let find = || {
-        std::fs::read_dir("/proc")
-            .unwrap()
-            .flatten()
-            .find_map(|entry| {
-                let read = |name| std::fs::read_to_string(entry.path().join(name)).ok();
-                let fits =
-                    read("status")?.contains(&parent) && read("cmdline")?.contains("watch-exit");
-                Pid::from_raw(entry.file_name().to_str()?.parse().ok()?).filter(|_| fits)
-            })
-    };
+    let find =
+        || chaos::cluster::descendant(cluster.nodes[node].pid, &["run-programs", "watch-exit"]);
     crate::samba_tools::until(async || find().is_some()).await;
     find().unwrap()
 }

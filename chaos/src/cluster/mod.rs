@@ -10,7 +10,7 @@ mod quic;
 
 use self::node::AnnouncedNode;
 
-pub use self::node::{Node, busy_seconds, is_running, resident_kib};
+pub use self::node::{Node, busy_seconds, descendant, is_running, resident_kib};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};

@@ -93,3 +93,20 @@ pub fn busy_seconds(pid: i32) -> Option<f64> {
     let ticks = |index: usize| fields.get(index)?.parse::<f64>().ok();
     Some((ticks(11)? + ticks(12)?) / 100.0)
 }
+
+/// Follows a line of descendants of a process, each named by a word of its command line.
+#[must_use]
+pub fn descendant(pid: i32, commands: &[&str]) -> Option<rustix::process::Pid> {
+    let child = |parent: i32, command: &&str| {
+        let parent = format!("\nPPid:\t{parent}\n");
+        std::fs::read_dir("/proc")
+            .ok()?
+            .flatten()
+            .find_map(|process| {
+                let read = |name| std::fs::read_to_string(process.path().join(name)).ok();
+                let fits = read("status")?.contains(&parent) && read("cmdline")?.contains(command);
+                process.file_name().to_str()?.parse().ok().filter(|_| fits)
+            })
+    };
+    rustix::process::Pid::from_raw(commands.iter().try_fold(pid, child)?)
+}

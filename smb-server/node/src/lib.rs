@@ -15,7 +15,8 @@ pub mod service;
 pub use exit::Failure;
 pub use holdfast_admin::admin;
 pub use holdfast_base::{
-    clock, config, current, data, exit, hooks, jobs, may_hang, peers, policy, process, text_file,
+    clock, config, current, data, exit, hooks, jobs, may_hang, peers, policy, process, programs,
+    text_file,
 };
 pub use holdfast_cli::{client, input};
 pub use holdfast_domain::{domain, kerberos, rpc_logons};

@@ -4,15 +4,17 @@ use std::{backtrace::Backtrace, process::ExitCode};
 
 use holdfast::{
     Failure, addresses,
-    command::{self, say},
     command::{
+        self,
         args::{InitArgs, JoinArgs},
         cli::{Cli, Command},
+        say,
     },
     config::Config,
     demo,
     exit::USAGE,
-    process::{c_allocator, logging},
+    process::{c_allocator, capabilities, logging},
+    programs,
     service::daemon,
 };
 
@@ -53,6 +55,9 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Join(args) => join(args),
         Command::Serve(args) => {
             stop_on_panic();
+            programs::helper::start()?;
+            smb_backend::run_programs_with(programs::run_blocking);
+            capabilities::reduce();
             c_allocator::configure();
             holdfast_allocator::configure();
             holdfast::process::descriptors::exceed_limits(false);
@@ -105,6 +110,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::KeepAddresses(args) => addresses::keep::run(args),
         Command::EvictCeph { check } => holdfast::fence::ceph::run_script(*check),
         Command::CephConnection => holdfast::fence::librados::run(),
+        Command::RunPrograms => programs::helper::run(),
         Command::WatchExit => holdfast::process::exit_watcher::run(),
         Command::Manual(args) => command::manual::write(args),
     }

@@ -608,3 +608,29 @@ fn the_coverage_page_is_fresh() {
         "docs/protocol/coverage.md is stale: run the test with HOLDFAST_BLESS=1"
     );
 }
+
+#[test]
+fn a_node_starts_programs_only_through_its_helper() {
+    let mut files = Vec::new();
+    for dir in [
+        "base",
+        "network",
+        "domain",
+        "storage",
+        "monitor",
+        "admin",
+        "src/service",
+    ] {
+        sources(&root().join("smb-server/node").join(dir), &mut files);
+    }
+    for file in files
+        .iter()
+        .filter(|file| file.iter().all(|part| part != "programs"))
+    {
+        let text = read(file);
+        let code = text.split("#[cfg(test)]").next().unwrap_or_default();
+        for call in [".spawn()", ".output()", "run_fence_program"] {
+            assert!(!code.contains(call), "{}: {call}", file.display());
+        }
+    }
+}

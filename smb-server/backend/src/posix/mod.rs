@@ -101,6 +101,7 @@ use crate::{
     VolumeInfo, Walk, api::still_there, meta::cluster_of, security::is_unfinished,
 };
 pub use backend::PosixBackend;
+pub use program::{ProgramRunner, run_programs_with};
 
 pub use coherence::{CoherenceCheck, Sight, change_for_check, look_for_check};
 

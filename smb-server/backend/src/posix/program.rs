@@ -1,18 +1,33 @@
 //! Runs a program of the operator's, without a shell and within a time limit.
 
-use std::fs::File;
-use std::io::{self, Read as _, Seek as _};
-use std::os::unix::process::CommandExt as _;
-use std::path::Path;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::{
+    fs::File,
+    io::{self, Read as _, Seek as _},
+    os::unix::process::CommandExt as _,
+    path::Path,
+    process::{Command, ExitStatus, Stdio},
+    sync::OnceLock,
+    time::{Duration, Instant},
+};
 
-use rustix::fs::{MemfdFlags, memfd_create};
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::{
+    fs::{MemfdFlags, memfd_create},
+    process::{Pid, Signal, kill_process_group},
+};
 
 /// Most output that is read.
 const OUTPUT_BYTES_MAX: u64 = 16 << 20;
 const PAUSE_MAX: Duration = Duration::from_millis(50);
+
+/// Runs a command with files for its output and its errors. None: it was killed at the time limit.
+pub type ProgramRunner = fn(&mut Command, [File; 2], Duration) -> io::Result<Option<ExitStatus>>;
+
+static RUNNER: OnceLock<ProgramRunner> = OnceLock::new();
+
+/// Sets how this process runs snapshot and quota programs. Only the first call counts.
+pub fn run_programs_with(runner: ProgramRunner) {
+    RUNNER.get_or_init(|| runner);
+}
 
 /// Gives its output. The error names the program and has its last words.
 pub(super) fn run(program: &Path, arguments: &[&str], limit: Duration) -> io::Result<String> {
@@ -29,25 +44,10 @@ fn output_of(command: &mut Command, limit: Duration) -> io::Result<String> {
     // No pipes: a daemon that the program starts would keep them open.
     let file = || memfd_create("output", MemfdFlags::CLOEXEC).map(File::from);
     let (out, errors) = (file()?, file()?);
-    command
-        .stdin(Stdio::null())
-        .stdout(out.try_clone()?)
-        .stderr(errors.try_clone()?);
-    let (mut child, began) = (command.process_group(0).spawn()?, Instant::now());
-    let status = loop {
-        if let Some(status) = child.try_wait()? {
-            break status;
-        }
-        if began.elapsed() > limit {
-            kill_process_group(Pid::from_child(&child), Signal::KILL)?;
-            child.wait()?;
-            return Err(io::Error::other(format!(
-                "killed after {} s",
-                limit.as_secs()
-            )));
-        }
-        std::thread::sleep((began.elapsed() / 4).clamp(Duration::from_millis(1), PAUSE_MAX));
-    };
+    let run = RUNNER.get().copied().unwrap_or(run_as_child);
+    let status = run(command, [out.try_clone()?, errors.try_clone()?], limit)?;
+    let status =
+        status.ok_or_else(|| io::Error::other(format!("killed after {} s", limit.as_secs())))?;
     if status.success() {
         return text_of(out);
     }
@@ -65,6 +65,25 @@ fn text_of(mut file: File) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes)
         .trim_start_matches('\u{FEFF}')
         .to_owned())
+}
+
+fn run_as_child(
+    command: &mut Command,
+    [out, errors]: [File; 2],
+    limit: Duration,
+) -> io::Result<Option<ExitStatus>> {
+    command.stdin(Stdio::null()).stdout(out).stderr(errors);
+    let (mut child, began) = (command.process_group(0).spawn()?, Instant::now());
+    loop {
+        if let Some(status) = child.try_wait()? {
+            return Ok(Some(status));
+        }
+        if began.elapsed() > limit {
+            kill_process_group(Pid::from_child(&child), Signal::KILL)?;
+            return child.wait().map(|_| None);
+        }
+        std::thread::sleep((began.elapsed() / 4).clamp(Duration::from_millis(1), PAUSE_MAX));
+    }
 }
 
 #[cfg(test)]

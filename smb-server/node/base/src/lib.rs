@@ -15,4 +15,5 @@ pub mod may_hang;
 pub mod peers;
 pub mod policy;
 pub mod process;
+pub mod programs;
 pub mod text_file;

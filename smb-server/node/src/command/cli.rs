@@ -192,6 +192,9 @@ pub enum Command {
     /// Report the exit of a node's process to the other nodes: started by the node
     #[command(hide = true)]
     WatchExit,
+    /// Run a node's hooks, fences and mounts: started by the node
+    #[command(hide = true)]
+    RunPrograms,
     /// Write manual pages, completions and an example configuration, for packages
     #[command(hide = true)]
     Manual(crate::command::manual::ManualArgs),

@@ -10,11 +10,10 @@ mod roster;
 
 use std::{
     collections::BTreeMap,
-    io::{Read as _, Seek as _, SeekFrom},
     net::IpAddr,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    process::Stdio,
+    process::Command,
     sync::Arc,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
@@ -22,9 +21,10 @@ use std::{
 use admin_api::hooks::{HookView, HooksView};
 use parking_lot::Mutex;
 use persistence_model::{Share, ShareTrouble};
-use rustix::process::{Pid, Signal, kill_process_group};
-use tokio::{process::Command, sync::mpsc};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
+
+use crate::programs;
 
 pub use nodes::KnownNodes;
 pub use roster::follow_roster;
@@ -276,8 +276,6 @@ impl Hooks {
         program: &Path,
         event: &HookEvent,
     ) -> std::io::Result<(Result<(), String>, String)> {
-        // A file instead of a pipe: background processes of the hook cannot delay its end.
-        let mut output = tempfile::tempfile()?;
         let (node, name) = &self.node;
         let mut command = Command::new(program);
         command
@@ -286,15 +284,10 @@ impl Hooks {
             .env("HOLDFAST_NODE_ID", node.to_string())
             .env("HOLDFAST_NODE_NAME", name())
             .envs(event.variables())
-            .current_dir("/")
-            .stdin(Stdio::null())
-            .stdout(output.try_clone()?)
-            .stderr(output.try_clone()?)
-            .process_group(0)
-            .kill_on_drop(true);
+            .current_dir("/");
         let mut tries = 0;
-        let mut child = loop {
-            match command.spawn() {
+        let (status, output) = loop {
+            match programs::logged(&command, self.time_max, OUTPUT_BYTES_MAX).await {
                 // Still open for writing, or inherited by a concurrent fork.
                 Err(error)
                     if error.kind() == std::io::ErrorKind::ExecutableFileBusy
@@ -302,35 +295,16 @@ impl Hooks {
                 {
                     tries += 1
                 }
-                child => break child?,
+                ran => break ran?,
             }
             tokio::time::sleep(BUSY_PAUSE).await;
         };
-        let group = child
-            .id()
-            .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
-        let result = match tokio::time::timeout(self.time_max, child.wait()).await {
-            Ok(status) => match status? {
-                status if status.success() => Ok(()),
-                status => Err(status.to_string()),
-            },
-            Err(_) => {
-                // The group includes its child processes.
-                if let Some(group) = group {
-                    let _ = kill_process_group(group, Signal::KILL);
-                }
-                child.wait().await?;
-                Err(format!("killed after {} ms", self.time_max.as_millis()))
-            }
+        let result = match status {
+            Some(status) if status.success() => Ok(()),
+            Some(status) => Err(status.to_string()),
+            None => Err(format!("killed after {} ms", self.time_max.as_millis())),
         };
-        let length = output.seek(SeekFrom::End(0))?;
-        output.seek(SeekFrom::Start(length.saturating_sub(OUTPUT_BYTES_MAX)))?;
-        let mut bytes = Vec::new();
-        output.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes)?;
-        Ok((
-            result,
-            String::from_utf8_lossy(&bytes).trim_end().to_owned(),
-        ))
+        Ok((result, output))
     }
 }
 

@@ -1,4 +1,4 @@
-//! `holdfast watch-exit`: a child process that outlives the node, and reports the node's exit to
+//! `holdfast watch-exit`: a process that outlives the node, and reports the node's exit to
 //! the other members. That report lets a crashed node fail over at once, without a fence.
 //!
 //! Standard input brings a line of JSON whenever the report changes. Standard output is a pidfd of
@@ -9,7 +9,7 @@ use std::{
     io,
     os::fd::AsFd as _,
     path::{Path, PathBuf},
-    process::Stdio,
+    process::Command,
     sync::Arc,
     time::Duration,
 };
@@ -25,12 +25,14 @@ use smb_backend::ChangeMark;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Interest, unix::AsyncFd},
     net::unix::pipe,
-    process::Command,
     sync::Notify,
     time::sleep,
 };
 
-use crate::exit::{Failure, UNAVAILABLE};
+use crate::{
+    exit::{Failure, UNAVAILABLE},
+    programs::{Child, Lifetime, OWN_PROGRAM, Streams},
+};
 
 /// How soon the watcher learns of a new certificate, address or fence.
 const REFRESH_PAUSE: Duration = Duration::from_secs(2);
@@ -42,6 +44,7 @@ const EXITING_FLAGS: u32 = 0x4 | 0x400;
 /// One line of the watcher's input.
 #[derive(Serialize, Deserialize)]
 struct Order {
+    pid: u32,
     report: ExitReport,
     data_dir: PathBuf,
     mark: PathBuf,
@@ -111,14 +114,14 @@ impl Supervisor {
 
     async fn run_watcher(&self) -> io::Result<std::convert::Infallible> {
         let mut line = self.next_line(&[]).await?;
-        let mut watcher = Command::new("/proc/self/exe")
-            .arg("watch-exit")
-            .stdin(Stdio::piped())
-            .stdout(pidfd_open(getpid(), PidfdFlags::empty())?)
-            .stderr(Stdio::null())
-            .process_group(0)
-            .spawn()?;
-        let mut input = watcher.stdin.take().expect("it is piped");
+        let (mut streams, mut input, _) = Streams::piped()?;
+        streams.output = Some(pidfd_open(getpid(), PidfdFlags::empty())?);
+        let mut watcher = Child::start(
+            Command::new(OWN_PROGRAM).arg("watch-exit"),
+            streams,
+            Lifetime::Detached,
+        )
+        .await?;
         loop {
             input.write_all(&line).await?;
             line = tokio::select! {
@@ -134,6 +137,7 @@ impl Supervisor {
         loop {
             if let Some(report) = self.store.exit_report() {
                 let mut line = serde_json::to_vec(&Order {
+                    pid: std::process::id(),
                     report,
                     data_dir: self.data_dir.clone(),
                     mark: self.mark.clone(),
@@ -190,7 +194,7 @@ async fn watch() -> io::Result<()> {
                 exited?.retain_ready();
                 break;
             }
-            never = report_slow_exit(&reporter) => never,
+            never = report_slow_exit(&reporter, order.pid) => never,
         };
     }
     if ChangeMark::is_set(&order.mark) {
@@ -210,8 +214,8 @@ async fn watch() -> io::Result<()> {
 }
 
 /// An exit waits for I/O that hangs. The kernel signals only the end of an exit, not its beginning.
-async fn report_slow_exit<T>(reporter: &ExitReporter) -> T {
-    let stat = format!("/proc/{}/stat", std::os::unix::process::parent_id());
+async fn report_slow_exit<T>(reporter: &ExitReporter, pid: u32) -> T {
+    let stat = format!("/proc/{pid}/stat");
     loop {
         sleep(reporter.period()).await;
         if std::fs::read_to_string(&stat).is_ok_and(|stat| is_exiting(&stat)) {

@@ -1,6 +1,7 @@
 //! The node's process: threads, limits, signals, log messages, systemd.
 
 pub mod c_allocator;
+pub mod capabilities;
 pub mod descriptors;
 pub mod exit_watcher;
 pub mod logging;

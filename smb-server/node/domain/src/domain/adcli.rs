@@ -1,9 +1,9 @@
 //! `adcli`, Debian's tool for members of a domain: it knows LDAP, the rules of Active Directory and
 //! how controllers are found.
 
-use std::{io, process::Stdio, time::Duration};
+use std::{process::Command, time::Duration};
 
-use tokio::{io::AsyncWriteExt as _, process::Command};
+use holdfast_base::programs::{self, ProgramError};
 
 /// A controller that does not answer for so long does not come any more.
 const ADCLI_MAX: Duration = Duration::from_secs(90);
@@ -20,34 +20,20 @@ pub(super) fn command(what: &str, domain: &str) -> Command {
 
 /// Runs it with a password on its standard input; gives what it tells. The error is what it says
 /// went wrong.
-pub(super) async fn run(mut command: Command, password: &str) -> Result<String, String> {
-    let child = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn();
-    let mut child = child.map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => {
+pub(super) async fn run(command: Command, password: &str) -> Result<String, String> {
+    let output = programs::output(&command, password.as_bytes(), ADCLI_MAX).await;
+    let output = output.map_err(|error| match error {
+        error if error.is_missing() => {
             "adcli is not installed at this node: install it (Debian: apt install adcli), or \
              supply the account's keys with --keytab"
                 .to_owned()
         }
-        _ => format!("adcli cannot be started: {error}"),
+        ProgramError::TimedOut(limit) => format!(
+            "no domain controller has answered for {} s",
+            limit.as_secs()
+        ),
+        error => format!("adcli {error}"),
     })?;
-    let talk = async {
-        if let Some(mut input) = child.stdin.take() {
-            input.write_all(password.as_bytes()).await?;
-        }
-        child.wait_with_output().await
-    };
-    let output = tokio::time::timeout(ADCLI_MAX, talk)
-        .await
-        .map_err(|_| {
-            let seconds = ADCLI_MAX.as_secs();
-            format!("no domain controller has answered for {seconds} s")
-        })?
-        .map_err(|error| format!("cannot run adcli: {error}"))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }

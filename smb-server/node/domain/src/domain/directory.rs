@@ -1,8 +1,9 @@
 //! The computer account in the domain's directory.
 
+use std::process::Command;
+
 use kerberos::{EMPTY_KEYTAB, MemoryFile};
 use smb_types::Sid;
-use tokio::process::Command;
 
 use super::adcli::{self, value};
 

@@ -8,21 +8,24 @@ use std::{
     collections::BTreeMap,
     io,
     path::Path,
-    process::Stdio,
+    process::Command,
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use futures::future::BoxFuture;
-use holdfast_base::current::Current;
+use holdfast_base::{
+    current::Current,
+    programs::{self, ProgramError},
+};
 use kerberos::MemoryFile;
 use parking_lot::Mutex;
 use persistence::Store;
 use persistence_model::{ClusterOption, Domain, Event};
 use smb_server::access::{DomainIds, IdDirectory};
 use smb_types::Sid;
-use tokio::{process::Command, sync::Notify};
+use tokio::sync::Notify;
 
 use super::adcli;
 
@@ -237,16 +240,16 @@ async fn search_at(
         .args(["-H", &format!("ldap://{controller}")])
         .args(["-b", &format!("DC={}", name.replace('.', ",DC="))])
         .arg(filter)
-        .args(["objectSid", "uidNumber", "gidNumber"])
-        .stdin(Stdio::null())
-        .kill_on_drop(true);
-    let output = tokio::time::timeout(SEARCH_MAX, command.output()).await;
-    let output = output.map_err(|_| format!("{controller} does not answer"))?;
-    let output = output.map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => "ldapsearch is not installed (Debian: apt install ldap-utils \
+        .args(["objectSid", "uidNumber", "gidNumber"]);
+    let output = programs::output(&command, &[], SEARCH_MAX).await;
+    let output = output.map_err(|error| match error {
+        ProgramError::TimedOut(_) => format!("{controller} does not answer"),
+        error if error.is_missing() => {
+            "ldapsearch is not installed (Debian: apt install ldap-utils \
                                     libsasl2-modules-gssapi-mit)"
-            .to_owned(),
-        _ => format!("cannot run ldapsearch: {error}"),
+                .to_owned()
+        }
+        error => format!("ldapsearch {error}"),
     })?;
     if !output.status.success() {
         let complaint = String::from_utf8_lossy(&output.stderr);

@@ -1,7 +1,7 @@
 //! The files of one node in a support bundle. None of them comes from the cluster database, which
 //! holds the password hashes and keys.
 
-use std::{collections::BTreeMap, process::Stdio, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, process::Command, sync::Arc, time::Duration};
 
 use admin_api::events::RecentEvent;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -9,6 +9,7 @@ use holdfast_base::{
     config::Config,
     peers::{PAGE_BYTES, PagedCall, PeerCall},
     process::logging,
+    programs,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -72,22 +73,20 @@ pub async fn of_machine(config: Option<&Config>) -> Files {
 
 /// The service's journal, which also has the messages of earlier processes.
 async fn journal() -> String {
-    let mut command = tokio::process::Command::new("journalctl");
+    let mut command = Command::new("journalctl");
     command.args([
         "--unit=holdfast",
         "--lines=10000",
         "--output=short-iso-precise",
         "--no-pager",
     ]);
-    let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
-    match tokio::time::timeout(JOURNAL_WAIT, output).await {
-        Ok(Ok(output)) => {
+    match programs::output(&command, &[], JOURNAL_WAIT).await {
+        Ok(output) => {
             let all = [output.stdout, output.stderr].concat();
             String::from_utf8_lossy(&all[all.len().saturating_sub(JOURNAL_BYTES_MAX)..])
                 .into_owned()
         }
-        Ok(Err(error)) => format!("cannot run journalctl: {error}\n"),
-        Err(_) => "journalctl has timed out\n".to_owned(),
+        Err(error) => format!("journalctl {error}\n"),
     }
 }
 

@@ -4,14 +4,19 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     net::{IpAddr, SocketAddr},
+    os::fd::AsFd as _,
     path::{Path, PathBuf},
-    process::Stdio,
+    process::Command,
     sync::Arc,
     time::Duration,
 };
 
 use admin_api::addresses::AddressAdd;
-use holdfast_base::{config::Config, peers::PeerCall};
+use holdfast_base::{
+    config::Config,
+    peers::PeerCall,
+    programs::{Child, Lifetime, OWN_PROGRAM, Streams},
+};
 use nix::{
     ifaddrs::{InterfaceAddress, getifaddrs},
     net::if_::InterfaceFlags,
@@ -21,7 +26,7 @@ use persistence_model::{Network, PublicAddress};
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
-    process::{Child, ChildStdin, ChildStdout, Command},
+    net::unix::pipe,
     task::JoinSet,
     time::{Instant, timeout},
 };
@@ -64,8 +69,8 @@ pub struct System {
 struct Keeper {
     /// Ends when its standard input does.
     child: Child,
-    input: ChildStdin,
-    output: BufReader<ChildStdout>,
+    input: pipe::Sender,
+    output: BufReader<pipe::Receiver>,
     /// When its clock showed 0, or later.
     began: Instant,
 }
@@ -86,16 +91,14 @@ pub async fn remove_former(data_dir: &Path) -> io::Result<()> {
 impl Keeper {
     /// Starts it; former addresses are gone when this returns.
     async fn start(file: &Path) -> io::Result<Self> {
-        let mut child = Command::new("/proc/self/exe")
-            .arg("keep-addresses")
-            .arg(file)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let (input, output) = (child.stdin.take(), child.stdout.take());
-        let (Some(input), Some(output)) = (input, output) else {
-            return Err(io::Error::other("it has no input or output"));
-        };
+        let (mut streams, input, output) = Streams::piped()?;
+        streams.errors = io::stderr().as_fd().try_clone_to_owned().ok();
+        let child = Child::start(
+            Command::new(OWN_PROGRAM).arg("keep-addresses").arg(file),
+            streams,
+            Lifetime::Detached,
+        )
+        .await?;
         let mut keeper = Self {
             child,
             input,
@@ -197,7 +200,8 @@ impl System {
     async fn replace_keeper(&mut self) {
         if let Some(mut keeper) = self.keeper.take() {
             // One that stands still holds the lock. An error says that it has ended already.
-            drop(keeper.child.kill().await);
+            keeper.child.kill();
+            drop(keeper.child.wait().await);
         }
         while self.keeper.is_none() && !named(&self.file).is_empty() {
             match Keeper::start(&self.file).await {

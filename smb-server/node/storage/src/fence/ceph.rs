@@ -2,13 +2,14 @@
 //!
 //! An eviction is an entry in the blocklist. Knows nothing of nodes.
 
-use std::{net::IpAddr, path::Path, time::Duration};
+use std::{net::IpAddr, path::Path, process::Command, time::Duration};
 
-use holdfast_base::exit::{Failure, UNAVAILABLE};
-use persistence::run_fence_program;
+use holdfast_base::{
+    exit::{Failure, UNAVAILABLE},
+    programs,
+};
 use persistence_model::{CephSession, MountAddress};
 use serde::{Deserialize, Serialize};
-use tokio::process::Command;
 
 use super::{
     blocklist, mds,
@@ -59,7 +60,9 @@ pub(super) async fn run(words: &[String]) -> Result<String, String> {
         command.args(["--id", USER, "--keyring", KEYRING]);
     }
     command.args(["--connect-timeout", "5"]).args(words);
-    run_fence_program(command, COMMAND_MAX).await
+    programs::checked(&command, COMMAND_MAX)
+        .await
+        .map_err(|error| format!("ceph {error}"))
 }
 
 /// Refuses mounts of another Ceph cluster than that of the monitors.

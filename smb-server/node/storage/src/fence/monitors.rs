@@ -1,14 +1,15 @@
 //! Commands to Ceph's monitors: over a connection that a child process keeps open, or else through
 //! the `ceph` program, which takes a second to start. Asks no MDS and no OSD.
 
-use std::{process::Stdio, time::Duration};
+use std::{process::Command, time::Duration};
 
+use holdfast_base::programs::{Child, Lifetime, OWN_PROGRAM, Streams};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
-    process::{Child, ChildStdin, ChildStdout, Command},
+    net::unix::pipe,
 };
 
 use super::{ceph, librados};
@@ -148,23 +149,19 @@ impl Monitors {
 #[derive(Debug)]
 struct Connection {
     _child: Child,
-    input: ChildStdin,
-    output: Lines<BufReader<ChildStdout>>,
+    input: pipe::Sender,
+    output: Lines<BufReader<pipe::Receiver>>,
 }
 
 impl Connection {
     async fn open() -> std::io::Result<Self> {
-        // That is this version, also after the package has replaced the file.
-        let mut child = Command::new("/proc/self/exe")
-            .arg0("holdfast")
-            .arg(librados::COMMAND)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()?;
-        let input = child.stdin.take().expect("it is piped");
-        let output = child.stdout.take().expect("it is piped");
+        let (streams, input, output) = Streams::piped()?;
+        let child = Child::start(
+            Command::new(OWN_PROGRAM).arg(librados::COMMAND),
+            streams,
+            Lifetime::WithCaller,
+        )
+        .await?;
         let mut connection = Self {
             _child: child,
             input,

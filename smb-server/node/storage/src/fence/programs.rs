@@ -3,13 +3,14 @@
 use std::{
     io::Read as _,
     path::{Path, PathBuf},
+    process::Command,
     time::Duration,
 };
 
-use persistence::{fence_command, run_fence_program};
+use holdfast_base::programs;
+use persistence::fence_command;
 use persistence_model::Node;
 use rustix::fs::{Access, access};
-use tokio::process::Command;
 
 use super::{arguments, ceph::Mount};
 
@@ -45,14 +46,19 @@ impl Program {
     }
 
     pub(super) async fn fence(&self, node: &Node, ceph: &[Mount]) -> Result<(), String> {
-        let mut command = fence_command(&self.path, &self.args, node);
+        let mut command = fence_command(&self.path, &self.args, node).into_std();
         if !ceph.is_empty() {
             let sessions = serde_json::to_string(ceph).map_err(|error| error.to_string())?;
             command.env("HOLDFAST_CEPH_SESSIONS", sessions);
         }
-        let done = run_fence_program(command, self.timeout).await;
+        let done = self.run(&command).await;
         done.map(drop)
             .map_err(|error| arguments::hide(&error, &self.args))
+    }
+
+    async fn run(&self, command: &Command) -> Result<String, String> {
+        let output = programs::checked(command, self.timeout).await;
+        output.map_err(|error| format!("{} {error}", command.get_program().display()))
     }
 
     /// The file that would be run.
@@ -80,7 +86,7 @@ impl Program {
         }
         let mut command = Command::new(path);
         command.args(["check", node]);
-        run_fence_program(command, self.timeout).await.map(|_| true)
+        self.run(&command).await.map(|_| true)
     }
 }
 

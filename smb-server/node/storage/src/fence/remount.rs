@@ -5,18 +5,16 @@
 
 use std::{
     collections::BTreeMap,
-    io::{Read as _, Seek as _},
     path::{Path, PathBuf},
-    process::Stdio,
+    process::Command,
     sync::Arc,
     time::Duration,
 };
 
-use holdfast_base::may_hang;
+use holdfast_base::{may_hang, programs};
 use persistence_model::{Incarnation, Node};
 use smb_backend::{CephClient, CephMount};
 use tokio::{
-    process::Command,
     sync::oneshot::Receiver,
     time::{Instant, sleep, timeout},
 };
@@ -293,43 +291,22 @@ fn is_in_fstab(targets: &str, point: &Path) -> bool {
     targets.any(|target| Path::new(&target) == point)
 }
 
-/// Returns the output. It goes to a file, because the daemon that `mount` starts would keep a pipe
-/// open.
+/// Returns the output. A `mount` that times out is killed with its helpers, which would otherwise
+/// mount a second time when the network is back.
 async fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
-    let run = async {
-        let mut file = tempfile::tempfile()?;
-        let mut child = Command::new(program)
-            .args(arguments)
-            .env("LC_ALL", "C.UTF-8")
-            .current_dir("/")
-            .stdin(Stdio::null())
-            .stdout(file.try_clone()?)
-            .stderr(file.try_clone()?)
-            .process_group(0)
-            .spawn()?;
-        let status = timeout(PROGRAM_MAX, child.wait()).await;
-        // Its helpers would mount a second time when the network is back.
-        if let Some(group) = child
-            .id()
-            .and_then(|id| rustix::process::Pid::from_raw(id.cast_signed()))
-        {
-            rustix::process::kill_process_group(group, rustix::process::Signal::KILL)?;
-        }
-        let (status, mut output) = (status??, Vec::new());
-        file.rewind()?;
-        file.read_to_end(&mut output)?;
-        std::io::Result::Ok((status, String::from_utf8_lossy(&output).into_owned()))
-    };
-    match run.await {
-        Ok((status, output)) if status.success() => Ok(output),
-        Ok((status, output)) => {
-            let last = output.lines().rfind(|line| !line.trim().is_empty());
-            Err(format!(
-                "{program} failed with {status}: {}",
-                last.unwrap_or_default()
-            ))
-        }
-        Err(error) => Err(format!("{program} did not finish: {error}")),
+    let mut command = Command::new(program);
+    command
+        .args(arguments)
+        .env("LC_ALL", "C.UTF-8")
+        .current_dir("/");
+    match programs::logged(&command, PROGRAM_MAX, u64::MAX).await {
+        Ok((Some(status), output)) if status.success() => Ok(output),
+        Ok((Some(status), output)) => Err(format!(
+            "{program} failed with {status}: {}",
+            output.lines().last().unwrap_or_default()
+        )),
+        Ok((None, _)) => Err(format!("{program} did not finish in time")),
+        Err(error) => Err(format!("{program} cannot be run: {error}")),
     }
 }
 

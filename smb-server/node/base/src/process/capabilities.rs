@@ -1,0 +1,34 @@
+//! The capabilities that a node keeps. Hooks, fences and mounts get theirs from the helper process.
+
+use rustix::thread::{CapabilitySet as Set, capabilities, set_capabilities};
+
+const NEEDED: [Set; 12] = [
+    // Files of any owner, and kernel file handles.
+    Set::CHOWN,
+    Set::DAC_OVERRIDE,
+    Set::DAC_READ_SEARCH,
+    Set::FOWNER,
+    Set::FSETID,
+    // Kernel leases.
+    Set::LEASE,
+    // Ports 445 and 135, and floating IPs.
+    Set::NET_BIND_SERVICE,
+    Set::NET_ADMIN,
+    Set::NET_RAW,
+    // The buffers of SMB Direct.
+    Set::IPC_LOCK,
+    // Quotas, fanotify, btrfs snapshots, and protected extended attributes.
+    Set::SYS_ADMIN,
+    // The limit of file descriptors.
+    Set::SYS_RESOURCE,
+];
+
+/// Gives up all other capabilities, in this thread and in the threads that it starts later.
+pub fn reduce() {
+    if let Ok(mut sets) = capabilities(None) {
+        sets.permitted &= Set::from_iter(NEEDED);
+        sets.effective &= sets.permitted;
+        // A system call filter may refuse it. The node then runs with what it has.
+        _ = set_capabilities(None, sets);
+    }
+}
