@@ -74,7 +74,7 @@ fn moved_node(text: &str) -> Result<(u64, SocketAddr), String> {
         .ok_or("write the node's id and its address, like 2=192.0.2.12:7450")?;
     let id = id.trim().parse();
     let id = id.map_err(|_| "the id of a node is a number: `holdfast store dump` shows them")?;
-    Ok((id, raft_address(at)?))
+    Ok((id, raft_address(at).map_err(|error| error.to_string())?))
 }
 
 /// `store backup`.

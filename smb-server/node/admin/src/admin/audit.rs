@@ -31,11 +31,10 @@ pub(super) async fn list(
             format!("limit must be 1 to {READ_ENTRIES_MAX}"),
         ));
     }
-    let own = admin
-        .audit
-        .read(None, limit)
-        .await
-        .map_err(|because| Problem::new(StatusCode::SERVICE_UNAVAILABLE, because))?;
+    let own =
+        admin.audit.read(None, limit).await.map_err(|because| {
+            Problem::new(StatusCode::SERVICE_UNAVAILABLE, because.to_string())
+        })?;
     let mut found = Entries {
         entries: own,
         unanswered: Vec::new(),

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use admin_api::{answer::Done, nodes::NodeWord, settings::SettingsChange, shares::Added};
-use axum::{Json, extract::State, http::StatusCode};
+use axum::{Json, extract::State};
 use holdfast_storage::fence::check::find_programs;
 use persistence_model::{Command, FenceCommand, FenceSettings, NodeId};
 
-use super::{Admin, Problem, problem::Answer};
+use super::{
+    Admin, Problem,
+    problem::{Answer, bad},
+};
 
 pub(super) async fn confirm_dead(
     State(admin): State<Arc<Admin>>,
@@ -37,8 +40,8 @@ pub(super) fn command_for(
     settings.levels = change.fence.clone().unwrap_or(settings.levels);
     settings.timeout_ms = change.fence_timeout_ms.unwrap_or(settings.timeout_ms);
     let is_default = settings == FenceSettings::default();
-    let checked = settings.check().and_then(|()| find_programs(&settings));
-    checked.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error))?;
+    settings.check().map_err(bad)?;
+    find_programs(&settings).map_err(bad)?;
     let command = Command::Fence(FenceCommand::Set {
         settings,
         instead_of,

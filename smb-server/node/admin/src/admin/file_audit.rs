@@ -21,8 +21,8 @@ pub(super) async fn search(
     State(admin): State<Arc<Admin>>,
     Query(wanted): Query<FileSearch>,
 ) -> Answer<FileAccesses> {
-    let search =
-        Search::of(wanted).map_err(|because| Problem::new(StatusCode::BAD_REQUEST, because))?;
+    let search = Search::of(wanted)
+        .map_err(|because| Problem::new(StatusCode::BAD_REQUEST, because.to_string()))?;
     let nodes: Vec<NodeId> = admin.store.with_state(|state| {
         let serving = state.nodes().filter(|node| !node.is_voter_only());
         serving.map(|node| node.id).collect()

@@ -79,6 +79,6 @@ impl From<Rejection> for Problem {
 
 pub(super) type Answer<T> = Result<Json<T>, Problem>;
 
-pub(super) fn bad(error: impl Into<String>) -> Problem {
-    Problem::new(StatusCode::BAD_REQUEST, error)
+pub(super) fn bad(error: impl std::fmt::Display) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, error.to_string())
 }

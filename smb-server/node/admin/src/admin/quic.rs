@@ -10,11 +10,9 @@ use axum::{Json, extract::State, http::StatusCode};
 use holdfast_base::policy;
 use holdfast_network::network::quic::{
     keys::{self, view_of_records},
-    server_chain,
     server_name::KnownNames,
 };
 use persistence_model::{ClusterOption, Command, QuicKeys, State as Records};
-use rustls::pki_types::UnixTime;
 
 use super::{Admin, Problem, change::carry_out, problem::Answer};
 
@@ -50,9 +48,7 @@ pub(super) async fn set(
             "a PEM file has more than 32 KiB: leave out unneeded certificates".into(),
         ));
     }
-    keys::tls(&keys, Vec::new(), Vec::new()).map_err(bad)?;
-    let view = keys::view(&keys, port).map_err(bad)?;
-    server_chain::verify(&keys.chain, UnixTime::now()).map_err(bad)?;
+    let view = keys::check(&keys, port).map_err(|error| bad(error.to_string()))?;
     if view.names.is_empty() {
         return Err(bad(
             "the certificate has no DNS name in its subject alternative names, so no \

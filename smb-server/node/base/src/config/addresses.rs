@@ -6,14 +6,14 @@ use std::net::{IpAddr, SocketAddr};
 ///
 /// # Errors
 /// It is no address with a port; the message has an example with this one.
-pub fn service_address(text: &str, port: u16) -> Result<SocketAddr, String> {
+pub fn service_address(text: &str, port: u16) -> Result<SocketAddr, InvalidAddress> {
     let text = text.trim();
     if let Ok(address) = text.parse() {
         return Ok(address);
     }
     let example = format!("like 192.0.2.11:{port} or [2001:db8::11]:{port}");
     let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
-    Err(match text.parse::<IpAddr>() {
+    Err(InvalidAddress(match text.parse::<IpAddr>() {
         Ok(IpAddr::V4(ip)) => format!("{text:?} has no port: write {ip}:{port}"),
         Ok(IpAddr::V6(_)) => {
             format!("{text:?}: put an IPv6 address in brackets before its port, {example}")
@@ -26,14 +26,14 @@ pub fn service_address(text: &str, port: u16) -> Result<SocketAddr, String> {
              shows it"
         ),
         Err(_) => format!("{text:?} is not an address with a port: write one {example}"),
-    })
+    }))
 }
 
 /// `--add ADDRESS:PORT` of SMB.
 ///
 /// # Errors
 /// As [`service_address`].
-pub fn smb_address(text: &str) -> Result<SocketAddr, String> {
+pub fn smb_address(text: &str) -> Result<SocketAddr, InvalidAddress> {
     service_address(text, 445)
 }
 
@@ -41,6 +41,11 @@ pub fn smb_address(text: &str) -> Result<SocketAddr, String> {
 ///
 /// # Errors
 /// As [`service_address`].
-pub fn raft_address(text: &str) -> Result<SocketAddr, String> {
+pub fn raft_address(text: &str) -> Result<SocketAddr, InvalidAddress> {
     service_address(text, 7450)
 }
+
+/// A text is no address with a port. The message has an example.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidAddress(String);

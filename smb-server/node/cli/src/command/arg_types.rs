@@ -196,7 +196,7 @@ mod tests {
             ("", "like 192.0.2.11:445"),
             ("tcp://192.0.2.1:445", "like 192.0.2.11:445"),
         ] {
-            let because = smb_address(bad).unwrap_err();
+            let because = smb_address(bad).unwrap_err().to_string();
             assert!(because.contains(words), "{bad:?}: {because}");
         }
     }

@@ -38,7 +38,7 @@ pub struct Page {
     pub(crate) is_cut: bool,
 }
 
-fn time_of(text: &str) -> Result<String, String> {
+fn time_of(text: &str) -> Result<String, SearchError> {
     let time = text
         .trim()
         .trim_end_matches(['Z', 'z'])
@@ -47,22 +47,20 @@ fn time_of(text: &str) -> Result<String, String> {
     if [10, 13, 16, 19, 23].contains(&time.len()) && time.bytes().zip(TIME.bytes()).all(fits) {
         return Ok(time);
     }
-    Err(format!(
-        "{text:?} is no time: write it in UTC, like 2026-01-31 or 2026-01-31T14:00"
-    ))
+    Err(SearchError::Time(text.to_owned()))
 }
 
 impl Search {
     /// # Errors
     /// A condition is wrong; the text says how it is written.
-    pub fn of(mut wanted: FileSearch) -> Result<Self, String> {
+    pub fn of(mut wanted: FileSearch) -> Result<Self, SearchError> {
         wanted.since = wanted.since.as_deref().map(time_of).transpose()?;
         wanted.until = wanted.until.as_deref().map(time_of).transpose()?;
         wanted.path = wanted.path.map(|path| upcase(&path.replace('/', "\\")));
         if let Some(client) = &mut wanted.client {
             let address: IpAddr = client
                 .parse()
-                .map_err(|_| format!("{client:?} is no IP address"))?;
+                .map_err(|_| SearchError::Client(client.clone()))?;
             *client = address.to_canonical().to_string();
         }
         let words = Operation::ALL.map(Operation::word);
@@ -71,13 +69,10 @@ impl Search {
                 .iter()
                 .any(|word| word.eq_ignore_ascii_case(operation))
         {
-            return Err(format!(
-                "there is no operation {operation:?}; there are {}",
-                words.join(", ")
-            ));
+            return Err(SearchError::Operation(operation.clone(), words.join(", ")));
         }
         if !(1..=LIMIT_MAX).contains(wanted.limit.get_or_insert(LIMIT_DEFAULT)) {
-            return Err(format!("limit must be 1 to {LIMIT_MAX}"));
+            return Err(SearchError::Limit);
         }
         Ok(Self { wanted, skip: 0 })
     }
@@ -222,6 +217,23 @@ impl PagedCall for Search {
         items.extend(page.events);
         Ok((page.is_cut && items.len() < self.limit()).then(|| self.after(items)))
     }
+}
+
+/// A condition of a search is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum SearchError {
+    /// The text is no time.
+    #[error("{0:?} is no time: write it in UTC, like 2026-01-31 or 2026-01-31T14:00")]
+    Time(String),
+    /// The text is no address.
+    #[error("{0:?} is no IP address")]
+    Client(String),
+    /// The unknown operation, and the known ones.
+    #[error("there is no operation {0:?}; there are {1}")]
+    Operation(String, String),
+    /// The limit is out of range.
+    #[error("limit must be 1 to {LIMIT_MAX}")]
+    Limit,
 }
 
 #[cfg(test)]

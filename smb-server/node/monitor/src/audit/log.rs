@@ -109,11 +109,7 @@ impl AuditLog {
     ///
     /// # Errors
     /// The thread does not answer.
-    pub async fn read(
-        &self,
-        before: Option<u64>,
-        limit: usize,
-    ) -> Result<Vec<Entry>, &'static str> {
+    pub async fn read(&self, before: Option<u64>, limit: usize) -> Result<Vec<Entry>, Unreadable> {
         let (found, entries) = oneshot::channel();
         let asked = self.0.send(Message::Read {
             before,
@@ -125,7 +121,7 @@ impl AuditLog {
             .await
             .ok()
             .flatten()
-            .ok_or("the audit log cannot be read: check the disk of the data directory")
+            .ok_or(Unreadable)
     }
 }
 
@@ -294,6 +290,11 @@ fn lock(dir: &Path) -> io::Result<File> {
         }
     }
 }
+
+/// The audit log did not answer in time.
+#[derive(Debug, thiserror::Error)]
+#[error("the audit log cannot be read: check the disk of the data directory")]
+pub struct Unreadable;
 
 #[cfg(test)]
 mod tests {

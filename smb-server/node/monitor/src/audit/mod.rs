@@ -20,7 +20,7 @@ pub use admin_api::audit::{AuditResult, Entries, Entry, Origin};
 pub use entry::redacted;
 
 pub use log::READ_ENTRIES_MAX;
-pub use log::{AuditLog, append_once};
+pub use log::{AuditLog, Unreadable, append_once};
 pub use user::user_name;
 
 /// The directory of the files, below the data directory.

@@ -18,6 +18,7 @@ use smb_backend::CephMount;
 
 use super::{
     Fencer, Level, ceph,
+    error::FenceError,
     mds::{FileSystem, FsDump},
     monitors::{AskMonitors as _, MonitorCommand},
     programs::Program,
@@ -30,11 +31,11 @@ const PROPOSE_INTERVAL_S: f64 = 0.1;
 const SLOW_FAILOVER: &str = "when a machine loses power, its open files stay blocked for about a minute, until Ceph times its session out";
 
 /// Refuses a level whose program this node does not have.
-pub fn find_programs(settings: &FenceSettings) -> Result<(), String> {
+pub fn find_programs(settings: &FenceSettings) -> Result<(), FenceError> {
     let named = settings.levels.iter().filter(|name| *name != CEPH_FENCE);
     named
         .map(|name| Program::named(name, CHECK_MAX).find())
-        .try_for_each(|found| found.map(drop))
+        .try_for_each(|found| found.map(drop).map_err(FenceError))
 }
 
 /// Why this node could not run one of its fence programs.
@@ -49,7 +50,9 @@ pub fn missing_program(store: &Store, config: &Config) -> Option<String> {
         FenceConfig::None | FenceConfig::Watchdog { .. } => None,
     };
     let of_cluster = settings.and_then(|settings| find_programs(&settings).err());
-    of_cluster.or_else(|| configured?.find().err())
+    of_cluster
+        .map(|error| error.0)
+        .or_else(|| configured?.find().err())
 }
 
 impl Fencer {
@@ -71,7 +74,7 @@ impl Fencer {
 
     /// Checks that this node could evict its own mounts and those that the other nodes have
     /// recorded.
-    pub async fn check_eviction(&self) -> Result<(), String> {
+    pub async fn check_eviction(&self) -> Result<(), FenceError> {
         let mut mounts = Vec::new();
         for (share, mount) in self.ca_shares().await {
             if let Some(mount) = mount {
@@ -80,7 +83,7 @@ impl Fencer {
                         "the CephFS client under {share} does not report ceph.client_id: that needs Linux 5.12 or ceph-fuse 16"
                     )
                 };
-                mounts.push(mount.session.ok_or_else(unknown)?);
+                mounts.push(mount.session.ok_or_else(unknown).map_err(FenceError)?);
             }
         }
         self.store.with_state(|state| {
@@ -91,7 +94,9 @@ impl Fencer {
             let sessions = storage.flat_map(|storage| &storage.ceph);
             mounts.extend(sessions.map(|session| (session.fsid.clone(), session.client)));
         });
-        ceph::within(CHECK_MAX, ceph::check(&self.monitors, &mounts)).await
+        ceph::within(CHECK_MAX, ceph::check(&self.monitors, &mounts))
+            .await
+            .map_err(FenceError)
     }
 
     /// If a continuously available share is on CephFS: checks on every node that eviction works,
@@ -155,7 +160,7 @@ impl Fencer {
         });
         let ask = |node| async move {
             let answer = peers::ask(&self.store, node, &CheckEviction, 2 * CHECK_MAX).await;
-            let checked: Result<(), String> = answer.unwrap_or_else(|error| Err(error.to_string()));
+            let checked = answer.unwrap_or_else(|error| Err(FenceError(error.to_string())));
             let error = checked.err()?;
             Some(format!("node {node} cannot evict CephFS sessions: {error}"))
         };
@@ -291,5 +296,5 @@ pub struct CheckEviction;
 
 impl PeerCall for CheckEviction {
     const NAME: &str = "check_eviction";
-    type Reply = Result<(), String>;
+    type Reply = Result<(), FenceError>;
 }

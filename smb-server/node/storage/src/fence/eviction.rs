@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Fencer,
     ceph::{self, Mount},
+    error::FenceError,
     journal,
     monitors::{AskMonitors as _, MonitorCommand, Monitors},
 };
@@ -105,7 +106,9 @@ impl Fencer {
     ) -> Result<(), String> {
         let request = Evict { node, clients };
         let answer = peers::ask(&self.store, by, &request, self.timeout()).await;
-        answer.unwrap_or_else(|error| Err(error.to_string()))
+        answer
+            .map_err(|error| error.to_string())?
+            .map_err(|error| error.0)
     }
 
     /// This node's sessions under a share, if the fence would evict them.
@@ -132,13 +135,15 @@ impl Fencer {
     }
 
     /// Evicts for another node. Only sessions that the named node has recorded are touched.
-    pub async fn answer_evict(&self, node: NodeId, clients: &[u64]) -> Result<(), String> {
+    pub async fn answer_evict(&self, node: NodeId, clients: &[u64]) -> Result<(), FenceError> {
         let mut mounts = self.mounts_of(node);
         mounts.retain(|mount| clients.contains(&mount.session.client));
         if !self.evicts() || mounts.len() != clients.len() {
-            return Err(format!("node {node} has other CephFS sessions by now"));
+            return Err(FenceError(format!(
+                "node {node} has other CephFS sessions by now"
+            )));
         }
-        self.evict(node, &mounts).await
+        self.evict(node, &mounts).await.map_err(FenceError)
     }
 
     /// The mounts of a node's present incarnation.
@@ -232,5 +237,5 @@ pub struct Evict {
 
 impl PeerCall for Evict {
     const NAME: &str = "evict";
-    type Reply = Result<(), String>;
+    type Reply = Result<(), FenceError>;
 }

@@ -8,6 +8,7 @@ mod blocklist;
 pub mod ceph;
 pub mod check;
 mod dead_mounts;
+pub mod error;
 pub mod eviction;
 pub(crate) mod inner_mounts;
 mod journal;

@@ -72,7 +72,7 @@ impl StorageSessions {
     }
 
     /// A share was opened on this mount. Blocks until the cluster knows its session.
-    pub fn opened(
+    pub(crate) fn opened(
         self: &Arc<Self>,
         share: ShareId,
         mount: Option<CephMount>,

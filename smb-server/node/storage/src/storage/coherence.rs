@@ -10,7 +10,7 @@ use admin_api::shares::CoherenceView;
 use holdfast_base::{
     clock::unix_ms,
     may_hang,
-    peers::{self, PeerCall},
+    peers::{self, PeerCall, PeerError},
 };
 use persistence::Store;
 use persistence_model::{Coherence, Node, NodeId};
@@ -77,7 +77,7 @@ pub async fn answer(step: CoherenceStep) -> Report {
 ///
 /// # Errors
 /// A node does not see the directory as this one does, or does not answer: the text names it.
-pub async fn verify(store: &Store, path: PathBuf) -> Result<Coherence, String> {
+pub async fn verify(store: &Store, path: PathBuf) -> Result<Coherence, CoherenceError> {
     let nodes: Vec<NodeId> = store.with_state(|state| {
         state
             .nodes()
@@ -93,8 +93,8 @@ pub async fn verify(store: &Store, path: PathBuf) -> Result<Coherence, String> {
     let shown = path.display().to_string();
     let check = match begun {
         Ok(Ok(check)) => check,
-        Ok(Err(error)) => return Err(format!("this node cannot write in {shown}: {error}")),
-        Err(error) => return Err(error.to_string()),
+        Ok(Err(error)) => return Err(CoherenceError::NotWritable(shown, error.to_string())),
+        Err(error) => return Err(CoherenceError::NotWritable(shown, error.to_string())),
     };
     let found = rounds(store, &nodes, &path, id).await;
     // Removing it may take as long as everything else on a slow file system.
@@ -107,7 +107,7 @@ async fn rounds(
     nodes: &[NodeId],
     path: &std::path::Path,
     id: u64,
-) -> Result<Coherence, String> {
+) -> Result<Coherence, CoherenceError> {
     let mut found = Coherence {
         checked_unix_s: unix_ms() / 1000,
         nodes: nodes.to_vec(),
@@ -144,21 +144,23 @@ async fn rounds(
 
 /// What a node sees, and by how much its clock differs from this one's, as far as the time of the
 /// answer shows it.
-async fn ask(store: &Store, node: NodeId, step: CoherenceStep) -> Result<(Sight, u32), String> {
+async fn ask(
+    store: &Store,
+    node: NodeId,
+    step: CoherenceStep,
+) -> Result<(Sight, u32), CoherenceError> {
     let path = step.path.display().to_string();
     let before = unix_ms();
     let report = peers::ask(store, node, &step, STEP_MAX).await;
     let after = unix_ms();
-    match report.map_err(|error| format!("node {node} does not take part: {error}"))? {
+    match report.map_err(|error| CoherenceError::NoReply(node, error))? {
         Report::Seen { sight, clock_ms } => {
             let apart = before
                 .saturating_sub(clock_ms)
                 .max(clock_ms.saturating_sub(after));
             Ok((sight, u32::try_from(apart).unwrap_or(u32::MAX)))
         }
-        Report::Failed { because } => Err(format!(
-            "node {node} does not see in {path} what this node wrote there ({because}): is the same file system mounted?"
-        )),
+        Report::Failed { because } => Err(CoherenceError::NotVisible(node, path, because)),
     }
 }
 
@@ -198,4 +200,20 @@ fn faults(found: &Coherence) -> Vec<String> {
 impl PeerCall for CoherenceStep {
     const NAME: &str = "coherence";
     type Reply = Report;
+}
+
+/// Why a check has no result.
+#[derive(Debug, thiserror::Error)]
+pub enum CoherenceError {
+    /// The directory, and why this node cannot write there.
+    #[error("this node cannot write in {0}: {1}")]
+    NotWritable(String, String),
+    /// A node does not answer.
+    #[error("node {0} does not take part: {1}")]
+    NoReply(NodeId, PeerError),
+    /// A node does not find the test file in the directory, for this reason.
+    #[error(
+        "node {0} does not see in {1} what this node wrote there ({2}): is the same file system mounted?"
+    )]
+    NotVisible(NodeId, String, String),
 }

@@ -1,6 +1,10 @@
 //! Directories that become shares: their marker and volume id, and whether other nodes see them.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::future::join_all;
 use holdfast_base::{
@@ -74,12 +78,9 @@ pub async fn ask_peers(store: &Store, path: &str) -> Vec<(NodeId, DirectoryView)
 }
 
 /// Refuses a directory through which clients could change snapshots or the server's own data.
-pub fn check_not_reserved(directory: &Path) -> Result<(), String> {
+pub fn check_not_reserved(directory: &Path) -> Result<(), DirectoryError> {
     smb_backend::reserved_name_above(directory).map_or(Ok(()), |name| {
-        Err(format!(
-            "{} cannot be shared: {name} is reserved for snapshots or the server's own data; share a copy of it, or use Previous Versions",
-            directory.display()
-        ))
+        Err(DirectoryError::Reserved(directory.into(), name.to_owned()))
     })
 }
 
@@ -95,26 +96,16 @@ pub fn identify_volume(
     wanted: Guid,
     shares: &[ShareSettings],
     known: Option<u64>,
-) -> Result<Volume, String> {
+) -> Result<Volume, DirectoryError> {
     let failed = |error: BackendError| match error {
-        BackendError::ReadOnly { .. } => format!(
-            "{} is read-only and has no share marker: mount it read-write, add the share, and \
-             mount it read-only again",
-            directory.display()
-        ),
-        error => format!(
-            "{} cannot be marked as a share: {error}",
-            directory.display()
-        ),
+        BackendError::ReadOnly { .. } => DirectoryError::ReadOnly(directory.into()),
+        error => DirectoryError::Storage(directory.into(), error),
     };
     check_not_reserved(directory)?;
     let mut marker = smb_backend::ensure_marker(directory, wanted).map_err(failed)?;
     if marker.is_zero() {
         let name = directory.join(smb_backend::name::MARKER);
-        return Err(format!(
-            "{} is corrupt: delete it if the directory belongs to no other share",
-            name.display()
-        ));
+        return Err(DirectoryError::CorruptMarker(name));
     }
     let (mut same, mut is_copy) = (None, false);
     let with_marker = shares.iter().filter(|share| share.volume.marker == marker);
@@ -173,11 +164,11 @@ pub async fn identify_on_thread(
     wanted: Guid,
     shares: Vec<ShareSettings>,
     others: &[(NodeId, DirectoryView)],
-) -> Result<Volume, String> {
+) -> Result<Volume, DirectoryError> {
     let known = others.iter().find_map(|(_, view)| view.volume);
     let directory: Arc<Path> = Path::new(path).into();
     let done = may_hang::briefly(move || identify_volume(&directory, wanted, &shares, known)).await;
-    done.unwrap_or_else(|| Err(format!("{path}: the file system does not answer")))
+    done.unwrap_or_else(|| Err(DirectoryError::Hung(path.into())))
 }
 
 /// Inspects the directory at a share's path.
@@ -190,6 +181,33 @@ pub struct InspectDirectory {
 impl PeerCall for InspectDirectory {
     const NAME: &str = "directory";
     type Reply = DirectoryView;
+}
+
+/// Why a directory cannot become a share.
+#[derive(Debug, thiserror::Error)]
+pub enum DirectoryError {
+    /// It is below a directory with this reserved name.
+    #[error(
+        "{0} cannot be shared: {1} is reserved for snapshots or the server's own data; share a copy of it, or use Previous Versions"
+    )]
+    Reserved(PathBuf, String),
+    /// Its marker cannot be created.
+    #[error(
+        "{0} is read-only and has no share marker: mount it read-write, add the share, and mount it read-only again"
+    )]
+    ReadOnly(PathBuf),
+    /// The storage has failed.
+    #[error("{0} cannot be marked as a share: {1}")]
+    Storage(PathBuf, BackendError),
+    /// This marker cannot be read.
+    #[error("{0} is corrupt: delete it if the directory belongs to no other share")]
+    CorruptMarker(PathBuf),
+    /// The storage hangs.
+    #[error("{0}: the file system does not answer")]
+    Hung(PathBuf),
+    /// The check was not made.
+    #[error(transparent)]
+    NotChecked(#[from] may_hang::NoResult),
 }
 
 #[cfg(test)]
@@ -255,7 +273,9 @@ mod tests {
     fn a_damaged_marker_is_named() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(smb_backend::name::MARKER), "what\n").unwrap();
-        let error = identify_volume(dir.path(), new_marker(), &[], None).unwrap_err();
+        let error = identify_volume(dir.path(), new_marker(), &[], None)
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(".holdfast-volume is corrupt"), "{error}");
     }
 }

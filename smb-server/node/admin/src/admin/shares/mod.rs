@@ -172,7 +172,7 @@ pub(super) async fn check(
         // A node that has another directory stops serving it.
         compare_everywhere(&admin.store, id).await;
     }
-    let found = found.map_err(|because| Problem::new(StatusCode::CONFLICT, because))?;
+    let found = found.map_err(|because| Problem::new(StatusCode::CONFLICT, because.to_string()))?;
     let view = coherence::view(&found);
     note(&admin, &share.name, |settings| {
         settings.coherence = Some(found.clone())

@@ -27,7 +27,7 @@ pub fn of_records(records: &Records) -> Option<&QuicKeys> {
 }
 
 /// What operators see.
-pub fn view(keys: &QuicKeys, port: u16) -> Result<QuicView, String> {
+pub(crate) fn view(keys: &QuicKeys, port: u16) -> Result<QuicView, String> {
     let chain = certificates(&keys.chain, "the certificate file")?;
     let own = parsed(&chain[0])?;
     let until_unix_s = own.validity().not_after.timestamp();
@@ -60,7 +60,7 @@ fn verifier(keys: &QuicKeys) -> Result<Option<Arc<dyn ClientCertVerifier>>, Stri
 ///
 /// # Errors
 /// What is wrong with a text, for the operator.
-pub fn tls(keys: &QuicKeys, allow: Vec<String>, deny: Vec<String>) -> Result<Tls, String> {
+pub(crate) fn tls(keys: &QuicKeys, allow: Vec<String>, deny: Vec<String>) -> Result<Tls, String> {
     let chain = certificates(&keys.chain, "the certificate file")?;
     let key = PrivateKeyDer::from_pem_slice(keys.key.as_bytes()).map_err(|_| {
         "the key file has no private key, or an encrypted one: remove its password with `openssl pkey`"
@@ -92,4 +92,28 @@ pub fn tls(keys: &QuicKeys, allow: Vec<String>, deny: Vec<String>) -> Result<Tls
 pub fn view_of_records(records: &Records) -> Option<QuicView> {
     let keys = of_records(records)?;
     view(keys, policy::of_records(records).quic_port).ok()
+}
+
+/// Why new keys are refused.
+#[derive(Debug, thiserror::Error)]
+pub enum KeysError {
+    /// This node cannot use them.
+    #[error("{0}")]
+    Unusable(String),
+    /// Clients would refuse the certificate.
+    #[error("{0}")]
+    RefusedByClients(String),
+}
+
+/// Checks new keys as this node and its clients will use them.
+///
+/// # Errors
+/// What is wrong, for the operator.
+pub fn check(keys: &QuicKeys, port: u16) -> Result<QuicView, KeysError> {
+    let view = tls(keys, Vec::new(), Vec::new())
+        .and_then(|_| view(keys, port))
+        .map_err(KeysError::Unusable)?;
+    super::server_chain::verify(&keys.chain, UnixTime::now())
+        .map_err(KeysError::RefusedByClients)?;
+    Ok(view)
 }

@@ -5,7 +5,7 @@ mod ecdsa;
 pub mod keys;
 mod name;
 mod pem;
-pub mod server_chain;
+mod server_chain;
 pub mod server_name;
 #[cfg(test)]
 mod tests;

@@ -16,7 +16,7 @@ const ECDSA_WITH_SHA1: &str = "1.2.840.10045.4.1";
 
 /// # Errors
 /// Why clients would refuse the chain, and what to do.
-pub fn verify(pem: &str, now: UnixTime) -> Result<(), String> {
+pub(super) fn verify(pem: &str, now: UnixTime) -> Result<(), String> {
     let chain = certificates(pem, "the certificate file")?;
     let all = chain.iter().map(parsed).collect::<Result<Vec<_>, _>>()?;
     all.iter().try_for_each(|it| check_dates(it, now))?;
