@@ -167,6 +167,7 @@ fn handle(server: &Arc<Server>, event: &Event) {
         | Event::ShareMoved { .. }
         | Event::ShareTrouble { .. }
         | Event::OpenReclaimed { .. }
+        | Event::HandleLost(_)
         // The next logon reads them in the records.
         | Event::SettingsChanged
         | Event::PublicAddress { .. }

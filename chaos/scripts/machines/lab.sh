@@ -87,6 +87,7 @@ raft = "${NETWORK[raft]}.1$n:7450"
 announce = false
 [takeover]
 lease_ms = $LEASE_MS
+quarantine_s = 0
 END
   install_client "$n" "$etc"
 }

@@ -67,6 +67,8 @@ pub struct ClusterOptions {
     pub storage: Option<Storage>,
     /// The nodes serve QUIC, and [`Cluster::identity`] uses it.
     pub quic: bool,
+    /// Keep the default quarantine. Most runs kill a node again and again, and need it back at once.
+    pub quarantine: bool,
 }
 
 /// A directory that each node sees through a mount of its own.
@@ -92,6 +94,7 @@ impl Default for ClusterOptions {
             keytab: None,
             storage: None,
             quic: false,
+            quarantine: false,
         }
     }
 }
@@ -143,6 +146,7 @@ pub fn program_beside_us() -> anyhow::Result<PathBuf> {
 fn demo(options: &ClusterOptions, program: &Path, directory: &Path) -> anyhow::Result<Command> {
     let mut command = Command::new(program);
     command.env(FAULTS_VARIABLE, "links");
+    command.envs((!options.quarantine).then_some(("HOLDFAST_DEMO_QUARANTINE_S", "0")));
     // The pipe to it ends with this process, whatever ends it.
     command.arg("demo").arg("--json").arg("--exit-with-stdin");
     command.arg(if options.well_known_ports {

@@ -217,4 +217,46 @@ pub enum Event {
         /// Its node.
         node: NodeId,
     },
+    /// A handle was closed while its client was disconnected, or because its node has ended. From
+    /// level 8.
+    HandleLost(Box<LostHandle>),
+}
+
+/// A handle that its client can no longer reclaim.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LostHandle {
+    /// The open.
+    pub open: OpenId,
+    /// The file's share.
+    pub share: ShareId,
+    /// The file's path in the share.
+    pub path: std::sync::Arc<str>,
+    /// The client, and when and where it was disconnected.
+    pub client: crate::Away,
+    /// It was a persistent handle.
+    pub is_persistent: bool,
+    /// Why it was closed.
+    pub cause: LossCause,
+}
+
+/// Why a handle was lost.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum LossCause {
+    /// Its client did not reconnect in time.
+    Expired,
+    /// It could not outlive its node.
+    NodeEnded,
+    /// An operator or another open has closed it.
+    Closed,
+}
+
+impl std::fmt::Display for LossCause {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Expired => "its client did not reconnect in time",
+            Self::NodeEnded => "it was not persistent, and ended with its node",
+            Self::Closed => "an operator or another open closed it before its client reconnected",
+        })
+    }
 }

@@ -98,3 +98,5 @@ pub const CHECKED_ENTRIES: u16 = 8;
 pub const DESIRED_ENCRYPTION: u16 = 8;
 /// The Raft log decides volume ids.
 pub const VOLUME_IDS: u16 = 8;
+/// Crashes and lost handles are recorded, and a node can stay drained across restarts.
+pub const INCIDENTS: u16 = 8;

@@ -27,6 +27,7 @@ pub mod state;
 pub use class::Class;
 pub use command::cached_writes::WritesReport;
 pub use command::configure::ConfigCommand;
+pub use command::incident::IncidentCommand;
 pub use command::share_definition::{ShareConfig, ShareDefinition};
 pub use command::volume::VolumeCommand;
 pub use command::{
@@ -37,6 +38,7 @@ pub use command::{
 };
 pub use delegation::{LocalRule, Permit, WithLocks};
 pub use event::{BreakFailure, Event};
+pub use event::{LossCause, LostHandle};
 pub use id::{
     FileKey, Incarnation, LeaseId, LogTime, NameClaim, NodeId, OpenId, SessionId, ShareId,
     fold_path,
@@ -45,6 +47,7 @@ pub use outcome::{Applied, DurableGrant, Grant, LeaseGrant, Outcome, Rejection};
 pub use record::block::client_ip;
 pub use record::cached_writes::{CachedWrites, WriteCache, WriteState};
 pub use record::cluster_options::{NegotiateOffer, RemovedShare};
+pub use record::incidents::{Crashes, Incidents, OutOfService};
 pub use record::kernel_handle::KernelHandle;
 pub use record::share_volume::{ShareVolume, VolumeOwnership, VolumeRefusal};
 pub use record::{

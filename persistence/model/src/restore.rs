@@ -75,6 +75,7 @@ impl State {
         let kept = self.close_opens(&mut fx, options.keep_handles);
         (left.opens_kept, left.opens) = (kept, left.opens - kept);
         self.nodes.clear();
+        crate::command::incident::edit(&mut self, &mut fx, |all| *all = Default::default());
         self.node_fences.clear();
         self.node_mounts.clear();
         self.sessions.clear();

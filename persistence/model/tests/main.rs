@@ -19,6 +19,7 @@ mod flush;
 mod fuzz;
 mod golden;
 mod held_names;
+mod incidents;
 mod interest;
 mod kernel_handles;
 mod local_against_log;

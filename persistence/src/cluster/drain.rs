@@ -32,7 +32,7 @@ pub(crate) async fn drain(
         Outcome::Done => {}
         Outcome::Rejected(Rejection::StaleIncarnation) => {
             return Err(StoreError::Refused(format!(
-                "node {drained} is down: it has no clients to move"
+                "node {drained} is down: it has no clients to move; `--keep` keeps it out of service when it starts"
             )));
         }
         outcome => return Err(StoreError::rejected(&outcome)),

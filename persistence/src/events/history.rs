@@ -340,6 +340,7 @@ fn bytes_of(event: &Event) -> usize {
     let more = match event {
         Event::LeaseBreak { nodes, .. } => size_of_val(nodes.as_slice()),
         Event::OpensExpired { opens } => size_of_val(opens.as_slice()),
+        Event::HandleLost(lost) => size_of_val(&**lost) + lost.path.len(),
         Event::DeleteDue { delete } => delete.path.len(),
         Event::BreakFailed {
             path, user, client, ..

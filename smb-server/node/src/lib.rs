@@ -20,7 +20,7 @@ pub use holdfast_base::{
 };
 pub use holdfast_cli::{client, input};
 pub use holdfast_domain::{domain, kerberos, rpc_logons};
-pub use holdfast_monitor::{audit, doctor, health, observer, support};
+pub use holdfast_monitor::{audit, crashes, doctor, health, observer, support};
 pub use holdfast_network::{addresses, discovery, network, registrations};
 pub use holdfast_storage::{fence, storage};
 pub use smb_server::rate_limit;

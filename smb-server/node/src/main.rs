@@ -74,6 +74,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Doctor(args) => command::doctor::run(args),
         Command::Drill(args) => block_on(command::drill::run(args)),
         Command::Status(args) => command::status::status(args),
+        Command::Failovers(args) => command::failovers::run(args),
         Command::Top(args) => command::top::run(args),
         Command::Sessions(args) => command::in_use::sessions(args),
         Command::Handles(args) => command::in_use::handles(args),

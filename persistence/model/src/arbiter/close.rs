@@ -35,6 +35,7 @@ pub(crate) fn close(
     node: Option<NodeId>,
 ) -> Option<PendingDelete> {
     let open = state.remove_open(id)?;
+    crate::command::incident::closed(state, fx, &open);
     rename::hand_down(state, &open);
     interrupted_rename::pass_on(state, fx, &open);
     open.claim
@@ -300,6 +301,7 @@ pub(crate) fn lose(
 pub(crate) fn attach(state: &mut State, fx: &mut Effects, id: OpenId, owner: Owner) {
     let Some(open) = state.open(id) else { return };
     let (file, lease, oplock) = (open.file, open.lease, open.oplock);
+    state.remember_reclaim(id);
     state.edit_open(id, |o| (o.owner, o.away) = (Some(owner), None));
     cached_writes::attach(state, id, owner);
     fx.event(Event::OpenReclaimed {

@@ -34,6 +34,8 @@ pub enum ConfigCommand {
     },
     /// A node reports whether it has a Kerberos keytab of its own.
     Keytab(NodeId, bool),
+    /// Changes the record of incidents. From level 8.
+    Incident(crate::IncidentCommand),
 }
 
 pub(crate) fn apply(state: &mut State, fx: &mut Effects, command: &ConfigCommand) -> CommandResult {
@@ -46,6 +48,7 @@ pub(crate) fn apply(state: &mut State, fx: &mut Effects, command: &ConfigCommand
         } => {
             return group::add(state, fx, (name, Some(sid)), comment, *gid);
         }
+        ConfigCommand::Incident(command) => return super::incident::apply(state, fx, *command),
         ConfigCommand::Keytab(node, has_one) => return Ok(state.report_keytab(fx, *node, *has_one)),
         ConfigCommand::Transaction { version, commands } => (*version, commands),
     };

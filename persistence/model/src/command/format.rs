@@ -24,6 +24,11 @@ impl Command {
             Self::ClusterOptionSet(ClusterOption::EncryptionDesired, _) => {
                 level::DESIRED_ENCRYPTION
             }
+            Self::ClusterOptionSet(
+                ClusterOption::Incidents(_) | ClusterOption::ReadinessIgnored(_),
+                _,
+            )
+            | Self::Configure(crate::ConfigCommand::Incident(_)) => level::INCIDENTS,
             Self::ClusterOptionSet(option, _) if !option.is_setting() => level::KEPT_OFFERS,
             Self::Fence(_)
             | Self::ReclaimWaits(..)

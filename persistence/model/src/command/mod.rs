@@ -24,6 +24,7 @@ pub mod fence;
 pub mod footprint;
 mod format;
 pub(crate) mod group;
+pub(crate) mod incident;
 pub(crate) mod interrupted_rename;
 pub(crate) mod kernel_handle;
 pub(crate) mod lock;

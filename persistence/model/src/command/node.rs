@@ -1,18 +1,25 @@
 //! NodeJoin, NodeEnd, NodeDrain, NodeRemove, NodeListen: the incarnations of nodes.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BinaryHeap},
+    net::{IpAddr, SocketAddr},
+};
 
-use crate::arbiter::addresses::assign;
-use crate::arbiter::close::{self, Loss, Lost};
-use crate::effects::{CommandResult, Effects, live, reject};
-use crate::event::Event;
-use crate::id::{Incarnation, NodeId, OpenId, SessionId};
-use crate::level;
-use crate::outcome::{Outcome, Rejection};
-use crate::record::{DeleteId, Node, NodeAddresses, NodeState, PendingDelete};
-use crate::state::{RecordKey, State};
+use super::incident;
+use crate::{
+    arbiter::{
+        addresses::assign,
+        close::{self, Loss, Lost},
+    },
+    effects::{CommandResult, Effects, live, reject},
+    event::Event,
+    id::{Incarnation, NodeId, OpenId, SessionId},
+    level,
+    outcome::{Outcome, Rejection},
+    record::{DeleteId, Node, NodeAddresses, NodeState, PendingDelete},
+    state::{RecordKey, State},
+};
 
 /// More nodes than any Raft group should have.
 const NODES_MAX: usize = 64;
@@ -60,12 +67,17 @@ pub(crate) fn join(
     cluster.next_open = cluster.next_open.max(incarnation.0 << 32 | 1);
     state.touch(RecordKey::Cluster);
     let (boot_id, since) = (boot_id.to_owned(), fx.now);
+    let is_drained = state.incidents().out_of_service.contains_key(&id);
     let node = Node {
         id,
         incarnation,
         name,
         addresses: addresses.clone(),
-        state: NodeState::Up,
+        state: if is_drained {
+            NodeState::Draining
+        } else {
+            NodeState::Up
+        },
         boot_id,
         since,
         troubles: BTreeMap::new(),
@@ -76,6 +88,9 @@ pub(crate) fn join(
         node: id,
         incarnation,
     });
+    if is_drained {
+        fx.event(Event::NodeDraining { node: id, on: true });
+    }
     hand_out_deletes(state, fx, Some(id));
     Ok(Outcome::Joined { incarnation })
 }
@@ -169,9 +184,18 @@ pub(crate) fn end(
 }
 
 pub(crate) fn drain(state: &mut State, fx: &mut Effects, id: NodeId, on: bool) -> CommandResult {
+    // An undrain ends any reason to stay drained. A drain replaces a quarantine.
+    let is_released = match on {
+        true => state.quarantined_until(id).is_some() && state.node(id).is_some_and(Node::is_live),
+        false => state.incidents().out_of_service.contains_key(&id),
+    };
+    if is_released {
+        incident::edit(state, fx, |all| _ = all.out_of_service.remove(&id));
+    }
     let now = fx.now;
     match state.nodes.get_mut(&id) {
         None => return reject(Rejection::NoSuchNode),
+        Some(n) if !n.is_live() && is_released => return Ok(Outcome::Done),
         Some(n) if !n.is_live() => return reject(Rejection::StaleIncarnation),
         Some(n) => {
             let wanted = if on {
@@ -231,13 +255,14 @@ pub(crate) fn listen(
     Ok(Outcome::Done)
 }
 
-pub(crate) fn remove(state: &mut State, id: NodeId) -> CommandResult {
+pub(crate) fn remove(state: &mut State, fx: &mut Effects, id: NodeId) -> CommandResult {
     match state.node(id) {
         None => return reject(Rejection::NoSuchNode),
         Some(n) if n.is_live() || state.is_ending(id) => return reject(Rejection::NodeIsLive),
         Some(_) => {}
     }
     state.nodes.remove(&id);
+    incident::edit(state, fx, |_| {});
     state.touch(RecordKey::Node(id));
     if state.node_mounts.remove(&id).is_some() {
         state.touch(RecordKey::NodeMounts(id));
@@ -263,6 +288,7 @@ fn mark_down(state: &mut State, fx: &mut Effects, id: NodeId) {
     };
     (node.state, node.since) = (NodeState::Down, now);
     let incarnation = node.incarnation;
+    state.remember_end(incarnation, now);
     state.touch(RecordKey::Node(id));
     fx.event(Event::NodeDown {
         node: id,

@@ -57,6 +57,10 @@ pub enum ClusterOption {
     FormerVolumes(Vec<(String, u64)>),
     /// Sessions that can use AES-GCM are encrypted. From level 8.
     EncryptionDesired,
+    /// Crashes, lost handles and nodes out of service. From level 8.
+    Incidents(Box<crate::Incidents>),
+    /// The failover readiness checks that this cluster need not pass. From level 8.
+    ReadinessIgnored(Vec<String>),
 }
 
 /// A removed share that had snapshots.
@@ -78,6 +82,7 @@ impl ClusterOption {
                 | Self::Keytabs(_)
                 | Self::RemovedShares(_)
                 | Self::FormerVolumes(_)
+                | Self::Incidents(_)
         )
     }
 }

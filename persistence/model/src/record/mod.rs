@@ -14,6 +14,7 @@ pub mod domain;
 pub mod fence;
 pub mod file;
 pub mod group;
+pub(crate) mod incidents;
 pub mod kernel_handle;
 pub mod lease;
 pub mod lock;

@@ -119,6 +119,14 @@ impl State {
         self.index.detached.len()
     }
 
+    /// The opens whose clients are disconnected, in the order in which they expire.
+    pub fn detached_opens(&self) -> impl Iterator<Item = &Open> {
+        self.index
+            .detached
+            .iter()
+            .filter_map(|(_, id)| self.open(*id))
+    }
+
     /// All opens and reservations, ascending by id. Sorts them all.
     pub fn opens(&self) -> impl Iterator<Item = &Open> {
         let opens = self.opens.values().map(|o| &**o);

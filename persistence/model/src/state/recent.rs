@@ -1,12 +1,14 @@
 //! The names behind the ids in events. An event is read after its session, open or share is gone,
 //! so the latest of those are remembered. This is no record, and no command depends on it.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
 use super::State;
-use crate::id::{OpenId, SessionId, ShareId};
-use crate::record::Share;
+use crate::{
+    Incarnation, LogTime, NodeId,
+    id::{OpenId, SessionId, ShareId},
+    record::Share,
+};
 
 /// Entries of each kind.
 const REMEMBERED_MAX: usize = 1024;
@@ -27,6 +29,8 @@ pub(super) struct Recent {
     sessions: VecDeque<(SessionId, Party)>,
     opens: VecDeque<(OpenId, Party)>,
     shares: VecDeque<(ShareId, String)>,
+    reclaims: VecDeque<(OpenId, (NodeId, LogTime))>,
+    ends: VecDeque<(Incarnation, LogTime)>,
 }
 
 fn push<K, V>(list: &mut VecDeque<(K, V)>, key: K, value: Option<V>) {
@@ -82,6 +86,35 @@ impl State {
         let present = self.shares.get(&id).map(|share| &share.name);
         let name = present.or_else(|| find(&self.recent.shares, &id));
         name.map(String::as_str)
+    }
+
+    /// Where and when an open that was reclaimed lately had been disconnected.
+    #[must_use]
+    pub fn reclaimed_from(&self, id: OpenId) -> Option<(NodeId, LogTime)> {
+        find(&self.recent.reclaims, &id).copied()
+    }
+
+    /// When an incarnation has ended, if that was lately.
+    #[must_use]
+    pub fn end_of(&self, incarnation: Incarnation) -> Option<LogTime> {
+        find(&self.recent.ends, &incarnation).copied()
+    }
+
+    pub(crate) fn remember_reclaim(&mut self, id: OpenId) {
+        self.remember_open(id);
+        let away = self.opens.get(&id).and_then(|open| open.away.as_ref());
+        if away.is_none() {
+            self.recent.reclaims.retain(|(known, _)| *known != id);
+        }
+        push(
+            &mut self.recent.reclaims,
+            id,
+            away.map(|away| (away.node, away.since)),
+        );
+    }
+
+    pub(crate) fn remember_end(&mut self, incarnation: Incarnation, now: LogTime) {
+        push(&mut self.recent.ends, incarnation, Some(now));
     }
 
     pub(crate) fn remember_session(&mut self, id: SessionId) {

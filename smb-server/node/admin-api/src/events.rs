@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Everything that may happen.
-pub const KINDS: [&str; 23] = [
+pub const KINDS: [&str; 24] = [
     "node_up",
     "node_down",
     "node_draining",
@@ -21,6 +21,7 @@ pub const KINDS: [&str; 23] = [
     "open_taken",
     "open_reclaimed",
     "opens_expired",
+    "handle_lost",
     "lease_break",
     "oplock_break",
     "break_failed",
@@ -44,6 +45,9 @@ pub const IDLE_LINE: &str = "idle";
 pub struct EventLine {
     /// Ask again from here for what follows, on whichever node.
     pub position: String,
+    /// When the answering node saw it: UTC, RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
     /// What happened; also `gap` (events before this place are not known any more: look at the
     /// status) and `idle`.
     pub kind: String,

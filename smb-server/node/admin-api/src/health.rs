@@ -76,6 +76,9 @@ codes! {
     FenceProgramMissing "fence_program_missing" Critical "A node lacks a configured fence program.";
     AuditFailing "audit_failing" Critical "A node cannot write its file audit log, or has dropped events in the last hour.";
     QuicCertificateExpired "quic_certificate_expired" Critical "The certificate of SMB over QUIC has expired.";
+    HandlesLost "handles_lost" Warning "Persistent handles have expired, and no operator has acknowledged that.";
+    NodeCrashed "node_crashed" Warning "A node has crashed or was declared dead, and no operator has acknowledged that.";
+    NodeQuarantined "node_quarantined" Warning "A node is drained for a while, because it keeps failing.";
     NodeStatusUnknown "node_status_unknown" Warning "A node is reachable, but does not report its status, so its findings are missing.";
     NodeDrained "node_drained" Warning "A node is drained.";
     NodeNotStarted "node_not_started" Warning "A node has joined, but has never run.";

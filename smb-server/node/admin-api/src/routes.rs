@@ -14,7 +14,7 @@ use crate::{
     doctor::Examined,
     domain::{DomainView, JoinBody, LeaveBody},
     events::{EventLine, RecentEvent},
-    failovers::FailoverView,
+    failovers::{Acknowledged, FailoverView},
     faults::Links,
     file_audit::{FileAccesses, FileSearch},
     groups::{GroupRequest, GroupView, MemberRequest},
@@ -160,6 +160,8 @@ routes! {
     PostClientsUnblock: Decision post "/api/v1/clients/unblock" "Lets clients in again" [body BlockRequest] => (Json Done);
     PostTokens: Decision post "/api/v1/tokens" "Makes a token for a node that joins" [body CreateTokenRequest] => (Json Token);
     PostNodesDrain: Decision post "/api/v1/nodes/drain" "Has a node's clients move" [body Drain] => (Json Drained);
+    PostNodesKeepDrained: Decision post "/api/v1/nodes/keep-drained" "Keeps a node drained while it is down, and across restarts" [body NodeWord] => (Json Done);
+    PostFailoversAcknowledge: Decision post "/api/v1/failovers/acknowledge" "Ends the findings about crashes and lost handles" => (Json Acknowledged);
     PostNodesRemove: Decision post "/api/v1/nodes/remove" "Removes a node" [body Remove] => (Json Done);
     PostNodesConfirmDead: Decision post "/api/v1/nodes/confirm-dead" "Declares a silent node dead without its fence" [body NodeWord] => (Json Done);
     PostFenceDetect: Decision post "/api/v1/fence/detect" "Checks CephFS eviction, and makes it the fence if none is set" => (Json Added);

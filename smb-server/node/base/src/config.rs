@@ -277,12 +277,22 @@ pub struct Takeover {
     /// The last fence level: `{ kind = "command", program, args, timeout_ms }`, `{ kind =
     /// "watchdog", device, timeout_ms }` or `{ kind = "none" }`.
     pub fence: FenceConfig,
+    /// A node that fails three times within this many seconds is drained for as long, unless it is
+    /// the last file server. 0: never. The default is 600.
+    #[serde(skip_serializing_if = "is_default_quarantine")]
+    pub quarantine_s: u64,
+}
+
+/// Earlier versions refuse the key, so a file has it only if it was changed.
+fn is_default_quarantine(seconds: &u64) -> bool {
+    *seconds == Takeover::default().quarantine_s
 }
 
 impl Default for Takeover {
     fn default() -> Self {
         Self {
             lease_ms: 1000,
+            quarantine_s: 600,
             fence: FenceConfig::None,
         }
     }
@@ -392,6 +402,9 @@ impl Config {
         }
         if self.hooks.timeout_ms == 0 || self.hooks.timeout_ms > HOOK_MS_MAX {
             return Err(format!("hooks.timeout_ms must be 1 to {HOOK_MS_MAX}"));
+        }
+        if self.takeover.quarantine_s > 86_400 {
+            return Err("takeover.quarantine_s must be 0 to 86400".to_owned());
         }
         if !(LEASE_MS_MIN..=LEASE_MS_MAX).contains(&self.takeover.lease_ms) {
             return Err(format!(

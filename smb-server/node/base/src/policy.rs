@@ -40,6 +40,8 @@ pub fn of_records(records: &Records) -> Policy {
             ClusterOption::Quic(_) => all.quic_pipes = records.quic_pipes().unwrap_or(true),
             ClusterOption::QuicPipes(are_open) => all.quic_pipes = *are_open,
             ClusterOption::EncryptionDesired
+            | ClusterOption::Incidents(_)
+            | ClusterOption::ReadinessIgnored(_)
             | ClusterOption::KeptOffers(_)
             | ClusterOption::Keytabs(_)
             | ClusterOption::FormerVolumes(_)

@@ -5,6 +5,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "tests"))]
 
 pub mod audit;
+pub mod crashes;
 pub mod doctor;
 pub mod health;
 pub mod observer;

@@ -25,7 +25,7 @@ const GROUPS: [(&str, &str); 7] = [
     ),
     (
         "Health and monitoring",
-        "status doctor drill top events audit trace support-bundle",
+        "status failovers doctor drill top events audit trace support-bundle",
     ),
     (
         "Clients",
@@ -92,6 +92,8 @@ pub enum Command {
     Drill(crate::command::drill::DrillArgs),
     /// Show health, shares, floating IPs and nodes
     Status(StatusArgs),
+    /// Show past failovers with their kept and lost files, or acknowledge them
+    Failovers(crate::command::failovers::FailoversArgs),
     /// Show the load of nodes and shares, and waiting clients, until Ctrl-C
     Top(crate::command::top::TopArgs),
     /// List SMB sessions

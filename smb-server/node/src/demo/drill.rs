@@ -1,7 +1,7 @@
 //! `holdfast demo --drill`: kills the last node under a writing client, and starts it again.
 
 use admin_api::{
-    routes::{GetShares, GetStatus},
+    routes::{GetShares, GetStatus, PostFailoversAcknowledge},
     shares::ShareView,
     status::Status,
 };
@@ -19,6 +19,8 @@ use crate::{
 };
 
 /// Runs the drill. None: this demo cannot have one, and a warning has given the reason.
+const ACKNOWLEDGE_MAX: std::time::Duration = std::time::Duration::from_secs(10);
+
 pub(super) async fn run(
     args: &DemoArgs,
     default_password: &str,
@@ -52,6 +54,14 @@ pub(super) async fn run(
         children.start(victim)?;
     }
     wait_ready(victim, children).await?;
+    // This crash was deliberate. The node reports it just after its start.
+    let deadline = tokio::time::Instant::now() + ACKNOWLEDGE_MAX;
+    let mut pace = tokio::time::interval(super::LOOK_PAUSE);
+    while pace.tick().await < deadline
+        && !ask(victim, PostFailoversAcknowledge, READY_MAX)
+            .await
+            .is_ok_and(|done| done.crashes > 0)
+    {}
     Ok(Some(report))
 }
 

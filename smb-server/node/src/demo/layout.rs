@@ -100,6 +100,7 @@ fn make(args: &DemoArgs, dir: &Path, number: u8) -> Result<NodePlan, Failure> {
     })?;
     let mut config = Config::on_address(format!("node-{number}"), home.join("data"), ip, ports);
     config.takeover.lease_ms = args.lease_ms;
+    config.takeover.quarantine_s = args.quarantine_s;
     config.silence = Silence {
         connection_ms: args.connection_silence_ms,
         break_ms: args.break_silence_ms,

@@ -26,6 +26,7 @@ use crate::{
     audit::AuditLog,
     command::args::ServeArgs,
     config::Config,
+    crashes,
     current::Current,
     data::{data_dir, disk_space, identity, moved, server_certificates::ServerCertificates},
     discovery,
@@ -131,10 +132,20 @@ async fn run(
         .await
         .map_err(|error| former_stay(&error))?;
     exit_watcher::start(&store, &config.data_dir);
+    let orderly = CancellationToken::new();
+    tasks.spawn(crashes::run(
+        store.clone(),
+        Arc::clone(&config),
+        stop.clone(),
+        orderly.clone(),
+    ));
     store.serve(addresses(&config));
     tracing::info!(node = store.node().0, data_dir = %config.data_dir.display(), "node started");
     let why = wait_for_end(&store, &config, ending, args.exit_with_stdin).await;
     ending.cancel();
+    if why.is_ok() {
+        orderly.cancel();
+    }
     service_manager::stopping();
     // Clients are let go first, so that they move while this node can still say where to.
     stop.cancel();
@@ -186,7 +197,8 @@ impl Services {
     /// Starts them all; SMB on threads of its own.
     fn start(self, ports: Ports, listeners: Listeners, smb_runtime: &SmbRuntime) {
         let (config, store) = (&self.config, &self.store);
-        let (tasks, stop, journal) = (&self.tasks, &self.stop, Arc::<Journal>::default());
+        let (tasks, stop) = (&self.tasks, &self.stop);
+        let journal = Arc::new(Journal::open(store, &config.data_dir));
         self.start_upkeep();
         let witness = self.witness(Arc::clone(&journal));
         let registrations = Registrations::new(store.clone(), Arc::clone(&witness));

@@ -19,7 +19,7 @@ use axum::{
     http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
-use holdfast_monitor::observer::event_names::named_line;
+use holdfast_monitor::observer::{Observer, event_names::named_line};
 use parking_lot::Mutex;
 use persistence::{EventStream, PlacedEvent, Scope, Store, WatchError};
 use smb_server::{
@@ -95,6 +95,7 @@ async fn events(
     let stream = store.watch(from, scope);
     let (greet, stop) = (query.from.as_deref() == Some("now"), watching.stop.clone());
     let lines = Lines {
+        observer: Arc::clone(&watching.admin.observer),
         stream,
         store,
         kinds,
@@ -181,6 +182,7 @@ fn kinds(list: Option<&str>) -> Result<BTreeSet<&'static str>, Problem> {
 
 /// An answer under way.
 struct Lines {
+    observer: Arc<Observer>,
     stream: EventStream,
     store: Store,
     kinds: BTreeSet<&'static str>,
@@ -252,12 +254,13 @@ impl Lines {
     }
 
     fn add(&self, text: &mut String, placed: &PlacedEvent) {
-        let Some(line) = self.store.with_state(|records| named_line(records, placed)) else {
+        let Some(mut line) = self.store.with_state(|records| named_line(records, placed)) else {
             return;
         };
         if self.kinds.contains(line.kind.as_str())
             && self.node.is_none_or(|node| line.node == Some(node))
         {
+            line.time = self.observer.journal().time_of(placed.position);
             push(text, &line);
         }
     }
@@ -323,7 +326,7 @@ mod tests {
         };
         let mut text = String::new();
         push(&mut text, &line_of("31.4".parse().unwrap(), &event));
-        let expected = "{\"position\":\"31.4\",\"kind\":\"node_down\",\"node\":2,\"incarnation\":5,\"text\":\"incarnation 5 of node 2 has ended\"}\n";
+        let expected = "{\"position\":\"31.4\",\"kind\":\"node_down\",\"node\":2,\"incarnation\":5,\"text\":\"node 2 is down\"}\n";
         assert_eq!(text, expected);
         assert_eq!(
             serde_json::from_str::<EventLine>(&text).unwrap().position,

@@ -51,6 +51,19 @@ pub(super) async fn report(admin: &Admin, quorum: &Quorum) -> Report {
         metrics::gauge!("holdfast_health_findings", &labels)
             .set(f64::from(u32::try_from(count).unwrap_or(u32::MAX)));
     }
+    let (crashes, lost_handles) = admin.store.with_state(|records| {
+        let incidents = records.incidents();
+        (
+            incidents
+                .crashes
+                .values()
+                .map(|it| it.unacknowledged)
+                .sum::<u64>(),
+            incidents.lost_handles,
+        )
+    });
+    metrics::gauge!("holdfast_unacknowledged_crashes").set(crashes as f64);
+    metrics::gauge!("holdfast_unacknowledged_lost_handles").set(lost_handles as f64);
     *admin.health_judged.lock() = Some(Instant::now());
     Report { findings, nodes }
 }

@@ -15,6 +15,7 @@ pub(crate) mod cluster_load;
 mod doctor;
 pub mod domain;
 pub mod events;
+mod failovers;
 pub mod faults;
 mod fence;
 pub mod figures;
@@ -127,7 +128,7 @@ fn for_viewers() -> Routes {
         .on::<routes::GetActivity, _>(in_use::activity::show)
         .on::<routes::GetCaller, _>(observed::caller)
         .on::<routes::GetNodes, _>(observed::nodes)
-        .on::<routes::GetFailovers, _>(observed::failovers)
+        .on::<routes::GetFailovers, _>(failovers::list)
         .on::<routes::GetLoad, _>(observed::load)
         .on::<routes::GetTop, _>(observed::top)
         .on::<routes::GetEventsRecent, _>(observed::recent_events)
@@ -201,6 +202,8 @@ fn decisions() -> Routes {
         .on::<routes::PostClientsUnblock, _>(in_use::unblock)
         .on::<routes::PostTokens, _>(change::token_create)
         .on::<routes::PostNodesDrain, _>(change::node_drain)
+        .on::<routes::PostNodesKeepDrained, _>(failovers::keep_drained)
+        .on::<routes::PostFailoversAcknowledge, _>(failovers::acknowledge)
         .on::<routes::PostNodesRemove, _>(change::node_remove)
         .on::<routes::PostNodesConfirmDead, _>(fence::confirm_dead)
         .on::<routes::PostFenceDetect, _>(fence::detect)

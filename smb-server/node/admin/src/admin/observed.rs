@@ -1,11 +1,10 @@
 //! What the nodes have seen of themselves: condition, load, failovers, recent events. Of all live
 //! nodes, whichever is asked; load and events of the asked one.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use admin_api::{
     events::RecentEvent,
-    failovers::FailoverView,
     load::{LoadView, OfLoad},
     nodes::NodeCondition,
     tokens::CallerView,
@@ -17,10 +16,7 @@ use axum::{
     http::StatusCode,
 };
 use holdfast_base::peers::{self, Replies};
-use holdfast_monitor::observer::{
-    calls::{Condition, Failovers, Load, Top},
-    count_from_outage, merge,
-};
+use holdfast_monitor::observer::calls::{Condition, Load, Top};
 use persistence_model::NodeId;
 
 use super::{Admin, Problem, caller::Requester, problem::Answer, token::view_of};
@@ -69,36 +65,6 @@ pub(super) async fn conditions(
 /// GET /api/v1/nodes.
 pub(super) async fn nodes(State(admin): State<Arc<Admin>>) -> Json<Vec<NodeCondition>> {
     Json(conditions(&admin, peers::live_others(&admin.store), ASK_MAX).await)
-}
-
-/// GET /api/v1/failovers, the newest first.
-pub(super) async fn failovers(State(admin): State<Arc<Admin>>) -> Json<Vec<FailoverView>> {
-    let mut all: BTreeMap<(u64, u64), FailoverView> = BTreeMap::new();
-    let Replies { answered, missing } = peers::ask_all(
-        &admin.store,
-        peers::live_others(&admin.store),
-        &Failovers,
-        ASK_MAX,
-    )
-    .await;
-    let others = answered.into_iter().map(|(_, failovers)| failovers);
-    for failover in std::iter::once(admin.observer.failovers())
-        .chain(others)
-        .flatten()
-    {
-        let key = (failover.node, failover.incarnation);
-        match all.get_mut(&key) {
-            Some(known) => merge(known, failover),
-            None => _ = all.insert(key, failover),
-        }
-    }
-    let mut all: Vec<FailoverView> = all.into_values().collect();
-    for failover in &mut all {
-        count_from_outage(failover);
-        failover.missing_nodes = missing.iter().map(|silent| silent.node).collect();
-    }
-    all.sort_by(|a, b| b.ended.cmp(&a.ended));
-    Json(all)
 }
 
 /// GET /api/v1/load.

@@ -288,6 +288,12 @@ impl Drop for AdminClient {
 /// # Errors
 /// It cannot be read.
 pub fn token_of(at: &At, endpoint: &Endpoint) -> Result<Option<Secret>, Failure> {
+    // Standard input and the terminal give it only once, and a command may need several clients.
+    static TOKEN: std::sync::OnceLock<Result<Option<Secret>, Failure>> = std::sync::OnceLock::new();
+    TOKEN.get_or_init(|| read_token(at, endpoint)).clone()
+}
+
+fn read_token(at: &At, endpoint: &Endpoint) -> Result<Option<Secret>, Failure> {
     match (&at.token_file, endpoint) {
         (Some(file), _) => secret::of_file(file).map(Some),
         (None, _) if at.token_stdin => secret::of_stdin().map(Some),

@@ -229,7 +229,11 @@ fn show(args: &EventsArgs, line: &EventLine) -> Result<(), Failure> {
         return say_json(line);
     }
     let kind = if line.kind == GAP { "GAP" } else { &line.kind };
-    say(&format!("{:<14} {kind:<14} {}", line.position, line.text));
+    let time = line.time.as_deref().unwrap_or("-");
+    say(&format!(
+        "{:<14} {kind:<14} {time:<24} {}",
+        line.position, line.text
+    ));
     Ok(())
 }
 

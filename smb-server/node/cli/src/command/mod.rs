@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod dns;
 pub mod domain;
 pub mod events;
+pub mod failovers;
 pub mod group;
 pub mod import;
 pub mod in_use;

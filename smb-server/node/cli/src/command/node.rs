@@ -10,9 +10,10 @@ use admin_api::{
     },
     routes::{
         GetStatus, PostNodesAddress, PostNodesAddresses, PostNodesConfirmDead, PostNodesDrain,
-        PostNodesLead, PostNodesPromote, PostNodesRemove, PostNodesReplace, PostTokens,
+        PostNodesKeepDrained, PostNodesLead, PostNodesPromote, PostNodesRemove, PostNodesReplace,
+        PostTokens,
     },
-    status::Status,
+    status::{NodeState, Status},
 };
 use clap::{Args, Subcommand};
 use holdfast_base::{
@@ -62,6 +63,9 @@ pub struct DrainArgs {
     /// Seconds to wait for its handles to move; 0: do not wait
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(0..=DRAIN_SECONDS_MAX))]
     pub wait: u64,
+    /// Keep it drained across restarts, until `node undrain`. Also works while the node is down
+    #[arg(long)]
+    pub keep: bool,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -186,6 +190,7 @@ pub fn run(command: &NodeCommand) -> Result<(), Failure> {
             }
             Ok(())
         }
+        NodeCommand::Drain(args) if args.keep => keep_drained(args),
         NodeCommand::Drain(args) => drain(args),
         NodeCommand::Undrain(args) => undrain(args),
         NodeCommand::Lead(args) => post(args, PostNodesLead::PATH, "leads"),
@@ -399,4 +404,23 @@ fn post(args: &NodeArgs, path: &str, done: &str) -> Result<(), Failure> {
     }
     say(&format!("node {} {done}", args.id));
     Ok(())
+}
+
+fn keep_drained(args: &DrainArgs) -> Result<(), Failure> {
+    let (client, id) = (AdminClient::of(&args.at)?, args.id);
+    let done = client.call(PostNodesKeepDrained(&NodeWord { id }))?;
+    if !args.json {
+        say(&format!(
+            "node {id} stays drained until `holdfast node undrain {id}`"
+        ));
+    }
+    let nodes = client.call(GetStatus)?.nodes;
+    match nodes
+        .iter()
+        .any(|node| node.id == id && node.state == NodeState::Down)
+    {
+        false => drain(args),
+        true if args.json => say_json(&done),
+        true => Ok(()),
+    }
 }

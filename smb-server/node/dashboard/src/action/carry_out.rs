@@ -5,8 +5,9 @@ use admin_api::{
     in_use::{BlockRequest, Ended, Ending, Filter},
     nodes::{Drain, Drained, NodeWord},
     routes::{
-        PostClientsBlock, PostClientsUnblock, PostHandlesClose, PostNodesConfirmDead,
-        PostNodesDrain, PostSessionsClose, PostWitnessMove, PostWitnessMoveShare,
+        PostClientsBlock, PostClientsUnblock, PostFailoversAcknowledge, PostHandlesClose,
+        PostNodesConfirmDead, PostNodesDrain, PostSessionsClose, PostWitnessMove,
+        PostWitnessMoveShare,
     },
     witness::{ClientMove, NotifyResult, ShareMove},
 };
@@ -25,6 +26,7 @@ pub(super) async fn carry_out(
     fields: &Fields,
 ) -> Result<String, Failed> {
     match action {
+        Action::Acknowledge => acknowledge(api).await,
         Action::Drain { node, on } => drain(api, *node, *on).await,
         Action::ConfirmDead { node } => confirm_dead(api, *node).await,
         Action::MoveClient { client } => {
@@ -132,4 +134,12 @@ fn destination(fields: &Fields) -> Result<u64, Failed> {
         status: StatusCode::BAD_REQUEST,
         text: "choose a node".to_owned(),
     })
+}
+
+async fn acknowledge(api: &Api) -> Result<String, Failed> {
+    let done = api.call(PostFailoversAcknowledge).await?;
+    Ok(format!(
+        "Acknowledged crashes: {}. Acknowledged lost handles: {}.",
+        done.crashes, done.lost_handles
+    ))
 }

@@ -22,6 +22,8 @@ use admin_api::in_use::{Filter, HandleView};
 /// An action with what it is about.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Action {
+    /// The findings about crashes and lost handles end.
+    Acknowledge,
     /// A node asks its clients to move, or serves again.
     Drain { node: u64, on: bool },
     /// A silent node is declared dead without its fence.
@@ -53,6 +55,7 @@ impl Action {
                 node: node()?,
                 on: false,
             },
+            "acknowledge" => Self::Acknowledge,
             "confirm-dead" => Self::ConfirmDead { node: node()? },
             "move" => Self::MoveClient {
                 client: text("client")?,

@@ -18,6 +18,7 @@ const HANDLES_MAX: usize = 10_000;
 /// What an action will do.
 pub(super) async fn of(api: &Api, action: &Action) -> Result<Preview, Failed> {
     match action {
+Action::Acknowledge => Ok(acknowledge()),
         Action::Drain { node, on: true } => drain(api, *node).await,
         Action::ConfirmDead { node } => Ok(Preview {
             title: format!("Confirm that node {node} is dead"),
@@ -211,5 +212,15 @@ pub(super) fn count(number: usize, what: &str) -> String {
     match number {
         1 => format!("1 {what}"),
         _ => format!("{number} {what}s"),
+    }
+}
+
+fn acknowledge() -> Preview {
+    Preview {
+        title: "Acknowledge crashes and lost handles".to_owned(),
+        lines: vec!["Their findings and alerts end. The failover records stay.".to_owned()],
+        handles: Vec::new(),
+        choice: html! {},
+        button: "Acknowledge",
     }
 }

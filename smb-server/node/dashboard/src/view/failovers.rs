@@ -1,12 +1,12 @@
 //! Ends of nodes, and how their clients came back.
 
 use admin_api::{
-    failovers::{FailoverView, ReturnView},
+    failovers::{FailoverFile, FailoverView, HandleOutcome, ReturnView},
     routes::GetFailovers,
 };
 use maud::{Markup, html};
 
-use super::{Section, clock};
+use super::{Section, date, table, text};
 use crate::{
     api::{Api, Failed},
     chart::bar,
@@ -17,10 +17,13 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     let markup = html! {
         p .quiet {
             "Times are measured from the last contact with the node. The nodes that observed a \
-             failover keep the last 20."
+             failover keep up to 50 records, also across restarts."
         }
         @if failovers.is_empty() {
-            p { "No node has failed or stopped since the others were started." }
+            p { "No failover is on record." }
+        }
+        @for node in failovers.first().into_iter().flat_map(|it| &it.missing_nodes) {
+            p.doubtful { "Node " (node) " did not answer, so its records are missing." }
         }
         @for failover in &failovers { (of_failover(failover)) }
     };
@@ -28,13 +31,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
 }
 
 fn of_failover(failover: &FailoverView) -> Markup {
-    let cause = match failover.cause.as_str() {
-        "process_gone" => "its process exited",
-        "silent" => "it stopped responding",
-        "cluster_down" => "the whole cluster was down",
-        _ => "it was stopped",
-    };
-    let begin = failover.last_seen_ms.unwrap_or_default().min(0);
+    let begin = failover.begin_ms();
     let ends = failover.clients.iter();
     let end = ends.map(|client| client.write_ms.unwrap_or_default().max(client.last_ms));
     let end = end
@@ -43,36 +40,32 @@ fn of_failover(failover: &FailoverView) -> Markup {
         .unwrap_or_default()
         .max(0);
     let span = (begin, end);
-    let notices = format!("{} witness registrations notified", failover.notices);
-    let steps = [
-        ("Last contact", failover.last_seen_ms),
-        ("Failure detected", failover.detected_ms),
-        ("Declared dead: handles can be reclaimed", Some(0)),
-        (
-            &notices,
-            failover.noticed_ms.filter(|_| failover.notices > 0),
-        ),
-    ];
+    let (is_bad, is_open) = (
+        failover.lost > 0,
+        failover.waiting > 0 || !failover.is_complete,
+    );
     html! {
         article {
-            h2 { "Node " (failover.node) " at " (clock(&failover.ended)) ": " (cause) }
+            h2 { (failover.title()) }
+            p {
+                span.state .bad[is_bad] .doubtful[is_open && !is_bad] .good[!is_open && !is_bad] { (failover.outcome()) }
+                " " span.quiet { (date(&failover.ended)) }
+            }
             table .timeline {
                 thead { tr { th { "Step" } th { "After" } th { span .unseen { "Timeline" } } } }
                 tbody {
-                    @for (step, at) in steps {
-                        @if let Some(at) = at {
-                            tr {
-                                th scope="row" data-label="Step" { (step) }
-                                td data-label="After" { (after(at, begin)) }
-                                td .line { (bar("step", (at, at), span)) }
-                            }
+                    @for (step, at) in failover.steps() {
+                        tr {
+                            th scope="row" data-label="Step" { (step) }
+                            td data-label="After" { (after(at, begin)) }
+                            td .line { (bar("step", (at, at), span)) }
                         }
                     }
                     @for client in &failover.clients { (of_client(client, span)) }
                 }
             }
-            @if failover.clients.is_empty() {
-                p .quiet { "No client had handles to reclaim from that node." }
+            @if !failover.files.is_empty() {
+                (table(["File", "Client", "Outcome", "Reason"], failover.files.iter().map(of_file), ""))
             }
         }
     }
@@ -106,6 +99,20 @@ fn after(at: i64, begin: i64) -> String {
     } else {
         format!("{}.{} s", ms / 1000, ms % 1000 / 100)
     }
+}
+
+fn of_file(file: &FailoverFile) -> [Markup; 4] {
+    let class = match file.outcome {
+        HandleOutcome::Lost => "bad",
+        HandleOutcome::Waiting => "doubtful",
+        HandleOutcome::Kept => "good",
+    };
+    [
+        html! { (file.path) " on " (file.share) },
+        html! { (file.user) " " span.quiet { (file.client) } },
+        html! { span.state.(class) { (file.outcome.word()) } },
+        text(&file.reason),
+    ]
 }
 
 #[cfg(test)]

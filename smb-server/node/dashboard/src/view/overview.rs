@@ -3,6 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use admin_api::{
+    health::{Code, Finding},
     in_use::{Activity, ShareUse},
     nodes::{NodeCondition, ShareRate},
     routes::{GetEventsRecent, GetNodes, GetStatus},
@@ -34,6 +35,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     let is_operator = api.is_operator();
     Ok(vec![
         Section::new("verdict", verdict::markup(findings, &activity)),
+        Section::new("incidents", incidents(findings, is_operator)),
         Section::new("numbers", numbers(&status, &activity)),
         Section::new("nodes", of_nodes(&status, &nodes, is_operator)),
         Section::new("shares", of_shares(&status, &nodes, &activity, is_operator)),
@@ -242,6 +244,17 @@ fn of_share(
                         (action("move-share", &[("share", &share.share)], "Move …"))
                     }
                 }
+            }
+        }
+    }
+}
+
+fn incidents(findings: &[Finding], is_operator: bool) -> Markup {
+    html! {
+        @if findings.iter().any(|it| it.is(Code::HandlesLost) || it.is(Code::NodeCrashed)) {
+            p {
+                a.action href="/failovers" { "Show the failovers" } " "
+                @if is_operator { (action("acknowledge", &[], "Acknowledge …")) }
             }
         }
     }

@@ -2,6 +2,7 @@
 //! `doctor`, the dashboard and the metric `holdfast_health_findings` only show its result.
 
 pub mod access;
+mod incidents;
 pub mod machine;
 mod nodes;
 mod quic;
@@ -64,6 +65,7 @@ pub fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = nodes::findings(facts);
     found.extend(shares::findings(facts));
     found.extend(floating_ips(facts));
+    found.extend(incidents::findings(facts));
     found.extend(access::findings(facts));
     found.extend(ca_key(facts));
     found.extend(quic::findings(facts));

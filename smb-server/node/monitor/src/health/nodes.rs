@@ -1,13 +1,15 @@
 //! Findings about the quorum, the nodes and their machines.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use admin_api::{
     health::{Code, Finding, MachineFacts},
     nodes::{BEHIND_MAX, NodeCondition},
     size::bytes,
 };
-use holdfast_base::data::disk_space::DISK_LOW_BYTES;
+use holdfast_base::{clock::time_text, data::disk_space::DISK_LOW_BYTES};
 use persistence::Reach;
-use persistence_model::{Node, NodeId, NodeState};
+use persistence_model::{Node, NodeId, NodeState, OutOfService};
 
 use super::{CERTIFICATE_LOW_DAYS, DESCRIPTORS_HIGH_PERCENT, Facts, problem};
 
@@ -89,7 +91,10 @@ fn state(facts: &Facts<'_>, node: &Node) -> Option<Finding> {
         ),
         (None, NodeState::Down, remedy) => Finding::new(
             Code::NodeDown,
-            format!("{name} is down"),
+            match facts.records.incidents().out_of_service.contains_key(&id) {
+                true => format!("{name} is down, and will start drained"),
+                false => format!("{name} is down"),
+            },
             remedy.unwrap_or_else(|| {
                 "its process is running: `holdfast status` on that node shows why it is out of \
                  service"
@@ -104,11 +109,7 @@ fn state(facts: &Facts<'_>, node: &Node) -> Option<Finding> {
             ),
             remedy,
         ),
-        (None, NodeState::Draining, None) => Finding::new(
-            Code::NodeDrained,
-            format!("{name} is drained"),
-            format!("after its maintenance, run `holdfast node undrain {id}`"),
-        ),
+        (None, NodeState::Draining, None) => drained(facts, id),
         (None, NodeState::Up, None) => return None,
     };
     Some(finding.at(id.0))
@@ -322,4 +323,29 @@ fn status_unknown(facts: &Facts<'_>, node: &NodeCondition) -> Finding {
         "run `holdfast status` on that node",
     )
     .at(node.node)
+}
+
+fn drained(facts: &Facts<'_>, id: NodeId) -> Finding {
+    let (name, undrain) = (
+        facts.name(id.0),
+        format!("run `holdfast node undrain {id}`"),
+    );
+    let message = match facts.records.incidents().out_of_service.get(&id) {
+        None => format!("{name} is drained"),
+        Some(OutOfService::Maintenance) => format!("{name} is drained, also across restarts"),
+        Some(OutOfService::Quarantine { until_unix_s }) => {
+            let until = time_text(UNIX_EPOCH + Duration::from_secs(*until_unix_s));
+            let message = format!("{name} keeps failing, and is drained until {until}");
+            return Finding::new(
+                Code::NodeQuarantined,
+                message,
+                format!("repair it; to end the quarantine earlier, {undrain}"),
+            );
+        }
+    };
+    Finding::new(
+        Code::NodeDrained,
+        message,
+        format!("after its maintenance, {undrain}"),
+    )
 }

@@ -17,7 +17,7 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
     };
     match event {
         Event::NodeUp { node, incarnation } => {
-            let text = format!("node {node} starts incarnation {incarnation}");
+            let text = format!("node {node} has started or restarted");
             EventLine {
                 node: Some(node.0),
                 incarnation: Some(incarnation.0),
@@ -25,7 +25,7 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
             }
         }
         Event::NodeDown { node, incarnation } => {
-            let text = format!("incarnation {incarnation} of node {node} has ended");
+            let text = format!("node {node} is down");
             EventLine {
                 node: Some(node.0),
                 incarnation: Some(incarnation.0),
@@ -234,6 +234,15 @@ pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
             node: Some(node.0),
             share: Some(share.0),
             ..of("writes_lost", format!("writes to {path} may be lost"))
+        },
+        Event::HandleLost(lost) => EventLine {
+            open: Some(lost.open.to_string()),
+            node: Some(lost.client.node.0),
+            share: Some(lost.share.0),
+            ..of(
+                "handle_lost",
+                format!("a handle for {} was lost: {}", lost.path, lost.cause),
+            )
         },
         Event::DeleteDue { delete } => {
             let text = format!("node {} has to remove {}", delete.node, delete.path);

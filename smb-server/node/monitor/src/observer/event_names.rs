@@ -54,6 +54,11 @@ fn party_of(records: &Records, event: &Event) -> Option<Party> {
         | Event::OpenReclaimed { open, .. }
         | Event::RenameInterrupted { open, .. }
         | Event::OplockBreak { open, .. } => records.party_of_open(*open),
+        Event::HandleLost(lost) => Some(Party {
+            user: lost.client.user_name.clone(),
+            client: lost.client.client_address.clone(),
+            file: Some((lost.share, lost.path.clone())),
+        }),
         Event::LeaseBreak { file, lease, .. } => on_file(file, Some(*lease)),
         Event::BreakFailed {
             share,
@@ -131,6 +136,7 @@ fn text_of(records: &Records, event: &Event, line: &EventLine) -> Option<String>
             client()?,
             file()?
         ),
+        Event::HandleLost(lost) => format!("{} has lost {}: {}", client()?, file()?, lost.cause),
         Event::DeleteDue { delete } => format!(
             "node {} has to remove {} on {}",
             delete.node, delete.path, share?

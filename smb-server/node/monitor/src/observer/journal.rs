@@ -1,27 +1,44 @@
 //! The events of the last minutes with their times, and the failovers among them.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
+    path::Path,
     time::{Duration, Instant, SystemTime},
 };
 
 use admin_api::{
     events::{EventLine, RecentEvent},
-    failovers::FailoverView,
+    failovers::{FailoverFile, FailoverView, HandleOutcome},
 };
-use holdfast_base::{clock::time_text, current::Current};
+use holdfast_base::{
+    clock::{time_text, unix_ms},
+    current::Current,
+    may_hang,
+};
 use parking_lot::Mutex;
-use persistence::{Death, PlacedEvent, Scope, Store, WatchError};
-use persistence_model::{BreakFailure, Event, Incarnation, NodeId, OpenId};
+use persistence::{Death, EventPosition, PlacedEvent, Scope, Store, WatchError};
+use persistence_model::{BreakFailure, Event, Incarnation, LogTime, NodeId, level};
+use smb_server::rate_limit::PerMinute;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
-use super::{client_of, event_names::named_line, failover::Failover, outage::Outage};
+use super::{
+    event_names::named_line,
+    failover::{self, Failover, concerns, ms},
+    failover_file::Stored,
+    outage::Outage,
+};
+use crate::crashes;
 
 /// Events that are kept.
 const EVENTS_MAX: usize = 200;
 /// Failovers that are kept.
-const FAILOVERS_MAX: usize = 20;
-/// A client that comes later for its handle does not come because of the node's end.
-const RETURN_MAX: Duration = Duration::from_secs(300);
+const FAILOVERS_MAX: usize = 50;
+/// Seconds with events whose times are kept; the store keeps as many events.
+const TIMES_MAX: usize = 65_536;
+/// Pause between a change of the failovers and its write.
+const SAVE_PAUSE: Duration = Duration::from_secs(1);
+const LOSS_LINES_PER_MINUTE: u32 = 200;
 /// The end of a leader is known by the end of its connection, if its death is declared within this
 /// time.
 const LEADER_MAX: Duration = Duration::from_secs(60);
@@ -29,13 +46,23 @@ const LEADER_MAX: Duration = Duration::from_secs(60);
 const WRITES_PAUSE: Duration = Duration::from_millis(100);
 
 /// What happens, as this node sees it.
-#[derive(Default)]
 pub struct Journal {
     kept: Mutex<Kept>,
+    /// The position from which events are followed.
+    from: EventPosition,
+    /// The incarnations with which earlier processes of this node have crashed.
+    crashed: BTreeSet<Incarnation>,
+    /// The failovers have changed.
+    changed: Notify,
+    loss_lines: Mutex<PerMinute>,
 }
 
 #[derive(Default)]
 struct Kept {
+    /// The last event that was noted, also by an earlier process.
+    position: EventPosition,
+    /// The last event of each second that had any, with the time of its first one.
+    times: VecDeque<(EventPosition, SystemTime)>,
     events: VecDeque<(SystemTime, RecentEvent)>,
     /// Oldest first.
     failovers: VecDeque<Failover>,
@@ -63,12 +90,86 @@ fn count(own: NodeId, event: &Event) {
 }
 
 impl Journal {
+    /// Continues the failovers in the data directory. Call it before the store serves.
+    #[must_use]
+    pub fn open(store: &Store, data_dir: &Path) -> Self {
+        let stored = Stored::read(data_dir, &store.cluster_id());
+        let resume = |(ended, view)| {
+            Failover::resume(
+                view,
+                (
+                    Instant::now(),
+                    unix_ms().cast_signed().saturating_sub(ended),
+                ),
+            )
+        };
+        let kept = Kept {
+            position: stored.position,
+            failovers: stored.failovers.into_iter().map(resume).collect(),
+            ..Kept::default()
+        };
+        Self {
+            kept: kept.into(),
+            from: store.oldest_event(Scope::News).max(stored.position),
+            crashed: crashes::unreported(data_dir),
+            changed: Notify::new(),
+            loss_lines: PerMinute::new(LOSS_LINES_PER_MINUTE).into(),
+        }
+    }
+
+    /// Writes the failovers after each change, also when the node stops.
+    pub(super) async fn keep_saved(
+        &self,
+        store: &Store,
+        data_dir: &Path,
+        stop: &CancellationToken,
+    ) {
+        loop {
+            tokio::select! {
+                biased;
+                () = self.changed.notified() => {}
+                () = stop.cancelled() => return,
+            }
+            stop.run_until_cancelled(tokio::time::sleep(SAVE_PAUSE))
+                .await;
+            let (stored, data_dir) = (self.stored(store), data_dir.to_owned());
+            if let Ok(Err(error)) = may_hang::start(move || stored.write(&data_dir)).await {
+                tracing::warn!(%error, "the failover records were not written: check the data directory");
+            }
+        }
+    }
+
+    fn stored(&self, store: &Store) -> Stored {
+        let (deaths, kept) = (store.deaths(), self.kept.lock());
+        let entry = |it: &Failover| {
+            (
+                unix_ms().cast_signed() - it.ms(Instant::now()),
+                it.view(&deaths),
+            )
+        };
+        Stored {
+            cluster: store.cluster_id(),
+            position: kept.position,
+            failovers: kept.failovers.iter().map(entry).collect(),
+        }
+    }
+
+    /// When this node saw an event, to within a second. None: an earlier process saw it.
+    pub fn time_of(&self, position: EventPosition) -> Option<String> {
+        let times = &self.kept.lock().times;
+        let seen = times.get(times.partition_point(|(last, _)| *last < position));
+        (position > self.from)
+            .then(|| time_text(seen.map_or_else(SystemTime::now, |(_, time)| *time)))
+    }
+
     /// The witness has told so many registrations of a node's end.
     pub fn notices_sent(&self, node: NodeId, incarnation: Incarnation, count: usize) {
         let now = Instant::now();
         let mut kept = self.kept.lock();
         let failover = kept.failover(node, incarnation, now);
-        failover.notices = Some((now, count));
+        if failover.view.noticed_ms.is_none() {
+            (failover.view.noticed_ms, failover.view.notices) = (Some(failover.ms(now)), count);
+        }
     }
 
     pub(super) fn with_outage(&self, change: impl FnOnce(&mut Option<Outage>)) {
@@ -77,7 +178,7 @@ impl Journal {
 
     /// Follows events until it is dropped.
     pub(super) async fn follow(&self, store: &Store, current: &Current) {
-        let mut events = store.watch_new(Scope::News);
+        let mut events = store.watch(self.from, Scope::News);
         let mut leader = store.watch_leader();
         let mut known = store.leader();
         let mut last = known;
@@ -86,7 +187,9 @@ impl Journal {
             tokio::select! {
                 next = events.next() => match next {
                     Ok(placed) => self.note(store, &placed),
-                    Err(WatchError::Gap { .. }) => {}
+                    Err(WatchError::Gap { .. }) => {
+                        tracing::info!("events were missed: the failover records of this node may be incomplete");
+                    }
                     Err(WatchError::Stopped) => return,
                 },
                 changed = leader.changed() => {
@@ -110,45 +213,89 @@ impl Journal {
     }
 
     fn note(&self, store: &Store, placed: &PlacedEvent) {
-        let now = Instant::now();
         count(store.node(), &placed.event);
+        self.kept.lock().reached(placed.position);
+        let Some(line) = store.with_state(|records| named_line(records, placed)) else {
+            return;
+        };
         match &*placed.event {
-            Event::NodeDown { node, incarnation } => {
-                let mut kept = self.kept.lock();
-                let lost = kept.lost_leader.filter(|(lost, at)| {
-                    lost == node && now.saturating_duration_since(*at) < LEADER_MAX
-                });
-                let outage = kept.outage.as_ref();
-                let outage = outage.and_then(|outage| outage.began_for((*node, *incarnation)));
-                let failover = kept.failover(*node, *incarnation, now);
-                failover.outage = outage;
-                failover.leader_lost = lost.map(|(_, at)| at);
-            }
+            Event::NodeDown { node, incarnation } => self.node_down(store, *node, *incarnation),
             Event::OpenReclaimed { open, node } => {
-                let client = store.with_state(|records| {
-                    let open = records.open(*open)?;
-                    let (client, user) = client_of(records, open);
-                    Some((client.to_owned(), user.to_owned()))
+                if let Some(from) = store.with_state(|records| records.reclaimed_from(*open)) {
+                    self.change(from, |failover| {
+                        let client = line
+                            .client
+                            .clone()
+                            .zip(line.user.clone())
+                            .unwrap_or_default();
+                        failover.returned(
+                            client,
+                            *node,
+                            (*node == store.node()).then_some(*open),
+                            Instant::now(),
+                        );
+                        add_file(
+                            failover,
+                            &line,
+                            HandleOutcome::Kept,
+                            format!("reclaimed at node {node}"),
+                        );
+                    });
+                }
+            }
+            Event::HandleLost(lost) => {
+                self.change((lost.client.node, lost.client.since), |failover| {
+                    add_file(failover, &line, HandleOutcome::Lost, lost.cause.to_string())
                 });
-                if let Some(client) = client {
-                    let is_here = *node == store.node();
-                    self.returned(client, *node, is_here.then_some(*open), now);
+                if let Some(left_out) = self.loss_lines.lock().take(Instant::now()) {
+                    tracing::warn!(
+                        persistent = lost.is_persistent,
+                        left_out,
+                        what = line.text,
+                        "handle lost"
+                    );
                 }
             }
             _ => {}
         }
-        if let Some(line) = store.with_state(|records| named_line(records, placed)) {
-            self.keep(SystemTime::now(), line);
-        }
+        self.keep(SystemTime::now(), line);
     }
 
-    fn returned(&self, client: (String, String), to: NodeId, here: Option<OpenId>, now: Instant) {
-        let mut kept = self.kept.lock();
-        let last = kept.failovers.back_mut();
-        if let Some(last) =
-            last.filter(|last| now.saturating_duration_since(last.ended) < RETURN_MAX)
-        {
-            last.returned(client, to, here, now);
+    fn node_down(&self, store: &Store, node: NodeId, incarnation: Incarnation) {
+        let (name, ended, level) = store.with_state(|records| {
+            (
+                records.node(node).map(|node| node.name.clone()),
+                records.end_of(incarnation),
+                records.level(),
+            )
+        });
+        let (now, mut kept) = (Instant::now(), self.kept.lock());
+        let lost = kept
+            .lost_leader
+            .filter(|(lost, at)| *lost == node && now.saturating_duration_since(*at) < LEADER_MAX);
+        let outage = kept
+            .outage
+            .as_ref()
+            .and_then(|outage| outage.began_for((node, incarnation)));
+        let failover = kept.failover(node, incarnation, now);
+        failover.view.last_seen_ms = lost.map(|(_, at)| failover.ms(at));
+        let view = &mut failover.view;
+        view.outage_ms = outage.map(|began| -ms(began.elapsed().unwrap_or_default()));
+        view.name = name.unwrap_or_default();
+        view.log_time_ms = ended.map(|time| time.0);
+        view.is_complete = level >= level::INCIDENTS;
+        if self.crashed.contains(&incarnation) {
+            "process_gone".clone_into(&mut view.cause);
+        }
+        self.changed.notify_one();
+    }
+
+    /// Changes the failover in which a handle was disconnected, if there is one.
+    fn change(&self, from: (NodeId, LogTime), change: impl FnOnce(&mut Failover)) {
+        let failovers = &mut self.kept.lock().failovers;
+        if let Some(failover) = failovers.iter_mut().find(|it| concerns(&it.view, from)) {
+            change(failover);
+            self.changed.notify_one();
         }
     }
 
@@ -181,10 +328,9 @@ impl Journal {
         let mut kept = self.kept.lock();
         let now = Instant::now();
         for failover in &mut kept.failovers {
-            failover.look_for_writes(now, |open| {
-                let open = server.open(open)?;
-                Some(open.first_write.get().copied())
-            });
+            if failover.look_for_writes(now, |open| server.open(open)?.first_write.get().copied()) {
+                self.changed.notify_one();
+            }
         }
     }
 
@@ -203,16 +349,46 @@ impl Journal {
     }
 }
 
+fn add_file(failover: &mut Failover, line: &EventLine, outcome: HandleOutcome, reason: String) {
+    failover::count(&mut failover.view, outcome, || {
+        Some(FailoverFile {
+            handle: line.open.clone()?,
+            client: line.client.clone()?,
+            user: line.user.clone()?,
+            share: line.share_name.clone()?,
+            path: line.path.clone()?,
+            outcome,
+            reason,
+        })
+    });
+}
+
 impl Kept {
+    fn reached(&mut self, position: EventPosition) {
+        self.position = position;
+        match self.times.back_mut() {
+            Some((last, time)) if time.elapsed().is_ok_and(|age| age.as_secs() == 0) => {
+                *last = position
+            }
+            _ => self.times.push_back((position, SystemTime::now())),
+        }
+        if self.times.len() > TIMES_MAX {
+            self.times.pop_front();
+        }
+    }
+
     /// The failover of an incarnation, which begins when it is first heard of.
     fn failover(&mut self, node: NodeId, incarnation: Incarnation, now: Instant) -> &mut Failover {
         let known = self
             .failovers
             .iter()
-            .position(|known| (known.node, known.incarnation) == (node, incarnation));
+            .position(|known| (known.view.node, known.view.incarnation) == (node.0, incarnation.0));
         let at = known.unwrap_or_else(|| {
             if self.failovers.len() == FAILOVERS_MAX {
-                self.failovers.pop_front();
+                // A node that keeps restarting must not push out the record of a loss.
+                let mut older = self.failovers.iter().take(FAILOVERS_MAX / 2);
+                let harmless = older.position(|it| it.view.lost == 0);
+                self.failovers.remove(harmless.unwrap_or(0));
             }
             self.failovers
                 .push_back(Failover::new(node, incarnation, now));

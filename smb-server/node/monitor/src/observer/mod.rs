@@ -1,11 +1,13 @@
 //! What a node has seen of itself and of the cluster lately: its load, its clients' waits,
-//! failovers, recent events. For operators; nothing is decided by it, and it begins anew with the
-//! process.
+//! failovers, recent events. For operators; nothing is decided by it, and only the failovers
+//! outlast the process.
 
 pub mod calls;
 pub(crate) mod event_lines;
 pub mod event_names;
 mod failover;
+mod failover_file;
+pub mod failover_report;
 mod journal;
 mod load;
 mod outage;
@@ -37,7 +39,6 @@ use witness::WitnessService;
 
 use crate::health::machine;
 
-pub use failover::{count_from_outage, merge};
 pub use journal::Journal;
 
 /// Waiting requests that are told.
@@ -104,10 +105,12 @@ impl Observer {
         let events = self.journal.follow(&self.store, &self.current);
         let load = self.load.follow(&self.store, &self.share_ios);
         let outages = outage::follow(&self.store, &self.config.data_dir, &self.journal);
-        tokio::select! {
-            () = stop.cancelled() => {}
-            () = async { tokio::join!(outages, events, load); } => {}
-        }
+        let observed = stop.run_until_cancelled(async { tokio::join!(outages, events, load) });
+        tokio::join!(
+            observed,
+            self.journal
+                .keep_saved(&self.store, &self.config.data_dir, &stop)
+        );
     }
 
     /// The recent events and the failovers.

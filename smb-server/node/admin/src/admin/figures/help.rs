@@ -5,6 +5,14 @@ use smb_server::metrics as smb;
 /// What a scraper is told about each metric.
 pub const HELP: &[(&str, &str)] = &[
     (
+        "holdfast_unacknowledged_crashes",
+        "Crashes of nodes that no operator has acknowledged",
+    ),
+    (
+        "holdfast_unacknowledged_lost_handles",
+        "Lost persistent handles that no operator has acknowledged",
+    ),
+    (
         "holdfast_health_findings",
         "Health findings of the cluster as this node sees it, by code",
     ),

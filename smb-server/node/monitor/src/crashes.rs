@@ -1,0 +1,144 @@
+//! A node reports its own crashes, and ends its own quarantine.
+//!
+//! Only the node can tell a crash from an orderly stop without quorum. It keeps an empty file for
+//! each incarnation, which it removes when it stops in order or has reported the crash.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use holdfast_base::{clock::unix_s, config::Config, may_hang};
+use persistence::{Store, StoreError};
+use persistence_model::{Command, ConfigCommand, Incarnation, IncidentCommand, Outcome, level};
+use tokio_util::sync::CancellationToken;
+
+const PREFIX: &str = "running-";
+/// Pause before a report is repeated, and between two checks of a quarantine.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The incarnations that have not stopped in order, and are not reported yet.
+#[must_use]
+pub fn unreported(data_dir: &Path) -> BTreeSet<Incarnation> {
+    let files = fs::read_dir(data_dir).into_iter().flatten().flatten();
+    files
+        .filter_map(|file| {
+            file.file_name()
+                .to_str()?
+                .strip_prefix(PREFIX)?
+                .parse()
+                .ok()
+        })
+        .map(Incarnation)
+        .collect()
+}
+
+/// Proposes a change of the incidents.
+///
+/// # Errors
+/// There is no quorum, or a node runs an earlier version.
+pub async fn propose(store: &Store, command: IncidentCommand) -> Result<Outcome, StoreError> {
+    if store.with_state(|records| records.level()) < level::INCIDENTS {
+        return Err(StoreError::Refused(
+            "this is possible when all nodes run this version: finish the upgrade first".to_owned(),
+        ));
+    }
+    store
+        .propose(Command::Configure(ConfigCommand::Incident(command)))
+        .await
+}
+
+/// Runs until `stop` fires. If `orderly` has not fired by then, this run counts as a crash.
+pub async fn run(
+    store: Store,
+    config: Arc<Config>,
+    stop: CancellationToken,
+    orderly: CancellationToken,
+) {
+    let (mut pending, mut service) = (unreported(&config.data_dir), store.watch_service());
+    let mut current = None;
+    while !stop.is_cancelled() {
+        let incarnation = service.borrow_and_update().incarnation;
+        if incarnation != current {
+            pending.extend(std::mem::replace(&mut current, incarnation));
+            if let Some(new) = current {
+                mark(&config.data_dir, new, true).await;
+            }
+        }
+        let step = async {
+            if current.is_none() || settle(&store, &config, &mut pending).await {
+                return service.changed().await;
+            }
+            tokio::time::timeout(PAUSE, service.changed())
+                .await
+                .unwrap_or(Ok(()))
+        };
+        if let Some(Err(_)) = stop.run_until_cancelled(step).await {
+            stop.cancelled().await;
+        }
+    }
+    if let Some(last) = current.filter(|_| orderly.is_cancelled()) {
+        mark(&config.data_dir, last, false).await;
+    }
+}
+
+/// Reports the crashes, and ends a quarantine that is due. True: nothing is left to do.
+async fn settle(store: &Store, config: &Config, pending: &mut BTreeSet<Incarnation>) -> bool {
+    let (node, now, quarantine_s) = (
+        store.node(),
+        unix_s(SystemTime::now()),
+        config.takeover.quarantine_s,
+    );
+    while let Some(&incarnation) = pending.first() {
+        if propose(
+            store,
+            IncidentCommand::Crashed {
+                node,
+                incarnation,
+                unix_s: now,
+                quarantine_s,
+            },
+        )
+        .await
+        .is_err()
+        {
+            return false;
+        }
+        tracing::warn!(
+            "this node had crashed or was declared dead: `holdfast failovers` shows the effect on its clients"
+        );
+        pending.pop_first();
+        mark(&config.data_dir, incarnation, false).await;
+    }
+    let Some(until) = store.with_state(|records| records.quarantined_until(node)) else {
+        return true;
+    };
+    // The clock or the configuration may have changed since the quarantine began.
+    let is_over = until <= now
+        || until - now > quarantine_s
+        || !store.with_state(|records| records.can_spare(node));
+    is_over
+        && propose(store, IncidentCommand::EndQuarantine(node))
+            .await
+            .is_ok()
+}
+
+async fn mark(data_dir: &Path, incarnation: Incarnation, is_running: bool) {
+    let directory = PathBuf::from(data_dir);
+    let write = move || -> io::Result<()> {
+        let file = directory.join(format!("{PREFIX}{}", incarnation.0));
+        if is_running {
+            File::create(file)?;
+        } else {
+            fs::remove_file(file)?;
+        }
+        File::open(directory)?.sync_all()
+    };
+    if let Ok(Err(error)) = may_hang::start(write).await {
+        tracing::warn!(%error, "cannot write to the data directory: crashes of this node may be miscounted");
+    }
+}
