@@ -102,7 +102,9 @@ impl Machine {
         }
         std::fs::create_dir(&machine.home)?;
         let (name, data) = (format!("node-{number}"), machine.home.join("data"));
-        let config = Config::on_address(name, data, IpAddr::V4(address), PORTS);
+        let mut config = Config::on_address(name, data, IpAddr::V4(address), PORTS);
+        // The tests kill a node again and again, and need it back at once.
+        config.takeover.quarantine_s = 0;
         config
             .write(&machine.config())
             .map_err(|failure| anyhow::anyhow!("{failure}"))?;

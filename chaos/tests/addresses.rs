@@ -128,7 +128,8 @@ fn operator(switch: &Switch, at: usize, arguments: &str) -> serde_json::Value {
                 if arguments.starts_with("ip move")
                     && error.to_string().contains("the lease has expired")
                     && Instant::now() < end => {}
-            said => return serde_json::from_str(&said.unwrap()).unwrap(),
+            // Warnings may follow the JSON.
+            said => return serde_json::from_str(said.unwrap().lines().next().unwrap()).unwrap(),
         }
     }
 }

@@ -4,6 +4,7 @@
 
 mod browser;
 mod configuration;
+mod morning_after;
 
 use std::sync::Arc;
 
@@ -195,13 +196,15 @@ async fn watch_a_failover(
     file.write(0, Bytes::from_static(b"after")).await.unwrap();
     pictures(browser, "node-down").await;
     browser.picture_for_readme().await;
-    browser.click("", "Failovers").await;
+    browser.click("", "Monitoring").await;
     browser.sees("its process exited").await;
     browser.sees("back at node").await;
     browser.sees("writes after").await;
     pictures(browser, "failover").await;
     browser.open(address).await;
     cluster.restart(1).await.unwrap();
+    acknowledge(browser).await;
+    browser.open(address).await;
     sees_no_fault(browser).await;
 }
 
@@ -242,4 +245,10 @@ async fn drain_and_close(
         browser.sees("Log off").await;
         pictures(browser, page).await;
     }
+}
+
+async fn acknowledge(browser: &Browser) {
+    browser.sees("node_crashed").await;
+    browser.click("", "Acknowledge").await;
+    browser.click("", "Acknowledge").await;
 }

@@ -13,7 +13,7 @@ check_full_pool() {
   ceph osd pool set-quota data max_bytes $((1 << 20))
   await "finding about the full pool" expect_text full at 2 "holdfast status --check"
   ceph osd pool set-quota data max_bytes 0
-  await "healthy cluster" at 2 "holdfast status --check"
+  await "healthy cluster" at 2 "holdfast failovers --acknowledge; holdfast status --check"
   at 1 "rm $MOUNT/share/filler"
 }
 
@@ -46,7 +46,7 @@ check_late_recovery() {
   at 2 'pkill -CONT -x ceph-fuse'
   await "write at node 2" write_at 2
   ! evictions >&2 || { echo "lab: a mount was evicted while it recovered" >&2; return 1; }
-  await "healthy cluster" at 2 "holdfast status --check"
+  await "healthy cluster" at 2 "holdfast failovers --acknowledge; holdfast status --check"
   at 2 'pkill -STOP -x ceph-fuse'
   began=$SECONDS
   write_at 2 >/dev/null 2>&1 &

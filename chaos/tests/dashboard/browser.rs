@@ -167,6 +167,12 @@ impl Browser {
         self.until("!window.isLeft").await;
     }
 
+    /// Opens a page through the navigation.
+    pub(super) async fn go_to(&self, group: &str, page: &str) {
+        self.click("", group).await;
+        self.click("", page).await;
+    }
+
     /// Types into the field of this name; `\u{E007}` is Enter.
     pub(super) async fn type_into(&self, name: &str, text: &str) {
         let element = self.find(&format!("//*[@name='{name}']")).await;

@@ -39,7 +39,7 @@ async fn an_operator_sets_up_a_share_in_a_browser() {
     log_on(&browser, USER, PASSWORD).await;
     browser.sees("There are no shares.").await;
 
-    browser.click("", "Users").await;
+    browser.go_to("Configuration", "Users").await;
     for user in ["ann", "bob"] {
         browser.click("", "Add a user").await;
         fill(
@@ -57,16 +57,16 @@ async fn an_operator_sets_up_a_share_in_a_browser() {
     add_a_share(&browser, &cluster).await;
     use_the_share(&browser, &cluster).await;
 
-    browser.click("", "Settings").await;
+    browser.go_to("Configuration", "Settings").await;
     browser.click("", "Change settings").await;
     fill(&browser, &[("comment", "Second floor")], "Save").await;
     browser.sees("Second floor").await;
     pictures(&browser, "settings").await;
-    browser.click("", "Floating IPs").await;
+    browser.go_to("Configuration", "Floating IPs").await;
     browser.click("", "Add a floating IP").await;
     fill(&browser, &[("address", "192.0.2.255/24")], "Add").await;
     browser.sees("broadcast address").await;
-    browser.click("", "Audit log").await;
+    browser.go_to("Audit", "Audit log").await;
     browser
         .sees("set the snapshot schedule of the share team")
         .await;
@@ -114,7 +114,7 @@ async fn an_operator_sets_up_a_share_in_a_browser() {
 
 async fn add_a_share(browser: &Browser, cluster: &Cluster) {
     let path = cluster.directory().join("team");
-    browser.click("", "Shares").await;
+    browser.go_to("Configuration", "Shares").await;
     browser.click("", "Add a share").await;
     fill(
         browser,
@@ -193,13 +193,13 @@ async fn use_the_share(browser: &Browser, cluster: &Cluster) {
     tree.create(&OpenPlan::read_write(&long).request(), Try::default())
         .await
         .unwrap();
-    browser.click("", "Handles").await;
+    browser.go_to("Clients", "Handles").await;
     browser.sees("longlong").await;
     pictures(browser, "long-name").await;
     browser.click("", "Clients").await;
     browser.sees("TCP").await;
     pictures(browser, "sessions").await;
-    browser.click("", "Events").await;
+    browser.go_to("Monitoring", "Events").await;
     browser.sees("share team was changed").await;
     pictures(browser, "named-events").await;
 }

@@ -23,15 +23,19 @@ const WORKERS: usize = 2;
 
 fn main() -> ExitCode {
     let cli = match Cli::from_command_line() {
-        Ok(cli) => cli,
-        Err(error) => {
+        Ok(Ok(cli)) => Ok(cli),
+        Err(failure) => Err(failure),
+        Ok(Err(error)) => {
             // Help and version are not errors.
             let code = if error.use_stderr() { USAGE } else { 0 };
             let _ = error.print();
             return ExitCode::from(code);
         }
     };
-    match run(&cli.command).and_then(|()| command::finish()) {
+    match cli
+        .and_then(|cli| run(&cli.command))
+        .and_then(|()| command::finish())
+    {
         Ok(()) => {
             logging::flush();
             ExitCode::SUCCESS

@@ -48,6 +48,7 @@ pub(crate) use reach::{SYMLINK_ON_THE_WAY, UNFINISHED_ON_THE_WAY};
 pub(crate) use recycle_bin::{BIN, BinDirectory, is_in_main_bin, is_private_bin, is_servers};
 pub(crate) use set_aside::MaySetAside;
 pub(crate) use share::ShareRules;
+pub use share::share_rights;
 pub use token::{Privileges, Token};
 pub(crate) use unix_change::{UnixChange, add_nfs_entries};
 pub(crate) use versions::{Versions, open_snapshot};

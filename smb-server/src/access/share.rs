@@ -122,6 +122,16 @@ impl ShareRules {
     }
 }
 
+/// The most that a share's settings let a token do, from any address that they allow.
+#[must_use]
+pub fn share_rights(settings: &ShareSettings, token: &Token) -> AccessMask {
+    let rules = ShareRules {
+        hosts_allow: Vec::new(),
+        ..ShareRules::of(settings)
+    };
+    rules.maximal(token, IpAddr::from([0; 4]))
+}
+
 #[cfg(test)]
 mod tests {
     use smb_proto::security::{Ace, AceFlags, Acl};

@@ -192,6 +192,9 @@ impl Command {
             | Self::NodeEnd { .. }
             | Self::Expire { .. }
             | Self::ReclaimWaits(..) => plain(Subject::AllOpens),
+            Self::Configure(crate::ConfigCommand::Incident(_)) => {
+                everywhere(Subject::Configuration)
+            }
             // They end sessions, and close what is open.
             Self::ShareRemove { .. }
             | Self::ShareDefine(_)

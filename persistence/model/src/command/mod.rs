@@ -259,8 +259,7 @@ pub enum Command {
         /// Proposer.
         by: Incarnation,
     },
-    /// A hard link is about to be made in the backend, or has been (None). → Done | MustWait |
-    /// Refused
+    /// A hard link is about to be made, or has been (None). → Done | MustWait | Refused
     ClaimName {
         /// Through which open.
         open: OpenId,

@@ -6,6 +6,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// What every list of failovers must add.
+pub const PLAIN_HANDLES: &str = "Handles that are neither durable nor persistent are always lost with their node, and may not be counted.";
+
 /// The end of one incarnation of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]

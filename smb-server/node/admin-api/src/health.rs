@@ -79,6 +79,8 @@ codes! {
     HandlesLost "handles_lost" Warning "Persistent handles have expired, and no operator has acknowledged that.";
     NodeCrashed "node_crashed" Warning "A node has crashed or was declared dead, and no operator has acknowledged that.";
     NodeQuarantined "node_quarantined" Warning "A node is drained for a while, because it keeps failing.";
+    FenceNotWorking "fence_not_working" Warning "A node's periodic test of the fence fails.";
+    FenceMissing "fence_missing" Warning "No fence protects a continuously available share on shared storage.";
     NodeStatusUnknown "node_status_unknown" Warning "A node is reachable, but does not report its status, so its findings are missing.";
     NodeDrained "node_drained" Warning "A node is drained.";
     NodeNotStarted "node_not_started" Warning "A node has joined, but has never run.";

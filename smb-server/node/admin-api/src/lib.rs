@@ -34,6 +34,7 @@ pub mod policy;
 pub mod printable;
 pub mod quic;
 pub mod quotas;
+pub mod readiness;
 pub mod restripe;
 pub mod routes;
 mod secret;

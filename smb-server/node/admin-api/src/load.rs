@@ -47,4 +47,7 @@ pub struct OfLoad {
     /// Those of the whole cluster: sums, and the longest of the nodes' times.
     #[serde(default)]
     pub cluster: bool,
+    /// Only the samples of this many last seconds.
+    #[serde(default)]
+    pub last_s: Option<u64>,
 }

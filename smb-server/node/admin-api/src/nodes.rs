@@ -159,6 +159,9 @@ pub struct NodeCondition {
     /// Facts about its machine; left out by versions before 0.3.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub machine: Option<crate::health::MachineFacts>,
+    /// Facts about its failover readiness; left out by versions before 0.5.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub readiness: Option<crate::readiness::NodeReadiness>,
 }
 
 /// What moves through one share, or through all of a node, each second.

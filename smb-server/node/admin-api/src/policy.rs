@@ -20,6 +20,9 @@ const DIALECT: Kind<String> = Kind::words(DIALECTS, dialect);
 const CIPHER_LIST: Kind<Vec<String>> = Kind::form("NAME,...", |text| {
     list(text, 16, |cipher| word(cipher, CIPHERS))
 });
+const CHECK_LIST: Kind<Vec<String>> = Kind::form("CHECK,...", |text| {
+    list(text, 16, |check| word(check, crate::readiness::CHECKS))
+});
 const EXCEPTIONS: Kind<Vec<String>> = Kind::form("NAME|ADDRESS/BITS,...", |text| {
     list(text, EXCEPTIONS_MAX, |who| Ok(who.to_owned()))
 });
@@ -71,6 +74,9 @@ option_table! {
         quic_deny "quic-deny": Vec<String> = [], CERTIFICATES, Access, "Denied QUIC client certificates";
         /// Let QUIC clients open named pipes, which list and manage shares, sessions and accounts.
         quic_pipes "quic-pipes": bool = false, SWITCH, Access, "Named pipes over QUIC";
+        /// Failover readiness checks that this cluster deliberately does not pass: quorum, fence,
+        /// shares, clients, pause.
+        readiness_ignore "readiness-ignore": Vec<String> = [], CHECK_LIST, Audit, "Ignored readiness checks";
     }
 }
 

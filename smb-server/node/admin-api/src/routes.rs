@@ -162,6 +162,7 @@ routes! {
     PostNodesDrain: Decision post "/api/v1/nodes/drain" "Has a node's clients move" [body Drain] => (Json Drained);
     PostNodesKeepDrained: Decision post "/api/v1/nodes/keep-drained" "Keeps a node drained while it is down, and across restarts" [body NodeWord] => (Json Done);
     PostFailoversAcknowledge: Decision post "/api/v1/failovers/acknowledge" "Ends the findings about crashes and lost handles" => (Json Acknowledged);
+    GetNodesRemove: Operator get "/api/v1/nodes/remove" "The consequences of removing a node" [query NodeWord] => (Json ChangePlan);
     PostNodesRemove: Decision post "/api/v1/nodes/remove" "Removes a node" [body Remove] => (Json Done);
     PostNodesConfirmDead: Decision post "/api/v1/nodes/confirm-dead" "Declares a silent node dead without its fence" [body NodeWord] => (Json Done);
     PostFenceDetect: Decision post "/api/v1/fence/detect" "Checks CephFS eviction, and makes it the fence if none is set" => (Json Added);

@@ -94,6 +94,9 @@ pub struct Status {
     /// The cluster's health, the worst first; left out by versions before 0.3.0.
     #[serde(default)]
     pub findings: Option<Vec<Finding>>,
+    /// Whether a failure would be survived now; left out by versions before 0.5.0.
+    #[serde(default)]
+    pub readiness: Option<crate::readiness::Readiness>,
     /// The number of shares.
     #[serde(default)]
     pub shares: usize,

@@ -278,7 +278,7 @@ pub struct Takeover {
     /// "watchdog", device, timeout_ms }` or `{ kind = "none" }`.
     pub fence: FenceConfig,
     /// A node that fails three times within this many seconds is drained for as long, unless it is
-    /// the last file server. 0: never. The default is 600.
+    /// the last file server. 0: never.
     #[serde(skip_serializing_if = "is_default_quarantine")]
     pub quarantine_s: u64,
 }

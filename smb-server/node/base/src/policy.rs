@@ -21,6 +21,7 @@ pub fn of_records(records: &Records) -> Policy {
                     .map(|number| cipher_word(*number).to_owned())
                     .collect()
             }
+            ClusterOption::ReadinessIgnored(checks) => all.readiness_ignore.clone_from(checks),
             ClusterOption::NtlmOff => all.ntlm = false,
             ClusterOption::NtlmUsers(users) => all.ntlm_exceptions.extend(users.iter().cloned()),
             ClusterOption::NtlmNetworks(networks) => all
@@ -41,7 +42,6 @@ pub fn of_records(records: &Records) -> Policy {
             ClusterOption::QuicPipes(are_open) => all.quic_pipes = *are_open,
             ClusterOption::EncryptionDesired
             | ClusterOption::Incidents(_)
-            | ClusterOption::ReadinessIgnored(_)
             | ClusterOption::KeptOffers(_)
             | ClusterOption::Keytabs(_)
             | ClusterOption::FormerVolumes(_)

@@ -7,22 +7,43 @@ use crate::{
     view::{Section, View},
 };
 
-/// The pages in the order of the menu.
-pub(crate) const MENU: [(&str, &str); 13] = [
-    ("/", "Overview"),
-    ("/shares", "Shares"),
-    ("/users", "Users"),
-    ("/addresses", "Floating IPs"),
-    ("/clients", "Clients"),
-    ("/handles", "Handles"),
-    ("/events", "Events"),
-    ("/failovers", "Failovers"),
-    ("/load", "Load"),
-    ("/top", "Top"),
-    ("/audit", "Audit log"),
-    ("/file-audit", "File audit"),
-    ("/settings", "Settings"),
+/// The path and title of a page.
+type Page = (&'static str, &'static str);
+
+/// The pages by group. The last group is for operators.
+const MENU: [(&str, &[Page]); 5] = [
+    ("Overview", &[("/", "Overview")]),
+    (
+        "Monitoring",
+        &[
+            ("/failovers", "Failovers"),
+            ("/events", "Events"),
+            ("/load", "Load"),
+            ("/top", "Top"),
+        ],
+    ),
+    (
+        "Clients",
+        &[("/clients", "Clients"), ("/handles", "Handles")],
+    ),
+    (
+        "Configuration",
+        &[
+            ("/shares", "Shares"),
+            ("/users", "Users"),
+            ("/addresses", "Floating IPs"),
+            ("/settings", "Settings"),
+        ],
+    ),
+    (
+        "Audit",
+        &[("/audit", "Audit log"), ("/file-audit", "File audit")],
+    ),
 ];
+
+pub(crate) fn pages() -> impl Iterator<Item = &'static Page> {
+    MENU.into_iter().flat_map(|(_, pages)| pages)
+}
 
 fn document(title: &str, head: &Markup, body: &Markup) -> Markup {
     html! {
@@ -70,15 +91,15 @@ pub(crate) fn of_failure(text: &str) -> Markup {
 
 /// A page with menu; `content` is its main part.
 pub(crate) fn with_menu(api: &Api, title: &str, path: &str, content: &Markup) -> Markup {
+    let groups = &MENU[..MENU.len() - usize::from(!api.is_operator())];
+    let is_open = |pages: &[Page]| pages.iter().any(|(to, _)| *to == path);
     let body = html! {
         a .skip href="#main" { "Skip to content" }
         header {
             nav aria-label="Pages" {
                 strong { (api.net_name()) }
-                @for (to, name) in MENU {
-                    @if !["/audit", "/file-audit"].contains(&to) || api.is_operator() {
-                        a href=(to) aria-current=[(to == path).then_some("page")] { (name) }
-                    }
+                @for (name, pages) in groups {
+                    a href=(pages[0].0) aria-current=[is_open(pages).then_some("true")] { (name) }
                 }
             }
             form method="post" action="/logout" {
@@ -87,6 +108,13 @@ pub(crate) fn with_menu(api: &Api, title: &str, path: &str, content: &Markup) ->
             }
         }
         p #lost .bad hidden role="alert" {}
+        @for (group, pages) in groups.iter().filter(|(_, pages)| pages.len() > 1 && is_open(pages)) {
+            nav.tabs aria-label=(group) {
+                @for (to, name) in *pages {
+                    a href=(to) aria-current=[(*to == path).then_some("page")] { (name) }
+                }
+            }
+        }
         main #main { (content) }
     };
     let head = html! { script src="/script.js" defer {} };

@@ -59,7 +59,7 @@ pub(crate) struct Dashboard {
 pub fn router(api: Router, own: Extensions, stop: CancellationToken) -> Router {
     let api = Api::new(api, own);
     let live = Live::new(api.clone(), stop);
-    let paths = frame::MENU.iter().map(|(path, _)| *path).chain(["/share"]);
+    let paths = frame::pages().map(|(path, _)| *path).chain(["/share"]);
     let pages = paths
         .fold(Router::new(), |pages, path| pages.route(path, get(page)))
         .route("/live", get(live::stream))

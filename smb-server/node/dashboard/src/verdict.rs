@@ -3,6 +3,7 @@
 use admin_api::{
     health::{Code, Finding, Severity},
     in_use::Activity,
+    readiness::{Readiness, ReadinessState},
 };
 use maud::{Markup, html};
 
@@ -64,6 +65,19 @@ pub(crate) fn markup(findings: &[Finding], activity: &Activity) -> Markup {
                     }
                 }
             }
+        }
+    }
+}
+
+/// Whether a failure would be survived now, in one line.
+pub(crate) fn readiness(readiness: Option<&Readiness>) -> Markup {
+    let is_ready = readiness.is_some_and(|it| it.state == ReadinessState::Ready);
+    html! {
+        p.readiness.state .good[is_ready] .doubtful[!is_ready] {
+            strong { "Failover: " } (readiness.map_or("unknown", |it| &it.summary))
+        }
+        @for gap in readiness.iter().flat_map(|it| &it.gaps) {
+            p.quiet { "What to do: " (with_commands(&gap.hint)) }
         }
     }
 }

@@ -46,8 +46,9 @@ impl Cli {
     /// Reads the arguments of this process.
     ///
     /// # Errors
-    /// They are wrong, or ask for help or the version.
-    pub fn from_command_line() -> Result<Self, clap::Error> {
+    /// A node's name cannot be resolved. The inner error: the arguments are wrong, or ask for help
+    /// or the version.
+    pub fn from_command_line() -> Result<clap::error::Result<Self>, crate::Failure> {
         let command = Self::command();
         let mut list = String::new();
         for (heading, names) in GROUPS {
@@ -64,9 +65,10 @@ impl Cli {
         }
         let template =
             format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{list}Options:\n{{options}}\n");
-        let matches = command.help_template(template).try_get_matches()?;
-        super::summary::begin_if_asked(&matches);
-        Self::from_arg_matches(&matches)
+        let matches = super::node_names::parse(command.help_template(template))?;
+        Ok(matches
+            .inspect(super::summary::begin_if_asked)
+            .and_then(|matches| Self::from_arg_matches(&matches)))
     }
 }
 

@@ -1,6 +1,6 @@
 //! `holdfast doctor`.
 
-use std::{net::Ipv4Addr, path::Path};
+use std::{collections::BTreeSet, net::Ipv4Addr, path::Path};
 
 use admin_api::{
     doctor::{Examined, Finding, Verdict},
@@ -26,7 +26,8 @@ pub fn run(args: &LookArgs) -> Result<(), Failure> {
     if args.json {
         say_json(&nodes)?;
     } else {
-        nodes.iter().for_each(print);
+        let mut given = BTreeSet::new();
+        nodes.iter().for_each(|node| print(node, &mut given));
     }
     let findings = nodes.iter().flat_map(|node| &node.findings);
     match findings.filter(|f| f.verdict == Verdict::Bad).count() {
@@ -84,7 +85,8 @@ fn of_machine(config: &Config) -> Examined {
     }
 }
 
-fn print(node: &Examined) {
+/// `given`: the advice that has been printed already.
+fn print<'a>(node: &'a Examined, given: &mut BTreeSet<&'a str>) {
     say(&match node.node {
         0 => format!("{} (its node is not running)", node.name),
         id => format!("node {id} ({})", node.name),
@@ -97,7 +99,7 @@ fn print(node: &Examined) {
         };
         let subject = finding.code.as_ref().unwrap_or(&finding.subject);
         say(&format!("  {word:<9} {subject:<19} {}", finding.text));
-        if !finding.cure.is_empty() {
+        if !finding.cure.is_empty() && given.insert(&finding.cure) {
             say(&format!("  {:<29} -> {}", "", finding.cure));
         }
     }

@@ -42,7 +42,7 @@ pub struct DrillArgs {
     #[arg(long, value_name = "PATH")]
     pub directory: Option<String>,
     /// The node at which the client begins. Default: another node than the one that is asked
-    #[arg(long = "at", value_name = "ID")]
+    #[arg(long = "at", value_name = "NODE")]
     pub first_node: Option<u64>,
     /// Move the drill's client through the witness; no other client is moved
     #[arg(long = "move")]

@@ -329,7 +329,7 @@ async fn start(
         status
             .nodes
             .iter()
-            .filter(|n| n.voter && n.state == NodeState::Up)
+            .filter(|n| n.voter && matches!(n.state, NodeState::Up | NodeState::Draining))
             .count()
             == plans.len()
     };

@@ -212,6 +212,7 @@ impl Services {
         let logons = admin::Logons::new(store, &rpc.failed_logons);
         let current = Current::new(RwLock::new(None));
         let observer = Observer::new(Observed {
+            fencer: Arc::clone(&self.fencer),
             store: store.clone(),
             config: Arc::clone(config),
             witness: Arc::clone(&witness),
@@ -287,6 +288,8 @@ impl Services {
         ));
         tasks.spawn(Arc::clone(&self.shown).follow(stop.clone()));
         tasks.spawn(disk_space::watch(Arc::clone(config), stop.clone()));
+        let tested = fence::readiness::keep_tested(Arc::clone(&self.fencer));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(tested));
         let evict = fence::evict_dead_mounts(Arc::clone(&self.fencer));
         tasks.spawn(stop.clone().run_until_cancelled_owned(evict));
         if !config.voter_only {

@@ -5,13 +5,18 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use admin_api::{
     answer::{Done, Named},
+    changes::ChangePlan,
     nodes::{
         CreateTokenRequest, DRAIN_SECONDS_MAX, Drain, Drained, Moved, NodeWord, Remove, Replace,
         Token,
     },
     users::UserChange,
 };
-use axum::{Json, extract::State, http::StatusCode};
+use axum::{
+    Json,
+    extract::{Query, State},
+    http::StatusCode,
+};
 use persistence_model::{Command, NodeId, OpenId, Outcome, level};
 use smb_auth::NtHash;
 use smb_types::Sid;
@@ -286,4 +291,24 @@ pub(super) async fn node_lead(
 ) -> Answer<Done> {
     admin.store.transfer_leader(NodeId(node.id)).await?;
     Ok(Json(Done { done: true }))
+}
+
+pub(super) async fn node_removal_plan(
+    State(admin): State<Arc<Admin>>,
+    Query(NodeWord { id }): Query<NodeWord>,
+) -> Json<ChangePlan> {
+    let members = admin.store.status().raft.members;
+    let voters = members.values().filter(|member| member.voter).count();
+    let unserved = admin.store.with_state(|records| {
+        holdfast_monitor::health::stopping::unserved(records, NodeId(id), |other| other.0 != id)
+    });
+    let mut consequences = Vec::from_iter(unserved);
+    if voters == 3 && members.get(&id).is_some_and(|member| member.voter) {
+        consequences
+            .push("two voters are left, so the failure of either stops the cluster".to_owned());
+    }
+    Json(ChangePlan {
+        consequences,
+        ..ChangePlan::default()
+    })
 }

@@ -274,6 +274,8 @@ fn push(text: &mut String, line: &EventLine) {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_monitor::observer::event_lines::line_of;
+    use persistence_model::Event;
     use persistence_model::{Incarnation, NodeId};
 
     use super::*;

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use admin_api::{
     health::{Code, Finding},
     nodes::NodeCondition,
+    readiness::{Readiness, ReadinessState},
 };
 use holdfast_base::hooks::{
     HookEvent,
@@ -23,6 +24,7 @@ const CONDITION_MAX: Duration = Duration::from_secs(3);
 const HOOKS_PAUSE: Duration = Duration::from_secs(10);
 
 pub(super) struct Report {
+    pub(super) readiness: Readiness,
     pub(super) findings: Vec<Finding>,
     /// Of the nodes that answer.
     pub(super) nodes: Vec<NodeCondition>,
@@ -35,16 +37,19 @@ pub(super) async fn report(admin: &Admin, quorum: &Quorum) -> Report {
     let all = observed::conditions(admin, others.map(|(id, _)| *id).collect(), CONDITION_MAX).await;
     let (nodes, missing): (Vec<_>, Vec<_>) = all.into_iter().partition(|node| node.error.is_none());
     let own = admin.store.status();
-    let findings = admin.store.with_state(|records| {
-        health::findings(&Facts {
+    let (findings, readiness) = admin.store.with_state(|records| {
+        let facts = Facts {
             own: &own,
             config: &admin.config,
             quorum,
             records,
             nodes: &nodes,
             missing: &missing,
-        })
+        };
+        (health::findings(&facts), health::readiness::of(&facts))
     });
+    metrics::gauge!("holdfast_failover_ready")
+        .set(u8::from(readiness.state == ReadinessState::Ready));
     for code in Code::ALL {
         let count = findings.iter().filter(|finding| finding.is(*code)).count();
         let labels = [("code", code.word()), ("severity", code.severity().word())];
@@ -65,7 +70,11 @@ pub(super) async fn report(admin: &Admin, quorum: &Quorum) -> Report {
     metrics::gauge!("holdfast_unacknowledged_crashes").set(crashes as f64);
     metrics::gauge!("holdfast_unacknowledged_lost_handles").set(lost_handles as f64);
     *admin.health_judged.lock() = Some(Instant::now());
-    Report { findings, nodes }
+    Report {
+        readiness,
+        findings,
+        nodes,
+    }
 }
 
 /// Brings the metric up to date.
@@ -92,7 +101,9 @@ pub(super) async fn report_to_hooks(admin: std::sync::Arc<Admin>) {
             continue;
         }
         let quorum = admin.store.quorum().await;
-        let Report { findings, nodes } = report(&admin, &quorum).await;
+        let Report {
+            findings, nodes, ..
+        } = report(&admin, &quorum).await;
         let members = quorum.members.keys().map(|id| id.0);
         let silent: Vec<u64> = members
             .filter(|id| nodes.iter().all(|it| it.node != *id))

@@ -77,16 +77,21 @@ impl Logon {
                 .domain()
                 .map(|_| Token::of_domain_account(records, account))?,
         };
-        let is_in = |name| {
-            records
-                .group_by_name(name)
-                .map(|group| token.is(&group.sid))
-        };
-        if is_in(OPERATORS).unwrap_or(token.is_administrator()) {
-            return Some(AdminRole::Operator);
-        }
-        (is_in(VIEWERS) == Some(true)).then_some(AdminRole::Viewer)
+        role_of(records, &token)
     }
+}
+
+/// The role that a logon by password gives.
+pub(super) fn role_of(records: &Records, token: &Token) -> Option<AdminRole> {
+    let is_in = |name| {
+        records
+            .group_by_name(name)
+            .map(|group| token.is(&group.sid))
+    };
+    if is_in(OPERATORS).unwrap_or(token.is_administrator()) {
+        return Some(AdminRole::Operator);
+    }
+    (is_in(VIEWERS) == Some(true)).then_some(AdminRole::Viewer)
 }
 
 /// The logons at this node, by the hashes of their tokens.

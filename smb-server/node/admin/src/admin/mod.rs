@@ -161,6 +161,7 @@ fn for_operators() -> Routes {
         .on::<routes::PostChangesRefusals, _>(planned::post_refusals)
         .on::<routes::GetHooks, _>(hooks)
         .on::<routes::GetDoctor, _>(doctor::examine)
+        .on::<routes::GetNodesRemove, _>(change::node_removal_plan)
 }
 
 /// What is decided by a majority.

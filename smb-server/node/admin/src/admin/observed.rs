@@ -15,7 +15,10 @@ use axum::{
     extract::{Query, State},
     http::StatusCode,
 };
-use holdfast_base::peers::{self, Replies};
+use holdfast_base::{
+    clock::unix_ms,
+    peers::{self, Replies},
+};
 use holdfast_monitor::observer::calls::{Condition, Load, Top};
 use persistence_model::NodeId;
 
@@ -72,11 +75,15 @@ pub(super) async fn load(
     State(admin): State<Arc<Admin>>,
     Query(of): Query<OfLoad>,
 ) -> Json<LoadView> {
-    let own = admin.observer.load();
+    let after_unix_s = of
+        .last_s
+        .map_or(0, |seconds| (unix_ms() / 1000).saturating_sub(seconds));
+    let mut own = admin.observer.load();
+    own.samples.retain(|sample| sample.at_unix_s > after_unix_s);
     if !of.cluster {
         return Json(own);
     }
-    let ask = |node| peers::ask_pages(&admin.store, node, Load { after_unix_s: 0 }, ASK_MAX);
+    let ask = |node| peers::ask_pages(&admin.store, node, Load { after_unix_s }, ASK_MAX);
     let Replies { answered, missing } =
         Replies::gather(peers::live_others(&admin.store), ask).await;
     let others = answered.into_iter().map(|(_, samples)| samples).collect();

@@ -30,6 +30,8 @@ fn to_records(all: &Policy) -> Result<Vec<ClusterOption>, String> {
         }
     }
     let options = [
+        (!all.readiness_ignore.is_empty())
+            .then(|| ClusterOption::ReadinessIgnored(all.readiness_ignore.clone())),
         dialect.map(|dialect| ClusterOption::MinDialect(dialect.to_wire())),
         (!all.ciphers.is_empty())
             .then(|| ClusterOption::Ciphers(all.ciphers.iter().filter_map(number).collect())),

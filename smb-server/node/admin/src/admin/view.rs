@@ -123,6 +123,7 @@ async fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
         troubles: super::shares::troubles(state, None),
         attention,
         findings: Some(report.findings),
+        readiness: Some(report.readiness),
         shares: state.shares().count(),
         fullest_shares: holdfast_monitor::health::fullest(&report.nodes),
         addresses: state

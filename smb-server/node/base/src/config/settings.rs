@@ -55,6 +55,12 @@ impl Config {
             .entry("directory")
             .or_insert_with(|| self.hooks_dir().display().to_string().into());
         all.insert("hooks".to_owned(), hooks.into());
+        if let Some(Value::Table(takeover)) = all.get_mut("takeover") {
+            takeover.insert(
+                "quarantine_s".to_owned(),
+                self.takeover.quarantine_s.cast_signed().into(),
+            );
+        }
         let limits = Table::try_from(&self.smb.limits)?;
         if let Some(Value::Table(smb)) = all.get_mut("smb") {
             smb.insert("announce".to_owned(), self.smb.announce.into());

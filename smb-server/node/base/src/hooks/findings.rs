@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api::health::Finding;
+use admin_api::health::{Code, Finding};
 
 /// Code, node and share. The message may change while a finding lasts.
 type Key = (String, Option<u64>, Option<String>);
@@ -60,7 +60,13 @@ impl Reported {
         let (mut changes, mut now) = (Vec::new(), BTreeSet::new());
         for finding in found {
             let key = (finding.code.clone(), finding.node, finding.share.clone());
-            if self.at_last_check.contains(&key) && !self.started.contains_key(&key) {
+            // These findings count incidents, and a further incident is news.
+            let counts = finding.is(Code::HandlesLost) || finding.is(Code::NodeCrashed);
+            let is_new = self
+                .started
+                .get(&key)
+                .is_none_or(|known| counts && known.message != finding.message);
+            if self.at_last_check.contains(&key) && is_new {
                 self.started.insert(key.clone(), finding.clone());
                 changes.push((finding, true));
             }
@@ -79,7 +85,6 @@ impl Reported {
 
 #[cfg(test)]
 mod tests {
-    use admin_api::health::Code;
 
     use super::*;
 
@@ -101,5 +106,21 @@ mod tests {
             checks.char_indices().map(event).collect::<String>(),
             expected
         );
+    }
+
+    #[test]
+    fn a_further_incident_is_reported_again() {
+        let mut reported = Reported::default();
+        let mut check = |message| {
+            reported
+                .update(
+                    [Code::HandlesLost, Code::DiskLow]
+                        .map(|code| Finding::new(code, message, ""))
+                        .into(),
+                    &[],
+                )
+                .len()
+        };
+        assert_eq!(["1", "1", "1", "2", "2"].map(&mut check), [0, 2, 0, 1, 0]);
     }
 }

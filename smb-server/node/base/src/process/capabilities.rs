@@ -2,13 +2,15 @@
 
 use rustix::thread::{CapabilitySet as Set, capabilities, set_capabilities};
 
-const NEEDED: [Set; 12] = [
+const NEEDED: [Set; 13] = [
     // Files of any owner, and kernel file handles.
     Set::CHOWN,
     Set::DAC_OVERRIDE,
     Set::DAC_READ_SEARCH,
     Set::FOWNER,
     Set::FSETID,
+    // A restriped file keeps all its attributes.
+    Set::SETFCAP,
     // Kernel leases.
     Set::LEASE,
     // Ports 445 and 135, and floating IPs.

@@ -56,7 +56,6 @@ fn connection() -> io::Result<(OwnedFd, Command)> {
     )?;
     let mut helper = Command::new(OWN_PROGRAM);
     helper
-        .arg0("holdfast")
         .arg("run-programs")
         .stdin(other)
         .stdout(Stdio::null())

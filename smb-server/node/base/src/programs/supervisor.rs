@@ -81,9 +81,7 @@ pub(super) fn supervise([socket, order, input, output, errors]: Request) -> io::
     if let Some(directory) = order.directory {
         command.current_dir(directory);
     }
-    if order.program == OWN_PROGRAM {
-        command.arg0("holdfast");
-    }
+
     let mut child = match command.spawn() {
         Ok(child) => child,
         Err(error) => {

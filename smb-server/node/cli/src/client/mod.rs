@@ -142,7 +142,7 @@ impl AdminClient {
         });
         // Version 0.3 gives unknown routes to its dashboard, which answers a POST with 403.
         let is_unknown = || {
-            let description = self.get::<serde_json::Value>("/api/v1/openapi.json");
+            let description = self.get::<serde_json::Value>(admin_api::routes::GetOpenapi::PATH);
             description.is_ok_and(|it| it["paths"].get(path).is_none())
         };
         match answer {

@@ -17,7 +17,7 @@ use clap::{Args, Subcommand};
 use holdfast_base::exit::Failure;
 use serde::Serialize;
 
-use super::{say, say_json, warn};
+use super::{output::say_heading, say, say_json, warn};
 use crate::{
     client::AdminClient,
     command::args::{At, LookArgs, NameArgs},
@@ -121,6 +121,7 @@ fn list(args: &LookArgs) -> Result<(), Failure> {
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()
         .as_secs();
+    say_heading(&[("TOKEN", 24), ("ROLE", 10), ("VALID", 0)]);
     for token in &tokens {
         let role = match token.role {
             Role::Viewer => "viewer",

@@ -145,6 +145,7 @@ pub(crate) fn listen_address(text: &str) -> Result<SocketAddrV4, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_base::config::addresses::smb_address;
 
     #[test]
     fn nodes() {

@@ -322,7 +322,8 @@ pub struct NodeArgs {
     /// Which node to ask.
     #[command(flatten)]
     pub at: At,
-    /// The node id
+    /// The node's name or id
+    #[arg(value_name = "NODE")]
     pub id: u64,
     /// Print JSON
     #[arg(long)]

@@ -9,7 +9,7 @@ use admin_api::{
 use clap::{Args, Subcommand};
 use holdfast_base::exit::{Failure, UNAVAILABLE};
 
-use super::{say, say_json};
+use super::{output::say_heading, say, say_json};
 use crate::{client::AdminClient, command::args::At};
 
 /// `audit`.
@@ -56,6 +56,17 @@ pub struct FilesArgs {
 
 fn files(args: &FilesArgs) -> Result<(), Failure> {
     let found: FileAccesses = AdminClient::patient(&args.at)?.call(GetAuditFiles(&args.search))?;
+    if !args.json {
+        say_heading(&[
+            ("TIME", 25),
+            ("NODE", 8),
+            ("USER", 16),
+            ("CLIENT", 22),
+            ("OPERATION", 14),
+            ("RESULT", 13),
+            ("FILE", 0),
+        ]);
+    }
     for event in &found.events {
         if args.json {
             say_json(event)?
@@ -104,6 +115,17 @@ pub fn run(args: &AuditArgs) -> Result<(), Failure> {
         all_nodes: Some(args.all_nodes),
     };
     let found: Entries = AdminClient::of(&args.at)?.call(GetAudit(&query))?;
+    if !args.json {
+        say_heading(&[
+            ("TIME", 25),
+            ("NODE", 8),
+            ("WHO", 16),
+            ("ROLE", 9),
+            ("FROM", 22),
+            ("RESULT", 8),
+            ("REQUEST", 0),
+        ]);
+    }
     for entry in &found.entries {
         if args.json {
             say_json(entry)?

@@ -16,7 +16,7 @@ use holdfast_base::{
     exit::{DATA, Failure, NO_PERMISSION, UNAVAILABLE},
 };
 
-use super::{is_output_open, say, say_json};
+use super::{is_output_open, output::say_heading, say, say_json};
 use crate::{
     client::{ANSWER_MAX, AdminClient, endpoint_of, tls_to, token_of},
     command::{arg_types::NodeAddress, args::At},
@@ -48,7 +48,7 @@ pub struct EventsArgs {
     #[arg(long = "kind", value_name = "KIND")]
     pub kinds: Vec<String>,
     /// Only events about this node
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "NODE")]
     pub only_node: Option<u64>,
 }
 
@@ -65,6 +65,9 @@ enum Left {
 /// # Errors
 /// No node can be asked, or all refuse.
 pub fn run(args: &EventsArgs) -> Result<(), Failure> {
+    if !args.json {
+        say_heading(&[("POSITION", 14), ("KIND", 14), ("TIME", 24), ("EVENT", 0)]);
+    }
     Watcher::new(args)?.run()
 }
 

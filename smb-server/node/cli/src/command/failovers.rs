@@ -1,7 +1,7 @@
 //! `holdfast failovers`.
 
 use admin_api::{
-    failovers::{Acknowledged, FailoverFile, FailoverView},
+    failovers::{Acknowledged, FailoverFile, FailoverView, PLAIN_HANDLES},
     routes::{GetFailovers, PostFailoversAcknowledge},
 };
 use clap::Args;
@@ -44,10 +44,12 @@ pub fn run(FailoversArgs { look, acknowledge }: &FailoversArgs) -> Result<(), Fa
     if look.json {
         return say_json(&all);
     }
-    if all.is_empty() {
-        say("no failover is on record");
-    }
     all.iter().rev().for_each(print);
+    say(if all.is_empty() {
+        "no failover is on record"
+    } else {
+        PLAIN_HANDLES
+    });
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use admin_api::{
 use clap::{Args, Subcommand};
 use holdfast_base::exit::Failure;
 
-use super::{say, say_json};
+use super::{output::say_heading, say, say_json};
 use crate::{
     client::AdminClient,
     command::args::{At, LookArgs, NameArgs},
@@ -139,6 +139,7 @@ pub fn run(command: &GroupCommand) -> Result<(), Failure> {
             if args.json {
                 return say_json(&groups);
             }
+            say_heading(&[("GROUP", 20), ("SID, COMMENT", 0)]);
             for group in &groups {
                 let gid = group
                     .gid

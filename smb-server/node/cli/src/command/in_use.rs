@@ -12,7 +12,7 @@ use admin_api::{
 use clap::{Args, Subcommand};
 use holdfast_base::exit::{Failure, USAGE};
 
-use super::{say, say_json};
+use super::{output::say_heading, say, say_json};
 use crate::{
     client::AdminClient,
     command::args::{At, LookArgs},
@@ -122,11 +122,22 @@ pub fn sessions(args: &FindArgs) -> Result<(), Failure> {
     let Some(sessions) = find(args, GetSessions(&args.filter))? else {
         return Ok(());
     };
+    say_heading(&[
+        ("SESSION", 14),
+        ("NODE", 8),
+        ("USER", 20),
+        ("CLIENT", 24),
+        ("HANDLES", 14),
+        ("SINCE", 0),
+    ]);
     for s in &sessions {
         say(&format!(
             "{:<14} node {:<3} {:<20} {:<24} handles {:<6} since {}",
             s.id, s.node, s.user, s.client, s.handles, s.since
         ));
+        if let Some(error) = &s.error {
+            say(&format!("  protocol unknown: {error}"));
+        }
         if let Some(with) = &s.protocol {
             say(&format!(
                 "  SMB {}   logon {}   signing {}   cipher {}{}   channels {} {}",
@@ -152,6 +163,11 @@ pub fn handles(args: &FindArgs) -> Result<(), Failure> {
     let Some(handles) = find(args, GetHandles(&args.filter))? else {
         return Ok(());
     };
+    say_heading(&[
+        ("HANDLE", 14),
+        ("CLASS", 10),
+        ("FILE, CLIENT, LOCKS, SINCE, NODE", 0),
+    ]);
     for h in &handles {
         let place = match (&h.away_since, &h.away_until, h.node) {
             (Some(since), Some(until), _) => format!("away since {since} until {until}"),
@@ -175,6 +191,11 @@ pub fn locks(args: &FindArgs) -> Result<(), Failure> {
     let Some(locks) = find(args, GetLocks(&args.filter))? else {
         return Ok(());
     };
+    say_heading(&[
+        ("HANDLE", 14),
+        ("KIND", 9),
+        ("RANGE, FILE, CLIENT, SINCE", 0),
+    ]);
     for l in &locks {
         let kind = if l.exclusive { "exclusive" } else { "shared" };
         let away = match (&l.away_since, &l.away_until) {
@@ -271,6 +292,7 @@ pub fn client(command: &ClientCommand) -> Result<(), Failure> {
             if args.json {
                 return say_json(&blocks);
             }
+            say_heading(&[("CLIENT", 24), ("SINCE, REASON", 0)]);
             blocks.iter().for_each(|block| {
                 say(&format!(
                     "{:<24} since {}   {}",

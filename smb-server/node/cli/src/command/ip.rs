@@ -10,7 +10,7 @@ use admin_api::{
 use clap::{Args, Subcommand};
 use holdfast_base::exit::Failure;
 
-use super::{say, say_json};
+use super::{output::say_heading, say, say_json};
 use crate::{
     client::AdminClient,
     command::{
@@ -69,7 +69,7 @@ pub struct AddArgs {
     #[arg(long, value_name = "NAME")]
     pub interface: Option<String>,
     /// The preferred node. Default: automatic
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "NODE")]
     pub to: Option<u64>,
     /// Succeed if the address exists with this prefix and interface; it then stays at its node
     #[arg(long)]
@@ -171,6 +171,9 @@ pub fn run(command: &IpCommand) -> Result<(), Failure> {
             }
             if all.is_empty() {
                 say("no floating IPs; add one with `holdfast ip add ADDRESS/PREFIX`");
+            }
+            if !all.is_empty() {
+                say_heading(&[("FLOATING IP", 24), ("NODE", 0)]);
             }
             all.iter().flat_map(lines).for_each(|line| say(&line));
             Ok(())

@@ -17,6 +17,7 @@ pub mod in_use;
 pub mod ip;
 mod new_share;
 pub mod node;
+pub mod node_names;
 pub mod output;
 pub mod quic;
 pub mod share;

@@ -9,9 +9,9 @@ use admin_api::{
         NodeWord, Remove, Replace, Token,
     },
     routes::{
-        GetStatus, PostNodesAddress, PostNodesAddresses, PostNodesConfirmDead, PostNodesDrain,
-        PostNodesKeepDrained, PostNodesLead, PostNodesPromote, PostNodesRemove, PostNodesReplace,
-        PostTokens,
+        GetNodesRemove, GetStatus, PostNodesAddress, PostNodesAddresses, PostNodesConfirmDead,
+        PostNodesDrain, PostNodesKeepDrained, PostNodesLead, PostNodesPromote, PostNodesRemove,
+        PostNodesReplace, PostTokens,
     },
     status::{NodeState, Status},
 };
@@ -21,7 +21,7 @@ use holdfast_base::{
     exit::{Failure, UNAVAILABLE, USAGE},
 };
 
-use super::{say, say_json, warn};
+use super::{output::say_heading, say, say_json, warn};
 use crate::{
     client::AdminClient,
     command::args::{At, LookArgs, NodeArgs, TokenArgs},
@@ -58,7 +58,8 @@ pub struct DrainArgs {
     /// Which node to ask; any will do.
     #[command(flatten)]
     pub at: At,
-    /// The node id
+    /// The node's name or id
+    #[arg(value_name = "NODE")]
     pub id: u64,
     /// Seconds to wait for its handles to move; 0: do not wait
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(0..=DRAIN_SECONDS_MAX))]
@@ -78,6 +79,7 @@ pub struct ConfirmDeadArgs {
     #[command(flatten)]
     pub at: At,
     /// The unresponsive node
+    #[arg(value_name = "NODE")]
     pub id: u64,
     /// Do not prompt: the machine is off, or disconnected from the storage
     #[arg(long)]
@@ -93,7 +95,8 @@ pub struct RemoveArgs {
     /// Which node to ask.
     #[command(flatten)]
     pub at: At,
-    /// The node id
+    /// The node's name or id
+    #[arg(value_name = "NODE")]
     pub id: u64,
     /// Proceed even if this node has the only copy of the CA key
     #[arg(long)]
@@ -110,6 +113,7 @@ pub struct ReplaceArgs {
     #[command(flatten)]
     pub at: At,
     /// The lost node
+    #[arg(value_name = "NODE")]
     pub id: u64,
     /// Proceed even if this node has the only copy of the CA key
     #[arg(long)]
@@ -128,7 +132,8 @@ pub struct AddressArgs {
     /// Which node to ask.
     #[command(flatten)]
     pub at: At,
-    /// The node id
+    /// The node's name or id
+    #[arg(value_name = "NODE")]
     pub id: u64,
     /// The node's listen.raft address
     #[arg(value_name = "ADDRESS:PORT", value_parser = raft_address)]
@@ -145,7 +150,8 @@ pub struct AddressesArgs {
     /// Which node to ask; any will do.
     #[command(flatten)]
     pub at: At,
-    /// The node id
+    /// The node's name or id
+    #[arg(value_name = "NODE")]
     pub id: u64,
     /// Add this SMB address (repeatable)
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = smb_address)]
@@ -172,6 +178,14 @@ pub fn run(command: &NodeCommand) -> Result<(), Failure> {
             if let Some(problem) = &status.problem {
                 warn(&format!("attention: {problem}"));
             }
+            say_heading(&[
+                ("ID", 4),
+                ("NAME", 12),
+                ("STATE", 9),
+                ("VOTER", 6),
+                ("RAFT ADDRESS", 22),
+                ("ROLE", 0),
+            ]);
             for node in &status.nodes {
                 let leads = if status.leader == Some(node.id) {
                     "leader"
@@ -238,6 +252,9 @@ fn ask_whether_off(id: u64) -> Result<(), Failure> {
 }
 
 fn remove(args: &RemoveArgs) -> Result<(), Failure> {
+    // The request itself reports a refusal, and works with a node that cannot plan.
+    let plan = AdminClient::of(&args.at)?.call(GetNodesRemove(&NodeWord { id: args.id }));
+    crate::client::confirm(&plan.unwrap_or_default())?;
     let body = Remove {
         id: args.id,
         force: args.force,

@@ -1,7 +1,7 @@
 //! What commands print.
 
 use std::{
-    io::{self, Write as _},
+    io::{self, IsTerminal as _, Write as _},
     sync::OnceLock,
 };
 
@@ -88,4 +88,14 @@ pub fn say_json(value: &impl serde::Serialize) -> Result<(), Failure> {
         .map_err(|e| Failure::new(holdfast_base::exit::DATA, e.to_string()))?;
     say(&text);
     Ok(())
+}
+
+/// Prints the heading of a list, with the width of each column. Scripts do not get it.
+pub(crate) fn say_heading(columns: &[(&str, usize)]) {
+    if io::stdout().is_terminal() {
+        let cells = columns
+            .iter()
+            .map(|(name, width)| format!("{name:<width$}"));
+        say(Vec::from_iter(cells).join(" ").trim_end());
+    }
 }

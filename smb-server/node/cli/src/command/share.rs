@@ -18,6 +18,7 @@ use clap::{Args, Subcommand};
 use holdfast_base::exit::{CONFIG, Failure, USAGE};
 
 use super::{
+    output::say_heading,
     say, say_json,
     share_settings::{existing, settings, settings_elsewhere},
     warn,
@@ -101,7 +102,7 @@ pub struct ShareArgs {
     #[arg(long)]
     pub force: bool,
     /// The owner node. Default: the node with the fewest such shares
-    #[arg(long, value_name = "ID", requires = "asymmetric")]
+    #[arg(long, value_name = "NODE", requires = "asymmetric")]
     pub owner: Option<u64>,
     /// Print JSON
     #[arg(long)]
@@ -250,6 +251,7 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
             if args.json {
                 return say_json(&shares);
             }
+            say_heading(&[("SHARE", 20), ("PATH, OPTIONS, COMMENT", 0)]);
             shares.iter().flat_map(lines).for_each(|line| say(&line));
             Ok(())
         }

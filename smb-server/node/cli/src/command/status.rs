@@ -47,6 +47,7 @@ pub fn status(args: &StatusArgs) -> Result<(), Failure> {
     let findings = findings_of(&status);
     if !args.look.json {
         print_health(&status, &findings);
+        print_readiness(&status, &findings);
         print_cluster(&status);
         if args.verbose {
             print_details(&status);
@@ -337,6 +338,18 @@ fn serving(
             ))
         }
     }
+}
+
+fn print_readiness(status: &Status, findings: &[Finding]) {
+    let Some(readiness) = &status.readiness else {
+        return say("failover: unknown, because this node runs an earlier version");
+    };
+    say(&format!("failover: {}", readiness.summary));
+    let new = readiness
+        .gaps
+        .iter()
+        .filter(|gap| findings.iter().all(|finding| finding.hint != gap.hint));
+    new.for_each(|gap| say(&format!("    -> {}", gap.hint)));
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use holdfast_base::exit::{DATA, Failure, USAGE};
 use smb_types::upcase::eq_ignore_case;
 
 use super::{
+    output::say_heading,
     say, say_json,
     user_import::{self, ImportArgs},
 };
@@ -150,6 +151,7 @@ pub fn run(command: &UserCommand) -> Result<(), Failure> {
             if args.json {
                 return say_json(&users);
             }
+            say_heading(&[("USER", 20), ("SID, STATE, GROUPS", 0)]);
             for user in &users {
                 let uid = user
                     .uid

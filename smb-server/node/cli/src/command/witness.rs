@@ -11,7 +11,7 @@ use admin_api::{
 use clap::{ArgGroup, Args, Subcommand};
 use holdfast_base::exit::{DATA, Failure, UNAVAILABLE};
 
-use super::{say, say_json};
+use super::{output::say_heading, say, say_json};
 use crate::{client::AdminClient, command::args::At};
 
 /// `witness`.
@@ -37,7 +37,7 @@ pub struct ListArgs {
     #[command(flatten)]
     pub at: At,
     /// Only registrations at this node
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "NODE")]
     pub only_node: Option<u64>,
     /// Only registrations of this client
     #[arg(long, value_name = "NAME")]
@@ -57,7 +57,7 @@ pub struct MoveArgs {
     #[arg(long, value_name = "NAME")]
     pub client: String,
     /// The target node
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "NODE")]
     pub to: u64,
     /// Print JSON
     #[arg(long)]
@@ -73,7 +73,7 @@ pub struct MoveShareArgs {
     /// The share
     pub share: String,
     /// The target node for the share's clients
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "NODE")]
     pub to: u64,
     /// Only this client
     #[arg(long, value_name = "NAME")]
@@ -221,6 +221,13 @@ fn list(args: &ListArgs) -> Result<(), Failure> {
     if args.json {
         say_json(&found)?;
     } else {
+        say_heading(&[
+            ("CLIENT", 16),
+            ("WITNESS", 11),
+            ("ADDRESS", 22),
+            ("STATE", 11),
+            ("NOTIFICATIONS", 0),
+        ]);
         for r in &found.registrations {
             let share = r
                 .share

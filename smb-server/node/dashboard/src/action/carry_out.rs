@@ -81,14 +81,7 @@ pub(super) async fn carry_out(
             let ended: Ended = api.call(PostClientsBlock(&body)).await?;
             Ok(format!("{client} is blocked. {}", of_ended(client, ended)))
         }
-        Action::Unblock { client } => {
-            let body = BlockRequest {
-                client: client.clone(),
-                reason: String::new(),
-            };
-            let _: Done = api.call(PostClientsUnblock(&body)).await?;
-            Ok(format!("{client} is unblocked."))
-        }
+        Action::Unblock { client } => unblock(api, client).await,
     }
 }
 
@@ -142,4 +135,13 @@ async fn acknowledge(api: &Api) -> Result<String, Failed> {
         "Acknowledged crashes: {}. Acknowledged lost handles: {}.",
         done.crashes, done.lost_handles
     ))
+}
+
+async fn unblock(api: &Api, client: &str) -> Result<String, Failed> {
+    let body = BlockRequest {
+        client: client.to_owned(),
+        reason: String::new(),
+    };
+    api.call(PostClientsUnblock(&body)).await?;
+    Ok(format!("{client} is unblocked."))
 }

@@ -1,7 +1,7 @@
 //! Ends of nodes, and how their clients came back.
 
 use admin_api::{
-    failovers::{FailoverFile, FailoverView, HandleOutcome, ReturnView},
+    failovers::{FailoverFile, FailoverView, HandleOutcome, PLAIN_HANDLES, ReturnView},
     routes::GetFailovers,
 };
 use maud::{Markup, html};
@@ -17,7 +17,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     let markup = html! {
         p .quiet {
             "Times are measured from the last contact with the node. The nodes that observed a \
-             failover keep up to 50 records, also across restarts."
+             failover keep up to 50 records, also across restarts. " (PLAIN_HANDLES)
         }
         @if failovers.is_empty() {
             p { "No failover is on record." }
@@ -51,17 +51,19 @@ fn of_failover(failover: &FailoverView) -> Markup {
                 span.state .bad[is_bad] .doubtful[is_open && !is_bad] .good[!is_open && !is_bad] { (failover.outcome()) }
                 " " span.quiet { (date(&failover.ended)) }
             }
-            table .timeline {
-                thead { tr { th { "Step" } th { "After" } th { span .unseen { "Timeline" } } } }
-                tbody {
-                    @for (step, at) in failover.steps() {
-                        tr {
-                            th scope="row" data-label="Step" { (step) }
-                            td data-label="After" { (after(at, begin)) }
-                            td .line { (bar("step", (at, at), span)) }
+            @if failover.steps().len() + failover.clients.len() > 1 {
+                table .timeline {
+                    thead { tr { th { "Step" } th { "After" } th { span .unseen { "Timeline" } } } }
+                    tbody {
+                        @for (step, at) in failover.steps() {
+                            tr {
+                                th scope="row" data-label="Step" { (step) }
+                                td data-label="After" { (after(at, begin)) }
+                                td .line { (bar("step", (at, at), span)) }
+                            }
                         }
+                        @for client in &failover.clients { (of_client(client, span)) }
                     }
-                    @for client in &failover.clients { (of_client(client, span)) }
                 }
             }
             @if !failover.files.is_empty() {

@@ -23,6 +23,7 @@ pub(super) async fn sections(api: &Api, is_cluster: bool) -> Result<Vec<Section>
     let load: LoadView = api
         .call(GetLoad(&OfLoad {
             cluster: is_cluster,
+            last_s: None,
         }))
         .await?;
     let now = SystemTime::now()
@@ -53,9 +54,7 @@ fn markup(load: &LoadView, now: u64) -> Markup {
             @if load.node == 0 { a href="/load?here=true" { "This node only" } }
             @else { a href="/load" { "The whole cluster" } }
         }
-        @for node in &load.missing_nodes {
-            p.doubtful { "Node " (node) " did not answer, so its load is missing." }
-        }
+        (missing(load))
         @if load.samples.is_empty() {
             p { "The charts appear one minute after the node starts." }
         } @else {
@@ -91,6 +90,45 @@ fn time(us: u64) -> String {
         1000..10_000 => format!("{}.{} ms", us / 1000, us / 100 % 10),
         10_000..10_000_000 => format!("{} ms", us / 1000),
         _ => format!("{} s", us / 1_000_000),
+    }
+}
+
+/// The cluster's throughput in the last hour.
+pub(super) fn overview(load: &LoadView) -> Markup {
+    let newest = load.samples.last().map_or(0, |sample| sample.at_unix_s);
+    let oldest = newest.saturating_sub(SPAN_MIN_S);
+    let curve = |name, value: fn(&LoadSample) -> u64| {
+        let samples = load
+            .samples
+            .iter()
+            .filter(|sample| sample.at_unix_s >= oldest);
+        Curve {
+            name,
+            points: samples
+                .map(|it| (it.at_unix_s, value(it).div_ceil(load.interval_s.max(1))))
+                .collect(),
+        }
+    };
+    let curves = [
+        curve("read", |it| it.read_bytes),
+        curve("written", |it| it.written_bytes),
+    ];
+    html! {
+        h2 { "Load" }
+        (missing(load))
+        @if load.samples.is_empty() {
+            p.quiet { "The chart appears one minute after the node starts." }
+        } @else {
+            (chart("Data in the last hour", (oldest, newest), &curves, |rate| format!("{}/s", bytes(rate))))
+        }
+    }
+}
+
+fn missing(load: &LoadView) -> Markup {
+    html! {
+        @for node in &load.missing_nodes {
+            p.doubtful { "Node " (node) " did not answer, so its load is missing." }
+        }
     }
 }
 

@@ -138,9 +138,7 @@ impl View {
         if let Self::Share(name) = self {
             return format!("Share {name}");
         }
-        let item = crate::frame::MENU
-            .iter()
-            .find(|(path, _)| *path == self.path());
+        let item = crate::frame::pages().find(|(path, _)| *path == self.path());
         item.map_or("", |(_, title)| title).to_owned()
     }
 

@@ -5,8 +5,9 @@ use std::{cmp::Reverse, collections::BTreeSet};
 use admin_api::{
     health::{Code, Finding},
     in_use::{Activity, ShareUse},
+    load::OfLoad,
     nodes::{NodeCondition, ShareRate},
-    routes::{GetEventsRecent, GetNodes, GetStatus},
+    routes::{GetEventsRecent, GetLoad, GetNodes, GetStatus},
     status::{NodeState, NodeView, Status},
 };
 use maud::{Markup, html};
@@ -23,11 +24,15 @@ const EVENTS: usize = 8;
 const SHARES: usize = 20;
 
 pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
-    let (status, nodes, activity, recent) = tokio::join!(
+    let (status, nodes, activity, recent, load) = tokio::join!(
         api.call(GetStatus),
         api.call(GetNodes),
         api.activity(),
         api.call(GetEventsRecent),
+        api.call(GetLoad(&OfLoad {
+            cluster: true,
+            last_s: Some(3600)
+        })),
     );
     let (status, nodes, activity, mut recent) = (status?, nodes?, activity?, recent?);
     recent.truncate(EVENTS);
@@ -36,8 +41,10 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     Ok(vec![
         Section::new("verdict", verdict::markup(findings, &activity)),
         Section::new("incidents", incidents(findings, is_operator)),
+        Section::new("readiness", verdict::readiness(status.readiness.as_ref())),
         Section::new("numbers", numbers(&status, &activity)),
         Section::new("nodes", of_nodes(&status, &nodes, is_operator)),
+        Section::new("load", super::load::overview(&load?)),
         Section::new("shares", of_shares(&status, &nodes, &activity, is_operator)),
         Section::new("waits", handles::waits(&nodes, is_operator)),
         Section::new(

@@ -60,6 +60,7 @@ fn hide(value: &mut Value) {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use holdfast_base::clock::time_text;
     use std::time::{Duration, UNIX_EPOCH};
 
     use admin_api::audit::{AuditResult, Origin};

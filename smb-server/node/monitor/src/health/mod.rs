@@ -6,6 +6,7 @@ mod incidents;
 pub mod machine;
 mod nodes;
 mod quic;
+pub mod readiness;
 mod shares;
 pub mod stopping;
 
@@ -65,6 +66,7 @@ pub fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = nodes::findings(facts);
     found.extend(shares::findings(facts));
     found.extend(floating_ips(facts));
+    found.extend(readiness::fence_findings(facts));
     found.extend(incidents::findings(facts));
     found.extend(access::findings(facts));
     found.extend(ca_key(facts));

@@ -23,10 +23,14 @@ pub fn risks(quorum: &Quorum, records: &Records, node: NodeId) -> Vec<String> {
             "only {left} of {all} voters would be left, which is no quorum"
         ));
     }
+    risks.extend(unserved(records, node, stays));
+    risks
+}
+
+/// What clients lose without a node. `stays` tells which other nodes can be counted on.
+pub fn unserved(records: &Records, node: NodeId, stays: impl Fn(NodeId) -> bool) -> Option<String> {
     let is_server = |it: &&Node| it.is_live() && !it.is_voter_only();
-    let Some(own) = records.node(node).filter(is_server) else {
-        return risks;
-    };
+    let own = records.node(node).filter(|own| !own.is_voter_only())?;
     let others: Vec<_> = records
         .nodes()
         .filter(|it| is_server(it) && stays(it.id))
@@ -39,9 +43,7 @@ pub fn risks(quorum: &Quorum, records: &Records, node: NodeId) -> Vec<String> {
         .map(|share| share.name.as_str())
         .collect();
     if others.is_empty() {
-        risks.push("no other node serves clients".to_owned());
-    } else if !names.is_empty() {
-        risks.push(format!("no other node serves {}", names.join(", ")));
+        return Some("no other node serves clients".to_owned());
     }
-    risks
+    (!names.is_empty()).then(|| format!("no other node serves {}", names.join(", ")))
 }

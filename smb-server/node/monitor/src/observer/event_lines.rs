@@ -5,7 +5,7 @@ use persistence::EventPosition;
 use persistence_model::{BreakFailure, Event, FileKey};
 
 /// An event as a line.
-pub(crate) fn line_of(position: EventPosition, event: &Event) -> EventLine {
+pub fn line_of(position: EventPosition, event: &Event) -> EventLine {
     let line = EventLine {
         position: position.to_string(),
         ..EventLine::default()

@@ -7,7 +7,7 @@ use std::{
 
 use admin_api::failovers::{FailoverFile, FailoverView, HandleOutcome, ReturnView};
 use holdfast_base::clock::time_text;
-use persistence::Death;
+use persistence::{Death, EventPosition};
 use persistence_model::{Incarnation, LogTime, NodeId, OpenId};
 
 /// Clients of one failover that are kept, and told.
@@ -22,6 +22,8 @@ const FILES_MAX: usize = 200;
 
 pub(super) struct Failover {
     pub(super) view: FailoverView,
+    /// The last event that it includes. A restart may apply that event again.
+    pub(super) position: EventPosition,
     /// A moment of this process, and its time in the view.
     anchor: (Instant, i64),
     /// By the index of a client: its handles at this node through which it may write.
@@ -53,13 +55,18 @@ impl Failover {
             cause: "stopped".to_owned(),
             ..FailoverView::default()
         };
-        Self::resume(view, (ended, 0))
+        Self::resume(view, EventPosition::START, (ended, 0))
     }
 
     /// Continues a record, which an earlier process may have written.
-    pub(super) const fn resume(view: FailoverView, anchor: (Instant, i64)) -> Self {
+    pub(super) const fn resume(
+        view: FailoverView,
+        position: EventPosition,
+        anchor: (Instant, i64),
+    ) -> Self {
         Self {
             view,
+            position,
             anchor,
             unwritten: BTreeMap::new(),
         }
@@ -244,7 +251,8 @@ pub(super) fn merge(into: &mut FailoverView, other: FailoverView) {
             .find(|known| is_same(known, &client))
         {
             // Every node hears of the return; the one that serves the client sees it write.
-            Some(known) => known.write_ms = known.write_ms.or(client.write_ms),
+            Some(known) if client.write_ms.is_some() => *known = client,
+            Some(_) => {}
             None => into.clients.push(client),
         }
     }

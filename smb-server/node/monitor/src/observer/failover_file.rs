@@ -19,10 +19,9 @@ const NAME: &str = "failovers.json";
 pub(super) struct Stored {
     /// The cluster's id. A restored cluster has another one.
     pub(super) cluster: String,
-    /// The last event that is included. A restart may apply it again.
-    pub(super) position: EventPosition,
-    /// The oldest first, each with the time of its end in milliseconds since 1970.
-    pub(super) failovers: Vec<(i64, FailoverView)>,
+
+    /// The oldest first, each with its end in milliseconds since 1970, and its last event.
+    pub(super) failovers: Vec<(i64, EventPosition, FailoverView)>,
 }
 
 impl Stored {
@@ -60,7 +59,7 @@ mod tests {
     use super::*;
 
     const LEVEL_8: &str = concat!(
-        r#"{"cluster":"c","position":{"index":9,"number":1},"failovers":[[5,{"node":2,"name":"fs2","#,
+        r#"{"cluster":"c","failovers":[[5,{"index":9,"number":1},{"node":2,"name":"fs2","#,
         r#""incarnation":4,"ended":"t","cause":"silent","notices":0,"clients":[],"log_time_ms":7,"#,
         r#""is_complete":true,"#,
         r#""kept":0,"lost":1,"waiting":0,"files":[{"handle":"0x1","client":"192.0.2.7:1","#,

@@ -59,8 +59,6 @@ pub struct Journal {
 
 #[derive(Default)]
 struct Kept {
-    /// The last event that was noted, also by an earlier process.
-    position: EventPosition,
     /// The last event of each second that had any, with the time of its first one.
     times: VecDeque<(EventPosition, SystemTime)>,
     events: VecDeque<(SystemTime, RecentEvent)>,
@@ -94,9 +92,10 @@ impl Journal {
     #[must_use]
     pub fn open(store: &Store, data_dir: &Path) -> Self {
         let stored = Stored::read(data_dir, &store.cluster_id());
-        let resume = |(ended, view)| {
+        let resume = |(ended, position, view)| {
             Failover::resume(
                 view,
+                position,
                 (
                     Instant::now(),
                     unix_ms().cast_signed().saturating_sub(ended),
@@ -104,13 +103,12 @@ impl Journal {
             )
         };
         let kept = Kept {
-            position: stored.position,
             failovers: stored.failovers.into_iter().map(resume).collect(),
             ..Kept::default()
         };
         Self {
             kept: kept.into(),
-            from: store.oldest_event(Scope::News).max(stored.position),
+            from: store.events_end(),
             crashed: crashes::unreported(data_dir),
             changed: Notify::new(),
             loss_lines: PerMinute::new(LOSS_LINES_PER_MINUTE).into(),
@@ -144,17 +142,18 @@ impl Journal {
         let entry = |it: &Failover| {
             (
                 unix_ms().cast_signed() - it.ms(Instant::now()),
+                it.position,
                 it.view(&deaths),
             )
         };
         Stored {
             cluster: store.cluster_id(),
-            position: kept.position,
+
             failovers: kept.failovers.iter().map(entry).collect(),
         }
     }
 
-    /// When this node saw an event, to within a second. None: an earlier process saw it.
+    /// When this node saw an event, to within a second. None: before the node started.
     pub fn time_of(&self, position: EventPosition) -> Option<String> {
         let times = &self.kept.lock().times;
         let seen = times.get(times.partition_point(|(last, _)| *last < position));
@@ -222,7 +221,7 @@ impl Journal {
             Event::NodeDown { node, incarnation } => self.node_down(store, *node, *incarnation),
             Event::OpenReclaimed { open, node } => {
                 if let Some(from) = store.with_state(|records| records.reclaimed_from(*open)) {
-                    self.change(from, |failover| {
+                    self.change(placed.position, from, |failover| {
                         let client = line
                             .client
                             .clone()
@@ -244,9 +243,13 @@ impl Journal {
                 }
             }
             Event::HandleLost(lost) => {
-                self.change((lost.client.node, lost.client.since), |failover| {
-                    add_file(failover, &line, HandleOutcome::Lost, lost.cause.to_string())
-                });
+                self.change(
+                    placed.position,
+                    (lost.client.node, lost.client.since),
+                    |failover| {
+                        add_file(failover, &line, HandleOutcome::Lost, lost.cause.to_string())
+                    },
+                );
                 if let Some(left_out) = self.loss_lines.lock().take(Instant::now()) {
                     tracing::warn!(
                         persistent = lost.is_persistent,
@@ -278,6 +281,10 @@ impl Journal {
             .as_ref()
             .and_then(|outage| outage.began_for((node, incarnation)));
         let failover = kept.failover(node, incarnation, now);
+        // An earlier process has recorded it.
+        if failover.view.log_time_ms.is_some() {
+            return;
+        }
         failover.view.last_seen_ms = lost.map(|(_, at)| failover.ms(at));
         let view = &mut failover.view;
         view.outage_ms = outage.map(|began| -ms(began.elapsed().unwrap_or_default()));
@@ -291,9 +298,17 @@ impl Journal {
     }
 
     /// Changes the failover in which a handle was disconnected, if there is one.
-    fn change(&self, from: (NodeId, LogTime), change: impl FnOnce(&mut Failover)) {
+    fn change(
+        &self,
+        position: EventPosition,
+        from: (NodeId, LogTime),
+        change: impl FnOnce(&mut Failover),
+    ) {
         let failovers = &mut self.kept.lock().failovers;
-        if let Some(failover) = failovers.iter_mut().find(|it| concerns(&it.view, from)) {
+        if let Some(failover) = failovers.iter_mut().find(|it| concerns(&it.view, from))
+            && failover.position < position
+        {
+            failover.position = position;
             change(failover);
             self.changed.notify_one();
         }
@@ -365,7 +380,6 @@ fn add_file(failover: &mut Failover, line: &EventLine, outcome: HandleOutcome, r
 
 impl Kept {
     fn reached(&mut self, position: EventPosition) {
-        self.position = position;
         match self.times.back_mut() {
             Some((last, time)) if time.elapsed().is_ok_and(|age| age.as_secs() == 0) => {
                 *last = position

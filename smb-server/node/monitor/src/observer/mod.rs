@@ -3,7 +3,7 @@
 //! outlast the process.
 
 pub mod calls;
-pub(crate) mod event_lines;
+pub mod event_lines;
 pub mod event_names;
 mod failover;
 mod failover_file;
@@ -11,6 +11,7 @@ pub mod failover_report;
 mod journal;
 mod load;
 mod outage;
+mod readiness;
 mod slow_files;
 mod space;
 mod top;
@@ -30,6 +31,7 @@ use admin_api::{
     top::{TopOrder, TopView},
 };
 use holdfast_base::{config::Config, current::Current};
+use holdfast_storage::fence::Fencer;
 use load::Load;
 use persistence::Store;
 use persistence_model::{FileKey, Open, SessionId, ShareId, State as Records};
@@ -48,6 +50,7 @@ const HOLDERS_MAX: usize = 5;
 
 /// What a node has seen.
 pub struct Observer {
+    fencer: Arc<Fencer>,
     store: Store,
     config: Arc<Config>,
     witness: Arc<WitnessService>,
@@ -61,6 +64,8 @@ pub struct Observer {
 
 /// What an [`Observer`] looks at.
 pub struct Observed {
+    /// The fence.
+    pub fencer: Arc<Fencer>,
     /// The records.
     pub store: Store,
     /// The node's configuration.
@@ -80,6 +85,7 @@ impl Observer {
     #[must_use]
     pub fn new(observed: Observed) -> Arc<Self> {
         let Observed {
+            fencer,
             store,
             config,
             witness,
@@ -88,6 +94,7 @@ impl Observer {
             journal,
         } = observed;
         Arc::new(Self {
+            fencer,
             store,
             config,
             witness,
@@ -198,6 +205,12 @@ impl Observer {
         let status = self.store.status();
         NodeCondition {
             serving: self.store.lease_valid(),
+            readiness: Some(readiness::facts(
+                store,
+                &self.fencer,
+                &self.witness,
+                server.as_deref(),
+            )),
             leader: status.raft.leader.map(|leader| leader.node_id),
             term: status.raft.term,
             live_nodes: self.store.with_state(|records| {

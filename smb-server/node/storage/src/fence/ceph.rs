@@ -128,9 +128,7 @@ pub(super) async fn are_alive(
 /// Tries everything that an eviction of these mounts needs, and evicts nothing.
 pub(super) async fn check(monitors: &Monitors, mounts: &[(String, u64)]) -> Result<(), String> {
     let fsids: Vec<&str> = mounts.iter().map(|(fsid, _)| fsid.as_str()).collect();
-    check_cluster(monitors, &fsids).await?;
-    let permission = MonitorCommand::BlocklistRemove { address: NO_CLIENT };
-    monitors.ask(permission).await?;
+    check_permission(monitors, &fsids).await?;
     let is_listed = |clients: &[mds::Client], id: u64| clients.iter().any(|client| client.id == id);
     let missing = |clients: &[mds::Client]| mounts.iter().find(|(_, id)| !is_listed(clients, *id));
     let clients = mds::clients(monitors, |clients| missing(clients).is_none()).await?;
@@ -182,6 +180,15 @@ pub fn run_script(only_check: bool) -> Result<(), Failure> {
         .map_err(|error| error.to_string())
         .and_then(|runtime| runtime.block_on(within(COMMAND_MAX, run)));
     done.map_err(|error| Failure::new(UNAVAILABLE, error))
+}
+
+/// Checks that the monitors of these clusters let the key change the blocklist. Changes nothing.
+pub(super) async fn check_permission(monitors: &Monitors, fsids: &[&str]) -> Result<(), String> {
+    check_cluster(monitors, fsids).await?;
+    monitors
+        .ask(MonitorCommand::BlocklistRemove { address: NO_CLIENT })
+        .await
+        .map(drop)
 }
 
 #[cfg(test)]

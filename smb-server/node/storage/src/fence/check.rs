@@ -28,6 +28,7 @@ use super::{
 const CHECK_MAX: Duration = Duration::from_secs(12);
 /// The monitors collect changes for this long before they commit them; their default is 1 s.
 const PROPOSE_INTERVAL_S: f64 = 0.1;
+const NOT_CHECKED: &str = "the fence was not checked: a file system does not answer";
 const SLOW_FAILOVER: &str = "when a machine loses power, its open files stay blocked for about a minute, until Ceph times its session out";
 
 /// Refuses a level whose program this node does not have.
@@ -57,7 +58,7 @@ pub fn missing_program(store: &Store, config: &Config) -> Option<String> {
 
 impl Fencer {
     /// The mounts of the continuously available shares at this node. None: it is not CephFS.
-    async fn ca_shares(&self) -> Vec<(String, Option<CephMount>)> {
+    async fn ca_shares(&self) -> Result<Vec<(String, Option<CephMount>)>, may_hang::NoResult> {
         let shares: Vec<Share> = self.store.with_state(|state| {
             let ca = state.shares().filter(|share| share.settings.ca);
             ca.cloned().collect()
@@ -69,14 +70,18 @@ impl Fencer {
             Vec::from_iter(all.map(|mount| (share.name.clone(), mount)))
         };
         let mounts = may_hang::briefly(move || shares.into_iter().flat_map(mount).collect());
-        mounts.await.unwrap_or_default()
+        mounts.await.ok_or(may_hang::NoResult::TimedOut)
     }
 
     /// Checks that this node could evict its own mounts and those that the other nodes have
     /// recorded.
     pub async fn check_eviction(&self) -> Result<(), FenceError> {
         let mut mounts = Vec::new();
-        for (share, mount) in self.ca_shares().await {
+        for (share, mount) in self
+            .ca_shares()
+            .await
+            .map_err(|error| FenceError(error.to_string()))?
+        {
             if let Some(mount) = mount {
                 let unknown = || {
                     format!(
@@ -103,7 +108,9 @@ impl Fencer {
     /// and makes it the cluster's fence unless the operator has chosen one. Returns what the
     /// operator has to know.
     pub async fn adopt_cephfs(&self) -> Vec<String> {
-        let shares = self.ca_shares().await;
+        let Ok(shares) = self.ca_shares().await else {
+            return vec![format!("{NOT_CHECKED}; run `holdfast doctor`")];
+        };
         if shares.iter().all(|(_, mount)| mount.is_none()) {
             return Vec::new();
         }
@@ -170,6 +177,7 @@ impl Fencer {
 
     /// Checks every level from this node, for every other node.
     pub async fn examine(&self) -> Vec<Finding> {
+        self.test_again.notify_one();
         let own = self.store.node();
         let others: Vec<Node> = self.store.with_state(|state| {
             let others = state
@@ -180,7 +188,13 @@ impl Fencer {
         if others.is_empty() {
             return Vec::new();
         }
-        let (mut levels, mut shares) = (self.levels(), self.ca_shares().await);
+        let (mut levels, Ok(mut shares)) = (self.levels(), self.ca_shares().await) else {
+            return vec![Finding::doubtful(
+                "fence",
+                NOT_CHECKED,
+                "`holdfast status` names the share",
+            )];
+        };
         // As the leader it has a file server evict CephFS sessions.
         if self
             .store

@@ -17,6 +17,7 @@ mod mds;
 mod monitors;
 mod osds;
 mod programs;
+pub mod readiness;
 mod remount;
 pub mod sessions;
 
@@ -54,6 +55,9 @@ pub struct Fencer {
     is_preparing: Arc<AtomicBool>,
     /// The client ids of this node's CephFS mounts that hold the root of a share.
     root_sessions: parking_lot::Mutex<Vec<u64>>,
+    last_test: parking_lot::Mutex<Option<admin_api::readiness::FenceTest>>,
+    /// Asks for a new test before it is due.
+    test_again: tokio::sync::Notify,
 }
 
 impl Fencer {
@@ -65,6 +69,8 @@ impl Fencer {
             configured,
             monitors: Arc::default(),
             is_preparing: Arc::default(),
+            last_test: None.into(),
+            test_again: tokio::sync::Notify::new(),
             root_sessions: parking_lot::Mutex::default(),
         });
         store.fence_with(Arc::new(Agent(Arc::downgrade(&fencer))));

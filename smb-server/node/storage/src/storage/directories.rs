@@ -240,8 +240,8 @@ mod tests {
         assert_eq!(second.id, first.id);
         assert_ne!(second.marker, first.marker);
         assert_eq!(
-            identify_volume(&outer, new_marker(), &shares, None),
-            Ok(first),
+            identify_volume(&outer, new_marker(), &shares, None).unwrap(),
+            first,
             "two shares of one directory"
         );
         // A copy that includes the marker.

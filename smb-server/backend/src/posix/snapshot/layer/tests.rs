@@ -1,12 +1,14 @@
 //! A directory of the share plays the read-only snapshot.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use super::*;
+use super::{
+    lifecycle::{fits, make, remove},
+    *,
+};
 use crate::{
-    Backend, BackendFile, OpenHow, Overwrite, PosixBackend, Range, RelPath, SnapshotTool,
-    Stability::Cached, Want,
+    Backend, BackendFile, OpenHow, Overwrite, PosixBackend, Range, RelPath, SnapshotJob,
+    SnapshotMade, SnapshotProgress, SnapshotTool, Stability::Cached, Want,
 };
 
 pub(super) const BLOCK: usize = 64 << 10;

@@ -5,6 +5,10 @@ use smb_server::metrics as smb;
 /// What a scraper is told about each metric.
 pub const HELP: &[(&str, &str)] = &[
     (
+        "holdfast_failover_ready",
+        "1 if the cluster would survive the failure of a node now; 0 if not, or if that is unknown",
+    ),
+    (
         "holdfast_unacknowledged_crashes",
         "Crashes of nodes that no operator has acknowledged",
     ),

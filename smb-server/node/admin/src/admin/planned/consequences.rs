@@ -4,7 +4,7 @@ use holdfast_monitor::health::{self, Facts};
 use persistence::Quorum;
 use persistence_model::{Share, SnapshotOrigin, State as Records, level};
 
-use super::Draft;
+use super::{Draft, lost_access};
 use crate::admin::Admin;
 
 /// The health findings that the change would start, and the handles and identities that it ends.
@@ -28,6 +28,8 @@ pub(super) fn of(admin: &Admin, draft: &Draft) -> Vec<String> {
         })
     };
     let mut new = findings(after);
+    let lost_access =
+        lost_access::of_accounts(&admin.store.with_state(Records::configuration), after);
     admin.store.with_state(|before| {
         let known = findings(before);
         new.retain(|finding| !known.contains(finding));
@@ -37,6 +39,8 @@ pub(super) fn of(admin: &Admin, draft: &Draft) -> Vec<String> {
         (new.iter().map(|finding| finding.line()))
             .chain(shares)
             .chain(of_accounts(before, after))
+            .chain(lost_access.iter().cloned())
+            .chain(lost_access::of_handles(before, after))
             .collect()
     })
 }

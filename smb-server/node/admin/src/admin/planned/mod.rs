@@ -4,6 +4,7 @@
 
 mod consequences;
 mod draft;
+mod lost_access;
 mod steps;
 
 use std::sync::Arc;
