@@ -2,7 +2,7 @@
 
 #[path = "../entries/discovery.rs"]
 mod entry;
-#[path = "../../node/src/discovery/soap.rs"]
+#[path = "../../node/network/src/discovery/soap.rs"]
 #[allow(dead_code, reason = "only requests and their responses are used")]
 mod soap;
 

@@ -123,6 +123,7 @@ mod tests {
             "Issuer: Laptops",
             "issuer:Lost",
             "off",
+            "Fence",
         ]) {
             change.set(name, value).unwrap();
         }

@@ -271,7 +271,7 @@ mod tests {
 
     #[test]
     fn the_fuzz_corpus_passes() {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/discovery");
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/discovery");
         let files: Vec<_> = std::fs::read_dir(folder).unwrap().collect();
         assert!(!files.is_empty());
         for file in files {
