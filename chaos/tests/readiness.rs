@@ -3,8 +3,10 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use chaos::client::{OpenPlan, Session, Tree, Try};
-use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, USER};
+use chaos::{
+    client::{OpenPlan, Session, Tree, Try},
+    cluster::{CA_SHARE, Cluster, ClusterOptions, USER, http},
+};
 use holdfast::config::{Config, FenceConfig};
 use smb_proto::message::lock::{LockElement, LockFlags};
 
@@ -109,6 +111,16 @@ async fn a_node_that_keeps_crashing_or_is_under_maintenance_starts_drained() {
         .await;
     }
     status_has(&cluster, "node_quarantined: node node-3 keeps failing").await;
+    let address = cluster.nodes[2].smb;
+    let accepts = async || tokio::net::TcpStream::connect(address).await.is_ok();
+    until(async || !accepts().await).await;
+    assert_eq!(
+        http::get_patiently(&cluster.nodes[2].socket, "/healthz")
+            .await
+            .unwrap()
+            .0,
+        503
+    );
 
     cluster.kill(1).unwrap();
     status_has(&cluster, "node-2 is down").await;
@@ -124,6 +136,7 @@ async fn a_node_that_keeps_crashing_or_is_under_maintenance_starts_drained() {
         status.contains("node-1 is drained") && !status.contains("node_quarantined")
     })
     .await;
+    until(accepts).await;
     for node in ["node-1", "2"] {
         operator(&cluster, 0, &format!("node undrain {node}")).await;
     }

@@ -245,10 +245,7 @@ async fn health(
     Extension(requester): Extension<Requester>,
     Query(of): Query<OfShare>,
 ) -> Response {
-    if !admin.store.lease_valid() {
-        let summary = admin.store.quorum().await.summary();
-        let because = summary.map_or_else(String::new, |summary| format!(": {summary}"));
-        let text = format!("not serving{because}\n");
+    if let Some(text) = out_of_service(&admin).await {
         return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
     }
     let own = admin.store.node();
@@ -306,6 +303,18 @@ async fn health(
         text,
     )
         .into_response()
+}
+
+/// The response of /healthz if the node takes no clients at all.
+async fn out_of_service(admin: &Admin) -> Option<String> {
+    let store = &admin.store;
+    if !store.lease_valid() {
+        let summary = store.quorum().await.summary();
+        let because = summary.map_or_else(String::new, |summary| format!(": {summary}"));
+        return Some(format!("not serving{because}\n"));
+    }
+    let until = store.with_state(|state| state.quarantined_until(store.node()));
+    until.map(|_| "not serving: quarantined\n".to_owned())
 }
 
 /// The OpenAPI document: the same for everyone, and nothing of the cluster.

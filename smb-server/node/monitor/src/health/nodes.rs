@@ -335,7 +335,7 @@ fn drained(facts: &Facts<'_>, id: NodeId) -> Finding {
         Some(OutOfService::Maintenance) => format!("{name} is drained, also across restarts"),
         Some(OutOfService::Quarantine { until_unix_s }) => {
             let until = time_text(UNIX_EPOCH + Duration::from_secs(*until_unix_s));
-            let message = format!("{name} keeps failing, and is drained until {until}");
+            let message = format!("{name} keeps failing, and takes no clients until {until}");
             return Finding::new(
                 Code::NodeQuarantined,
                 message,

@@ -173,9 +173,13 @@ impl SmbListeners {
             };
             match event.as_ref().map(|placed| &*placed.event) {
                 Ok(Event::NodeAddresses { node }) if *node == own => self.follow_record(),
+                Ok(Event::NodeDraining { node, .. }) if *node == own => {
+                    self.wanted.send_modify(|_| {})
+                }
                 Ok(Event::SettingsChanged) => self.quic.refresh(&self.store),
                 Ok(_) => {}
                 Err(WatchError::Gap { .. }) => {
+                    self.wanted.send_modify(|_| {});
                     self.follow_record();
                     self.quic.refresh(&self.store);
                 }
@@ -214,7 +218,8 @@ impl SmbListeners {
         self.quic.refresh(&self.store);
         let mut floating = BTreeSet::new();
         while !ended.is_cancelled() {
-            let fixed = changes.borrow_and_update().clone();
+            let mut fixed = changes.borrow_and_update().clone();
+            let mut is_missing = self.close_in_quarantine(&mut fixed);
             let before = std::mem::replace(&mut floating, public.borrow_and_update().clone());
             let wanted: BTreeSet<SocketAddr> = &fixed | &floating;
             for address in before.difference(&wanted) {
@@ -227,7 +232,7 @@ impl SmbListeners {
                 }
                 stays
             });
-            let mut is_missing = false;
+
             for address in wanted {
                 if served.contains_key(&address) {
                     continue;
@@ -269,6 +274,17 @@ impl SmbListeners {
         }
         tasks.close();
         tasks.wait().await;
+    }
+
+    /// A quarantined node refuses connections, so that clients try another node. True: it is so.
+    fn close_in_quarantine(&self, fixed: &mut BTreeSet<SocketAddr>) -> bool {
+        let until = self
+            .store
+            .with_state(|state| state.quarantined_until(self.store.node()));
+        if until.is_some() {
+            self.forget(&Vec::from_iter(std::mem::take(fixed)));
+        }
+        until.is_some()
     }
 
     /// Starts QUIC and SMB Direct beside a TCP listener.
