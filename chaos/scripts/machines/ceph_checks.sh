@@ -17,6 +17,15 @@ check_full_pool() {
   at 1 "rm $MOUNT/share/filler"
 }
 
+# A fence key that has lost its permission to evict becomes a finding.
+check_fence_key() {
+  await "ready cluster" expect_text 'failover: ready' at 2 "holdfast status"
+  ceph auth caps client.holdfast-fence mon 'allow r' mds 'allow *'
+  at 2 "holdfast doctor" >/dev/null || true
+  await "finding about the fence" expect_text fence_not_working at 2 "holdfast status"
+  at 2 "holdfast status | grep -m1 fence_not_working"
+}
+
 # A node whose first attempt to mount again fails, because no MDS is up, tries until it serves.
 check_remount() {
   ceph fs fail cephfs

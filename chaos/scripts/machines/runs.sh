@@ -21,7 +21,7 @@ each_run() {
   done
   for on in ceph-fuse glusterfs; do run --on $on --disks 1 --depth 32; done
   run --on ceph-fuse --fault freeze --runs 3
-  for check in hard_links replacements sizes inner_mount remount late_recovery interrupted_restripe shadow_copy full_load; do
+  for check in hard_links replacements sizes inner_mount remount late_recovery interrupted_restripe shadow_copy full_load fence_key; do
     run --on ceph-fuse --exec "\$LAB_SH check $check"
   done
   run --on ceph-fuse --random 3600 --disks 20

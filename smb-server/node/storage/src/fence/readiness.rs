@@ -15,6 +15,8 @@ use super::{Fencer, Level, ceph, monitors::Monitors};
 /// Pause after a test that has passed, and after one that has failed.
 const PAUSE: Duration = Duration::from_mins(5);
 const FAILED_PAUSE: Duration = Duration::from_secs(15);
+/// Pause between two reads of the cluster's fence setting.
+const LEVELS_PAUSE: Duration = Duration::from_secs(2);
 /// A test that takes longer leaves the result unknown.
 const TEST_MAX: Duration = Duration::from_secs(30);
 const CEPH_MAX: Duration = Duration::from_secs(12);
@@ -65,6 +67,7 @@ pub async fn keep_tested(fencer: Arc<Fencer>) {
             }
         };
         tokio::select! {
+            () = fencer.other_levels(&subject.levels) => *fencer.last_test.lock() = None,
             _ = timeout(if has_passed { PAUSE } else { FAILED_PAUSE }, outdated) => {}
             () = fencer.test_again.notified() => {}
         }
@@ -75,6 +78,13 @@ impl Fencer {
     /// The result of the last test. None: it has not finished.
     pub fn last_test(&self) -> Option<FenceTest> {
         self.last_test.lock().clone()
+    }
+
+    /// Returns when the fence has other levels. No event announces that.
+    async fn other_levels(&self, levels: &[String]) {
+        while self.settings().levels == levels {
+            tokio::time::sleep(LEVELS_PAUSE).await;
+        }
     }
 
     fn subject(&self) -> Subject {
