@@ -78,7 +78,7 @@ codes! {
     QuicCertificateExpired "quic_certificate_expired" Critical "The certificate of SMB over QUIC has expired.";
     HandlesLost "handles_lost" Warning "Persistent handles have expired, and no operator has acknowledged that.";
     NodeCrashed "node_crashed" Warning "A node has crashed or was declared dead, and no operator has acknowledged that.";
-    NodeQuarantined "node_quarantined" Warning "A node is drained for a while, because it keeps failing.";
+    NodeQuarantined "node_quarantined" Warning "A node takes no clients for a while, because it keeps failing.";
     FenceNotWorking "fence_not_working" Warning "A node's periodic test of the fence fails.";
     FenceMissing "fence_missing" Warning "No fence protects a continuously available share on shared storage.";
     NodeStatusUnknown "node_status_unknown" Warning "A node is reachable, but does not report its status, so its findings are missing.";

@@ -277,8 +277,8 @@ pub struct Takeover {
     /// The last fence level: `{ kind = "command", program, args, timeout_ms }`, `{ kind =
     /// "watchdog", device, timeout_ms }` or `{ kind = "none" }`.
     pub fence: FenceConfig,
-    /// A node that fails three times within this many seconds is drained for as long, unless it is
-    /// the last file server. 0: never.
+    /// A node that fails three times within this many seconds takes no clients for as long, unless
+    /// it is the last file server. 0: never.
     #[serde(skip_serializing_if = "is_default_quarantine")]
     pub quarantine_s: u64,
 }
