@@ -43,6 +43,10 @@ pub(super) struct Fault {
 pub(super) struct Disk {
     pub(super) volume: Volume,
     pub(super) fault: Option<Fault>,
+    /// The space for the extended attributes of one file.
+    pub(super) attribute_bytes_max: Option<usize>,
+    /// The mount that makes the last of so many changes of attributes loses its cache, and stops.
+    pub(super) attribute_changes_left: usize,
     hits: BTreeMap<u16, usize>,
     held: Vec<Call>,
     evicted: Option<MountId>,
@@ -66,6 +70,23 @@ impl Disk {
         }
         if let Some(stamp) = stamps(&call.change).next() {
             self.volume[call.ino].writer = Some(stamp.writer);
+        }
+        if let Change::Attribute(name, value) = &call.change {
+            let attributes = self.volume[call.ino].file.visible.attributes.iter();
+            let after = attributes
+                .filter(|(other, _)| *other != name)
+                .chain(value.as_ref().map(|value| (name, value)));
+            let bytes: usize = after.map(|(name, value)| name.len() + value.len()).sum();
+            if self.attribute_bytes_max.is_some_and(|max| bytes > max) {
+                return (call.respond)(Err(Errno::ENOSPC));
+            }
+            let is_last = self.attribute_changes_left == 1;
+            self.attribute_changes_left = self.attribute_changes_left.saturating_sub(1);
+            if is_last {
+                let mount = call.mount;
+                self.complete(call);
+                return self.evict(mount);
+            }
         }
         let writers = self.exposed_writers(&call);
         match self.strike(&writers) {

@@ -17,6 +17,8 @@ mod nodes;
 mod report;
 mod request;
 mod run;
+#[cfg(test)]
+mod value_moves;
 mod volume;
 mod writer;
 

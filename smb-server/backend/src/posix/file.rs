@@ -172,11 +172,7 @@ impl PosixFile {
 
     /// Most files have nothing to lose, and need not be held for it.
     fn strip(&self) -> Result<()> {
-        let has_annex = self
-            .node
-            .xattrs()?
-            .iter()
-            .any(|xattr| xattr == super::large::POINTER);
+        let has_annex = self.node.has_annex(&self.node.xattrs()?)?;
         let _held = has_annex
             .then(|| self.shared.hold(&self.node))
             .transpose()?;

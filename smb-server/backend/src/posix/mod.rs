@@ -183,6 +183,7 @@ impl PosixBackend {
         let holds = UpdateLocks::new();
         let (root, (claim, volume)) = (Arc::new(root), claim.unzip());
         let large = large::LargeStore {
+            unattached: Default::default(),
             root: Arc::clone(&root),
             volume,
             supplement: None,

@@ -492,7 +492,10 @@ impl Node {
     /// The extended attribute that holds a stream, and its name as stored.
     pub(super) fn find_stream(&self, stream: &str) -> Result<Option<(String, String)>> {
         let exact = xname::of_stream(stream, &self.path)?;
-        let xattrs = self.value_names()?;
+        let mut xattrs = self.value_names()?;
+        if !xattrs.contains(&exact) && self.has_new_unattached_annex()? {
+            xattrs = self.value_names()?;
+        }
         if xattrs.contains(&exact) {
             return Ok(Some((exact, stream.to_owned())));
         }

@@ -194,6 +194,9 @@ impl Rewrite {
         let (old, new, seen) = (&self.old, &self.new, &self.seen);
         let (uid, gid) = (Uid::from_raw(seen.stx_uid), Gid::from_raw(seen.stx_gid));
         fs::fchown(&new.fd, Some(uid), Some(gid)).map_err(|errno| new.error("chown", errno))?;
+        if old.has_new_unattached_annex()? {
+            old.own_annex()?;
+        }
         let mut names = old.xattrs()?;
         names.retain(|name| !name.starts_with("ceph."));
         // What the copy has inherited from its directory.

@@ -197,7 +197,7 @@ impl Visitor for Check<'_> {
                 let is_copy = !name.starts_with(&prefix);
                 self.found.owners += 1;
                 self.found.copies += u64::from(is_copy);
-                if is_copy && self.repair {
+                if self.repair && (is_copy || node.unattached_annex()?.is_some()) {
                     let _held = share.hold(node)?;
                     node.own_annex()?;
                 }

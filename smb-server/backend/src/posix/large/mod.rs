@@ -6,6 +6,7 @@
 
 mod check;
 mod gather;
+mod moves;
 mod search;
 mod stores;
 mod values;
@@ -84,6 +85,8 @@ pub(super) struct LargeStore {
     pub(super) below: Option<Arc<OwnedFd>>,
     pub(super) condition: OnceLock<Condition>,
     pub(super) search: Arc<search::Search>,
+    /// The last listing of its unattached annexes (`moves`). It is nearly always empty.
+    pub(super) unattached: parking_lot::Mutex<Option<(std::time::Instant, Arc<[String]>)>>,
 }
 
 /// Whether the store may be written.

@@ -30,7 +30,7 @@ pub(in crate::posix) fn is_out_of_room(error: &BackendError) -> bool {
     )
 }
 
-fn may_move(xattr: &str) -> bool {
+pub(super) fn may_move(xattr: &str) -> bool {
     let is_value = xname::is_stream(xattr)
         || xname::ea_of(xattr).is_some()
         || xattr.starts_with(xname::LONG_NAME_PREFIX);
@@ -43,6 +43,9 @@ impl Node {
     }
 
     pub(super) fn pointer(&self) -> Result<Option<String>> {
+        if let Some(name) = self.unattached_annex()? {
+            return Ok(Some(name));
+        }
         let is_name = |name: &Vec<u8>| {
             (32..100).contains(&name.len())
                 && name.iter().all(|c| c.is_ascii_hexdigit() || *c == b'-')
@@ -74,12 +77,20 @@ impl Node {
     pub(in crate::posix) fn own_annex(&self) -> Result<OwnedFd> {
         let stat = self.statx()?;
         let prefix = owner_prefix(&stat);
-        let is_own = self
-            .pointer()?
-            .is_some_and(|name| name.starts_with(&prefix));
-        let shared = match self.annex()? {
-            Some(annex) if is_own => return Ok(annex),
-            other => other,
+        let own_name = || {
+            self.pointer()
+                .map(|name| name.filter(|name| name.starts_with(&prefix)))
+        };
+        let name = match own_name()? {
+            None => {
+                self.home.large.expire_unattached();
+                own_name()?
+            }
+            name => name,
+        };
+        let shared = match (self.annex()?, name) {
+            (Some(annex), Some(name)) => return self.finish_move(&annex, &name).map(|()| annex),
+            (other, _) => other,
         };
         let (name, all) = (
             prefix + &random_name(),
@@ -90,14 +101,13 @@ impl Node {
             let copied = copy_values(&shared, &annex, Some(&stat), &|_, _| Ok(()));
             self.in_store(copied.inspect_err(|_| _ = tree::remove(&all, &name)))?;
         }
-        self.set_making_room(POINTER, name.as_bytes(), &annex)?;
-        self.sync_attributes()?;
+        self.attach(&annex, &name)?;
         Ok(annex)
     }
 
     /// Makes a value's move between the attributes and the annex stable, even if the request is
     /// not stable or fails later. Other nodes then sync only the value in its new place.
-    fn sync_attributes(&self) -> Result<()> {
+    pub(super) fn sync_attributes(&self) -> Result<()> {
         // One journal keeps all changes of a local file system in order.
         if self.mount()?.is_local() {
             return Ok(());
@@ -119,7 +129,7 @@ impl Node {
         }
     }
 
-    fn set_making_room(&self, xattr: &str, value: &[u8], annex: &OwnedFd) -> Result<()> {
+    pub(super) fn set_making_room(&self, xattr: &str, value: &[u8], annex: &OwnedFd) -> Result<()> {
         let mut moved: Vec<(String, Vec<u8>)> = Vec::new();
         let refused = loop {
             match self.set_xattr(xattr, value) {
@@ -131,7 +141,7 @@ impl Node {
                 Err(error) => break error,
             }
         };
-        // Without a pointer they would be out of reach.
+        // The file stays without an annex.
         for (xattr, value) in moved.iter().filter(|_| xattr == POINTER) {
             self.set_xattr(xattr, value)?;
         }
@@ -167,17 +177,7 @@ impl Node {
         // A stream's attribute has a closing zero, its file has none.
         let end = value.len().saturating_sub(xname::is_stream(xattr).into());
         self.in_store(replace(annex, xattr, &value[..end], Some(&self.statx()?)))?;
-        self.uncover(xattr)
-    }
-
-    /// Removes the attribute that hides a value in the annex.
-    fn uncover(&self, xattr: &str) -> Result<()> {
-        let Some(old) = self.xattr(xattr)? else {
-            return Ok(());
-        };
-        self.remove_xattr(xattr)?;
-        // Otherwise it could return after a power loss, and hide newer data.
-        (self.sync_attributes()).inspect_err(|_| _ = self.set_xattr(xattr, &old))
+        self.uncover(annex, xattr)
     }
 
     /// Sets the value of a descriptor's attribute.
@@ -214,7 +214,7 @@ impl Node {
     /// The names of all values, sorted.
     pub(in crate::posix) fn value_names(&self) -> Result<Vec<String>> {
         let mut names = self.xattrs()?;
-        if names.iter().any(|name| name == POINTER)
+        if self.has_annex(&names)?
             && let Some(annex) = self.annex()?
         {
             names.extend(self.in_store(names_in(&annex))?);
@@ -340,7 +340,7 @@ impl Node {
             return self.remove_value(old).map(drop);
         }
         let annex = self.own_annex()?;
-        self.uncover(new)?;
+        self.uncover(&annex, new)?;
         self.in_store(fs::renameat(&annex, old, &annex, new).and_then(|()| tree::sync(&annex)))?;
         self.forget_long_name(old)
     }

@@ -283,6 +283,7 @@ impl PosixBackend {
             supplement: Some(Supplement::new(&share.root, location)),
             below,
             condition: Default::default(),
+            unattached: Default::default(),
             search: share.home.large.search.of_snapshot(location),
         };
         Shared {
