@@ -226,25 +226,36 @@ impl Proposer {
         if may_answer && let Some(outcome) = self.answer_here(&command, deadline).await? {
             return Ok(outcome);
         }
-        let files = self.node.with_state(|state| state.files_met_by(&command));
-        let mut on_its_way = self.local.enter_log(files);
-        let locks = if command.weighs_locks() {
-            WithLocks::Yes
-        } else {
-            WithLocks::No
-        };
-        self.flush(locks, |state| state.local_files_met_by(&command), deadline)
-            .await?;
-        let moved = match &command {
-            Command::RenameIntent { open, .. } => Some(*open),
-            _ => None,
-        };
-        let outcome = match moved.filter(|open| self.is_directory(*open)) {
-            Some(directory) => self.move_directory(directory, command, deadline).await,
-            None => self.decide_by_log(command, deadline).await,
-        };
-        on_its_way.has_ended = outcome != Err(StoreError::Unknown);
-        outcome
+        self.flush_and_decide(command, deadline).await
+    }
+
+    /// Boxed, so that no caller's future contains those of Raft.
+    fn flush_and_decide(
+        self: &Arc<Self>,
+        command: Command,
+        deadline: Instant,
+    ) -> futures::future::BoxFuture<'_, Result<Outcome, StoreError>> {
+        Box::pin(async move {
+            let files = self.node.with_state(|state| state.files_met_by(&command));
+            let mut on_its_way = self.local.enter_log(files);
+            let locks = if command.weighs_locks() {
+                WithLocks::Yes
+            } else {
+                WithLocks::No
+            };
+            self.flush(locks, |state| state.local_files_met_by(&command), deadline)
+                .await?;
+            let moved = match &command {
+                Command::RenameIntent { open, .. } => Some(*open),
+                _ => None,
+            };
+            let outcome = match moved.filter(|open| self.is_directory(*open)) {
+                Some(directory) => self.move_directory(directory, command, deadline).await,
+                None => self.decide_by_log(command, deadline).await,
+            };
+            on_its_way.has_ended = outcome != Err(StoreError::Unknown);
+            outcome
+        })
     }
 
     /// Proposes a command, with the consent of the node that decides about its file.

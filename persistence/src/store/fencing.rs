@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use persistence_model::NodeId;
 
 use super::Store;
@@ -22,8 +23,8 @@ impl Store {
     ///
     /// # Errors
     /// The node renews its lease, there is no such node, or there is no quorum.
-    pub async fn confirm_dead(&self, node: NodeId) -> Result<(), StoreError> {
-        self.parts.fencing.confirm_dead(node).await
+    pub fn confirm_dead(&self, node: NodeId) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move { self.parts.fencing.confirm_dead(node).await })
     }
 
     /// What another process must report when this one exits. `None`: this process has not served,

@@ -1,5 +1,7 @@
 //! A running store: makes the parts, starts them, and answers what callers ask.
 //!
+//! Methods that reach Raft return boxed futures, which their callers need not compile again.
+//!
 //! Each part owns its state and borrows those below it:
 //!
 //! ```text
@@ -20,6 +22,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use persistence_model::{
     Command, Event, FileKey, Incarnation, LogTime, NodeAddresses, NodeId, Open, OpenId, Outcome,
     State,
@@ -51,7 +54,7 @@ use crate::liveness::lease_renewal::LeaseRenewal;
 use crate::liveness::node_end::NodeEnd;
 use crate::liveness::node_lease::{NodeLease, ServiceState};
 use crate::liveness::quorum::QuorumProbe;
-use crate::peer::app_message::{AppMessages, AskError, ProgramHandler};
+use crate::peer::app_message::{AppMessages, ProgramHandler};
 use crate::replica::local_node::LocalNode;
 use crate::replica::state_machine::StateMachine;
 use crate::store::peer_calls::Entrance;
@@ -258,9 +261,11 @@ impl Store {
 
     /// After this, the local replica holds everything that was acknowledged anywhere before the
     /// call.
-    pub async fn read_barrier(&self) -> Result<(), StoreError> {
-        self.parts.node.raft.read_barrier(READ_MAX).await?;
-        Ok(())
+    pub fn read_barrier(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            self.parts.node.raft.read_barrier(READ_MAX).await?;
+            Ok(())
+        })
     }
 
     /// Proposes a command. Its outcome comes back when it is committed in its class, applied here,
@@ -348,19 +353,6 @@ impl Store {
         self.parts.messages.handle_with(handler);
     }
 
-    /// Asks the program of a node; a question to this very node goes to its own handler.
-    ///
-    /// # Errors
-    /// The node did not answer within `timeout`, or does not understand.
-    pub async fn ask_program(
-        &self,
-        node: NodeId,
-        question: Vec<u8>,
-        timeout: Duration,
-    ) -> Result<Vec<u8>, AskError> {
-        self.parts.messages.ask(node, question, timeout).await
-    }
-
     /// The leader that this node knows. It may have been replaced.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
@@ -430,8 +422,8 @@ impl Store {
 
     /// Has this node make a snapshot now and forget the log before it, as it does by itself every
     /// so many entries.
-    pub async fn snapshot(&self) -> Result<(), StoreError> {
-        Ok(self.parts.node.raft.snapshot().await?)
+    pub fn snapshot(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move { Ok(self.parts.node.raft.snapshot().await?) })
     }
 
     /// How often a command had to wait for another node since this one was opened: once for each
@@ -478,24 +470,28 @@ impl Store {
     }
 
     /// Stops cleanly: stops serving, waits for its I/O or its fence, has that declared, then ends.
-    pub async fn shutdown(&self) {
-        self.parts.renewal.leave(NODE_END_MAX).await;
-        self.kill().await;
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.parts.renewal.leave(NODE_END_MAX).await;
+            self.kill().await;
+        })
     }
 
     /// Ends without a word, as if the process had died: its port refuses connections when this
     /// returns.
-    pub async fn kill(&self) {
-        let node = &self.parts.node;
-        // In this order: an observer that sees the end of this incarnation must also see that no
-        // other follows.
-        node.stop.cancel();
-        self.parts.lease.end();
-        // Before the rest, which may take longer than the device waits.
-        self.parts.renewal.release_watchdog().await;
-        node.raft.shutdown().await;
-        node.tasks.close();
-        node.tasks.wait().await;
+    pub fn kill(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let node = &self.parts.node;
+            // In this order: an observer that sees the end of this incarnation must also see that no
+            // other follows.
+            node.stop.cancel();
+            self.parts.lease.end();
+            // Before the rest, which may take longer than the device waits.
+            self.parts.renewal.release_watchdog().await;
+            node.raft.shutdown().await;
+            node.tasks.close();
+            node.tasks.wait().await;
+        })
     }
 }
 

@@ -58,6 +58,19 @@ impl Admission for Entrance {
 }
 
 impl Store {
+    /// Asks the program of a node; a question to this very node goes to its own handler.
+    ///
+    /// # Errors
+    /// The node did not answer within `timeout`, or does not understand.
+    pub fn ask_program(
+        &self,
+        node: NodeId,
+        question: Vec<u8>,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Vec<u8>, AskError>> {
+        Box::pin(async move { self.parts.messages.ask(node, question, timeout).await })
+    }
+
     /// Names the handler of messages from other nodes' file services. Only the first call counts.
     pub fn answer_services(&self, handler: ProgramHandler) {
         self.parts.services.handle_with(handler);

@@ -69,3 +69,20 @@ impl Admin {
         name.unwrap_or_default()
     }
 }
+
+// Without these, the compiler derives both traits from all types of the server again for each
+// function of each route, which doubles this crate's compile time.
+#[expect(unsafe_code, reason = "states what the compiler would derive")]
+const _: () = {
+    // SAFETY: the check below does not compile unless every field has both traits.
+    unsafe impl Send for Admin {}
+    // SAFETY: as for `Send`.
+    unsafe impl Sync for Admin {}
+    macro_rules! check_fields {
+        ($($field:ident)*) => { |Admin { $($field),* }: &Admin| { $(let _: &(dyn Send + Sync) = $field;)* } };
+    }
+    _ = check_fields!(
+        store witness registrations domain hooks smb_listeners current observer config fencer faults
+        metrics shown audit tasks invalid_tokens health_judged committing logons
+    );
+};
