@@ -100,3 +100,5 @@ pub const DESIRED_ENCRYPTION: u16 = 8;
 pub const VOLUME_IDS: u16 = 8;
 /// Crashes and lost handles are recorded, and a node can stay drained across restarts.
 pub const INCIDENTS: u16 = 8;
+/// Storage is configured in the records, evictions are kept, and share outages stop timeouts.
+pub const STORAGE: u16 = 8;

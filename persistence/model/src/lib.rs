@@ -29,6 +29,7 @@ pub use command::cached_writes::WritesReport;
 pub use command::configure::ConfigCommand;
 pub use command::incident::IncidentCommand;
 pub use command::share_definition::{ShareConfig, ShareDefinition};
+pub use command::storage::StorageCommand;
 pub use command::volume::VolumeCommand;
 pub use command::{
     AddressCommand, Barrier, BreakTarget, Command, DisconnectReason, FenceCommand, Flush,
@@ -50,6 +51,7 @@ pub use record::cluster_options::{NegotiateOffer, RemovedShare};
 pub use record::incidents::{Crashes, Incidents, OutOfService};
 pub use record::kernel_handle::KernelHandle;
 pub use record::share_volume::{ShareVolume, VolumeOwnership, VolumeRefusal};
+pub use record::storage::{CephKey, Eviction, ManagedStorage, StorageHistory};
 pub use record::{
     AddressFinding, AddressHolder, AdminRole, AdminToken, AppInstance, Audited, Away,
     ByteRangeLock, CEPH_FENCE, CEPHFS_SNAPSHOTS_KEPT, CephSession, ClientBlock, Cluster,

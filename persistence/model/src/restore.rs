@@ -76,6 +76,7 @@ impl State {
         (left.opens_kept, left.opens) = (kept, left.opens - kept);
         self.nodes.clear();
         crate::command::incident::edit(&mut self, &mut fx, |all| *all = Default::default());
+        crate::command::storage::edit(&mut self, &mut fx, |all| *all = Default::default());
         self.node_fences.clear();
         self.node_mounts.clear();
         self.sessions.clear();

@@ -37,6 +37,7 @@ mod restore;
 mod share_definition;
 mod share_placement;
 mod snapshots;
+mod storage;
 mod troubles;
 mod volume_ids;
 mod volumes;

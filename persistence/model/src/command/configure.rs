@@ -36,6 +36,8 @@ pub enum ConfigCommand {
     Keytab(NodeId, bool),
     /// Changes the record of incidents. From level 8.
     Incident(crate::IncidentCommand),
+    /// Changes the managed storage or its history. From level 8.
+    Storage(Box<crate::StorageCommand>),
 }
 
 pub(crate) fn apply(state: &mut State, fx: &mut Effects, command: &ConfigCommand) -> CommandResult {
@@ -49,6 +51,7 @@ pub(crate) fn apply(state: &mut State, fx: &mut Effects, command: &ConfigCommand
             return group::add(state, fx, (name, Some(sid)), comment, *gid);
         }
         ConfigCommand::Incident(command) => return super::incident::apply(state, fx, *command),
+        ConfigCommand::Storage(command) => return super::storage::apply(state, fx, command),
         ConfigCommand::Keytab(node, has_one) => return Ok(state.report_keytab(fx, *node, *has_one)),
         ConfigCommand::Transaction { version, commands } => (*version, commands),
     };

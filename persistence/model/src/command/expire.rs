@@ -70,7 +70,15 @@ fn expire_oplocks(state: &mut State, fx: &mut Effects, at_most: usize) -> u32 {
 // MS-SMB2 3.3.6.2, 3.3.6.3
 // The client did not come back. Its delete-on-close is carried out all the same.
 fn expire_opens(state: &mut State, fx: &mut Effects, at_most: usize) -> Vec<OpenId> {
-    let late = due(state, &state.index.detached, fx.now, at_most);
+    let mut late = due(state, &state.index.detached, fx.now, at_most);
+    late.retain(|id| {
+        let restart = state
+            .open(*id)
+            .and_then(|open| state.end_of_outage(open, fx.now));
+        restart
+            .inspect(|at| state.restart_timeout(*id, *at))
+            .is_none()
+    });
     for id in &late {
         close::take(state, fx, *id);
     }

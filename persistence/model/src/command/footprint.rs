@@ -195,6 +195,8 @@ impl Command {
             Self::Configure(crate::ConfigCommand::Incident(_)) => {
                 everywhere(Subject::Configuration)
             }
+            // A fence proposes it, and must not wait for the node that it fences.
+            Self::Configure(crate::ConfigCommand::Storage(_)) => plain(Subject::Configuration),
             // They end sessions, and close what is open.
             Self::ShareRemove { .. }
             | Self::ShareDefine(_)

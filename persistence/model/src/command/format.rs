@@ -29,6 +29,11 @@ impl Command {
                 _,
             )
             | Self::Configure(crate::ConfigCommand::Incident(_)) => level::INCIDENTS,
+            Self::ClusterOptionSet(
+                ClusterOption::Storages(_) | ClusterOption::StorageHistory(_),
+                _,
+            )
+            | Self::Configure(crate::ConfigCommand::Storage(_)) => level::STORAGE,
             Self::ClusterOptionSet(option, _) if !option.is_setting() => level::KEPT_OFFERS,
             Self::Fence(_)
             | Self::ReclaimWaits(..)

@@ -58,6 +58,7 @@ pub(crate) fn apply(
         IncidentCommand::Acknowledge(_) => {
             edit(state, fx, |all| {
                 (all.lost_handles, all.lost_files) = (0, Vec::new());
+                all.restored_fences.clear();
                 all.crashes
                     .values_mut()
                     .for_each(|crashes| crashes.unacknowledged = 0);

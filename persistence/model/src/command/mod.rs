@@ -1,6 +1,5 @@
-//! The commands: every change of the shared state, one variant each.
-//! `by` is the incarnation of the node that proposes. A command about an open is refused with
-//! FILE_CLOSED when that open is not, or no longer, that incarnation's.
+//! The commands: every change of the shared state, one variant each. `by` is the incarnation that
+//! proposes. A command about an open that this incarnation does not own gets FILE_CLOSED.
 
 pub mod address;
 pub(crate) mod admin_token;
@@ -44,6 +43,7 @@ pub(crate) mod share;
 pub mod share_definition;
 pub(crate) mod share_option;
 pub(crate) mod snapshot;
+pub(crate) mod storage;
 pub(crate) mod stream_rename;
 pub(crate) mod token;
 pub(crate) mod user;

@@ -51,6 +51,7 @@ pub(crate) fn join(
     } else {
         name.to_owned()
     };
+    super::storage::before_serving(state, fx, None);
     if state.node(id).is_some_and(Node::is_live) {
         declare(state, fx, id);
     }
@@ -263,6 +264,7 @@ pub(crate) fn remove(state: &mut State, fx: &mut Effects, id: NodeId) -> Command
     }
     state.nodes.remove(&id);
     incident::edit(state, fx, |_| {});
+    super::storage::edit(state, fx, |_| {});
     state.touch(RecordKey::Node(id));
     if state.node_mounts.remove(&id).is_some() {
         state.touch(RecordKey::NodeMounts(id));

@@ -25,16 +25,22 @@ pub(crate) fn wait(
         return reject(Rejection::NoSuchSession);
     }
     for id in state.handles_running_out(fx.now, session, share, open) {
-        state.edit_open(id, |open| {
-            if let Some(away) = &mut open.away {
-                away.since = away.since.max(fx.now);
-            }
-        });
+        state.restart_timeout(id, fx.now);
     }
     Ok(Outcome::Done)
 }
 
 impl State {
+    /// Lets the timeout of a disconnected handle begin at a later time.
+    pub(crate) fn restart_timeout(&mut self, id: OpenId, at: LogTime) {
+        self.remember_disconnect(id, at);
+        self.edit_open(id, |open| {
+            if let Some(away) = &mut open.away {
+                away.since = away.since.max(at);
+            }
+        });
+    }
+
     /// The disconnected handles in a share that belong to a session's user and client machine and
     /// time out soon, the most urgent first. `named` counts whichever machine has opened it.
     #[must_use]

@@ -193,6 +193,9 @@ pub(crate) fn report(
     if state.share(share).is_none() {
         return reject(Rejection::NoSuchShare);
     }
+    if trouble.is_none_or(ShareTrouble::is_served) {
+        super::storage::before_serving(state, fx, Some(share));
+    }
     let node = state.nodes.get_mut(&id).expect("a live node has a record");
     let before = match trouble {
         Some(trouble) => node.troubles.insert(share, trouble),

@@ -61,6 +61,10 @@ pub enum ClusterOption {
     Incidents(Box<crate::Incidents>),
     /// The failover readiness checks that this cluster need not pass. From level 8.
     ReadinessIgnored(Vec<String>),
+    /// The file systems that the nodes mount themselves, by name. From level 8.
+    Storages(BTreeMap<String, crate::ManagedStorage>),
+    /// Evicted mounts, and the times of share outages. From level 8.
+    StorageHistory(Box<crate::StorageHistory>),
 }
 
 /// A removed share that had snapshots.
@@ -83,6 +87,7 @@ impl ClusterOption {
                 | Self::RemovedShares(_)
                 | Self::FormerVolumes(_)
                 | Self::Incidents(_)
+                | Self::StorageHistory(_)
         )
     }
 }

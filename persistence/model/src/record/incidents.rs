@@ -20,6 +20,8 @@ pub struct Incidents {
     pub lost_files: Vec<String>,
     /// The nodes that start drained.
     pub out_of_service: BTreeMap<NodeId, OutOfService>,
+    /// The first few evicted mounts whose blocklist entries had to be restored, by address.
+    pub restored_fences: Vec<String>,
 }
 
 /// The incarnations of one node that have ended without an orderly stop.

@@ -30,6 +30,7 @@ pub mod share_options;
 pub mod share_volume;
 pub mod small_list;
 pub mod snapshots;
+pub(crate) mod storage;
 pub mod token;
 pub mod user;
 

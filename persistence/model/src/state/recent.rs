@@ -1,7 +1,10 @@
 //! The names behind the ids in events. An event is read after its session, open or share is gone,
 //! so the latest of those are remembered. This is no record, and no command depends on it.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use super::State;
 use crate::{
@@ -12,6 +15,8 @@ use crate::{
 
 /// Entries of each kind.
 const REMEMBERED_MAX: usize = 1024;
+/// Handles whose timeout was restarted.
+const RESTARTS_MAX: usize = 1 << 16;
 
 /// The client of a session or an open.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +35,8 @@ pub(super) struct Recent {
     opens: VecDeque<(OpenId, Party)>,
     shares: VecDeque<(ShareId, String)>,
     reclaims: VecDeque<(OpenId, (NodeId, LogTime))>,
+    /// The last restart of a handle's timeout, and the time of its disconnect.
+    restarts: BTreeMap<OpenId, (LogTime, LogTime)>,
     ends: VecDeque<(Incarnation, LogTime)>,
 }
 
@@ -100,17 +107,38 @@ impl State {
         find(&self.recent.ends, &incarnation).copied()
     }
 
+    /// When a handle was disconnected whose timeout runs from `since`.
+    #[must_use]
+    pub fn disconnected_at(&self, id: OpenId, since: LogTime) -> LogTime {
+        let restart = self
+            .recent
+            .restarts
+            .get(&id)
+            .filter(|(restart, _)| *restart == since);
+        restart.map_or(since, |(_, disconnect)| *disconnect)
+    }
+
+    pub(crate) fn remember_disconnect(&mut self, id: OpenId, restart: LogTime) {
+        if let Some(away) = self.opens.get(&id).and_then(|open| open.away.as_ref()) {
+            let times = (
+                restart.max(away.since),
+                self.disconnected_at(id, away.since),
+            );
+            if self.recent.restarts.len() >= RESTARTS_MAX {
+                self.recent.restarts.pop_first();
+            }
+            self.recent.restarts.insert(id, times);
+        }
+    }
+
     pub(crate) fn remember_reclaim(&mut self, id: OpenId) {
         self.remember_open(id);
         let away = self.opens.get(&id).and_then(|open| open.away.as_ref());
         if away.is_none() {
             self.recent.reclaims.retain(|(known, _)| *known != id);
         }
-        push(
-            &mut self.recent.reclaims,
-            id,
-            away.map(|away| (away.node, away.since)),
-        );
+        let from = away.map(|away| (away.node, self.disconnected_at(id, away.since)));
+        push(&mut self.recent.reclaims, id, from);
     }
 
     pub(crate) fn remember_end(&mut self, incarnation: Incarnation, now: LogTime) {

@@ -42,6 +42,8 @@ pub fn of_records(records: &Records) -> Policy {
             ClusterOption::QuicPipes(are_open) => all.quic_pipes = *are_open,
             ClusterOption::EncryptionDesired
             | ClusterOption::Incidents(_)
+            | ClusterOption::Storages(_)
+            | ClusterOption::StorageHistory(_)
             | ClusterOption::KeptOffers(_)
             | ClusterOption::Keytabs(_)
             | ClusterOption::FormerVolumes(_)

@@ -13,7 +13,7 @@ use holdfast_monitor::{
     crashes,
     observer::{calls::Failovers, failover_report},
 };
-use persistence_model::{IncidentCommand, LogTime, NodeId, Outcome, Rejection};
+use persistence_model::{IncidentCommand, NodeId, Outcome, Rejection};
 
 use super::{
     Admin,
@@ -28,10 +28,7 @@ pub(super) async fn list(State(admin): State<Arc<Admin>>) -> impl IntoResponse {
         peers::ask_all(store, peers::live_others(store), &Failovers, ASK_MAX).await;
     let mut recorded = admin.observer.failovers();
     recorded.extend(answered.into_iter().flat_map(|(_, failovers)| failovers));
-    let (mut all, now) = (
-        failover_report::merged(recorded),
-        LogTime(store.status().raft.time_ms),
-    );
+    let (mut all, now) = (failover_report::merged(recorded), store.log_time());
     store.with_state(|records| failover_report::add_waiting(&mut all, records, now));
     let missing: Vec<u64> = missing.iter().map(|silent| silent.node).collect();
     all.iter_mut()

@@ -38,9 +38,12 @@ pub fn merged(mut recorded: Vec<FailoverView>) -> Vec<FailoverView> {
 pub fn add_waiting(all: &mut Vec<FailoverView>, records: &Records, now: LogTime) {
     for open in records.detached_opens() {
         if let Some((away, deadline)) = open.away.as_ref().zip(open.expires_at())
-            && let Some(failover) = all
-                .iter_mut()
-                .rfind(|it| concerns(it, (away.node, away.since)))
+            && let Some(failover) = all.iter_mut().rfind(|it| {
+                concerns(
+                    it,
+                    (away.node, records.disconnected_at(open.id, away.since)),
+                )
+            })
         {
             let seconds = deadline.0.saturating_sub(now.0).div_ceil(1000);
             count(failover, HandleOutcome::Waiting, || {

@@ -245,7 +245,10 @@ impl Journal {
             Event::HandleLost(lost) => {
                 self.change(
                     placed.position,
-                    (lost.client.node, lost.client.since),
+                    (
+                        lost.client.node,
+                        store.with_state(|it| it.disconnected_at(lost.open, lost.client.since)),
+                    ),
                     |failover| {
                         add_file(failover, &line, HandleOutcome::Lost, lost.cause.to_string())
                     },

@@ -1,0 +1,252 @@
+//! Changes the managed storage, the list of evicted mounts, and the times of share outages.
+
+use std::{collections::BTreeMap, sync::LazyLock};
+
+use serde::{Deserialize, Serialize};
+
+use super::{incident, share_option};
+use crate::{
+    ClusterOption, Eviction, LogTime, ManagedStorage, Open, Outcome, Rejection, ShareId, State,
+    StorageHistory,
+    effects::{CommandResult, Effects, reject},
+    level,
+};
+
+const STORAGES_MAX: usize = 16;
+/// An older eviction keeps its blocklist entry, which is no longer checked.
+const EVICTIONS_MAX: usize = 256;
+const RESTORED_MAX: usize = 5;
+
+/// A change that concerns the storage. The position is part of the format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+#[expect(clippy::large_enum_variant, reason = "a command holds it in a box")]
+pub enum StorageCommand {
+    /// Adds a storage, or replaces its keys, monitors and data pool.
+    Add(String, ManagedStorage),
+    /// Removes a storage that has no share.
+    Remove(String),
+    /// These mounts were blocklisted.
+    Evicted(Vec<Eviction>),
+    /// The mount with this address no longer exists.
+    MountGone(String),
+    /// The blocklist entry of a mount that is gone was removed.
+    EntryRemoved(String),
+    /// The blocklist entry of this address was missing, and was added again.
+    EntryRestored(String),
+}
+
+impl From<StorageCommand> for crate::Command {
+    fn from(command: StorageCommand) -> Self {
+        Self::Configure(crate::ConfigCommand::Storage(Box::new(command)))
+    }
+}
+
+pub(crate) fn apply(
+    state: &mut State,
+    fx: &mut Effects,
+    command: &StorageCommand,
+) -> CommandResult {
+    let now = fx.now;
+    match command {
+        StorageCommand::Add(name, storage) => return add(state, fx, name, storage),
+        StorageCommand::Remove(name) => return remove(state, fx, name),
+        StorageCommand::Evicted(mounts) => edit(state, fx, |history| {
+            let all = &mut history.evictions;
+            for mount in mounts {
+                if all.iter().all(|known| known.address != mount.address) {
+                    all.push(mount.clone());
+                }
+            }
+            all.drain(..all.len().saturating_sub(EVICTIONS_MAX));
+        }),
+        StorageCommand::MountGone(address) => edit(state, fx, |history| {
+            for mount in history
+                .evictions
+                .iter_mut()
+                .filter(|it| it.address == *address)
+            {
+                mount.gone_at.get_or_insert(now);
+            }
+        }),
+        StorageCommand::EntryRemoved(address) => edit(state, fx, |history| {
+            history
+                .evictions
+                .retain(|it| it.address != *address || it.gone_at.is_none());
+        }),
+        StorageCommand::EntryRestored(address) => incident::edit(state, fx, |all| {
+            if all.restored_fences.len() < RESTORED_MAX && !all.restored_fences.contains(address) {
+                all.total += 1;
+                all.restored_fences.push(address.clone());
+            }
+        }),
+    }
+    Ok(Outcome::Done)
+}
+
+fn add(state: &mut State, fx: &mut Effects, name: &str, new: &ManagedStorage) -> CommandResult {
+    if state.storage_conflict(name, new).is_some() {
+        return reject(Rejection::Changed);
+    }
+    let mut all = state.storages().clone();
+    all.insert(name.to_owned(), new.clone());
+    // There is one Ceph cluster, and one fence.
+    for storage in all.values_mut() {
+        (storage.monitors, storage.fence_key) = (new.monitors.clone(), new.fence_key.clone());
+    }
+    Ok(share_option::set_of_cluster(
+        state,
+        fx,
+        &ClusterOption::Storages(all),
+        true,
+    ))
+}
+
+fn remove(state: &mut State, fx: &mut Effects, name: &str) -> CommandResult {
+    let mut all = state.storages().clone();
+    let is_used = |old: ManagedStorage| state.shares().any(|it| old.contains(&it.settings.path));
+    if all.remove(name).is_none_or(is_used) {
+        return reject(Rejection::Changed);
+    }
+    Ok(share_option::set_of_cluster(
+        state,
+        fx,
+        &ClusterOption::Storages(all),
+        true,
+    ))
+}
+
+/// Changes the history, and drops its references to removed nodes and shares.
+pub(crate) fn edit(state: &mut State, fx: &mut Effects, change: impl FnOnce(&mut StorageHistory)) {
+    let mut history = state.storage_history().clone();
+    change(&mut history);
+    history
+        .served_again
+        .retain(|share, _| state.share(*share).is_some());
+    for mount in &mut history.evictions {
+        mount.node.take_if(|node| state.node(*node).is_none());
+    }
+    if history != *state.storage_history() {
+        share_option::set_of_cluster(
+            state,
+            fx,
+            &ClusterOption::StorageHistory(Box::new(history)),
+            true,
+        );
+    }
+}
+
+/// Call it before a node begins to serve one share, or all shares.
+pub(crate) fn before_serving(state: &mut State, fx: &mut Effects, only: Option<ShareId>) {
+    let mut shares = only.map_or_else(
+        || state.shares.keys().copied().collect(),
+        |share| vec![share],
+    );
+    shares.retain(|share| {
+        state.has_outage(*share)
+            && state
+                .detached_opens()
+                .any(|open| open.is_persistent() && state.live_share_of(open) == *share)
+    });
+    let now = fx.now;
+    if !shares.is_empty() {
+        edit(state, fx, |history| {
+            history
+                .served_again
+                .extend(shares.iter().map(|share| (*share, now)))
+        });
+    }
+}
+
+impl State {
+    /// The file systems that the nodes mount themselves, by name.
+    #[must_use]
+    pub fn storages(&self) -> &BTreeMap<String, ManagedStorage> {
+        static NONE: BTreeMap<String, ManagedStorage> = BTreeMap::new();
+        let recorded = self.cluster_options().find_map(|option| match option {
+            ClusterOption::Storages(all) => Some(all),
+            _ => None,
+        });
+        recorded.unwrap_or(&NONE)
+    }
+
+    /// The managed storage on which a path lies, with its name.
+    #[must_use]
+    pub fn storage_at(&self, path: &str) -> Option<(&String, &ManagedStorage)> {
+        self.storages()
+            .iter()
+            .find(|(_, storage)| storage.contains(path))
+    }
+
+    /// Why a storage cannot be added, for the operator.
+    #[must_use]
+    pub fn storage_conflict(&self, name: &str, new: &ManagedStorage) -> Option<String> {
+        let all = self.storages();
+        if let Some(old) = all.get(name) {
+            return (!old.is_same_mount(new)).then(|| {
+                format!("storage {name} exists with another file system, path, mount point or client: remove it first, or choose another name")
+            });
+        }
+        let overlaps = |other: &ManagedStorage| {
+            other.contains(&new.mount_point) || new.contains(&other.mount_point)
+        };
+        if let Some((other, _)) = all.iter().find(|(_, other)| overlaps(other)) {
+            return Some(format!(
+                "{} overlaps the mount point of storage {other}: choose another one",
+                new.mount_point
+            ));
+        }
+        let sessions = self.node_fences.values().flat_map(|it| &it.storage.ceph);
+        let mut clusters = all
+            .values()
+            .map(|it| &it.fsid)
+            .chain(sessions.map(|it| &it.fsid));
+        if let Some(other) = clusters.find(|fsid| !fsid.eq_ignore_ascii_case(&new.fsid)) {
+            return Some(format!(
+                "the nodes already use Ceph cluster {other}, and the fence reaches only one"
+            ));
+        }
+        (all.len() >= STORAGES_MAX)
+            .then(|| format!("a cluster has at most {STORAGES_MAX} storages"))
+    }
+
+    /// The evicted mounts, and the times of share outages.
+    #[must_use]
+    pub fn storage_history(&self) -> &StorageHistory {
+        static NONE: LazyLock<StorageHistory> = LazyLock::new(StorageHistory::default);
+        let recorded = self.cluster_options().find_map(|option| match option {
+            ClusterOption::StorageHistory(history) => Some(&**history),
+            _ => None,
+        });
+        recorded.unwrap_or(&NONE)
+    }
+
+    /// Tells whether nodes run, and none of them serves a share.
+    fn has_outage(&self, share: ShareId) -> bool {
+        self.level() >= level::STORAGE
+            && self.nodes().any(|node| node.is_live())
+            && !self.nodes().any(|node| node.serves(share))
+    }
+
+    fn live_share_of(&self, open: &Open) -> ShareId {
+        self.origin_of(open.share)
+            .map_or(open.share, |share| share.id)
+    }
+
+    // MS-SMB2 3.3.6.2
+    // deviation: a persistent handle has its whole timeout after an outage of its share, during
+    // which its client could not reconnect.
+    /// The time from which a disconnected handle's timeout must run again, if any.
+    pub(crate) fn end_of_outage(&self, open: &Open, now: LogTime) -> Option<LogTime> {
+        let since = open.away.as_ref().filter(|_| open.is_persistent())?.since;
+        let share = self.live_share_of(open);
+        if self.has_outage(share) {
+            return Some(now);
+        }
+        self.storage_history()
+            .served_again
+            .get(&share)
+            .copied()
+            .filter(|at| *at > since)
+    }
+}

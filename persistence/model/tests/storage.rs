@@ -1,0 +1,177 @@
+//! Managed storage, evicted mounts, and timeouts during share outages (format level 8).
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use persistence_model::StorageCommand::{
+    Add, EntryRemoved, EntryRestored, Evicted, MountGone, Remove,
+};
+use persistence_model::*;
+
+use crate::common::*;
+use crate::golden::compare;
+
+const ADDRESS: &str = "192.0.2.11:0/7";
+
+fn storage(mount_point: &str) -> ManagedStorage {
+    let key = |user: &str| CephKey {
+        user: user.into(),
+        secret: "c2VjcmV0".into(),
+    };
+    ManagedStorage {
+        file_system: "cephfs".into(),
+        path: "/".into(),
+        mount_point: mount_point.into(),
+        data_pool: Some("fast".into()),
+        uses_kernel: false,
+        fsid: "f".into(),
+        monitors: "192.0.2.1".into(),
+        mount_key: key("m"),
+        fence_key: key("f"),
+    }
+}
+
+fn evicted() -> StorageCommand {
+    Evicted(vec![Eviction {
+        address: ADDRESS.into(),
+        client: 5,
+        mount_point: "/m".into(),
+        node: Some(NodeId(1)),
+        boot_id: "b".into(),
+        gone_at: None,
+    }])
+}
+
+#[test]
+fn a_storage_changes_only_its_keys_and_stays_while_it_has_shares() {
+    let mut w = World::new();
+    let used = w.state.shares().next().unwrap().settings.path.clone();
+    for (command, is_done) in [
+        (Add("a".into(), storage(&used)), true),
+        (Add("a".into(), storage("/other")), false),
+        (Add("b".into(), storage(&format!("{used}/inner"))), false),
+        (
+            Add(
+                "b".into(),
+                ManagedStorage {
+                    fsid: "g".into(),
+                    ..storage("/other")
+                },
+            ),
+            false,
+        ),
+        (
+            Add(
+                "b".into(),
+                ManagedStorage {
+                    monitors: "new".into(),
+                    ..storage("/other")
+                },
+            ),
+            true,
+        ),
+        (Remove("a".into()), false),
+        (Remove("b".into()), true),
+    ] {
+        assert!(!format!("{command:?}").contains("c2VjcmV0"));
+        assert_eq!(
+            w.run(command.clone().into()) == Outcome::Done,
+            is_done,
+            "{command:?}"
+        );
+    }
+    let (restored, _) = w
+        .state
+        .restored(LogTime(0), &RestoreOptions::default())
+        .unwrap();
+    assert_eq!(
+        Vec::from_iter(restored.storages().values().map(|it| &it.monitors)),
+        ["new"]
+    );
+}
+
+#[test]
+fn an_eviction_is_forgotten_only_after_its_mount_is_gone() {
+    let mut w = World::new();
+    for (command, left) in [
+        (evicted(), 1),
+        (evicted(), 1),
+        (EntryRemoved(ADDRESS.into()), 1),
+        (MountGone(ADDRESS.into()), 1),
+        (EntryRemoved(ADDRESS.into()), 0),
+    ] {
+        w.run(command.into());
+        assert_eq!(w.state.storage_history().evictions.len(), left);
+    }
+}
+
+#[test]
+fn a_persistent_handle_has_its_whole_timeout_after_an_outage_of_its_share() {
+    let mut w = World::new();
+    let at = w.session(1, 1);
+    let id = w.opened(request(at).persistent(1)).open;
+    w.kill(1);
+    let (open, mut state) = (w.state.open(id).unwrap().clone(), w.state);
+    let (since, timeout) = (open.away.as_ref().unwrap().since, open.timeout_ms);
+    let report = |state: &mut State, now, trouble| {
+        for (node, by) in Vec::from_iter(
+            state
+                .nodes()
+                .filter(|it| it.is_live())
+                .map(|it| (it.id, it.incarnation)),
+        ) {
+            state.apply(
+                now,
+                &Command::ShareReport {
+                    node,
+                    by,
+                    share: open.share,
+                    trouble,
+                },
+            );
+        }
+    };
+    let survives = |state: &mut State, now| {
+        state.apply(now, &Command::Expire { at_most: 10 });
+        state.open(id).is_some()
+    };
+    report(&mut state, since, Some(ShareTrouble::NoDirectory));
+    assert!(survives(&mut state, since.plus(timeout)));
+    let back = since.plus(2 * timeout - 1);
+    report(&mut state, back, None);
+    assert!(survives(&mut state, back.plus(1)));
+    assert_eq!(state.disconnected_at(id, back), since);
+    assert!(survives(&mut state, back.plus(timeout - 1)));
+    assert!(!survives(&mut state, back.plus(timeout)));
+}
+
+#[test]
+fn the_bytes_stay() {
+    let mut w = World::new();
+    let commands = [
+        Add("a".into(), storage("/m")),
+        Remove("b".into()),
+        evicted(),
+        MountGone(ADDRESS.into()),
+        EntryRemoved("x".into()),
+        EntryRestored("y".into()),
+    ]
+    .map(Command::from);
+    commands
+        .iter()
+        .for_each(|command| _ = w.run(command.clone()));
+    let mut history = w.state.storage_history().clone();
+    history.served_again.insert(ShareId(1), LogTime(9));
+    let options = [
+        ClusterOption::Storages(w.state.storages().clone()),
+        ClusterOption::StorageHistory(history.into()),
+    ];
+    let line = |command: Command| {
+        assert_eq!(command.format(), 8);
+        hex::encode(codec::encode_command(&command)) + "\n"
+    };
+    let lines: String = commands
+        .into_iter()
+        .chain(options.map(|option| Command::ClusterOptionSet(option, true)))
+        .map(line)
+        .collect();
+    assert_eq!(compare("storage.hex", &lines), lines);
+}
