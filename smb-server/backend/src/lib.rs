@@ -62,6 +62,9 @@ pub use posix::{
     replace_marker, reserved_name_above, run_programs_with, set_share_roots, volume_of_marker,
     wait_for_mount_of, waits_for_program,
 };
+pub use posix::{
+    CephDaemon, CephLayout, CephPool, CephSpace, ceph_snapshot_directory, set_managed_layout,
+};
 pub use posix::{DirectoryStriping, Rewrite, ShareMount, Striping, stripe_directory};
 pub use posix::{FileSystem, set_former_share_roots};
 pub use posix::{FuseLimits, Marker, VisibilityFile, VolumeOwner, VolumeStatus, inspect_volume};

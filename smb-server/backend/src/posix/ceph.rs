@@ -42,15 +42,7 @@ impl CephMount {
 
     pub(super) fn of(root: &OwnedFd) -> Option<Self> {
         let mount = mounts::of(root).filter(|mount| is_cephfs(&mount.kind))?;
-        let text = |name: &str| {
-            let value = read_growing(|buffer| fs::fgetxattr(root, name, buffer)).ok()?;
-            Some(
-                String::from_utf8(value)
-                    .ok()?
-                    .trim_end_matches('\0')
-                    .to_owned(),
-            )
-        };
+        let text = |name| text(root, name);
         let client = text("ceph.client_id").and_then(|id| id.strip_prefix("client")?.parse().ok());
         Some(Self {
             mount_point: mount.point,
@@ -64,4 +56,25 @@ impl CephMount {
 pub(super) fn is_evicted(path: &Path) -> bool {
     mounts::containing(path)
         .is_some_and(|mount| is_cephfs(&mount.kind) && fs::stat(&mount.point).is_err())
+}
+
+/// The share's root and the directories above it on the same mount, with their inode numbers.
+pub(super) fn upwards(root: &OwnedFd) -> impl Iterator<Item = (OwnedFd, u64)> {
+    let open = |below: &OwnedFd, name: &str| {
+        let flags = fs::OFlags::RDONLY | fs::OFlags::DIRECTORY | fs::OFlags::CLOEXEC;
+        let directory = fs::openat(below, name, flags, fs::Mode::empty()).ok()?;
+        let stat = fs::fstat(&directory).ok()?;
+        Some((directory, stat))
+    };
+    let above = move |(below, was): &(OwnedFd, fs::Stat)| {
+        open(below, "..").filter(|(_, is)| is.st_dev == was.st_dev && is.st_ino != was.st_ino)
+    };
+    std::iter::successors(open(root, "."), above).map(|(directory, stat)| (directory, stat.st_ino))
+}
+
+/// A virtual attribute.
+pub(super) fn text(file: impl std::os::fd::AsFd, name: &str) -> Option<String> {
+    let value = read_growing(|buffer| fs::fgetxattr(&file, name, buffer)).ok()?;
+    let value = String::from_utf8(value).ok()?;
+    Some(value.trim_end_matches('\0').to_owned())
 }

@@ -14,7 +14,9 @@ mod capabilities;
 mod ceph;
 mod ceph_cache;
 mod ceph_client;
+mod ceph_daemon;
 mod ceph_read;
+mod ceph_space;
 mod change_time;
 mod coherence;
 pub(crate) mod errno;
@@ -94,6 +96,12 @@ use self::{
     stream::StreamFile,
     update_lock::UpdateLocks,
     volumes::Claim,
+};
+pub use self::{
+    ceph_daemon::CephDaemon,
+    ceph_space::{CephPool, CephSpace},
+    snapshot::cephfs::ceph_snapshot_directory,
+    striping::{CephLayout, set_managed_layout},
 };
 use crate::{
     Backend, BackendError, BackendFile, Capabilities, CreateArgs, DescriptorStore, Entry, FileKey,
@@ -329,10 +337,15 @@ impl Backend for Attempt<'_> {
         let stat = fs::statx(&self.shared.root, "", AtFlags::EMPTY_PATH, STATX)
             .map_err(|e| error("statx", "", e))?;
         let id = self.shared.root_node(false).key_of(&stat).volume;
+        let bytes = |blocks: u64| blocks.saturating_mul(vfs.f_frsize);
+        let of_mount = (bytes(vfs.f_blocks), bytes(vfs.f_bavail));
+        let root = self.shared.origin.as_ref().unwrap_or(&self.shared.root);
+        let (total_bytes, available_bytes) =
+            self.shared.home.mounts.root.limit_space(root, of_mount);
         Ok(VolumeInfo {
-            total_bytes: vfs.f_blocks.saturating_mul(vfs.f_frsize),
-            free_bytes: vfs.f_bfree.saturating_mul(vfs.f_frsize),
-            available_bytes: vfs.f_bavail.saturating_mul(vfs.f_frsize),
+            total_bytes,
+            free_bytes: bytes(vfs.f_bfree).saturating_sub(of_mount.1 - available_bytes),
+            available_bytes,
             serial: u32::try_from((id >> 32) ^ (id & 0xffff_ffff)).expect("32 bits"),
             id,
             creation: creation_of(&stat),
@@ -340,9 +353,7 @@ impl Backend for Attempt<'_> {
             sector_bytes: 512,
             name_units_max: u32::try_from(vfs.f_namemax).unwrap_or(255).min(255),
             read_only: vfs.f_flag.contains(fs::StatVfsMountFlags::RDONLY),
-            root: Some(RootId::of(
-                self.shared.origin.as_ref().unwrap_or(&self.shared.root),
-            )?),
+            root: Some(RootId::of(root)?),
         })
     }
 

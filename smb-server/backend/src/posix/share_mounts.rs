@@ -45,6 +45,7 @@ pub struct ShareMount {
     pub(super) rules: Rules,
     pub(super) page_cache: PageCache,
     pub(super) journal_thread: JournalThread,
+    pub(super) space: super::ceph_space::SpaceCache,
     /// The share's root, or the root of a CephFS mount. Other mounts must stay free to unmount.
     kept: Option<Arc<OwnedFd>>,
     /// None: this is the mount of the share's root.
@@ -91,6 +92,7 @@ impl ShareMount {
             rules,
             page_cache: PageCache::new(rules.reads, device),
             journal_thread: JournalThread::default(),
+            space: Default::default(),
             kept: None,
             inner: None,
             is_asynchronous: OnceLock::new(),

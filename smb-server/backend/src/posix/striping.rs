@@ -14,7 +14,7 @@ use rustix::{
 };
 
 use super::{
-    CephMount, errno::error, file::PosixFile, large::random_name, marker, stat::read_growing, tree,
+    CephMount, ceph::text, errno::error, file::PosixFile, large::random_name, marker, tree,
 };
 use crate::{BackendFile, Result, name::MARKER};
 
@@ -124,10 +124,80 @@ impl fmt::Display for Striping {
     }
 }
 
-fn text(file: impl AsFd, name: &str) -> Option<String> {
-    let value = read_growing(|buffer| fs::fgetxattr(&file, name, buffer)).ok()?;
-    let value = String::from_utf8(value).ok()?;
-    Some(value.trim_end_matches('\0').to_owned())
+/// Where Ceph stores the data of a file.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CephLayout {
+    /// The data pool.
+    pub pool: String,
+    /// The namespace in that pool; often empty.
+    pub namespace: String,
+    inode: u64,
+    striping: Striping,
+}
+
+impl CephLayout {
+    /// The layout of an open file; None unless it is a file on CephFS. Blocks.
+    #[must_use]
+    pub fn of_file(file: &dyn BackendFile) -> Option<Self> {
+        let fd = &file.as_any().downcast_ref::<PosixFile>()?.node.fd;
+        Self::parse(&text(fd, FILE_LAYOUT)?, file.key().inode)
+    }
+
+    fn parse(layout: &str, inode: u64) -> Option<Self> {
+        let (_, place) = layout.split_once(" pool=")?;
+        let (pool, namespace) = place.split_once(" pool_namespace=").unwrap_or((place, ""));
+        Some(Self {
+            pool: pool.to_owned(),
+            namespace: namespace.to_owned(),
+            inode,
+            striping: Striping::parse(layout)?,
+        })
+    }
+
+    /// The name of the RADOS object that holds a byte of the file.
+    #[must_use]
+    pub fn object_at(&self, offset: u64) -> String {
+        let Striping {
+            unit_bytes,
+            count,
+            object_bytes,
+        } = self.striping;
+        let number = offset / count / object_bytes * count + offset / unit_bytes % count;
+        format!("{:x}.{number:08x}", self.inode)
+    }
+}
+
+/// Gives a share's directory a data pool, and [`Striping::FOR_DISKS`] in the place of an inherited
+/// default, as a subvolume has it. A layout of the directory itself stays. Tells whether the
+/// striping was set.
+///
+/// # Errors
+/// The pool is no data pool of the file system, or the mount's key lacks the flag `p`.
+pub fn set_managed_layout(path: &Path, pool: Option<&str>, is_for_disks: bool) -> Result<bool> {
+    let failed = |errno| error("setting the layout", &path.display().to_string(), errno);
+    let directory = marker::open(path)?;
+    if text(&directory, DIRECTORY_LAYOUT).is_some() {
+        return Ok(false);
+    }
+    let stripes = is_for_disks && of_new_file(&directory).map_err(failed)? == Striping::DEFAULT;
+    let pool = pool.map(|pool| format!("pool={pool}"));
+    let fields = Vec::from_iter(
+        stripes
+            .then(|| Striping::FOR_DISKS.to_string())
+            .into_iter()
+            .chain(pool),
+    );
+    if !fields.is_empty() {
+        fs::fsetxattr(
+            &directory,
+            DIRECTORY_LAYOUT,
+            fields.join(" ").as_bytes(),
+            XattrFlags::empty(),
+        )
+        .and_then(|()| tree::sync(&directory))
+        .map_err(failed)?;
+    }
+    Ok(stripes)
 }
 
 /// What [`stripe_directory`] has found or done.
@@ -185,6 +255,16 @@ fn of_new_file(directory: &OwnedFd) -> Result<Striping, Errno> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stripe_units_go_round_the_objects_of_a_set() {
+        let text = "stripe_unit=10 stripe_count=3 object_size=20 pool=my data pool_namespace=n";
+        let layout = CephLayout::parse(text, 0xab).unwrap();
+        assert_eq!((&*layout.pool, &*layout.namespace), ("my data", "n"));
+        for (offset, number) in [(9, 0), (10, 1), (29, 2), (30, 0), (59, 2), (60, 3), (70, 4)] {
+            assert_eq!(layout.object_at(offset), format!("ab.0000000{number}"));
+        }
+    }
 
     #[test]
     fn layouts_are_read_as_ceph_prints_them() {

@@ -50,15 +50,8 @@ impl FuseLimits {
 
 /// The thread limit of the `ceph-fuse` process that serves a mount point.
 fn threads_at(point: &Path) -> Option<u32> {
-    let read =
-        |path: PathBuf| Some(String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned());
-    let processes = std::fs::read_dir("/proc").ok()?.flatten();
-    processes.map(|entry| entry.path()).find_map(|process| {
-        read(process.join("comm")).filter(|name| name.trim() == "ceph-fuse")?;
-        let command = read(process.join("cmdline"))?;
-        let serves = command.split('\0').any(|word| Path::new(word) == point);
-        serves.then(|| threads(&command, &read(process.join("maps"))?))?
-    })
+    let daemon = crate::posix::CephDaemon::all_for(point).pop()?;
+    threads(&daemon.read("cmdline")?, &daemon.maps()?)
 }
 
 /// `command` and `maps`: as in proc_pid_cmdline(5) and proc_pid_maps(5).

@@ -44,7 +44,9 @@ impl PosixFile {
             fs::fstatvfs(self.mount.directory()?).map_err(|e| self.node.error("statvfs", e))?;
         let available = volume.f_bavail.saturating_mul(volume.f_frsize);
         // Some file systems do not know how large they are.
-        if volume.f_blocks > 0 && missing > available {
+        if (volume.f_blocks > 0 && missing > available)
+            || self.mount.pool_lacks(&self.node.fd, missing)
+        {
             return Err(BackendError::NoSpace {
                 path: self.node.path.clone(),
             });

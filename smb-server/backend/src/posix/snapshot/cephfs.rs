@@ -6,27 +6,13 @@
 use std::io;
 use std::os::fd::OwnedFd;
 
-use rustix::fs::{self, AtFlags, Mode, OFlags};
+use rustix::fs::{self, AtFlags, Mode};
 use rustix::io::Errno;
 
-use super::super::tree;
+use super::super::{ceph::upwards, tree};
 
 /// In every directory of CephFS.
 const SNAP: &str = ".snap";
-
-/// The share's root and the directories above it on the same mount, with their inode numbers.
-fn upwards(root: &OwnedFd) -> impl Iterator<Item = (OwnedFd, u64)> {
-    let open = |below: &OwnedFd, name: &str| {
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let directory = fs::openat(below, name, flags, Mode::empty()).ok()?;
-        let stat = fs::fstat(&directory).ok()?;
-        Some((directory, stat))
-    };
-    let above = move |(below, was): &(OwnedFd, fs::Stat)| {
-        open(below, "..").filter(|(_, is)| is.st_dev == was.st_dev && is.st_ino != was.st_ino)
-    };
-    std::iter::successors(open(root, "."), above).map(|(directory, stat)| (directory, stat.st_ino))
-}
 
 /// Takes a snapshot; returns where the share's root shows it.
 pub(super) fn make(root: &OwnedFd, name: &str) -> io::Result<String> {
@@ -53,6 +39,19 @@ pub(super) fn make(root: &OwnedFd, name: &str) -> io::Result<String> {
     Err(io::Error::other(format!(
         "mkdir {SNAP}/{name}: {failure}: {remedy}"
     )))
+}
+
+/// The directory in which a share shows the CephFS snapshot of this name. Blocks.
+#[must_use]
+pub fn ceph_snapshot_directory(share: &std::path::Path, name: &str) -> Option<std::path::PathBuf> {
+    let root = crate::posix::marker::open(share).ok()?;
+    let inherited = upwards(&root)
+        .skip(1)
+        .map(|(_, inode)| format!("_{name}_{inode}"));
+    let names = std::iter::once(name.to_owned()).chain(inherited);
+    names
+        .map(|name| share.join(SNAP).join(name))
+        .find(|path| path.is_dir())
 }
 
 /// Removes a snapshot from the directory that it was taken of.

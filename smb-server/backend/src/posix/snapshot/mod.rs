@@ -2,7 +2,7 @@
 //! nor which ones there are.
 
 mod btrfs;
-mod cephfs;
+pub(super) mod cephfs;
 mod copies;
 mod gathering;
 mod job;
