@@ -134,6 +134,27 @@ pub fn of_new_directory() -> Vec<u8> {
 }
 
 impl ShareAcl {
+    /// The descriptor of a new directory that admits only administrators and those whom this list
+    /// admits, also through a share around it.
+    #[must_use]
+    pub fn of_closed_directory(&self) -> Vec<u8> {
+        let inherited = AceFlags(AceFlags::OBJECT_INHERIT.0 | AceFlags::CONTAINER_INHERIT.0);
+        let always = [Sid::administrators(), Sid::system()];
+        let granted = self
+            .entries()
+            .into_iter()
+            .filter(|it| !it.denies && !always.contains(&it.sid));
+        let all = always
+            .iter()
+            .map(|sid| (sid.clone(), ShareRights::Full))
+            .chain(granted.map(|it| (it.sid, it.rights)));
+        of_entries(
+            all.map(|(sid, rights)| Ace::allow(sid, rights.mask(), inherited))
+                .collect(),
+        )
+        .to_bytes()
+    }
+
     /// A list of these entries alone; those that deny come first.
     #[must_use]
     pub fn of(entries: &[ShareEntry]) -> Self {

@@ -10,6 +10,7 @@ use smb_types::{CreateOptions, NtStatus};
 use tokio::sync::oneshot;
 
 use super::{Caller, conflicts, traffic, turn};
+use crate::state::stalled::Subject;
 use crate::{
     blocking::{blocking, waiting},
     error::Refusal,
@@ -59,6 +60,7 @@ pub(super) async fn perform(
         Some(in_flight) => in_flight,
         None => turn::wait(caller, io, || depth.progress(), depth.enter(flow, bytes)).await?,
     };
+    in_flight.set_subject(Subject::open(open.open_id.0, Some(transfer.range.offset)));
     let mut prepared = blocking(|| way.prepare(transfer));
     // A submission may block, and the next ones would only block more threads behind it.
     let submitter = &open.optional().submitters[usize::from(transfer.write.is_some())];

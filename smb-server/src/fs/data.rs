@@ -30,13 +30,13 @@ pub(crate) struct Flags {
     pub(crate) is_unbuffered: bool,
 }
 
+pub(crate) const BEYOND_LARGEST_FILE: &str = "beyond the largest file of the file system";
+
 /// The refusal for an error of a call that may grow a file.
 // windows: a file beyond the file system's limit is a wrong parameter, not a full disk.
 pub(super) fn beyond_largest_file(error: BackendError) -> Refusal {
     match error {
-        BackendError::TooLarge { what: "file", .. } => {
-            Refusal::invalid("beyond the largest file of the file system")
-        }
+        BackendError::TooLarge { what: "file", .. } => Refusal::invalid(BEYOND_LARGEST_FILE),
         error => error.into(),
     }
 }

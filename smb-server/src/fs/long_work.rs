@@ -10,6 +10,8 @@ use smb_types::NtStatus;
 use tokio::sync::oneshot;
 
 use super::{Caller, conflicts};
+use crate::state::share_io::Demand;
+use crate::state::stalled::Subject;
 use crate::{blocking::waiting, error::Refusal, executor, state::Open};
 
 /// Bytes of a step: even a slow disk is done before its share counts as hung.
@@ -31,9 +33,10 @@ pub(crate) async fn long_call<R: Send + 'static>(
     let Some(io) = open.tree.share.io.clone() else {
         return Ok(waiting(call));
     };
+    let demand = Demand::SERVER.about(Subject::open(open.open_id.0, None));
     let (tell, called) = oneshot::channel();
     executor::spawn(async move {
-        let _slot = io.slot().await;
+        let _slot = io.slot_for(demand).await;
         // The client may have gone.
         let _ = tell.send(waiting(call));
     });

@@ -6,6 +6,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use smb_proto::{Command, HEADER_SIZE};
 
 use super::{RequestContext, create, dispatch, storage_error};
+use crate::state::stalled::Subject;
 use crate::{
     cached_writes,
     error::Refusal,
@@ -95,7 +96,16 @@ async fn on_storage(ctx: &mut RequestContext) -> Result<Response, Refusal> {
     let Some(io) = io else {
         return dispatch(ctx).await;
     };
-    let demand = Demand::new(flow_of(ctx), data_bytes(ctx));
+    let (file, opening) = (
+        file_of(ctx),
+        created_name(ctx).map(|name| io.opening.enter(name)),
+    );
+    let subject = opening.as_ref().map_or_else(
+        || Subject::open(file.unwrap_or(0), offset_of(ctx)),
+        |it| it.1,
+    );
+    let flow = Flow::new(ctx.connection.client_guid(), file);
+    let demand = Demand::new(flow, data_bytes(ctx)).about(subject);
     let slot = match io.try_slot_for(demand) {
         Some(slot) => slot,
         None => Box::pin(wait_for_slot(ctx, &io, demand)).await?,
@@ -107,6 +117,11 @@ async fn on_storage(ctx: &mut RequestContext) -> Result<Response, Refusal> {
         });
         io.run_for(demand, slot, handler).await
     };
+    if let (Err(refusal), Some(counted)) = (&answer, &ctx.counted)
+        && refusal.because == fs::data::BEYOND_LARGEST_FILE
+    {
+        io.note_oversized(counted.open().path.read().as_str().to_owned());
+    }
     // Also after an error: a copy that fails acknowledges its first part.
     if let Some(open) = with_unreported_writes(ctx) {
         Box::pin(cached_writes::report_unsynced(&ctx.server, &open)).await?;
@@ -138,8 +153,30 @@ async fn wait_for_slot<'a>(
     fs::turn::wait(ctx, io, || io.progress(), io.slot_for(demand)).await
 }
 
-/// Whose turn a request takes. The handler checks the FileId.
-fn flow_of(ctx: &RequestContext) -> Flow {
+/// The name in a CREATE, for display. The handler checks it.
+fn created_name(ctx: &RequestContext) -> Option<bytes::Bytes> {
+    // MS-SMB2 2.2.13: NameOffset and NameLength.
+    let fields = ctx
+        .message
+        .get(HEADER_SIZE + 44..)
+        .filter(|_| ctx.header.command == Command::Create)?;
+    let [at, length] = fields
+        .as_chunks()
+        .0
+        .first_chunk()?
+        .map(u16::from_le_bytes)
+        .map(usize::from);
+    (at + length <= ctx.message.len()).then(|| ctx.message.slice(at..at + length))
+}
+
+/// The offset of a READ or WRITE.
+fn offset_of(ctx: &RequestContext) -> Option<u64> {
+    let bytes = ctx.message.get(HEADER_SIZE + 8..)?.first_chunk()?;
+    matches!(ctx.header.command, Command::Read | Command::Write).then(|| u64::from_le_bytes(*bytes))
+}
+
+/// The persistent half of a request's FileId. The handler checks it.
+fn file_of(ctx: &RequestContext) -> Option<u64> {
     // MS-SMB2 2.2.17 to 2.2.39: where the FileId is.
     let at = match ctx.header.command {
         Command::Flush | Command::Ioctl | Command::QueryDirectory => Some(8),
@@ -149,8 +186,7 @@ fn flow_of(ctx: &RequestContext) -> Flow {
     };
     let named = at.and_then(|at| ctx.message.get(HEADER_SIZE + at..)?.first_chunk());
     let related = ctx.chain.file_id.map(|file_id| file_id.persistent);
-    let file = named.map(|bytes| related.unwrap_or_else(|| u64::from_le_bytes(*bytes)));
-    Flow::new(ctx.connection.client_guid(), file)
+    named.map(|bytes| related.unwrap_or_else(|| u64::from_le_bytes(*bytes)))
 }
 
 /// Counts an answered request, with the bytes of its message and of its response's body.

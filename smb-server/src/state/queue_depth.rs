@@ -12,6 +12,7 @@ use std::{
 use parking_lot::Mutex;
 
 use super::fair_queue::{FairQueue, Flow, Held};
+use super::stalled::Subject;
 
 /// A request counts once for each of these that it has begun, as with credits.
 const UNIT_BYTES: u64 = 64 << 10;
@@ -37,7 +38,7 @@ pub(crate) struct QueueDepth {
 struct State {
     last_number: u64,
     /// When each request in flight began.
-    begun: BTreeMap<u64, Instant>,
+    begun: BTreeMap<u64, (Instant, Subject)>,
     /// A moving average.
     idle_latency: Duration,
 }
@@ -89,7 +90,7 @@ impl QueueDepth {
         let mut state = self.state.lock();
         state.last_number += 1;
         let (number, is_idle) = (state.last_number, state.begun.len() < IDLE_REQUESTS);
-        state.begun.insert(number, Instant::now());
+        state.begun.insert(number, (Instant::now(), Subject::NONE));
         InFlight {
             depth: Arc::clone(self),
             held,
@@ -99,7 +100,11 @@ impl QueueDepth {
     }
 
     pub(super) fn oldest(&self) -> Option<Instant> {
-        self.state.lock().begun.values().next().copied()
+        self.state.lock().begun.values().next().map(|(at, _)| *at)
+    }
+
+    pub(super) fn requests(&self) -> Vec<(Instant, Subject)> {
+        self.state.lock().begun.values().copied().collect()
     }
 
     pub(super) fn in_flight(&self) -> usize {
@@ -116,11 +121,19 @@ impl QueueDepth {
     }
 }
 
+impl InFlight {
+    pub(crate) fn set_subject(&self, subject: Subject) {
+        if let Some(request) = self.depth.state.lock().begun.get_mut(&self.number) {
+            request.1 = subject;
+        }
+    }
+}
+
 impl Drop for InFlight {
     fn drop(&mut self) {
         let mut state = self.depth.state.lock();
         let began = state.begun.remove(&self.number);
-        let took = began.map(|began| began.elapsed()).unwrap_or_default();
+        let took = began.map(|(began, _)| began.elapsed()).unwrap_or_default();
         if self.is_idle {
             state.idle_latency = (state.idle_latency * 3 + took.min(QUICK_MAX)) / 4;
         }

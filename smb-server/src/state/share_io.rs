@@ -6,6 +6,8 @@
 //! incarnations, as the threads that hang do. Knows no message and no file system; what follows
 //! from a share that hangs is decided by those who watch it.
 
+mod closer;
+
 use std::{
     cell::Cell,
     collections::BTreeMap,
@@ -23,7 +25,6 @@ use std::{
 
 use parking_lot::Mutex;
 use persistence_model::ShareId;
-use smb_backend::BackendFile;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -32,6 +33,7 @@ use super::file_traffic::{BusyFiles, FileUse, IoCounts};
 use super::queue_depth::QueueDepth;
 use super::share_pace::SharePace;
 use super::share_traffic::{ShareTraffic, TrafficCounts};
+use super::stalled::{OpeningNames, StalledCall, Subject, SubjectCell};
 use super::thread_budget::{Thread, ThreadBudget};
 use crate::metrics as names;
 
@@ -40,8 +42,6 @@ pub const HUNG_AFTER: Duration = Duration::from_secs(10);
 /// How often the oldest calls are looked at.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
-/// A thread that closes files ends when there has been none for so long.
-const CLOSER_IDLE: Duration = Duration::from_secs(10);
 /// Calls of all shares together, where it is not said how many threads there may be.
 const ALL_CALLS_MAX: usize = 8192;
 
@@ -123,6 +123,28 @@ impl ShareIos {
         slow.map(|(id, _)| *id).collect()
     }
 
+    /// The calls that have been in progress for this long, the oldest first.
+    #[must_use]
+    pub fn stalled_calls(&self, age: Duration) -> Vec<StalledCall> {
+        let mut calls = Vec::new();
+        for (id, io) in self.shares.lock().iter().filter(|(_, io)| io.is_busy()) {
+            let old = io
+                .blocking_calls()
+                .chain(io.depth.requests())
+                .filter(|(at, _)| at.elapsed() >= age);
+            calls.extend(old.map(|(at, subject)| io.opening.describe(*id, subject, at.elapsed())));
+        }
+        calls.sort_by_key(|call| std::cmp::Reverse(call.age));
+        calls
+    }
+
+    /// The last file of a share that could not grow beyond the file system's limit, and when.
+    #[must_use]
+    pub fn last_oversized_file(&self, share: ShareId) -> Option<(String, Duration)> {
+        let (path, at) = self.shares.lock().get(&share)?.oversized.lock().clone()?;
+        Some((path, at.elapsed()))
+    }
+
     /// Looks for calls that hang until `stop` fires. One task per process, on a runtime that serves
     /// no share.
     pub async fn watch(self: Arc<Self>, stop: CancellationToken) {
@@ -165,13 +187,15 @@ pub struct ShareIo {
     /// Reclaims may take half of the slots: all of them may wait for one dead machine.
     pub(crate) reclaims: Semaphore,
     /// Per slot: microseconds from `epoch` until its call began, plus one; 0 while it is free.
-    begun: Box<[AtomicU64]>,
+    begun: Box<[(AtomicU64, SubjectCell)]>,
+    pub(crate) opening: OpeningNames,
+    oversized: Mutex<Option<(String, Instant)>>,
     epoch: Instant,
     /// Requests that have waited long for a slot.
     waiting: AtomicUsize,
     hung_since: watch::Sender<Option<Instant>>,
     /// To the thread that closes files, if there is one.
-    closer: Mutex<Option<mpsc::Sender<Closing>>>,
+    closer: Mutex<Option<mpsc::Sender<closer::Closing>>>,
     /// It had calls under way when they were last looked at, or never was.
     was_busy: AtomicBool,
     /// How often requests sleep there.
@@ -214,15 +238,19 @@ impl Drop for Permit<'_> {
 
 /// For whom a thread may block, and for how many slots that counts.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Demand(Flow, usize);
+pub(crate) struct Demand(Flow, usize, Subject);
 
 impl Demand {
-    const SERVER: Self = Self(Flow::SERVER, 1);
+    pub(crate) const SERVER: Self = Self(Flow::SERVER, 1, Subject::NONE);
 
     /// A request takes a slot for each MiB that it has begun: slow storage must not get so much at
     /// once that it appears to hang.
     pub(crate) fn new(flow: Flow, bytes: usize) -> Self {
-        Self(flow, bytes.div_ceil(1 << 20).max(1))
+        Self(flow, bytes.div_ceil(1 << 20).max(1), Subject::NONE)
+    }
+
+    pub(crate) const fn about(self, subject: Subject) -> Self {
+        Self(self.0, self.1, subject)
     }
 }
 
@@ -268,7 +296,9 @@ impl ShareIo {
             depth: Arc::default(),
             busy_files: BusyFiles::default(),
             reclaims: Semaphore::new(calls_max.div_ceil(2)),
-            begun: (0..calls_max).map(|_| AtomicU64::new(0)).collect(),
+            begun: (0..calls_max).map(|_| Default::default()).collect(),
+            opening: OpeningNames::default(),
+            oversized: Mutex::default(),
             epoch: Instant::now(),
             waiting: AtomicUsize::new(0),
             hung_since: watch::Sender::new(None),
@@ -310,13 +340,21 @@ impl ShareIo {
     /// When the oldest call under way began.
     #[must_use]
     pub fn oldest(&self) -> Option<Instant> {
-        let begun = self
-            .begun
-            .iter()
-            .map(|begun| begun.load(Ordering::Acquire))
-            .filter(|begun| *begun != 0);
-        let of_threads = (begun.min()).map(|micros| self.epoch + Duration::from_micros(micros - 1));
-        of_threads.into_iter().chain(self.depth.oldest()).min()
+        self.blocking_calls()
+            .map(|(at, _)| at)
+            .chain(self.depth.oldest())
+            .min()
+    }
+
+    fn blocking_calls(&self) -> impl Iterator<Item = (Instant, Subject)> {
+        self.begun.iter().filter_map(|(begun, subject)| {
+            let micros = begun.load(Ordering::Acquire).checked_sub(1)?;
+            Some((self.epoch + Duration::from_micros(micros), subject.get()))
+        })
+    }
+
+    pub(crate) fn note_oversized(&self, path: String) {
+        *self.oversized.lock() = Some((path, Instant::now()));
     }
 
     /// Takes a slot if one is free.
@@ -325,13 +363,13 @@ impl ShareIo {
     }
 
     /// Takes a slot if a flow may have one now.
-    pub(crate) fn try_slot_for(&self, Demand(flow, cost): Demand) -> Option<Slot<'_>> {
+    pub(crate) fn try_slot_for(&self, Demand(flow, cost, subject): Demand) -> Option<Slot<'_>> {
         if self.is_held() {
             return Some(Slot { own: None });
         }
         let permit = Permit(&self.slots, self.slots.try_take(flow, cost)?);
         let thread = self.budget.try_take(self.under_way())?;
-        Some(self.start_call(thread, permit))
+        Some(self.start_call(thread, permit, subject))
     }
 
     /// Waits for a slot, for as long as the file system hangs. Do not wait for anything else with
@@ -341,7 +379,7 @@ impl ShareIo {
     }
 
     /// The same, in a flow's turn.
-    pub(crate) async fn slot_for(&self, Demand(flow, cost): Demand) -> Slot<'_> {
+    pub(crate) async fn slot_for(&self, Demand(flow, cost, subject): Demand) -> Slot<'_> {
         // A second slot for the same work could be the last one, and its first the one that is
         // missing.
         if self.is_held() {
@@ -355,7 +393,7 @@ impl ShareIo {
                 self.budget.take(|| self.under_way()).await
             }
         };
-        self.start_call(thread, permit)
+        self.start_call(thread, permit, subject)
     }
 
     /// Tells whether what this thread polls holds a slot of this share.
@@ -363,16 +401,22 @@ impl ShareIo {
         std::ptr::eq(POLLED_FOR.get(), self)
     }
 
-    fn start_call<'a>(&'a self, thread: Thread<'a>, permit: Permit<'a>) -> Slot<'a> {
+    fn start_call<'a>(
+        &'a self,
+        thread: Thread<'a>,
+        permit: Permit<'a>,
+        subject: Subject,
+    ) -> Slot<'a> {
         let micros = u64::try_from(self.epoch.elapsed().as_micros()).unwrap_or(u64::MAX - 1) + 1;
-        let take = |begun: &&AtomicU64| {
+        let take = |(begun, _): &&(AtomicU64, SubjectCell)| {
             begun
                 .compare_exchange(0, micros, Ordering::AcqRel, Ordering::Relaxed)
                 .is_ok()
         };
         // Another one may free an entry behind the search and take one before it: then once more.
         let begun = loop {
-            if let Some(begun) = self.begun.iter().find(take) {
+            if let Some((begun, cell)) = self.begun.iter().find(take) {
+                cell.set(subject);
                 break begun;
             }
         };
@@ -432,32 +476,6 @@ impl ShareIo {
         (self.waiting.fetch_add(1, Ordering::AcqRel) < limit).then_some(queued)
     }
 
-    /// Closes a file on a thread of its own: the last close may write, and hang.
-    pub(crate) fn close(&self, file: Arc<dyn BackendFile>, write_through: bool) {
-        let mut closer = self.closer.lock();
-        let mut file = Closing {
-            file,
-            write_through,
-        };
-        if let Some(sender) = &*closer {
-            match sender.send(file) {
-                Ok(()) => return,
-                Err(mpsc::SendError(returned)) => file = returned,
-            }
-        }
-        let (sender, files) = mpsc::channel::<Closing>();
-        // Without a thread the file is closed here, with the channel's other end.
-        let _ = sender.send(file);
-        let thread = std::thread::Builder::new().name("closer".to_owned());
-        // What comes at the last moment is closed with the channel.
-        let close = move || {
-            while let Ok(file) = files.recv_timeout(CLOSER_IDLE) {
-                close_unheard(&file);
-            }
-        };
-        *closer = thread.spawn(close).ok().map(|_| sender);
-    }
-
     /// Compares the oldest call with [`HUNG_AFTER`]; since when the share hangs.
     fn hangs_since(&self, now: Instant) -> Option<Instant> {
         let under_way = self.under_way() + self.depth.in_flight();
@@ -498,22 +516,6 @@ impl ShareIo {
         }
         self.hung_since.send_replace(hung_since);
         hung_since
-    }
-}
-
-/// A file that waits for the thread that closes it.
-struct Closing {
-    file: Arc<dyn BackendFile>,
-    /// All acknowledged writes are on stable storage, so a failed close loses nothing.
-    write_through: bool,
-}
-
-/// Closes a file whose client is gone: who cannot be told that data were lost is the operator.
-fn close_unheard(closing: &Closing) {
-    if !closing.write_through
-        && let Err(error) = closing.file.finish()
-    {
-        tracing::warn!(%error, "a disconnected client's data was lost when its file was closed: check the quotas and free space of the share's file system");
     }
 }
 
