@@ -70,6 +70,7 @@ codes! {
     FenceFailed "fence_failed" Critical "An unresponsive node cannot be fenced, so its handles stay blocked.";
     NodeUnreachable "node_unreachable" Critical "A node is listed as up, but does not answer this node.";
     NodeNotServing "node_not_serving" Critical "A node runs, but serves no client.";
+    StorageNotMounted "storage_not_mounted" Critical "A node cannot mount a CephFS.";
     ShareUnavailable "share_unavailable" Critical "A node cannot serve a share.";
     ShareIncoherent "share_incoherent" Critical "The nodes do not see each other's changes in a continuously available share.";
     FloatingIpUnassigned "floating_ip_unassigned" Critical "No node has a floating IP.";
@@ -77,6 +78,7 @@ codes! {
     AuditFailing "audit_failing" Critical "A node cannot write its file audit log, or has dropped events in the last hour.";
     QuicCertificateExpired "quic_certificate_expired" Critical "The certificate of SMB over QUIC has expired.";
     HandlesLost "handles_lost" Warning "Persistent handles have expired, and no operator has acknowledged that.";
+    BlocklistRestored "blocklist_restored" Warning "The blocklist entry of an evicted mount was missing, and no operator has acknowledged that.";
     NodeCrashed "node_crashed" Warning "A node has crashed or was declared dead, and no operator has acknowledged that.";
     NodeQuarantined "node_quarantined" Warning "A node takes no clients for a while, because it keeps failing.";
     FenceNotWorking "fence_not_working" Warning "A node's periodic test of the fence fails.";
@@ -88,6 +90,8 @@ codes! {
     NodeNameTaken "node_name_taken" Warning "A node's configured name belongs to another node.";
     ShareDegraded "share_degraded" Warning "A share's file system is full or read-only, or a part of it hangs or is not served.";
     ShareNearlyFull "share_nearly_full" Warning "Less than 5 % of a share's file system is free.";
+    PoolOvercommitted "pool_overcommitted" Warning "The files of thick-provisioned shares are larger than their Ceph data pool.";
+    FileSizeLimit "file_size_limit" Warning "A file has 90 % of the max_file_size of CephFS, or could not grow within the last ten minutes.";
     SlowFailover "slow_failover" Warning "The CephFS layout of an open file would delay its failover by 5 s or more.";
     SnapshotsFailing "snapshots_failing" Warning "A snapshot schedule fails.";
     ClientWaiting "client_waiting" Warning "A client has waited 10 s or longer for another client.";
@@ -245,9 +249,11 @@ pub struct MachineFacts {
     /// Up to 5 mounts inside shares to which it has denied access in the last ten minutes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused_mounts: Vec<RefusedMount>,
-    /// Up to 20 shares in which a request has been waiting for the storage for 30 s.
+    /// Up to 20 shares in which a request has been waiting for the storage for 15 s.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stalled_shares: Vec<String>,
+    /// Its mounts, and their limits.
+    pub storage: crate::storage::StorageFacts,
 }
 
 /// A mount inside a share that a node does not serve.

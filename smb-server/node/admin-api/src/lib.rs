@@ -43,6 +43,7 @@ pub mod shares;
 pub mod size;
 pub mod snapshots;
 pub mod status;
+pub mod storage;
 pub mod support;
 pub mod tokens;
 pub mod top;

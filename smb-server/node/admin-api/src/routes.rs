@@ -39,6 +39,7 @@ use crate::{
         SnapshotSchedule, SnapshotView,
     },
     status::Status,
+    storage::{StorageAdd, StorageView},
     support::{NodeFiles, TraceLine, TraceRequest},
     tokens::{AdminTokenView, CallerView, CreateAdminToken, CreatedAdminToken, PasswordLogon},
     top::{OfTop, TopView},
@@ -102,6 +103,7 @@ routes! {
     GetShares: Viewer get "/api/v1/shares" "Shares" => (Json Vec<ShareView>);
     GetSharesAcl: Viewer get "/api/v1/shares/acl" "The permissions of a share" [query Named] => (Json Vec<EntryView>);
     GetCertificates: Viewer get "/api/v1/certificates" "Certificates of all nodes" => (Json Vec<CertificateView>);
+    GetStorage: Viewer get "/api/v1/storage" "The managed storage, and its state at each node" => (Json Vec<StorageView>);
     GetQuic: Viewer get "/api/v1/quic" "The certificate of SMB over QUIC" => (Json Option<QuicView>);
     GetWitness: Viewer get "/api/v1/witness" "Witness registrations" => (Json Found);
     GetAuthorities: Viewer get "/api/v1/authorities" "The authorities of the cluster's certificates" => (Json Authorities);
@@ -171,6 +173,8 @@ routes! {
     PostNodesReplace: Decision post "/api/v1/nodes/replace" "Replaces a lost node" [body Replace] => (Json Token);
     PostNodesAddress: Decision post "/api/v1/nodes/address" "Says where other nodes reach one" [body Moved] => (Json Done);
     PostNodesAddresses: Decision post "/api/v1/nodes/addresses" "Changes where clients reach a node" [body AddressesChange] => (Json Addresses);
+    PostStorage: Decision post "/api/v1/storage" "Adds a CephFS that the nodes mount, or replaces its keys" [body StorageAdd] => (Json Done);
+    PostStorageRemove: Decision post "/api/v1/storage/remove" "Unmounts a storage that has no share" [body Named] => (Json Done);
     PostQuic: Decision post "/api/v1/quic" "Turns SMB over QUIC on, or renews its certificate" [body QuicSet] => (Json QuicView);
     PostQuicOff: Decision post "/api/v1/quic/off" "Turns SMB over QUIC off, and deletes its key" => (Json Done);
     PostAuthorityRenew: Decision post "/api/v1/authority/renew" "Renews the authority" => (Json RenewalView);

@@ -21,7 +21,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Getting started", "setup demo import"),
     (
         "Shares and access",
-        "share snapshot user group domain cluster apply export",
+        "storage share snapshot user group domain cluster apply export",
     ),
     (
         "Health and monitoring",
@@ -130,6 +130,9 @@ pub enum Command {
     /// Manage local groups
     #[command(subcommand)]
     Group(crate::command::group::GroupCommand),
+    /// Manage the CephFS file systems that the nodes mount
+    #[command(subcommand)]
+    Storage(crate::command::storage::StorageCommand),
     /// Manage shares and share permissions
     #[command(subcommand)]
     Share(crate::command::share::ShareCommand),
@@ -193,6 +196,9 @@ pub enum Command {
     /// Keep a connection to Ceph's monitors open: started by the node
     #[command(hide = true)]
     CephConnection,
+    /// Check that Ceph's OSDs answer: started by the node
+    #[command(hide = true)]
+    CephProbe,
     /// Report the exit of a node's process to the other nodes: started by the node
     #[command(hide = true)]
     WatchExit,

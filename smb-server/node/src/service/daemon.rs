@@ -293,7 +293,7 @@ impl Services {
         let evict = fence::evict_dead_mounts(Arc::clone(&self.fencer));
         tasks.spawn(stop.clone().run_until_cancelled_owned(evict));
         if !config.voter_only {
-            let remount = fence::remount_evicted(Arc::clone(&self.fencer));
+            let remount = fence::keep_storage(Arc::clone(&self.fencer), &config.data_dir);
             tasks.spawn(stop.clone().run_until_cancelled_owned(remount));
         }
         let found = moved::forget_when_serving(store.clone(), config.data_dir.clone());

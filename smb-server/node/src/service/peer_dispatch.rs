@@ -11,7 +11,9 @@ use crate::{
     config::Config,
     doctor::{self, Examine},
     domain::{secure_channel::SecureChannel, wire::DomainRequest},
-    fence::{Fencer, check::CheckEviction, eviction::Evict},
+    fence::{
+        Fencer, check::CheckEviction, eviction::Evict, managed::MountStates, objects::ProbeObjects,
+    },
     network::smb_listeners::{ListenRequest, SmbListeners},
     observer::{
         Observer,
@@ -66,7 +68,9 @@ fn storage(router: Router<Parts>) -> Router<Parts> {
         .on(|node, call: Evict| async move {
             Some(node.fencer.answer_evict(call.node, &call.clients).await)
         })
-        .on(|node, CheckEviction| async move { Some(node.fencer.check_eviction().await) })
+        .on(|node, MountStates| async move { Some(node.fencer.mount_states()) })
+.on(|node, call: ProbeObjects| async move { Some(node.fencer.reachable_objects(call).await) })
+.on(|node, CheckEviction| async move { Some(node.fencer.check_eviction().await) })
         .on(|node, call: ProbeStorage| async move {
             let server = node.observer.upgrade()?.server();
             Some(share_monitor::answer_probe(server, &node.fencer, call).await)

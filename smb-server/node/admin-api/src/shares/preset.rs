@@ -76,6 +76,29 @@ impl Preset {
     }
 }
 
+impl super::ShareView {
+    /// Limits a new share to these accounts and the administrators. Without accounts it stays open
+    /// to everyone, unless it creates a directory for virtual machines or databases.
+    #[must_use]
+    pub fn granted_to(mut self, accounts: &[String], preset: Option<Preset>) -> Self {
+        let is_closed =
+            self.create_directory && matches!(preset, Some(Preset::HyperV | Preset::Sql));
+        if is_closed || !accounts.is_empty() {
+            let all = [smb_types::Sid::administrators().to_string()]
+                .into_iter()
+                .chain(accounts.iter().cloned());
+            self.initial_acl = Some(
+                all.map(|who| super::EntryView {
+                    who,
+                    ..super::EntryView::everyone()
+                })
+                .collect(),
+            );
+        }
+        self
+    }
+}
+
 impl std::str::FromStr for Preset {
     type Err = String;
 

@@ -42,6 +42,7 @@ pub mod settings;
 pub mod shares;
 mod snapshots;
 mod state;
+mod storage;
 mod support;
 pub mod token;
 pub mod view;
@@ -142,6 +143,7 @@ fn for_viewers() -> Routes {
         .on::<routes::GetSharesQuotas, _>(quotas::list)
         .on::<routes::GetCertificates, _>(certificate::list)
         .on::<routes::GetQuic, _>(quic::show)
+        .on::<routes::GetStorage, _>(storage::list)
         .on::<routes::GetWitness, _>(witness::list)
         .on::<routes::GetAuthorities, _>(token::authorities)
         .on::<routes::GetAdminTokens, _>(token::list)
@@ -217,6 +219,8 @@ fn decisions() -> Routes {
         .on::<routes::PostAuthorityRetire, _>(certificate::retire_authority)
         .on::<routes::PostQuic, _>(quic::set)
         .on::<routes::PostQuicOff, _>(quic::off)
+        .on::<routes::PostStorage, _>(storage::add)
+        .on::<routes::PostStorageRemove, _>(storage::remove)
         .on::<routes::PostWitnessMoveShare, _>(witness::share_move)
         .on::<routes::PostAdminTokens, _>(token::create)
         .on::<routes::PostAdminTokensRemove, _>(token::remove)

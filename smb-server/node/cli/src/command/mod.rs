@@ -28,6 +28,7 @@ pub mod share_restripe;
 pub mod share_settings;
 pub mod snapshot;
 pub mod status;
+pub mod storage;
 pub mod summary;
 pub mod top;
 pub mod top_io;

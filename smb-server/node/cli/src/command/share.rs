@@ -82,13 +82,23 @@ pub struct ShareArgs {
     /// Which node.
     #[command(flatten)]
     pub at: At,
-    /// The share; the directory must exist on every node
+    /// The share; the directory must exist on every node, unless --create or --storage is given
     #[arg(value_name = "NAME=DIR[,ca][,scaleout][,encrypt]")]
     pub share: ShareArg,
     /// Set the options that suit a use: hyper-v, sql, office, homes or time-machine. --set overrides
     /// them
     #[arg(long = "for", value_name = "USE")]
     pub preset: Option<Preset>,
+    /// Create the directory if it is missing. With --grant, or for hyper-v and sql, it is closed to
+    /// other users
+    #[arg(long)]
+    pub create: bool,
+    /// Use the directory NAME on this storage, or DIR relative to it; implies --create
+    #[arg(long, value_name = "STORAGE")]
+    pub storage: Option<String>,
+    /// Give full access to this user or group and to administrators, and to nobody else (repeatable)
+    #[arg(long, value_name = "ACCOUNT")]
+    pub grant: Vec<String>,
     /// A description
     #[arg(long, default_value = "")]
     pub comment: String,
@@ -310,11 +320,32 @@ fn options(preset: Option<Preset>, words: &[String]) -> Result<ShareOptions, Fai
     Ok(options)
 }
 
+/// The share with its directory on the storage that the arguments name, if they name one.
+fn on_storage(client: &AdminClient, args: &ShareArgs) -> Result<ShareArg, Failure> {
+    let mut share = args.share.clone();
+    if let Some(storage) = &args.storage {
+        let root = super::storage::named(client, storage)?.mount.directory();
+        let dir = Path::new(&root).join(share.dir.unwrap_or_else(|| share.name.clone().into()));
+        if !dir.starts_with(&root) || dir.iter().any(|part| part == "..") {
+            return Err(Failure::new(
+                USAGE,
+                format!(
+                    "{} is not on storage {storage}: use a directory below {root}",
+                    dir.display()
+                ),
+            ));
+        }
+        share.dir = Some(dir);
+    }
+    Ok(share)
+}
+
 fn add(args: &ShareArgs) -> Result<(), Failure> {
     let client = AdminClient::patient(&args.at)?;
     // The node checks directories of its own machine.
-    let (name, s) = if args.at.node.is_some() {
-        settings_elsewhere(&args.share)?
+    let create_directory = args.create || args.storage.is_some();
+    let (name, s) = if args.at.node.is_some() || create_directory {
+        settings_elsewhere(&on_storage(&client, args)?)?
     } else {
         settings(&args.share)?
     };
@@ -338,13 +369,20 @@ fn add(args: &ShareArgs) -> Result<(), Failure> {
         asymmetric: args.asymmetric,
         force: args.force,
         owner: args.owner,
+        create_directory,
         ..ShareView::new(&name, options)
-    };
+    }
+    .granted_to(&args.grant, args.preset.or(args.share.preset));
     let (added, shown) = client.change_quietly(PostShares::PATH, &share)?;
     if args.json {
         return say_json(&added);
     }
     say(&format!("added {}", share.name));
+    if share.initial_acl.is_some() && args.grant.is_empty() {
+        warn(
+            "only administrators can use it: docs/operations/hyper-v.md shows how to admit other accounts",
+        );
+    }
     let warnings = added.warnings.iter().filter(|line| !shown.contains(line));
     warnings.for_each(|warning| warn(warning));
     Ok(())

@@ -105,7 +105,8 @@ fn add() -> Form {
         Ok(ShareView {
             create_directory: values.optional("create").is_some(),
             ..ShareView::new(&values.text("name"), options)
-        })
+        }
+        .granted_to(values.optional("grant").as_slice(), preset))
     };
     let mut inputs = Input::of_options(&option_info(), &ShareView::default().options());
     let create = Input::new(
@@ -115,7 +116,7 @@ fn add() -> Form {
     );
     inputs.insert(
         1,
-        create.help("All users may then write to it, as far as the share permissions allow."),
+        create.help("For Hyper-V and SQL Server, it is closed to all but administrators and the account above."),
     );
     let uses = [("", "Only the options below")]
         .into_iter()
@@ -123,9 +124,11 @@ fn add() -> Form {
     let uses = uses.map(|(name, label)| (name.to_owned(), label.to_owned()));
     let preset = Input::new("for", "Use", Kind::Choice(uses.collect()))
         .help("Adds the options that suit this use, such as continuous availability for Hyper-V.");
+    let grant = Input::new("grant", "Grant access to", Kind::Text)
+        .help("A user or group. Only it and the administrators can then use the share.");
     let form = Form::new("Add a share", ("Add", PostShares::PATH), body)
         .says("Every user may connect, unless you restrict access below.")
-        .asks([Input::new("name", "Name", Kind::Required), preset])
+        .asks([Input::new("name", "Name", Kind::Required), preset, grant])
         .asks(inputs);
     Form {
         is_folded: true,

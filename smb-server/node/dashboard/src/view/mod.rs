@@ -13,6 +13,7 @@ mod load;
 mod overview;
 mod settings;
 pub(crate) mod shares;
+mod storage;
 mod top;
 mod users;
 

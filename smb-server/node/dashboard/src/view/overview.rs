@@ -258,7 +258,7 @@ fn of_share(
 
 fn incidents(findings: &[Finding], is_operator: bool) -> Markup {
     html! {
-        @if findings.iter().any(|it| it.is(Code::HandlesLost) || it.is(Code::NodeCrashed)) {
+        @if findings.iter().any(|it| it.is(Code::HandlesLost) || it.is(Code::NodeCrashed) || it.is(Code::BlocklistRestored)) {
             p {
                 a.action href="/failovers" { "Show the failovers" } " "
                 @if is_operator { (action("acknowledge", &[], "Acknowledge …")) }

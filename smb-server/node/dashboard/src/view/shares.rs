@@ -99,7 +99,11 @@ pub(super) async fn list(api: &Api, listing: &Listing) -> Result<Vec<Section>, F
         p { (offer(api, "share-add", &[], "Add a share …")) }
         (listing.table(("shares", columns, "There is no share."), &shares, keys, row))
     };
-    Ok(vec![listing.search(), Section::new("shares", markup)])
+    Ok(vec![
+        listing.search(),
+        Section::new("shares", markup),
+        super::storage::section(api).await?,
+    ])
 }
 
 pub(super) async fn one(api: &Api, name: &str) -> Result<Vec<Section>, Failed> {

@@ -19,6 +19,16 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         );
         found.push(Finding::new(Code::HandlesLost, message, hint));
     }
+    if !incidents.restored_fences.is_empty() {
+        let message = format!(
+            "the blocklist entry of the evicted CephFS mount {} was removed in Ceph, and has been restored",
+            incidents.restored_fences.join(", ")
+        );
+        let hint = format!(
+            "do not clear Ceph's blocklist; if that machine reached Ceph meanwhile, check the files that it had open (`holdfast failovers`), {THEN}"
+        );
+        found.push(Finding::new(Code::BlocklistRestored, message, hint));
+    }
     for (node, crashes) in &incidents.crashes {
         let times = match crashes.unacknowledged {
             0 => continue,

@@ -73,6 +73,7 @@ pub(crate) fn facts(
         descriptors_max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
         settings: settings(config),
         fullest_shares: shares,
+        storage: Default::default(),
         slow_files,
         volume_id_conflicts: share_names(store, volume_id::refused_shares()),
         refused_mounts: refused_mounts::recent(REFUSED_MOUNTS_MAX),

@@ -9,6 +9,7 @@ mod quic;
 pub mod readiness;
 mod shares;
 pub mod stopping;
+mod storage;
 
 use std::collections::BTreeMap;
 
@@ -27,8 +28,8 @@ const SHARE_FULL_PERCENT: u64 = 95;
 const DESCRIPTORS_HIGH_PERCENT: u64 = 80;
 /// A user notices a wait of this length.
 const WAIT_LONG_S: u64 = 10;
-/// Half the time after which Windows gives up a request.
-const STALLED_AFTER: std::time::Duration = std::time::Duration::from_secs(30);
+/// A quarter of the time after which Windows gives up a request.
+pub(crate) const STALLED_AFTER: std::time::Duration = std::time::Duration::from_secs(15);
 
 /// Everything that health is judged by, as one node sees it.
 pub struct Facts<'a> {
@@ -65,6 +66,7 @@ impl Facts<'_> {
 pub fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = nodes::findings(facts);
     found.extend(shares::findings(facts));
+    found.extend(storage::findings(facts));
     found.extend(floating_ips(facts));
     found.extend(readiness::fence_findings(facts));
     found.extend(incidents::findings(facts));

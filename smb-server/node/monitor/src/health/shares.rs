@@ -46,12 +46,9 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
                 .iter()
                 .map(|mount| refused(facts, node, mount)),
         );
-        found.extend(
-            machine
-                .stalled_shares
-                .iter()
-                .filter_map(|share| stalled(facts, node, share)),
-        );
+        found.extend(machine.stalled_shares.iter().filter_map(|share| {
+            stalled(facts, node, share, machine.storage.stalled_files.get(share))
+        }));
     }
     found
 }
@@ -92,7 +89,11 @@ fn trouble(facts: &Facts<'_>, node: &Node, id: ShareId, trouble: ShareTrouble) -
     let storage = facts.records.last_node_storage(node.id);
     let mut sessions = storage.into_iter().flat_map(|storage| &storage.ceph);
     let lost = sessions.find(|session| session.share == id && trouble == ShareTrouble::Failing);
-    let hint = match lost.map(|session| shell_word(&session.mount_point)) {
+    let is_managed = facts
+        .records
+        .storage_at(&facts.records.share(id)?.settings.path)
+        .is_some();
+    let hint = match lost.map(|session| shell_word(&session.mount_point)) { _ if is_managed => "check that node's way to Ceph, `holdfast storage list` and its log; it mounts again by itself".to_owned(),
         Some(quoted) => format!(
             "node {} has lost its CephFS session, probably by eviction, and has not mounted it again yet; its log has the reason. On {}, run: umount -l {quoted} && mount {quoted}",
             node.id, node.name
@@ -151,16 +152,17 @@ fn refused(facts: &Facts<'_>, node: u64, mount: &RefusedMount) -> Finding {
 }
 
 /// The share monitor checks a share's root, so it misses a single file or an inner mount that hangs.
-fn stalled(facts: &Facts<'_>, node: u64, share: &str) -> Option<Finding> {
+fn stalled(facts: &Facts<'_>, node: u64, share: &str, file: Option<&String>) -> Option<Finding> {
     let id = facts.records.share_by_name(share)?.id;
     let trouble = facts.records.node(NodeId(node))?.troubles.get(&id);
     let message = format!(
-        "requests in share {share} have waited over {} s for the storage at {}",
+        "requests{} in share {share} have waited over {} s for the storage at {}",
+        file.map(|file| format!(" for {file}")).unwrap_or_default(),
         STALLED_AFTER.as_secs(),
         facts.name(node)
     );
     let hint = "check the health of the storage, and the mounts inside the share";
-    (trouble.is_none_or(|trouble| trouble.is_served())).then(|| {
+    (file.is_some() || trouble.is_none_or(|trouble| trouble.is_served())).then(|| {
         Finding::new(Code::ShareDegraded, message, hint)
             .at(node)
             .of(share)

@@ -14,6 +14,7 @@ mod outage;
 mod readiness;
 mod slow_files;
 mod space;
+mod storage;
 mod top;
 
 use std::{
@@ -59,6 +60,7 @@ pub struct Observer {
     load: Load,
     space: space::Space,
     slow_files: slow_files::SlowFiles,
+    large_files: storage::LargeFiles,
     journal: Arc<Journal>,
 }
 
@@ -103,6 +105,7 @@ impl Observer {
             load: Load::default(),
             space: space::Space::default(),
             slow_files: slow_files::SlowFiles::default(),
+            large_files: Default::default(),
             journal,
         })
     }
@@ -145,8 +148,7 @@ impl Observer {
         self.journal.failovers(&self.store.deaths())
     }
 
-    /// The sizes of the shares that this node serves.
-    pub async fn space(&self) -> BTreeMap<ShareId, ShareSpace> {
+    async fn sizes(&self) -> space::Sizes {
         let shares = self.store.with_state(|records| {
             let own = records
                 .node(self.store.node())
@@ -158,9 +160,14 @@ impl Observer {
                 .map(|share| (share.id, share.settings.path.clone()))
                 .collect()
         });
-        let sizes = self.space.of(shares).await;
+        self.space.of(shares).await
+    }
+
+    /// The sizes of the shares that this node serves.
+    pub async fn space(&self) -> BTreeMap<ShareId, ShareSpace> {
+        let sizes = self.sizes().await;
         self.store.with_state(|records| {
-            let view = |(id, (free_bytes, size_bytes))| {
+            let view = |(id, (free_bytes, size_bytes, _))| {
                 let share = records.share(id)?.name.clone();
                 Some((
                     id,
@@ -186,7 +193,8 @@ impl Observer {
         let server = self.server();
         let slow_files = self.slow_files.of(server.clone()).await;
         let (store, config) = (&self.store, &self.config);
-        let machine = machine::facts(store, config, server.as_deref(), shares, slow_files);
+        let mut machine = machine::facts(store, config, server.as_deref(), shares, slow_files);
+        machine.storage = self.storage_facts().await;
         let certificate = self.store.certificate().ok();
         let rates = self.load.rates();
         let waits = server

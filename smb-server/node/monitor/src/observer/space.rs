@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use holdfast_base::may_hang::cached::Cached;
 use persistence_model::ShareId;
 
-/// Free bytes and size, by share.
-pub(super) type Sizes = BTreeMap<ShareId, (u64, u64)>;
+/// Free bytes, size, and the limits of CephFS, by share.
+pub(super) type Sizes = BTreeMap<ShareId, (u64, u64, Option<smb_backend::CephSpace>)>;
 
 #[derive(Default)]
 pub(super) struct Space(Cached<Vec<(ShareId, String)>, Sizes>);
@@ -22,7 +22,12 @@ impl Space {
                 .saturating_sub(stat.f_bfree)
                 .saturating_add(stat.f_bavail);
             let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
-            (usable > 0).then(|| (*id, (bytes(stat.f_bavail), bytes(usable))))
+            let (of_mount, ceph) = (
+                (bytes(usable), bytes(stat.f_bavail)),
+                smb_backend::CephSpace::at(path.as_ref()),
+            );
+            let (size, free) = ceph.as_ref().map_or(of_mount, |ceph| ceph.limit(of_mount));
+            (usable > 0).then_some((*id, (free, size, ceph)))
         };
         self.0
             .get(shares, move |shares| {

@@ -9,9 +9,10 @@ use std::{
 use admin_api::{
     client::{ClientError, Connection, Endpoint},
     nodes::{CreateTokenRequest, Token},
-    routes::{GetStatus, PostFenceDetect, PostTokens},
+    routes::{GetStatus, GetStorage, PostFenceDetect, PostTokens},
     shares::Added,
     status::Status,
+    storage::MountState,
 };
 use tokio::process::Command;
 
@@ -25,6 +26,8 @@ use crate::{
 const UNIT: &str = "holdfast.service";
 /// Longest wait for a started node: one that joins copies the records first.
 const SERVING_MAX: Duration = Duration::from_secs(120);
+/// Longest wait for the first attempt to mount the managed storage.
+const MOUNT_MAX: Duration = Duration::from_secs(45);
 /// Pause between two looks at it.
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
 /// How long the token for the next machine is good.
@@ -98,9 +101,33 @@ pub(super) async fn next_token(config: &Config) -> Option<String> {
     token.ok().map(|token| token.token)
 }
 
+/// Waits until the managed storage is mounted.
 /// Has the node check eviction if a continuously available share is on CephFS; returns what the
 /// operator has to know. If the node cannot be asked, `holdfast doctor` reports the same.
 pub(super) async fn check_cephfs(config: &Config) -> Vec<String> {
+    let (until, mut lines) = (Instant::now() + MOUNT_MAX, Vec::new());
+    loop {
+        let all = connection(config)
+            .call(GetStorage)
+            .await
+            .unwrap_or_default();
+        let own = Vec::from_iter(
+            all.iter()
+                .filter_map(|it| Some((&it.name, it.nodes.get(&config.name)?))),
+        );
+        if Instant::now() > until || own.iter().all(|(_, state)| **state != MountState::Mounting) {
+            lines.extend(
+                own.iter()
+                    .map(|(name, state)| format!("storage {name}: {state}")),
+            );
+            break;
+        }
+        tokio::time::sleep(LOOK_PAUSE).await;
+    }
     let checked: Result<Added, ClientError> = connection(config).call(PostFenceDetect).await;
-    checked.map(|checked| checked.warnings).unwrap_or_default()
+    [
+        lines,
+        checked.map(|checked| checked.warnings).unwrap_or_default(),
+    ]
+    .concat()
 }

@@ -17,7 +17,7 @@ const YEARS_MIN: i32 = 5;
 /// Tries until an entry has to be there. Ceph may add its own between two of our commands.
 const TRIES: usize = 4;
 /// A monitor may answer before it has the latest change.
-const READ_AGAIN_AFTER: Duration = Duration::from_millis(200);
+pub(super) const READ_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// Of `ceph osd blocklist ls`.
 #[derive(Debug, Deserialize)]
@@ -46,6 +46,17 @@ async fn entry_of(monitors: &impl AskMonitors, address: &str) -> Result<Option<E
     Ok(all
         .into_iter()
         .find(|entry| plain(&entry.addr) == plain(address)))
+}
+
+/// The addresses of all entries, each with whether it lasts as a fence must.
+pub(super) async fn list(
+    monitors: &impl AskMonitors,
+) -> Result<std::collections::BTreeMap<String, bool>, String> {
+    let all: Vec<Entry> = monitors.read(MonitorCommand::BlocklistList).await?;
+    Ok(all
+        .iter()
+        .map(|entry| (plain(&entry.addr).to_owned(), entry.lasts()))
+        .collect())
 }
 
 /// Tells whether a mount is blocklisted, for however long.

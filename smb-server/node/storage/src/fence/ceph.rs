@@ -2,7 +2,7 @@
 //!
 //! An eviction is an entry in the blocklist. Knows nothing of nodes.
 
-use std::{net::IpAddr, path::Path, process::Command, time::Duration};
+use std::{net::IpAddr, time::Duration};
 
 use holdfast_base::{
     exit::{Failure, UNAVAILABLE},
@@ -12,6 +12,7 @@ use persistence_model::{CephSession, MountAddress};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    access::Access,
     blocklist, mds,
     monitors::{AskMonitors, MonitorCommand, Monitors},
 };
@@ -38,6 +39,9 @@ pub(super) struct Mount {
 /// How an operator gets a key that may evict.
 #[must_use]
 pub fn key_remedy() -> String {
+    if Access::of_fence().conf.is_some() {
+        return "install ceph-common on every node, and repair the keys with `holdfast storage renew NAME`".to_owned();
+    }
     format!(
         "install ceph-common, run `ceph auth get-or-create client.{USER} mon 'allow r, allow command \"osd blocklist\"' mds 'allow *' -o {KEYRING}` with an admin key, and copy that file to every node"
     )
@@ -54,11 +58,8 @@ pub(super) async fn within<T>(
 }
 
 /// Runs the `ceph` program.
-pub(super) async fn run(words: &[String]) -> Result<String, String> {
-    let mut command = Command::new("ceph");
-    if Path::new(KEYRING).exists() {
-        command.args(["--id", USER, "--keyring", KEYRING]);
-    }
+pub(super) async fn run(access: &Access, words: &[String]) -> Result<String, String> {
+    let mut command = access.program();
     command.args(["--connect-timeout", "5"]).args(words);
     programs::checked(&command, COMMAND_MAX)
         .await
@@ -81,7 +82,7 @@ pub(super) async fn check_cluster(
     {
         None => Ok(()),
         Some(other) => Err(format!(
-            "the share is on Ceph cluster {other}, but /etc/ceph/ceph.conf refers to {fsid}"
+            "the share is on Ceph cluster {other}, but the fence reaches {fsid}"
         )),
     }
 }

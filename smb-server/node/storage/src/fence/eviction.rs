@@ -22,10 +22,9 @@ const ASK_OTHERS_AFTER: Duration = Duration::from_secs(3);
 /// Longest check of the connection to the monitors.
 const PREPARE_MAX: Duration = Duration::from_secs(5);
 /// Ceph's health checks under which I/O can hang at some clients and not at others.
-const STALLING_CHECKS: [&str; 9] = [
+const STALLING_CHECKS: [&str; 8] = [
     "SLOW_OPS",
     "OSD_DOWN",
-    "OSDMAP_FLAGS",
     "OSD_FULL",
     "POOL_FULL",
     "PG_AVAILABILITY",
@@ -154,6 +153,10 @@ impl Fencer {
     }
 
     pub(super) async fn evict(&self, node: NodeId, mounts: &[Mount]) -> Result<(), String> {
+        // The machine may boot again during the eviction.
+        let boot_id = self
+            .store
+            .with_state(|state| Some(state.node(node)?.boot_id.clone()));
         let evict = ceph::evict(&*self.monitors, mounts);
         let addresses = ceph::within(self.timeout(), evict).await?;
         let clients: Vec<u64> = mounts.iter().map(|mount| mount.session.client).collect();
@@ -170,7 +173,8 @@ impl Fencer {
         for mount in mounts {
             journal::flush_after_end_of(&self.store, node, &mount.session);
         }
-        Ok(())
+        self.record_evictions(node, &boot_id.unwrap_or_default(), mounts, addresses)
+            .await
     }
 
     /// Replaces a dead connection to the monitors ahead of a fence, or opens the first one.
@@ -220,7 +224,7 @@ impl Fencer {
             .monitors
             .read::<super::osds::OsdMap>(MonitorCommand::OsdDump);
         match ceph::within(PREPARE_MAX, osds).await {
-            Ok(osds) => !osds.has_stalled_osd().await,
+            Ok(osds) => !osds.has_stalling_flag() && !osds.has_stalled_osd().await,
             Err(_) => false,
         }
     }

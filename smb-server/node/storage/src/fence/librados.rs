@@ -8,19 +8,23 @@
 use std::{
     ffi::{CStr, CString, c_char, c_int, c_void},
     io::{self, Write as _},
-    path::Path,
+    path::PathBuf,
     ptr,
 };
 
 use holdfast_base::exit::{Failure, UNAVAILABLE};
 use libloading::Library;
 
-use super::ceph::{KEYRING, USER};
+use super::{access::Access, objects::CephObject};
 
 /// The name of the hidden command.
 pub(super) const COMMAND: &str = "ceph-connection";
+pub(super) const PROBE_COMMAND: &str = "ceph-probe";
+/// More than any MTU.
+const PROBE_BYTES: usize = 32 << 10;
 /// The timeouts end a process whose node has died while the monitors do not answer.
-const SETTINGS: [(&CStr, &CStr); 5] = [
+const SETTINGS: [(&CStr, &CStr); 6] = [
+    (c"rados_osd_op_timeout", c"0"),
     (c"admin_socket", c""),
     (c"log_file", c""),
     (c"log_to_stderr", c"false"),
@@ -35,6 +39,11 @@ type ReadFile = unsafe extern "C" fn(Cluster, *const c_char) -> c_int;
 type Set = unsafe extern "C" fn(Cluster, *const c_char, *const c_char) -> c_int;
 type Connect = unsafe extern "C" fn(Cluster) -> c_int;
 type Free = unsafe extern "C" fn(*mut c_char);
+type Context = *mut c_void;
+type OpenPool = unsafe extern "C" fn(Cluster, *const c_char, *mut Context) -> c_int;
+type SetNamespace = unsafe extern "C" fn(Context, *const c_char);
+/// `rados_read` and `rados_cmpext`.
+type Transfer = unsafe extern "C" fn(Context, *const c_char, *mut c_char, usize, u64) -> c_int;
 type MonCommand = unsafe extern "C" fn(
     Cluster,
     *const *const c_char,
@@ -49,18 +58,28 @@ type MonCommand = unsafe extern "C" fn(
 
 /// A connection. It ends with the process.
 struct Rados {
+    library: &'static Library,
     cluster: Cluster,
     command: MonCommand,
     free: Free,
 }
+
+// SAFETY: librados lets several threads use one connected handle.
+unsafe impl Sync for Rados {}
 
 impl Rados {
     fn connect() -> io::Result<Self> {
         // SAFETY: the library's initializers have no preconditions. It is never unloaded.
         let library = unsafe { Library::new("librados.so.2") }.map_err(io::Error::other)?;
         let library: &Library = Box::leak(Box::new(library));
-        let has_key = Path::new(KEYRING).exists();
-        let (user, keyring) = (CString::new(USER)?, CString::new(KEYRING)?);
+        let Access { conf, key } = Access::of_parent();
+        let text = |path: PathBuf| CString::new(path.into_os_string().into_encoded_bytes());
+        let (user, keyring) = key.unzip();
+        let (user, keyring, conf) = (
+            user.map(CString::new).transpose()?,
+            keyring.map(text).transpose()?,
+            conf.map(text).transpose()?,
+        );
         let mut cluster = ptr::null_mut();
         // SAFETY: each symbol has the type of its declaration, every string ends with NUL and
         // outlives its call, and `cluster` is used only after `rados_create` has succeeded.
@@ -69,16 +88,22 @@ impl Rados {
             let read_file: ReadFile = symbol(library, c"rados_conf_read_file")?;
             let set: Set = symbol(library, c"rados_conf_set")?;
             let connect: Connect = symbol(library, c"rados_connect")?;
-            let id = if has_key { user.as_ptr() } else { ptr::null() };
-            checked(create(&raw mut cluster, id))?;
-            checked(read_file(cluster, ptr::null()))?;
-            let key = has_key.then_some((c"keyring", keyring.as_c_str()));
+            checked(create(
+                &raw mut cluster,
+                user.as_deref().map_or(ptr::null(), CStr::as_ptr),
+            ))?;
+            checked(read_file(
+                cluster,
+                conf.as_deref().map_or(ptr::null(), CStr::as_ptr),
+            ))?;
+            let key = keyring.as_deref().map(|keyring| (c"keyring", keyring));
             for (name, value) in SETTINGS.into_iter().chain(key) {
                 checked(set(cluster, name.as_ptr(), value.as_ptr()))?;
             }
             checked(connect(cluster))?;
             Ok(Self {
                 cluster,
+                library,
                 command: symbol(library, c"rados_mon_command")?,
                 free: symbol(library, c"rados_buffer_free")?,
             })
@@ -114,6 +139,28 @@ impl Rados {
             Err(error) if status.is_empty() => Err(error.to_string()),
             Err(error) => Err(format!("{status}: {error}")),
         }
+    }
+
+    /// Returns when the OSD of an object has answered a large request and a read, even with errors.
+    /// Changes nothing.
+    fn probe(&self, object: &CephObject) -> io::Result<()> {
+        let [pool, namespace, name] =
+            [&object.pool, &object.namespace, &object.name].map(|text| CString::new(&**text));
+        let (pool, namespace, name) = (pool?, namespace?, name?);
+        let (mut context, mut buffer) = (ptr::null_mut(), vec![0; PROBE_BYTES]);
+        // SAFETY: each symbol has the type of its declaration, the strings and the buffer outlive
+        // the calls, and `context` is used only after it was created. It ends with the process.
+        unsafe {
+            let open: OpenPool = symbol(self.library, c"rados_ioctx_create")?;
+            let set_namespace: SetNamespace = symbol(self.library, c"rados_ioctx_set_namespace")?;
+            checked(open(self.cluster, pool.as_ptr(), &raw mut context))?;
+            set_namespace(context, namespace.as_ptr());
+            for function in [c"rados_cmpext", c"rados_read"] {
+                let transfer: Transfer = symbol(self.library, function)?;
+                transfer(context, name.as_ptr(), buffer.as_mut_ptr(), buffer.len(), 0);
+            }
+        }
+        Ok(())
     }
 
     /// Copies a buffer and frees it.
@@ -171,4 +218,26 @@ pub fn run() -> Result<(), Failure> {
         commands.try_for_each(|command| answer(rados.run(&command?)))
     };
     serve().map_err(|error| Failure::new(UNAVAILABLE, error.to_string()))
+}
+
+/// `holdfast ceph-probe`: reads a list of objects as a line of JSON, and prints the position of
+/// each object when its OSD has answered.
+///
+/// # Errors
+/// Ceph refuses the connection, or a pool does not exist.
+pub fn probe() -> Result<(), Failure> {
+    let probe_all = || -> io::Result<()> {
+        let objects: Vec<CephObject> = serde_json::from_reader(io::stdin().lock())?;
+        let rados = &Rados::connect()?;
+        std::thread::scope(|scope| {
+            for (position, object) in objects.iter().enumerate() {
+                scope.spawn(move || match rados.probe(object) {
+                    Ok(()) => writeln!(io::stdout(), "{position}"),
+                    Err(error) => writeln!(io::stdout(), "{error}"),
+                });
+            }
+        });
+        Ok(())
+    };
+    probe_all().map_err(|error| Failure::new(UNAVAILABLE, error.to_string()))
 }

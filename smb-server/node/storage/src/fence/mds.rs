@@ -27,6 +27,8 @@ pub(super) struct FileSystem {
 pub(super) struct MdsMap {
     pub(super) fs_name: String,
     pub(super) max_file_size: u64,
+    #[serde(default)]
+    pub(super) data_pools: Vec<i64>,
     /// The ranks that it has, with a server or without.
     #[serde(rename = "in")]
     ranks: Vec<i64>,
@@ -110,8 +112,14 @@ pub(super) async fn clients(
 
 async fn clients_of(server: String) -> Result<Vec<Client>, String> {
     let words = ["tell", &server, "client", "ls", "--format", "json"];
-    serde_json::from_str(&ceph::run(&words.map(str::to_owned)).await?)
-        .map_err(|error| format!("unexpected output of `ceph tell {server} client ls`: {error}"))
+    serde_json::from_str(
+        &ceph::run(
+            &super::access::Access::of_fence(),
+            &words.map(str::to_owned),
+        )
+        .await?,
+    )
+    .map_err(|error| format!("unexpected output of `ceph tell {server} client ls`: {error}"))
 }
 
 /// The addresses of these mounts, in their order. None: no MDS has that session any more.

@@ -3,23 +3,30 @@
 //!
 //! Knows nothing of when a node is silent, or of what follows from its death.
 
+mod access;
 pub mod arguments;
 mod blocklist;
 pub mod ceph;
 pub mod check;
 mod dead_mounts;
 pub mod error;
+mod evicted_mounts;
 pub mod eviction;
+mod fstab;
 pub(crate) mod inner_mounts;
 mod journal;
 pub mod librados;
+pub mod managed;
 mod mds;
 mod monitors;
+pub mod objects;
 mod osds;
+mod pools;
 mod programs;
 pub mod readiness;
 mod remount;
 pub mod sessions;
+mod upkeep;
 
 use std::{
     sync::{Arc, Weak, atomic::AtomicBool},
@@ -33,7 +40,7 @@ use persistence_model::{CEPH_FENCE, FenceSettings, Node, NodeId, NodeStorage};
 use self::{monitors::Monitors, programs::Program};
 
 pub use dead_mounts::evict_dead_mounts;
-pub use remount::remount_evicted;
+pub use upkeep::keep_storage;
 
 /// One way to fence a node.
 #[derive(Debug)]
@@ -58,6 +65,12 @@ pub struct Fencer {
     last_test: parking_lot::Mutex<Option<admin_api::readiness::FenceTest>>,
     /// Asks for a new test before it is due.
     test_again: tokio::sync::Notify,
+    /// Holds the configuration and the keys of the managed storage.
+    ceph_dir: std::sync::OnceLock<std::path::PathBuf>,
+    /// Why the last attempt to mount has failed, by mount point.
+    mount_failures: parking_lot::Mutex<std::collections::BTreeMap<String, String>>,
+    /// The client id that each mount point has reported last.
+    mounted_clients: parking_lot::Mutex<std::collections::BTreeMap<String, u64>>,
 }
 
 impl Fencer {
@@ -70,6 +83,9 @@ impl Fencer {
             monitors: Arc::default(),
             is_preparing: Arc::default(),
             last_test: None.into(),
+            ceph_dir: Default::default(),
+            mount_failures: Default::default(),
+            mounted_clients: Default::default(),
             test_again: tokio::sync::Notify::new(),
             root_sessions: parking_lot::Mutex::default(),
         });

@@ -12,7 +12,7 @@ use tokio::{
     net::unix::pipe,
 };
 
-use super::{ceph, librados};
+use super::{access::Access, ceph, librados};
 
 /// A connection that has not answered by then is replaced: its monitor may have died with the node
 /// that is to be fenced, and librados notices that after 30 s only. The limit doubles with each try.
@@ -26,6 +26,7 @@ pub(super) enum MonitorCommand<'a> {
     Health,
     FsDump,
     OsdDump,
+    PoolUsage,
     ProposeInterval,
     BlocklistList,
     BlocklistAdd { address: &'a str, seconds: u32 },
@@ -40,6 +41,7 @@ impl MonitorCommand<'_> {
             Self::Fsid => ("fsid", Vec::new()),
             Self::Health => ("health", Vec::new()),
             Self::FsDump => ("fs dump", Vec::new()),
+            Self::PoolUsage => ("df", vec![("detail", json!("detail"))]),
             Self::OsdDump => ("osd dump", Vec::new()),
             Self::ProposeInterval => {
                 let key = json!("paxos_propose_interval");
@@ -103,11 +105,13 @@ pub(super) trait AskMonitors: Sync {
     }
 }
 
-/// The monitors of the cluster in `/etc/ceph/ceph.conf`.
+/// The monitors of the Ceph cluster.
 #[derive(Debug, Default)]
 pub(super) struct Monitors {
     /// A command takes the connection, so that none waits behind another that hangs.
     idle: Mutex<Option<Connection>>,
+    /// None: the fence's.
+    access: Option<Access>,
 }
 
 impl AskMonitors for Monitors {
@@ -118,7 +122,7 @@ impl AskMonitors for Monitors {
                 Ok(Ok(answer)) => return answer,
                 Ok(Err(error)) => {
                     tracing::debug!(%error, "librados is not usable: running the ceph program");
-                    return ceph::run(&command.words()).await;
+                    return ceph::run(&self.access(), &command.words()).await;
                 }
                 Err(_) => limit = (2 * limit).min(LAST_TRY_MAX),
             }
@@ -127,6 +131,17 @@ impl AskMonitors for Monitors {
 }
 
 impl Monitors {
+    pub(super) fn with(access: Access) -> Self {
+        Self {
+            access: Some(access),
+            ..Self::default()
+        }
+    }
+
+    fn access(&self) -> Access {
+        self.access.clone().unwrap_or_else(Access::of_fence)
+    }
+
     /// The outer error: the monitors have not given the answer.
     async fn ask_librados(
         &self,
@@ -135,12 +150,13 @@ impl Monitors {
         let idle = self.idle.lock().take();
         let mut connection = match idle {
             Some(connection) => connection,
-            None => Connection::open().await?,
+            None => Connection::open(self.access()).await?,
         };
         let line = command.json() + "\n";
         connection.input.write_all(line.as_bytes()).await?;
         let answer = connection.answer().await?;
-        *self.idle.lock() = Some(connection);
+        // A connection keeps the permissions that its key had at the start, also after a repair.
+        *self.idle.lock() = answer.is_ok().then_some(connection);
         Ok(answer)
     }
 }
@@ -154,10 +170,12 @@ struct Connection {
 }
 
 impl Connection {
-    async fn open() -> std::io::Result<Self> {
+    async fn open(access: Access) -> std::io::Result<Self> {
         let (streams, input, output) = Streams::piped()?;
         let child = Child::start(
-            Command::new(OWN_PROGRAM).arg(librados::COMMAND),
+            Command::new(OWN_PROGRAM)
+                .arg(librados::COMMAND)
+                .envs(access.variables()),
             streams,
             Lifetime::WithCaller,
         )

@@ -15,6 +15,8 @@ const CONNECTIONS_MAX: usize = 64;
 #[derive(Debug, Deserialize)]
 pub(super) struct OsdMap {
     osds: Vec<Osd>,
+    #[serde(default)]
+    flags: String,
 }
 
 #[derive(Debug, Deserialize)]
@@ -25,6 +27,13 @@ struct Osd {
 }
 
 impl OsdMap {
+    /// Tells whether a flag stops I/O, or keeps a dead OSD in use. Others, such as `noout`, do not.
+    pub(super) fn has_stalling_flag(&self) -> bool {
+        self.flags
+            .split(',')
+            .any(|flag| ["pauserd", "pausewr", "nodown", "full"].contains(&flag))
+    }
+
     /// Tells whether the machine of an OSD accepts a connection, and the OSD does not send its
     /// banner. An OSD that cannot be reached does not count: that may be this node's fault.
     pub(super) async fn has_stalled_osd(self) -> bool {

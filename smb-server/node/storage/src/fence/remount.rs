@@ -1,40 +1,39 @@
-//! Mounts CephFS again after an eviction, or after ceph-fuse has died.
+//! Mounts CephFS: managed storage, entries of `/etc/fstab` that failed at boot, and mounts that
+//! were evicted or have died.
 //!
-//! Touches only mount points that this node has served shares from, and that are in `/etc/fstab`.
 //! Knows nothing of clients: the share monitor notices the new mount, and serves the share again.
 
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    process::Command,
-    sync::Arc,
     time::Duration,
 };
 
-use holdfast_base::{may_hang, programs};
-use persistence_model::{Incarnation, Node};
-use smb_backend::{CephClient, CephMount};
+use persistence_model::{Incarnation, ManagedStorage, State};
+use smb_backend::{CephClient, CephDaemon};
 use tokio::{
     sync::oneshot::Receiver,
     time::{Instant, sleep, timeout},
 };
 
 use super::{
-    Fencer, blocklist,
+    Fencer,
+    access::Access,
+    blocklist,
     ceph::{self, Mount},
     eviction::with_addresses,
+    fstab,
     inner_mounts::{REMOUNTING, is_in_served_share},
+    managed::{files, mounting},
 };
 
-/// Pause between two rounds; the longer one on a node without CephFS.
-const PAUSE: Duration = Duration::from_secs(1);
-const IDLE_PAUSE: Duration = Duration::from_secs(10);
 /// Longest wait for the mount, and for the monitors.
 const LOOK_MAX: Duration = Duration::from_secs(1);
 const MONITORS_MAX: Duration = Duration::from_secs(6);
-/// Longest run of `mount` and `umount`, and the pause after a failure.
-const PROGRAM_MAX: Duration = Duration::from_secs(30);
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// Pause after an attempt to mount.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// Pause between two checks of a mount that the share monitor does not watch.
+const UNUSED_PAUSE: Duration = Duration::from_secs(5);
 /// The kernel's client gets this time to reconnect by itself (`recover_session=clean`).
 const KERNEL_RECOVERY: Duration = Duration::from_secs(10);
 /// Longest wait until the shares around a mount are no longer served. Their check may hang in it.
@@ -53,8 +52,8 @@ enum Seen {
     Replaced,
 }
 
-/// Decides whether to mount again. `is_lost`: the recorded session is blocklisted, or this node has
-/// unmounted it. What an operator has unmounted stays unmounted.
+/// Decides whether to mount again. `is_lost`: the recorded session is blocklisted, or the mount is
+/// missing and wanted. An entry of `/etc/fstab` that an operator has unmounted stays unmounted.
 fn needs_mount(seen: Seen, is_lost: bool, fails_for: Duration) -> bool {
     match seen {
         // ceph-fuse answers from its cache until it learns of its eviction.
@@ -65,105 +64,231 @@ fn needs_mount(seen: Seen, is_lost: bool, fails_for: Duration) -> bool {
     }
 }
 
-/// A mount point that this node has recorded.
+/// The mount points that this node looks after.
+pub(super) struct Mounts {
+    ceph_dir: PathBuf,
+    /// The storages whose files are written.
+    storages: Option<BTreeMap<String, ManagedStorage>>,
+    /// The entries of `/etc/fstab` that have not been mounted since this process started.
+    failed_at_boot: Vec<PathBuf>,
+    watched: BTreeMap<String, Watched>,
+}
+
+/// Why a mount point is watched.
+#[derive(Default, PartialEq)]
+struct Wanted {
+    /// The session that has served shares there.
+    session: Option<Mount>,
+    storage: Option<(String, ManagedStorage)>,
+    has_failed_at_boot: bool,
+}
+
+#[derive(Default)]
 struct Watched {
-    mount: Mount,
-    /// This node has mounted it again since it was recorded.
+    wanted: Wanted,
+    /// This node has mounted it again since its session was recorded.
     is_replaced: bool,
-    /// This node has unmounted it, and has yet to mount it.
+    /// This node has yet to mount it.
     is_unmounted: bool,
-    /// How often this node has mounted it again.
-    remounts: u64,
-    /// The incarnation in which it was last found not to be blocklisted.
+    /// The incarnation in which it was last found to work.
     cleared_in: Option<Incarnation>,
     failing_since: Option<Instant>,
     /// A look that has not returned.
     look: Option<Receiver<Option<u64>>>,
-    /// What was logged last.
-    problem: Option<String>,
-    not_before: Instant,
+    not_before: Option<Instant>,
 }
 
-/// Runs for the life of the process.
-pub async fn remount_evicted(fencer: Arc<Fencer>) {
-    let (store, own) = (&fencer.store, fencer.store.node());
-    let mut watched: BTreeMap<String, Watched> = BTreeMap::new();
-    loop {
-        let (mounts, troubles) = store.with_state(|state| {
-            watched.retain(|_, known| state.share(known.mount.session.share).is_some());
-            let sessions = state
-                .last_node_storage(own)
-                .map(|storage| &storage.ceph[..]);
-            let mounts = with_addresses(state, own, sessions.unwrap_or_default());
-            let troubles = state.node(own).map(|node: &Node| node.troubles.clone());
-            (mounts, troubles.unwrap_or_default())
-        });
-        // A later incarnation does not record a mount that is dead.
-        // Of two sessions at one mount point, the later one is mounted.
-        let by_point = |mount: Mount| (mount.session.mount_point.clone(), mount);
-        for (point, mount) in BTreeMap::from_iter(mounts.into_iter().map(by_point)) {
-            if watched.get(&point).is_none_or(|known| known.mount != mount) {
-                watched.insert(point, Watched::new(mount));
+impl Mounts {
+    pub(super) fn new(fencer: &Fencer, ceph_dir: PathBuf) -> Self {
+        let automatic = fstab::read()
+            .into_iter()
+            .filter_map(|(point, is)| is.then_some(point));
+        let mounts = Self {
+            ceph_dir,
+            storages: None,
+            failed_at_boot: automatic.collect(),
+            watched: BTreeMap::new(),
+        };
+        mounts.write_files(&fencer.store.with_state(|state| state.storages().clone()));
+        mounts
+    }
+
+    /// Tells whether all were written. An attempt to mount reports the error.
+    fn write_files(&self, storages: &BTreeMap<String, ManagedStorage>) -> bool {
+        let written = storages
+            .iter()
+            .all(|(name, it)| files::write(&self.ceph_dir, name, it).is_ok());
+        let first = storages.first_key_value();
+        Access::set_managed(
+            first.map(|(name, it)| files::access(&self.ceph_dir, name, &it.fence_key)),
+        );
+        written
+    }
+
+    async fn follow_storages(&mut self, fencer: &Fencer) {
+        let changed = |state: &State| {
+            (self.storages.as_ref() != Some(state.storages())).then(|| state.storages().clone())
+        };
+        let Some(storages) = fencer.store.with_state(changed) else {
+            return;
+        };
+        // The records of a node that has not caught up may lack a storage.
+        if !self.write_files(&storages) || !fencer.store.lease_valid() {
+            return;
+        }
+        for name in files::names(&self.ceph_dir) {
+            if let Err(error) = mounting::retire(&self.ceph_dir, &name, storages.get(&name)).await {
+                tracing::warn!(storage = name, error, "a removed storage stays mounted");
             }
         }
-        let incarnation = store.incarnation();
-        let points = Vec::from_iter(watched.keys().cloned());
-        REMOUNTING.lock().retain(|point| points.contains(point));
-        // Outer mounts come first. Unmounting one of them detaches the mounts inside it.
-        let mut detached: Vec<&Path> = Vec::new();
-        for (point, known) in &mut watched {
-            if detached
-                .iter()
-                .any(|outer| Path::new(point).starts_with(outer))
-            {
-                known.is_unmounted = true;
+        if self.storages.replace(storages).is_some() {
+            fencer.test_again.notify_one();
+        }
+    }
+
+    fn wanted(&self, fencer: &Fencer, state: &State) -> BTreeMap<String, Wanted> {
+        let (own, mut all) = (fencer.store.node(), BTreeMap::<String, Wanted>::new());
+        let recorded = state
+            .last_node_storage(own)
+            .map(|storage| &storage.ceph[..]);
+        // A later incarnation does not record a mount that is dead.
+        let earlier = self
+            .watched
+            .values()
+            .filter_map(|it| it.wanted.session.clone());
+        // Of two sessions at one mount point, the later one is mounted.
+        for mount in earlier.chain(with_addresses(state, own, recorded.unwrap_or_default())) {
+            if state.share(mount.session.share).is_some() {
+                let point = mount.session.mount_point.clone();
+                all.entry(point).or_default().session = Some(mount);
             }
-            let remounts = known.remounts;
-            let trouble = troubles.get(&known.mount.session.share);
+        }
+        for (name, storage) in state.storages() {
+            all.entry(storage.mount_point.clone()).or_default().storage =
+                Some((name.clone(), storage.clone()));
+        }
+        for point in &self.failed_at_boot {
+            let (name, mut shares) = (
+                point.display().to_string(),
+                state.shares().map(|it| Path::new(&it.settings.path)),
+            );
+            if all.contains_key(&name)
+                || shares.any(|path| path.starts_with(point) || point.starts_with(path))
+            {
+                all.entry(name).or_default().has_failed_at_boot = true;
+            }
+        }
+        all
+    }
+
+    /// Makes one attempt for each mount that needs it. Tells whether any mount point is watched.
+    pub(super) async fn reconcile(&mut self, fencer: &Fencer) -> bool {
+        self.follow_storages(fencer).await;
+        self.failed_at_boot
+            .retain(|point| CephClient::mounted_on(point).is_none());
+        let (store, own) = (&fencer.store, fencer.store.node());
+        let (wanted, troubles) = store.with_state(|state| {
+            (
+                self.wanted(fencer, state),
+                state.node(own).map(|it| it.troubles.clone()),
+            )
+        });
+        let points = Vec::from_iter(wanted.keys().cloned());
+        self.watched
+            .retain(|point, known| wanted.get(point) == Some(&known.wanted));
+        for (point, wanted) in wanted {
+            self.watched.entry(point).or_insert_with(|| Watched {
+                wanted,
+                ..Watched::default()
+            });
+        }
+        REMOUNTING.lock().retain(|point| points.contains(point));
+        fencer
+            .mount_failures
+            .lock()
+            .retain(|point, _| points.contains(point));
+        // Outer mounts come first. Unmounting one of them detaches the mounts inside it.
+        let mut detached: Vec<&String> = Vec::new();
+        for (point, known) in &mut self.watched {
+            known.is_unmounted |= detached
+                .iter()
+                .any(|outer| Path::new(point).starts_with(outer));
+            let is_failing = |mount: &Mount| {
+                troubles
+                    .iter()
+                    .filter_map(|it| it.get(&mount.session.share))
+                    .any(|it| !it.is_served())
+            };
             let is_doubtful = known.is_unmounted
                 || REMOUNTING.lock().contains(point)
-                || known.cleared_in != incarnation
-                || trouble.is_some_and(|trouble| !trouble.is_served());
-            if is_doubtful && Instant::now() >= known.not_before {
-                known.examine(&fencer, incarnation, &points).await;
-            }
-            if known.remounts != remounts {
-                detached.push(Path::new(point));
+                || known.cleared_in.is_none()
+                || known.cleared_in != store.incarnation()
+                || known.wanted.session.as_ref().is_none_or(is_failing);
+            if is_doubtful
+                && known.not_before <= Some(Instant::now())
+                && let Some(seen) = known.examine(fencer, point).await
+            {
+                leave_shares_around(fencer, point, &points, seen).await;
+                let done = known.mount(&self.ceph_dir, point, seen).await;
+                detached.extend(done.is_ok().then_some(point));
+                report(fencer, point, seen, done);
             }
         }
-        sleep(if watched.is_empty() {
-            IDLE_PAUSE
-        } else {
-            PAUSE
-        })
-        .await;
+        !points.is_empty()
+    }
+}
+
+async fn leave_shares_around(fencer: &Fencer, point: &str, points: &[String], seen: Seen) {
+    REMOUNTING.lock().extend(
+        points
+            .iter()
+            .filter(|it| Path::new(it).starts_with(point))
+            .cloned(),
+    );
+    let (store, until) = (&fencer.store, Instant::now() + LEAVE_MAX);
+    while seen != Seen::Nothing
+        && Instant::now() < until
+        && store.with_state(|state| is_in_served_share(state, store.node(), point))
+    {
+        sleep(LOOK_MAX).await;
+    }
+}
+
+fn report(fencer: &Fencer, mount_point: &str, before: Seen, done: Result<(), String>) {
+    fencer.mounted_clients.lock().remove(mount_point);
+    let mut failures = fencer.mount_failures.lock();
+    if let Err(error) = done {
+        if failures
+            .insert(mount_point.to_owned(), error.clone())
+            .as_ref()
+            != Some(&error)
+        {
+            tracing::error!(mount_point, error, "CephFS was not mounted; retrying");
+        }
+        return;
+    }
+    failures.remove(mount_point);
+    REMOUNTING.lock().remove(mount_point);
+    match before {
+        Seen::Nothing => tracing::info!(mount_point, "CephFS mounted"),
+        _ => tracing::warn!(mount_point, "CephFS mounted again: it had lost its session"),
     }
 }
 
 impl Watched {
-    fn new(mount: Mount) -> Self {
-        Self {
-            mount,
-            is_replaced: false,
-            is_unmounted: false,
-            remounts: 0,
-            cleared_in: None,
-            failing_since: None,
-            look: None,
-            problem: None,
-            not_before: Instant::now(),
+    /// Returns what is at the mount point if it must be mounted.
+    async fn examine(&mut self, fencer: &Fencer, point: &str) -> Option<Seen> {
+        let incarnation = fencer.store.incarnation();
+        let session = self.wanted.session.clone().filter(|_| !self.is_replaced);
+        if CephClient::mounted_on(point.as_ref()).is_none() {
+            // systemd may still be mounting it.
+            let is_left =
+                self.wanted.has_failed_at_boot && CephDaemon::all_for(point.as_ref()).is_empty();
+            if self.is_unmounted || self.wanted.storage.is_some() || is_left {
+                return Some(Seen::Nothing);
+            }
         }
-    }
-
-    /// `points`: all mount points that are watched.
-    async fn examine(
-        &mut self,
-        fencer: &Fencer,
-        incarnation: Option<Incarnation>,
-        points: &[String],
-    ) {
-        let address = self.mount.address.as_deref().filter(|_| !self.is_replaced);
-        let is_listed = match address {
+        let is_listed = match session.as_ref().and_then(|it| it.address.as_deref()) {
             Some(address) => {
                 ceph::within(
                     MONITORS_MAX,
@@ -173,64 +298,48 @@ impl Watched {
             }
             None => Ok(false),
         };
-        let seen = self.look().await;
+        let seen = self.look(fencer, point).await;
         let since = self.failing_since.unwrap_or_else(Instant::now);
         self.failing_since = matches!(seen, Seen::Failing(_)).then_some(since);
-        let is_lost = self.is_unmounted || is_listed == Ok(true);
-        let point = self.mount.session.mount_point.clone();
-        if !needs_mount(seen, is_lost, since.elapsed()) {
-            REMOUNTING.lock().remove(&point);
+        if !needs_mount(seen, is_listed == Ok(true), since.elapsed()) {
+            REMOUNTING.lock().remove(point);
+            fencer.mount_failures.lock().remove(point);
             self.is_unmounted = false;
             self.is_replaced |= seen == Seen::Replaced;
-            if is_listed.is_ok() {
-                self.cleared_in = incarnation;
-            }
-            return;
+            self.cleared_in = incarnation.filter(|_| is_listed.is_ok() && self.look.is_none());
+            self.not_before = self
+                .wanted
+                .session
+                .is_none()
+                .then(|| Instant::now() + UNUSED_PAUSE);
+            return None;
         }
-        // A process that has died keeps its files blocked for a minute. A failure is logged below.
-        if !is_lost && !self.is_replaced && fencer.evicts() {
-            let own = fencer.store.node();
-            let evicted = fencer.evict(own, std::slice::from_ref(&self.mount)).await;
-            if let Err(error) = evicted {
-                tracing::warn!(error, "the CephFS session of a dead mount was not evicted");
-            }
-        }
-        let affected = points.iter().filter(|it| Path::new(it).starts_with(&point));
-        REMOUNTING.lock().extend(affected.cloned());
-        let (store, until) = (&fencer.store, Instant::now() + LEAVE_MAX);
-        while seen != Seen::Nothing
-            && Instant::now() < until
-            && store.with_state(|state| is_in_served_share(state, store.node(), &point))
+        // A process that has died keeps its files blocked for a minute.
+        if let Some(session) = session.filter(|_| is_listed == Ok(false) && fencer.evicts())
+            && let Err(error) = fencer.evict(fencer.store.node(), &[session]).await
         {
-            sleep(PAUSE).await;
+            tracing::warn!(error, "the CephFS session of a dead mount was not evicted");
         }
-        let done = self.mount_again(seen).await;
-        if done.is_ok() {
-            REMOUNTING.lock().remove(&point);
-        }
-        let mount_point = &self.mount.session.mount_point;
-        match &done {
-            Ok(()) => tracing::warn!(mount_point, "CephFS mounted again: it had lost its session"),
-            Err(error) if self.problem.as_ref() != Some(error) => tracing::error!(
-                mount_point,
-                error,
-                "CephFS has lost its session, and was not mounted again; retrying"
-            ),
-            Err(_) => {}
-        }
-        self.problem = done.err();
-        self.not_before = Instant::now() + RETRY_PAUSE;
+        Some(seen)
     }
 
-    async fn look(&mut self) -> Seen {
-        let point = PathBuf::from(&self.mount.session.mount_point);
-        let Some(client) = CephClient::mounted_on(&point) else {
+    async fn look(&mut self, fencer: &Fencer, point: &str) -> Seen {
+        let Some(client) = CephClient::mounted_on(point.as_ref()) else {
             return Seen::Nothing;
         };
         let is_old = self.look.is_some();
-        let mut look = self.look.take().unwrap_or_else(|| session_at(point));
+        let mut look = self
+            .look
+            .take()
+            .unwrap_or_else(|| mounting::session_at(point.into()));
         match timeout(LOOK_MAX, &mut look).await {
-            Ok(Ok(Some(id))) if id != self.mount.session.client => Seen::Replaced,
+            Ok(Ok(Some(id))) => {
+                fencer.mounted_clients.lock().insert(point.to_owned(), id);
+                match &self.wanted.session {
+                    Some(recorded) if recorded.session.client == id => Seen::Recorded(client),
+                    _ => Seen::Replaced,
+                }
+            }
             // The answer to an old question may be about a mount that is gone.
             Ok(Ok(None)) if !is_old => Seen::Failing(client),
             Ok(_) => Seen::Recorded(client),
@@ -241,72 +350,21 @@ impl Watched {
         }
     }
 
-    async fn mount_again(&mut self, seen: Seen) -> Result<(), String> {
-        let point = self.mount.session.mount_point.clone();
-        // Neither program may resolve the path: that would ask the dead mount.
-        let listed = run(
-            "findmnt",
-            &["--fstab", "--noheadings", "--raw", "--output", "TARGET"],
-        );
-        if !is_in_fstab(&listed.await?, Path::new(&point)) {
+    async fn mount(&mut self, ceph_dir: &Path, point: &str, seen: Seen) -> Result<(), String> {
+        (self.not_before, self.cleared_in) = (Some(Instant::now() + RETRY_PAUSE), None);
+        if self.wanted.storage.is_none() && !fstab::read().contains_key(Path::new(point)) {
             return Err("it is not in /etc/fstab: mount it again by hand".to_owned());
         }
         if seen != Seen::Nothing {
-            // Forcing it fails the calls that hang in it, and ends ceph-fuse.
-            let forced = [
-                "--no-canonicalize",
-                "--internal-only",
-                "--force",
-                "--lazy",
-                &point,
-            ];
-            run("umount", &forced).await?;
+            mounting::force_unmount(point).await?;
         }
         (self.is_unmounted, self.look) = (true, None);
-        let said = run("mount", &[&point]).await?;
-        // The helper of ceph-fuse exits with 0 even if ceph-fuse has failed, as without an MDS.
-        if CephClient::mounted_on(Path::new(&point)).is_none() {
-            let last = said.lines().rfind(|line| !line.trim().is_empty());
-            return Err(format!("nothing was mounted: {}", last.unwrap_or_default()));
+        match &self.wanted.storage {
+            Some((name, storage)) => mounting::mount(ceph_dir, name, storage).await?,
+            None => mounting::mount_from_fstab(point).await?,
         }
         (self.is_unmounted, self.is_replaced, self.failing_since) = (false, true, None);
-        self.remounts += 1;
         Ok(())
-    }
-}
-
-/// Asks a mount for its client id on a thread that may never return. None: it has failed.
-fn session_at(point: PathBuf) -> Receiver<Option<u64>> {
-    may_hang::start(move || {
-        let mount = std::fs::metadata(&point)
-            .ok()
-            .and_then(|_| CephMount::at(&point));
-        mount.and_then(|mount| mount.session).map(|(_, id)| id)
-    })
-}
-
-/// Searches the output of `findmnt --raw`, which writes a blank as `\x20`.
-fn is_in_fstab(targets: &str, point: &Path) -> bool {
-    let mut targets = targets.lines().map(|line| line.replace("\\x20", " "));
-    targets.any(|target| Path::new(&target) == point)
-}
-
-/// Returns the output. A `mount` that times out is killed with its helpers, which would otherwise
-/// mount a second time when the network is back.
-async fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
-    let mut command = Command::new(program);
-    command
-        .args(arguments)
-        .env("LC_ALL", "C.UTF-8")
-        .current_dir("/");
-    match programs::logged(&command, PROGRAM_MAX, u64::MAX).await {
-        Ok((Some(status), output)) if status.success() => Ok(output),
-        Ok((Some(status), output)) => Err(format!(
-            "{program} failed with {status}: {}",
-            output.lines().last().unwrap_or_default()
-        )),
-        Ok((None, _)) => Err(format!("{program} did not finish in time")),
-        Err(error) => Err(format!("{program} cannot be run: {error}")),
     }
 }
 
@@ -335,13 +393,5 @@ mod tests {
                 "{seen:?} {is_lost}"
             );
         }
-    }
-
-    #[test]
-    fn a_mount_point_is_found_in_fstab_however_it_is_written() {
-        let targets = "/\n/srv/shared/\n/srv/two\\x20words\n";
-        assert!(is_in_fstab(targets, Path::new("/srv/shared")));
-        assert!(is_in_fstab(targets, Path::new("/srv/two words")));
-        assert!(!is_in_fstab(targets, Path::new("/srv")));
     }
 }

@@ -3,7 +3,6 @@
 
 use std::{
     collections::BTreeMap,
-    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -147,7 +146,7 @@ impl StorageSessions {
     }
 
     fn has_key(&self) -> bool {
-        self.fencer.evicts() || Path::new(ceph::KEYRING).exists()
+        self.fencer.evicts() || super::access::Access::of_fence().key.is_some()
     }
 
     /// Keeps the record true. Rests on a node without CephFS.

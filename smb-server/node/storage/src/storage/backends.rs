@@ -177,6 +177,23 @@ impl SnapshotMaker for Storage {
             bytes,
             flaws,
         } = made.map_err(text)?;
+        let root = Path::new(&job.directory);
+        let on_ceph = match job.tool {
+            SnapshotTool::Ceph => Some(
+                smb_backend::ceph_snapshot_directory(root, &job.name)
+                    .ok_or("the new snapshot cannot be opened")?,
+            ),
+            SnapshotTool::Program(_) => backend.ceph_mount().map(|_| root.join(&location)),
+            SnapshotTool::Btrfs | SnapshotTool::Zfs | SnapshotTool::Copies => None,
+        };
+        if let Some(directory) = on_ceph {
+            self.runtime.block_on(super::snapshot_barrier::wait(
+                &self.store,
+                &order.share,
+                &directory,
+            ))?;
+        }
+
         Ok(SnapshotContent {
             location,
             bytes,

@@ -10,5 +10,6 @@ pub mod name_peers;
 pub mod refused_mounts;
 pub mod restripe;
 pub mod share_monitor;
+mod snapshot_barrier;
 
 pub use backends::{NO_PROGRAM, Storage};

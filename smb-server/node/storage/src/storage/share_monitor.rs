@@ -68,6 +68,8 @@ pub struct ShareMonitor {
     ailing: Mutex<BTreeMap<ShareId, Ailing>>,
     /// When shares were last tested for a full data pool.
     space_tested: Mutex<BTreeMap<ShareId, Instant>>,
+    /// Volumes with an OSD that only this node cannot reach.
+    unreachable_volumes: Mutex<BTreeSet<u64>>,
 }
 
 /// A share that is better used at another node, if there is one.
@@ -110,6 +112,7 @@ impl ShareMonitor {
             opening: Arc::new(Semaphore::new(OPENING_MAX)),
             ailing: Mutex::default(),
             space_tested: Mutex::default(),
+            unreachable_volumes: Mutex::default(),
         })
     }
 
@@ -335,7 +338,9 @@ impl ShareMonitor {
 
     /// Acts on the result of a check.
     async fn apply(&self, server: &Arc<Server>, share: &Share, check: &Check) {
-        let now = check.trouble;
+        let volume = share.settings.volume.id;
+        let is_cut_off = self.unreachable_volumes.lock().contains(&volume);
+        let now = is_cut_off.then_some(ShareTrouble::Hung).or(check.trouble);
         let before = server.share_health.record_check(share.id, now);
         let was_served = before.is_none_or(ShareTrouble::is_served);
         let is_served = now.is_none_or(ShareTrouble::is_served);

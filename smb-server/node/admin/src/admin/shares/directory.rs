@@ -2,7 +2,7 @@
 
 use std::{os::unix::fs::DirBuilderExt as _, path::Path, time::Duration};
 
-use admin_api::shares::ShareView;
+use admin_api::shares::{AclStep, ShareView};
 use axum::http::StatusCode;
 use holdfast_base::may_hang;
 use holdfast_storage::storage::{
@@ -12,7 +12,7 @@ use holdfast_storage::storage::{
 use persistence_model::{
     Coherence, NodeId, Share, ShareId, ShareSettings, State as Records, level,
 };
-use smb_backend::{Backend as _, OpenHow, PosixBackend, RelPath, Want};
+use smb_backend::{Backend as _, CephClient, OpenHow, PosixBackend, RelPath, Want};
 use smb_server::access::share_acl;
 use smb_types::Guid;
 
@@ -34,7 +34,15 @@ pub(super) async fn check(path: &str) -> Result<(), Problem> {
 }
 
 /// Checks the directory of a new share. False: it is still to be created.
-pub(super) async fn check_new(share: &ShareView) -> Result<bool, Problem> {
+pub(super) async fn check_new(admin: &Admin, share: &ShareView) -> Result<bool, Problem> {
+    let point = admin
+        .store
+        .with_state(|it| Some(it.storage_at(&share.path)?.1.mount_point.clone()));
+    if let Some(point) = point.filter(|point| CephClient::mounted_on(point.as_ref()).is_none()) {
+        return Err(bad(format!(
+            "{point} is not mounted at this node: see `holdfast storage list`"
+        )));
+    }
     let path = Path::new(&share.path);
     match path
         .parent()
@@ -55,8 +63,24 @@ pub(super) async fn check_new(share: &ShareView) -> Result<bool, Problem> {
     }
 }
 
-/// Creates a directory to which all users of the cluster can write, and no other local user.
-pub(super) async fn create(path: &str) -> Result<(), Problem> {
+/// Creates a directory for the accounts in the share's permissions, or else for all users of the
+/// cluster. No other local user can write to it.
+pub(super) async fn create(admin: &Admin, share: &ShareView) -> Result<(), Problem> {
+    let descriptor = match share.initial_acl.clone().map(AclStep::Replace) {
+        None => share_acl::of_new_directory(),
+        Some(entries) => {
+            let settings = admin
+                .store
+                .with_state(|it| {
+                    super::options::acl_applied(&entries, it, &ShareSettings::default())
+                })
+                .map_err(bad)?;
+            share_acl::ShareAcl::decode(settings.security.as_deref())
+                .map_err(bad)?
+                .of_closed_directory()
+        }
+    };
+    let path = &share.path;
     let directory = Path::new(path).to_owned();
     let create = move || {
         std::fs::DirBuilder::new()
@@ -65,10 +89,7 @@ pub(super) async fn create(path: &str) -> Result<(), Problem> {
             .map_err(|error| error.to_string())?;
         let root = PosixBackend::open_root(&directory)
             .and_then(|backend| backend.open(&RelPath::root(), &OpenHow::existing(Want::READ)));
-        let set = root.and_then(|root| {
-            root.file
-                .set_security_descriptor(&share_acl::of_new_directory())
-        });
+        let set = root.and_then(|root| root.file.set_security_descriptor(&descriptor));
         set.map_err(|error| {
             _ = std::fs::remove_dir(&directory);
             error.to_string()

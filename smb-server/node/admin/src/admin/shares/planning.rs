@@ -238,7 +238,7 @@ fn new_directory(admin: &Admin, step: &Step) -> Option<(Option<ShareId>, ShareVi
 
 pub(in crate::admin) async fn check_directory(admin: &Admin, step: &Step) -> Result<(), Problem> {
     match new_directory(admin, step) {
-        Some((_, share)) => directory::check_new(&share).await.map(drop),
+        Some((_, share)) => directory::check_new(admin, &share).await.map(drop),
         None => Ok(()),
     }
 }
@@ -268,7 +268,14 @@ pub(in crate::admin) async fn prepare_storage(
         set_directory(&mut settings, &share.path, item.directory.as_ref());
         // Before a client can create a file.
         if id.is_none() {
-            warnings.extend(layout::set_default(&settings).await);
+            let storage = admin
+                .store
+                .with_state(|it| Some(it.storage_at(&share.path)?.1.clone()));
+            warnings.extend(
+                layout::set_for_new_share(storage, &settings)
+                    .await
+                    .map_err(bad)?,
+            );
         }
         prepared.push(settings);
     }
@@ -280,8 +287,8 @@ async fn prepare(
     share: &ShareView,
     others: Vec<ShareSettings>,
 ) -> Result<Directory, Problem> {
-    if !directory::check_new(share).await? {
-        directory::create(&share.path).await?;
+    if !directory::check_new(admin, share).await? {
+        directory::create(admin, share).await?;
     }
     let coherence = if share.ca {
         directory::coherent(admin, &share.path, share.force).await?

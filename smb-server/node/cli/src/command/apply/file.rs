@@ -19,6 +19,8 @@ type Entries = BTreeMap<String, String>;
 pub(super) struct ClusterFile {
     /// One that is left out stays as it is.
     pub(super) settings: BTreeMap<String, OptionValue>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) storage: BTreeMap<String, super::storage::Storage>,
     pub(super) groups: BTreeMap<String, Group>,
     pub(super) shares: BTreeMap<String, Share>,
 }
@@ -148,6 +150,7 @@ impl ClusterFile {
             settings: settings
                 .map(|(name, value)| (name.to_owned(), value))
                 .collect(),
+            storage: BTreeMap::new(),
             groups: groups
                 .map(|view| (view.name.clone(), group(view)))
                 .collect(),

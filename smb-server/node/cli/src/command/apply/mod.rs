@@ -3,6 +3,7 @@
 mod file;
 mod older_node;
 mod plan;
+mod storage;
 
 use std::path::PathBuf;
 
@@ -99,16 +100,23 @@ struct Applied<'a> {
 pub fn export(args: &LookArgs) -> Result<(), Failure> {
     let client = AdminClient::of(&args.at)?;
     if args.json {
-        return say_json(&ClusterFile::of(&Present::read(&client)?));
+        return say_json(&exported(&client)?);
     }
     let text = export_text(&client)?;
     text.lines().for_each(say);
     Ok(())
 }
 
+fn exported(client: &AdminClient) -> Result<ClusterFile, Failure> {
+    Ok(ClusterFile {
+        storage: storage::present(client)?,
+        ..ClusterFile::of(&Present::read(client)?)
+    })
+}
+
 /// The cluster's configuration as TOML.
 pub fn export_text(client: &AdminClient) -> Result<String, Failure> {
-    let file = ClusterFile::of(&Present::read(client)?);
+    let file = exported(client)?;
     toml::to_string(&file).map_err(|error| Failure::new(DATA, error.to_string()))
 }
 
@@ -131,13 +139,36 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
     let text = Text::of_file(path)?.text;
     let file: ClusterFile = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
     let mut client = AdminClient::patient(&args.at)?;
-    let checked = check(&client, &file, args);
-    let (plan, mut planned, can_plan) = checked.map_err(|failure| match failure.code {
+    let storage = storage::apply(&client, &file.storage, args.dry_run)?;
+    let checked = match check(&client, &file, args) {
+        Err(failure) if args.dry_run && !storage.is_empty() => {
+            warn(&format!(
+                "the other changes cannot be checked before the storage is added: {failure}"
+            ));
+            Ok((Plan::default(), ChangePlan::default(), true))
+        }
+        checked => checked,
+    };
+    let checked = checked.map_err(|failure| match failure.code {
+        code if !storage.is_empty() => Failure::new(
+            code,
+            format!("{failure}\nonly this was done: {}", storage.join(", ")),
+        ),
         DATA => wrong(failure.message),
         _ => failure,
     })?;
+    commit(&mut client, args, &storage, checked)
+}
+
+/// `storage`: the changes that were made before the plan.
+fn commit(
+    client: &mut AdminClient,
+    args: &ApplyArgs,
+    storage: &[String],
+    (plan, mut planned, can_plan): (Plan, ChangePlan, bool),
+) -> Result<(), Failure> {
     let changes = plan.requests.iter().flat_map(|request| &request.texts);
-    let changes: Vec<&str> = changes.map(String::as_str).collect();
+    let changes: Vec<&str> = storage.iter().chain(changes).map(String::as_str).collect();
     changes
         .iter()
         .filter(|_| !args.json)
@@ -145,8 +176,8 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
     if args.dry_run {
         planned.consequences.iter().for_each(|line| warn(line));
     } else if !can_plan {
-        older_node::commit(&client, &plan)?;
-    } else if !changes.is_empty() {
+        older_node::commit(client, &plan)?;
+    } else if changes.len() > storage.len() {
         confirm(&planned)?;
         planned = client.commit(&plan.change(), &planned, changes.len())?;
     }

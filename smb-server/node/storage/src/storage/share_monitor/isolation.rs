@@ -4,6 +4,8 @@
 //! while it held its lease. The records are none: a dead node reports no trouble.
 
 mod hang;
+mod objects;
+mod standstill;
 
 use std::{
     collections::BTreeSet,
@@ -50,6 +52,13 @@ const MOUNT_CONTACT_MAX: Duration = Duration::from_millis(500);
 /// Pause after an eviction that has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(45);
 
+/// What a mount is judged by.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Evidence {
+    OwnFile,
+    Objects,
+}
+
 impl ShareMonitor {
     /// Watches the CephFS mounts of one incarnation.
     pub(super) async fn watch_isolation(&self, server: &Arc<Server>) {
@@ -63,8 +72,24 @@ impl ShareMonitor {
             };
             for share in suspects {
                 let volume = share.settings.volume.id;
-                if !self.fencer.own_sessions_under(&share).is_empty() && volumes.insert(volume) {
-                    judged.push(self.judge(server, share).map(move |()| volume));
+                if self.fencer.own_sessions_under(&share).is_empty() {
+                    continue;
+                }
+                let [probe, objects] =
+                    [Evidence::OwnFile, Evidence::Objects].map(|by| (volume, by));
+                if volumes.insert(probe) {
+                    judged.push(
+                        self.judge(server, share.clone())
+                            .map(move |()| probe)
+                            .boxed(),
+                    );
+                }
+                if volumes.insert(objects) {
+                    judged.push(
+                        self.judge_objects(server, share)
+                            .map(move |()| objects)
+                            .boxed(),
+                    );
                 }
             }
             let mut pause = std::pin::pin!(sleep(if evicts { PAUSE } else { IDLE_PAUSE }));
@@ -98,13 +123,17 @@ impl ShareMonitor {
         let mut probe = std::pin::pin!(probe.map(drop));
         let isolated = async {
             let (mut statfs, mut hang) = (None, Hang::new(began));
+            let mut daemon = standstill::Daemon::watch(&self.store, &clients);
             loop {
                 sleep(OWN_PROBE_MAX).await;
+                let stands_still = daemon.stands_still();
                 let Some(other) = self.serves_elsewhere(&share, true).await else {
                     hang.explain(Instant::now());
                     continue;
                 };
-                if self.is_alone(&share, &mut statfs, &mut hang).await {
+                if (stands_still && !hang.is_recovering(Instant::now()))
+                    || self.is_alone(&share, &mut statfs, &mut hang).await
+                {
                     return other;
                 }
             }
@@ -114,22 +143,36 @@ impl ShareMonitor {
             () = &mut probe => return sleep(OWN_PROBE_MAX).await,
             other = isolated => other,
         };
-        match self.fencer.evict_own(other, clients).await {
-            Ok(()) => {
-                self.leave_volume(server, share.settings.volume.id).await;
-                // It returns when the mount has learned of its eviction, or is replaced.
-                probe.await;
-            }
-            Err(error) => {
-                tracing::error!(
-                    share = share.name,
-                    error,
-                    "this node's CephFS session was not evicted: handles with a write in progress stay blocked until the storage answers"
-                );
-                // The next probe would hang too, and keep another thread.
-                drop(timeout(RETRY_PAUSE, probe).await);
-            }
+        if self.give_up(server, &share, other, clients).await {
+            // It returns when the mount has learned of its eviction, or is replaced.
+            probe.await;
+        } else {
+            // The next probe would hang too, and keep another thread.
+            drop(timeout(RETRY_PAUSE, probe).await);
         }
+    }
+
+    /// Has another node evict these sessions, and moves the clients. Tells whether that worked.
+    async fn give_up(
+        &self,
+        server: &Arc<Server>,
+        share: &Share,
+        other: NodeId,
+        clients: Vec<u64>,
+    ) -> bool {
+        if clients.is_empty() {
+            return false;
+        }
+        if let Err(error) = self.fencer.evict_own(other, clients).await {
+            tracing::error!(
+                share = share.name,
+                error,
+                "this node's CephFS session was not evicted: handles with a write in progress stay blocked until the storage answers"
+            );
+            return false;
+        }
+        self.leave_volume(server, share.settings.volume.id).await;
+        true
     }
 
     /// Tells whether the writes that hang do so through a fault of this node.

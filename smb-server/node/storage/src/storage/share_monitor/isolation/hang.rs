@@ -12,12 +12,17 @@ const RECOVERY_MAX: Duration = Duration::from_secs(15);
 pub(super) struct Hang {
     /// Until when Ceph may have been the cause.
     explained_until: Instant,
+    began: Instant,
+    /// Until when the mount may still be recovering from a stall of Ceph.
+    recovering_until: Instant,
 }
 
 impl Hang {
     pub(super) fn new(began: Instant) -> Self {
         Self {
             explained_until: began + REPORTED_AFTER,
+            began,
+            recovering_until: began,
         }
     }
 
@@ -29,6 +34,12 @@ impl Hang {
     /// Notes that Ceph stalls, or that no other node can write either.
     pub(super) fn explain(&mut self, now: Instant) {
         self.explained_until = self.explained_until.max(now);
+        // A client's pause before it reconnects grows with the stall.
+        self.recovering_until = now + (now - self.began).min(RECOVERY_MAX);
+    }
+
+    pub(super) fn is_recovering(&self, now: Instant) -> bool {
+        now < self.recovering_until
     }
 
     pub(super) fn is_own_fault(&self, now: Instant) -> bool {

@@ -1,0 +1,263 @@
+//! Managed storage: the CephFS file systems that the nodes mount themselves.
+
+use std::{collections::BTreeMap, path::Path};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A CephFS client.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum MountClient {
+    /// `ceph-fuse`.
+    #[default]
+    Fuse,
+    /// The kernel's client.
+    Kernel,
+}
+
+impl MountClient {
+    /// As it is written.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Fuse => "fuse",
+            Self::Kernel => "kernel",
+        }
+    }
+}
+
+/// What is mounted where.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StorageMount {
+    /// The name of the file system.
+    pub cephfs: String,
+    /// The directory in the file system.
+    pub path: String,
+    /// The mount point on each node.
+    pub mount_point: String,
+    /// The client.
+    #[serde(default)]
+    pub client: MountClient,
+    /// The data pool of new shares.
+    pub data_pool: Option<String>,
+}
+
+/// Tells whether a name is safe in a file name, a mount option and a CephX capability.
+#[must_use]
+pub fn is_plain_name(name: &str) -> bool {
+    name.len() <= 128
+        && !name.is_empty()
+        && !name.starts_with(['-', '.'])
+        && name
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+}
+
+impl StorageMount {
+    /// Checks the spelling of all names.
+    ///
+    /// # Errors
+    /// A message for the operator.
+    pub fn check(&self, name: &str) -> Result<(), String> {
+        let names = [name, &self.cephfs]
+            .into_iter()
+            .chain(self.data_pool.as_deref());
+        if let Some(wrong) = names.into_iter().find(|it| !is_plain_name(it)) {
+            return Err(format!(
+                "{wrong:?} is not a valid name: use up to 128 letters, digits, and - _ ."
+            ));
+        }
+        let is_plain = |path: &str| {
+            path.len() <= 1024
+                && path
+                    .strip_prefix('/')
+                    .is_some_and(|rest| rest.split('/').all(is_plain_name))
+        };
+        let mut paths = [&self.mount_point]
+            .into_iter()
+            .chain((self.path != "/").then_some(&self.path));
+        paths.find(|path| !is_plain(path)).map_or(Ok(()), |wrong| {
+            Err(format!("{wrong:?} is not a valid directory: use an absolute path of letters, digits, and - _ ."))
+        })
+    }
+
+    /// The directory that is mounted, and the name of the directory in it that takes the shares.
+    /// Ceph takes snapshots of a subvolume only above its data directory.
+    #[must_use]
+    pub fn mounted_path(&self) -> (&str, Option<&str>) {
+        match self.path.rsplit_once('/') {
+            Some((above, last))
+                if above.starts_with("/volumes/") && above.matches('/').count() == 3 =>
+            {
+                (above, Some(last))
+            }
+            _ => (&self.path, None),
+        }
+    }
+
+    /// The directory on the nodes that takes the shares.
+    #[must_use]
+    pub fn directory(&self) -> String {
+        let inner = self
+            .mounted_path()
+            .1
+            .map(|name| Path::new(&self.mount_point).join(name));
+        inner.map_or_else(
+            || self.mount_point.clone(),
+            |path| path.display().to_string(),
+        )
+    }
+}
+
+/// A CephX key.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+pub struct StorageKey {
+    /// The user, without `client.`.
+    pub user: String,
+    /// The secret, in Base64.
+    pub secret: String,
+}
+
+/// Adds a storage, or replaces its keys, monitors and data pool.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StorageAdd {
+    /// Its name.
+    pub name: String,
+    /// What is mounted where.
+    pub mount: StorageMount,
+    /// The fsid of the Ceph cluster.
+    pub fsid: String,
+    /// The value of `mon_host`.
+    pub monitors: String,
+    /// The key of the mounts.
+    pub mount_key: StorageKey,
+    /// The key of the fence.
+    pub fence_key: StorageKey,
+}
+
+/// A storage, without its keys.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct StorageView {
+    /// Its name.
+    pub name: String,
+    /// What is mounted where.
+    pub mount: StorageMount,
+    /// The fsid of the Ceph cluster.
+    pub fsid: String,
+    /// The Ceph user of the mounts.
+    pub user: String,
+    /// Its state at each file server, by the node's name.
+    pub nodes: BTreeMap<String, MountState>,
+}
+
+/// The state of a storage at one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case", tag = "state", content = "reason")]
+pub enum MountState {
+    /// The node has mounted it.
+    Mounted,
+    /// Another program has mounted a CephFS there, as from `/etc/fstab`.
+    External,
+    /// The first attempt is in progress.
+    Mounting,
+    /// It is not mounted, or does not answer.
+    Failed(String),
+    /// The node does not report.
+    Unknown(String),
+}
+
+impl std::fmt::Display for MountState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Mounted => write!(f, "mounted"),
+            Self::External => write!(f, "mounted outside Holdfast"),
+            Self::Mounting => write!(f, "mounting"),
+            Self::Failed(reason) => write!(f, "failed: {reason}"),
+            Self::Unknown(reason) => write!(f, "unknown: {reason}"),
+        }
+    }
+}
+
+/// What a node knows about its storage.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct StorageFacts {
+    /// Why it could not mount CephFS, by mount point.
+    pub mount_failures: BTreeMap<String, String>,
+    /// The file of the oldest request that hangs, by share.
+    pub stalled_files: BTreeMap<String, String>,
+    /// Up to 10 files that are near the `max_file_size` of CephFS, or have reached it lately.
+    pub large_files: Vec<LargeFile>,
+    /// The data pools that hold thick-provisioned shares, by name.
+    pub pools: BTreeMap<String, PoolUse>,
+}
+
+/// A file that cannot grow much further.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct LargeFile {
+    /// The share.
+    pub share: String,
+    /// The path in the share.
+    pub path: String,
+    /// The largest size of a file there.
+    pub limit_bytes: u64,
+    /// A request was refused for that limit.
+    pub is_refused: bool,
+}
+
+/// What a data pool can hold, and what was promised of it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PoolUse {
+    /// Its used and available bytes.
+    pub size_bytes: u64,
+    /// The sizes of the files in its thick-provisioned shares.
+    pub promised_bytes: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mount(path: &str) -> StorageMount {
+        StorageMount {
+            cephfs: "fs".into(),
+            path: path.into(),
+            mount_point: "/srv/a".into(),
+            client: MountClient::Fuse,
+            data_pool: None,
+        }
+    }
+
+    #[test]
+    fn a_subvolume_is_mounted_above_its_data_directory() {
+        for (path, mounted, directory) in [
+            ("/", "/", "/srv/a"),
+            ("/a/b/c/d", "/a/b/c/d", "/srv/a"),
+            (
+                "/volumes/_nogroup/v/1-2",
+                "/volumes/_nogroup/v",
+                "/srv/a/1-2",
+            ),
+        ] {
+            let mount = mount(path);
+            assert_eq!(
+                (
+                    mount.check("a"),
+                    mount.mounted_path().0,
+                    &*mount.directory()
+                ),
+                (Ok(()), mounted, directory)
+            );
+        }
+    }
+
+    #[test]
+    fn no_name_can_add_an_option_or_a_capability() {
+        for text in ["", "..", "a,ro", "a allow *", "a\nb", "-o", "a/../b"] {
+            assert!(mount("/").check(text).is_err(), "{text:?}");
+            assert!(mount(&format!("/a/{text}")).check("a").is_err(), "{text:?}");
+        }
+    }
+}

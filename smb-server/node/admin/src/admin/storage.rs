@@ -1,0 +1,152 @@
+//! Adds, lists and removes managed storage.
+
+use std::sync::Arc;
+
+use admin_api::{
+    answer::{Done, Named},
+    storage::{MountClient, MountState, StorageAdd, StorageKey, StorageView, is_plain_name},
+};
+use axum::{Json, extract::State, http::StatusCode};
+use holdfast_base::peers;
+use holdfast_storage::fence::managed::{MountStates, mount_of};
+use persistence_model::{
+    CephKey, ManagedStorage, Node, ShareTrouble, State as Records, StorageCommand, level,
+};
+
+use super::{
+    Admin, Problem,
+    change::carry_out,
+    problem::{Answer, bad},
+};
+
+pub(super) async fn list(State(admin): State<Arc<Admin>>) -> Json<Vec<StorageView>> {
+    let records = admin
+        .store
+        .with_state(|it| (!it.storages().is_empty()).then(|| it.configuration()));
+    let records = records.unwrap_or_default();
+    let servers = || records.nodes().filter(|node| !node.is_voter_only());
+    let live = servers()
+        .filter(|node| node.is_live())
+        .map(|node| node.id)
+        .collect();
+    let replies = peers::ask_all(&admin.store, live, &MountStates, MountStates::TIMEOUT).await;
+    let state = |name: &String, storage, node: &Node| {
+        let Some((_, states)) = replies.answered.iter().find(|(id, _)| *id == node.id) else {
+            let silent = replies.missing.iter().find(|it| it.node == node.id.0);
+            return MountState::Unknown(
+                silent
+                    .map_or("the node is down", |it| &it.because)
+                    .to_owned(),
+            );
+        };
+        match (states.get(name), failure_at(&records, storage, node)) {
+            (Some(MountState::Mounted | MountState::External), Some(trouble)) => {
+                MountState::Failed(trouble.to_string())
+            }
+            (state, _) => state.cloned().unwrap_or(MountState::Mounting),
+        }
+    };
+    let views = records
+        .storages()
+        .iter()
+        .map(|(name, storage)| StorageView {
+            name: name.clone(),
+            mount: mount_of(storage),
+            fsid: storage.fsid.clone(),
+            user: storage.mount_key.user.clone(),
+            nodes: servers()
+                .map(|node| (node.name.clone(), state(name, storage, node)))
+                .collect(),
+        });
+    Json(views.collect())
+}
+
+fn failure_at(records: &Records, storage: &ManagedStorage, node: &Node) -> Option<ShareTrouble> {
+    let shares = records
+        .shares()
+        .filter(|it| storage.contains(&it.settings.path));
+    let mut troubles = shares.filter_map(|share| node.troubles.get(&share.id).copied());
+    troubles.find(|trouble| matches!(trouble, ShareTrouble::Hung | ShareTrouble::Failing))
+}
+
+pub(super) async fn add(
+    State(admin): State<Arc<Admin>>,
+    Json(new): Json<StorageAdd>,
+) -> Answer<Done> {
+    if admin.store.with_state(Records::level) < level::STORAGE {
+        return Err(bad("storage can be added when all nodes run this version"));
+    } else if admin.config.voter_only {
+        return Err(bad(
+            "this node is voter-only and mounts nothing: use a node that serves clients",
+        ));
+    }
+    let (name, storage) = record_of(new)?;
+    if let Some(conflict) = admin
+        .store
+        .with_state(|it| it.storage_conflict(&name, &storage))
+    {
+        return Err(Problem::new(StatusCode::CONFLICT, conflict));
+    }
+    admin.fencer.check_storage(&storage).await.map_err(bad)?;
+    carry_out(&admin, StorageCommand::Add(name, storage).into()).await
+}
+
+pub(super) async fn remove(
+    State(admin): State<Arc<Admin>>,
+    Json(Named { name }): Json<Named>,
+) -> Answer<Done> {
+    let user = admin.store.with_state(|records| {
+        let storage = records.storages().get(&name)?;
+        Some(
+            records
+                .shares()
+                .find(|it| storage.contains(&it.settings.path))
+                .map(|it| it.name.clone()),
+        )
+    });
+    match user {
+        None => Err(Problem::new(
+            StatusCode::NOT_FOUND,
+            format!("there is no storage {name}: see `holdfast storage list`"),
+        )),
+        Some(Some(share)) => Err(Problem::new(
+            StatusCode::CONFLICT,
+            format!("share {share} is on storage {name}: remove its shares first"),
+        )),
+        Some(None) => carry_out(&admin, StorageCommand::Remove(name).into()).await,
+    }
+}
+
+/// The texts go into Ceph's configuration files, so each has a fixed set of characters.
+fn record_of(new: StorageAdd) -> Result<(String, ManagedStorage), Problem> {
+    new.mount.check(&new.name).map_err(bad)?;
+    let checked = |field: &str, text: String, others: &str| {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || others.contains(c);
+        let is_valid = (1..=2048).contains(&text.len()) && text.chars().all(is_allowed);
+        is_valid.then_some(text).ok_or_else(|| {
+            bad(format!(
+                "{field} is not valid: copy it from Ceph's configuration or keyring"
+            ))
+        })
+    };
+    let key = |StorageKey { user, secret }| match is_plain_name(&user) {
+        true => {
+            checked("the secret of a key", secret, "+/=").map(|secret| CephKey { user, secret })
+        }
+        false => Err(bad(format!(
+            "{user:?} is not a valid Ceph user: choose a shorter name for the storage"
+        ))),
+    };
+    let storage = ManagedStorage {
+        file_system: new.mount.cephfs,
+        path: new.mount.path,
+        mount_point: new.mount.mount_point,
+        data_pool: new.mount.data_pool,
+        uses_kernel: new.mount.client == MountClient::Kernel,
+        fsid: checked("fsid", new.fsid, "-")?,
+        monitors: checked("mon_host", new.monitors, "[]:.,/-_ ")?,
+        mount_key: key(new.mount_key)?,
+        fence_key: key(new.fence_key)?,
+    };
+    Ok((new.name, storage))
+}

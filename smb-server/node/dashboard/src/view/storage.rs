@@ -1,0 +1,36 @@
+//! The managed storage, with its state at each node.
+
+use admin_api::{
+    routes::GetStorage,
+    storage::{MountState, StorageView},
+};
+use maud::html;
+
+use super::{Section, table, text};
+use crate::api::{Api, Failed};
+
+pub(super) async fn section(api: &Api) -> Result<Section, Failed> {
+    let all = api.call(GetStorage).await?;
+    let row = |it: &StorageView| {
+        let nodes = html! {
+            @for (node, state) in &it.nodes {
+                @let works = matches!(state, MountState::Mounted | MountState::External);
+                div { span .state .good[works] .bad[!works] { (node) ": " (state) } }
+            }
+        };
+        [
+            text(&it.name),
+            text(format!("{}:{}", it.mount.cephfs, it.mount.path)),
+            text(it.mount.directory()),
+            text(it.mount.client.word()),
+            nodes,
+        ]
+    };
+    let markup = html! {
+        @if !all.is_empty() {
+            h2 { "Storage" }
+            (table(["Storage", "CephFS", "Directory", "Client", "Nodes"], all.iter().map(row), ""))
+        }
+    };
+    Ok(Section::new("storage", markup))
+}

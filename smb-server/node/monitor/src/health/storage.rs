@@ -1,0 +1,73 @@
+//! Findings about mounts and the limits of CephFS.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use admin_api::{
+    health::{Code, Finding},
+    size::bytes,
+    storage::{LargeFile, PoolUse},
+};
+
+use super::Facts;
+
+pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+    let (mut found, mut pools, mut files) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
+    for (node, machine) in facts.machines() {
+        for (point, reason) in &machine.storage.mount_failures {
+            let message = format!("{} cannot mount {point}: {reason}", facts.name(node));
+            found.push(
+                Finding::new(
+                    Code::StorageNotMounted,
+                    message,
+                    "fix the cause; the node keeps trying",
+                )
+                .at(node),
+            );
+        }
+        pools.extend(
+            machine
+                .storage
+                .pools
+                .iter()
+                .filter(|(_, it)| it.promised_bytes > it.size_bytes),
+        );
+        files.extend(&machine.storage.large_files);
+    }
+    found.extend(
+        pools
+            .into_iter()
+            .map(|(name, pool)| overcommitted(name, pool)),
+    );
+    found.extend(files.into_iter().map(large));
+    found
+}
+
+fn overcommitted(name: &str, pool: &PoolUse) -> Finding {
+    let message = format!(
+        "thick-provisioned shares have {} of files in Ceph pool {name}, which can hold {}",
+        bytes(pool.promised_bytes),
+        bytes(pool.size_bytes)
+    );
+    let hint = "CephFS reserves no space, so writes can fail: enlarge the pool, or accept that with `holdfast share set NAME provisioning=thin`";
+    Finding::new(Code::PoolOvercommitted, message, hint)
+}
+
+fn large(file: &LargeFile) -> Finding {
+    let state = if file.is_refused {
+        "could not grow beyond"
+    } else {
+        "is near"
+    };
+    let message = format!(
+        "{} on share {} {state} the largest file size of its CephFS, {}",
+        file.path,
+        file.share,
+        bytes(file.limit_bytes)
+    );
+    Finding::new(
+        Code::FileSizeLimit,
+        message,
+        "run `ceph fs set FS max_file_size BYTES`",
+    )
+    .of(&file.share)
+}

@@ -1,0 +1,129 @@
+//! Managed storage at one node: the check of a new storage, and the state of its mounts.
+
+pub(super) mod files;
+pub(super) mod mounting;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use admin_api::storage::{MountClient, MountState, StorageMount};
+use holdfast_base::peers::PeerCall;
+use persistence_model::ManagedStorage;
+use serde::{Deserialize, Serialize};
+use smb_backend::CephClient;
+
+use super::{
+    Fencer, ceph,
+    error::FenceError,
+    mds::FsDump,
+    monitors::{AskMonitors as _, MonitorCommand, Monitors},
+};
+
+/// A record as the API shows it.
+#[must_use]
+pub fn mount_of(storage: &ManagedStorage) -> StorageMount {
+    StorageMount {
+        cephfs: storage.file_system.clone(),
+        path: storage.path.clone(),
+        mount_point: storage.mount_point.clone(),
+        client: if storage.uses_kernel {
+            MountClient::Kernel
+        } else {
+            MountClient::Fuse
+        },
+        data_pool: storage.data_pool.clone(),
+    }
+}
+
+impl Fencer {
+    /// Checks that this node could use a storage: wrong keys must not replace a fence that works.
+    ///
+    /// # Errors
+    /// The cause and the remedy.
+    pub async fn check_storage(&self, storage: &ManagedStorage) -> Result<(), FenceError> {
+        let point = &storage.mount_point;
+        if CephClient::mounted_on(point.as_ref())
+            .is_some_and(|it| (it == CephClient::Kernel) != storage.uses_kernel)
+        {
+            return Err(FenceError(format!(
+                "{point} is mounted with the other CephFS client, which identifies files differently: choose that client with --client"
+            )));
+        }
+        let failed =
+            |error: std::io::Error| FenceError(format!("the keys cannot be checked: {error}"));
+        let dir = tempfile::tempdir().map_err(failed)?;
+        files::write(dir.path(), "new", storage).map_err(failed)?;
+        let [mount, fence] = [&storage.mount_key, &storage.fence_key]
+            .map(|key| Monitors::with(files::access(dir.path(), "new", key)));
+        let check = async {
+            let permitted = ceph::check_permission(&fence, &[&storage.fsid]).await;
+            permitted.map_err(|error| format!("the key of the fence does not work: {error}"))?;
+            let dump = mount.read::<FsDump>(MonitorCommand::FsDump).await;
+            let dump =
+                dump.map_err(|error| format!("the key of the mounts does not work: {error}"))?;
+            let found = dump
+                .filesystems
+                .iter()
+                .find(|it| it.mdsmap.fs_name == storage.file_system);
+            found.map(drop).ok_or_else(|| {
+                format!(
+                    "the key of the mounts has no access to the file system {}",
+                    storage.file_system
+                )
+            })
+        };
+        let remedy = "check that this node reaches the monitors, and compare the keys with `holdfast storage add --print-commands`";
+        ceph::within(self.timeout(), check)
+            .await
+            .map_err(|error| FenceError(format!("{error}; {remedy}")))
+    }
+
+    /// Why this node could not mount CephFS, by mount point.
+    #[must_use]
+    pub fn mount_failures(&self) -> BTreeMap<String, String> {
+        self.mount_failures.lock().clone()
+    }
+
+    /// Answers [`MountStates`]. Asks no mount.
+    #[must_use]
+    pub fn mount_states(&self) -> BTreeMap<String, MountState> {
+        let (all, failures) = (
+            self.store.with_state(|state| state.storages().clone()),
+            self.mount_failures(),
+        );
+        let state = |name: &str, point: &String| match (
+            failures.get(point),
+            self.mounted_clients.lock().get(point),
+        ) {
+            (Some(reason), _) => MountState::Failed(reason.clone()),
+            (None, Some(_)) if CephClient::mounted_on(point.as_ref()).is_none() => {
+                MountState::Mounting
+            }
+            (None, Some(client)) => match self
+                .ceph_dir
+                .get()
+                .and_then(|dir| files::own_mount(dir, name))
+            {
+                Some((own, _)) if own == *client => MountState::Mounted,
+                _ => MountState::External,
+            },
+            (None, None) => MountState::Mounting,
+        };
+        all.iter()
+            .map(|(name, storage)| (name.clone(), state(name, &storage.mount_point)))
+            .collect()
+    }
+}
+
+/// Asks a node for the state of each storage, by name.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct MountStates;
+
+impl MountStates {
+    /// Longest wait for the reply.
+    pub const TIMEOUT: Duration = Duration::from_secs(3);
+}
+
+impl PeerCall for MountStates {
+    const NAME: &str = "mount_states";
+    type Reply = BTreeMap<String, MountState>;
+}

@@ -1,0 +1,254 @@
+//! Runs the programs that mount and unmount CephFS.
+
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use holdfast_base::{may_hang, programs};
+use persistence_model::ManagedStorage;
+use smb_backend::{CephClient, CephDaemon, CephMount};
+use tokio::{sync::oneshot::Receiver, time::timeout};
+
+use super::{files, mount_of};
+
+/// Longest run of a program.
+const PROGRAM_MAX: Duration = Duration::from_secs(30);
+/// A client that waits longer for the monitors backs off, and would notice their return late.
+const LOGON_LIMIT: &str = "--client_mount_timeout=5";
+
+/// Asks a mount for its client id on a thread that may never return. None: it has failed.
+pub(in crate::fence) fn session_at(point: PathBuf) -> Receiver<Option<u64>> {
+    may_hang::start(move || {
+        let mount = std::fs::metadata(&point)
+            .ok()
+            .and_then(|_| CephMount::at(&point));
+        mount.and_then(|mount| mount.session).map(|(_, id)| id)
+    })
+}
+
+/// Detaches a mount, and fails the calls that hang in it.
+pub(in crate::fence) async fn force_unmount(point: &str) -> Result<(), String> {
+    let daemons = CephDaemon::all_for(point.as_ref());
+    // `umount` must not resolve the path: that would ask the dead mount.
+    run(Command::new("umount").args([
+        "--no-canonicalize",
+        "--internal-only",
+        "--force",
+        "--lazy",
+        point,
+    ]))
+    .await?;
+    daemons.into_iter().for_each(CephDaemon::kill);
+    Ok(())
+}
+
+pub(in crate::fence) async fn mount_from_fstab(point: &str) -> Result<(), String> {
+    mount_with(
+        Command::new("mount")
+            .arg(point)
+            .env("CEPH_ARGS", LOGON_LIMIT),
+        point,
+    )
+    .await
+}
+
+pub(in crate::fence) async fn mount(
+    dir: &Path,
+    name: &str,
+    storage: &ManagedStorage,
+) -> Result<(), String> {
+    let point = &storage.mount_point;
+    let not_written = |error| format!("{} cannot be written: {error}", dir.display());
+    files::write(dir, name, storage).map_err(not_written)?;
+    let directory = PathBuf::from(point);
+    let prepared = may_hang::within(PROGRAM_MAX, move || prepare(&directory)).await?;
+    prepared.map_err(|error| format!("{point} cannot be a mount point: {error}"))?;
+    let conf = files::path(dir, name, "conf");
+    let mut command = match storage.uses_kernel {
+        true => kernel_command(&conf, storage),
+        false => fuse_command(&conf, storage).await?,
+    };
+    mount_with(&mut command, point).await?;
+    match timeout(PROGRAM_MAX, session_at(point.into())).await {
+        Ok(Ok(Some(client))) => files::note_mount(dir, name, client, storage).map_err(not_written),
+        _ => Err(
+            "the new mount does not report its session: it needs Linux 5.12 or ceph-fuse 16"
+                .to_owned(),
+        ),
+    }
+}
+
+/// Unmounts what this node has mounted for a storage, unless that is still wanted.
+pub(in crate::fence) async fn retire(
+    dir: &Path,
+    name: &str,
+    wanted: Option<&ManagedStorage>,
+) -> Result<(), String> {
+    let outdated = files::own_mount(dir, name)
+        .filter(|(_, mounted)| wanted.is_none_or(|it| files::identity(it) != *mounted));
+    if let Some((client, mounted)) = outdated {
+        let point = mounted.split(' ').next().unwrap_or_default();
+        let session = timeout(PROGRAM_MAX, session_at(point.into())).await;
+        let is_foreign = matches!(session, Ok(Ok(Some(other))) if other != client);
+        if !is_foreign && CephClient::mounted_on(point.as_ref()).is_some() {
+            run(Command::new("umount").args([
+                "--no-canonicalize",
+                "--internal-only",
+                "--lazy",
+                point,
+            ]))
+            .await?;
+            tracing::info!(
+                mount_point = point,
+                "CephFS unmounted: its storage was removed"
+            );
+        }
+    }
+    wanted.map_or_else(
+        || files::remove(dir, name).map_err(|error| error.to_string()),
+        |_| Ok(()),
+    )
+}
+
+fn prepare(point: &Path) -> std::io::Result<()> {
+    std::fs::create_dir_all(point)?;
+    if point.canonicalize()? != point {
+        return Err(std::io::Error::other(
+            "its path has a symbolic link; add the storage with the real path",
+        ));
+    }
+    match point.read_dir()?.next() {
+        Some(_) => Err(std::io::Error::other(
+            "it is not empty; move its files away",
+        )),
+        None => Ok(()),
+    }
+}
+
+fn kernel_command(conf: &Path, storage: &ManagedStorage) -> Command {
+    let options = format!(
+        "name={},conf={},mds_namespace={},recover_session=clean,mount_timeout=10,_netdev",
+        storage.mount_key.user,
+        conf.display(),
+        storage.file_system
+    );
+    let mut command = Command::new("mount");
+    let source = format!(":{}", mount_of(storage).mounted_path().0);
+    command.args(["-t", "ceph", &source, &storage.mount_point, "-o", &options]);
+    command
+}
+
+async fn fuse_command(conf: &Path, storage: &ManagedStorage) -> Result<Command, String> {
+    // As ldd(1) does. `ceph-fuse -V` prints nothing with libfuse 3.
+    let libraries = run(Command::new("ceph-fuse").env("LD_TRACE_LOADED_OBJECTS", "1")).await?;
+    let libfuse = libraries
+        .split_whitespace()
+        .find(|it| it.contains("/libfuse"));
+    let libfuse = libfuse
+        .and_then(|path| std::fs::canonicalize(path).ok())
+        .unwrap_or_default();
+    let mut command = Command::new("ceph-fuse");
+    if Path::new("/run/systemd/system").is_dir() {
+        // The mount outlasts a kill of the service, and at shutdown it stops after the service.
+        command = Command::new("systemd-run");
+        command.args([
+            "--scope",
+            "--collect",
+            "--quiet",
+            "--property=Before=holdfast.service",
+            "--property=After=network-online.target",
+        ]);
+        command
+            .arg(format!(
+                "--description=CephFS of Holdfast on {}",
+                storage.mount_point
+            ))
+            .arg("ceph-fuse");
+    }
+    command.arg("-c").arg(conf).args([
+        "--id",
+        &storage.mount_key.user,
+        "--client_fs",
+        &storage.file_system,
+    ]);
+    command.args([
+        "-r",
+        mount_of(storage).mounted_path().0,
+        LOGON_LIMIT,
+        "--fuse_disable_pagecache=true",
+    ]);
+    // An evicted mount must stay evicted, whatever the Ceph cluster's configuration says.
+    command.args([
+        "--client_reconnect_stale=false",
+        &storage.mount_point,
+        "-o",
+        fuse_options(&libfuse.to_string_lossy()),
+    ]);
+    Ok(command)
+}
+
+/// The options for the libfuse with this file name. More threads than asynchronous requests
+/// leave some for the opens that wait for a dead machine.
+fn fuse_options(libfuse: &str) -> &'static str {
+    let minor = libfuse
+        .split_once("libfuse3.so.3.")
+        .and_then(|(_, rest)| rest.split('.').next()?.parse::<u32>().ok());
+    match minor {
+        Some(12..) => "max_background=256,max_threads=1024",
+        _ => "max_background=256",
+    }
+}
+
+async fn mount_with(command: &mut Command, point: &str) -> Result<(), String> {
+    let said = run(command).await?;
+    // The helper of ceph-fuse exits with 0 even if ceph-fuse has failed, as without an MDS.
+    let mounted = CephClient::mounted_on(Path::new(point));
+    mounted
+        .map(drop)
+        .ok_or_else(|| format!("nothing was mounted: {}", last_line(&said)))
+}
+
+/// Returns the output. A program that times out is killed with its helpers, which would otherwise
+/// mount a second time when the network is back.
+async fn run(command: &mut Command) -> Result<String, String> {
+    command.env("LC_ALL", "C.UTF-8").current_dir("/");
+    let program = command.get_program().display().to_string();
+    match programs::logged(command, PROGRAM_MAX, u64::MAX).await {
+        Ok((Some(status), output)) if status.success() => Ok(output),
+        Ok((Some(status), output)) => Err(format!(
+            "{program} failed with {status}: {}",
+            last_line(&output)
+        )),
+        Ok((None, _)) => Err(format!(
+            "{program} did not finish in time: check that Ceph's monitors and an MDS are reachable"
+        )),
+        Err(error) => Err(format!("{program} cannot be run: {error}; install it")),
+    }
+}
+
+/// Without the process id, so that a repeated failure has the same text.
+fn last_line(output: &str) -> &str {
+    let line = output
+        .lines()
+        .rfind(|line| !line.trim().is_empty())
+        .unwrap_or_default();
+    line.split_once("]: ").map_or(line, |(_, message)| message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_libfuse_that_limits_its_threads_gets_that_option() {
+        for (file, has_it) in [
+            ("libfuse.so.2.9.9", false),
+            ("libfuse3.so.3.10.2", false),
+            ("libfuse3.so.3.18.3", true),
+        ] {
+            assert_eq!(fuse_options(file).contains("max_threads"), has_it, "{file}");
+        }
+    }
+}

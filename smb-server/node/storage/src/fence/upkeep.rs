@@ -1,0 +1,87 @@
+//! Keeps mounts and blocklist entries in the state that the records ask for. A step that hangs
+//! delays no other step. A node without CephFS rests.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use persistence_model::{Event, State};
+use smb_backend::CephPool;
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout},
+};
+
+use super::{Fencer, access::Access, ceph, pools, remount::Mounts};
+
+const PAUSE: Duration = Duration::from_secs(1);
+const SLOW_PAUSE: Duration = Duration::from_secs(10);
+/// Longest run of a step that asks Ceph, and the pause after its failure.
+const STEP_MAX: Duration = Duration::from_secs(20);
+const RETRY_PAUSE: Duration = Duration::from_secs(3);
+
+/// Gives the fence its keys at once. The result runs for the life of a file server's process.
+pub fn keep_storage(fencer: Arc<Fencer>, data_dir: &Path) -> impl Future<Output = ()> + use<> {
+    let ceph_dir = fencer.ceph_dir.get_or_init(|| {
+        std::path::absolute(data_dir)
+            .unwrap_or_else(|_| data_dir.into())
+            .join("ceph")
+    });
+    let mut mounts = Mounts::new(&fencer, ceph_dir.clone());
+    let changed = Arc::new(Notify::new());
+    let observed = Arc::clone(&changed);
+    fencer.store.observe(move |event| {
+        if matches!(event, Event::SettingsChanged | Event::ShareChanged { .. }) {
+            observed.notify_one();
+        }
+    });
+    async move {
+        let uses_ceph = Notify::new();
+        let keep_mounts = async {
+            loop {
+                let has_mounts = mounts.reconcile(&fencer).await;
+                if has_mounts || fencer.store.with_state(has_evictions) {
+                    uses_ceph.notify_one();
+                }
+                drop(
+                    timeout(
+                        if has_mounts { PAUSE } else { SLOW_PAUSE },
+                        changed.notified(),
+                    )
+                    .await,
+                );
+            }
+        };
+        let ask_ceph = async {
+            uses_ceph.notified().await;
+            tokio::join!(
+                repeat(PAUSE, || fencer.restore_entries()),
+                repeat(SLOW_PAUSE, || fencer.remove_entries()),
+                repeat(SLOW_PAUSE, || measure_pools(&fencer)),
+            );
+        };
+        tokio::join!(keep_mounts, ask_ceph);
+    }
+}
+
+fn has_evictions(state: &State) -> bool {
+    !state.storage_history().evictions.is_empty()
+}
+
+/// Old values must not refuse a client's request.
+async fn measure_pools(fencer: &Fencer) -> Result<(), String> {
+    if Access::of_fence().key.is_none() && !fencer.evicts() {
+        return Ok(());
+    }
+    let measured = ceph::within(STEP_MAX / 2, pools::measure(&*fencer.monitors)).await;
+    measured.inspect_err(|_| CephPool::set_all([].into()))
+}
+
+/// The periodic test of the fence reports a Ceph cluster that cannot be asked.
+async fn repeat<F: Future<Output = Result<(), String>>>(pause: Duration, step: impl Fn() -> F) {
+    loop {
+        if let Err(error) = ceph::within(STEP_MAX, step()).await {
+            tracing::debug!(error, "Ceph was not checked; retrying");
+            sleep(RETRY_PAUSE).await;
+        }
+        sleep(pause).await;
+    }
+}
