@@ -19,5 +19,5 @@ fi
 [ "${1:-}" = cephfs ] || exec "$chaos" bench "$@"
 # On one ceph-fuse mount of the lab, whose own nodes are ended first.
 shift
-exec "$chaos" machines --exec "for n in 1 2 3; do \$LAB_SH crash \$n; done
+exec "$chaos" machines --fstab --exec "for n in 1 2 3; do \$LAB_SH crash \$n; done
   \$LAB_SH at 1 \"$chaos bench --shares-on /srv/shared --mds-socket \$LAB/ceph/run/mds.a.asok ${*:---only rows,files,names}\""

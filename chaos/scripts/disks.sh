@@ -15,7 +15,7 @@ bench=$(printf '%q ' "$chaos" bench --only disks "$@")
 # On the mount of the lab's first machine, whose own nodes are ended first.
 in_lab() { # STORAGE MILLISECONDS COMMAND-BEFORE
   local inside="$3 && $bench --shares-on /srv/shared --delay-on storage --delay-ms $2"
-  "$chaos" machines --on "$1" --exec "for n in 1 2 3; do \$LAB_SH crash \$n; done; \$LAB_SH at 1 ${inside@Q}"
+  "$chaos" machines --on "$1" --fstab --exec "for n in 1 2 3; do \$LAB_SH crash \$n; done; \$LAB_SH at 1 ${inside@Q}"
 }
 
 on_xfs() {

@@ -59,6 +59,8 @@ if [[ ${1:-} =~ ^(tests|machines)$ ]]; then
   command -v ceph >/dev/null || need+=(ceph-common)
 fi
 if [ "${1:-}" = machines ]; then
+  # The machines join a domain, and have firewalls.
+  "$0" tests
   [ -e /usr/sbin/rpc.nfsd ] || need+=(nfs-kernel-server)
   [ -e /usr/sbin/debootstrap ] || need+=(debootstrap)
   command -v systemd-nspawn >/dev/null || need+=(systemd-container)

@@ -35,7 +35,7 @@ fn files_on_cephfs_keep_their_hard_links_and_their_sizes() {
     lab::require!(Need::Ceph);
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
         .args(["machines", "--exec"])
-        .arg("$LAB_SH check hard_links && $LAB_SH check sizes")
+        .arg("$LAB_SH check hard_links && $LAB_SH check sizes && $LAB_SH check managed")
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");

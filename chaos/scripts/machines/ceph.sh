@@ -8,8 +8,8 @@ daemon() { # NAME PROGRAM ARGUMENTS...
   echo $! >"$C/run/$1.pid"
   disown
 }
-# The Nth block of commands in the manual's page.
-page_commands() { awk -v n="$1" '/^ *```/ {fences++; next} fences == 2 * n - 1 {sub(/^ +/, ""); print}' "$here/../../../docs/operations/cephfs.md"; }
+# The Nth block of commands in a page of the manual: N [PAGE]
+page_commands() { awk -v n="$1" '/^ *```/ {fences++; next} fences == 2 * n - 1 {sub(/^ +/, ""); print}' "$here/../../../docs/operations/${2:-cephfs-setup}.md"; }
 # From the daemons' logs, which costs no start of Python: when the last MDS became active, in seconds since 1970, and its name.
 last_active_mds() {
   local name time
@@ -25,6 +25,8 @@ kill_mds() {
 start_mds() { local id; for id in a b; do [ -e "$C/run/mds.$id.pid" ] || daemon "mds.$id" ceph-mds -i "$id"; done; }
 signal_osd() { kill "-$1" "$(cat "$C/run/osd.1.pid")"; }
 . "$here/ceph_checks.sh"
+. "$here/ceph_storage_checks.sh"
+. "$here/ceph_faults.sh"
 
 start_server() {
   local osd n
@@ -59,6 +61,9 @@ mon_data_avail_crit = 1
 # The entries that Ceph makes by itself expire while a machine is away, as they would after an hour.
 mon_osd_blocklist_default_expire = 20
 auth_allow_insecure_global_id_reclaim = false
+[osd.1]
+ms_bind_port_min = 7400
+ms_bind_port_max = 7499
 END
   ceph-authtool --create-keyring "$C/keyring" --gen-key -n mon. --cap mon 'allow *'
   key() { ceph-authtool "$C/keyring" --gen-key -n "$1" --cap mon "$2" --cap osd 'allow *' --cap mds "$3"; }
@@ -84,13 +89,22 @@ END
   ceph osd pool create data 16
   ceph fs new cephfs meta data
   await "active MDS" mds_is_active
-  (cd "$C/admin" && eval "$(page_commands 1)")
+  if is_managed; then
+    grep -E '^(.global|fsid|mon_host)' "$C/ceph.conf" >"$C/admin/ceph.conf"
+    cp "$C/keyring" "$C/admin/ceph.client.admin.keyring"
+  else
+    (cd "$C/admin" && eval "$(page_commands 1 cephfs)")
+  fi
 }
 
+ADMIN_KEY="--ceph-conf $C/admin/ceph.conf --admin-keyring $C/keyring"
+add_storage() { at 1 "holdfast storage add shared --cephfs cephfs --client ${STORAGE#ceph-} $ADMIN_KEY --tune-ceph"; }
+
 install_client() { # N ETC
+  ! is_managed || return 0
   mkdir -p "$2/ceph"
   cp "$C"/admin/* "$2/ceph/"
-  page_commands 3 | if [ "$STORAGE" = ceph-fuse ]; then grep fuse.ceph; else grep -v fuse.ceph; fi >"$2/fstab"
+  page_commands 3 cephfs | if [ "$STORAGE" = ceph-fuse ]; then grep fuse.ceph; else grep -v fuse.ceph; fi >"$2/fstab"
 }
 
 restart_server() {

@@ -20,10 +20,13 @@ check_full_pool() {
 # A fence key that has lost its permission to evict becomes a finding.
 check_fence_key() {
   await "ready cluster" expect_text 'failover: ready' at 2 "holdfast status"
-  ceph auth caps client.holdfast-fence mon 'allow r' mds 'allow *'
+  fence_may 'allow r'
   at 2 "holdfast doctor" >/dev/null || true
   await "finding about the fence" expect_text fence_not_working at 2 "holdfast status"
   at 2 "holdfast status | grep -m1 fence_not_working"
+  is_managed || return 0
+  at 1 "holdfast storage renew shared $ADMIN_KEY"
+  await "ready cluster" expect_text 'failover: ready' at 2 "holdfast status"
 }
 
 # A node whose first attempt to mount again fails, because no MDS is up, tries until it serves.
@@ -33,7 +36,7 @@ check_remount() {
   has_ended() { ! runs 2; }
   await "end of node 2" has_ended
   start 2
-  await "failed mount" expect_text 'was not mounted again' node_log 2
+  await "failed mount" expect_text 'was not mounted' node_log 2
   ceph fs set cephfs joinable true
   await "service at node 2" serves 2
 }
@@ -61,7 +64,6 @@ check_late_recovery() {
   write_at 2 >/dev/null 2>&1 &
   await "eviction" evictions
   echo "late recovery: no eviction; a mount that hung alone was evicted after $((SECONDS - began)) s"
-  at 2 'pkill -CONT -x ceph-fuse'
   await "write at node 2" write_at 2
 }
 

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Prints the root directory of a bare Debian with systemd, of this machine's release; makes it first if it is missing. The
-# packages that docs/operations/cephfs.md installs are downloaded and not installed: the lab has no network but its own.
+# packages that docs/operations/cephfs-setup.md installs are downloaded and not installed: the lab has no network but its own.
 set -euo pipefail
 . /etc/os-release
 [ "$ID" = debian ] || { echo "debian: installed machines need a Debian host, whose package they install" >&2; exit 69; }

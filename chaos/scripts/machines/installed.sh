@@ -1,5 +1,5 @@
 # Sourced by lab.sh after namespace.sh: a machine is a bare Debian that systemd boots in a container, with one network. It is
-# set up with the commands of docs/operations/cephfs.md, which are read from that page. The packaged unit runs its node.
+# set up with the commands of docs/operations/cephfs-setup.md, which are read from that page. The packaged unit runs its node.
 
 NETWORK=([clients]=${NETWORK[clients]} [storage]=${NETWORK[storage]})
 
@@ -47,7 +47,7 @@ install_machine() {
   printf '[Match]\nName=eth0\n[Network]\nAddress=%s.1%s/24\nGateway=%s.1\nLinkLocalAddressing=no\n' \
     "${NETWORK[clients]}" "$1" "${NETWORK[clients]}" >"$etc/systemd/network/eth0.network"
   ln -s /lib/systemd/system/systemd-networkd.service "$etc/systemd/system/multi-user.target.wants/"
-  cp "$PACKAGE" ${C:+"$C"/admin/*} "$LAB/m$1/upper/root/"
+  cp "$PACKAGE" "$LAB/m$1/upper/root/"
 }
 
 boot() {
@@ -60,7 +60,7 @@ boot() {
 answer() {
   local n=$1 command=$2
   shift 2
-  expect -f - "$here/lab.sh" "$n" "$command" "$@" <<'END' | tr -d '\r'
+  expect -f - "$here/lab.sh" "$n" "$command" "$@" <<'END' | stdbuf -o0 tr -d '\r'
 set timeout 120
 spawn -noecho [lindex $argv 0] at [lindex $argv 1] [lindex $argv 2]
 foreach {question answer} [lrange $argv 3 end] {
@@ -71,22 +71,40 @@ exit [lindex [wait] 3]
 END
 }
 
+# A domain controller with DNS, whose domain stands for the page's example.com.
+start_domain() {
+  local address=${NETWORK[clients]}.1 n
+  (cd "$LAB" && "$here/../domain.sh" "$address" "$PASSWORD" dns && samba-tool group add 'Hyper-V Hosts' --configfile=dc/etc/smb.conf) >"$LAB/dc.out" 2>&1
+  setsid -f samba --foreground --model=single --configfile="$LAB/dc/etc/smb.conf" </dev/null >>"$LAB/dc.out" 2>&1
+  for n in 1 2 3; do at "$n" "rm -f /etc/resolv.conf && echo nameserver $address >/etc/resolv.conf"; done
+}
+in_domain() { sed 's/example.com/hold.test/; s/EXAMPLE/HOLD/'; }
+
 form_cluster() {
-  local n token
-  for n in 1 2 3; do
-    at "$n" "yes | $(page_commands 2) && echo '$(page_commands 3 | grep fuse.ceph)' >>/etc/fstab" &
-  done
+  local n token victim
+  for n in 1 2 3; do at "$n" "yes | $(page_commands 1)" & done
   for n in 1 2 3; do wait -n; done
-  for n in 1 2 3; do at "$n" "mkdir -p $MOUNT && mount $MOUNT"; done
-  answer 1 "$(page_commands 4)" 'Name of the new cluster' FILES administrator "$USER_NAME" \
+  start_domain
+  answer 1 "$(page_commands 2)" 'Name of the new cluster' FILES administrator "$USER_NAME" \
     Password "$PASSWORD" Repeat "$PASSWORD" 'first share' '' | tee "$LAB/setup.out"
   token=$(tail -n 1 "$LAB/setup.out")
-  answer 2 "$(page_commands 5)" token "$token"
-  answer 3 "$(page_commands 5)" token "$(at 1 'holdfast token')"
-  at 2 "$(page_commands 6)" 2>&1 | tee "$LAB/share.out"
+  answer 2 "$(page_commands 3)" token "$token"
+  answer 3 "$(page_commands 3)" token "$(at 1 'holdfast token')"
+  # The lab has no SSH server.
+  tar -c -C "$C/admin" . | at 1 "tar -x --no-overwrite-dir"
+  at 1 "$(page_commands 4 | grep -v ^scp)"
+  at 2 '! grep holdfast.service /proc/$(pidof ceph-fuse)/cgroup'
+  answer 1 "$(page_commands 5 | in_domain)" '[Pp]assword' "$PASSWORD" >&2
+  at 1 "$(page_commands 6 | in_domain)" 2>&1 | tee "$LAB/share.out" >&2
   grep -qF "$(page_commands 7)" "$LAB/share.out"
-  at 3 "holdfast doctor"
-  at 1 "mkdir -m 777 $MOUNT/share"
+  at 3 "holdfast doctor" >&2
+  answer 1 "$(page_commands 8 | sed "s/ann/$USER_NAME/")" '[Pp]assword' "$PASSWORD" >"$LAB/drill.out" &
+  await "writer of the drill" grep 'fail node' "$LAB/drill.out"
+  victim=$(sed -n 's/.*fail node [0-9]* (fs\([0-9]\)).*/\1/p' "$LAB/drill.out")
+  unplug "$victim" && power_off "$victim"
+  wait $! || { cat "$LAB/drill.out" >&2 && return 1; }
+  recover "$victim"
+  at 1 "holdfast failovers --acknowledge && mkdir -m 777 $MOUNT/share"
 }
 
 crash() { at "$1" 'systemctl kill --kill-whom=main --signal=KILL holdfast'; }

@@ -10,8 +10,11 @@
 #   cut NET N... | isolate N | switch-off | plug [N]   takes machines off a network (clients, raft, storage), one off all
 #                            while it writes, all off all; and back
 #   kill-mds | start-mds | mds-active-at | pause | unpause | stop-osd | continue-osd   the faults of Ceph
+#   cut-osd N | break-mtu N | repair-network N | stop-mount N | continue-mount N | break-fence | repair-fence
+#   clear-blocklist N | restart-site | ceph ARGUMENTS...   see ceph_faults.sh
 #   check full_pool | layouts | remount | interrupted_restripe | shadow_copy | full_load   see ceph_checks.sh
 #   add-plain-share NAME     a share without `ca`, unless it exists
+#   await-finding TEXT       waits until the status has this text
 #   all-serve                waits until all nodes serve, with no operator
 #   is-leader N              prints true or false
 #   sessions                 the CephFS session of each machine
@@ -22,6 +25,7 @@
 # LAB: an empty directory. STORAGE: ceph-fuse, glusterfs, ceph-kernel or nfs. HOLDFAST: the program.
 # FENCE: the cluster's setting, or `auto` for what `share add` chooses. LEASE_MS: of the nodes.
 # LOG_LINES: how many `log` prints. LAYOUT: if set, the CephFS layout of the share.
+# FSTAB: if set, CephFS is mounted from /etc/fstab, not by the nodes.
 # PACKAGE: if set, the machines install it and run systemd (installed.sh).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -39,6 +43,8 @@ await() { # WHAT COMMAND...
     sleep 0.2
   done
 }
+
+is_managed() { [[ $STORAGE == ceph-* && -z ${FSTAB:-} ]]; }
 
 case $STORAGE in
   ceph-fuse) . "$here/namespace.sh" && . "$here/ceph.sh" ;;
@@ -92,10 +98,12 @@ END
   install_client "$n" "$etc"
 }
 
+prepare_machine() { at "$1" "mkdir -p $MOUNT /run/bin && ln -sf '$HOLDFAST' /run/bin/holdfast"; }
 boot() {
   power_on "$1"
   plug "$1"
-  at "$1" "mkdir -p $MOUNT /run/bin && ln -sf '$HOLDFAST' /run/bin/holdfast && mount $MOUNT"
+  prepare_machine "$1"
+  is_managed || at "$1" "mount $MOUNT"
 }
 
 status() { at "$1" "holdfast status --json 2>/dev/null || true"; }
@@ -116,13 +124,18 @@ restart_if_dead() {
 form_cluster() {
   local n token
   write_starter
-  at 1 "mkdir -m 777 $MOUNT/share && echo '$PASSWORD' | holdfast init --net-name FILES --user '$USER_NAME' --password-stdin"
+  at 1 "echo '$PASSWORD' | holdfast init --net-name FILES --user '$USER_NAME' --password-stdin"
   at 1 "$LAB/start-node"
   await "first node" serves 1
+  [ "$FENCE" = auto ] || at 1 "holdfast cluster set fence-timeout-ms=$FENCE_TIMEOUT_MS"
+  # The other nodes join later, and must mount by themselves.
+  ! is_managed || add_storage
+  at 1 "mkdir -m 777 $MOUNT/share"
   for n in 2 3; do
     token=$(at 1 "holdfast token")
     at "$n" "echo $token | holdfast join --token-stdin && $LAB/start-node"
     await "node $n" serves "$n"
+    await "mount at node $n" at "$n" "test -d $MOUNT/share"
   done
 }
 
@@ -202,6 +215,10 @@ case $verb in
   pause | unpause) ceph osd "$verb" ;;
   stop-osd) signal_osd STOP ;;
   continue-osd) signal_osd CONT ;;
+  cut-osd | break-mtu | repair-network | break-fence | repair-fence | restore-fence | clear-blocklist | restart-site | ceph) "${verb//-/_}" "$@" ;;
+  stop-mount) at "$1" 'pkill -STOP -x ceph-fuse || true' ;;
+  continue-mount) at "$1" 'pkill -CONT -x ceph-fuse || true' ;;
+  await-finding) await "finding" expect_text "$1" status 1 ;;
   check) "check_$1" ;;
   add-plain-share) add_plain_share "$1" ;;
   all-serve) for n in 1 2 3; do await "service at node $n" serves "$n"; done ;;

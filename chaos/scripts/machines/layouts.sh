@@ -1,5 +1,5 @@
 #!/bin/bash
-# What a CephFS file layout costs, without Holdfast: `make machines ARGS="--exec chaos/scripts/machines/layouts.sh"`.
+# What a CephFS file layout costs, without Holdfast: `make machines ARGS="--fstab --exec chaos/scripts/machines/layouts.sh"`.
 # Prints one line for each layout and round, measured with fio through the mount of machine 1.
 # LAYOUTS: STRIPE_UNIT:STRIPE_COUNT:OBJECT_SIZE in MiB, separated by spaces. ROUNDS: how often each is measured.
 set -euo pipefail

@@ -21,9 +21,12 @@ each_run() {
   done
   for on in ceph-fuse glusterfs; do run --on $on --disks 1 --depth 32; done
   run --on ceph-fuse --fault freeze --runs 3
-  for check in hard_links replacements sizes inner_mount remount late_recovery interrupted_restripe shadow_copy full_load fence_key; do
+  for check in hard_links replacements sizes remount late_recovery interrupted_restripe shadow_copy full_load fence_key \
+    managed subvolume entry_removal snapshot_order; do
     run --on ceph-fuse --exec "\$LAB_SH check $check"
   done
+  for check in inner_mount remount takeover; do run --on ceph-fuse --fstab --exec "\$LAB_SH check $check"; done
+  run --on ceph-fuse --fstab --fault site-restart --fault stopped-mount --fault osd-network
   run --on ceph-fuse --random 3600 --disks 20
   run --on ceph-fuse --fault switch --runs 50
   run --on ceph-fuse --workload 100

@@ -84,6 +84,7 @@ impl Lab {
                 ("FENCE", args.fence.clone().into()),
                 ("LEASE_MS", lease_ms.to_string().into()),
                 ("LAYOUT", args.layout.clone().unwrap_or_default().into()),
+                ("FSTAB", if args.fstab { "1" } else { "" }.into()),
                 ("USER_NAME", USER.into()),
                 ("PASSWORD", PASSWORD.into()),
             ],

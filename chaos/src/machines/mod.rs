@@ -11,6 +11,7 @@ mod durable;
 mod lab;
 mod random;
 mod run;
+mod space;
 mod speed;
 mod two_nodes;
 mod workload;
@@ -65,17 +66,38 @@ pub enum Fault {
     Restripe,
     /// No fault: a file is written at one node and read at another
     TwoNodes,
+    /// The machine cannot reach one of two OSDs
+    OsdNetwork,
+    /// The machine's storage network drops large packets, while `noout` is set
+    Mtu,
+    /// The machine's ceph-fuse stands still
+    StoppedMount,
+    /// As late-return, but Ceph's blocklist is cleared before the machine returns
+    BlocklistCleared,
+    /// The machine loses power while the fence's key lacks its permission, which is then restored
+    FenceKey,
+    /// All machines are shut down, and boot long before Ceph is back
+    SiteRestart,
+    /// No fault: files meet a quota, the size of a second pool, and the largest file size
+    Space,
 }
 
 impl Fault {
     /// Tells whether no node is spared.
     const fn hits_all(self) -> bool {
-        matches!(self, Self::Switch | Self::ServerRestart | Self::SlowOsd)
+        matches!(
+            self,
+            Self::Switch | Self::ServerRestart | Self::SlowOsd | Self::SiteRestart
+        )
     }
 
     /// Tells whether the nodes that are not hit can go on all the time.
     const fn spares_others(self) -> bool {
-        !self.hits_all() && !matches!(self, Self::PowerLossWithMds | Self::PowerLossInPause)
+        !self.hits_all()
+            && !matches!(
+                self,
+                Self::PowerLossWithMds | Self::PowerLossInPause | Self::FenceKey
+            )
     }
 
     /// Tells whether this lab can make it.
@@ -89,6 +111,16 @@ impl Fault {
             Self::StorageNetwork | Self::RaftNetwork => args.package.is_none(),
             Self::LateReturn | Self::StuckWrites if args.package.is_some() => false,
             Self::StuckWrites if args.on.is_emulated() => false,
+            Self::OsdNetwork
+            | Self::Mtu
+            | Self::StoppedMount
+            | Self::BlocklistCleared
+            | Self::FenceKey
+            | Self::SiteRestart
+                if args.package.is_some() || args.on.is_emulated() =>
+            {
+                false
+            }
             Self::Restripe if args.layout.is_some() => false,
             _ => args.on.is_ceph() && args.fence != "none",
         }
@@ -113,10 +145,13 @@ pub struct MachinesArgs {
     /// The cluster's fence; auto: what `share add` chooses
     #[arg(long, default_value = "auto")]
     pub fence: String,
+    /// Mount CephFS from /etc/fstab, not with `holdfast storage add`
+    #[arg(long, conflicts_with = "package")]
+    pub fstab: bool,
     /// The nodes' lease; default: 1000, and 10000 in emulated guests
     #[arg(long)]
     pub lease_ms: Option<u64>,
-    /// Machines with systemd install this Debian package, as docs/operations/cephfs.md describes;
+    /// Machines with systemd install this Debian package, as in docs/operations/cephfs-setup.md;
     /// they have one network
     #[arg(long, value_name = "FILE", conflicts_with_all = ["holdfast", "on", "lease_ms"])]
     pub package: Option<PathBuf>,

@@ -18,7 +18,7 @@ use crate::rng::Rng;
 type Kind = (&'static [&'static str], &'static [&'static str], (u64, u64));
 
 /// Their verbs take the number of a machine.
-const OF_MACHINES: [Kind; 7] = [
+const OF_MACHINES: [Kind; 10] = [
     (&["power-off"], &["start"], (5, 30)),
     (&["crash"], &["start"], (1, 10)),
     (&["crash-mount"], &["start"], (1, 10)),
@@ -26,9 +26,13 @@ const OF_MACHINES: [Kind; 7] = [
     (&["cut", "storage"], &["plug"], (10, 60)),
     (&["cut", "raft"], &["plug"], (5, 30)),
     (&["isolate"], &["plug"], (30, 90)),
+    (&["cut-osd"], &["repair-network"], (10, 60)),
+    (&["break-mtu"], &["repair-network"], (10, 60)),
+    (&["stop-mount"], &["continue-mount"], (3, 30)),
 ];
-const OF_CEPH: [Kind; 3] = [
+const OF_CEPH: [Kind; 4] = [
     (&["kill-mds"], &["start-mds"], (20, 40)),
+    (&["break-fence"], &["restore-fence"], (10, 40)),
     (&["pause"], &["unpause"], (45, 45)),
     (&["stop-osd"], &["continue-osd"], (10, 45)),
 ];
@@ -114,7 +118,10 @@ impl Run<'_> {
                 0
             };
             let (lasts, number) = (rng.between(least, most), machine.to_string());
-            if !self.begin(machine) {
+            // The guests have no firewall.
+            if (self.lab.storage.is_emulated() && undo == ["repair-network"])
+                || !self.begin(machine)
+            {
                 continue;
             }
             let with_machine = |verb: &[&'static str]| {

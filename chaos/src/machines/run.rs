@@ -34,6 +34,11 @@ const PAUSE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs
 /// Longer than a node waits for hung writes before it thinks of its own eviction.
 const SLOW_OSD: Duration = Duration::from_secs(60);
 
+/// Longer than the timeout of a handle.
+const SITE_OUTAGE: Duration = Duration::from_secs(70);
+/// Longer than a node needs to mount again, and to check its shares.
+const HALF_WORKING: Duration = Duration::from_secs(12);
+
 /// The clients of a run.
 struct Clients {
     writer: Arc<Writer>,
@@ -50,7 +55,13 @@ impl Clients {
         let writer = Writer::open(&mount, path, victim as u64, 0).await?;
         let count = lab.disks.max(u32::from(matches!(
             fault,
-            Fault::LateReturn | Fault::StuckWrites
+            Fault::LateReturn
+                | Fault::StuckWrites
+                | Fault::BlocklistCleared
+                | Fault::OsdNetwork
+                | Fault::Mtu
+                | Fault::StoppedMount
+                | Fault::SlowOsd
         )));
         let disks = Disks::start(lab, &[mount], path, count).await?;
         // One machine carries storage, nodes and clients: the pace leaves them room.
@@ -155,7 +166,8 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
         Fault::DurablePowerLoss | Fault::DurableCrash => durable::run(lab, number, row).await?,
         Fault::FullPool => drop(lab.run(&["check", "full_pool"]).await?),
         Fault::TwoNodes => two_nodes::run(lab, number, row).await?,
-        Fault::Restripe if number > 0 => {}
+        Fault::Restripe | Fault::Space if number > 0 => {}
+        Fault::Space => super::space::run(lab).await?,
         Fault::Restripe => drop(lab.run(&["check", "layouts"]).await?),
         _ => under_clients(lab, number, row).await?,
     }
@@ -164,11 +176,12 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
     let is_harmless = row.fault.hits_all()
         || matches!(
             row.fault,
-            Fault::Crash | Fault::DurableCrash | Fault::FullPool | Fault::Restripe
+            Fault::Crash | Fault::DurableCrash | Fault::FullPool | Fault::Restripe | Fault::Space
         );
     let now = lab.sessions().await?;
     let mut evicted = (0..now.len()).filter(|node| now.get(*node) != sessions.get(*node));
-    if (is_fenced && is_harmless) || evicted.any(|node| is_harmless || node != number % NODES) {
+    let has_other_session = evicted.any(|node| is_harmless || node != number % NODES);
+    if (is_fenced && is_harmless) || (has_other_session && row.fault != Fault::SiteRestart) {
         row.failures
             .push(format!("run {number}: a healthy machine was fenced"));
     }
@@ -244,16 +257,25 @@ async fn make(lab: &Lab, row: &mut Row, machine: &str, number: usize) -> anyhow:
         Fault::Freeze => &["freeze", machine],
         Fault::StorageNetwork => &["cut", "storage", machine],
         Fault::RaftNetwork => &["cut", "raft", machine],
-        Fault::LateReturn => &["isolate", machine],
+        Fault::LateReturn | Fault::BlocklistCleared => &["isolate", machine],
+        Fault::OsdNetwork => &["cut-osd", machine],
+        Fault::Mtu => &["break-mtu", machine],
+        Fault::StoppedMount => &["stop-mount", machine],
+        Fault::SiteRestart => &["restart-site"],
         Fault::StuckWrites => &["crash-stuck", machine],
         Fault::Switch => &["switch-off"],
         Fault::ServerRestart => &["restart-server"],
         Fault::SlowOsd => &["stop-osd"],
         _ => &["power-off", machine],
     };
-    if row.fault == Fault::PowerLossInPause {
-        lab.run(&["pause"]).await?;
-        sleep(PAUSE.0).await;
+    match row.fault {
+        Fault::PowerLossInPause => {
+            lab.run(&["pause"]).await?;
+            sleep(PAUSE.0).await;
+        }
+        Fault::Mtu => drop(lab.run(&["ceph", "osd", "set", "noout"]).await?),
+        Fault::FenceKey => drop(lab.run(&["break-fence"]).await?),
+        _ => {}
     }
     let began = Instant::now();
     lab.run(verb).await?;
@@ -265,12 +287,20 @@ async fn make(lab: &Lab, row: &mut Row, machine: &str, number: usize) -> anyhow:
         Fault::StorageNetwork if !lab.evicts => (STORAGE_OUTAGE, "plug"),
         Fault::PowerLossWithMds => (Duration::ZERO, "kill-mds"),
         Fault::PowerLossInPause => (PAUSE.1, "unpause"),
-        Fault::SlowOsd => (SLOW_OSD, "continue-osd"),
+        Fault::SlowOsd => {
+            lab.run(&["await-finding", "requests for slow-osd"]).await?;
+            (SLOW_OSD.saturating_sub(began.elapsed()), "continue-osd")
+        }
+        Fault::FenceKey => (Duration::ZERO, "repair-fence"),
+        Fault::SiteRestart => (SITE_OUTAGE, "plug"),
         _ => return Ok(began),
     };
     sleep(lasts).await;
     lab.run(&[verb]).await?;
-    if matches!(row.fault, Fault::PowerLossInPause | Fault::SlowOsd) {
+    if matches!(
+        row.fault,
+        Fault::PowerLossInPause | Fault::SlowOsd | Fault::FenceKey | Fault::SiteRestart
+    ) {
         let back = began.elapsed().as_secs_f64();
         row.notes.push(format!("Ceph was back after {back:.2} s"));
     }
@@ -304,6 +334,14 @@ async fn end(
             clients.disks.stop().await;
             lab.run(&["thaw", machine]).await?;
         }
+        Fault::BlocklistCleared => {
+            clients.written().await?;
+            clients.disks.stop().await;
+            let seconds = lab.run(&["clear-blocklist", machine]).await?;
+            row.notes
+                .push(format!("the entry was restored after {} s", seconds.trim()));
+        }
+        Fault::OsdNetwork | Fault::Mtu => end_half_working(lab, machine).await?,
         Fault::PowerLossWithMds => {
             let active: f64 = lab.run(&["mds-active-at"]).await?.trim().parse()?;
             let fault = SystemTime::now().duration_since(UNIX_EPOCH)? - began.elapsed();
@@ -319,6 +357,18 @@ async fn end(
     row.back_s = row.back_s.max(ended.elapsed().as_secs_f64());
     row.advice.extend(advice.lines().map(str::to_owned));
     Ok(())
+}
+
+/// The node must take no clients until its network is repaired.
+async fn end_half_working(lab: &Lab, machine: &str) -> anyhow::Result<()> {
+    sleep(HALF_WORKING).await;
+    let status = lab.run(&["at", machine, "holdfast status || true"]).await?;
+    anyhow::ensure!(
+        status.contains("share_unavailable"),
+        "the half-working node serves again: {status}"
+    );
+    lab.run(&["ceph", "osd", "unset", "noout"]).await?;
+    lab.run(&["repair-network", machine]).await.map(drop)
 }
 
 /// From the fault to the end of the longest wait between these acknowledgments.
