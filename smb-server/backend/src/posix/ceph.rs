@@ -58,8 +58,8 @@ pub(super) fn is_evicted(path: &Path) -> bool {
         .is_some_and(|mount| is_cephfs(&mount.kind) && fs::stat(&mount.point).is_err())
 }
 
-/// The share's root and the directories above it on the same mount, with their inode numbers.
-pub(super) fn upwards(root: &OwnedFd) -> impl Iterator<Item = (OwnedFd, u64)> {
+/// The share's root and the directories above it on the same mount.
+pub(super) fn upwards(root: &OwnedFd) -> impl Iterator<Item = OwnedFd> {
     let open = |below: &OwnedFd, name: &str| {
         let flags = fs::OFlags::RDONLY | fs::OFlags::DIRECTORY | fs::OFlags::CLOEXEC;
         let directory = fs::openat(below, name, flags, fs::Mode::empty()).ok()?;
@@ -69,7 +69,7 @@ pub(super) fn upwards(root: &OwnedFd) -> impl Iterator<Item = (OwnedFd, u64)> {
     let above = move |(below, was): &(OwnedFd, fs::Stat)| {
         open(below, "..").filter(|(_, is)| is.st_dev == was.st_dev && is.st_ino != was.st_ino)
     };
-    std::iter::successors(open(root, "."), above).map(|(directory, stat)| (directory, stat.st_ino))
+    std::iter::successors(open(root, "."), above).map(|(directory, _)| directory)
 }
 
 /// A virtual attribute.

@@ -63,7 +63,7 @@ impl CephSpace {
 
     fn of(root: &OwnedFd) -> Self {
         let (mut space, mut pool) = (Self::default(), None);
-        for (directory, _) in upwards(root) {
+        for directory in upwards(root) {
             let used = || number(&directory, "ceph.dir.rbytes").unwrap_or(0);
 
             if let Some(quota @ 1..) = number(&directory, "ceph.quota.max_bytes") {

@@ -17,10 +17,10 @@ const SNAP: &str = ".snap";
 /// Takes a snapshot; returns where the share's root shows it.
 pub(super) fn make(root: &OwnedFd, name: &str) -> io::Result<String> {
     let mut failure = Errno::NOENT;
-    for (depth, (directory, inode)) in upwards(root).enumerate() {
+    for (depth, directory) in upwards(root).enumerate() {
         match tree::directory(&directory, SNAP).and_then(|all| fs::mkdirat(all, name, Mode::RWXU)) {
             Ok(()) if depth == 0 => return Ok(format!("{SNAP}/{name}")),
-            Ok(()) => return Ok(format!("{SNAP}/_{name}_{inode}")),
+            Ok(()) => return Ok(location_of(root, name)?),
             Err(errno) => failure = errno,
         }
         if failure != Errno::PERM {
@@ -45,18 +45,23 @@ pub(super) fn make(root: &OwnedFd, name: &str) -> io::Result<String> {
 #[must_use]
 pub fn ceph_snapshot_directory(share: &std::path::Path, name: &str) -> Option<std::path::PathBuf> {
     let root = crate::posix::marker::open(share).ok()?;
-    let inherited = upwards(&root)
-        .skip(1)
-        .map(|(_, inode)| format!("_{name}_{inode}"));
-    let names = std::iter::once(name.to_owned()).chain(inherited);
-    names
-        .map(|name| share.join(SNAP).join(name))
-        .find(|path| path.is_dir())
+    Some(share.join(location_of(&root, name).ok()?))
+}
+
+/// The name is read, not computed: `ceph-fuse` gives the root of its mount the inode number 1.
+fn location_of(root: &OwnedFd, name: &str) -> Result<String, Errno> {
+    let inherited = format!("_{name}_");
+    let all = tree::names(tree::directory(root, SNAP)?)?;
+    let found = all
+        .iter()
+        .filter_map(|it| it.to_str().ok())
+        .find(|it| *it == name || it.starts_with(&inherited));
+    found.map(|it| format!("{SNAP}/{it}")).ok_or(Errno::NOENT)
 }
 
 /// Removes a snapshot from the directory that it was taken of.
 pub(super) fn remove(root: &OwnedFd, name: &str) -> Result<(), Errno> {
-    for (directory, _) in upwards(root) {
+    for directory in upwards(root) {
         let all = tree::directory(&directory, SNAP)?;
         if tree::found(fs::statat(&all, name, AtFlags::SYMLINK_NOFOLLOW))?.is_some() {
             return fs::unlinkat(all, name, AtFlags::REMOVEDIR);
