@@ -63,7 +63,7 @@ async fn check(dir: &Path) {
     wait_for_status(&cluster, "shared/mount in share shared", true).await;
 
     frozen.freeze();
-    let waiting = "requests in share local have waited";
+    let waiting = "requests for mount\\file in share local";
     let reported = async {
         wait_for_status(&cluster, waiting, true).await;
         frozen.thaw();

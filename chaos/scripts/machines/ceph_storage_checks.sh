@@ -94,17 +94,19 @@ file = os.open(\"$directory/file\", os.O_CREAT | os.O_WRONLY | os.O_DIRECT)
 while True:
     os.pwrite(file, open(\"/run/go\", \"rb\").read(), 0); open(\"/run/done\", \"w\").close()' </dev/null >/dev/null 2>&1"
   write() { at 2 "echo $1 >/run/go && cat /run/done"; }
-  # Ceph itself waits if that node has capabilities on the share's root, so this takes several tries.
-  for seconds in 2 2 10 10 10 10; do
+  # An earlier loss would stop the creator before its snapshot. So it pauses in that call, and the loss begins then.
+  at 1 "setsid -f strace -qq -f -p \$(cat /run/holdfast.pid) -P $MOUNT/share/.snap -e trace=mkdirat \
+    -e inject=mkdirat:delay_enter=2s -A -o /run/calls </dev/null >/dev/null 2>&1"
+  await "strace" at 1 '! grep "TracerPid:.0" /proc/$(cat /run/holdfast.pid)/task/*/status'
+  for seconds in 4 12; do
     write before
-    at 1 "cd $MOUNT/share && mkdir revoke && rmdir revoke && chmod 777 . && sync ."
-    drop_packets 2 -p tcp -m multiport --ports "$ports"
-    { sleep "$seconds" && repair_network 2; } &
+    at 1 ': >/run/calls'
+    { await "snapshot" at 1 'grep mkdirat /run/calls' && drop_packets 2 -p tcp -m multiport --ports "$ports" && sleep "$seconds" && repair_network 2; } &
     if said=$(at 1 "holdfast snapshot create share" 2>&1); then write later!; fi
-    wait
+    echo "$said"
+    wait $!
     at 3 "grep -q before $directory/.snap/*/file && ! grep later $directory/.snap/*/file" >&2
-    [[ $said != *'node 2 has not seen the snapshot'* ]] || { echo "$said" && return; }
   done
-  echo "lab: no snapshot has waited for node 2" >&2
-  return 1
+  at 1 'pkill -x strace'
+  expect_text 'node 2 has not seen the snapshot' echo "$said"
 }

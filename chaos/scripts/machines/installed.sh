@@ -97,6 +97,7 @@ form_cluster() {
   answer 1 "$(page_commands 5 | in_domain)" '[Pp]assword' "$PASSWORD" >&2
   at 1 "$(page_commands 6 | in_domain)" 2>&1 | tee "$LAB/share.out" >&2
   grep -qF "$(page_commands 7)" "$LAB/share.out"
+  at 1 "mkdir -m 777 $MOUNT/share"
   at 3 "holdfast doctor" >&2
   answer 1 "$(page_commands 8 | sed "s/ann/$USER_NAME/")" '[Pp]assword' "$PASSWORD" >"$LAB/drill.out" &
   await "writer of the drill" grep 'fail node' "$LAB/drill.out"
@@ -104,7 +105,7 @@ form_cluster() {
   unplug "$victim" && power_off "$victim"
   wait $! || { cat "$LAB/drill.out" >&2 && return 1; }
   recover "$victim"
-  at 1 "holdfast failovers --acknowledge && mkdir -m 777 $MOUNT/share"
+  at 1 "holdfast failovers --acknowledge"
 }
 
 crash() { at "$1" 'systemctl kill --kill-whom=main --signal=KILL holdfast'; }
