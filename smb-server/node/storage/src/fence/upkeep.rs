@@ -53,7 +53,7 @@ pub fn keep_storage(fencer: Arc<Fencer>, data_dir: &Path) -> impl Future<Output 
         let ask_ceph = async {
             uses_ceph.notified().await;
             tokio::join!(
-                repeat(PAUSE, || fencer.restore_entries()),
+                keep_entries(&fencer),
                 repeat(SLOW_PAUSE, || fencer.remove_entries()),
                 repeat(SLOW_PAUSE, || measure_pools(&fencer)),
             );
@@ -64,6 +64,25 @@ pub fn keep_storage(fencer: Arc<Fencer>, data_dir: &Path) -> impl Future<Output 
 
 fn has_evictions(state: &State) -> bool {
     !state.storage_history().evictions.is_empty()
+}
+
+/// After a failure the fence is tested at once, so that health shows the cause.
+async fn keep_entries(fencer: &Fencer) {
+    let mut has_failed = false;
+    loop {
+        let result = ceph::within(STEP_MAX, fencer.restore_entries()).await;
+        if let Err(error) = &result
+            && !has_failed
+        {
+            tracing::warn!(
+                error,
+                "the blocklist entries of evicted mounts cannot be verified"
+            );
+            fencer.test_again.notify_one();
+        }
+        has_failed = result.is_err();
+        sleep(if has_failed { RETRY_PAUSE } else { PAUSE }).await;
+    }
 }
 
 /// Old values must not refuse a client's request.
