@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
+use tokio::sync::RwLock;
 use tokio::time::sleep;
 
 use super::disk::Disks;
@@ -36,9 +37,14 @@ const OF_CEPH: [Kind; 4] = [
     (&["pause"], &["unpause"], (45, 45)),
     (&["stop-osd"], &["continue-osd"], (10, 45)),
 ];
+/// No machine returns meanwhile: nothing can refuse its writes until its entry is restored.
+const BLOCKLIST_CLEAR: Kind = (&["ceph", "osd", "blocklist", "clear"], &[], (5, 5));
+/// No other fault overlaps it, because an orderly shutdown needs working machines.
+const SITE_RESTART: Kind = (&["restart-site"], &["plug"], (10, 70));
 /// Seconds between two faults of each series. The second one makes two machines fail at once.
 const MACHINE_PAUSES: [(u64, u64); 2] = [(10, 40), (60, 240)];
 const CEPH_PAUSE: (u64, u64) = (60, 180);
+const SITE_PAUSE: (u64, u64) = (600, 1200);
 
 /// What came of the run.
 #[derive(Debug, Serialize)]
@@ -92,54 +98,72 @@ struct Run<'a> {
     began: Instant,
     end: Instant,
     faults: Mutex<Faults>,
+    /// Read during each fault, and written during a restart of the site.
+    site: RwLock<()>,
+    /// Read while a fault ends, and written while the blocklist is cleared.
+    returns: RwLock<()>,
 }
 
 impl Run<'_> {
     /// Makes one fault after the other until the time is up, or a disk has failed.
-    async fn series(&self, seed: u64, of_machines: bool, pause: (u64, u64)) -> anyhow::Result<()> {
-        let (mut rng, kinds) = (
-            Rng::new(seed),
-            if of_machines {
-                &OF_MACHINES[..]
-            } else {
-                &OF_CEPH
-            },
-        );
+    async fn series(&self, seed: u64, kinds: &[Kind], pause: (u64, u64)) -> anyhow::Result<()> {
+        let mut rng = Rng::new(seed);
         loop {
             let next = Instant::now() + Duration::from_secs(rng.between(pause.0, pause.1));
             if next >= self.end || !self.disks.errors().is_empty() {
                 return Ok(());
             }
             tokio::time::sleep_until(next.into()).await;
-            let (make, undo, (least, most)) = kinds[usize::try_from(rng.next())? % kinds.len()];
-            let machine = if of_machines {
+            let kind @ (_, undo, (least, most)) = kinds[usize::try_from(rng.next())? % kinds.len()];
+            let machine = if kinds == OF_MACHINES {
                 rng.between(1, NODES as u64)
             } else {
                 0
             };
-            let (lasts, number) = (rng.between(least, most), machine.to_string());
-            // The guests have no firewall.
-            if (self.lab.storage.is_emulated() && undo == ["repair-network"])
-                || !self.begin(machine)
-            {
-                continue;
+            let lasts = rng.between(least, most);
+            if kind == SITE_RESTART {
+                let _alone = self.site.write().await;
+                self.lab.run(&["all-serve"]).await?;
+                self.make(kind, machine, lasts).await?;
+            } else if !self.lab.storage.is_emulated() || undo != ["repair-network"] {
+                // The guests have no firewall.
+                let _site = self.site.read().await;
+                self.make(kind, machine, lasts).await?;
             }
-            let with_machine = |verb: &[&'static str]| {
-                let mut words: Vec<&str> = verb.to_vec();
-                words.extend(of_machines.then_some(number.as_str()));
-                words
-            };
-            let (make, undo) = (with_machine(make), with_machine(undo));
-            let (at, writes) = (self.began.elapsed().as_secs(), self.disks.writes());
-            eprintln!(
-                "{at:>5} s  {writes:>6} writes  {} for {lasts} s",
-                make.join(" ")
-            );
+        }
+    }
+
+    /// Makes a fault for `lasts` seconds, unless the machine has one already.
+    async fn make(&self, kind: Kind, machine: u64, lasts: u64) -> anyhow::Result<()> {
+        if !self.begin(machine) {
+            return Ok(());
+        }
+        let number = machine.to_string();
+        let [make, undo] = [kind.0, kind.1].map(|verb| {
+            let mut words: Vec<&str> = verb.to_vec();
+            words.extend((machine > 0).then_some(number.as_str()));
+            words
+        });
+        let (at, writes) = (self.began.elapsed().as_secs(), self.disks.writes());
+        eprintln!(
+            "{at:>5} s  {writes:>6} writes  {} for {lasts} s",
+            make.join(" ")
+        );
+        let fault = async {
             self.lab.run(&make).await?;
             sleep(Duration::from_secs(lasts)).await;
+            anyhow::Ok(())
+        };
+        if kind == BLOCKLIST_CLEAR {
+            let _no_returns = self.returns.write().await;
+            fault.await?;
+        } else {
+            fault.await?;
+            let _returns = self.returns.read().await;
             self.lab.run(&undo).await?;
-            self.faults().active.remove(&machine);
         }
+        self.faults().active.remove(&machine);
+        Ok(())
     }
 
     fn faults(&self) -> std::sync::MutexGuard<'_, Faults> {
@@ -169,11 +193,15 @@ pub(super) async fn run(lab: &Lab, seconds: u64, seed: u64) -> anyhow::Result<Re
         began,
         end: began + Duration::from_secs(seconds),
         faults: Mutex::default(),
+        site: RwLock::default(),
+        returns: RwLock::default(),
     };
     let made = tokio::try_join!(
-        run.series(seeds.next(), true, MACHINE_PAUSES[0]),
-        run.series(seeds.next(), true, MACHINE_PAUSES[1]),
-        run.series(seeds.next(), false, CEPH_PAUSE),
+        run.series(seeds.next(), &OF_MACHINES, MACHINE_PAUSES[0]),
+        run.series(seeds.next(), &OF_MACHINES, MACHINE_PAUSES[1]),
+        run.series(seeds.next(), &OF_CEPH, CEPH_PAUSE),
+        run.series(seeds.next(), &[BLOCKLIST_CLEAR], CEPH_PAUSE),
+        run.series(seeds.next(), &[SITE_RESTART], SITE_PAUSE),
     );
     let Faults {
         count, overlapping, ..
