@@ -29,6 +29,8 @@ pub(super) struct NodeFile {
     node: u64,
     kept: Option<OwnedFd>,
     syncs: AtomicU64,
+    /// The number of the last sync that has succeeded. Locked during a sync.
+    synced: parking_lot::Mutex<u64>,
     errors: Arc<SyncErrors>,
 }
 
@@ -67,6 +69,7 @@ impl NodeFile {
             node,
             kept: keep.then(|| open_of_node(root, node).ok()).flatten(),
             syncs: AtomicU64::new(0),
+            synced: 0.into(),
             errors: Arc::default(),
         }
     }
@@ -103,15 +106,23 @@ impl NodeFile {
 
     /// Puts everything on disk that was changed before, names included. A journal keeps its order:
     /// what is synced takes along what is older. The size changes each time, so that there is
-    /// something to sync.
+    /// something to sync. Concurrent callers share one sync that begins after their arrival.
     pub(super) fn sync(&self, root: &OwnedFd) -> Result<()> {
-        let size = self.syncs.fetch_add(1, Ordering::Relaxed) % SIZES + 1;
+        let begun = self.syncs.load(Ordering::SeqCst);
+        let mut synced = self.synced.lock();
+        if *synced > begun {
+            return Ok(());
+        }
+        let earlier = self.syncs.fetch_add(1, Ordering::SeqCst);
+        let size = earlier % SIZES + 1;
         self.errors.sync(MARKER, || {
             self.with(root, |file| {
                 fs::ftruncate(file, size)?;
                 fs::fsync(file)
             })
-        })
+        })?;
+        *synced = earlier + 1;
+        Ok(())
     }
 
     /// Writes to the storage, past every cache. Does not return while the storage hangs.
