@@ -30,6 +30,7 @@ mod posix;
 mod security;
 mod xname;
 
+pub mod journal;
 pub mod name;
 
 pub use crate::api::{

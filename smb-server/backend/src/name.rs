@@ -13,6 +13,8 @@ pub const MARKER: &str = ".holdfast-volume";
 /// Directory in a share's root for files that were deleted or replaced while others have them open;
 /// hidden as the marker is.
 pub const SET_ASIDE: &str = ".holdfast-volume.deleted";
+/// The directory of a share's failover journals.
+pub const JOURNALS: &str = ".holdfast-volume.journals";
 
 /// Fewest digits in the name of a deleted file that is still open.
 const DELETED_DIGITS: usize = 16;

@@ -204,6 +204,13 @@ impl RelPath {
         Self(SET_ASIDE.to_owned(), Lookup::PLAIN).no_follow(true)
     }
 
+    /// The directory of the failover journals. Its lookup lists no directory, and follows no link.
+    pub(crate) fn of_journals() -> Self {
+        Self(name::JOURNALS.to_owned(), Lookup::PLAIN)
+            .no_follow(true)
+            .exact(true)
+    }
+
     /// Tells whether this is a file that was set aside.
     #[must_use]
     pub fn is_set_aside(&self) -> bool {
@@ -254,8 +261,8 @@ impl RelPath {
 
     /// The same for a component of a path that there is already.
     pub(crate) fn join_again(&self, component: &str) -> Result<Self, PathError> {
-        if self.is_root() && component == SET_ASIDE {
-            return Ok(Self::of_set_aside().looked_up_like(self));
+        if self.is_root() && [SET_ASIDE, name::JOURNALS].contains(&component) {
+            return self.join_checked(component);
         }
         self.join(component)
     }

@@ -82,6 +82,12 @@ impl Striping {
         self.count == 1
     }
 
+    /// Estimates how long the MDS needs to probe objects one after the other.
+    #[must_use]
+    pub fn probe_time(objects: u64) -> Duration {
+        (ROUND_TIME + OBJECT_TIME).saturating_mul(u32::try_from(objects).unwrap_or(u32::MAX))
+    }
+
     /// Estimates how long the MDS needs to recover a file of this size.
     #[must_use]
     pub fn recovery_time(self, size: u64) -> Duration {

@@ -1,0 +1,120 @@
+//! The names of a share's journals, in a directory that clients cannot reach.
+
+use std::{fmt, sync::Arc};
+
+use smb_types::CreateDisposition;
+
+use crate::{
+    Backend, BackendError, BackendFile, FileKind, OpenHow, RelPath, Result, Stability, Want,
+};
+
+/// The name of a journal. It identifies the target even if the journal is damaged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct JournalName {
+    /// The target's inode number.
+    pub inode: u64,
+    /// The generation in the target's key.
+    pub generation: u64,
+    /// Random, so that no name is used twice.
+    pub id: u64,
+}
+
+impl fmt::Display for JournalName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}-{:x}-{:016x}", self.inode, self.generation, self.id)
+    }
+}
+
+impl JournalName {
+    fn parse(text: &str) -> Option<Self> {
+        let mut fields = text
+            .split('-')
+            .map(|field| u64::from_str_radix(field, 16).ok());
+        let name = Self {
+            inode: fields.next()??,
+            generation: fields.next()??,
+            id: fields.next()??,
+        };
+        (name.to_string() == text).then_some(name)
+    }
+
+    /// The journals of a share.
+    pub fn all(backend: &dyn Backend) -> Result<Vec<Self>> {
+        match backend.open(&RelPath::of_journals(), &OpenHow::existing(Want::READ)) {
+            // An evicted mount reports every name as missing.
+            Err(BackendError::NotFound { .. }) => {
+                backend.lookup(&RelPath::root()).map(|_| Vec::new())
+            }
+            directory => Ok(directory?
+                .file
+                .names()?
+                .iter()
+                .filter_map(|name| Self::parse(name))
+                .collect()),
+        }
+    }
+
+    /// Opens or creates the directory.
+    pub fn directory(backend: &dyn Backend) -> Result<Arc<dyn BackendFile>> {
+        let directory =
+            open_or_create(backend, &RelPath::of_journals(), FileKind::Directory, 0o700)?;
+        // Its creator may not have synced it yet.
+        backend.sync_dir(&RelPath::root()).map(|()| directory)
+    }
+
+    /// The journal's path in its share.
+    #[must_use]
+    pub fn path(self) -> RelPath {
+        RelPath::of_journals()
+            .join(&self.to_string())
+            .expect("a valid name")
+    }
+
+    /// Opens or creates the journal's file. Only a creation proves that it was missing.
+    pub fn open(self, backend: &dyn Backend) -> Result<Arc<dyn BackendFile>> {
+        let open = || open_or_create(backend, &self.path(), FileKind::File, 0o600);
+        match open() {
+            Err(BackendError::ParentNotFound { .. }) => {
+                Self::directory(backend).and_then(|_| open())
+            }
+            opened => opened,
+        }
+    }
+
+    /// For a journal that no node may be using: the path of its target, which is empty if the
+    /// journal's start is unreadable. None: the journal is gone, or was empty and is removed.
+    pub fn unrecorded_target(self, backend: &dyn Backend) -> Result<Option<String>> {
+        let file = self.open(backend)?;
+        if file.metadata()?.size == 0 {
+            return self.remove(backend).map(|()| None);
+        }
+        Ok(Some(
+            super::file::Journal::target_of(&*file, self.id)?
+                .map(|it| it.path)
+                .unwrap_or_default(),
+        ))
+    }
+
+    /// Removes a journal that is empty.
+    pub fn remove(self, backend: &dyn Backend) -> Result<()> {
+        match backend.unlink(&self.path(), None, Stability::Stable) {
+            Err(BackendError::NotFound { .. }) => Ok(()),
+            removed => removed,
+        }
+    }
+}
+
+fn open_or_create(
+    backend: &dyn Backend,
+    path: &RelPath,
+    kind: FileKind,
+    mode: u32,
+) -> Result<Arc<dyn BackendFile>> {
+    let mut how = OpenHow {
+        disposition: CreateDisposition::OpenIf,
+        stability: Stability::Stable,
+        ..OpenHow::create_new(kind)
+    };
+    how.create.mode = Some(mode);
+    Ok(backend.open(path, &how)?.file)
+}
