@@ -108,6 +108,11 @@ pub trait BackendFactory: Send + Sync + 'static {
     ) -> BoxFuture<'a, Option<bool>> {
         Box::pin(async { Some(false) })
     }
+
+    /// None: the share's storage has no failover journals. Does not block.
+    fn recovery(&self, _share: ShareId) -> Option<Arc<dyn crate::recovery::StorageRecovery>> {
+        None
+    }
 }
 
 impl<F> BackendFactory for F

@@ -41,6 +41,7 @@ mod posix;
 pub mod principal;
 pub mod rate_limit;
 pub mod receive;
+mod recovery;
 pub mod recycle_bin;
 pub mod replay_cache;
 pub mod send;
@@ -62,10 +63,11 @@ pub use executor::Executor;
 /// For tests that must cover every operation; not part of the stable interface.
 #[doc(hidden)]
 pub use fs::FileOp;
-pub use fs::{apple_double, deletion, exclusive_open, home_folders};
+pub use fs::{apple_double, deletion, exclusive_open, home_folders, journal};
 pub use limits::{Limit, Limits};
 pub use peers::Peers;
 pub use pipe::ShareMaker;
+pub use recovery::StorageRecovery;
 pub use state::Server;
 pub use store::{LocalStore, Store, StoreError, StoreExt};
 pub use transport::{listen, listen_on};

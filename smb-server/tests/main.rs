@@ -14,6 +14,7 @@ mod desired_encryption;
 mod dfs_referrals;
 mod direct;
 mod exclusive_open;
+mod failover_journal;
 mod files;
 mod hung_share;
 mod kerberos;

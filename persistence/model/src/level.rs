@@ -102,3 +102,5 @@ pub const VOLUME_IDS: u16 = 8;
 pub const INCIDENTS: u16 = 8;
 /// Storage is configured in the records, evictions are kept, and share outages stop timeouts.
 pub const STORAGE: u16 = 8;
+/// Files can have failover journals.
+pub const JOURNALS: u16 = 8;

@@ -30,6 +30,7 @@ pub use command::configure::ConfigCommand;
 pub use command::incident::IncidentCommand;
 pub use command::share_definition::{ShareConfig, ShareDefinition};
 pub use command::storage::StorageCommand;
+pub use command::storage::journal::{JOURNALS_MAX, JournalCommand};
 pub use command::volume::VolumeCommand;
 pub use command::{
     AddressCommand, Barrier, BreakTarget, Command, DisconnectReason, FenceCommand, Flush,
@@ -49,6 +50,7 @@ pub use record::block::client_ip;
 pub use record::cached_writes::{CachedWrites, WriteCache, WriteState};
 pub use record::cluster_options::{NegotiateOffer, RemovedShare};
 pub use record::incidents::{Crashes, Incidents, OutOfService};
+pub use record::journal::{JournalHolder, JournalRecord, Journals};
 pub use record::kernel_handle::KernelHandle;
 pub use record::share_volume::{ShareVolume, VolumeOwnership, VolumeRefusal};
 pub use record::storage::{CephKey, Eviction, ManagedStorage, StorageHistory};

@@ -77,6 +77,7 @@ impl State {
         self.nodes.clear();
         crate::command::incident::edit(&mut self, &mut fx, |all| *all = Default::default());
         crate::command::storage::edit(&mut self, &mut fx, |all| *all = Default::default());
+        crate::command::storage::journal::forget_all(&mut self, &mut fx);
         self.node_fences.clear();
         self.node_mounts.clear();
         self.sessions.clear();

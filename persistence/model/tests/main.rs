@@ -21,6 +21,7 @@ mod golden;
 mod held_names;
 mod incidents;
 mod interest;
+mod journals;
 mod kernel_handles;
 mod local_against_log;
 mod local_creation;

@@ -165,7 +165,16 @@ fn files(old: &State, new: &State, events: &mut Vec<Event>) {
     let changed = keys
         .into_iter()
         .filter(|key| old.file(key) != new.file(key) || opens_differ(old, new, old.file(key)));
-    events.extend(changed.map(|file| Event::FileChanged { file }));
+    let journals = old
+        .journals()
+        .all
+        .iter()
+        .filter(|it| new.journal_of(it.file) != Some(it));
+    events.extend(
+        changed
+            .chain(journals.map(|it| it.file))
+            .map(|file| Event::FileChanged { file }),
+    );
 }
 
 fn opens_differ(old: &State, new: &State, file: Option<&FileState>) -> bool {

@@ -6,7 +6,7 @@ use holdfast::{
     Failure, addresses,
     command::{
         self,
-        args::{InitArgs, JoinArgs},
+        args::{InitArgs, JoinArgs, ServeArgs},
         cli::{Cli, Command},
         say,
     },
@@ -57,16 +57,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Demo(args) => block_on(demo::run(args)),
         Command::Init(args) => init(args),
         Command::Join(args) => join(args),
-        Command::Serve(args) => {
-            stop_on_panic();
-            programs::helper::start()?;
-            smb_backend::run_programs_with(programs::run_blocking);
-            capabilities::reduce();
-            c_allocator::configure();
-            holdfast_allocator::configure();
-            holdfast::process::descriptors::exceed_limits(false);
-            block_on(daemon::serve(args))
-        }
+        Command::Serve(args) => serve(args),
         Command::Setup(args) if command::setup::repeated::applies(args) => {
             block_on(command::setup::repeated::run(args))
         }
@@ -101,6 +92,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Backup(args) => command::backup::run(args),
         Command::Restore(args) => block_on(command::backup::restore(args)),
         Command::Store(command) => command::store::run(command),
+        Command::Journal(command) => command::journal::run(command),
         Command::Certificate(command) => command::certificate::run(command),
         Command::Authority(command) => command::certificate::authority(command),
         Command::Quic(command) => command::quic::run(command),
@@ -117,10 +109,22 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::EvictCeph { check } => holdfast::fence::ceph::run_script(*check),
         Command::CephConnection => holdfast::fence::librados::run(),
         Command::CephProbe => holdfast::fence::librados::probe(),
+        Command::CephRecovery => holdfast::fence::recovery::process::run(),
         Command::RunPrograms => programs::helper::run(),
         Command::WatchExit => holdfast::process::exit_watcher::run(),
         Command::Manual(args) => command::manual::write(args),
     }
+}
+
+fn serve(args: &ServeArgs) -> Result<(), Failure> {
+    stop_on_panic();
+    programs::helper::start()?;
+    smb_backend::run_programs_with(programs::run_blocking);
+    capabilities::reduce();
+    c_allocator::configure();
+    holdfast_allocator::configure();
+    holdfast::process::descriptors::exceed_limits(false);
+    block_on(daemon::serve(args))
 }
 
 fn init(args: &InitArgs) -> Result<(), Failure> {

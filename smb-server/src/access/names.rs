@@ -31,6 +31,10 @@ pub(crate) struct Names {
     pub(super) lately: RecentAnswers,
     /// This node has looked for what was set aside and forgotten.
     pub(crate) is_swept: AtomicBool,
+    /// Set when all failover journals on the storage are in the records.
+    pub(crate) has_found_journals: tokio::sync::OnceCell<()>,
+    /// Kept open, so that its lookup does not wait behind that of a blocked file.
+    pub(crate) journal_directory: std::sync::OnceLock<Arc<dyn BackendFile>>,
 }
 
 /// A path that a client may speak of: nothing on the way to it is closed to that client. Says
@@ -276,6 +280,8 @@ impl Names {
             versions,
             lately: RecentAnswers::default(),
             is_swept: AtomicBool::new(false),
+            has_found_journals: Default::default(),
+            journal_directory: Default::default(),
         }
     }
 

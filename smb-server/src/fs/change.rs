@@ -256,6 +256,12 @@ impl<'a> Change<'a> {
     ) -> Result<(), Refusal> {
         self.leave();
         let (file, duties) = (self.file()?, self.duties());
+        if super::journal::wait::is_journaled(&**file) {
+            Box::pin(super::journal::wait::for_operation(
+                caller, self.open, self.op,
+            ))
+            .await?;
+        }
         if matches!(duties.effect, Effect::Data | Effect::Size)
             && apple_double::is_in_place(&**file)
         {

@@ -19,6 +19,7 @@ pub(crate) mod disconnect;
 pub mod exclusive_open;
 pub(crate) mod handle_timeouts;
 pub mod home_folders;
+pub mod journal;
 mod kernel_lease;
 pub(crate) mod location;
 mod long_work;

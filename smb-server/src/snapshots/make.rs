@@ -283,7 +283,19 @@ impl Work {
         }
         let (maker, job) = (Arc::clone(&means.maker), order.clone());
         let progress = Arc::clone(&self.progress);
+        let merged = |wait| super::journals::merged(&self.server, &order.share, wait);
+        // A backup program holds the writes of its application meanwhile.
+        let is_backup = matches!(origin, SnapshotOrigin::Backup(_));
+        let before = merged(if is_backup {
+            Duration::ZERO
+        } else {
+            super::journals::WAIT_MAX
+        })
+        .await?;
         let content = on_thread(move || maker.make(&job, &progress)).await?;
+        if merged(Duration::ZERO).await? != before {
+            return Err("a file had a failover journal meanwhile: try again".to_owned());
+        }
         check(&content.flaws)?;
         Ok(SnapshotContent {
             flaws: first_flaws(unwritten, content.flaws),

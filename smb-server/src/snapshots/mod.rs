@@ -4,6 +4,7 @@
 //! Knows no kind of file system: the program brings a [`SnapshotMaker`].
 
 pub(crate) mod caches;
+mod journals;
 mod make;
 mod token;
 mod upkeep;

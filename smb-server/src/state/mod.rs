@@ -11,6 +11,7 @@ pub(crate) mod fair_queue;
 pub(crate) mod features;
 pub mod file_traffic;
 pub mod file_view;
+pub(crate) mod journals;
 pub(crate) mod memory_budget;
 pub mod notify;
 pub mod open;

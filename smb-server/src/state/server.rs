@@ -2,6 +2,7 @@
 //! interfaces to store, clock and backends.
 
 mod connected;
+mod journals;
 mod shares;
 mod users;
 
@@ -95,6 +96,7 @@ pub struct Server {
     /// Reports which opens have unsynced writes.
     pub(crate) reporter: crate::cached_writes::Reporter,
     pub(crate) kernel_handles: Mutex<crate::kernel_handles::Queue>,
+    pub(crate) journals: super::journals::LocalJournals,
     /// Breaks on their way to clients of this node.
     pub pending_breaks: Arc<PendingBreaks>,
     /// Kerberos authenticators that have been used.
@@ -190,6 +192,7 @@ impl Server {
             backup_marks: BackupMarks::default(),
             reporter: Default::default(),
             kernel_handles: Mutex::default(),
+            journals: Default::default(),
             pending_breaks: Arc::default(),
             failed_logons: Arc::clone(&config.failed_logons),
             config,

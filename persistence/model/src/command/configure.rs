@@ -38,6 +38,8 @@ pub enum ConfigCommand {
     Incident(crate::IncidentCommand),
     /// Changes the managed storage or its history. From level 8.
     Storage(Box<crate::StorageCommand>),
+    /// Changes a failover journal. From level 8.
+    Journal(Box<crate::JournalCommand>),
 }
 
 pub(crate) fn apply(state: &mut State, fx: &mut Effects, command: &ConfigCommand) -> CommandResult {
@@ -52,6 +54,9 @@ pub(crate) fn apply(state: &mut State, fx: &mut Effects, command: &ConfigCommand
         }
         ConfigCommand::Incident(command) => return super::incident::apply(state, fx, *command),
         ConfigCommand::Storage(command) => return super::storage::apply(state, fx, command),
+        ConfigCommand::Journal(command) => {
+            return super::storage::journal::apply(state, fx, command);
+        }
         ConfigCommand::Keytab(node, has_one) => return Ok(state.report_keytab(fx, *node, *has_one)),
         ConfigCommand::Transaction { version, commands } => (*version, commands),
     };

@@ -195,6 +195,10 @@ impl Command {
             Self::Configure(crate::ConfigCommand::Incident(_)) => {
                 everywhere(Subject::Configuration)
             }
+            Self::Configure(crate::ConfigCommand::Journal(command)) => Footprint {
+                releases: Releases::Opens(command.released()),
+                ..grants(Subject::File(command.file()))
+            },
             // A fence proposes it, and must not wait for the node that it fences.
             Self::Configure(crate::ConfigCommand::Storage(_)) => plain(Subject::Configuration),
             // They end sessions, and close what is open.

@@ -34,6 +34,9 @@ impl Command {
                 _,
             )
             | Self::Configure(crate::ConfigCommand::Storage(_)) => level::STORAGE,
+            Self::ClusterOptionSet(ClusterOption::Journals(_), _)
+            | Self::ShareOptionSet(_, ShareOption::FailoverJournal, _)
+            | Self::Configure(crate::ConfigCommand::Journal(_)) => level::JOURNALS,
             Self::ClusterOptionSet(option, _) if !option.is_setting() => level::KEPT_OFFERS,
             Self::Fence(_)
             | Self::ReclaimWaits(..)

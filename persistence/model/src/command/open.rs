@@ -154,6 +154,9 @@ fn admit(state: &mut State, fx: &mut Effects, r: &OpenRequest) -> CommandResult<
 
 /// Weighs the request against the file's other opens.
 fn weigh(state: &mut State, fx: &mut Effects, r: &OpenRequest) -> CommandResult<()> {
+    if let Some(file) = r.file {
+        super::storage::journal::check_merged(state, file)?;
+    }
     if let Some(app) = r.app_instance {
         move_app_instance(state, fx, r, app)?;
     }

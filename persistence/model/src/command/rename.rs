@@ -56,6 +56,7 @@ pub(crate) fn intent(
     check_steady(state, Some(id), open.share, &open.path)?;
     check_steady(state, Some(id), open.share, to.path)?;
     if let Some(target) = to.target.filter(|t| *t != key) {
+        super::storage::journal::check_merged(state, target)?;
         settle_target(state, fx, target, (open.share, to.path), to.replace)?;
     }
     if open.is_directory {

@@ -176,6 +176,7 @@ pub(crate) fn change(
 pub(super) fn may_move(state: &State, id: ShareId) -> bool {
     state.level() >= level::MOVED_SHARES
         && state.opens_of_share(id).is_empty()
+        && super::storage::journal::check_none_in(state, id).is_ok()
         && !state.pending_deletes().any(|delete| delete.share == id)
 }
 
@@ -257,6 +258,7 @@ pub(crate) fn remove(state: &mut State, fx: &mut Effects, id: ShareId) -> Comman
     let Some(share) = state.share(id).cloned() else {
         return reject(Rejection::NoSuchShare);
     };
+    super::storage::journal::check_none_in(state, id)?;
     discard(state, fx, id);
     super::shadow::forget_share(state, fx, id);
     super::removed_share::keep_snapshots(state, fx, &share);

@@ -1,5 +1,7 @@
 //! Changes the managed storage, the list of evicted mounts, and the times of share outages.
 
+pub(crate) mod journal;
+
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use serde::{Deserialize, Serialize};

@@ -141,6 +141,12 @@ impl Command {
             Self::RenameDone { .. } | Self::SetDeletePending { .. } => local(LocalRule::Name),
             Self::StreamRenamed { file, by, .. } => on_file(FileConsent::Enters(*file, *by)),
             Self::ClaimName { claim, by, .. } => naming(claim, by, LOG),
+            Self::Configure(crate::ConfigCommand::Journal(command)) => match **command {
+                crate::JournalCommand::Begin(file, by) => {
+                    on_file(FileConsent::Enters(file, by.incarnation))
+                }
+                _ => LOG,
+            },
             Self::ReclaimOpen(r) => on_file(FileConsent::Reclaims(r)),
             Self::BreakForIo { file, .. } => without_locks(on_file(FileConsent::Breaks(*file))),
             Self::DirectoryChanged { parent, .. } => on_file(FileConsent::Breaks(*parent)),

@@ -65,6 +65,8 @@ pub enum ClusterOption {
     Storages(BTreeMap<String, crate::ManagedStorage>),
     /// Evicted mounts, and the times of share outages. From level 8.
     StorageHistory(Box<crate::StorageHistory>),
+    /// The failover journals. From level 8.
+    Journals(Box<crate::Journals>),
 }
 
 /// A removed share that had snapshots.
@@ -88,6 +90,7 @@ impl ClusterOption {
                 | Self::FormerVolumes(_)
                 | Self::Incidents(_)
                 | Self::StorageHistory(_)
+                | Self::Journals(_)
         )
     }
 }

@@ -15,6 +15,7 @@ pub mod fence;
 pub mod file;
 pub mod group;
 pub(crate) mod incidents;
+pub(crate) mod journal;
 pub mod kernel_handle;
 pub mod lease;
 pub mod lock;

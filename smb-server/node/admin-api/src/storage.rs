@@ -192,6 +192,14 @@ pub struct StorageFacts {
     pub large_files: Vec<LargeFile>,
     /// The data pools that hold thick-provisioned shares, by name.
     pub pools: BTreeMap<String, PoolUse>,
+    /// Its failover journals that are being merged.
+    pub journals_merging: usize,
+    /// Those that take no more writes.
+    pub journals_full: usize,
+    /// The data in its journals that their files lack.
+    pub journal_bytes: u64,
+    /// How long CephFS would block its open files that can get no journal, in seconds.
+    pub recovery_s: Option<u64>,
 }
 
 /// A file that cannot grow much further.

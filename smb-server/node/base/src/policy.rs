@@ -44,6 +44,7 @@ pub fn of_records(records: &Records) -> Policy {
             | ClusterOption::Incidents(_)
             | ClusterOption::Storages(_)
             | ClusterOption::StorageHistory(_)
+            | ClusterOption::Journals(_)
             | ClusterOption::KeptOffers(_)
             | ClusterOption::Keytabs(_)
             | ClusterOption::FormerVolumes(_)

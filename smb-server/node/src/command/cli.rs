@@ -163,6 +163,9 @@ pub enum Command {
     /// Check, dump and repair the database of a stopped node
     #[command(subcommand)]
     Store(crate::command::store::StoreCommand),
+    /// List and apply the failover journals of a share, without a cluster
+    #[command(subcommand)]
+    Journal(crate::command::journal::JournalCommand),
     /// Show and rotate node certificates
     #[command(subcommand)]
     Certificate(crate::command::certificate::CertificateCommand),
@@ -199,6 +202,9 @@ pub enum Command {
     /// Check that Ceph's OSDs answer: started by the node
     #[command(hide = true)]
     CephProbe,
+    /// Read files that CephFS recovers: started by the node
+    #[command(hide = true)]
+    CephRecovery,
     /// Report the exit of a node's process to the other nodes: started by the node
     #[command(hide = true)]
     WatchExit,

@@ -8,6 +8,7 @@ pub mod doctor;
 pub mod drill;
 pub mod init;
 pub mod join;
+pub mod journal;
 mod local_audit;
 pub mod manual;
 mod new_file;

@@ -189,6 +189,7 @@ async fn serve_incarnation(
         sessions: Arc::clone(&sessions),
         runtime: tokio::runtime::Handle::current(),
         programs: config.programs.clone(),
+        recoveries: holdfast_storage::fence::recovery::Recoveries::new(&config.data_dir),
         store: store.clone(),
     });
     let records = IncarnationStore::new(store.clone(), incarnation);
@@ -266,6 +267,7 @@ fn spawn_upkeep(
     ));
     tasks.spawn(smb_server::notify::run(server(), peers, ended.clone()));
     tasks.spawn(smb_server::home_folders::run(server(), ended.clone()));
+    tasks.spawn(smb_server::journal::run(server(), ended.clone()));
     tasks.spawn(smb_server::recycle_bin::run(server(), ended.clone()));
 }
 

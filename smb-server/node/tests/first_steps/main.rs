@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod doctor;
+mod journal;
 mod namespace;
 mod package;
 mod setup;

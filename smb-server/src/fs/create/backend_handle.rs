@@ -55,6 +55,29 @@ impl BackendHandle {
         }
     }
 
+    /// A file at the path and with the rights of its record.
+    pub(super) fn of_record(
+        share: &Share,
+        record: &persistence_model::Open,
+        file: Arc<dyn BackendFile>,
+    ) -> Option<Self> {
+        let (granted, maximal) = (record.granted_access, record.granted_access);
+        let path = with_lookup_rules(
+            &share.features(),
+            Target::of_record(&record.path)?.path,
+            record.is_posix(),
+        );
+        Some(Self::new(
+            Allowed {
+                file,
+                path,
+                granted,
+                maximal,
+            },
+            None,
+        ))
+    }
+
     /// On a share with `shared-use`: takes a kernel lease, and gives what may be cached under it.
     pub(super) fn take_kernel_lease(
         &mut self,
@@ -96,6 +119,7 @@ pub(super) async fn attach(
         caller.opened(open.file_id);
         return Ok(open);
     }
+    crate::fs::journal::wait::for_handle(caller, grant.file, &below.file).await?;
     let (record, parent_lease_key, has_moved, is_synced) =
         caller.server().store.with_state(|state| {
             let share = state.share(tree.share.share_id);

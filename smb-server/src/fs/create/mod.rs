@@ -72,6 +72,9 @@ async fn follow_and_open(
         None => None,
     };
     for _ in 0..=reparse::JUNCTIONS_MAX {
+        if params.reconnect.is_none() {
+            super::journal::wait::for_path(caller, &params.target.path).await?;
+        }
         if params.options.contains(CreateOptions::DELETE_ON_CLOSE) && params.reconnect.is_none() {
             recycle::prepare_if_allowed(caller, &params.target)?;
         }

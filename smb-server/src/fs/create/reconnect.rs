@@ -99,11 +99,15 @@ async fn attempt(
     reconnect: Reconnect,
 ) -> Result<Opened, Refusal> {
     loop {
-        let turn = take_turn(caller, share, reconnect).await?;
         // The file is opened first: an error of the file system then leaves the record as it is,
         // for the next try.
-        let prepared = prepare(caller, reconnect)?;
-        drop(turn);
+        let prepared = match Box::pin(journaled(caller, share, reconnect)).await? {
+            None => {
+                let _turn = take_turn(caller, share, reconnect).await?;
+                prepare(caller, reconnect)?
+            }
+            journaled => journaled,
+        };
         let command = Command::ReclaimOpen(Box::new(request(caller, params, reconnect)?));
         tracing::trace!(?command, "reconnect");
         match propose(caller, command, OpenId(reconnect.persistent)).await? {
@@ -261,6 +265,17 @@ fn request(
     })
 }
 
+/// The handle's file with its failover journal, if the real file cannot be opened yet.
+async fn journaled(
+    caller: &mut dyn Caller,
+    share: &Share,
+    reconnect: Reconnect,
+) -> Result<Option<BackendHandle>, Refusal> {
+    let found =
+        crate::fs::journal::for_reclaim(caller, share, OpenId(reconnect.persistent)).await?;
+    Ok(found.and_then(|(record, file)| BackendHandle::of_record(share, &record, file)))
+}
+
 /// Opens the file of the handle, if this node's replica knows it already.
 fn prepare(caller: &dyn Caller, reconnect: Reconnect) -> Result<Option<BackendHandle>, Refusal> {
     let record = caller.server().store.with_state(|state| {
@@ -332,6 +347,7 @@ async fn answer(
     mut grant: Grant,
     below: BackendHandle,
 ) -> Result<Opened, Refusal> {
+    crate::fs::journal::wait::for_handle(caller, grant.file, &below.file).await?;
     interrupted_rename::settle(caller, &mut grant, &below).await?;
     let metadata = blocking(|| below.file.metadata())?;
     let open = backend_handle::attach(caller, &grant, below).await?;

@@ -48,6 +48,7 @@ pub(crate) async fn change(
     open: &Arc<Open>,
     request: NameChange,
 ) -> Result<(), Refusal> {
+    super::journal::wait::for_operation(caller, open, FileOp::Rename).await?;
     let _turn = name_change::begin(caller, open).await?;
     let (op, new_name) = request.op(open);
     let mut change = Change::begin(caller, open, op)?;

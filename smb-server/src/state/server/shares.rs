@@ -56,6 +56,11 @@ impl Server {
     /// BAD_NETWORK_NAME when there is none; SHARE_UNAVAILABLE when its file system cannot be opened
     /// now, or does not answer.
     pub async fn share(&self, name: &str) -> Result<Arc<Share>, Refusal> {
+        let share = self.opened_share(name).await?;
+        self.find_journals(&share).await.map(|()| share)
+    }
+
+    async fn opened_share(&self, name: &str) -> Result<Arc<Share>, Refusal> {
         if name.eq_ignore_ascii_case("IPC$") {
             return Ok(Arc::clone(&self.ipc));
         }

@@ -78,6 +78,8 @@ option_table! {
         shared_use "shared-use": bool = false, SWITCH, Clients, "Shared with local programs or NFS";
         /// Ask clients to compress reads and writes, for slow links.
         compress "compress": bool = false, SWITCH, Performance, "SMB compression";
+        /// After a failover, serve files from a journal while CephFS recovers them. Needs managed storage.
+        failover_journal "failover-journal": bool = false, SWITCH, Performance, "Failover journal";
     }
 }
 

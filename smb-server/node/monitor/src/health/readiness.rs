@@ -32,7 +32,7 @@ pub fn of(facts: &Facts<'_>) -> Readiness {
             "pause",
             NotReady,
             format!("clients would wait about {pause_s} s"),
-            "shorten the fence, or restripe large files: `holdfast doctor` has the details",
+            "shorten the fence, set failover-journal=on, or restripe large files: `holdfast doctor` has the details",
         )
     });
     let all = [
@@ -245,11 +245,14 @@ fn pause_s(facts: &Facts<'_>) -> u64 {
     let recovery = facts
         .machines()
         .map(|(_, machine)| {
-            machine
-                .slow_files
-                .iter()
-                .map(|file| file.estimate_s)
-                .sum::<u64>()
+            let of_older_version = || {
+                machine
+                    .slow_files
+                    .iter()
+                    .map(|file| file.estimate_s)
+                    .sum::<u64>()
+            };
+            machine.storage.recovery_s.unwrap_or_else(of_older_version)
         })
         .max();
     facts.config.takeover.lease_ms.div_ceil(1000)

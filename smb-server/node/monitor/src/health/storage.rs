@@ -7,6 +7,7 @@ use admin_api::{
     size::bytes,
     storage::{LargeFile, PoolUse},
 };
+use persistence_model::JournalRecord;
 
 use super::Facts;
 
@@ -39,7 +40,24 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             .map(|(name, pool)| overcommitted(name, pool)),
     );
     found.extend(files.into_iter().map(large));
+    found.extend(journals(facts));
     found
+}
+
+fn journals(facts: &Facts<'_>) -> Vec<Finding> {
+    const FAILURES_MAX: usize = 10;
+    let all = &facts.records.journals().all;
+    let share = |it: &JournalRecord| facts.records.name_of_share(it.share).unwrap_or_default();
+    let failed = all.iter().filter_map(|it| {
+let message = format!("the failover journal {:016x} of {} on share {} cannot be merged: {}", it.id, it.path, share(it), it.problem.as_ref()?);
+Some(Finding::new(Code::JournalFailed, message, "fix the cause; the nodes keep trying. See docs/operations/cephfs.md, Failover journal").of(share(it)))
+});
+    let active = all.first().map(|first| {
+let nodes = || facts.machines().map(|(_, machine)| &machine.storage);
+let message = format!("failover journals: {} ({} merging, {} full), with {} to merge; the first is for {} on share {}", all.len(), nodes().map(|it| it.journals_merging).sum::<usize>(), nodes().map(|it| it.journals_full).sum::<usize>(), bytes(nodes().map(|it| it.journal_bytes).sum()), first.path, share(first));
+Finding::new(Code::JournalActive, message, "wait until Ceph has recovered these files; do not read or back them up outside SMB meanwhile")
+});
+    failed.take(FAILURES_MAX).chain(active).collect()
 }
 
 fn overcommitted(name: &str, pool: &PoolUse) -> Finding {

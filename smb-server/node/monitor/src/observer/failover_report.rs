@@ -55,12 +55,22 @@ pub fn add_waiting(all: &mut Vec<FailoverView>, records: &Records, now: LogTime)
             });
         }
     }
+    for file in all.iter_mut().flat_map(|it| &mut it.files) {
+        add_journal(file, records);
+    }
     all.splice(
         ..0,
         records
             .nodes()
             .filter_map(|node| not_fenced(records, node, now)),
     );
+}
+
+fn add_journal(file: &mut FailoverFile, records: &Records) {
+    let mut all = records.journals().all.iter();
+    if all.any(|it| it.path == file.path && records.name_of_share(it.share) == Some(&file.share)) {
+        file.reason += "; the file's failover journal is not merged yet";
+    }
 }
 
 fn not_fenced(records: &Records, node: &Node, now: LogTime) -> Option<FailoverView> {

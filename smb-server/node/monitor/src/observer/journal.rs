@@ -221,6 +221,9 @@ impl Journal {
             Event::NodeDown { node, incarnation } => self.node_down(store, *node, *incarnation),
             Event::OpenReclaimed { open, node } => {
                 if let Some(from) = store.with_state(|records| records.reclaimed_from(*open)) {
+                    let has_journal =
+                        store.with_state(|it| it.journal_of(it.open(*open)?.file?).map(drop));
+                    let way = has_journal.map_or("", |()| " through a failover journal");
                     self.change(placed.position, from, |failover| {
                         let client = line
                             .client
@@ -237,7 +240,7 @@ impl Journal {
                             failover,
                             &line,
                             HandleOutcome::Kept,
-                            format!("reclaimed at node {node}"),
+                            format!("reclaimed at node {node}{way}"),
                         );
                     });
                 }

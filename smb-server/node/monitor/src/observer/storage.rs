@@ -24,7 +24,7 @@ type Limits = BTreeMap<ShareId, u64>;
 pub(super) type LargeFiles = Cached<Limits, BTreeSet<LargeFile>>;
 
 impl Observer {
-    pub(super) async fn storage_facts(&self) -> StorageFacts {
+    pub(super) async fn storage_facts(&self, recovery_s: u64) -> StorageFacts {
         let (sizes, server) = (self.sizes().await, self.server());
         let limits: Limits = sizes
             .iter()
@@ -57,7 +57,15 @@ impl Observer {
         }
         large_files.truncate(FILES_MAX);
         let stalled = server.iter().flat_map(|server| stalled_files(server));
+        let journals = server
+            .as_deref()
+            .map(smb_server::journal::progress)
+            .unwrap_or_default();
         StorageFacts {
+            journals_merging: journals.iter().filter(|it| it.is_merging).count(),
+            journals_full: journals.iter().filter(|it| it.is_full).count(),
+            journal_bytes: journals.iter().map(|it| it.unmerged_bytes).sum(),
+            recovery_s: Some(recovery_s),
             mount_failures: self.fencer.mount_failures(),
             stalled_files: stalled.map(|(share, path)| (name(share), path)).collect(),
             large_files,

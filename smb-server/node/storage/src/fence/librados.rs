@@ -23,7 +23,7 @@ pub(super) const PROBE_COMMAND: &str = "ceph-probe";
 /// More than any MTU.
 const PROBE_BYTES: usize = 32 << 10;
 /// The timeouts end a process whose node has died while the monitors do not answer.
-const SETTINGS: [(&CStr, &CStr); 6] = [
+pub(super) const SETTINGS: [(&CStr, &CStr); 6] = [
     (c"rados_osd_op_timeout", c"0"),
     (c"admin_socket", c""),
     (c"log_file", c""),
@@ -33,17 +33,18 @@ const SETTINGS: [(&CStr, &CStr); 6] = [
 ];
 
 // The types of rados/librados.h.
-type Cluster = *mut c_void;
-type Create = unsafe extern "C" fn(*mut Cluster, *const c_char) -> c_int;
-type ReadFile = unsafe extern "C" fn(Cluster, *const c_char) -> c_int;
-type Set = unsafe extern "C" fn(Cluster, *const c_char, *const c_char) -> c_int;
-type Connect = unsafe extern "C" fn(Cluster) -> c_int;
-type Free = unsafe extern "C" fn(*mut c_char);
-type Context = *mut c_void;
+pub(super) type Cluster = *mut c_void;
+pub(super) type Create = unsafe extern "C" fn(*mut Cluster, *const c_char) -> c_int;
+pub(super) type ReadFile = unsafe extern "C" fn(Cluster, *const c_char) -> c_int;
+pub(super) type Set = unsafe extern "C" fn(Cluster, *const c_char, *const c_char) -> c_int;
+pub(super) type Connect = unsafe extern "C" fn(Cluster) -> c_int;
+pub(super) type Free = unsafe extern "C" fn(*mut c_char);
+pub(super) type Context = *mut c_void;
 type OpenPool = unsafe extern "C" fn(Cluster, *const c_char, *mut Context) -> c_int;
-type SetNamespace = unsafe extern "C" fn(Context, *const c_char);
+pub(super) type SetNamespace = unsafe extern "C" fn(Context, *const c_char);
 /// `rados_read` and `rados_cmpext`.
-type Transfer = unsafe extern "C" fn(Context, *const c_char, *mut c_char, usize, u64) -> c_int;
+pub(super) type Transfer =
+    unsafe extern "C" fn(Context, *const c_char, *mut c_char, usize, u64) -> c_int;
 type MonCommand = unsafe extern "C" fn(
     Cluster,
     *const *const c_char,
@@ -57,22 +58,28 @@ type MonCommand = unsafe extern "C" fn(
 ) -> c_int;
 
 /// A connection. It ends with the process.
-struct Rados {
-    library: &'static Library,
-    cluster: Cluster,
+pub(super) struct Rados {
+    pub(super) library: &'static Library,
+    pub(super) cluster: Cluster,
     command: MonCommand,
     free: Free,
 }
 
 // SAFETY: librados lets several threads use one connected handle.
 unsafe impl Sync for Rados {}
+// SAFETY: the handle belongs to no thread.
+unsafe impl Send for Rados {}
 
 impl Rados {
     fn connect() -> io::Result<Self> {
+        Self::connect_as(Access::of_parent())
+    }
+
+    pub(super) fn connect_as(Access { conf, key }: Access) -> io::Result<Self> {
         // SAFETY: the library's initializers have no preconditions. It is never unloaded.
         let library = unsafe { Library::new("librados.so.2") }.map_err(io::Error::other)?;
         let library: &Library = Box::leak(Box::new(library));
-        let Access { conf, key } = Access::of_parent();
+
         let text = |path: PathBuf| CString::new(path.into_os_string().into_encoded_bytes());
         let (user, keyring) = key.unzip();
         let (user, keyring, conf) = (
@@ -110,7 +117,7 @@ impl Rados {
         }
     }
 
-    fn run(&self, command: &str) -> Result<String, String> {
+    pub(super) fn run(&self, command: &str) -> Result<String, String> {
         let command = CString::new(command).map_err(|error| error.to_string())?;
         let commands = [command.as_ptr()];
         let (mut output, mut output_bytes) = (ptr::null_mut(), 0);
@@ -183,14 +190,14 @@ impl Rados {
 
 /// # Safety
 /// `T` is the type of that function.
-unsafe fn symbol<T: Copy>(library: &Library, name: &CStr) -> io::Result<T> {
+pub(super) unsafe fn symbol<T: Copy>(library: &Library, name: &CStr) -> io::Result<T> {
     // SAFETY: by the caller's promise.
     let found = unsafe { library.get::<T>(name.to_bytes_with_nul()) };
     found.map(|function| *function).map_err(io::Error::other)
 }
 
 /// librados returns a negative errno.
-fn checked(code: c_int) -> io::Result<()> {
+pub(super) fn checked(code: c_int) -> io::Result<()> {
     if code < 0 {
         return Err(io::Error::from_raw_os_error(code.saturating_neg()));
     }

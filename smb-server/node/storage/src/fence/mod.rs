@@ -24,6 +24,7 @@ mod osds;
 mod pools;
 mod programs;
 pub mod readiness;
+pub mod recovery;
 mod remount;
 pub mod sessions;
 mod upkeep;
@@ -91,6 +92,13 @@ impl Fencer {
         });
         store.fence_with(Arc::new(Agent(Arc::downgrade(&fencer))));
         fencer
+    }
+
+    /// Where the node keeps the configuration and the keys of its managed storage.
+    pub(crate) fn ceph_dir(data_dir: &std::path::Path) -> std::path::PathBuf {
+        std::path::absolute(data_dir)
+            .unwrap_or_else(|_| data_dir.into())
+            .join("ceph")
     }
 
     pub(crate) const fn store(&self) -> &Store {

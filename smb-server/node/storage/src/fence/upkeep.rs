@@ -20,11 +20,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(3);
 
 /// Gives the fence its keys at once. The result runs for the life of a file server's process.
 pub fn keep_storage(fencer: Arc<Fencer>, data_dir: &Path) -> impl Future<Output = ()> + use<> {
-    let ceph_dir = fencer.ceph_dir.get_or_init(|| {
-        std::path::absolute(data_dir)
-            .unwrap_or_else(|_| data_dir.into())
-            .join("ceph")
-    });
+    let ceph_dir = fencer.ceph_dir.get_or_init(|| Fencer::ceph_dir(data_dir));
     let mut mounts = Mounts::new(&fencer, ceph_dir.clone());
     let changed = Arc::new(Notify::new());
     let observed = Arc::clone(&changed);

@@ -36,6 +36,8 @@ pub struct Storage {
     pub sessions: Arc<StorageSessions>,
     /// Runs the calls to other nodes.
     pub runtime: tokio::runtime::Handle,
+    /// Reaches the files that CephFS recovers.
+    pub recoveries: crate::fence::recovery::Recoveries,
 }
 
 /// Only with its marker: nothing is done in the place of a missing mount.
@@ -72,6 +74,10 @@ impl BackendFactory for Storage {
             Some(program) => backend.with_quota_program(program, &share.settings.path),
             None => backend,
         }))
+    }
+
+    fn recovery(&self, share: ShareId) -> Option<Arc<dyn smb_server::StorageRecovery>> {
+        self.recoveries.of(&self.store, share, &self.runtime)
     }
 
     fn is_cache_alive<'a>(

@@ -25,6 +25,22 @@ pub(in crate::admin) struct Draft {
     commands: Vec<(Command, Outcome)>,
 }
 
+/// A share's definition also needs the level of each of its options.
+fn level_for(command: &Command) -> u16 {
+    use persistence_model::ShareDefinition::{Add, Change};
+    let Command::ShareDefine(definition) = command else {
+        return command.format();
+    };
+    let (Add { config, .. } | Change { config, .. }) = &**definition else {
+        return command.format();
+    };
+    let levels = config
+        .options
+        .iter()
+        .map(|it| Command::ShareOptionSet(ShareId(0), it.clone(), true).format());
+    levels.fold(command.format(), u16::max)
+}
+
 impl Draft {
     pub(super) fn new(current: &Records) -> Self {
         let records = current.configuration();
@@ -40,10 +56,23 @@ impl Draft {
 
     /// Applies a command to the copy, with the code that applies it on every node.
     pub(in crate::admin) fn run(&mut self, command: Command) -> Result<Outcome, Problem> {
-        if self.records.level() < command.format() {
+        if self.records.level() < level_for(&command) {
             let because =
                 "this is possible when all nodes run this version: finish the upgrade first";
             return Err(Problem::new(StatusCode::CONFLICT, because));
+        }
+        if let Command::ShareRemove { share } = command
+            && self
+                .records
+                .journals()
+                .all
+                .iter()
+                .any(|it| it.share == share)
+        {
+            return Err(Problem::new(
+                StatusCode::CONFLICT,
+                "the share has failover journals: wait until `holdfast status` shows none",
+            ));
         }
         let fixed = self.is_offer_fixed.then(|| self.records.negotiate_offer());
         match self.records.apply(LogTime::default(), &command).outcome {

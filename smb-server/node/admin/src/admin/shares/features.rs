@@ -81,6 +81,7 @@ stored_options! {
         Posix: features.posix;
         SharedUse: features.shared_use;
         Compress: features.compress;
+        FailoverJournal: features.failover_journal;
     }
     values {
         HideFiles: features.hide_files;

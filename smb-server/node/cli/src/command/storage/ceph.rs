@@ -17,7 +17,12 @@ use holdfast_base::{
 };
 use serde::Deserialize;
 
-const TUNING: [&str; 5] = ["config", "set", "mon", "paxos_propose_interval", "0.1"];
+/// The reasons are in docs/operations/cephfs.md.
+const TUNING: [[&str; 3]; 3] = [
+    ["mon", "paxos_propose_interval", "0.1"],
+    ["mds", "mds_client_writeable_range_max_inc_objs", "32"],
+    ["mds", "mds_max_file_recover", "1024"],
+];
 
 /// How Ceph is reached.
 #[derive(Debug, Default, Args)]
@@ -34,7 +39,8 @@ pub struct CephArgs {
     /// Take the two keys from this file, which was made with the output of --print-commands
     #[arg(long, value_name = "FILE", conflicts_with_all = ["admin_keyring", "admin_user", "tune_ceph"])]
     pub keyring: Option<PathBuf>,
-    /// Also set Ceph's paxos_propose_interval to 0.1, which shortens a failover by up to a second
+    /// Shorten failovers: set Ceph's paxos_propose_interval, mds_max_file_recover and
+    /// mds_client_writeable_range_max_inc_objs
     #[arg(long)]
     pub tune_ceph: bool,
 }
@@ -181,8 +187,8 @@ impl CephArgs {
             mount_key: self.key(&of_mounts)?,
             fence_key: self.key(&of_fence)?,
         };
-        if self.tune_ceph {
-            self.run(None, &TUNING)?;
+        for [daemon, name, value] in TUNING.into_iter().filter(|_| self.tune_ceph) {
+            self.run(None, &["config", "set", daemon, name, value])?;
         }
         Ok(request)
     }

@@ -13,7 +13,7 @@ use crate::fence::access::Access;
 
 const KINDS: [&str; 3] = ["keyring", "mounted", "conf"];
 
-pub(super) fn path(dir: &Path, name: &str, kind: &str) -> PathBuf {
+pub(in crate::fence) fn path(dir: &Path, name: &str, kind: &str) -> PathBuf {
     dir.join(format!("{name}.{kind}"))
 }
 

@@ -1,0 +1,45 @@
+//! The files that have a failover journal, and the nodes that may use those journals.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{FileKey, Incarnation, NodeId, ShareId};
+
+/// All failover journals.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Journals {
+    /// In the order of their files.
+    pub all: Vec<JournalRecord>,
+    /// How many each share has had. A snapshot is complete only if this has not changed meanwhile.
+    pub begun: BTreeMap<ShareId, u64>,
+}
+
+/// A journal. It is recorded before its file is created, and until that file is empty.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct JournalRecord {
+    /// The file whose writes it has.
+    pub file: FileKey,
+    /// The random part of its name.
+    pub id: u64,
+    /// The share that stores it.
+    pub share: ShareId,
+    /// The path of the file when the journal began.
+    pub path: String,
+    /// The only node that may use it, until that incarnation ends.
+    pub holder: Option<JournalHolder>,
+    /// Why the last attempt to merge it has failed.
+    pub problem: Option<String>,
+}
+
+/// One period in which a node holds a journal.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct JournalHolder {
+    /// The node.
+    pub node: NodeId,
+    /// Its incarnation.
+    pub incarnation: Incarnation,
+    /// Random, so that a delayed command of an earlier period has no effect.
+    pub token: u64,
+}

@@ -1,0 +1,414 @@
+//! The task that holds one journal: it claims and loads the journal, waits for the storage, and
+//! merges.
+//!
+//! Its calls run on threads of their own, because requests that wait for the merge may have all
+//! slots of the share.
+
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use persistence_model::{FileKey, JournalCommand, JournalHolder, JournalRecord, OpenId, Outcome};
+use smb_backend::{
+    BackendError, BackendFile, OpenHow, RelPath, Want,
+    journal::{Journal, JournalName},
+};
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    access::Names,
+    clock::random,
+    snapshots::on_thread,
+    state::{Server, Share, journals::LocalJournal},
+    store::{StoreError, StoreExt as _},
+};
+
+const POLL_PAUSE: Duration = Duration::from_millis(100);
+/// Limits the questions to the storage, however many journals there are.
+const JOURNALS_PER_POLL: u32 = 5;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// A journal that no handle uses is released after this time, for the client's next node.
+const UNUSED_MAX: Duration = Duration::from_millis(500);
+/// Requests that wait for the merge must not keep a node without a lease from ending its I/O.
+const NO_LEASE_MAX: Duration = Duration::from_secs(3);
+
+/// This node's journal of a file. `command` begins or claims it, unless it is here already.
+pub(super) fn start(
+    server: &Arc<Server>,
+    share: &Share,
+    file: FileKey,
+    command: fn(FileKey, JournalHolder) -> JournalCommand,
+) -> Option<Arc<LocalJournal>> {
+    let (names, mut all) = (Arc::clone(share.names()?), server.journals.by_file.lock());
+    let local = all.entry(file).or_insert_with(|| {
+        let by = JournalHolder {
+            node: server.store.node(),
+            incarnation: server.store.incarnation(),
+            token: u64::from_le_bytes(random()),
+        };
+        let local = Arc::default();
+        let holder = Holder {
+            server: Arc::clone(server),
+            share: share.clone(),
+            names,
+            local: Arc::clone(&local),
+            file,
+            by,
+            target: Mutex::default(),
+        };
+        tokio::spawn(holder.run(command(file, by)));
+        local
+    });
+    Some(Arc::clone(local))
+}
+
+struct Holder {
+    server: Arc<Server>,
+    share: Share,
+    names: Arc<Names>,
+    local: Arc<LocalJournal>,
+    file: FileKey,
+    by: JournalHolder,
+    /// The real file of the last attempt to merge.
+    target: Mutex<Option<Arc<dyn BackendFile>>>,
+}
+
+/// Why a journal stays.
+#[derive(Debug)]
+enum Stop {
+    Released,
+    Failed(String),
+}
+
+impl Holder {
+    async fn run(self, claim: JournalCommand) {
+        let is_claimed = self.server.propose(claim.into()).await == Ok(Outcome::Done);
+        if let Some(record) = self.record().filter(|_| is_claimed) {
+            let result = tokio::select! {
+                biased;
+                result = self.hold(&record) => result,
+                () = self.lost() => Err(Stop::Released),
+            };
+            self.close();
+            self.report(&record, result).await;
+        } else {
+            sleep(POLL_PAUSE).await;
+        }
+        self.server.journals.by_file.lock().remove(&self.file);
+        self.local.changed.notify_waiters();
+        drop_elsewhere(self);
+    }
+
+    /// None: this task does not hold the journal.
+    fn record(&self) -> Option<JournalRecord> {
+        self.server.store.with_state(|state| {
+            state
+                .journal_of(self.file)
+                .filter(|it| it.holder == Some(self.by) && state.journal_node(it).is_some())
+                .cloned()
+        })
+    }
+
+    /// The open for which the task's own I/O is registered. No record has such an id.
+    const fn io_id(&self) -> OpenId {
+        OpenId(self.by.token | (1 << 63))
+    }
+
+    async fn hold(&self, record: &JournalRecord) -> Result<(), Stop> {
+        let name = JournalName {
+            inode: self.file.inode,
+            generation: self.file.generation,
+            id: record.id,
+        };
+        if let Some(journal) = self.load(record, name).await? {
+            let journal = self.local.journal.get_or_init(|| Arc::new(journal));
+            self.local.changed.notify_waiters();
+            loop {
+                let attempt = async {
+                    let target = self.recovered(record).await?;
+                    tracing::info!(
+                        share = self.share.name,
+                        path = record.path,
+                        "merging a failover journal"
+                    );
+                    self.merge(journal, target).await
+                };
+                match attempt.await {
+                    Err(Stop::Failed(problem)) if self.is_used() => {
+                        self.report_problem(record, problem).await;
+                        sleep(RETRY_PAUSE).await;
+                    }
+                    result => break result?,
+                }
+            }
+            self.close();
+            tracing::info!(
+                share = self.share.name,
+                path = record.path,
+                "failover journal merged"
+            );
+        }
+        self.call(move |names| name.remove(&*names.backend)).await
+    }
+
+    /// None: the journal has nothing to merge, and will get nothing.
+    async fn load(
+        &self,
+        record: &JournalRecord,
+        name: JournalName,
+    ) -> Result<Option<Journal>, Stop> {
+        let (share, path) = (&self.share.name, record.path.clone());
+        let inspect = async {
+            let storage = self
+                .server
+                .backends()
+                .recovery(record.share)
+                .ok_or("its storage is not managed")?;
+            storage.inspect(self.key(), &path).await
+        };
+        let load = self.call(move |names| {
+            Ok((
+                Journal::load(name.open(&*names.backend)?, name.id)?,
+                names.backend.volume()?.available_bytes,
+            ))
+        });
+        let (blocked, loaded) = tokio::join!(inspect, load);
+        let ((journal, available), is_new) = (loaded?, record.id == self.by.token);
+        match blocked {
+            // An earlier holder that has emptied it may still remove its name.
+            Ok(mut blocked) if is_new || journal.target().is_some() => {
+                // The merge must not meet a quota, which also counts the journal.
+                blocked.size_max = blocked
+                    .size_max
+                    .min(blocked.metadata.size.saturating_add(available / 2));
+                tracing::info!(
+                    share,
+                    path,
+                    "a file is served from a failover journal while its storage recovers it"
+                );
+                return self
+                    .change(move || journal.serving(path, blocked))
+                    .await
+                    .map(Some);
+            }
+            Err(because) if is_new => {
+                tracing::info!(share, path, because, "no failover journal is used")
+            }
+            _ => {}
+        }
+        if journal.target().is_some() {
+            return Ok(Some(journal));
+        }
+        // It may only look empty, in a cache.
+        self.change(move || journal.discard()).await.map(|()| None)
+    }
+
+    const fn key(&self) -> smb_backend::FileKey {
+        smb_backend::FileKey::new(self.file.volume, self.file.inode, self.file.generation)
+    }
+
+    /// Opens the real file. An early open would lock its directory, and would put the file ahead of
+    /// those that have no journal.
+    async fn recovered(&self, record: &JournalRecord) -> Result<Arc<dyn BackendFile>, Stop> {
+        let (storage, mut used) = (
+            self.server.backends().recovery(record.share),
+            Instant::now(),
+        );
+        let is_full = || {
+            self.local
+                .journal
+                .get()
+                .is_some_and(|it| it.progress().is_full)
+        };
+        while let Some(storage) = &storage
+            && storage.blocked_for(self.file.inode).await.is_some()
+        {
+            let count = u32::try_from(self.server.journals.by_file.lock().len()).unwrap_or(1);
+            for _ in 0..=count / JOURNALS_PER_POLL {
+                sleep(POLL_PAUSE).await;
+                if self.is_used() {
+                    used = Instant::now();
+                } else if used.elapsed() > UNUSED_MAX {
+                    return Err(Stop::Released);
+                }
+            }
+            // Its client waits now, so the file should come first.
+            if is_full() {
+                self.server.share_health.request_probe_of(record.share);
+                break;
+            }
+        }
+        let (path, key) = (record.path.clone(), self.key());
+        self.call(move |names| open_target(names, &path, key)).await
+    }
+
+    async fn merge(
+        &self,
+        journal: &Arc<Journal>,
+        target: Arc<dyn BackendFile>,
+    ) -> Result<(), Stop> {
+        drop_elsewhere(self.target.lock().replace(Arc::clone(&target)));
+        let _turn = self.server.journals.merges.acquire().await;
+        loop {
+            let (journal, file) = (Arc::clone(journal), Arc::clone(&target));
+            if self.change(move || journal.merge_step(&*file)).await? {
+                _ = self.local.merged.set(target);
+                return Ok(());
+            }
+            self.local.changed.notify_waiters();
+        }
+    }
+
+    async fn call<R: Send + 'static>(
+        &self,
+        call: impl FnOnce(&Names) -> smb_backend::Result<R> + Send + 'static,
+    ) -> Result<R, Stop> {
+        let names = Arc::clone(&self.names);
+        on_thread(move || call(&names).map_err(|error| error.to_string()))
+            .await
+            .map_err(Stop::Failed)
+    }
+
+    /// Changes files that are open already. The next holder comes only after this call has returned,
+    /// or after a fence has invalidated their descriptors.
+    async fn change<R: Send + 'static>(
+        &self,
+        call: impl FnOnce() -> smb_backend::Result<R> + Send + 'static,
+    ) -> Result<R, Stop> {
+        let store = &self.server.store;
+        let access = loop {
+            if let Some(access) =
+                Some(store.begin_io(self.file, self.io_id())).filter(|_| store.lease_valid())
+            {
+                break access;
+            }
+            sleep(POLL_PAUSE).await;
+        };
+        self.record().ok_or(Stop::Released)?;
+        self.call(move |_| {
+            let _access = access;
+            call()
+        })
+        .await
+    }
+
+    fn is_used(&self) -> bool {
+        Arc::strong_count(&self.local.users) > 1
+    }
+
+    /// Returns when this node can no longer work on the journal.
+    async fn lost(&self) {
+        let (server, mut had_lease) = (&self.server, Instant::now());
+        while had_lease.elapsed() < NO_LEASE_MAX
+            && server.is_in_use(&self.share)
+            && self.record().is_some()
+            && !server.journals.stop.is_cancelled()
+        {
+            sleep(POLL_PAUSE).await;
+            if server.store.lease_valid() {
+                had_lease = Instant::now();
+            }
+        }
+    }
+
+    fn close(&self) {
+        if let Some(file) = self.local.journal.get().and_then(|journal| journal.close()) {
+            drop_elsewhere(file);
+        }
+        self.local.changed.notify_waiters();
+    }
+
+    async fn report(&self, record: &JournalRecord, result: Result<(), Stop>) {
+        let (file, by) = (self.file, self.by);
+        // An empty journal that could not be removed is harmless.
+        if result.is_ok() || self.local.merged.get().is_some() {
+            return self.propose(JournalCommand::Finish(file, by)).await;
+        }
+        if record.id == by.token && self.local.journal.get().is_none() {
+            // It has taken no change, so the file can be opened in the usual way.
+            tracing::warn!(
+                share = self.share.name,
+                path = record.path,
+                ?result,
+                "a failover journal was not created"
+            );
+            return self.propose(JournalCommand::Finish(file, by)).await;
+        }
+        if let Err(Stop::Failed(problem)) = &result {
+            self.report_problem(record, problem.clone()).await;
+        }
+        let opens = self
+            .local
+            .opens
+            .lock()
+            .iter()
+            .copied()
+            .chain([self.io_id()])
+            .collect();
+        self.propose(JournalCommand::Release(file, by, opens)).await;
+        if matches!(result, Err(Stop::Failed(_))) {
+            sleep(5 * RETRY_PAUSE).await;
+        }
+    }
+
+    async fn report_problem(&self, record: &JournalRecord, problem: String) {
+        self.server.share_health.request_probe_of(record.share);
+        if self
+            .record()
+            .is_some_and(|now| now.problem.is_none_or(|known| !problem.starts_with(&known)))
+        {
+            tracing::warn!(
+                share = self.share.name,
+                path = record.path,
+                problem,
+                "a failover journal has failed"
+            );
+            self.propose(JournalCommand::Failed(self.file, self.by, problem))
+                .await;
+        }
+    }
+
+    async fn propose(&self, command: JournalCommand) {
+        while let Err(StoreError::NoLeader | StoreError::Unknown) =
+            self.server.store.propose(command.clone().into()).await
+        {
+            sleep(POLL_PAUSE).await;
+        }
+    }
+}
+
+/// Closing a file may hang with its storage.
+fn drop_elsewhere(files: impl Send + 'static) {
+    tokio::spawn(on_thread(move || {
+        drop(files);
+        Ok(())
+    }));
+}
+
+/// Opens a journal's file, also after its directory was renamed.
+fn open_target(
+    names: &Names,
+    path: &str,
+    key: smb_backend::FileKey,
+) -> smb_backend::Result<Arc<dyn BackendFile>> {
+    let open = |path: &RelPath| {
+        let file = names
+            .backend
+            .open(path, &OpenHow::existing(Want::READ_WRITE))?
+            .file;
+        (file.key() == key)
+            .then_some(file)
+            .ok_or_else(|| BackendError::KeyMismatch {
+                path: path.to_string(),
+            })
+    };
+    let path =
+        RelPath::parse_recorded(path).map_err(|error| BackendError::from_path(error, path))?;
+    open(&path).or_else(|error| match error.is_failure_of_storage() {
+        true => Err(error),
+        false => open(
+            &names
+                .search(&RelPath::root(), &path, |found| found == key)?
+                .ok_or(error)?,
+        ),
+    })
+}

@@ -1,0 +1,11 @@
+//! Serves a file from its failover journal while the storage recovers it
+//! (docs/design/failover-journal.md).
+
+mod file;
+mod holder;
+mod reclaim;
+mod upkeep;
+pub(crate) mod wait;
+
+pub(super) use reclaim::for_reclaim;
+pub use upkeep::{progress, run};

@@ -1,0 +1,120 @@
+//! Decides whether a reclaim opens its file, or a journal.
+
+use std::{sync::Arc, time::Duration};
+
+use persistence_model::{FileKey, JOURNALS_MAX, JournalCommand, Open as Record, OpenId, State};
+use smb_backend::BackendFile;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{file::JournaledFile, holder, wait};
+use crate::{
+    error::Refusal,
+    fs::{
+        Caller,
+        wait::{Holder, wait_for_holder},
+    },
+    state::{Server, Share},
+    store::StoreExt as _,
+};
+
+/// A file that is blocked for this long gets a journal.
+const LATE: Duration = Duration::from_millis(200);
+const POLL_PAUSE: Duration = Duration::from_millis(100);
+
+/// The journaled file of a handle. None: open the real file.
+///
+/// # Errors
+/// CANCELLED; FILE_NOT_AVAILABLE while its journal cannot be merged.
+pub(in crate::fs) async fn for_reclaim(
+    caller: &mut dyn Caller,
+    share: &Share,
+    open: OpenId,
+) -> Result<Option<(Record, Arc<dyn BackendFile>)>, Refusal> {
+    let server = Arc::clone(caller.server());
+    let (store, client) = (&server.store, caller.connection().client_guid());
+    let find = |state: &State| {
+        let record = state
+            .open(open)
+            .filter(|it| (it.share, it.client_guid) == (share.share_id, client))?;
+        let file = record.file?;
+        (state.journal_of(file).is_some() || state.suits_journal(record))
+            .then(|| (record.clone(), file))
+    };
+    let Some((record, file)) = store.with_state(find) else {
+        return Ok(None);
+    };
+    if let Some(owner) = record.owner {
+        // A reclaim that the records grant right after that node's end would open the real file.
+        wait_for_holder(
+            caller,
+            Holder {
+                open,
+                node: owner.node,
+                incarnation: owner.incarnation,
+            },
+        )
+        .await?;
+        if store.with_state(|state| {
+            state
+                .open(open)
+                .is_none_or(|it| it.owner.is_some_and(|now| !state.is_over(&now)))
+        }) {
+            return Ok(None);
+        }
+    }
+    let mut may_begin = true;
+    loop {
+        let known = server.journals.by_file.lock().get(&file).cloned();
+        let recorded = store.with_state(|state| {
+            state
+                .journal_of(file)
+                .map(|it| (state.journal_node(it), it.problem.is_some()))
+        });
+        let local = match recorded {
+            _ if known.is_some() => known,
+            Some((Some(node), _)) if node != store.node() => None,
+            Some(_) => holder::start(&server, share, file, JournalCommand::Claim),
+            None if !std::mem::take(&mut may_begin) => return Ok(None),
+            None if is_late(&server, share, file).await => {
+                holder::start(&server, share, file, JournalCommand::Begin)
+            }
+            None => continue,
+        }
+        .unwrap_or_default();
+        let changed = local.changed.notified();
+        local.opens.lock().insert(open);
+        if let Some(journaled) = JournaledFile::new(&local) {
+            return Ok(Some((record, Arc::new(journaled))));
+        }
+        if matches!(recorded, Some((_, true))) || !server.is_in_use(share) {
+            return Err(wait::NOT_MERGED);
+        }
+        _ = wait::pending(caller, timeout(POLL_PAUSE, changed)).await?;
+    }
+}
+
+/// Tells whether a file can get a journal, and would not open soon.
+async fn is_late(server: &Server, share: &Share, file: FileKey) -> bool {
+    let is_possible = server
+        .store
+        .with_state(|state| state.writer_for_journal(file).is_some());
+    let Some(storage) = server
+        .backends()
+        .recovery(share.share_id)
+        .filter(|_| is_possible && file.volume == share.volume)
+    else {
+        return false;
+    };
+    let mut since = None;
+    while let Some(recovery) = storage.blocked_for(file.inode).await {
+        if recovery >= LATE {
+            return true;
+        }
+        // A crowd of small files leaves half of the journals to the large ones.
+        if since.get_or_insert_with(Instant::now).elapsed() >= LATE {
+            return server.journals.by_file.lock().len() < JOURNALS_MAX / 2;
+        }
+        sleep(POLL_PAUSE).await;
+    }
+    false
+}

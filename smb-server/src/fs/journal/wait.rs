@@ -1,0 +1,152 @@
+//! Requests that wait for the merge of a journal. They hold no thread, and lock no directory.
+
+use std::{sync::Arc, time::Duration};
+
+use persistence_model::{FileKey, JournalRecord, State};
+use smb_backend::{BackendFile, RelPath, name::eq_ignore_case};
+use smb_proto::wildcard::Pattern;
+use smb_types::NtStatus;
+use tokio::time::timeout;
+
+use super::file::JournaledFile;
+use crate::{
+    error::Refusal,
+    fs::{Caller, op::FileOp},
+    state::Open,
+    store::StoreExt as _,
+};
+
+pub(super) const NOT_MERGED: Refusal = Refusal::new(
+    NtStatus::FILE_NOT_AVAILABLE,
+    "the file's failover journal cannot be merged",
+);
+/// A step of the merge lets writes in when it begins, and announces only its end.
+const POLL_PAUSE: Duration = Duration::from_millis(100);
+
+/// Waits with an interim response.
+pub(super) async fn pending<R>(
+    caller: &mut dyn Caller,
+    wait: impl Future<Output = R>,
+) -> Result<R, Refusal> {
+    caller.tell_pending().await;
+    let cancelled = caller.cancelled();
+    cancelled
+        .run_until_cancelled(wait)
+        .await
+        .ok_or(Refusal::new(
+            NtStatus::CANCELLED,
+            "cancelled while it waited",
+        ))
+}
+
+/// Tells whether a handle's calls go to a journal.
+pub(in crate::fs) fn is_journaled(file: &dyn BackendFile) -> bool {
+    JournaledFile::of(file).is_some()
+}
+
+/// Waits until the journal of a handle takes an operation, or is merged.
+pub(in crate::fs) async fn for_operation(
+    caller: &mut dyn Caller,
+    open: &Open,
+    op: FileOp,
+) -> Result<(), Refusal> {
+    while let Some(file) = JournaledFile::of(&**open.below()?) {
+        let changed = file.local.changed.notified();
+        if file.journal.is_closed() {
+            return Ok(file.metadata().map(drop)?);
+        }
+        match op {
+            FileOp::Read | FileOp::Flush | FileOp::SetAllocation => break,
+            FileOp::Write | FileOp::Zero | FileOp::Trim | FileOp::SetEndOfFile
+                if file.journal.takes_changes() =>
+            {
+                break;
+            }
+            _ if open.ended.is_cancelled() => {
+                return Err(Refusal::new(
+                    NtStatus::FILE_CLOSED,
+                    "the open ended while the request waited",
+                ));
+            }
+            _ if file.journal.progress().is_merging => {
+                _ = pending(caller, timeout(POLL_PAUSE, changed)).await?
+            }
+            _ => _ = pending(caller, timeout(10 * POLL_PAUSE, changed)).await?,
+        }
+    }
+    Ok(())
+}
+
+/// Waits until `find` finds no journal.
+async fn until_none(
+    caller: &mut dyn Caller,
+    find: impl Fn(&State) -> Option<&JournalRecord>,
+) -> Result<(), Refusal> {
+    let look = |caller: &dyn Caller| {
+        caller
+            .server()
+            .store
+            .with_state(|state| find(state).map(|it| (it.file, it.problem.is_some())))
+    };
+    while let Some(found @ (file, has_failed)) = look(caller) {
+        if has_failed {
+            return Err(NOT_MERGED);
+        }
+        let mut watch = caller.server().file_watches.watch(file);
+        if look(caller) == Some(found) {
+            Box::pin(pending(caller, watch.changed())).await?;
+        }
+    }
+    Ok(())
+}
+
+/// No handle gets the real file while that has a journal.
+pub(in crate::fs) async fn for_handle(
+    caller: &mut dyn Caller,
+    key: FileKey,
+    file: &Arc<dyn BackendFile>,
+) -> Result<(), Refusal> {
+    until_none(caller, |state| {
+        state.journal_of(key).filter(|_| !is_journaled(&**file))
+    })
+    .await
+}
+
+/// Before the lookup of a path.
+pub(in crate::fs) async fn for_path(
+    caller: &mut dyn Caller,
+    path: &RelPath,
+) -> Result<(), Refusal> {
+    let share = caller.tree()?.share.share_id;
+    until_none(caller, |state| {
+        let all = Some(&state.journals().all).filter(|all| !all.is_empty())?;
+        let path = path.to_smb();
+        all.iter()
+            .find(|it| it.share == share && !it.path.is_empty() && eq_ignore_case(&it.path, &path))
+    })
+    .await
+}
+
+/// Before a listing, which would block on the file or show an old size.
+pub(crate) async fn for_listing(
+    caller: &mut dyn Caller,
+    directory: &Open,
+    pattern: &str,
+) -> Result<(), Refusal> {
+    if caller
+        .server()
+        .store
+        .with_state(|state| state.journals().all.is_empty())
+    {
+        return Ok(());
+    }
+    let (path, pattern) = (directory.path.read().to_smb(), Pattern::new(pattern));
+    let is_listed = |it: &&JournalRecord| {
+        let (parent, name) = it.path.rsplit_once('\\').unwrap_or(("", &it.path));
+        it.share == directory.tree.share.share_id
+            && it.problem.is_none()
+            && eq_ignore_case(parent, &path)
+            && pattern.matches(name)
+    };
+    until_none(caller, |state| state.journals().all.iter().find(is_listed)).await
+}

@@ -1,0 +1,24 @@
+//! What the server asks of storage that blocks the files of a failed machine while it recovers them.
+
+use std::time::Duration;
+
+use smb_backend::{FileKey, journal::BlockedFile};
+
+use crate::store::BoxFuture;
+
+/// The storage under one share. No call touches the file through a mount.
+pub trait StorageRecovery: Send + Sync {
+    /// How long the recovery of a file takes by itself. None: it is not being recovered, or that
+    /// is unknown.
+    fn blocked_for(&self, inode: u64) -> BoxFuture<'_, Option<Duration>>;
+
+    /// Describes the blocked file at a path of the share, with backslashes.
+    ///
+    /// # Errors
+    /// Any doubt whether its data can be read, or could still change. The text is for the log.
+    fn inspect<'a>(
+        &'a self,
+        file: FileKey,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<BlockedFile, String>>;
+}

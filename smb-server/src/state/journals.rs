@@ -1,0 +1,48 @@
+//! The failover journals that this node holds, or is about to.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, OnceLock},
+};
+
+use parking_lot::Mutex;
+use persistence_model::{FileKey, OpenId};
+use smb_backend::{BackendFile, journal::Journal};
+use tokio::sync::{Notify, Semaphore};
+use tokio_util::sync::CancellationToken;
+
+/// More merges at once would lengthen the steps, during which writes wait.
+const MERGES_MAX: usize = 4;
+
+#[derive(Debug)]
+pub(crate) struct LocalJournals {
+    pub(crate) by_file: Mutex<BTreeMap<FileKey, Arc<LocalJournal>>>,
+    pub(crate) merges: Semaphore,
+    /// The node stops serving.
+    pub(crate) stop: CancellationToken,
+}
+
+impl Default for LocalJournals {
+    fn default() -> Self {
+        Self {
+            by_file: Mutex::default(),
+            merges: Semaphore::new(MERGES_MAX),
+            stop: CancellationToken::new(),
+        }
+    }
+}
+
+/// One journal, from its claim until it is merged or released.
+#[derive(Debug, Default)]
+pub(crate) struct LocalJournal {
+    /// Set when it is loaded.
+    pub(crate) journal: OnceLock<Arc<Journal>>,
+    /// The real file. Set when the journal is empty.
+    pub(crate) merged: OnceLock<Arc<dyn BackendFile>>,
+    /// The opens that have used it.
+    pub(crate) opens: Mutex<BTreeSet<OpenId>>,
+    /// Each handle has a clone.
+    pub(crate) users: Arc<()>,
+    /// Notified when it is loaded, after each step of the merge, and at its end.
+    pub(crate) changed: Notify,
+}

@@ -1,0 +1,315 @@
+//! Handles whose file the storage still recovers.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use persistence_model::{Share, ShareId, ShareOption, State};
+use smb_backend::{
+    Backend, BackendError, BackendFile, Fault, FaultyBackend, FileKey, FileKind, MemoryBackend, Op,
+    OpenHow, RelPath, Stability,
+    journal::{BlockedData, BlockedFile, JournalName},
+};
+use smb_proto::{
+    Command,
+    context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, dh2q},
+    message::{
+        create::{CreateRequest, CreateResponse},
+        read::{ReadRequest, ReadResponse},
+        write::WriteRequest,
+    },
+};
+use smb_server::{BackendFactory, ServerConfig, StorageRecovery, StoreExt as _, store::BoxFuture};
+use smb_types::{AccessMask, CreateDisposition, FileId, Guid, NtStatus, ShareAccess};
+
+use crate::rig::{Answer, Client, Rig, open_to_all};
+
+/// Storage with one file, which must not be opened while it is blocked.
+#[derive(Debug, Clone)]
+struct Storage {
+    disk: FaultyBackend,
+    file: Arc<dyn BackendFile>,
+    is_blocked: Arc<AtomicBool>,
+}
+
+impl BackendFactory for Storage {
+    fn backend(&self, _: &Share) -> Result<Arc<dyn Backend>, BackendError> {
+        Ok(Arc::new(self.disk.clone()))
+    }
+
+    fn recovery(&self, _: ShareId) -> Option<Arc<dyn StorageRecovery>> {
+        Some(Arc::new(self.clone()))
+    }
+}
+
+impl StorageRecovery for Storage {
+    fn blocked_for(&self, _: u64) -> BoxFuture<'_, Option<Duration>> {
+        Box::pin(async { self.is_blocked.load(SeqCst).then_some(Duration::MAX) })
+    }
+
+    fn inspect<'a>(&'a self, _: FileKey, _: &'a str) -> BoxFuture<'a, Result<BlockedFile, String>> {
+        let file = BlockedFile::new(self.file.metadata().unwrap(), 100, Arc::new(self.clone()));
+        Box::pin(async {
+            self.is_blocked
+                .load(SeqCst)
+                .then_some(file)
+                .ok_or_else(String::new)
+        })
+    }
+}
+
+impl BlockedData for Storage {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        buffer.fill(0);
+        self.file
+            .read_at(offset, buffer)
+            .map(drop)
+            .map_err(io::Error::other)
+    }
+}
+
+impl Storage {
+    fn new() -> Self {
+        let (memory, is_blocked) = (
+            open_to_all(MemoryBackend::new()),
+            Arc::new(AtomicBool::new(false)),
+        );
+        let file = memory
+            .open(
+                &RelPath::parse_smb("vm").unwrap(),
+                &OpenHow::create_new(FileKind::File),
+            )
+            .unwrap()
+            .file;
+        file.set_owner(None, None, Some(0o666)).unwrap();
+        let disk = FaultyBackend::new(Arc::new(memory)).shared();
+        for op in [Op::Open, Op::Lookup] {
+            let is_blocked = Arc::clone(&is_blocked);
+            disk.inject(
+                Fault::hook(op, move |_, _| assert!(!is_blocked.load(SeqCst)))
+                    .on("vm")
+                    .times(u32::MAX),
+            );
+        }
+        Self {
+            disk,
+            file,
+            is_blocked,
+        }
+    }
+
+    /// A cluster with new records.
+    fn cluster(&self) -> Rig {
+        let rig = Rig::over(ServerConfig::default(), Arc::new(self.clone()));
+        rig.set_option("data", ShareOption::FailoverJournal);
+        tokio::spawn(smb_server::journal::run(
+            Arc::clone(&rig.server),
+            rig.stop.clone(),
+        ));
+        rig
+    }
+
+    fn contents(&self) -> Vec<u8> {
+        let mut data = Vec::new();
+        self.file.read_onto(0, 1000, &mut data).unwrap();
+        data
+    }
+
+    fn recover(&self) {
+        self.is_blocked.store(false, SeqCst);
+    }
+}
+
+async fn until(rig: &Rig, holds: impl Fn(&State) -> bool) {
+    let wait = async {
+        while !rig.store.with_state(&holds) {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), wait)
+        .await
+        .unwrap();
+}
+
+async fn create(client: &mut Client, context: Option<CreateContextRequest>) -> Answer {
+    let request = CreateRequest {
+        desired_access: AccessMask::READ_DATA | AccessMask::WRITE_DATA,
+        share_access: ShareAccess::ALL,
+        create_disposition: CreateDisposition::Open,
+        name: "vm".to_owned(),
+        contexts: Vec::from_iter(context),
+        ..CreateRequest::default()
+    };
+    client
+        .request(Command::Create, |out| request.encode(out))
+        .await
+}
+
+async fn last(client: &mut Client, first: Answer) -> Answer {
+    if first.0.status() == NtStatus::PENDING {
+        client.receive().await.unwrap()
+    } else {
+        first
+    }
+}
+
+async fn opened(client: &mut Client, first: Answer) -> CreateResponse {
+    let (header, message) = last(client, first).await;
+    assert_eq!(header.status(), NtStatus::SUCCESS);
+    CreateResponse::decode(&message).unwrap()
+}
+
+async fn write(client: &mut Client, file_id: FileId, offset: u64, data: &'static [u8]) {
+    let request = WriteRequest {
+        file_id,
+        offset,
+        data: data.into(),
+        ..WriteRequest::default()
+    };
+    let first = client
+        .request(Command::Write, |out| request.encode(out))
+        .await;
+    assert_eq!(last(client, first).await.0.status(), NtStatus::SUCCESS);
+}
+
+async fn read(client: &mut Client, file_id: FileId) -> Vec<u8> {
+    let request = ReadRequest {
+        file_id,
+        length: 99,
+        ..ReadRequest::default()
+    };
+    let first = client
+        .request(Command::Read, |out| request.encode(out))
+        .await;
+    ReadResponse::decode(&last(client, first).await.1)
+        .unwrap()
+        .data
+        .to_vec()
+}
+
+async fn disconnect(mut client: Client) {
+    client.hang_up();
+    client.served.await.unwrap();
+}
+
+async fn reclaim(rig: &Rig, file_id: FileId, size: u64) -> (Client, FileId) {
+    let mut client = rig.ready("data").await;
+    let context = DurableReconnectV2 {
+        file_id,
+        create_guid: Guid([1; 16]),
+        flags: dh2q::FLAG_PERSISTENT,
+    };
+    let first = create(
+        &mut client,
+        Some(CreateContextRequest::DurableReconnectV2(context)),
+    )
+    .await;
+    let response = opened(&mut client, first).await;
+    assert_eq!(response.end_of_file, size);
+    (client, response.file_id)
+}
+
+/// The file has "old data", and "old writes" with its journal.
+async fn journaled() -> (Storage, Rig, Client, FileId) {
+    let storage = Storage::new();
+    let rig = storage.cluster();
+    let mut client = rig.ready("data").await;
+    let context = DurableRequestV2 {
+        timeout_ms: 0,
+        flags: dh2q::FLAG_PERSISTENT,
+        create_guid: Guid([1; 16]),
+    };
+    let first = create(
+        &mut client,
+        Some(CreateContextRequest::DurableRequestV2(context)),
+    )
+    .await;
+    let file = opened(&mut client, first).await.file_id;
+    write(&mut client, file, 0, b"old data").await;
+    disconnect(client).await;
+    storage.is_blocked.store(true, SeqCst);
+    let (mut client, file) = reclaim(&rig, file, 8).await;
+    write(&mut client, file, 4, b"wri").await;
+    write(&mut client, file, 7, b"tes").await;
+    assert_eq!(read(&mut client, file).await, b"old writes");
+    assert_eq!(storage.contents(), b"old data");
+    (storage, rig, client, file)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_open_waits_for_the_merge_and_the_handle_continues() {
+    let (storage, rig, mut client, file) = journaled().await;
+    let mut other = rig.connect_as(Guid([2; 16]), "data").await;
+    let first = create(&mut other, None).await;
+    assert_eq!(first.0.status(), NtStatus::PENDING);
+    storage.recover();
+    assert_eq!(opened(&mut other, first).await.end_of_file, 10);
+    assert_eq!(JournalName::all(&storage.disk).unwrap(), []);
+    write(&mut client, file, 0, b"new").await;
+    assert_eq!(storage.contents(), b"new writes");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_released_journal_is_continued_and_then_merged_without_its_client() {
+    let (storage, rig, client, file) = journaled().await;
+    let is_released = |state: &State| state.journals().all[0].holder.is_none();
+    disconnect(client).await;
+    until(&rig, is_released).await;
+    let (mut client, file) = reclaim(&rig, file, 10).await;
+    write(&mut client, file, 0, b"new").await;
+    disconnect(client).await;
+    until(&rig, is_released).await;
+    storage.recover();
+    until(&rig, |state| state.journals().all.is_empty()).await;
+    assert_eq!(storage.contents(), b"new writes");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_merge_is_reported_and_repeated() {
+    let (storage, rig, mut client, file) = journaled().await;
+    let gate = smb_backend::Gate::default();
+    storage.disk.inject(Fault::no_space(Op::Write).on("vm"));
+    storage.disk.inject(Fault::hang(Op::Write, &gate).on("vm"));
+    storage.recover();
+    until(&rig, |state| state.journals().all[0].problem.is_some()).await;
+    assert_eq!(read(&mut client, file).await, b"old writes");
+    gate.open();
+    // Beyond the size that the journal takes.
+    write(&mut client, file, 200, b"!").await;
+    assert_eq!(
+        storage.contents(),
+        [&b"old writes"[..], &[0; 190], b"!"].concat()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_cluster_merges_a_journal_unless_it_is_damaged() {
+    for is_damaged in [false, true] {
+        let (storage, old, ..) = journaled().await;
+        old.stop.cancel();
+        until(&old, |state| state.journals().all[0].holder.is_none()).await;
+        if is_damaged {
+            let journal = JournalName::all(&storage.disk).unwrap()[0]
+                .open(&storage.disk)
+                .unwrap();
+            journal.write_at(40, b"?", Stability::Stable).unwrap();
+        }
+        storage.recover();
+        let rig = storage.cluster();
+        let mut client = rig.ready("data").await;
+        let first = create(&mut client, None).await;
+        let status = last(&mut client, first).await.0.status();
+        let expected = if is_damaged {
+            (NtStatus::FILE_NOT_AVAILABLE, &b"old data"[..])
+        } else {
+            (NtStatus::SUCCESS, &b"old writes"[..])
+        };
+        assert_eq!((status, &storage.contents()[..]), expected);
+    }
+}
