@@ -27,10 +27,20 @@ signal_osd() { kill "-$1" "$(cat "$C/run/osd.1.pid")"; }
 . "$here/ceph_checks.sh"
 . "$here/ceph_storage_checks.sh"
 . "$here/ceph_faults.sh"
+. "$here/ceph_journal.sh"
+
+# Creates an OSD in the background.
+add_osd() {
+  local uuid
+  uuid=$(cat /proc/sys/kernel/random/uuid)
+  mkdir "$C/osd.$1"
+  ceph osd create "$uuid"
+  { ceph-osd -c "$C/ceph.conf" -i "$1" --mkfs --osd-uuid "$uuid" >"$C/log/mkfs.$1.out" 2>&1 && daemon "osd.$1" ceph-osd -i "$1"; } &
+}
 
 start_server() {
-  local osd n
-  mkdir -p "$C"/{admin,run,log,mon,osd.0,osd.1,mds,mgr/no-modules}
+  local n
+  mkdir -p "$C"/{admin,run,log,mon,mds,mgr/no-modules}
   cat >"$C/ceph.conf" <<END
 [global]
 fsid = $(cat /proc/sys/kernel/random/uuid)
@@ -66,19 +76,16 @@ ms_bind_port_min = 7400
 ms_bind_port_max = 7499
 END
   ceph-authtool --create-keyring "$C/keyring" --gen-key -n mon. --cap mon 'allow *'
-  key() { ceph-authtool "$C/keyring" --gen-key -n "$1" --cap mon "$2" --cap osd 'allow *' --cap mds "$3"; }
-  key client.admin 'allow *' 'allow *'
-  for n in 0 1; do key "osd.$n" 'allow profile osd' 'allow'; done
+  key() { ceph-authtool "$C/keyring" --gen-key -n "$1" --cap mon "$2" --cap osd 'allow *' --cap mds "$3" "${@:4}"; }
+  key client.admin 'allow *' 'allow *' --cap mgr 'allow *'
+  for n in 0 1 2; do key "osd.$n" 'allow profile osd' 'allow'; done
   for n in a b; do key "mds.$n" 'allow profile mds' 'allow'; done
   key mgr.a 'allow profile mgr' 'allow *'
   ceph-mon -c "$C/ceph.conf" --mkfs -i a --keyring "$C/keyring"
   cp "$C/keyring" "$C/mon/keyring"
   daemon mon.a ceph-mon -i a
-  for n in 0 1; do
-    osd=$(cat /proc/sys/kernel/random/uuid)
-    ceph osd create "$osd"
-    { ceph-osd -c "$C/ceph.conf" -i "$n" --mkfs --osd-uuid "$osd" >"$C/log/mkfs.$n.out" 2>&1 && daemon "osd.$n" ceph-osd -i "$n"; } &
-  done
+  add_osd 0
+  add_osd 1
   wait
   # Without a manager the file system has a size of 0.
   daemon mgr.a ceph-mgr -i a

@@ -44,6 +44,19 @@ check_subvolume() {
   await "size of the subvolume" expect_text "\"size_bytes\":$((1 << 30))" at 1 "holdfast share list --json"
 }
 
+# A subvolume that Ceph's manager has made. Needs --sid: the manager's modules fail on Debian 12.
+check_subvolume_name() {
+  kill -9 "$(cat "$C/run/mgr.a.pid")"
+  daemon mgr.a ceph-mgr -i a --mgr-module-path /usr/share/ceph/mgr
+  await "manager" ceph fs subvolumegroup create cephfs smb
+  ceph fs subvolume create cephfs named --group_name smb --namespace-isolated
+  expect_text 'does not exist' at 1 "holdfast storage add named --cephfs cephfs --subvolume named $ADMIN_KEY"
+  at 1 "holdfast storage add named --cephfs cephfs --subvolume smb/named $ADMIN_KEY"
+  at 2 "holdfast share add named --storage named --for sql --grant $USER_NAME"
+  await "write" smb 3 named 'put /etc/passwd disk'
+  at 1 "cmp /etc/passwd $MOUNT$(ceph fs subvolume getpath cephfs named smb)/named/disk && holdfast snapshot create named"
+}
+
 # Holdfast takes mounts over from fstab, node by node. Needs --fstab.
 check_takeover() {
   local n

@@ -36,6 +36,7 @@ power_on() {
 
 plug() {
   local n
+  [ -n "${WITHOUT_CEPH:-}" ] || ip rule delete pref 1 2>/dev/null || true
   for n in "$@"; do ! is_on "$n" || ip link set "$(link_of clients "$n")" master clients up; done
 }
 unplug() { disconnect clients "$1"; }
@@ -106,6 +107,20 @@ form_cluster() {
   wait $! || { cat "$LAB/drill.out" >&2 && return 1; }
   recover "$victim"
   at 1 "holdfast failovers --acknowledge"
+}
+
+# systemd stops each node before its mount. The machines boot again while Ceph is unreachable.
+restart_site() {
+  local n
+  for n in 1 2 3; do at "$n" 'systemctl --no-block poweroff'; done
+  for n in 1 2 3; do
+    await "shutdown of machine $n" test ! -e "/proc/$(first_process "$n")/exe"
+    power_off "$n"
+  done
+  ip rule add pref 1 from "$SERVER" to "${NETWORK[clients]}.0/24" blackhole
+  for n in 1 2 3; do WITHOUT_CEPH=1 boot "$n"; done
+  for n in 1 2 3; do at "$n" "! journalctl --boot -1 --identifier systemd | grep -E 'timed out|Failed (with|unmounting).*(result|$MOUNT)'" >&2; done
+  await "finding about the mount" expect_text storage_not_mounted status 1
 }
 
 crash() { at "$1" 'systemctl kill --kill-whom=main --signal=KILL holdfast'; }

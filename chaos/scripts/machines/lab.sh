@@ -12,6 +12,7 @@
 #   kill-mds | start-mds | mds-active-at | pause | unpause | stop-osd | continue-osd   the faults of Ceph
 #   cut-osd N | break-mtu N | repair-network N | stop-mount N | continue-mount N | break-fence | repair-fence
 #   clear-blocklist N | restart-site | ceph ARGUMENTS...   see ceph_faults.sh
+#   make-shrunk-file | second-fault | await-merges | compare-freshly   see ceph_journal.sh
 #   check full_pool | layouts | remount | interrupted_restripe | shadow_copy | full_load   see ceph_checks.sh
 #   add-plain-share NAME     a share without `ca`, unless it exists
 #   await-finding TEXT       waits until the status has this text
@@ -216,6 +217,7 @@ case $verb in
   stop-osd) signal_osd STOP ;;
   continue-osd) signal_osd CONT ;;
   cut-osd | break-mtu | repair-network | break-fence | repair-fence | restore-fence | clear-blocklist | restart-site | ceph) "${verb//-/_}" "$@" ;;
+  make-shrunk-file | second-fault | await-merges | compare-freshly) "${verb//-/_}" "$@" ;;
   stop-mount) at "$1" 'pkill -STOP -x ceph-fuse || true' ;;
   continue-mount) at "$1" 'pkill -CONT -x ceph-fuse || true' ;;
   await-finding) await "finding" expect_text "$1" status 1 ;;

@@ -35,7 +35,7 @@ power_on() {
 power_off() {
   local pid network
   pid=$(first_process "$1")
-  kill -9 "$pid"
+  [ ! -e "/proc/$pid/exe" ] || kill -9 "$pid"
   rm "$LAB/m$1/pid"
   for network in "${!NETWORK[@]}"; do ip link delete "$(link_of "$network" "$1")" 2>/dev/null || true; done
 }

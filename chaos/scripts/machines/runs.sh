@@ -2,7 +2,14 @@
 # Sourced in the project's folder: the runs of `make machines` and of `make release-check`.
 
 # Runs `chaos machines`: CHAOS ARGUMENTS... The guests' kernel and Debian are fetched first: the lab has no network but its own.
+# With `--sid` as the first argument, the lab runs in a Debian sid, which has the newest Ceph.
 machines() {
+  if [ "${2:-}" = --sid ]; then
+    . chaos/scripts/transports/sid.sh
+    sid_install ceph-{mon,mgr,mgr-modules-core,osd,mds,fuse,common} fuse3 attr curl iproute2 iptables jq procps smbclient strace &&
+      with_sid_as_root "$1" machines "${@:3}"
+    return
+  fi
   # shellcheck source=/dev/null
   case "${*:2}" in *ceph-kernel* | *nfs*) . chaos/scripts/linux/guest.sh && guest_image "${HOLDFAST_LINUX_KERNEL:-}" >/dev/null ;; esac
   case "${*:2}" in *--package*) chaos/scripts/machines/debian.sh >/dev/null ;; esac
@@ -13,6 +20,7 @@ machines() {
 each_run() {
   local lease power_loss size on check
   run --on ceph-fuse
+  run --sid
   for lease in 1000 2000; do
     power_loss=(--on ceph-fuse --fault power-loss --lease-ms "$lease")
     run "${power_loss[@]}" --runs 9
@@ -25,9 +33,13 @@ each_run() {
     managed subvolume entry_removal snapshot_order; do
     run --on ceph-fuse --exec "\$LAB_SH check $check"
   done
+  for check in managed subvolume_name fence_key entry_removal snapshot_order; do run --sid --exec "\$LAB_SH check $check"; done
   for check in inner_mount remount takeover; do run --on ceph-fuse --fstab --exec "\$LAB_SH check $check"; done
   run --on ceph-fuse --fstab --fault site-restart --fault stopped-mount --fault osd-network
   run --on ceph-fuse --random 3600 --disks 20
+  run --journal --fault journal --runs 100
+  run --sid --journal --fault journal --runs 21
+  run --journal --fault power-loss --disks 100 --disk-gib 1024
   run --on ceph-fuse --fault switch --runs 50
   run --on ceph-fuse --workload 100
   run --on ceph-fuse --quic

@@ -4,6 +4,16 @@ SID_ENV=(/usr/bin/env -i PATH=/usr/sbin:/usr/bin HOME=/root LC_ALL=C.UTF-8 DEBIA
 
 in_sid() { unshare --mount sh -ec 'mount -t proc proc "$0/proc"; exec chroot "$0" "$@"' "$SID" "${SID_ENV[@]}" "$@"; }
 
+# Runs a command there, with the project and its builds at their usual paths. Unlike a chroot, this lets it make mount namespaces.
+with_sid_as_root() {
+  unshare --mount bash -ec '
+    mount --bind "$0" "$0"
+    for place in /dev /proc /sys; do mount --rbind $place "$0$place"; done
+    for place in "$1" "$CARGO_TARGET_DIR"; do mkdir -p "$0$place" && mount --bind "$place" "$0$place"; done
+    cd "$0" && pivot_root . mnt && umount --lazy /mnt
+    cd "$1" && exec "${@:2}"' "$SID" "$PWD" "${SID_ENV[@]}" "$@"
+}
+
 # Installs those of these packages that are missing.
 sid_install() {
   local mirror

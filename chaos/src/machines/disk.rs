@@ -35,6 +35,8 @@ struct History {
     last: [Option<(u64, Instant)>; BLOCKS + 1],
     /// When each write was acknowledged.
     acknowledged: Vec<Instant>,
+    /// When each comparison and its write began, and ended.
+    steps: Vec<(Instant, Instant)>,
     errors: Vec<String>,
 }
 
@@ -45,6 +47,7 @@ impl Default for History {
             sent: [0; BLOCKS + 1],
             last: [None; BLOCKS + 1],
             acknowledged: Vec::new(),
+            steps: Vec::new(),
             errors: Vec::new(),
         }
     }
@@ -56,6 +59,8 @@ pub(super) struct Disk {
     size: u64,
     file: PersistentFile,
     history: Mutex<History>,
+    /// Ends the pauses between its writes.
+    wake: tokio::sync::Notify,
 }
 
 impl Disk {
@@ -69,6 +74,7 @@ impl Disk {
             size,
             file,
             history: Mutex::default(),
+            wake: tokio::sync::Notify::new(),
         };
         disk.overwrite(BLOCKS - 1).await?;
         Ok(disk)
@@ -80,6 +86,16 @@ impl Disk {
 
     pub(super) fn acknowledged(&self) -> Vec<Instant> {
         self.history().acknowledged.clone()
+    }
+
+    /// From a fault to the end of the longest wait after it. The disk's own pauses do not count.
+    pub(super) fn first_write(&self, fault: Instant) -> Duration {
+        let history = self.history();
+        let longest = history
+            .steps
+            .iter()
+            .max_by_key(|(began, ended)| *ended - fault.max(*began));
+        longest.map_or(Duration::ZERO, |(_, ended)| *ended - fault)
     }
 
     fn offset(&self, block: usize) -> u64 {
@@ -144,6 +160,7 @@ impl Disk {
         stop: CancellationToken,
     ) {
         for block in (lane..BLOCKS).step_by(depth).cycle() {
+            let began = Instant::now();
             let step = async {
                 self.compare(&self.file, block).await?;
                 self.overwrite(block).await
@@ -152,7 +169,9 @@ impl Disk {
                 let lost = format!("{}: handle lost: {error}", self.path);
                 return self.history().errors.push(lost);
             }
-            let paused = stop.run_until_cancelled(tokio::time::sleep(pause));
+            self.history().steps.push((began, Instant::now()));
+            let paused =
+                stop.run_until_cancelled(tokio::time::timeout(pause, self.wake.notified()));
             if paused.await.is_none() {
                 return;
             }
@@ -240,6 +259,11 @@ impl Disks {
             self.workers.spawn(reader);
         }
         Ok(())
+    }
+
+    /// Has every disk send its next requests now.
+    pub(super) fn wake(&self) {
+        self.all.iter().for_each(|disk| disk.wake.notify_waiters());
     }
 
     /// The writes so far, of all disks.

@@ -101,6 +101,21 @@ impl Lab {
         }
         let settings = lab.run(&["at", "1", "holdfast cluster show"]).await?;
         lab.evicts = settings.contains("fence=ceph");
+        if args.journal {
+            lab.run(&["at", "1", "holdfast share set share failover-journal=on"])
+                .await?;
+        }
+        if args.disk_gib >= 1024 && args.on.is_ceph() {
+            lab.run(&[
+                "ceph",
+                "fs",
+                "set",
+                "cephfs",
+                "max_file_size",
+                &(16_u64 << 40).to_string(),
+            ])
+            .await?;
+        }
         if args.quic {
             lab.start_quic().await?;
         }

@@ -8,6 +8,7 @@
 mod bystander;
 mod disk;
 mod durable;
+mod journal;
 mod lab;
 mod random;
 mod run;
@@ -80,6 +81,8 @@ pub enum Fault {
     SiteRestart,
     /// No fault: files meet a quota, the size of a second pool, and the largest file size
     Space,
+    /// The machine loses power, and a second fault hits the failover journal; needs --journal
+    Journal,
 }
 
 impl Fault {
@@ -107,6 +110,7 @@ impl Fault {
                 true
             }
             Self::TwoNodes => true,
+            Self::Journal => args.journal && args.package.is_none() && !args.on.is_emulated(),
             Self::CrashWithMount => !args.on.is_emulated(),
             Self::StorageNetwork | Self::RaftNetwork => args.package.is_none(),
             Self::LateReturn | Self::StuckWrites if args.package.is_some() => false,
@@ -116,7 +120,6 @@ impl Fault {
             | Self::StoppedMount
             | Self::BlocklistCleared
             | Self::FenceKey
-            | Self::SiteRestart
                 if args.package.is_some() || args.on.is_emulated() =>
             {
                 false
@@ -148,6 +151,9 @@ pub struct MachinesArgs {
     /// Mount CephFS from /etc/fstab, not with `holdfast storage add`
     #[arg(long, conflicts_with = "package")]
     pub fstab: bool,
+    /// The share has failover-journal=on
+    #[arg(long, conflicts_with = "fstab")]
+    pub journal: bool,
     /// The nodes' lease; default: 1000, and 10000 in emulated guests
     #[arg(long)]
     pub lease_ms: Option<u64>,
@@ -168,7 +174,7 @@ pub struct MachinesArgs {
     #[arg(long, default_value_t = 0)]
     pub disks: u32,
     /// The size of each; they are sparse
-    #[arg(long, default_value_t = 127, value_parser = clap::value_parser!(u64).range(1..=1023))]
+    #[arg(long, default_value_t = 127, value_parser = clap::value_parser!(u64).range(1..=16_383))]
     pub disk_gib: u64,
     /// Requests in flight on each
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=32))]

@@ -114,9 +114,8 @@ impl Clients {
     /// From the fault until the slowest file was written again.
     fn first_write(&self, fault: Instant) -> Duration {
         let small = self.writer.acknowledged().values().map(|a| a.at).collect();
-        let disks = self.disks.all.iter().map(|disk| disk.acknowledged());
-        let waits = disks.chain([small]).map(|times| first_write(times, fault));
-        waits.max().unwrap_or_default()
+        let disks = self.disks.all.iter().map(|disk| disk.first_write(fault));
+        disks.fold(first_write(small, fault), Duration::max)
     }
 
     /// Tells whether another node has acknowledged the writer's last block.
@@ -167,6 +166,8 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
         Fault::FullPool => drop(lab.run(&["check", "full_pool"]).await?),
         Fault::TwoNodes => two_nodes::run(lab, number, row).await?,
         Fault::Restripe | Fault::Space if number > 0 => {}
+        // Its second fault hits other machines, too.
+        Fault::Journal => return super::journal::run(lab, number, row).await,
         Fault::Space => super::space::run(lab).await?,
         Fault::Restripe => drop(lab.run(&["check", "layouts"]).await?),
         _ => under_clients(lab, number, row).await?,
@@ -212,6 +213,7 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
         "the writer left node {machine} before the fault"
     );
     let began = make(lab, row, &machine, number).await?;
+    clients.disks.wake();
     if fault.hits_all() {
         sleep(AFTERMATH).await;
     } else if fault != Fault::StorageNetwork || lab.evicts {
@@ -221,6 +223,14 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
     row.first_write_s
         .push(clients.first_write(began).as_secs_f64());
     row.hit_leader.push(is_leader);
+    if lab.disks > 0 {
+        let small = first_write(
+            writer.acknowledged().values().map(|it| it.at).collect(),
+            began,
+        );
+        row.notes
+            .push(format!("the small file was written after {small:.2?}"));
+    }
     end(lab, row, &machine, (&mut clients, began)).await?;
     let more = writer.count() + BLOCKS;
     let is_done = || writer.count() >= more || writing.is_finished();

@@ -1,0 +1,61 @@
+# shellcheck shell=bash
+# Sourced by ceph.sh: the files and faults of the failover journal.
+
+# Directories with small objects: in the usual pool, in a namespace, and in an erasure-coded pool, which needs a third OSD.
+make_pools() {
+  add_osd 2 && wait
+  await "OSD" ceph osd crush set-device-class data osd.2
+  ceph osd erasure-code-profile set small k=2 m=1 crush-failure-domain=osd
+  ceph osd pool create erasure 4 4 erasure small && ceph osd pool set erasure allow_ec_overwrites true
+  ceph fs add_data_pool cephfs erasure
+  await "layouts" at 1 "cd $MOUNT/share && mkdir -p replicated namespace erasure &&
+    setfattr -n ceph.dir.layout.object_size -v $((4 << 20)) replicated namespace erasure &&
+    setfattr -n ceph.dir.layout.pool_namespace -v other namespace && setfattr -n ceph.dir.layout.pool -v erasure erasure"
+  await "erasure-coded pool" at 1 "dd if=/dev/zero of=$MOUNT/share/erasure/first bs=1 count=1 conv=fsync"
+}
+
+# A file of zeros that has had data beyond its end: PATH SIZE
+make_shrunk_file() {
+  at 1 "test -d $MOUNT/share/erasure" || make_pools
+  at 1 "cd $MOUNT/share && dd if=/dev/urandom of=$1 bs=6M count=1 seek=$2 oflag=seek_bytes conv=fsync && truncate -s $2 $1 && chmod 666 $1 && sync $1"
+}
+
+# Waits until machine N has logged a phase of a file's journal, and then for a delay. Makes a fault, ends it, and prints
+# the phase that it has hit: N PATH PHASE SECONDS FAULT
+second_fault() {
+  local n=$1 name=${2##*/} end=$((SECONDS + 120)) each
+  phases() { grep -w -- "$name" "$LAB/m$n/lib/node.log" | grep -oE 'served|merging|merged'; }
+  phases >/dev/null || { echo "lab: $2 has got no journal" >&2; return 1; }
+  until [[ $(phases) == *"$3"* ]]; do ((SECONDS < end)) && sleep 0.03 || return; done
+  sleep "$4"
+  case $5 in
+    power-off) unplug "$n" && power_off "$n" ;;
+    power-off-all) for each in "$n" 1 2 3; do ! is_on "$each" || { unplug "$each" && power_off "$each"; }; done ;;
+    crash) crash "$n" ;;
+    freeze) unplug "$n" && freeze "$n" ;;
+    restart-server) kill_mds ;;
+  esac
+  phases | tail -n 1
+  case $5 in
+    power-off) sleep 2 ;;
+    freeze) sleep 6 && thaw "$n" && plug "$n" ;;
+    drain) await "drain" at "$n" "holdfast node drain $n" && await "undrain" at "$n" "holdfast node undrain $n" ;;
+    restart-server) start_mds ;;
+  esac >&2
+  for each in 1 2 3; do start "$each"; done
+}
+
+await_merges() {
+  local n
+  for n in 1 2 3; do await "service at node $n" serves "$n"; done
+  await "end of the journals" at 1 "holdfast status --json | jq -en 'input | tostring | contains(\"journal_active\") | not'"
+}
+
+# Compares the end of a file, through a new mount: PATH OFFSET EXPECTED
+compare_freshly() {
+  mkdir -p "$LAB/fresh"
+  ceph-fuse -c "$C/ceph.conf" "$LAB/fresh"
+  cmp "$LAB/fresh/share/$1" "$3" "$2" >&2
+  ! find "$LAB/fresh/share/.holdfast-volume.journals" -type f -size +0 | grep . >&2 || return
+  umount "$LAB/fresh"
+}
