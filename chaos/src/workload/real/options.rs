@@ -4,7 +4,7 @@ use super::super::{DFS_LINK, Feature, Features, HOMES_SHARE, INNER_SHARE, SHARE}
 use crate::cluster::USER;
 
 /// Options that change no answer, each with two values. Every run begins with the second.
-pub(super) const OF_OPERATOR: [(&str, &str, &str); 20] = [
+pub(super) const OF_OPERATOR: [(&str, &str, &str); 21] = [
     ("comment", "changed", ""),
     ("hosts-allow", "0.0.0.0/0", ""),
     ("access-based-enumeration", "on", "off"),
@@ -20,6 +20,7 @@ pub(super) const OF_OPERATOR: [(&str, &str, &str); 20] = [
     ("on-break-timeout", "downgrade", "default"),
     ("ca-timeout", "90", "0"),
     ("trim-all", "on", "off"),
+    ("failover-journal", "on", "off"),
     ("offline-caching", "documents", "manual"),
     ("max-bandwidth", "10M", "0"),
     ("compress", "on", "off"),
