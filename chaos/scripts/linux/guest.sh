@@ -73,7 +73,7 @@ guest_start() {
   read -r -t 600 <&"${GUEST[0]}" || { echo "linux: the guest does not start" >&2; tail "$log" >&2; return 1; }
 }
 
-# Runs one line there. Its output is in $said, and its exit code is ours.
+# Runs one line there. Its output is in $said, or with GUEST_ECHO is printed, and its exit code is ours.
 guest() {
   local line
   said=
@@ -82,7 +82,7 @@ guest() {
     case $line in
       "@done 0") said=${said%$'\n'} && return ;;
       "@done "*) echo "in the guest: $1"$'\n'"$said" >&2 && return 1 ;;
-      ?*) said+=$line$'\n' ;;
+      ?*) if [ -n "${GUEST_ECHO:-}" ]; then echo "$line"; else said+=$line$'\n'; fi ;;
     esac
   done
   echo "in the guest, no end: $1"$'\n'"$said" >&2

@@ -1,9 +1,9 @@
 #!/bin/bash
-# The first process of the guest of rdma.sh. Checks: fragments, transfers, calls, compression, failover.
+# Runs in the guest of rdma.sh. Checks: fragments, transfers, calls, compression, failover.
 export PATH=/usr/sbin:/usr/bin HOME=/run LC_ALL=C.UTF-8
 here=$(dirname "$0") PASSWORD=Rdma-only-1 FLOATING=192.0.2.100
 mount -t proc proc /proc && mount -t sysfs sys /sys && mount -t devtmpfs dev /dev && mount -t tmpfs run /run
-ln -s /proc/self/fd /dev/fd
+ln -sfn /proc/self/fd /dev/fd
 declare -A pid
 
 at() { /run/holdfast "${@:2}" --config "/run/$1.toml"; }
@@ -154,5 +154,3 @@ check_failover() {
   for check; do "check_$check"; done
   echo "all held"
 )
-echo o >/proc/sysrq-trigger
-read -rt 30

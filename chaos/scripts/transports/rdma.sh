@@ -6,7 +6,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 . "$here/sid.sh"
 [ "$(id -u)" = 0 ] || { echo "rdma: only root can install the guest" >&2; exit 77; }
 
-sid_install kmod cpio xz-utils make gcc libc6-dev qemu-system-x86 busybox-static iproute2 procps cifs-utils \
+sid_install kmod xz-utils make gcc libc6-dev iproute2 procps cifs-utils \
   ibverbs-providers librdmacm1t64 linux-source strace
 kernel=$(sid_kernel)
 sid_install "linux-headers-$kernel"
@@ -25,29 +25,15 @@ install -D -m 644 -t "/usr/lib/modules/$KERNEL/updates" fs/smb/{smbdirect/smbdir
 depmod "$KERNEL"
 END
 
-# The guest's root is the sid itself, read-only.
+. "$here/../linux/guest.sh"
+image=$(guest_image sid)
 work=$(mktemp -d -p "$SID")
 trap 'rm -rf "$work"' EXIT
-inside=/${work##*/}
 strip -o "$work/holdfast" "$1"
 cp "$here/rdma-guest.sh" "$work/"
-mkdir -p "$work"/initrd/{bin,root}
-cat >"$work/initrd/init" <<END
-#!/bin/busybox sh
-/bin/busybox --install -s /bin
-for module in \$(cat /order); do insmod "/\$module"; done
-mount -t 9p -o ro,trans=virtio,cache=loose,msize=524288 root /root
-exec switch_root /root /bin/bash $inside/rdma-guest.sh ${*:2}
-END
-in_sid KERNEL="$kernel" bash -euc 'cd "$0/initrd" && chmod 755 init && cp /usr/bin/busybox bin/
-  modprobe -S "$KERNEL" -a --show-depends virtio_pci 9pnet_virtio 9p | awk "\$1 == \"insmod\" && !seen[\$2]++ {print \$2}" |
-    while read -r path; do name=$(basename "$path" .xz) && xz -dcf "$path" >"$name" && echo "$name"; done >order
-  find . | cpio -o -H newc --quiet >../initrd.cpio' "$inside"
-unshare --mount --net sh -ec 'mount --bind /dev "$0/dev"; mount -t proc proc "$0/proc"; exec timeout 1800 chroot "$0" "$@"' \
-  "$SID" "${SID_ENV[@]}" qemu-system-x86_64 -nodefaults -no-reboot -display none -nic none -machine q35 \
-  -accel tcg,thread=multi -cpu max,la57=off -m 4096 -smp 2 -serial stdio \
-  -kernel "/usr/lib/modules/$kernel/vmlinuz" -initrd "$inside/initrd.cpio" \
-  -append 'console=ttyS0 quiet loglevel=1 panic=1 no_timer_check mitigations=off' \
-  -virtfs local,path=/,mount_tag=root,readonly=on,security_model=none,multidevs=remap </dev/null |
-  sed -u 's/\r$//' | tee "$work/output"
-grep -qx 'all held' "$work/output"
+# The guest's image may have loaded Debian's own client.
+unshare --net --pid --fork --kill-child bash -ec '
+  . "$0/../linux/guest.sh"
+  GUEST_MACHINE+=(-cpu max,la57=off -m 4096 -smp 2)
+  guest_start "$1" "$2/console"
+  GUEST_ECHO=1 guest "rmmod cifs && chroot ${2%/*} bash /${2##*/}/rdma-guest.sh $3"' "$here" "$image" "$work" "${*:2}"
