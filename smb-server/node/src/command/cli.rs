@@ -35,7 +35,7 @@ const GROUPS: [(&str, &str); 7] = [
         "Nodes and network",
         "node token ip dns init join serve config",
     ),
-    ("Backup and recovery", "backup restore store"),
+    ("Backup and recovery", "backup restore store journal"),
     (
         "Certificates and tools",
         "certificate authority quic admin completions",
