@@ -211,6 +211,12 @@ impl RelPath {
             .exact(true)
     }
 
+    /// Tells whether this is a failover journal.
+    pub(crate) fn is_journal(&self) -> bool {
+        let rest = self.0.strip_prefix(name::JOURNALS);
+        rest.is_some_and(|rest| rest.starts_with('/'))
+    }
+
     /// Tells whether this is a file that was set aside.
     #[must_use]
     pub fn is_set_aside(&self) -> bool {

@@ -8,6 +8,8 @@ use crate::{
     Backend, BackendError, BackendFile, FileKind, OpenHow, RelPath, Result, Stability, Want,
 };
 
+const FILE_MODE: u32 = 0o600;
+
 /// The name of a journal. It identifies the target even if the journal is damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JournalName {
@@ -15,7 +17,7 @@ pub struct JournalName {
     pub inode: u64,
     /// The generation in the target's key.
     pub generation: u64,
-    /// Random, so that no name is used twice.
+    /// Unique, so that no name is used twice.
     pub id: u64,
 }
 
@@ -70,9 +72,15 @@ impl JournalName {
             .expect("a valid name")
     }
 
+    /// As [`Self::open`], but quicker if the journal is new.
+    pub fn create(self, backend: &dyn Backend) -> Result<Arc<dyn BackendFile>> {
+        let created = backend.open(&self.path(), &how_to_create(FileKind::File, FILE_MODE));
+        created.map(|it| it.file).or_else(|_| self.open(backend))
+    }
+
     /// Opens or creates the journal's file. Only a creation proves that it was missing.
     pub fn open(self, backend: &dyn Backend) -> Result<Arc<dyn BackendFile>> {
-        let open = || open_or_create(backend, &self.path(), FileKind::File, 0o600);
+        let open = || open_or_create(backend, &self.path(), FileKind::File, FILE_MODE);
         match open() {
             Err(BackendError::ParentNotFound { .. }) => {
                 Self::directory(backend).and_then(|_| open())
@@ -110,11 +118,18 @@ fn open_or_create(
     kind: FileKind,
     mode: u32,
 ) -> Result<Arc<dyn BackendFile>> {
-    let mut how = OpenHow {
+    let how = OpenHow {
         disposition: CreateDisposition::OpenIf,
+        ..how_to_create(kind, mode)
+    };
+    Ok(backend.open(path, &how)?.file)
+}
+
+fn how_to_create(kind: FileKind, mode: u32) -> OpenHow {
+    let mut how = OpenHow {
         stability: Stability::Stable,
         ..OpenHow::create_new(kind)
     };
     how.create.mode = Some(mode);
-    Ok(backend.open(path, &how)?.file)
+    how
 }

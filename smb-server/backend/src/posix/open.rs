@@ -42,7 +42,13 @@ impl PosixBackend {
         // The usual case first: it exists in this very spelling, or in none if it is to be new.
         let is_new = how.disposition == CreateDisposition::Create;
         // O_EXCL does not meet a name that is only shown like this one.
-        let mut place = if is_new && !has_stand_ins(path.as_str()) {
+        // A journal has one spelling, so its directory is not searched.
+        let journals = (is_new && path.is_journal())
+            .then(|| path.parent())
+            .flatten();
+        let mut place = if let Some(parent) = journals {
+            Resolved::Missing(parent)
+        } else if is_new && !has_stand_ins(path.as_str()) {
             respell(root, names, path)?
         } else {
             Resolved::Found(path.clone())
@@ -181,7 +187,11 @@ impl PosixBackend {
     /// Creates; `Exists` when another process was faster.
     fn create(&self, path: &RelPath, kind: FileKind, how: &OpenHow) -> Result<Opened> {
         let (parent, name) = self.parent_of(path)?;
-        let change = self.shared.names.changing(&parent);
+        // Journals have one spelling. On CephFS, reading their directory's times would make each
+        // creation wait for the commit of the one before.
+        let change = (!path.is_journal())
+            .then(|| self.shared.names.changing(&parent))
+            .flatten();
         let node = match kind {
             FileKind::File => {
                 let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL;
@@ -212,6 +222,11 @@ impl PosixBackend {
                 Stability::Cached => Ok(()),
                 Stability::Stable => {
                     file.flush()?;
+                    // CephFS has committed the name with the file. A sync of the directory would
+                    // wait behind the creation of all other journals.
+                    if path.is_journal() && file.node.mount()?.page_cache.is_ceph() {
+                        return Ok(());
+                    }
                     self.shared.sync_directory(&parent, path.as_str())
                 }
             });
