@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, io, process::Command, time::Duration};
 use holdfast_base::programs::{Child, Lifetime, OWN_PROGRAM, Streams};
 use parking_lot::Mutex;
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader},
     runtime::Handle,
     sync::{mpsc, oneshot},
     time::{Instant, sleep, timeout},
@@ -14,23 +14,29 @@ use tokio::{
 use super::wire::{COMMAND, Call, Logon};
 
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// A process that leaves a call unanswered for this long is replaced.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// A process that takes no input for this long is replaced.
+const SEND_MAX: Duration = Duration::from_secs(60);
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
 type Answer = Result<Vec<u8>, String>;
-type Reply = Box<dyn FnOnce(Answer) + Send>;
+
+struct Request {
+    call: Call,
+    /// Its caller waits until then.
+    deadline: Instant,
+    reply: Box<dyn FnOnce(Answer) + Send>,
+}
 
 /// The process ends with the last clone.
 #[derive(Debug, Clone)]
-pub(super) struct Connection(mpsc::UnboundedSender<(Call, Reply)>);
+pub(super) struct Connection(mpsc::UnboundedSender<Request>);
 
 impl Connection {
     pub(super) fn new(logon: Logon, runtime: &Handle) -> Self {
-        let (sender, mut calls) = mpsc::unbounded_channel();
+        let (sender, mut requests) = mpsc::unbounded_channel();
         runtime.spawn(async move {
-            while let Some(first) = calls.recv().await {
-                if let Err(error) = serve(&logon, first, &mut calls).await {
+            while let Some(first) = requests.recv().await {
+                if let Err(error) = serve(&logon, first, &mut requests).await {
                     tracing::debug!(%error, "the process that reads blocked files has ended");
                     sleep(RESTART_PAUSE).await;
                 }
@@ -39,11 +45,17 @@ impl Connection {
         Self(sender)
     }
 
+    fn send(&self, call: Call, limit: Duration, reply: impl FnOnce(Answer) + Send + 'static) {
+        _ = self.0.send(Request {
+            call,
+            deadline: Instant::now() + limit,
+            reply: Box::new(reply),
+        });
+    }
+
     pub(super) async fn call(&self, call: Call, limit: Duration) -> Answer {
         let (sender, answer) = oneshot::channel();
-        _ = self
-            .0
-            .send((call, Box::new(|answer| drop(sender.send(answer)))));
+        self.send(call, limit, |answer| drop(sender.send(answer)));
         timeout(limit, answer)
             .await
             .ok()
@@ -53,9 +65,7 @@ impl Connection {
 
     pub(super) fn call_blocking(&self, call: Call, limit: Duration) -> Answer {
         let (sender, answer) = std::sync::mpsc::channel();
-        _ = self
-            .0
-            .send((call, Box::new(move |answer| drop(sender.send(answer)))));
+        self.send(call, limit, move |answer| drop(sender.send(answer)));
         answer.recv_timeout(limit).unwrap_or_else(|_| unanswered())
     }
 }
@@ -64,66 +74,110 @@ fn unanswered() -> Answer {
     Err("Ceph does not answer".to_owned())
 }
 
+/// Runs processes until there is no more work.
 async fn serve(
     logon: &Logon,
-    first: (Call, Reply),
-    calls: &mut mpsc::UnboundedReceiver<(Call, Reply)>,
+    first: Request,
+    requests: &mut mpsc::UnboundedReceiver<Request>,
 ) -> io::Result<()> {
-    let (streams, mut input, output) = Streams::piped()?;
-    let _child = Child::start(
-        Command::new(OWN_PROGRAM).arg(COMMAND),
-        streams,
-        Lifetime::WithCaller,
-    )
-    .await?;
-    let waiting = Mutex::new(BTreeMap::<u64, (Instant, Reply)>::new());
-    let send = async {
+    let mut backlog = vec![first];
+    while !backlog.is_empty() {
+        let (streams, mut input, output) = Streams::piped()?;
+        let _child = Child::start(
+            Command::new(OWN_PROGRAM).arg(COMMAND),
+            streams,
+            Lifetime::WithCaller,
+        )
+        .await?;
         input
             .write_all((serde_json::to_string(logon)? + "\n").as_bytes())
             .await?;
-        let (mut next, mut number) = (Some(first), 0);
-        while let Some((call, reply)) = next {
-            number += 1;
-            waiting.lock().insert(number, (Instant::now(), reply));
-            timeout(
-                SILENCE_MAX,
-                input.write_all((serde_json::to_string(&(number, call))? + "\n").as_bytes()),
-            )
-            .await??;
-            if waiting
-                .lock()
-                .first_key_value()
-                .is_some_and(|(_, (at, _))| at.elapsed() > SILENCE_MAX)
-            {
-                return Err(io::ErrorKind::TimedOut.into());
+        backlog = exchange((input, output), backlog, requests).await?;
+    }
+    Ok(())
+}
+
+/// Talks to one process. A call to an MDS that has died never returns, so a process with an overdue
+/// call is given up. Returns the requests for the next process.
+async fn exchange(
+    (mut input, output): (impl AsyncWrite + Unpin, impl AsyncRead + Unpin),
+    mut backlog: Vec<Request>,
+    requests: &mut mpsc::UnboundedReceiver<Request>,
+) -> io::Result<Vec<Request>> {
+    let waiting = Mutex::new(BTreeMap::<u64, Request>::new());
+    let send = async {
+        for number in 1_u64.. {
+            let request = match backlog.pop() {
+                Some(request) => request,
+                None => match timeout(IDLE_MAX, requests.recv()).await {
+                    Ok(Some(request)) => request,
+                    Ok(None) | Err(_) => break,
+                },
+            };
+            let (line, now) = (
+                serde_json::to_string(&(number, &request.call))?,
+                Instant::now(),
+            );
+            let is_stuck = waiting.lock().values().any(|it| it.deadline < now);
+            waiting.lock().insert(number, request);
+            if is_stuck {
+                break;
             }
-            next = timeout(IDLE_MAX, calls.recv()).await.ok().flatten();
+            timeout(SEND_MAX, input.write_all((line + "\n").as_bytes())).await??;
         }
         Ok(())
     };
-    let receive = async {
-        let mut output = BufReader::new(output);
-        loop {
-            let (number, has_failed, length) = (
-                output.read_u64().await?,
-                output.read_u64().await?,
-                output.read_u64().await?,
-            );
-            let (_, reply) = waiting
-                .lock()
-                .remove(&number)
-                .ok_or(io::ErrorKind::InvalidData)?;
-            let mut bytes = vec![0; usize::try_from(length).map_err(io::Error::other)?];
-            output.read_exact(&mut bytes).await?;
-            reply(if has_failed == 0 {
-                Ok(bytes)
-            } else {
-                Err(String::from_utf8_lossy(&bytes).into_owned())
-            });
-        }
-    };
     tokio::select! {
         result = send => result,
-        result = receive => result,
+        result = receive(output, &waiting) => result,
+    }?;
+    backlog.extend(waiting.into_inner().into_values());
+    backlog.retain(|it| it.deadline >= Instant::now());
+    Ok(backlog)
+}
+
+async fn receive(
+    output: impl AsyncRead + Unpin,
+    waiting: &Mutex<BTreeMap<u64, Request>>,
+) -> io::Result<()> {
+    let mut output = BufReader::new(output);
+    loop {
+        let (number, has_failed, length) = (
+            output.read_u64().await?,
+            output.read_u64().await?,
+            output.read_u64().await?,
+        );
+        let mut bytes = vec![0; usize::try_from(length).map_err(io::Error::other)?];
+        output.read_exact(&mut bytes).await?;
+        let request = waiting.lock().remove(&number);
+        (request.ok_or(io::ErrorKind::InvalidData)?.reply)(if has_failed == 0 {
+            Ok(bytes)
+        } else {
+            Err(String::from_utf8_lossy(&bytes).into_owned())
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_behind_an_overdue_one_go_to_the_next_process() {
+        let (sender, mut requests) = mpsc::unbounded_channel();
+        let (connection, (own, _silent_process)) = (Connection(sender), tokio::io::duplex(4096));
+        let calls = async {
+            connection.send(Call::Inode(1), Duration::from_secs(1), drop);
+            connection.send(Call::Inode(2), Duration::from_secs(10), drop);
+            tokio::time::advance(Duration::from_secs(2)).await;
+            connection.send(Call::Inode(3), Duration::from_secs(10), drop);
+        };
+        let (output, input) = tokio::io::split(own);
+        let (left, ()) = tokio::join!(exchange((input, output), Vec::new(), &mut requests), calls);
+        let left = Vec::from_iter(left.unwrap().into_iter().map(|it| it.call));
+        assert!(
+            matches!(left[..], [Call::Inode(2), Call::Inode(3)]),
+            "{left:?}"
+        );
     }
 }
