@@ -113,6 +113,17 @@ pub trait BackendFactory: Send + Sync + 'static {
     fn recovery(&self, _share: ShareId) -> Option<Arc<dyn crate::recovery::StorageRecovery>> {
         None
     }
+
+    /// Tells whether new failover journals can begin on a share's storage. Costs no system call.
+    fn takes_journals(&self, _share: ShareId) -> bool {
+        false
+    }
+
+    /// For a simulation on one thread: the time after which the next call of a failover journal
+    /// runs in place. None: it gets a thread.
+    fn simulated_call_time(&self) -> Option<Duration> {
+        None
+    }
 }
 
 impl<F> BackendFactory for F

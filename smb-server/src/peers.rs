@@ -57,6 +57,8 @@ pub(crate) enum Request {
     Usage(Vec<(ShareId, Usage)>),
     /// Syncs the cached writes of the receiver's handles of a file.
     Flush(FileKey),
+    /// Asks for a sign of life.
+    Ping,
 }
 
 /// As [`Request`].
@@ -105,6 +107,7 @@ pub async fn answer(server: &Server, from: NodeId, message: &[u8]) -> Vec<u8> {
             let synced = crate::cached_writes::sync_for_peer(server, file).await;
             Some(synced.map_or_else(Reply::Failed, |()| Reply::Done))
         }
+        Some(Request::Ping) => Some(Reply::Done),
         None => None,
     };
     encode(&reply.unwrap_or(Reply::Unknown))
@@ -163,6 +166,11 @@ mod tests {
             encode(&Reply::Failed(NtStatus::DISK_FULL)),
             [1, 4, 252, 0x7f, 0, 0, 0xc0]
         );
+    }
+
+    #[test]
+    fn bytes_of_a_ping_stay() {
+        assert_eq!(encode(&Request::Ping), [1, 6]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use persistence_model::NodeId;
 use smb_backend::{FileKey, journal::BlockedFile};
 
 use crate::store::BoxFuture;
@@ -10,7 +11,10 @@ use crate::store::BoxFuture;
 pub trait StorageRecovery: Send + Sync {
     /// How long the recovery of a file takes by itself. None: it is not being recovered, or that
     /// is unknown.
-    fn blocked_for(&self, inode: u64) -> BoxFuture<'_, Option<Duration>>;
+    ///
+    /// `writer`: the node that last had the file open. If its mount is silent, the answer waits
+    /// some seconds for the eviction that starts the recovery.
+    fn blocked_for(&self, inode: u64, writer: Option<NodeId>) -> BoxFuture<'_, Option<Duration>>;
 
     /// Describes the blocked file at a path of the share, with backslashes.
     ///

@@ -10,25 +10,43 @@ use std::{
     time::Duration,
 };
 
-use persistence_model::{Share, ShareId, ShareOption, State};
+use parking_lot::Mutex;
+use persistence_model::{
+    NodeId, Share, ShareId, ShareOption, SnapshotContent, SnapshotMethod, SnapshotOrigin, State,
+};
 use smb_backend::{
     Backend, BackendError, BackendFile, Fault, FaultyBackend, FileKey, FileKind, MemoryBackend, Op,
-    OpenHow, RelPath, Stability,
+    OpenHow, RelPath, SnapshotProgress, Stability,
     journal::{BlockedData, BlockedFile, JournalName},
 };
 use smb_proto::{
     Command,
     context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, dh2q},
+    info::{DirectoryClass, DirectoryEntry},
     message::{
         create::{CreateRequest, CreateResponse},
+        query_directory::QueryDirectoryRequest,
+        query_info::QueryInfoResponse,
         read::{ReadRequest, ReadResponse},
         write::WriteRequest,
     },
 };
-use smb_server::{BackendFactory, ServerConfig, StorageRecovery, StoreExt as _, store::BoxFuture};
+use smb_server::{
+    BackendFactory, ServerConfig, StorageRecovery, StoreExt as _,
+    peers::Peers,
+    snapshots::{self, SnapshotMaker, SnapshotOrder},
+    store::BoxFuture,
+};
 use smb_types::{AccessMask, CreateDisposition, FileId, Guid, NtStatus, ShareAccess};
 
-use crate::rig::{Answer, Client, Rig, open_to_all};
+use crate::rig::{
+    Answer, Client, Rig,
+    machine::{existing, folder},
+    open_to_all,
+};
+
+/// FileIdExtdDirectoryInformation.
+const LISTING_CLASS: u8 = 60;
 
 /// Storage with one file, which must not be opened while it is blocked.
 #[derive(Debug, Clone)]
@@ -46,10 +64,14 @@ impl BackendFactory for Storage {
     fn recovery(&self, _: ShareId) -> Option<Arc<dyn StorageRecovery>> {
         Some(Arc::new(self.clone()))
     }
+
+    fn takes_journals(&self, _: ShareId) -> bool {
+        true
+    }
 }
 
 impl StorageRecovery for Storage {
-    fn blocked_for(&self, _: u64) -> BoxFuture<'_, Option<Duration>> {
+    fn blocked_for(&self, _: u64, _: Option<NodeId>) -> BoxFuture<'_, Option<Duration>> {
         Box::pin(async { self.is_blocked.load(SeqCst).then_some(Duration::MAX) })
     }
 
@@ -215,8 +237,8 @@ async fn reclaim(rig: &Rig, file_id: FileId, size: u64) -> (Client, FileId) {
     (client, response.file_id)
 }
 
-/// The file has "old data", and "old writes" with its journal.
-async fn journaled() -> (Storage, Rig, Client, FileId) {
+/// The file has "old data" and is blocked. Its client has not come back yet.
+async fn blocked() -> (Storage, Rig, FileId) {
     let storage = Storage::new();
     let rig = storage.cluster();
     let mut client = rig.ready("data").await;
@@ -234,6 +256,12 @@ async fn journaled() -> (Storage, Rig, Client, FileId) {
     write(&mut client, file, 0, b"old data").await;
     disconnect(client).await;
     storage.is_blocked.store(true, SeqCst);
+    (storage, rig, file)
+}
+
+/// The file has "old data", and "old writes" with its journal.
+async fn journaled() -> (Storage, Rig, Client, FileId) {
+    let (storage, rig, file) = blocked().await;
     let (mut client, file) = reclaim(&rig, file, 8).await;
     write(&mut client, file, 4, b"wri").await;
     write(&mut client, file, 7, b"tes").await;
@@ -312,4 +340,98 @@ async fn a_restored_cluster_merges_a_journal_unless_it_is_damaged() {
         };
         assert_eq!((status, &storage.contents()[..]), expected);
     }
+}
+
+/// Sends a QUERY_DIRECTORY for the root of the share, from another client.
+async fn list(rig: &Rig, pattern: &str) -> (Client, Answer) {
+    let mut client = rig.connect_as(Guid([3; 16]), "data").await;
+    let root = folder(existing(""));
+    let first = client
+        .request(Command::Create, |out| root.encode(out))
+        .await;
+    let request = QueryDirectoryRequest {
+        information_class: LISTING_CLASS,
+        file_id: opened(&mut client, first).await.file_id,
+        pattern: pattern.to_owned(),
+        output_buffer_length: 1 << 16,
+        ..QueryDirectoryRequest::default()
+    };
+    let first = client
+        .request(Command::QueryDirectory, |out| request.encode(out))
+        .await;
+    (client, first)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lookup_and_a_listing_before_the_journal_wait_for_its_merge() {
+    let (storage, rig, file) = blocked().await;
+    let mut other = rig.connect_as(Guid([2; 16]), "data").await;
+    let open = create(&mut other, None).await;
+    let (mut lister, listing) = list(&rig, "V*").await;
+    assert_eq!(
+        [open.0.status(), listing.0.status()],
+        [NtStatus::PENDING; 2]
+    );
+    let (mut unaffected, first) = list(&rig, "other").await;
+    assert_eq!(
+        last(&mut unaffected, first).await.0.status(),
+        NtStatus::NO_SUCH_FILE
+    );
+
+    let (mut client, file) = reclaim(&rig, file, 8).await;
+    write(&mut client, file, 4, b"writes").await;
+    storage.recover();
+    assert_eq!(opened(&mut other, open).await.end_of_file, 10);
+    let output = QueryInfoResponse::decode(&last(&mut lister, listing).await.1)
+        .unwrap()
+        .output;
+    let class = DirectoryClass::from_wire(LISTING_CLASS).unwrap();
+    assert_eq!(
+        DirectoryEntry::decode_list(class, &output).unwrap()[0].end_of_file,
+        10
+    );
+}
+
+/// Keeps the contents of the file at each snapshot.
+struct Snapshots(Storage, Mutex<Vec<Vec<u8>>>);
+
+impl SnapshotMaker for Snapshots {
+    fn best_method(&self, _: &Share) -> Result<SnapshotMethod, String> {
+        Ok(SnapshotMethod::Cephfs)
+    }
+
+    fn make(&self, _: &SnapshotOrder, _: &SnapshotProgress) -> Result<SnapshotContent, String> {
+        self.1.lock().push(self.0.contents());
+        Ok(SnapshotContent::default())
+    }
+
+    fn remove(&self, _: &SnapshotOrder) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+impl Peers for Snapshots {
+    fn ask(&self, _: NodeId, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Option<Vec<u8>>> {
+        Box::pin(async { None })
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_waits_for_the_merge() {
+    let (storage, rig, mut client, file) = journaled().await;
+    let maker = Arc::new(Snapshots(storage.clone(), Mutex::default()));
+    tokio::spawn(snapshots::run(
+        rig.server.clone(),
+        maker.clone(),
+        maker.clone(),
+        rig.stop.clone(),
+    ));
+    write(&mut client, file, 0, b"now").await;
+    let share = rig.store.with_state(|state| state.journals().all[0].share);
+    let begun = snapshots::begin(&rig.server, share, SnapshotOrigin::Operator, Duration::ZERO);
+    let (_, task) = begun.await.unwrap();
+    write(&mut client, file, 0, b"new").await;
+    storage.recover();
+    task.await.unwrap();
+    assert_eq!(*maker.1.lock(), [b"new writes"]);
 }

@@ -53,7 +53,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     if !open.is_directory {
         return Err(Refusal::invalid("not a directory"));
     }
-    fs::journal::wait::for_listing(ctx, &open, &request.pattern).await?;
+    fs::journal::lookup::for_listing(ctx, &open, &request.pattern).await?;
     let class = (class, is_posix);
     fs::inspect(ctx, &open, FileOp::List, |directory| {
         answer(ctx, &open, directory, &request, class)

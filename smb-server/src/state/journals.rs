@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::AtomicU64},
 };
 
 use parking_lot::Mutex;
@@ -18,6 +18,10 @@ const MERGES_MAX: usize = 4;
 pub(crate) struct LocalJournals {
     pub(crate) by_file: Mutex<BTreeMap<FileKey, Arc<LocalJournal>>>,
     pub(crate) merges: Semaphore,
+    /// How many holders were started.
+    pub(crate) started: AtomicU64,
+    /// A request has begun to wait for a journal, which may have no holder.
+    pub(crate) awaited: Notify,
     /// The node stops serving.
     pub(crate) stop: CancellationToken,
 }
@@ -27,6 +31,8 @@ impl Default for LocalJournals {
         Self {
             by_file: Mutex::default(),
             merges: Semaphore::new(MERGES_MAX),
+            started: AtomicU64::new(0),
+            awaited: Notify::new(),
             stop: CancellationToken::new(),
         }
     }

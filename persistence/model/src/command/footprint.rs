@@ -195,6 +195,12 @@ impl Command {
             Self::Configure(crate::ConfigCommand::Incident(_)) => {
                 everywhere(Subject::Configuration)
             }
+            // Writes in progress may wait for the merge whose failure it reports.
+            Self::Configure(crate::ConfigCommand::Journal(command))
+                if matches!(**command, crate::JournalCommand::Failed(..)) =>
+            {
+                plain(Subject::File(command.file()))
+            }
             Self::Configure(crate::ConfigCommand::Journal(command)) => Footprint {
                 releases: Releases::Opens(command.released()),
                 ..grants(Subject::File(command.file()))

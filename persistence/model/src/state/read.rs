@@ -274,6 +274,13 @@ impl State {
             .filter(move |o| folded_names(o).any(|name| name == path))
     }
 
+    /// The opens of the names in a directory. A renaming open may come twice.
+    pub fn opens_in_directory(&self, share: ShareId, path: &str) -> impl Iterator<Item = &Open> {
+        let path = fold_path(path);
+        self.opens_within(share, NameDigest::within(share, &path))
+            .filter(move |o| folded_names(o).any(|name| parent_of(&name) == Some(&path)))
+    }
+
     /// The opens that are about to give a name.
     pub(crate) fn claimants(&self, name: NameClaim) -> impl Iterator<Item = &Open> {
         self.index

@@ -74,4 +74,6 @@ pub struct FenceTest {
     pub delay_s: u64,
     /// The run time of a fence program comes on top.
     pub runs_program: bool,
+    /// Why this node could not serve a file from a failover journal.
+    pub journal_failure: Option<String>,
 }

@@ -200,6 +200,8 @@ pub struct StorageFacts {
     pub journal_bytes: u64,
     /// How long CephFS would block its open files that can get no journal, in seconds.
     pub recovery_s: Option<u64>,
+    /// How long CephFS would block all its open files, in seconds.
+    pub recovery_without_journals_s: Option<u64>,
 }
 
 /// A file that cannot grow much further.

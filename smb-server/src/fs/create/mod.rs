@@ -73,7 +73,7 @@ async fn follow_and_open(
     };
     for _ in 0..=reparse::JUNCTIONS_MAX {
         if params.reconnect.is_none() {
-            super::journal::wait::for_path(caller, &params.target.path).await?;
+            super::journal::lookup::for_path(caller, &params.target.path).await?;
         }
         if params.options.contains(CreateOptions::DELETE_ON_CLOSE) && params.reconnect.is_none() {
             recycle::prepare_if_allowed(caller, &params.target)?;

@@ -1,10 +1,11 @@
 //! The task that holds one journal: it claims and loads the journal, waits for the storage, and
 //! merges.
-//!
-//! Its calls run on threads of their own, because requests that wait for the merge may have all
-//! slots of the share.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    sync::{Arc, Once, atomic::Ordering},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use persistence_model::{FileKey, JournalCommand, JournalHolder, JournalRecord, OpenId, Outcome};
@@ -12,12 +13,13 @@ use smb_backend::{
     BackendError, BackendFile, OpenHow, RelPath, Want,
     journal::{Journal, JournalName},
 };
-use tokio::time::{Instant, sleep};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
 
 use crate::{
     access::Names,
-    clock::random,
-    snapshots::on_thread,
     state::{Server, Share, journals::LocalJournal},
     store::{StoreError, StoreExt as _},
 };
@@ -43,7 +45,7 @@ pub(super) fn start(
         let by = JournalHolder {
             node: server.store.node(),
             incarnation: server.store.incarnation(),
-            token: u64::from_le_bytes(random()),
+            token: new_token(server),
         };
         let local = Arc::default();
         let holder = Holder {
@@ -59,6 +61,20 @@ pub(super) fn start(
         local
     });
     Some(Arc::clone(local))
+}
+
+/// Differs from all others, also from those of a cluster before its restore.
+fn new_token(server: &Server) -> u64 {
+    let (store, mut hasher) = (&server.store, DefaultHasher::new());
+    let number = server.journals.started.fetch_add(1, Ordering::Relaxed);
+    (
+        server.clock.now(),
+        store.node(),
+        store.incarnation(),
+        number,
+    )
+        .hash(&mut hasher);
+    hasher.finish()
 }
 
 struct Holder {
@@ -95,7 +111,7 @@ impl Holder {
         }
         self.server.journals.by_file.lock().remove(&self.file);
         self.local.changed.notify_waiters();
-        drop_elsewhere(self);
+        drop_elsewhere(&Arc::clone(&self.server), self);
     }
 
     /// None: this task does not hold the journal.
@@ -122,19 +138,18 @@ impl Holder {
         if let Some(journal) = self.load(record, name).await? {
             let journal = self.local.journal.get_or_init(|| Arc::new(journal));
             self.local.changed.notify_waiters();
+            let announcement = Once::new();
             loop {
                 let attempt = async {
                     let target = self.recovered(record).await?;
-                    tracing::info!(
-                        share = self.share.name,
-                        path = record.path,
-                        "merging a failover journal"
-                    );
+                    let (share, path) = (&self.share.name, &record.path);
+                    announcement
+                        .call_once(|| tracing::info!(share, path, "merging a failover journal"));
                     self.merge(journal, target).await
                 };
                 match attempt.await {
                     Err(Stop::Failed(problem)) if self.is_used() => {
-                        self.report_problem(record, problem).await;
+                        self.report_problem(record, problem);
                         sleep(RETRY_PAUSE).await;
                     }
                     result => break result?,
@@ -165,14 +180,20 @@ impl Holder {
                 .ok_or("its storage is not managed")?;
             storage.inspect(self.key(), &path).await
         };
+        let is_new = record.id == self.by.token;
         let load = self.call(move |names| {
+            let open = if is_new {
+                JournalName::create
+            } else {
+                JournalName::open
+            };
             Ok((
-                Journal::load(name.open(&*names.backend)?, name.id)?,
+                Journal::load(open(name, &*names.backend)?, name.id)?,
                 names.backend.volume()?.available_bytes,
             ))
         });
         let (blocked, loaded) = tokio::join!(inspect, load);
-        let ((journal, available), is_new) = (loaded?, record.id == self.by.token);
+        let (journal, available) = loaded?;
         match blocked {
             // An earlier holder that has emptied it may still remove its name.
             Ok(mut blocked) if is_new || journal.target().is_some() => {
@@ -220,7 +241,7 @@ impl Holder {
                 .is_some_and(|it| it.progress().is_full)
         };
         while let Some(storage) = &storage
-            && storage.blocked_for(self.file.inode).await.is_some()
+            && storage.blocked_for(self.file.inode, None).await.is_some()
         {
             let count = u32::try_from(self.server.journals.by_file.lock().len()).unwrap_or(1);
             for _ in 0..=count / JOURNALS_PER_POLL {
@@ -246,7 +267,10 @@ impl Holder {
         journal: &Arc<Journal>,
         target: Arc<dyn BackendFile>,
     ) -> Result<(), Stop> {
-        drop_elsewhere(self.target.lock().replace(Arc::clone(&target)));
+        drop_elsewhere(
+            &self.server,
+            self.target.lock().replace(Arc::clone(&target)),
+        );
         let _turn = self.server.journals.merges.acquire().await;
         loop {
             let (journal, file) = (Arc::clone(journal), Arc::clone(&target));
@@ -263,7 +287,8 @@ impl Holder {
         call: impl FnOnce(&Names) -> smb_backend::Result<R> + Send + 'static,
     ) -> Result<R, Stop> {
         let names = Arc::clone(&self.names);
-        on_thread(move || call(&names).map_err(|error| error.to_string()))
+        self.server
+            .journal_call(move || call(&names))
             .await
             .map_err(Stop::Failed)
     }
@@ -312,7 +337,7 @@ impl Holder {
 
     fn close(&self) {
         if let Some(file) = self.local.journal.get().and_then(|journal| journal.close()) {
-            drop_elsewhere(file);
+            drop_elsewhere(&self.server, file);
         }
         self.local.changed.notify_waiters();
     }
@@ -334,7 +359,10 @@ impl Holder {
             return self.propose(JournalCommand::Finish(file, by)).await;
         }
         if let Err(Stop::Failed(problem)) = &result {
-            self.report_problem(record, problem.clone()).await;
+            // Before the release, which would make the records refuse it.
+            if let Some(report) = self.report_problem(record, problem.clone()) {
+                _ = report.await;
+            }
         }
         let opens = self
             .local
@@ -350,21 +378,26 @@ impl Holder {
         }
     }
 
-    async fn report_problem(&self, record: &JournalRecord, problem: String) {
+    /// A merge must not wait for the report, because the records may wait for writes that wait for
+    /// the merge. The next failure repeats a report that was lost. None: the problem is known.
+    fn report_problem(&self, record: &JournalRecord, problem: String) -> Option<JoinHandle<()>> {
         self.server.share_health.request_probe_of(record.share);
-        if self
-            .record()
-            .is_some_and(|now| now.problem.is_none_or(|known| !problem.starts_with(&known)))
-        {
-            tracing::warn!(
-                share = self.share.name,
-                path = record.path,
-                problem,
-                "a failover journal has failed"
-            );
-            self.propose(JournalCommand::Failed(self.file, self.by, problem))
-                .await;
-        }
+        self.record().filter(|now| {
+            now.problem
+                .as_ref()
+                .is_none_or(|known| !problem.starts_with(known))
+        })?;
+        tracing::warn!(
+            share = self.share.name,
+            path = record.path,
+            problem,
+            "a failover journal has failed"
+        );
+        let server = Arc::clone(&self.server);
+        let failed = JournalCommand::Failed(self.file, self.by, problem);
+        Some(tokio::spawn(async move {
+            _ = server.store.propose(failed.into()).await;
+        }))
     }
 
     async fn propose(&self, command: JournalCommand) {
@@ -377,8 +410,8 @@ impl Holder {
 }
 
 /// Closing a file may hang with its storage.
-fn drop_elsewhere(files: impl Send + 'static) {
-    tokio::spawn(on_thread(move || {
+fn drop_elsewhere(server: &Server, files: impl Send + 'static) {
+    tokio::spawn(server.journal_call(move || {
         drop(files);
         Ok(())
     }));

@@ -3,6 +3,7 @@
 
 mod file;
 mod holder;
+pub(crate) mod lookup;
 mod reclaim;
 mod upkeep;
 pub(crate) mod wait;

@@ -6,7 +6,7 @@ use persistence_model::{FileKey, JOURNALS_MAX, JournalCommand, Open as Record, O
 use smb_backend::BackendFile;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{file::JournaledFile, holder, wait};
+use super::{file::JournaledFile, holder, lookup, wait};
 use crate::{
     error::Refusal,
     fs::{
@@ -32,12 +32,13 @@ pub(in crate::fs) async fn for_reclaim(
 ) -> Result<Option<(Record, Arc<dyn BackendFile>)>, Refusal> {
     let server = Arc::clone(caller.server());
     let (store, client) = (&server.store, caller.connection().client_guid());
+    let may_get_one = server.backends().takes_journals(share.share_id);
     let find = |state: &State| {
         let record = state
             .open(open)
             .filter(|it| (it.share, it.client_guid) == (share.share_id, client))?;
         let file = record.file?;
-        (state.journal_of(file).is_some() || state.suits_journal(record))
+        (state.journal_of(file).is_some() || (may_get_one && state.suits_journal(record)))
             .then(|| (record.clone(), file))
     };
     let Some((record, file)) = store.with_state(find) else {
@@ -75,7 +76,7 @@ pub(in crate::fs) async fn for_reclaim(
             Some((Some(node), _)) if node != store.node() => None,
             Some(_) => holder::start(&server, share, file, JournalCommand::Claim),
             None if !std::mem::take(&mut may_begin) => return Ok(None),
-            None if is_late(&server, share, file).await => {
+            None if wait::pending(caller, is_late(&server, share, file)).await? => {
                 holder::start(&server, share, file, JournalCommand::Begin)
             }
             None => continue,
@@ -95,18 +96,18 @@ pub(in crate::fs) async fn for_reclaim(
 
 /// Tells whether a file can get a journal, and would not open soon.
 async fn is_late(server: &Server, share: &Share, file: FileKey) -> bool {
-    let is_possible = server
-        .store
-        .with_state(|state| state.writer_for_journal(file).is_some());
-    let Some(storage) = server
-        .backends()
-        .recovery(share.share_id)
-        .filter(|_| is_possible && file.volume == share.volume)
+    let writer = server.store.with_state(|state| {
+        let writer = state.writer_for_journal(file)?;
+        lookup::last_node(writer)
+    });
+    let Some(storage) = writer
+        .filter(|_| file.volume == share.volume)
+        .and_then(|_| server.backends().recovery(share.share_id))
     else {
         return false;
     };
     let mut since = None;
-    while let Some(recovery) = storage.blocked_for(file.inode).await {
+    while let Some(recovery) = storage.blocked_for(file.inode, writer).await {
         if recovery >= LATE {
             return true;
         }

@@ -6,16 +6,19 @@ use std::{
     time::Duration,
 };
 
-use persistence_model::{FileKey, JournalCommand, JournalRecord, ShareId, ShareOption};
+use persistence_model::{FileKey, JournalCommand, JournalRecord, ShareId};
 use smb_backend::journal::{JournalName, Progress};
-use tokio::{task::JoinHandle, time::sleep};
+use tokio::{
+    task::JoinHandle,
+    time::{sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::holder;
-use crate::{snapshots::on_thread, state::Server, store::StoreExt as _};
+use crate::{state::Server, store::StoreExt as _};
 
 const PAUSE: Duration = Duration::from_secs(1);
-/// While no share uses journals.
+/// While there is no journal.
 const IDLE_PAUSE: Duration = Duration::from_secs(10);
 
 /// Runs until `stop` fires, and then closes this node's journals.
@@ -23,13 +26,16 @@ pub async fn run(server: Arc<Server>, stop: CancellationToken) {
     let _closing = server.journals.stop.clone().drop_guard();
     let mut tasks = BTreeMap::<ShareId, JoinHandle<()>>::new();
     loop {
-        let shares: BTreeSet<ShareId> = server.store.with_state(|state| {
-            let stored = state.journals().all.iter().map(|it| it.share);
-            state
-                .shares_with(&ShareOption::FailoverJournal)
-                .chain(stored)
-                .collect()
-        });
+        let (mut shares, stored): (BTreeSet<ShareId>, BTreeSet<ShareId>) =
+            server.store.with_state(|state| {
+                let enabled = state
+                    .shares()
+                    .filter(|it| it.settings.ca && state.share_uses_journals(it.id));
+                let stored = state.journals().all.iter().map(|it| it.share);
+                (enabled.map(|it| it.id).collect(), stored.collect())
+            });
+        shares.retain(|share| server.backends().takes_journals(*share));
+        shares.extend(&stored);
         // A share that hangs delays no other share.
         tasks.retain(|_, task| !task.is_finished());
         for share in &shares {
@@ -37,8 +43,14 @@ pub async fn run(server: Arc<Server>, stop: CancellationToken) {
                 .entry(*share)
                 .or_insert_with(|| tokio::spawn(check(Arc::clone(&server), *share)));
         }
-        let pause = if shares.is_empty() { IDLE_PAUSE } else { PAUSE };
-        if stop.run_until_cancelled(sleep(pause)).await.is_none() {
+        let pause = async {
+            if stored.is_empty() {
+                _ = timeout(IDLE_PAUSE, server.journals.awaited.notified()).await;
+            } else {
+                sleep(PAUSE).await;
+            }
+        };
+        if stop.run_until_cancelled(pause).await.is_none() {
             return tasks.values().for_each(JoinHandle::abort);
         }
     }
@@ -63,10 +75,10 @@ async fn check(server: Arc<Server>, id: ShareId) {
         .cloned()
     {
         // A journal creates the directory itself if this fails.
-        _ = on_thread(move || {
-            Ok(JournalName::directory(&*names.backend).map(|it| names.journal_directory.set(it)))
-        })
-        .await;
+        let prepare = move || {
+            JournalName::directory(&*names.backend).map(|it| names.journal_directory.set(it))
+        };
+        _ = server.journal_call(prepare).await;
     }
     let unheld: Vec<FileKey> = server.store.with_state(|state| {
         let is_free = |it: &&JournalRecord| {
@@ -85,7 +97,7 @@ async fn check(server: Arc<Server>, id: ShareId) {
     });
     for file in unheld {
         if !server.journals.by_file.lock().contains_key(&file)
-            && storage.blocked_for(file.inode).await.is_none()
+            && storage.blocked_for(file.inode, None).await.is_none()
         {
             holder::start(&server, &share, file, JournalCommand::Claim);
         }

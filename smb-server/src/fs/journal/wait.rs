@@ -3,8 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use persistence_model::{FileKey, JournalRecord, State};
-use smb_backend::{BackendFile, RelPath, name::eq_ignore_case};
-use smb_proto::wildcard::Pattern;
+use smb_backend::BackendFile;
 use smb_types::NtStatus;
 use tokio::time::timeout;
 
@@ -78,7 +77,7 @@ pub(in crate::fs) async fn for_operation(
 }
 
 /// Waits until `find` finds no journal.
-async fn until_none(
+pub(super) async fn until_none(
     caller: &mut dyn Caller,
     find: impl Fn(&State) -> Option<&JournalRecord>,
 ) -> Result<(), Refusal> {
@@ -93,6 +92,7 @@ async fn until_none(
             return Err(NOT_MERGED);
         }
         let mut watch = caller.server().file_watches.watch(file);
+        caller.server().journals.awaited.notify_one();
         if look(caller) == Some(found) {
             Box::pin(pending(caller, watch.changed())).await?;
         }
@@ -110,43 +110,4 @@ pub(in crate::fs) async fn for_handle(
         state.journal_of(key).filter(|_| !is_journaled(&**file))
     })
     .await
-}
-
-/// Before the lookup of a path.
-pub(in crate::fs) async fn for_path(
-    caller: &mut dyn Caller,
-    path: &RelPath,
-) -> Result<(), Refusal> {
-    let share = caller.tree()?.share.share_id;
-    until_none(caller, |state| {
-        let all = Some(&state.journals().all).filter(|all| !all.is_empty())?;
-        let path = path.to_smb();
-        all.iter()
-            .find(|it| it.share == share && !it.path.is_empty() && eq_ignore_case(&it.path, &path))
-    })
-    .await
-}
-
-/// Before a listing, which would block on the file or show an old size.
-pub(crate) async fn for_listing(
-    caller: &mut dyn Caller,
-    directory: &Open,
-    pattern: &str,
-) -> Result<(), Refusal> {
-    if caller
-        .server()
-        .store
-        .with_state(|state| state.journals().all.is_empty())
-    {
-        return Ok(());
-    }
-    let (path, pattern) = (directory.path.read().to_smb(), Pattern::new(pattern));
-    let is_listed = |it: &&JournalRecord| {
-        let (parent, name) = it.path.rsplit_once('\\').unwrap_or(("", &it.path));
-        it.share == directory.tree.share.share_id
-            && it.problem.is_none()
-            && eq_ignore_case(parent, &path)
-            && pattern.matches(name)
-    };
-    until_none(caller, |state| state.journals().all.iter().find(is_listed)).await
 }

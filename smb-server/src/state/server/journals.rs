@@ -12,6 +12,26 @@ use crate::{
 };
 
 impl Server {
+    /// Runs a call of a failover journal. It takes none of the share's slots, which requests that
+    /// wait for the merge may all have.
+    pub(crate) fn journal_call<
+        R: Send + 'static,
+        F: FnOnce() -> smb_backend::Result<R> + Send + 'static,
+    >(
+        &self,
+        call: F,
+    ) -> impl Future<Output = Result<R, String>> + use<R, F> {
+        let call = move || call().map_err(|error| error.to_string());
+        let simulated = self.backends.simulated_call_time();
+        async move {
+            let Some(time) = simulated else {
+                return on_thread(call).await;
+            };
+            tokio::time::sleep(time).await;
+            call()
+        }
+    }
+
     /// Asks the storage once after the share's root was opened.
     pub(super) async fn find_journals(&self, share: &Share) -> Result<(), Refusal> {
         let Some(names) = share
@@ -45,8 +65,9 @@ impl Server {
             return Ok(());
         }
         let backend = Arc::clone(&names.backend);
-        for name in
-            on_thread(move || JournalName::all(&*backend).map_err(|it| it.to_string())).await?
+        for name in self
+            .journal_call(move || JournalName::all(&*backend))
+            .await?
         {
             self.store.catch_up().await.map_err(|it| it.to_string())?;
             let file = share.file_key(FileKey::new(share.volume, name.inode, name.generation));
@@ -58,11 +79,9 @@ impl Server {
                 continue;
             }
             let backend = Arc::clone(&names.backend);
-            let Some(path) = on_thread(move || {
-                name.unrecorded_target(&*backend)
-                    .map_err(|it| it.to_string())
-            })
-            .await?
+            let Some(path) = self
+                .journal_call(move || name.unrecorded_target(&*backend))
+                .await?
             else {
                 continue;
             };

@@ -69,6 +69,7 @@ pub fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     found.extend(storage::findings(facts));
     found.extend(floating_ips(facts));
     found.extend(readiness::fence_findings(facts));
+    found.extend(readiness::journal_findings(facts));
     found.extend(incidents::findings(facts));
     found.extend(access::findings(facts));
     found.extend(ca_key(facts));

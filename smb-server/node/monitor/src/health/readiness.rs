@@ -83,6 +83,17 @@ pub(super) fn fence_findings(facts: &Facts<'_>) -> Vec<Finding> {
     }
 }
 
+/// The nodes at which a failover would wait for Ceph, although its files could get journals.
+pub(super) fn journal_findings(facts: &Facts<'_>) -> Vec<Finding> {
+    let hint = "install libcephfs (package ceph-common) and check the storage's keys; `holdfast doctor` tests it again";
+    let finding = |(node, test): (u64, &FenceTest)| {
+        let (name, cause) = (facts.name(node), test.journal_failure.as_ref()?);
+        let message = format!("failover journals would not work at {name} ({cause})");
+        Some(Finding::new(Code::JournalNotWorking, message, hint).at(node))
+    };
+    tests(facts).filter_map(finding).collect()
+}
+
 fn gap(check: &str, state: ReadinessState, message: String, hint: &str) -> ReadinessGap {
     ReadinessGap {
         check: check.to_owned(),
@@ -242,6 +253,7 @@ fn clients(facts: &Facts<'_>) -> Option<ReadinessGap> {
 
 fn pause_s(facts: &Facts<'_>) -> u64 {
     let fence = tests(facts).map(|(_, test)| test.delay_s).max();
+    let has_journals = tests(facts).all(|(_, test)| test.journal_failure.is_none());
     let recovery = facts
         .machines()
         .map(|(_, machine)| {
@@ -252,7 +264,13 @@ fn pause_s(facts: &Facts<'_>) -> u64 {
                     .map(|file| file.estimate_s)
                     .sum::<u64>()
             };
-            machine.storage.recovery_s.unwrap_or_else(of_older_version)
+            let storage = &machine.storage;
+            let seconds = if has_journals {
+                storage.recovery_s
+            } else {
+                storage.recovery_without_journals_s
+            };
+            seconds.unwrap_or_else(of_older_version)
         })
         .max();
     facts.config.takeover.lease_ms.div_ceil(1000)

@@ -46,17 +46,31 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
 
 fn journals(facts: &Facts<'_>) -> Vec<Finding> {
     const FAILURES_MAX: usize = 10;
+    const FAILED_HINT: &str =
+        "fix the cause; the nodes keep trying. See docs/operations/cephfs.md, Failover journal";
+    const ACTIVE_HINT: &str = "wait until Ceph has recovered these files; do not read or back them up outside SMB meanwhile";
     let all = &facts.records.journals().all;
     let share = |it: &JournalRecord| facts.records.name_of_share(it.share).unwrap_or_default();
     let failed = all.iter().filter_map(|it| {
-let message = format!("the failover journal {:016x} of {} on share {} cannot be merged: {}", it.id, it.path, share(it), it.problem.as_ref()?);
-Some(Finding::new(Code::JournalFailed, message, "fix the cause; the nodes keep trying. See docs/operations/cephfs.md, Failover journal").of(share(it)))
-});
+        let (id, path, share, cause) = (it.id, &it.path, share(it), it.problem.as_ref()?);
+        let message = format!(
+            "the failover journal {id:016x} of {path} on share {share} cannot be merged: {cause}"
+        );
+        Some(Finding::new(Code::JournalFailed, message, FAILED_HINT).of(share))
+    });
     let active = all.first().map(|first| {
-let nodes = || facts.machines().map(|(_, machine)| &machine.storage);
-let message = format!("failover journals: {} ({} merging, {} full), with {} to merge; the first is for {} on share {}", all.len(), nodes().map(|it| it.journals_merging).sum::<usize>(), nodes().map(|it| it.journals_full).sum::<usize>(), bytes(nodes().map(|it| it.journal_bytes).sum()), first.path, share(first));
-Finding::new(Code::JournalActive, message, "wait until Ceph has recovered these files; do not read or back them up outside SMB meanwhile")
-});
+        let nodes = || facts.machines().map(|(_, machine)| &machine.storage);
+        let message = format!(
+            "failover journals: {} ({} merging, {} full), with {} to merge; the first is for {} on share {}",
+            all.len(),
+            nodes().map(|it| it.journals_merging).sum::<usize>(),
+            nodes().map(|it| it.journals_full).sum::<usize>(),
+            bytes(nodes().map(|it| it.journal_bytes).sum()),
+            first.path,
+            share(first)
+        );
+        Finding::new(Code::JournalActive, message, ACTIVE_HINT)
+    });
     failed.take(FAILURES_MAX).chain(active).collect()
 }
 

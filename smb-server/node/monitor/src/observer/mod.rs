@@ -191,10 +191,11 @@ impl Observer {
     pub async fn condition(&self) -> NodeCondition {
         let shares = self.space().await.into_values().collect();
         let server = self.server();
-        let (slow_files, recovery_s) = self.slow_files.of(server.clone()).await;
+        let estimate = self.slow_files.of(server.clone()).await;
+        let slow_files = estimate.slow_files.clone();
         let (store, config) = (&self.store, &self.config);
         let mut machine = machine::facts(store, config, server.as_deref(), shares, slow_files);
-        machine.storage = self.storage_facts(recovery_s).await;
+        machine.storage = self.storage_facts(&estimate).await;
         let certificate = self.store.certificate().ok();
         let rates = self.load.rates();
         let waits = server

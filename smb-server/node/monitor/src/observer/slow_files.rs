@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use admin_api::health::SlowFile;
 use holdfast_base::may_hang::cached::Cached;
-use smb_backend::Striping;
+use smb_backend::{Metadata, Striping};
 use smb_server::{Server, StoreExt as _, state::Open};
 use smb_types::AccessMask;
 
@@ -19,45 +19,69 @@ const FILES_MAX: usize = 10;
 /// The MDS recovers many files at once, which is about this much faster than one by one.
 const SPEEDUP: u32 = 6;
 
+/// What a failover of this node would wait for.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Estimate {
+    /// The slowest first.
+    pub(super) slow_files: Vec<SlowFile>,
+    /// Until the last open file is recovered: of those that can get no journal, and of all.
+    pub(super) recovery_s: u64,
+    pub(super) recovery_without_journals_s: u64,
+}
+
 #[derive(Default)]
-pub(super) struct SlowFiles(Cached<(), (Vec<SlowFile>, u64)>);
+pub(super) struct SlowFiles(Cached<(), Estimate>);
 
 impl SlowFiles {
-    /// The slowest first, and the seconds until the last of all open files would be recovered.
-    pub(super) async fn of(&self, server: Option<Arc<Server>>) -> (Vec<SlowFile>, u64) {
+    pub(super) async fn of(&self, server: Option<Arc<Server>>) -> Estimate {
         let Some(server) = server else {
-            return (Vec::new(), 0);
+            return Estimate::default();
         };
         self.0.get((), move |()| estimate(&server)).await
     }
 }
 
-fn estimate(server: &Server) -> (Vec<SlowFile>, u64) {
-    let (mut times, mut files) = (BTreeMap::new(), Vec::new());
+fn estimate(server: &Server) -> Estimate {
+    let (mut all, mut waiting, mut files) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
     for open in server.opens() {
-        if let Some((striping, size)) = blocked_by_failover(server, &open) {
-            times.insert(open.file, striping.recovery_time(size));
-            files.extend(slow(&open, striping, size));
+        let Some((striping, metadata)) = written_on_ceph(&open) else {
+            continue;
+        };
+        let time = striping.recovery_time(metadata.size);
+        all.insert(open.file, time);
+        if !(striping.keeps_size() && metadata.links == 1 && gets_journal(server, &open)) {
+            waiting.insert(open.file, time);
+            files.extend(slow(&open, striping, metadata.size));
         }
     }
-    let all = times.values().sum::<Duration>() / SPEEDUP;
-    (
-        slowest(files.into_iter()),
-        times.into_values().fold(all, Duration::max).as_secs(),
-    )
+    Estimate {
+        slow_files: slowest(files.into_iter()),
+        recovery_s: until_last(waiting.into_values()).as_secs(),
+        recovery_without_journals_s: until_last(all.into_values()).as_secs(),
+    }
 }
 
-/// The layout and size of a file whose client would wait for its recovery.
-fn blocked_by_failover(server: &Server, open: &Open) -> Option<(Striping, u64)> {
-    let share = Some(&open.tree.share).filter(|share| share.is_ca && !open.is_directory)?;
+/// The time for all these recoveries together.
+fn until_last(times: impl Iterator<Item = Duration>) -> Duration {
+    let (sum, longest) = times.fold((Duration::ZERO, Duration::ZERO), |(sum, longest), time| {
+        (sum + time, longest.max(time))
+    });
+    longest.max(sum / SPEEDUP)
+}
+
+/// The layout and metadata of a file that a failover would block.
+fn written_on_ceph(open: &Open) -> Option<(Striping, Metadata)> {
     let file = open
         .file_with(AccessMask::WRITE_DATA | AccessMask::APPEND_DATA)
-        .ok()?
+        .ok()
+        .filter(|_| open.tree.share.is_ca && !open.is_directory)?
         .as_ref();
-    let (striping, metadata) = (Striping::of_file(file)?, file.metadata().ok()?);
-    let gets_journal = striping.keeps_size()
-        && metadata.links == 1
-        && open.file.volume == share.volume
+    Some((Striping::of_file(file)?, file.metadata().ok()?))
+}
+
+fn gets_journal(server: &Server, open: &Open) -> bool {
+    let share = &open.tree.share;
+    open.file.volume == share.volume
         && server.store.with_state(|state| {
             state
                 .open(open.open_id)
@@ -68,8 +92,7 @@ fn blocked_by_failover(server: &Server, open: &Open) -> Option<(Striping, u64)> 
                 && state
                     .fence_settings()
                     .is_some_and(|it| it.evicts_ceph_sessions())
-        });
-    (!gets_journal).then_some((striping, metadata.size))
+        })
 }
 
 fn slow(open: &Open, striping: Striping, size_bytes: u64) -> Option<SlowFile> {
@@ -96,4 +119,19 @@ fn slowest(files: impl Iterator<Item = SlowFile>) -> Vec<SlowFile> {
     files.dedup();
     files.truncate(FILES_MAX);
     files
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// On Ceph 20, 100 disks of 1 TiB took 114 s, and one disk of 4 TiB took 24 s.
+    #[test]
+    fn the_estimate_counts_all_files_and_is_near_the_measured_times() {
+        for (count, bytes, measured_s) in [(100, 1 << 40, 114), (1, 4 << 40, 24)] {
+            let each = Striping::FOR_DISKS.recovery_time(bytes);
+            let seconds = until_last(std::iter::repeat_n(each, count)).as_secs();
+            assert!(seconds.abs_diff(measured_s) < measured_s / 4, "{seconds}");
+        }
+    }
 }

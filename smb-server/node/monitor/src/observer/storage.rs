@@ -24,7 +24,10 @@ type Limits = BTreeMap<ShareId, u64>;
 pub(super) type LargeFiles = Cached<Limits, BTreeSet<LargeFile>>;
 
 impl Observer {
-    pub(super) async fn storage_facts(&self, recovery_s: u64) -> StorageFacts {
+    pub(super) async fn storage_facts(
+        &self,
+        estimate: &super::slow_files::Estimate,
+    ) -> StorageFacts {
         let (sizes, server) = (self.sizes().await, self.server());
         let limits: Limits = sizes
             .iter()
@@ -65,7 +68,8 @@ impl Observer {
             journals_merging: journals.iter().filter(|it| it.is_merging).count(),
             journals_full: journals.iter().filter(|it| it.is_full).count(),
             journal_bytes: journals.iter().map(|it| it.unmerged_bytes).sum(),
-            recovery_s: Some(recovery_s),
+            recovery_s: Some(estimate.recovery_s),
+            recovery_without_journals_s: Some(estimate.recovery_without_journals_s),
             mount_failures: self.fencer.mount_failures(),
             stalled_files: stalled.map(|(share, path)| (name(share), path)).collect(),
             large_files,

@@ -6,11 +6,11 @@ use admin_api::readiness::FenceTest;
 use futures::future::join_all;
 use holdfast_base::may_hang;
 use persistence::Fence;
-use persistence_model::{Event, Node};
+use persistence_model::{Event, Node, ShareId};
 use smb_backend::CephMount;
 use tokio::time::timeout;
 
-use super::{Fencer, Level, ceph, monitors::Monitors};
+use super::{Fencer, Level, ceph, monitors::Monitors, recovery};
 
 /// Pause after a test that has passed, and after one that has failed.
 const PAUSE: Duration = Duration::from_mins(5);
@@ -32,6 +32,8 @@ struct Subject {
     others: Vec<String>,
     /// For each volume, the name and path of one continuously available share that is served here.
     shares: BTreeMap<u64, (String, String)>,
+    /// The shares that may use failover journals.
+    journals: Vec<ShareId>,
 }
 
 /// Runs for the life of the process.
@@ -59,7 +61,9 @@ pub async fn keep_tested(fencer: Arc<Fencer>) {
                 test.await
             }
         };
-        let has_passed = result.as_ref().is_some_and(|test| test.failure.is_none());
+        let has_passed = result
+            .as_ref()
+            .is_some_and(|test| test.failure.is_none() && test.journal_failure.is_none());
         *fencer.last_test.lock() = result;
         let outdated = async {
             while fencer.subject() == subject {
@@ -103,6 +107,11 @@ impl Fencer {
                 .filter(|share| share.settings.ca && serves(share.id));
             Subject {
                 levels,
+                journals: records
+                    .shares()
+                    .filter(|it| it.settings.ca && records.share_uses_journals(it.id))
+                    .map(|it| it.id)
+                    .collect(),
                 others: others.map(|node| node.name.clone()).collect(),
                 shares: shares
                     .map(|it| {
@@ -155,6 +164,9 @@ impl Fencer {
             )
             .await;
             test.failure = checked.err().map(|error| format!("ceph: {error}"));
+            if let Some(ceph_dir) = self.ceph_dir.get() {
+                test.journal_failure = recovery::test(&self.store, ceph_dir).await.err();
+            }
         } else if !on_ceph.is_empty() {
             test.delay_s = test.delay_s.max(SESSION_TIMEOUT_S);
         }

@@ -80,6 +80,10 @@ impl BackendFactory for Storage {
         self.recoveries.of(&self.store, share, &self.runtime)
     }
 
+    fn takes_journals(&self, share: ShareId) -> bool {
+        self.recoveries.takes_journals(&self.store, share)
+    }
+
     fn is_cache_alive<'a>(
         &'a self,
         share: ShareId,

@@ -109,6 +109,12 @@ impl Inode {
         self.client_caps.iter().map(|it| it.client_id)
     }
 
+    /// Tells whether a mount with a session may write.
+    pub(super) fn has_writer(&self) -> bool {
+        let mut ranges = self.client_ranges.iter();
+        ranges.any(|range| self.clients().any(|id| id == range.client))
+    }
+
     /// No mount has written beyond this.
     pub(super) fn writable_end(&self) -> u64 {
         self.client_ranges

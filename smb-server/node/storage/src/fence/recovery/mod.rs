@@ -2,21 +2,23 @@
 
 mod connection;
 mod inode;
+mod mounts;
 pub mod process;
+mod stand_in;
 mod wire;
 
 use std::{
     collections::BTreeMap,
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Once},
     time::Duration,
 };
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use persistence::Store;
-use persistence_model::{ShareId, State};
+use persistence_model::{NodeId, ShareId, State};
 use smb_backend::{
     CephClient, FileKey,
     journal::{BlockedData, BlockedFile},
@@ -24,26 +26,60 @@ use smb_backend::{
 use smb_server::StorageRecovery;
 use tokio::{
     runtime::Handle,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 use self::{
     connection::Connection,
     inode::Inode,
+    mounts::MountQuestions,
+    stand_in::StandIn,
     wire::{Call, Logon, Objects},
 };
 use super::managed::files;
+
+pub use stand_in::STAND_IN_VARIABLE;
 
 /// After this time, a file is opened in the usual way.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 const SIZE_MAX: Duration = Duration::from_secs(25);
 const POLL_PAUSE: Duration = Duration::from_millis(40);
+/// A mount that lives answers within this time, so a plain crash needs no question to the MDS.
+const MOUNT_ANSWER_MAX: Duration = Duration::from_millis(100);
+const ROOT_INODE: u64 = 1;
 
 /// The connections of one node to its managed storage.
 #[derive(Debug)]
 pub struct Recoveries {
     ceph_dir: PathBuf,
     connections: Mutex<BTreeMap<Logon, Connection>>,
+    mounts: Arc<MountQuestions>,
+    stand_in: Option<Arc<StandIn>>,
+}
+
+fn logon_at(ceph_dir: &Path, state: &State, path: &str) -> Option<Logon> {
+    state.storage_at(path).map(|(name, storage)| Logon {
+        conf: files::path(ceph_dir, name, "conf"),
+        file_system: storage.file_system.clone(),
+        data_user: storage.mount_key.user.clone(),
+        mds_user: storage.fence_key.user.clone(),
+    })
+}
+
+/// Asks the MDS of each storage with journals about its root, as a failover would about a file.
+pub(super) async fn test(store: &Store, ceph_dir: &Path) -> Result<(), String> {
+    let logons: std::collections::BTreeSet<Logon> = store.with_state(|state| {
+        state
+            .shares()
+            .filter(|it| it.settings.ca && state.share_uses_journals(it.id))
+            .filter_map(|it| logon_at(ceph_dir, state, &it.settings.path))
+            .collect()
+    });
+    for logon in logons {
+        let connection = Connection::new(logon, &Handle::current());
+        Inode::parse(&connection.call(Call::Inode(ROOT_INODE), ANSWER_MAX).await?)?;
+    }
+    Ok(())
 }
 
 impl Recoveries {
@@ -53,7 +89,19 @@ impl Recoveries {
         Self {
             ceph_dir: super::Fencer::ceph_dir(data_dir),
             connections: Mutex::default(),
+            mounts: Arc::default(),
+            stand_in: StandIn::configured().map(Arc::new),
         }
+    }
+
+    /// Tells whether a share is on managed storage.
+    pub(crate) fn takes_journals(&self, store: &Store, share: ShareId) -> bool {
+        self.stand_in.is_some()
+            || store.with_state(|state| {
+                state.share(share).is_some_and(|it| {
+                    it.settings.ca && state.storage_at(&it.settings.path).is_some()
+                })
+            })
     }
 
     /// None: the share is not on CephFS, or this node only votes.
@@ -72,14 +120,11 @@ impl Recoveries {
                 .filter(|_| state.exposed_by(share).is_none())?
                 .settings
                 .path;
-            let logon = state.storage_at(path).map(|(name, storage)| Logon {
-                conf: files::path(&self.ceph_dir, name, "conf"),
-                file_system: storage.file_system.clone(),
-                data_user: storage.mount_key.user.clone(),
-                mds_user: storage.fence_key.user.clone(),
-            });
-            Some((path.clone(), logon))
+            Some((path.clone(), logon_at(&self.ceph_dir, state, path)))
         })?;
+        if let Some(stand_in) = self.stand_in.clone() {
+            return Some(stand_in);
+        }
         // Other CephFS mounts get no new journals, but may have those of an earlier cluster.
         if logon.is_none() {
             Path::new(&path)
@@ -96,6 +141,8 @@ impl Recoveries {
         Some(Arc::new(CephRecovery {
             store: store.clone(),
             connection: logon.map(connect),
+            directory: path.into(),
+            mounts: Arc::clone(&self.mounts),
         }))
     }
 }
@@ -103,11 +150,21 @@ impl Recoveries {
 struct CephRecovery {
     store: Store,
     connection: Option<Connection>,
+    /// That of the share.
+    directory: PathBuf,
+    mounts: Arc<MountQuestions>,
 }
 
 impl CephRecovery {
     /// The inode, after the MDS has ended the sessions of evicted mounts. None: it is not cached.
-    async fn settled(&self, connection: &Connection, number: u64) -> Result<Option<Inode>, String> {
+    ///
+    /// `is_silent`: the mount of the file's last writer does not answer, so it will be evicted.
+    async fn settled(
+        &self,
+        connection: &Connection,
+        number: u64,
+        is_silent: impl Fn() -> bool,
+    ) -> Result<Option<Inode>, String> {
         let began = Instant::now();
         loop {
             let dump = connection.call(Call::Inode(number), ANSWER_MAX).await?;
@@ -126,7 +183,7 @@ impl CephRecovery {
             };
             if inode.recovery_time().is_some()
                 || began.elapsed() > ANSWER_MAX
-                || !self.store.with_state(has_evicted)
+                || !(self.store.with_state(has_evicted) || (inode.has_writer() && is_silent()))
             {
                 return Ok(Some(inode));
             }
@@ -136,16 +193,21 @@ impl CephRecovery {
 }
 
 impl StorageRecovery for CephRecovery {
-    fn blocked_for(&self, inode: u64) -> BoxFuture<'_, Option<Duration>> {
+    fn blocked_for(&self, inode: u64, writer: Option<NodeId>) -> BoxFuture<'_, Option<Duration>> {
         let is_quiet = |state: &State| {
             state.storage_history().evictions.is_empty() && state.journals().all.is_empty()
         };
         Box::pin(async move {
-            let connection = self
-                .connection
-                .as_ref()
-                .filter(|_| !self.store.with_state(is_quiet))?;
-            let found = self.settled(connection, inode).await;
+            let connection = self.connection.as_ref()?;
+            let answer = writer.map(|node| self.mounts.ask(&self.directory, node));
+            let is_silent = || answer.as_ref().is_some_and(|it| !it.is_cancelled());
+            if self.store.with_state(is_quiet) {
+                _ = timeout(MOUNT_ANSWER_MAX, answer.as_ref()?.cancelled()).await;
+                if !is_silent() && self.store.with_state(is_quiet) {
+                    return None;
+                }
+            }
+            let found = self.settled(connection, inode, is_silent).await;
             found
                 .inspect_err(|error| {
                     tracing::warn!(
@@ -170,7 +232,7 @@ impl StorageRecovery for CephRecovery {
                 .clone()
                 .ok_or("its storage is not managed")?;
             let inode = self
-                .settled(&connection, file.inode)
+                .settled(&connection, file.inode, || false)
                 .await?
                 .ok_or("it is not being recovered")?;
             let objects = inode.objects(path)?;
@@ -188,7 +250,11 @@ impl StorageRecovery for CephRecovery {
             Ok(BlockedFile::new(
                 metadata,
                 size_max,
-                Arc::new(ObjectData(connection, objects)),
+                Arc::new(ObjectData {
+                    connection,
+                    objects,
+                    warning: Once::new(),
+                }),
             )
             .with_dos_attributes(&inode.dos_attributes()))
         })
@@ -196,13 +262,25 @@ impl StorageRecovery for CephRecovery {
 }
 
 #[derive(Debug)]
-struct ObjectData(Connection, Objects);
+struct ObjectData {
+    connection: Connection,
+    objects: Objects,
+    warning: Once,
+}
 
 impl BlockedData for ObjectData {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let data = self
-            .0
-            .call_blocking(Call::Read(self.1.clone(), offset, buffer.len()), ANSWER_MAX);
-        io::Read::read_exact(&mut &data.map_err(io::Error::other)?[..], buffer)
+        let call = Call::Read(self.objects.clone(), offset, buffer.len());
+        let data = self.connection.call_blocking(call, ANSWER_MAX).map_err(|error| {
+            self.warning.call_once(|| {
+                tracing::warn!(
+                    error,
+                    inode = self.objects.inode,
+                    "the objects of a blocked file cannot be read: its reads wait, at most until the merge"
+                );
+            });
+            io::Error::other(error)
+        })?;
+        io::Read::read_exact(&mut &data[..], buffer)
     }
 }

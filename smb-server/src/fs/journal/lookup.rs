@@ -1,0 +1,163 @@
+//! Keeps lookups and listings away from files that the storage blocks. The kernel would hold the
+//! lock of their directory until the recovery ends, and no other name in it could change.
+
+use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
+
+use persistence_model::{FileKey, JournalRecord, NodeId, Open as Record, ShareId, State};
+use smb_backend::{RelPath, name::eq_ignore_case};
+use smb_proto::wildcard::Pattern;
+use smb_types::{AccessMask, NtStatus};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::wait::{pending, until_none};
+use crate::{
+    error::Refusal,
+    fs::Caller,
+    peers::{self, Request},
+    state::{Open, Server},
+    store::StoreExt as _,
+};
+
+/// Healthy nodes and mounts answer within this time, so their clients get no interim response.
+const SILENCE_MAX: Duration = Duration::from_millis(50);
+const PING_MAX: Duration = Duration::from_millis(500);
+const POLL_PAUSE: Duration = Duration::from_millis(250);
+/// A silent node that has not failed after this time is only unreachable from here.
+const VERDICT_MAX: Duration = Duration::from_secs(15);
+/// A file with more opens than this has several clients, and gets no journal.
+const OPENS_MAX: usize = 16;
+
+/// Why a file may be blocked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Risk {
+    /// Another node writes to it, and may have failed a moment ago.
+    OpenAt(NodeId),
+    /// Its writer has left this node.
+    LeftAt(NodeId, FileKey),
+}
+
+/// The node that has an open, or had it last.
+pub(super) fn last_node(open: &Record) -> Option<NodeId> {
+    let owner = open.owner.map(|owner| owner.node);
+    owner.or_else(|| Some(open.away.as_ref()?.node))
+}
+
+fn risk(state: &State, own: NodeId, open: &Record) -> Option<Risk> {
+    let writes = open.is_persistent() && open.granted_access.contains(AccessMask::WRITE_DATA);
+    let file = open.file.filter(|_| writes && !open.is_directory)?;
+    match open.owner.filter(|owner| !state.is_over(owner)) {
+        Some(owner) => (owner.node != own).then_some(Risk::OpenAt(owner.node)),
+        None => Some(Risk::LeftAt(last_node(open)?, file)),
+    }
+}
+
+/// Before the lookup of a path.
+pub(in crate::fs) async fn for_path(
+    caller: &mut dyn Caller,
+    path: &RelPath,
+) -> Result<(), Refusal> {
+    let (share, own) = (caller.tree()?.share.share_id, caller.server().store.node());
+    let has_journal = |it: &JournalRecord| {
+        it.share == share && !it.path.is_empty() && eq_ignore_case(&it.path, &path.to_smb())
+    };
+    until_reachable(caller, share, has_journal, |state| {
+        let path = path.to_smb();
+        let opens = state.opens_of_path(share, &path).take(OPENS_MAX);
+        opens.filter_map(|open| risk(state, own, open)).collect()
+    })
+    .await
+}
+
+/// Before a listing, which would block on a file or show its old size.
+pub(crate) async fn for_listing(
+    caller: &mut dyn Caller,
+    directory: &Open,
+    pattern: &str,
+) -> Result<(), Refusal> {
+    let (share, own) = (directory.tree.share.share_id, caller.server().store.node());
+    let listed =
+        std::sync::LazyLock::new(|| (directory.path.read().to_smb(), Pattern::new(pattern)));
+    let is_listed = |path: &str| {
+        let (parent, name) = path.rsplit_once('\\').unwrap_or(("", path));
+        eq_ignore_case(parent, &listed.0) && listed.1.matches(name)
+    };
+    let has_journal =
+        |it: &JournalRecord| it.share == share && it.problem.is_none() && is_listed(&it.path);
+    until_reachable(caller, share, has_journal, |state| {
+        let opens = state.opens_in_directory(share, &listed.0);
+        opens
+            .filter_map(|open| risk(state, own, open).filter(|_| is_listed(&open.path)))
+            .collect()
+    })
+    .await
+}
+
+/// Waits until the files of a request have no journal, and are not blocked.
+async fn until_reachable(
+    caller: &mut dyn Caller,
+    share: ShareId,
+    has_journal: impl Fn(&JournalRecord) -> bool + Sync,
+    risks: impl Fn(&State) -> BTreeSet<Risk> + Sync,
+) -> Result<(), Refusal> {
+    let mut began = None;
+    loop {
+        until_none(caller, |state| {
+            state.journals().all.iter().find(|it| has_journal(it))
+        })
+        .await?;
+        let server = caller.server();
+        if !server.backends().takes_journals(share) {
+            return Ok(());
+        }
+        let found = server
+            .store
+            .with_state(|state| state.share_uses_journals(share).then(|| risks(state)));
+        let Some(found) = found.filter(|found| !found.is_empty()) else {
+            return Ok(());
+        };
+        let began = *began.get_or_insert_with(Instant::now);
+        match Box::pin(first_danger(caller, share, found)).await? {
+            None => return Ok(()),
+            Some(Risk::OpenAt(_)) if began.elapsed() > VERDICT_MAX => {
+                let because = "the node that writes to the file does not answer";
+                return Err(Refusal::new(NtStatus::FILE_NOT_AVAILABLE, because));
+            }
+            Some(_) => Box::pin(pending(caller, sleep(POLL_PAUSE))).await?,
+        }
+    }
+}
+
+/// The first risk that cannot be ruled out.
+async fn first_danger(
+    caller: &mut dyn Caller,
+    share: ShareId,
+    risks: BTreeSet<Risk>,
+) -> Result<Option<Risk>, Refusal> {
+    let server = Arc::clone(caller.server());
+    let mut search = pin!(async {
+        for risk in risks {
+            if !is_harmless(&server, share, risk).await {
+                return Some(risk);
+            }
+        }
+        None
+    });
+    match timeout(SILENCE_MAX, &mut search).await {
+        Ok(found) => Ok(found),
+        Err(_) => pending(caller, search).await,
+    }
+}
+
+async fn is_harmless(server: &Server, share: ShareId, risk: Risk) -> bool {
+    match (risk, server.reporter.peers.get()) {
+        (Risk::OpenAt(_), None) => true,
+        (Risk::OpenAt(node), Some(others)) => {
+            let answer = peers::ask(&**others, node, &Request::Ping, PING_MAX).await;
+            answer.is_some()
+        }
+        (Risk::LeftAt(node, file), _) => match server.backends().recovery(share) {
+            Some(storage) => storage.blocked_for(file.inode, Some(node)).await.is_none(),
+            None => true,
+        },
+    }
+}
