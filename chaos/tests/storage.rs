@@ -66,6 +66,17 @@ fn a_stream_that_has_left_its_attribute_keeps_the_writes_of_the_next_node() {
     );
 }
 
+#[test]
+fn a_held_append_or_merge_of_a_failover_journal_overwrites_no_newer_data() {
+    judge("--on fuse --answer after-exit --leave kill --write journal,merge --depth 32");
+}
+
+/// With this seed, writes wait for a merge that fails, and its report must not wait for them.
+#[test]
+fn a_failed_merge_of_a_failover_journal_is_repeated_while_writes_wait_for_it() {
+    judge("--on fuse --answer eio --leave drain --write journal,merge --depth 32 --seed 2");
+}
+
 /// One after the other, the closes would outlast the command's timeout.
 #[test]
 fn an_operator_closes_many_handles_whose_writes_hang() {

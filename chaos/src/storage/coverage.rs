@@ -20,6 +20,8 @@ impl Operation {
                 Self::Flush,
                 Self::FlushOtherHandle,
                 Self::FlushOtherNode,
+                Self::Journal,
+                Self::Merge,
             ],
             WritePath::Append => &[Self::Append],
             WritePath::Stream => &[Self::Stream, Self::LargeStream],

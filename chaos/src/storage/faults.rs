@@ -3,6 +3,7 @@
 //! Recognises a writer by the stamps in its data. Knows no FUSE message and no SMB.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use fuser::{Errno, FileAttr, FileHandle, INodeNo};
 
@@ -17,6 +18,7 @@ pub(super) const FAULTED_VERSION: u16 = 2;
 /// Stands for all writers where the fault strikes the whole device.
 pub(super) const ANY_WRITER: u16 = u16::MAX;
 const SECTOR_BYTES: usize = 512;
+const JOURNAL_MAGIC: &[u8] = b"HFJ1";
 
 /// Answers a call with the count of written bytes and the file's new attributes.
 pub(super) type Respond = Box<dyn FnOnce(Result<(usize, FileAttr), Errno>) + Send>;
@@ -47,6 +49,8 @@ pub(super) struct Disk {
     pub(super) attribute_bytes_max: Option<usize>,
     /// The mount that makes the last of so many changes of attributes loses its cache, and stops.
     pub(super) attribute_changes_left: usize,
+    /// The files that the nodes take for blocked, each with the link that tells them.
+    pub(super) blocked: BTreeMap<INodeNo, PathBuf>,
     hits: BTreeMap<u16, usize>,
     held: Vec<Call>,
     evicted: Option<MountId>,
@@ -60,8 +64,18 @@ impl Disk {
     }
 
     pub(super) fn open(&mut self, mount: MountId, ino: INodeNo) -> FileHandle {
+        // On CephFS, an open returns when the recovery is over.
+        if mount != 0 {
+            self.unblock(ino);
+        }
         self.descriptors.push(((mount, ino), false));
         FileHandle(self.descriptors.len() as u64 - 1)
+    }
+
+    pub(super) fn unblock(&mut self, ino: INodeNo) {
+        if let Some(link) = self.blocked.remove(&ino) {
+            _ = std::fs::remove_file(link);
+        }
     }
 
     pub(super) fn change(&mut self, mut call: Call) {
@@ -238,7 +252,16 @@ fn data_of(change: &Change) -> &[u8] {
 }
 
 fn stamps(change: &Change) -> impl Iterator<Item = Stamp> {
-    data_of(change).chunks(SECTOR_BYTES).filter_map(Stamp::at)
+    let data = data_of(change);
+    // A frame of a failover journal does not align its data.
+    let step = if data.starts_with(JOURNAL_MAGIC) {
+        1
+    } else {
+        SECTOR_BYTES
+    };
+    (0..data.len())
+        .step_by(step)
+        .filter_map(|at| Stamp::at(&data[at..]))
 }
 
 #[cfg(test)]

@@ -57,6 +57,10 @@ pub enum Operation {
     FlushOtherHandle,
     /// Cached writes, then FLUSH through a handle at another node
     FlushOtherNode,
+    /// Writes to the failover journal of a file that the storage blocks
+    Journal,
+    /// The merge of such a journal, and writes during it
+    Merge,
 }
 
 impl Operation {
@@ -68,6 +72,11 @@ impl Operation {
         )
     }
 
+    /// Tells whether the handle is reclaimed through a failover journal before the fault.
+    pub(super) const fn is_journaled(self) -> bool {
+        matches!(self, Self::Journal | Self::Merge)
+    }
+
     /// Tells whether the file system writes no file data for the operation.
     const fn is_metadata(self) -> bool {
         matches!(self, Self::Stream | Self::Clone | Self::Zero | Self::Size)
@@ -77,6 +86,7 @@ impl Operation {
         match self {
             Self::Aio => on != FileSystem::Fuse,
             Self::SharedSync | Self::Layer => on == FileSystem::Fuse,
+            Self::Journal | Self::Merge => !on.is_on_device(),
             Self::Clone => on == FileSystem::Xfs,
             Self::Blocking
             | Self::Unaligned

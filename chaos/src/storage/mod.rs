@@ -1,8 +1,9 @@
 //! `chaos storage`: the real program on storage that holds, fails, shortens and forgets calls.
 //!
-//! `matrix` has the rows. The storage is `cache`, `volume`, `faults`, `fuse` and `mounts`, from the
-//! bottom up. The clients are `handle`, `request` and `writer`. `run` takes one cluster through one
-//! scenario, with `nodes` and `departure`, in a process and in namespaces of its own.
+//! `matrix` has the rows. The storage is `cache`, `volume`, `faults`, `fuse`, `mounts` and
+//! `journals`, from the bottom up. The clients are `handle`, `request` and `writer`. `run` takes one
+//! cluster through one scenario, with `nodes` and `departure`, in a process and in namespaces of its
+//! own.
 
 mod args;
 mod cache;
@@ -11,6 +12,7 @@ mod departure;
 mod faults;
 mod fuse;
 mod handle;
+mod journals;
 mod matrix;
 mod mounts;
 mod nodes;

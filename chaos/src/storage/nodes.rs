@@ -28,6 +28,7 @@ for argument; do case $argument in *.toml) config=$argument ;; esac; done
 sed -i '/^lease_ms/d' "$config"
 [ ! -e "$here/fence" ] ||
   sed -i "s|^kind = \"none\"|kind = \"command\"\nprogram = \"$here/fence\"\ntimeout_ms = 30000|" "$config"
+[ ! -d "$here/blocked" ] || export HOLDFAST_FAULTS_BLOCKED_FILES="$here/blocked"
 ulimit -c 0
 exec unshare --mount sh -ec '[ ! -d "$0" ] || mount --bind "$0" "$1"; shift; exec "$@"' \
   "$here/mount-$id" "$here/shared" "$@"
@@ -125,6 +126,7 @@ pub(super) async fn power_cycle(cluster: &mut Cluster, mounts: &mut Mounts) -> a
     let left = mounts.disk.lock().after_power_loss();
     (0..NODES).for_each(|index| _ = cluster.kill(index));
     mounts.disk.lock().release();
+    mounts.unblock_all()?;
     for index in 0..NODES {
         cluster.wait_gone(index).await?;
         fs::write(fence_file(mounts, "done", cluster.nodes[index].id), "")?;

@@ -87,7 +87,9 @@ impl Operation {
             | Self::Append
             | Self::Stream
             | Self::LargeStream
-            | Self::Layer => self.write(handle, block, data).await,
+            | Self::Layer
+            | Self::Journal
+            | Self::Merge => self.write(handle, block, data).await,
             Self::Flush | Self::FlushOtherHandle | Self::FlushOtherNode => {
                 tree.write(second, offset, data, once).await
             }

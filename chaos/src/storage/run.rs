@@ -22,7 +22,7 @@ use super::report::Findings;
 use super::writer::{Handles, Writer};
 use crate::checker::versions::Versions;
 use crate::client::random;
-use crate::cluster::Cluster;
+use crate::cluster::{CA_SHARE, Cluster};
 use crate::rng::Rng;
 
 /// How long the writers get to reach the fault. A longer stall would make the share fail first.
@@ -41,6 +41,9 @@ pub(super) async fn run(
 ) -> anyhow::Result<Vec<Findings>> {
     let mut mounts = Mounts::new(run.scenario.on, directory).await?;
     let mut findings = vec![Findings::default(); run.loads.len()];
+    if run.loads.iter().any(|load| load.write.is_journaled()) {
+        std::fs::create_dir(mounts.blocked_directory())?;
+    }
     let result = async {
         let mut cluster = nodes::start(args, &mounts).await?;
         let result = judge(args, run, (&mut cluster, &mut mounts), &mut findings).await;
@@ -126,6 +129,17 @@ async fn create_writers(cluster: &Cluster, run: &Run) -> anyhow::Result<Vec<Writ
         })
         .await?;
     }
+    if writers
+        .iter()
+        .any(|writer| writer.load.write.is_journaled())
+    {
+        nodes::operate(
+            cluster,
+            0,
+            &format!("share set {CA_SHARE} failover-journal=on"),
+        )
+        .await?;
+    }
     let is_layered = |writer: &Writer| writer.load.write == Operation::Layer;
     if writers.iter().any(is_layered) {
         let share = nodes::shadow_copy(cluster).await?;
@@ -160,6 +174,7 @@ impl<'a> Trial<'a> {
             rng: Rng::new(self.args.seed),
         });
         tracing::info!("the fault begins");
+        join_all(self.writers.iter().map(|writer| self.begin_merge(writer))).await;
         if !scenario.answer.holds() {
             let all = self.writers.iter().zip(&mut clients).zip(&mut handles);
             let rounds =
@@ -194,14 +209,50 @@ impl<'a> Trial<'a> {
             plan.timeout = PATIENCE / 2;
         }
         let mut client = Client::new(self.cluster, &writer.share, plan, app_instance);
-        let handles = persevere(async || Ok(writer.open(&mut client, self.roles).await?)).await?;
+        let mut open = async || Ok(writer.open(&mut client, self.roles).await?);
+        let mut handles = persevere(&mut open).await?;
+        if writer.load.write.is_journaled() {
+            let path = writer.load.write.path(writer.id);
+            self.mounts.block(&path)?;
+            let connection = &handles.moving.tree.session.connection;
+            connection.sever();
+            connection.closed().await;
+            handles = persevere(open).await?;
+            ensure!(self.mounts.has_journal(&path), "{path} has got no journal");
+        }
+        if writer.load.write == Operation::Merge {
+            writer.round(&handles).await;
+        }
         Ok((client, handles))
+    }
+
+    /// Ends the recovery of a writer's file, and waits until its merge has met the fault.
+    async fn begin_merge(&self, writer: &Writer) {
+        if writer.load.write != Operation::Merge {
+            return;
+        }
+        let path = writer.load.write.path(writer.id);
+        self.mounts.unblock(&path);
+        let has_met_it = async || {
+            let hits = self.mounts.disk.lock().hits(writer.id);
+            ensure!(hits > 0 || !self.mounts.has_journal(&path));
+            Ok(())
+        };
+        _ = persevere_for(REACH_LIMIT, has_met_it).await;
     }
 
     /// Sends all rounds but the last, which is in flight while the handle leaves.
     async fn early_rounds(&self, writer: &Writer, client: &mut Client<'_>, handles: &mut Handles) {
         for _ in 1..writer.rounds {
-            writer.round(handles).await;
+            // After a failed append, writes wait for a merge, which the fault may keep from ending.
+            let limit = if writer.load.write.is_journaled() {
+                REACH_LIMIT
+            } else {
+                Duration::MAX
+            };
+            if timeout(limit, writer.round(handles)).await.is_err() {
+                return;
+            }
             if handles.moving.tree.session.connection.is_closed() {
                 let open = async || Ok(writer.open(client, self.roles).await?);
                 // A node may stop serving a share whose storage fails.
@@ -283,9 +334,15 @@ impl<'a> Trial<'a> {
             _ = timeout(hold, &mut moves).await;
             tracing::info!("the fault ends");
             self.mounts.disk.lock().release();
+            // Another client's open waits for the merge.
+            let unblocked = self.mounts.unblock_all();
             tokio::join!(moves, sleep(GRACE));
+            unblocked
         };
-        tokio::join!(leave.accompany(self.cluster, self.roles), clients).0?;
+        let (accompanied, unblocked) =
+            tokio::join!(leave.accompany(self.cluster, self.roles), clients);
+        accompanied?;
+        unblocked?;
         leave.end().await
     }
 }

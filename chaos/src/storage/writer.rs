@@ -45,7 +45,9 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new(id: u16, load: Load) -> Self {
         let rounds = if load.depth < 8 { 9 } else { 4 };
-        let count = UNCHANGED_BLOCKS + rounds * load.depth;
+        // A merge needs a round before the fault.
+        let early = u16::from(load.write == Operation::Merge);
+        let count = UNCHANGED_BLOCKS + (early + rounds) * load.depth;
         let writer = Self {
             id,
             load,
@@ -159,7 +161,11 @@ impl Writer {
         // An append has no place yet, and the handle of cached writes does not move.
         let rewrites =
             is_held && self.load.write != Operation::Append && !self.load.write.is_cached();
-        let in_doubt = self.blocks_where(|block| rewrites && block.is_in_doubt());
+        // A merge writes acknowledged blocks, too.
+        let is_exposed = |block: &Versions| {
+            block.is_in_doubt() || (self.load.write.is_journaled() && block.has_changed())
+        };
+        let in_doubt = self.blocks_where(|block| rewrites && is_exposed(block));
         [in_doubt, vec![SPARE_BLOCK]].concat()
     }
 
