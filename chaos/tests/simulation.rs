@@ -23,7 +23,7 @@ fn run(nodes: u64, seed: u64) -> Run {
 /// Where the search for a planted bug begins: at a seed that has shown it.
 fn first_seed(bug: Bug) -> u64 {
     match bug {
-        Bug::Refusal | Bug::Rewrite => 1,
+        Bug::Refusal | Bug::Rewrite | Bug::JournalRelease | Bug::JournalSize => 1,
         Bug::Address | Bug::PosixUnlock | Bug::SharedLock => 3,
         Bug::ShareMode | Bug::Timeout => 4,
         Bug::Reclaim => 7,
@@ -86,6 +86,11 @@ fn a_hundred_seeds_keep_every_promise() {
 #[test]
 fn a_hundred_seeds_of_the_workload_answer_as_one_server() {
     assert_good(&series(Program::Workload, None));
+}
+
+#[test]
+fn a_hundred_seeds_of_failover_journals_lose_no_write() {
+    assert_good(&series(Program::Journal, None));
 }
 
 /// The commands that the SMB server does not propose for a request on a file.
@@ -154,7 +159,7 @@ fn simulated_clients_cause_every_command_and_file_operation() {
 #[test]
 fn planted_bugs_are_found() {
     for bug in Bug::ALL {
-        let totals = series(Program::Workload, Some(bug));
+        let totals = series(bug.program(), Some(bug));
         assert!(!totals.failed.is_empty(), "{bug:?} in {} runs", totals.runs);
         assert!(totals.acknowledged > 0, "{bug:?}: no run has started");
     }
@@ -196,6 +201,7 @@ fn the_same_seed_gives_the_same_run() {
         (5, 12, Program::Store),
         (5, 13, Program::Workload),
         (3, 14, Program::Workload),
+        (3, 15, Program::Journal),
     ] {
         let run = Run {
             program,

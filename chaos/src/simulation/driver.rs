@@ -91,7 +91,7 @@ impl Driver {
         shared.faults.set_watcher(watch.clone());
         let service = match run.program {
             Program::Store => None,
-            Program::Workload => Some(Service::new(&shared, run, &mut sim)),
+            Program::Workload | Program::Journal => Some(Service::new(&shared, run, &mut sim)),
         };
         for node in 1..=run.nodes {
             match &service {

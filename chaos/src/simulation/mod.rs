@@ -47,6 +47,8 @@ pub enum Program {
     /// The file service, with clients that reclaim, rename, link, lock and delete
     #[value(alias = "service")]
     Workload,
+    /// The file service, on storage that blocks files after a failover, so that they get journals
+    Journal,
 }
 
 impl Program {
@@ -56,7 +58,7 @@ impl Program {
     fn jump(self, drawn: Duration) -> Duration {
         match self {
             Self::Store => drawn,
-            Self::Workload => drawn.min(Duration::from_millis(100)),
+            Self::Workload | Self::Journal => drawn.min(Duration::from_millis(100)),
         }
     }
 
@@ -65,7 +67,7 @@ impl Program {
     fn small_message(self) -> usize {
         match self {
             Self::Store => 70,
-            Self::Workload => 250,
+            Self::Workload | Self::Journal => 250,
         }
     }
 }
@@ -105,11 +107,15 @@ pub enum Bug {
     ReplayWaits,
     /// The unlock of a POSIX open has no effect
     PosixUnlock,
+    /// The records forget a failover journal that its node releases
+    JournalRelease,
+    /// A failover journal begins with a size that lacks the file's last growth
+    JournalSize,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 18] = [
         Self::Barrier,
         Self::Break,
         Self::Reclaim,
@@ -126,7 +132,18 @@ impl Bug {
         Self::Timeout,
         Self::ReplayWaits,
         Self::PosixUnlock,
+        Self::JournalRelease,
+        Self::JournalSize,
     ];
+
+    /// The program that can show it.
+    #[must_use]
+    pub const fn program(self) -> Program {
+        match self {
+            Self::JournalRelease | Self::JournalSize => Program::Journal,
+            _ => Program::Workload,
+        }
+    }
 }
 
 /// A run to make.

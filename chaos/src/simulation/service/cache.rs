@@ -3,13 +3,13 @@
 //!
 //! It holds one file, which is only appended to.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use persistence_model::{Command, Share, ShareId, SharePlacement, ShareSettings, WriteCache};
 use smb_backend::{
     Backend, BackendError, Fault, FaultyBackend, MemoryBackend, Op, OpenHow, RelPath, Want,
 };
-use smb_server::{BackendFactory, store::BoxFuture};
+use smb_server::{BackendFactory, StorageRecovery, store::BoxFuture};
 
 use super::super::Bug;
 use super::super::process::Process;
@@ -92,6 +92,9 @@ impl BackendFactory for Mounts {
         let files = (self.service.files).subtree(&super::workload::directory_of(share))?;
         let root = files.open(&RelPath::root(), &OpenHow::existing(Want::PATH_ONLY))?;
         root.file.set_owner(None, None, Some(0o777))?;
+        if self.service.has_journals {
+            return Ok(Arc::new(super::blocked::backend(&self.service, files)));
+        }
         if share.name != SHARE {
             let (files, process) = (FaultyBackend::new(Arc::new(files)), self.process.clone());
             return Ok(Arc::new(files.with_async_io(super::storage::of(process))));
@@ -103,6 +106,19 @@ impl BackendFactory for Mounts {
             cached.inject(Fault::hook(op, hook).on(FILE).times(u32::MAX));
         }
         Ok(Arc::new(cached))
+    }
+
+    fn recovery(&self, _: ShareId) -> Option<Arc<dyn StorageRecovery>> {
+        let service = &self.service;
+        service.has_journals.then(|| Arc::new(service.clone()) as _)
+    }
+
+    fn takes_journals(&self, _: ShareId) -> bool {
+        self.service.has_journals
+    }
+
+    fn simulated_call_time(&self) -> Option<Duration> {
+        Some(self.service.call_time())
     }
 
     fn is_cache_alive<'a>(

@@ -2,6 +2,7 @@
 
 mod appender;
 mod counter;
+mod disk;
 mod watcher;
 
 use std::net::SocketAddr;
@@ -29,7 +30,11 @@ const HANDLE_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) async fn run(service: Service, number: u64) -> turmoil::Result {
     service.founded().await;
     let client = Client::new(service.clone(), number);
-    if number <= WORKERS {
+    if service.has_journals && number <= WORKERS {
+        client.write_disk().await;
+    } else if service.has_journals {
+        client.read_disks().await;
+    } else if number <= WORKERS {
         let nodes = client.nodes.iter().map(|node| node.smb).collect();
         super::workload::run(&service, number, client.identity, nodes).await;
     } else if service.has_appender() {

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod audit;
+mod blocked;
 mod cache;
 mod client;
 mod direct;
@@ -35,7 +36,7 @@ use tokio_util::task::TaskTracker;
 use turmoil::Sim;
 
 use super::world::Shared;
-use super::{Bug, Run};
+use super::{Bug, Program, Run};
 use crate::workload::Workload;
 
 pub(super) use verdict::judge;
@@ -47,6 +48,8 @@ const WORKERS: u64 = 4;
 #[derive(Clone)]
 pub(super) struct Service {
     shared: Shared,
+    /// The clients write disks that get failover journals, instead of the workload.
+    has_journals: bool,
     /// Planted on purpose.
     bug: Option<Bug>,
     /// The file system under the share, the same for all nodes.
@@ -70,6 +73,7 @@ struct State {
     identities: BTreeMap<u64, NodeIdentity>,
     /// What only the cache of one machine has.
     dirty: Option<cache::Dirty>,
+    disks: blocked::Disks,
     /// Clients that have closed everything.
     ended: u64,
     /// Public addresses on interfaces.
@@ -88,6 +92,7 @@ impl Service {
         let authority = ClusterCa::create().expect("the system has random numbers");
         let service = Self {
             shared: shared.clone(),
+            has_journals: run.program == Program::Journal,
             bug: run.bug,
             workload: workload::prepare(&files, run),
             files,
@@ -131,17 +136,20 @@ impl Service {
     /// Every fourth seed has a watcher beside the workload.
     fn clients(&self) -> u64 {
         let has_watcher = self.shared.seed.is_multiple_of(4);
-        WORKERS + u64::from(has_watcher || self.has_appender() || self.has_rewrites())
+        WORKERS
+            + u64::from(
+                self.has_journals || has_watcher || self.has_appender() || self.has_rewrites(),
+            )
     }
 
     /// Another fourth of the seeds has a client with a durable handle in the watcher's place.
     fn has_appender(&self) -> bool {
-        self.shared.seed % 4 == 2
+        !self.has_journals && self.shared.seed % 4 == 2
     }
 
     /// In a third fourth, that client writes to a file which the nodes rewrite.
     fn has_rewrites(&self) -> bool {
-        self.shared.seed % 4 == 1
+        !self.has_journals && self.shared.seed % 4 == 1
     }
 
     /// Returns when the cluster has its share and its user.

@@ -81,6 +81,9 @@ pub(super) async fn run(service: Service, node: u64) -> turmoil::Result {
                     let (service, server) = (service.clone(), server.clone());
                     tasks.spawn(super::rewrite::run(service, server, node, ended.clone()));
                 }
+                if service.has_journals {
+                    tasks.spawn(smb_server::journal::run(server.clone(), ended.clone()));
+                }
                 let peers = IncarnationStore::new(records, incarnation);
                 server.set_peers(peers.clone());
                 let limits =
@@ -269,6 +272,7 @@ impl Node {
         let sizes = [
             ("opens", state.open_count()),
             ("files", state.file_count()),
+            ("failover journals", state.journals().all.len()),
             ("deletions", state.pending_deletes().count()),
             ("local locks", usize::from(state.has_local_records())),
             // That of all files stays.
@@ -299,7 +303,9 @@ impl Node {
             unix: None,
         };
         let workload = &self.service.workload;
-        let more = super::workload::shares(workload);
+        // A share that is nested with another one gets no journals.
+        let mut more = super::workload::shares(workload);
+        more.retain(|_| !self.service.has_journals);
         let cached = self.service.has_appender().then(cache::share);
         for command in [user, share].into_iter().chain(cached).chain(more) {
             let outcome = self.store.propose(command).await?;
@@ -312,6 +318,17 @@ impl Node {
         let options = |state: &_| super::workload::share_options(workload, state);
         for command in self.store.with_state(options) {
             assert_eq!(self.store.propose(command).await?, Outcome::Done);
+        }
+        if self.service.has_journals {
+            let share = self
+                .store
+                .with_state(|state| state.shares().next().map(|it| it.id));
+            let on = Command::ShareOptionSet(
+                share.expect("it was added"),
+                persistence_model::ShareOption::FailoverJournal,
+                true,
+            );
+            assert_eq!(self.store.propose(on).await?, Outcome::Done);
         }
         for address in made() {
             let outcome = self.store.propose(Command::Address(address)).await?;

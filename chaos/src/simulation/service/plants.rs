@@ -1,6 +1,8 @@
 //! Planted bugs that spoil a command on its way to the records.
 
-use persistence_model::{Command, Open, OpenState, Outcome, RequestedDurability, State};
+use persistence_model::{
+    Command, ConfigCommand, JournalCommand, Open, OpenState, Outcome, RequestedDurability, State,
+};
 use smb_types::{AccessMask, CreateOptions, NtStatus, ShareAccess};
 
 use super::super::Bug;
@@ -13,6 +15,11 @@ pub(super) fn spoil(bug: Bug, command: &mut Command) {
         }
         (Bug::SharedLock, Command::Lock { elements, .. }) => {
             elements.iter_mut().for_each(|lock| lock.exclusive = true);
+        }
+        (Bug::JournalRelease, Command::Configure(ConfigCommand::Journal(journal))) => {
+            if let JournalCommand::Release(file, by, _) = **journal {
+                **journal = JournalCommand::Finish(file, by);
+            }
         }
         (Bug::Rename, Command::RenameDone { done, .. }) => *done = false,
         (bug, Command::OpenFile(request) | Command::ReserveOpen(request)) => match bug {

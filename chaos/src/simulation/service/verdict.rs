@@ -13,6 +13,9 @@ pub(in super::super) fn judge(service: &Service, world: &World) -> Verdict {
         .judge(has_lost_records, service.bug.is_some());
     broken.extend(service.trail.gaps(&service.workload));
     service.with(|state| {
+        if service.has_journals && state.disks.journals == 0 {
+            broken.push("no disk has got a journal".to_owned());
+        }
         for (node, left) in &state.left {
             if !left.is_empty() && !has_lost_records {
                 broken.push(format!("node {node} still has {}", left.join(", ")));

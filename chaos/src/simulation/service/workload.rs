@@ -9,7 +9,7 @@ use persistence_model::{
 };
 use smb_backend::{Backend, FileKind, MemoryBackend, RelPath};
 
-use super::super::Run;
+use super::super::{Program, Run};
 use super::Service;
 use super::node::USER;
 use crate::client::ClientIdentity;
@@ -55,7 +55,10 @@ pub(super) fn prepare(files: &MemoryBackend, run: &Run) -> Arc<Workload> {
     for (directory, name, target) in SYMLINKS {
         (share.add_symlink(&path(directory), name, path(target))).expect("it was just made");
     }
-    let features = Features::of_seed(run.seed);
+    let features = match run.program {
+        Program::Journal => Features(Vec::new()),
+        _ => Features::of_seed(run.seed),
+    };
     let patience = if run.has_faults() {
         PATIENCE
     } else {
