@@ -65,6 +65,7 @@ if [ "${1:-}" = machines ]; then
   [ -e /usr/sbin/debootstrap ] || need+=(debootstrap)
   command -v systemd-nspawn >/dev/null || need+=(systemd-container)
   command -v expect >/dev/null || need+=(expect)
+  command -v qemu-img >/dev/null || need+=(qemu-utils)
   command -v fio >/dev/null || need+=(fio)
   command -v setfattr >/dev/null || need+=(attr)
 fi

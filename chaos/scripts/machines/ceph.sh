@@ -22,12 +22,26 @@ kill_mds() {
   read -r _ name < <(last_active_mds)
   kill -9 "$(cat "$C/run/$name.pid")" && rm "$C/run/$name.pid"
 }
-start_mds() { local id; for id in a b; do [ -e "$C/run/mds.$id.pid" ] || daemon "mds.$id" ceph-mds -i "$id"; done; }
+# The MDS of Ceph 16 crashes if a client connects in the instant of its start. systemd would start it again.
+start_mds() {
+  local id
+  for id in a b; do
+    [ ! -e "$C/run/mds.$id.pid" ] || continue
+    daemon "mds.$id" ceph-mds -i "$id"
+    restart_if_crashed "$id" "$!" </dev/null &>/dev/null &
+    disown
+  done
+}
+restart_if_crashed() { # ID PROCESS
+  sleep 2
+  [ -e "/proc/$2/exe" ] || [ "$(cat "$C/run/mds.$1.pid")" != "$2" ] || { rm "$C/run/mds.$1.pid" && start_mds; }
+}
 signal_osd() { kill "-$1" "$(cat "$C/run/osd.1.pid")"; }
 . "$here/ceph_checks.sh"
 . "$here/ceph_storage_checks.sh"
 . "$here/ceph_faults.sh"
 . "$here/ceph_journal.sh"
+. "$here/ceph_guest.sh"
 
 # Creates an OSD in the background.
 add_osd() {

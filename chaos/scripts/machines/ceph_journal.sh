@@ -14,19 +14,32 @@ make_pools() {
   await "erasure-coded pool" at 1 "dd if=/dev/zero of=$MOUNT/share/erasure/first bs=1 count=1 conv=fsync"
 }
 
+need_pools() { at 1 "test -d $MOUNT/share/erasure" || make_pools; }
+
 # A file of zeros that has had data beyond its end: PATH SIZE
 make_shrunk_file() {
-  at 1 "test -d $MOUNT/share/erasure" || make_pools
+  need_pools
   at 1 "cd $MOUNT/share && dd if=/dev/urandom of=$1 bs=6M count=1 seek=$2 oflag=seek_bytes conv=fsync && truncate -s $2 $1 && chmod 666 $1 && sync $1"
+}
+
+# The phases of a file's journal that machine N has logged: N PATH
+phases() { grep -w -- "${2##*/}" "$LAB/m$1/lib/node.log" | grep -oE 'served|merging|merged'; }
+
+# Waits until machine N has merged a journal of a file, which it must have: N PATH
+await_journal() {
+  is_merged() { [ "$(phases "$@" | tail -n 1)" = merged ]; }
+  phases "$@" >/dev/null || { echo "lab: $2 has got no journal" >&2; return 1; }
+  await "merge" is_merged "$@"
+  # The next failover to this machine must log its own.
+  : >"$LAB/m$1/lib/node.log"
 }
 
 # Waits until machine N has logged a phase of a file's journal, and then for a delay. Makes a fault, ends it, and prints
 # the phase that it has hit: N PATH PHASE SECONDS FAULT
 second_fault() {
-  local n=$1 name=${2##*/} end=$((SECONDS + 120)) each
-  phases() { grep -w -- "$name" "$LAB/m$n/lib/node.log" | grep -oE 'served|merging|merged'; }
-  phases >/dev/null || { echo "lab: $2 has got no journal" >&2; return 1; }
-  until [[ $(phases) == *"$3"* ]]; do ((SECONDS < end)) && sleep 0.03 || return; done
+  local n=$1 end=$((SECONDS + 120)) each
+  phases "$1" "$2" >/dev/null || { echo "lab: $2 has got no journal" >&2; return 1; }
+  until [[ $(phases "$1" "$2") == *"$3"* ]]; do ((SECONDS < end)) && sleep 0.03 || return; done
   sleep "$4"
   case $5 in
     power-off) unplug "$n" && power_off "$n" ;;
@@ -35,9 +48,11 @@ second_fault() {
     freeze) unplug "$n" && freeze "$n" ;;
     restart-server) kill_mds ;;
   esac
-  phases | tail -n 1
+  phases "$1" "$2" | tail -n 1
   case $5 in
     power-off) sleep 2 ;;
+    # A process that is still exiting would not be started again.
+    crash) has_ended() { ! runs "$n"; } && await "end of the node" has_ended ;;
     freeze) sleep 6 && thaw "$n" && plug "$n" ;;
     drain) await "drain" at "$n" "holdfast node drain $n" && await "undrain" at "$n" "holdfast node undrain $n" ;;
     restart-server) start_mds ;;
@@ -51,11 +66,31 @@ await_merges() {
   await "end of the journals" at 1 "holdfast status --json | jq -en 'input | tostring | contains(\"journal_active\") | not'"
 }
 
-# Compares the end of a file, through a new mount: PATH OFFSET EXPECTED
-compare_freshly() {
-  mkdir -p "$LAB/fresh"
-  ceph-fuse -c "$C/ceph.conf" "$LAB/fresh"
-  cmp "$LAB/fresh/share/$1" "$3" "$2" >&2
+mount_freshly() { mkdir -p "$LAB/fresh" && ceph-fuse -c "$C/ceph.conf" "$LAB/fresh" >&2; }
+
+# No journal may be left.
+unmount_freshly() {
   ! find "$LAB/fresh/share/.holdfast-volume.journals" -type f -size +0 | grep . >&2 || return
   umount "$LAB/fresh"
+}
+
+# Compares the end of a file, through a new mount: PATH OFFSET EXPECTED
+compare_freshly() {
+  mount_freshly
+  cmp "$LAB/fresh/share/$1" "$3" "$2" >&2
+  unmount_freshly
+}
+
+# A node without libcephfs is reported before any failover.
+check_journal_readiness() {
+  local library
+  library=$(realpath /usr/lib/*/libcephfs.so.2)
+  has_none() { ! expect_text journal_not_working at 1 "holdfast status" 2>/dev/null; }
+  await "ready cluster" expect_text 'failover: ready' at 2 "holdfast status"
+  has_none
+  at 2 "mount --bind /dev/null $library && holdfast doctor" >/dev/null || true
+  await "finding about journals" expect_text 'journals would not work at fs2' at 1 "holdfast status"
+  at 1 "holdfast status | grep -m1 journal_not_working"
+  at 2 "umount $library"
+  await "end of the finding" has_none
 }

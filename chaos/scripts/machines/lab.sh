@@ -12,7 +12,8 @@
 #   kill-mds | start-mds | mds-active-at | pause | unpause | stop-osd | continue-osd   the faults of Ceph
 #   cut-osd N | break-mtu N | repair-network N | stop-mount N | continue-mount N | break-fence | repair-fence
 #   clear-blocklist N | restart-site | ceph ARGUMENTS...   see ceph_faults.sh
-#   make-shrunk-file | second-fault | await-merges | compare-freshly   see ceph_journal.sh
+#   make-shrunk-file | second-fault | await-journal | await-merges | compare-freshly   see ceph_journal.sh
+#   make-guest-image | run-guest | await-guest-round | stop-guest | check-guest-image   see ceph_guest.sh
 #   check full_pool | layouts | remount | interrupted_restripe | shadow_copy | full_load   see ceph_checks.sh
 #   add-plain-share NAME     a share without `ca`, unless it exists
 #   await-finding TEXT       waits until the status has this text
@@ -22,6 +23,7 @@
 #   restart-server           kills and starts the MDS, the NFS server or a brick
 #   recover N                does what an operator would do, until all nodes serve; prints what `status` asked for
 #   fenced | log N           how often a node was fenced; a node's last log messages
+#   journals | keep-logs DIRECTORY   how many failover journals have begun; copies the nodes' log messages
 #
 # LAB: an empty directory. STORAGE: ceph-fuse, glusterfs, ceph-kernel or nfs. HOLDFAST: the program.
 # FENCE: the cluster's setting, or `auto` for what `share add` chooses. LEASE_MS: of the nodes.
@@ -217,7 +219,8 @@ case $verb in
   stop-osd) signal_osd STOP ;;
   continue-osd) signal_osd CONT ;;
   cut-osd | break-mtu | repair-network | break-fence | repair-fence | restore-fence | clear-blocklist | restart-site | ceph) "${verb//-/_}" "$@" ;;
-  make-shrunk-file | second-fault | await-merges | compare-freshly) "${verb//-/_}" "$@" ;;
+  make-shrunk-file | second-fault | await-journal | await-merges | compare-freshly) "${verb//-/_}" "$@" ;;
+  make-guest-image | run-guest | await-guest-round | stop-guest | check-guest-image) "${verb//-/_}" "$@" ;;
   stop-mount) at "$1" 'pkill -STOP -x ceph-fuse || true' ;;
   continue-mount) at "$1" 'pkill -CONT -x ceph-fuse || true' ;;
   await-finding) await "finding" expect_text "$1" status 1 ;;
@@ -229,6 +232,8 @@ case $verb in
   restart-server) restart_server ;;
   recover) recover "$1" ;;
   fenced) for n in 1 2 3; do node_log "$n"; done | grep -cE 'node fenced|CephFS sessions? evicted' || true ;;
+  journals) for n in 1 2 3; do ! is_on "$n" || node_log "$n"; done | grep -c 'served from a failover journal' || true ;;
+  keep-logs) mkdir -p "$1" && for n in 1 2 3; do ! is_on "$n" || node_log "$n" >"$1/node-$n.log"; done ;;
   log) node_log "$1" | tail -n "${LOG_LINES:-25}" ;;
   *) sed -n '2,/^set /s/^# \?//p' "$0" >&2 && exit 64 ;;
 esac

@@ -11,7 +11,7 @@ machines() {
     return
   fi
   # shellcheck source=/dev/null
-  case "${*:2}" in *ceph-kernel* | *nfs*) . chaos/scripts/linux/guest.sh && guest_image "${HOLDFAST_LINUX_KERNEL:-}" >/dev/null ;; esac
+  case "${*:2}" in *ceph-kernel* | *nfs* | *guest*) . chaos/scripts/linux/guest.sh && guest_image "${HOLDFAST_LINUX_KERNEL:-}" >/dev/null ;; esac
   case "${*:2}" in *--package*) chaos/scripts/machines/debian.sh >/dev/null ;; esac
   "$1" machines "${@:2}"
 }

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use smb_types::NtStatus;
+use smb_types::{CreateOptions, NtStatus};
 use tokio_util::sync::CancellationToken;
 
 use super::lab;
@@ -79,4 +79,33 @@ async fn round(node: Endpoint, identity: &ClientIdentity, path: &str) -> Result<
     let done = work.await;
     session.connection.sever();
     done
+}
+
+/// Asks again and again for a file that another client does not share. While the storage blocks
+/// that file, these requests must not hold up the bystanders in its directory.
+pub(super) async fn ask_for(
+    (node, identity): (Endpoint, ClientIdentity),
+    path: String,
+    pause: Duration,
+    stop: CancellationToken,
+) {
+    let plan = OpenPlan {
+        options: CreateOptions::empty(),
+        ..OpenPlan::deleting(&path)
+    };
+    let ask = async || {
+        let (session, _breaks) = Session::connect(node.smb, &identity, 0).await?;
+        let tree = Tree::connect(&session, &node.smb.ip().to_string(), CA_SHARE).await?;
+        let answer = tree.create(&plan.request(), Try::default()).await;
+        session.connection.sever();
+        answer
+    };
+    // A request that was dropped could open the file later.
+    while stop
+        .run_until_cancelled(tokio::time::sleep(pause))
+        .await
+        .is_some()
+    {
+        _ = ask().await;
+    }
 }

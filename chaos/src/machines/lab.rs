@@ -54,6 +54,8 @@ pub(super) struct Lab {
     pub(super) storage: Storage,
     /// The cluster's fence evicts CephFS sessions.
     pub(super) evicts: bool,
+    /// The share uses failover journals.
+    pub(super) has_journals: bool,
     /// How many virtual disks are written, and their size.
     pub(super) disks: u32,
     pub(super) disk_bytes: u64,
@@ -90,6 +92,7 @@ impl Lab {
             ],
             storage: args.on,
             evicts: false,
+            has_journals: args.journal,
             disks: args.disks,
             depth: args.depth.into(),
             disk_bytes: args.disk_gib << 30,

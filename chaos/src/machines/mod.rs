@@ -8,6 +8,7 @@
 mod bystander;
 mod disk;
 mod durable;
+mod guest;
 mod journal;
 mod lab;
 mod random;
@@ -83,6 +84,8 @@ pub enum Fault {
     Space,
     /// The machine loses power, and a second fault hits the failover journal; needs --journal
     Journal,
+    /// Machines lose power under a Linux guest with a dynamic VHDX; only if it is named
+    Guest,
 }
 
 impl Fault {
@@ -110,6 +113,7 @@ impl Fault {
                 true
             }
             Self::TwoNodes => true,
+            Self::Guest => false,
             Self::Journal => args.journal && args.package.is_none() && !args.on.is_emulated(),
             Self::CrashWithMount => !args.on.is_emulated(),
             Self::StorageNetwork | Self::RaftNetwork => args.package.is_none(),
@@ -170,6 +174,9 @@ pub struct MachinesArgs {
     /// How often each fault is made; it hits the machines in turn
     #[arg(long, default_value_t = 1)]
     pub runs: usize,
+    /// The number of the first run, which selects its machine and its second fault
+    #[arg(long, default_value_t = 0)]
+    pub first_run: usize,
     /// Virtual disks that are written beside the small file; the slowest one counts
     #[arg(long, default_value_t = 0)]
     pub disks: u32,
@@ -206,6 +213,9 @@ pub struct MachinesArgs {
     /// Run this shell command in the lab instead, with the lab's script in $LAB_SH
     #[arg(long, value_name = "COMMAND")]
     pub exec: Option<String>,
+    /// Keep the nodes' log messages in this directory
+    #[arg(long, value_name = "DIRECTORY")]
+    pub logs: Option<PathBuf>,
     /// Print JSON lines
     #[arg(long)]
     pub json: bool,
@@ -343,7 +353,7 @@ pub async fn machines(
     for fault in faults {
         let mut row = Row::new(fault);
         let done = async {
-            for number in 0..args.runs {
+            for number in args.first_run..args.first_run + args.runs {
                 run::run(&lab, number, &mut row).await?;
             }
             anyhow::Ok(())
@@ -352,6 +362,10 @@ pub async fn machines(
         row.failures
             .extend(done.as_ref().err().map(|error| format!("{error:#}")));
         tell(&row);
+        if let Some(directory) = &args.logs {
+            lab.run(&["keep-logs", &directory.to_string_lossy()])
+                .await?;
+        }
         if !row.failures.is_empty() {
             is_good = false;
             eprintln!("{}", lab.log_ends().await);

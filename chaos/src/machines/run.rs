@@ -86,6 +86,15 @@ impl Clients {
                 history.clone(),
                 stop.clone(),
             )));
+            if lab.has_journals && lab.disks > 0 {
+                let (client, disk) = ((node, lab.identity()), format!("{path}-disk-0"));
+                tasks.push(tokio::spawn(bystander::ask_for(
+                    client,
+                    disk,
+                    pause,
+                    stop.clone(),
+                )));
+            }
             let name = format!("{path}-beside-{}", node.id);
             let client = (node, lab.identity());
             let work = bystander::run(client, name, fault.spares_others(), pause, stop.clone());
@@ -168,6 +177,7 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
         Fault::Restripe | Fault::Space if number > 0 => {}
         // Its second fault hits other machines, too.
         Fault::Journal => return super::journal::run(lab, number, row).await,
+        Fault::Guest => return super::guest::run(lab, number, row).await,
         Fault::Space => super::space::run(lab).await?,
         Fault::Restripe => drop(lab.run(&["check", "layouts"]).await?),
         _ => under_clients(lab, number, row).await?,
@@ -228,8 +238,11 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
             writer.acknowledged().values().map(|it| it.at).collect(),
             began,
         );
-        row.notes
-            .push(format!("the small file was written after {small:.2?}"));
+        let journals = lab.run(&["journals"]).await?;
+        row.notes.push(format!(
+            "the small file was written after {small:.2?}; journals at the running nodes so far: {}",
+            journals.trim()
+        ));
     }
     end(lab, row, &machine, (&mut clients, began)).await?;
     let more = writer.count() + BLOCKS;

@@ -9,9 +9,10 @@ use smb_proto::context::dh2q::FLAG_PERSISTENT;
 use smb_proto::context::{
     CreateContextRequest, DurableReconnectV2, DurableRequestV2, LeaseContext, LeaseFlags, LeaseV2,
 };
-use smb_proto::info::FileStandardInformation;
+use smb_proto::info::{FileClass, FileStandardInformation};
 use smb_proto::message::create::{CreateRequest, CreateResponse, OPLOCK_LEVEL_LEASE};
 use smb_proto::message::lock::{LockElement, LockFlags};
+use smb_proto::message::set_info::SetInfoRequest;
 use smb_types::{
     AccessMask, CreateAction, CreateDisposition, CreateOptions, FileAttributes, FileId, Guid,
     LeaseKey, LeaseState, NtStatus, ShareAccess,
@@ -395,6 +396,26 @@ impl PersistentFile {
             match channel
                 .tree
                 .flush(file_id, again(&channel, &attempts))
+                .await
+            {
+                Ok(()) => return Ok(()),
+                Err(error) => sever_if_needed(&channel, attempts.failed(error).await?),
+            };
+        }
+    }
+
+    /// Sets the size.
+    pub async fn set_len(&self, size: u64) -> Result<(), ClientError> {
+        let mut attempts = self.attempts();
+        loop {
+            let Some((channel, file_id)) = self.ready_or_wait(&mut attempts).await? else {
+                continue;
+            };
+            let class = FileClass::EndOfFile.to_wire();
+            let request = SetInfoRequest::file(class, file_id, size.to_le_bytes().to_vec());
+            match channel
+                .tree
+                .set_info(&request, again(&channel, &attempts))
                 .await
             {
                 Ok(()) => return Ok(()),
