@@ -45,6 +45,7 @@ each_check() {
   check "storage with one writer" "$chaos" storage --alone --answer lost-cache --leave power-loss
   check "real seeds 1 to 400" "$chaos" workload --kill --seeds 400
   check "store seeds 1 to 2000" "$chaos" simulate --program store --seeds 2000
+  check "journal seeds 1 to 2000" "$chaos" simulate --program journal --seeds 2000
   for from in $(seq 1 2000 10000); do
     check "simulated seeds $from to $((from + 1999))" \
       "$chaos" simulate --program workload --nodes 3,3,3,3,3,3,5 --from "$from" --seeds 2000

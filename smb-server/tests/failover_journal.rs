@@ -12,7 +12,7 @@ use std::{
 
 use parking_lot::Mutex;
 use persistence_model::{
-    NodeId, Share, ShareId, ShareOption, SnapshotContent, SnapshotMethod, SnapshotOrigin, State,
+    NodeId, Share, ShareId, SnapshotContent, SnapshotMethod, SnapshotOrigin, State,
 };
 use smb_backend::{
     Backend, BackendError, BackendFile, Fault, FaultyBackend, FileKey, FileKind, MemoryBackend, Op,
@@ -129,7 +129,6 @@ impl Storage {
     /// A cluster with new records.
     fn cluster(&self) -> Rig {
         let rig = Rig::over(ServerConfig::default(), Arc::new(self.clone()));
-        rig.set_option("data", ShareOption::FailoverJournal);
         tokio::spawn(smb_server::journal::run(
             Arc::clone(&rig.server),
             rig.stop.clone(),

@@ -18,7 +18,7 @@ machines() {
 
 # Calls the function `run` with the arguments of each run: PACKAGE
 each_run() {
-  local lease power_loss size on check
+  local lease power_loss size disks on check
   run --on ceph-fuse
   run --sid
   for lease in 1000 2000; do
@@ -30,16 +30,22 @@ each_run() {
   for on in ceph-fuse glusterfs; do run --on $on --disks 1 --depth 32; done
   run --on ceph-fuse --fault freeze --runs 3
   for check in hard_links replacements sizes remount late_recovery interrupted_restripe shadow_copy full_load fence_key \
-    managed subvolume entry_removal snapshot_order; do
+    managed journal_readiness subvolume entry_removal snapshot_order; do
     run --on ceph-fuse --exec "\$LAB_SH check $check"
   done
   for check in managed subvolume_name fence_key entry_removal snapshot_order; do run --sid --exec "\$LAB_SH check $check"; done
   for check in inner_mount remount takeover; do run --on ceph-fuse --fstab --exec "\$LAB_SH check $check"; done
   run --on ceph-fuse --fstab --fault site-restart --fault stopped-mount --fault osd-network
   run --on ceph-fuse --random 3600 --disks 20
-  run --journal --fault journal --runs 100
-  run --sid --journal --fault journal --runs 21
-  run --journal --fault power-loss --disks 100 --disk-gib 1024
+  run --fault journal --runs 100
+  run --sid --fault journal --runs 21
+  run --fault guest
+  for disks in '1 900' '1 4096' '24 127' '100 1024'; do
+    power_loss=(--fault power-loss --disks "${disks% *}" --disk-gib "${disks#* }")
+    run "${power_loss[@]}"
+    run --sid "${power_loss[@]}"
+  done
+  run --no-journal --fault power-loss --disks 1 --disk-gib 900
   run --on ceph-fuse --fault switch --runs 50
   run --on ceph-fuse --workload 100
   run --on ceph-fuse --quic
@@ -47,7 +53,8 @@ each_run() {
   run --on glusterfs
   run --on ceph-kernel --fence ceph
   # The MDS needs seconds to recover the size of so large a file: the first reads after the failover meet the old size.
-  run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 900
+  run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 900 --no-journal
+  run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 8192
   run --on ceph-kernel --fence none
   run --on nfs
   for on in ceph-kernel nfs; do run --on $on --speed 1000; done

@@ -92,7 +92,7 @@ impl Lab {
             ],
             storage: args.on,
             evicts: false,
-            has_journals: args.journal,
+            has_journals: args.has_journals(),
             disks: args.disks,
             depth: args.depth.into(),
             disk_bytes: args.disk_gib << 30,
@@ -104,8 +104,8 @@ impl Lab {
         }
         let settings = lab.run(&["at", "1", "holdfast cluster show"]).await?;
         lab.evicts = settings.contains("fence=ceph");
-        if args.journal {
-            lab.run(&["at", "1", "holdfast share set share failover-journal=on"])
+        if args.no_journal {
+            lab.run(&["at", "1", "holdfast share set share failover-journal=off"])
                 .await?;
         }
         if args.disk_gib >= 1024 && args.on.is_ceph() {

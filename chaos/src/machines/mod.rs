@@ -82,7 +82,7 @@ pub enum Fault {
     SiteRestart,
     /// No fault: files meet a quota, the size of a second pool, and the largest file size
     Space,
-    /// The machine loses power, and a second fault hits the failover journal; needs --journal
+    /// The machine loses power, and a second fault hits the failover journal
     Journal,
     /// Machines lose power under a Linux guest with a dynamic VHDX; only if it is named
     Guest,
@@ -114,7 +114,9 @@ impl Fault {
             }
             Self::TwoNodes => true,
             Self::Guest => false,
-            Self::Journal => args.journal && args.package.is_none() && !args.on.is_emulated(),
+            Self::Journal => {
+                args.has_journals() && args.package.is_none() && !args.on.is_emulated()
+            }
             Self::CrashWithMount => !args.on.is_emulated(),
             Self::StorageNetwork | Self::RaftNetwork => args.package.is_none(),
             Self::LateReturn | Self::StuckWrites if args.package.is_some() => false,
@@ -155,9 +157,9 @@ pub struct MachinesArgs {
     /// Mount CephFS from /etc/fstab, not with `holdfast storage add`
     #[arg(long, conflicts_with = "package")]
     pub fstab: bool,
-    /// The share has failover-journal=on
-    #[arg(long, conflicts_with = "fstab")]
-    pub journal: bool,
+    /// The share has failover-journal=off
+    #[arg(long)]
+    pub no_journal: bool,
     /// The nodes' lease; default: 1000, and 10000 in emulated guests
     #[arg(long)]
     pub lease_ms: Option<u64>,
@@ -222,6 +224,13 @@ pub struct MachinesArgs {
     /// The namespaces are entered; a directory that is thrown away
     #[arg(long, hide = true)]
     pub inside: Option<PathBuf>,
+}
+
+impl MachinesArgs {
+    /// Tells whether the lab's files can get failover journals.
+    fn has_journals(&self) -> bool {
+        self.on.is_ceph() && !self.no_journal && !self.fstab && self.fence != "none"
+    }
 }
 
 /// What came of one fault, in all its runs.

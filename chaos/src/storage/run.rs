@@ -22,7 +22,7 @@ use super::report::Findings;
 use super::writer::{Handles, Writer};
 use crate::checker::versions::Versions;
 use crate::client::random;
-use crate::cluster::{CA_SHARE, Cluster};
+use crate::cluster::Cluster;
 use crate::rng::Rng;
 
 /// How long the writers get to reach the fault. A longer stall would make the share fail first.
@@ -127,17 +127,6 @@ async fn create_writers(cluster: &Cluster, run: &Run) -> anyhow::Result<Vec<Writ
                 .create_files(&connect(cluster, 0, &writer.share).await?)
                 .await?)
         })
-        .await?;
-    }
-    if writers
-        .iter()
-        .any(|writer| writer.load.write.is_journaled())
-    {
-        nodes::operate(
-            cluster,
-            0,
-            &format!("share set {CA_SHARE} failover-journal=on"),
-        )
         .await?;
     }
     let is_layered = |writer: &Writer| writer.load.write == Operation::Layer;

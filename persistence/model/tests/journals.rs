@@ -29,11 +29,6 @@ fn writer() -> (World, FileKey, ShareId) {
     for other in Vec::from_iter(w.state.nested_with(share)) {
         w.run(Command::ShareRemove { share: other });
     }
-    w.run(Command::ShareOptionSet(
-        share,
-        ShareOption::FailoverJournal,
-        true,
-    ));
     (w, file, share)
 }
 
@@ -48,8 +43,8 @@ fn only_the_file_of_one_disconnected_client_gets_a_journal() {
             "off" => {
                 _ = w.run(Command::ShareOptionSet(
                     share,
-                    ShareOption::FailoverJournal,
-                    false,
+                    ShareOption::NoFailoverJournal,
+                    true,
                 ))
             }
             _ => {}
@@ -111,7 +106,7 @@ fn the_bytes_stay() {
     ];
     let options = [
         Command::ClusterOptionSet(ClusterOption::Journals(all.into()), true),
-        Command::ShareOptionSet(share, ShareOption::FailoverJournal, true),
+        Command::ShareOptionSet(share, ShareOption::NoFailoverJournal, true),
     ];
     let line = |command: Command| {
         assert_eq!(command.format(), 8);

@@ -119,7 +119,7 @@ impl Features {
             ShareOption::Compress => self.compress = true,
             ShareOption::ThickProvisioning => self.is_thick = true,
             ShareOption::TrimAll
-            | ShareOption::FailoverJournal
+            | ShareOption::NoFailoverJournal
             | ShareOption::FileMode(_)
             | ShareOption::DirectoryMode(_)
             | ShareOption::ForceIdentity

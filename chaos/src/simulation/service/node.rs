@@ -319,17 +319,6 @@ impl Node {
         for command in self.store.with_state(options) {
             assert_eq!(self.store.propose(command).await?, Outcome::Done);
         }
-        if self.service.has_journals {
-            let share = self
-                .store
-                .with_state(|state| state.shares().next().map(|it| it.id));
-            let on = Command::ShareOptionSet(
-                share.expect("it was added"),
-                persistence_model::ShareOption::FailoverJournal,
-                true,
-            );
-            assert_eq!(self.store.propose(on).await?, Outcome::Done);
-        }
         for address in made() {
             let outcome = self.store.propose(Command::Address(address)).await?;
             let is_there = matches!(

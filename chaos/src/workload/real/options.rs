@@ -20,7 +20,7 @@ pub(super) const OF_OPERATOR: [(&str, &str, &str); 21] = [
     ("on-break-timeout", "downgrade", "default"),
     ("ca-timeout", "90", "0"),
     ("trim-all", "on", "off"),
-    ("failover-journal", "on", "off"),
+    ("failover-journal", "off", "on"),
     ("offline-caching", "documents", "manual"),
     ("max-bandwidth", "10M", "0"),
     ("compress", "on", "off"),

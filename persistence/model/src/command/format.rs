@@ -35,7 +35,7 @@ impl Command {
             )
             | Self::Configure(crate::ConfigCommand::Storage(_)) => level::STORAGE,
             Self::ClusterOptionSet(ClusterOption::Journals(_), _)
-            | Self::ShareOptionSet(_, ShareOption::FailoverJournal, _)
+            | Self::ShareOptionSet(_, ShareOption::NoFailoverJournal, _)
             | Self::Configure(crate::ConfigCommand::Journal(_)) => level::JOURNALS,
             Self::ClusterOptionSet(option, _) if !option.is_setting() => level::KEPT_OFFERS,
             Self::Fence(_)

@@ -229,7 +229,7 @@ const fn restricts(option: &ShareOption) -> bool {
         | ShareOption::Apple
         | ShareOption::TimeMachine
         | ShareOption::Posix
-        | ShareOption::FailoverJournal
+        | ShareOption::NoFailoverJournal
         | ShareOption::Compress => false,
     }
 }

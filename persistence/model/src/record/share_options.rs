@@ -59,8 +59,8 @@ pub enum ShareOption {
     Compress,
     /// A file that is not sparse has disk space for all of its size.
     ThickProvisioning,
-    /// After a failover, writes go to a journal while CephFS recovers their file. From level 8.
-    FailoverJournal,
+    /// After a failover, clients wait while CephFS recovers their files. From level 8.
+    NoFailoverJournal,
 }
 
 /// A mode of Windows' offline files.

@@ -185,7 +185,7 @@ impl State {
     /// before a restored cluster has found its journal.
     #[must_use]
     pub fn share_uses_journals(&self, share: ShareId) -> bool {
-        self.share_has(share, &ShareOption::FailoverJournal)
+        !self.share_has(share, &ShareOption::NoFailoverJournal)
             && self.level() >= level::JOURNALS
             && !self.share_has(share, &ShareOption::SharedUse)
             && self

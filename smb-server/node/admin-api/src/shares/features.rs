@@ -79,7 +79,7 @@ option_table! {
         /// Ask clients to compress reads and writes, for slow links.
         compress "compress": bool = false, SWITCH, Performance, "SMB compression";
         /// After a failover, serve files from a journal while CephFS recovers them. Needs managed storage.
-        failover_journal "failover-journal": bool = false, SWITCH, Performance, "Failover journal";
+        failover_journal "failover-journal": bool = true, SWITCH, Performance, "Failover journal";
     }
 }
 

@@ -32,7 +32,7 @@ pub fn of(facts: &Facts<'_>) -> Readiness {
             "pause",
             NotReady,
             format!("clients would wait about {pause_s} s"),
-            "shorten the fence, set failover-journal=on, or restripe large files: `holdfast doctor` has the details",
+            "shorten the fence, use failover journals, or restripe large files: `holdfast doctor` has the details",
         )
     });
     let all = [

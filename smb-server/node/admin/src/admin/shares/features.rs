@@ -38,8 +38,10 @@ macro_rules! stored_options {
             options: impl IntoIterator<Item = &'a ShareOption>,
         ) -> ShareView {
             share.features.provisioning = "thin".to_owned();
+            share.features.failover_journal = true;
             for option in options {
                 match option {
+                    ShareOption::NoFailoverJournal => share.features.failover_journal = false,
                     ShareOption::ThickProvisioning => share.features.provisioning = "thick".to_owned(),
                     $(ShareOption::$switch => share.$($on).+ = true,)*
                     $(ShareOption::$value(value) => share.$($field).+.clone_from(value),)*
@@ -57,6 +59,7 @@ macro_rules! stored_options {
             let default = ShareView::default();
             let options = [
                 (share.features.provisioning == "thick").then_some(ShareOption::ThickProvisioning),
+                (!share.features.failover_journal).then_some(ShareOption::NoFailoverJournal),
                 $(share.$($on).+.then_some(ShareOption::$switch),)*
                 $((share.$($field).+ != default.$($field).+)
                     .then(|| ShareOption::$value(Clone::clone(&share.$($field).+))),)*
@@ -81,7 +84,6 @@ stored_options! {
         Posix: features.posix;
         SharedUse: features.shared_use;
         Compress: features.compress;
-        FailoverJournal: features.failover_journal;
     }
     values {
         HideFiles: features.hide_files;
