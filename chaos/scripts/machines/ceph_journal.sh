@@ -89,7 +89,7 @@ check_journal_readiness() {
   await "ready cluster" expect_text 'failover: ready' at 2 "holdfast status"
   has_none
   at 2 "mount --bind /dev/null $library && holdfast doctor" >/dev/null || true
-  await "finding about journals" expect_text 'journals would not work at fs2' at 1 "holdfast status"
+  await "finding about journals" expect_text 'journals would not work at node fs2' at 1 "holdfast status"
   at 1 "holdfast status | grep -m1 journal_not_working"
   at 2 "umount $library"
   await "end of the finding" has_none

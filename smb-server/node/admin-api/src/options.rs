@@ -219,7 +219,8 @@ mod tests {
         let defaults = ShareView::default().options();
         for (name, default) in &defaults {
             let other = match (*name, default) {
-                (_, OptionValue::Switch(_)) => "on",
+                (_, OptionValue::Switch(true)) => "off",
+                (_, OptionValue::Switch(false)) => "on",
                 ("on-break-timeout", _) => "revoke",
                 ("file-mode" | "directory-mode", _) => "0640",
                 ("offline-caching", _) => "off",

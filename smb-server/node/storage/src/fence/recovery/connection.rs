@@ -169,7 +169,7 @@ mod tests {
         let calls = async {
             connection.send(Call::Inode(1), Duration::from_secs(1), drop);
             connection.send(Call::Inode(2), Duration::from_secs(10), drop);
-            tokio::time::advance(Duration::from_secs(2)).await;
+            sleep(Duration::from_secs(2)).await;
             connection.send(Call::Inode(3), Duration::from_secs(10), drop);
         };
         let (output, input) = tokio::io::split(own);
