@@ -38,7 +38,11 @@ impl Client {
             let is_last = !self.goes_on();
             while self.goes_on() && !self.random.one_in(300) {
                 self.change_disk(&file, &mut expected).await?;
-                self.service.shared.with(|world| world.acknowledged += 1);
+                let line = format!("client {} has {} bytes", self.number, expected.len());
+                self.service.shared.with(|world| {
+                    world.say(line);
+                    world.acknowledged += 1;
+                });
                 self.pause(15).await;
             }
             file.close().await?;
