@@ -160,16 +160,22 @@ async fn receive(
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncBufReadExt as _;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn calls_behind_an_overdue_one_go_to_the_next_process() {
         let (sender, mut requests) = mpsc::unbounded_channel();
-        let (connection, (own, _silent_process)) = (Connection(sender), tokio::io::duplex(4096));
+        let (connection, (own, other)) = (Connection(sender), tokio::io::duplex(4096));
+        let mut process = BufReader::new(other).lines();
         let calls = async {
             connection.send(Call::Inode(1), Duration::from_secs(1), drop);
             connection.send(Call::Inode(2), Duration::from_secs(10), drop);
-            sleep(Duration::from_secs(2)).await;
+            // Both calls are sent before the clock moves.
+            process.next_line().await.unwrap();
+            process.next_line().await.unwrap();
+            tokio::time::advance(Duration::from_secs(2)).await;
             connection.send(Call::Inode(3), Duration::from_secs(10), drop);
         };
         let (output, input) = tokio::io::split(own);
