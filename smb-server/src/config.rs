@@ -119,6 +119,12 @@ pub trait BackendFactory: Send + Sync + 'static {
         false
     }
 
+    /// Tells whether a share's storage blocks the files of a failed writer, and
+    /// [`Self::recovery`] knows which. Costs no system call.
+    fn blocks_files(&self, share: ShareId) -> bool {
+        self.takes_journals(share)
+    }
+
     /// For a simulation on one thread: the time after which the next call of a failover journal
     /// runs in place. None: it gets a thread.
     fn simulated_call_time(&self) -> Option<Duration> {

@@ -158,9 +158,13 @@ fn handle(server: &Arc<Server>, event: &Event) {
             if *dead == node && *incarnation == server.store.incarnation() {
                 stand_down(server);
             }
+            crate::journal::lookup::note_failure(server, *dead, None);
             // What it had open may have its turn later, but who asks for one of its files anew
             // finds it free of that node.
             server.file_watches.all_changed();
+        }
+        Event::ShareTrouble { share, node: troubled, trouble: Some(_), .. } => {
+            crate::journal::lookup::note_failure(server, *troubled, Some(*share));
         }
         Event::NodeUp { .. }
         | Event::NodeDraining { .. }

@@ -7,7 +7,7 @@ use smb_backend::{FileKey, journal::BlockedFile};
 
 use crate::store::BoxFuture;
 
-/// The storage under one share. No call touches the file through a mount.
+/// The storage under one share. No call touches a client's file through a mount.
 pub trait StorageRecovery: Send + Sync {
     /// How long the recovery of a file takes by itself. None: it is not being recovered, or that
     /// is unknown.
@@ -15,6 +15,12 @@ pub trait StorageRecovery: Send + Sync {
     /// `writer`: the node that last had the file open. If its mount is silent, the answer waits
     /// some seconds for the eviction that starts the recovery.
     fn blocked_for(&self, inode: u64, writer: Option<NodeId>) -> BoxFuture<'_, Option<Duration>>;
+
+    /// Ends when the mount of a node has answered, or has lost its session. Until then, a lookup of
+    /// a file that this node writes to would wait.
+    fn mount_answers(&self, _node: NodeId) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
 
     /// Describes the blocked file at a path of the share, with backslashes.
     ///

@@ -43,35 +43,56 @@ check_remount() {
 
 smb() { smbclient "//${NETWORK[clients]}.1$1/$2" -U "$USER_NAME%$PASSWORD" -c "$3"; }
 
-# Ceph recovers a large file whose writer had no persistent handle. Clients that ask for it wait, and hold up no neighbour.
-check_blocked_neighbours() {
-  local query listing writer began n
-  at 1 "cd $MOUNT/share && mkdir -m 777 big && setfattr -n ceph.dir.layout.object_size -v $((4 << 20)) big &&
-    truncate -s 200G big/image && chmod 666 big/image && sync big/image"
-  mkfifo "$LAB/commands"
-  exec 8<>"$LAB/commands"
-  smbclient "//${NETWORK[clients]}.12/share" -U "$USER_NAME%$PASSWORD" <&8 >/dev/null 2>&1 &
+# Ceph recovers a large file whose writer had no persistent handle. Clients that ask for it by any of its names wait, and hold
+# up no neighbour.
+blocked_neighbours() { # SHARE FAULT
+  local share=$1 big=big-$2 writer began n asker askers=()
+  at 1 "cd $MOUNT/$share && mkdir -m 777 $big $big-links && setfattr -n ceph.dir.layout.object_size -v $((4 << 20)) $big &&
+    truncate -s 200G $big/image && chmod 666 $big/image && sync $big/image &&
+    ln -s $big $big-way && ln -s ../$big/image $big-links/link"
+  mkfifo "$LAB/$big"
+  exec 8<>"$LAB/$big"
+  smbclient "//${NETWORK[clients]}.12/$share" -U "$USER_NAME%$PASSWORD" <&8 >/dev/null 2>&1 &
   writer=$!
-  echo 'open big/image' >&8
-  await "writer" expect_text image at 3 'holdfast handles'
-  unplug 2 && power_off 2
-  kill "$writer"
-  await "verdict" expect_text 'node declared dead' cat "$LAB"/m[13]/lib/node.log
+  echo "open $big/image" >&8
+  await "writer" expect_text "$big" at 3 'holdfast handles'
+  ask() { smb 3 "$share" "timeout 240; $1" >"$LAB/answer${#askers[@]}" & askers+=($!); }
+  if [ "$2" = power ]; then
+    unplug 2 && power_off 2
+    kill "$writer"
+    await "verdict" expect_text 'node declared dead' cat "$LAB"/m[13]/lib/node.log
+    ask "ls $big-links/*"
+    ask "allinfo $big-links/link"
+    ask "allinfo $big-way/image"
+  else
+    # The node still answers, and nothing has reported a failure yet.
+    disconnect storage 2
+  fi
   began=$SECONDS
-  smb 3 share 'timeout 240; allinfo big/image' >/dev/null &
-  query=$!
-  smb 3 share 'timeout 240; ls big/*' >"$LAB/listing" &
-  listing=$!
-  for n in 1 2 3; do
-    smb 3 share "timeout 240; put /etc/hostname big/new; rename big/new big/neighbour$n" 2>/dev/null
-    kill -0 "$query" && kill -0 "$listing" || { echo "lab: neighbour $n has waited for the blocked file" >&2; return 1; }
+  ask "allinfo $big/image"
+  ask "ls $big/*"
+  for n in 1 2 3 4 5; do
+    smb 3 "$share" "timeout 240; put /etc/hostname $big/new; rename $big/new $big/neighbour$n" 2>/dev/null
+    for asker in "${askers[@]}"; do
+      kill -0 "$asker" || { echo "lab: neighbour $n has waited for the blocked file" >&2; return 1; }
+    done
   done
   echo "the neighbours were written after $((SECONDS - began)) s"
-  wait "$query"
-  wait "$listing"
-  expect_text "$((200 << 30))" cat "$LAB/listing"
+  # Also during the recovery that follows a late eviction.
+  while kill -0 "${askers[-1]}" 2>/dev/null; do
+    n=$SECONDS
+    smb 3 "$share" "timeout 240; put /etc/hostname $big/new; del $big/new" 2>/dev/null
+    ((SECONDS - n < 10)) || { echo "lab: a neighbour has waited for $((SECONDS - n)) s" >&2; return 1; }
+    sleep 1
+  done
+  for asker in "${askers[@]}"; do wait "$asker"; done
+  kill "$writer" 2>/dev/null || true
+  expect_text "$((200 << 30))" cat "$LAB/answer$((${#askers[@]} - 1))"
   echo "the file was recovered after $((SECONDS - began)) s"
 }
+check_blocked_neighbours() { blocked_neighbours share power; }
+check_blocked_plain_share() { add_plain_share plain && blocked_neighbours plain power; }
+check_blocked_by_network() { blocked_neighbours share network; }
 
 # A mount that resumes later than the others after a long outage of Ceph stays. One that hangs alone is evicted.
 check_late_recovery() {

@@ -29,7 +29,8 @@ each_run() {
   done
   for on in ceph-fuse glusterfs; do run --on $on --disks 1 --depth 32; done
   run --on ceph-fuse --fault freeze --runs 3
-  for check in hard_links replacements sizes remount late_recovery blocked_neighbours interrupted_restripe shadow_copy full_load fence_key \
+  for check in hard_links replacements sizes remount late_recovery blocked_neighbours blocked_plain_share blocked_by_network \
+    interrupted_restripe shadow_copy full_load fence_key \
     managed journal_readiness subvolume entry_removal snapshot_order; do
     run --on ceph-fuse --exec "\$LAB_SH check $check"
   done

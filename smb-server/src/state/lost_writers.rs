@@ -9,7 +9,10 @@ use tokio::time::Instant;
 
 /// Longer than any recovery that was measured.
 const KEPT_FOR: Duration = Duration::from_secs(3600);
-const FILES_MAX: usize = 100_000;
+const BYTES_MAX: usize = 32 << 20;
+/// What an entry takes beside its path.
+const ENTRY_BYTES: usize = 160;
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 /// A share, a folded directory and a folded name in it.
 type Place = (ShareId, String, String);
@@ -20,13 +23,15 @@ pub(crate) struct LostWriters(Mutex<Files>);
 #[derive(Debug, Default)]
 struct Files {
     by_place: BTreeMap<Place, (NodeId, FileKey)>,
+    bytes: usize,
     last_loss: Option<Instant>,
+    last_warning: Option<Instant>,
 }
 
 impl Files {
     fn expire(&mut self) {
         if (self.last_loss.take_if(|at| at.elapsed() > KEPT_FOR)).is_some() {
-            self.by_place.clear();
+            *self = Self::default();
         }
     }
 }
@@ -37,17 +42,37 @@ fn place(share: ShareId, path: &str) -> Place {
     (share, directory.to_owned(), name.to_owned())
 }
 
+fn bytes_of((_, directory, name): &Place) -> usize {
+    ENTRY_BYTES + directory.len() + name.len()
+}
+
 impl LostWriters {
-    pub(crate) fn note(&self, lost: &LostHandle) {
+    /// False: there is no room.
+    pub(crate) fn note(&self, lost: &LostHandle) -> bool {
         let Some(file) = lost.written_file else {
-            return;
+            return true;
         };
-        let mut files = self.0.lock();
+        let (mut files, place) = (self.0.lock(), place(lost.share, &lost.path));
         files.expire();
-        if files.by_place.len() < FILES_MAX {
-            files.last_loss = Some(Instant::now());
-            (files.by_place).insert(place(lost.share, &lost.path), (lost.client.node, file));
+        let bytes = files.bytes + bytes_of(&place);
+        if bytes > BYTES_MAX {
+            return false;
         }
+        files.last_loss = Some(Instant::now());
+        if (files.by_place.insert(place, (lost.client.node, file))).is_none() {
+            files.bytes = bytes;
+        }
+        true
+    }
+
+    /// Limits the warnings about files that found no room.
+    pub(crate) fn is_warning_due(&self) -> bool {
+        let last = &mut self.0.lock().last_warning;
+        let is_due = last.is_none_or(|at| at.elapsed() > WARNING_PAUSE);
+        if is_due {
+            *last = Some(Instant::now());
+        }
+        is_due
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -81,6 +106,9 @@ impl LostWriters {
 
     /// The storage does not block the file at this path.
     pub(crate) fn forget(&self, share: ShareId, path: &str) {
-        self.0.lock().by_place.remove(&place(share, path));
+        let (mut files, place) = (self.0.lock(), place(share, path));
+        if files.by_place.remove(&place).is_some() {
+            files.bytes -= bytes_of(&place);
+        }
     }
 }

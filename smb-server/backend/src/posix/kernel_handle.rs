@@ -26,7 +26,7 @@ const CREATION_PAUSE: Duration = Duration::from_millis(1);
 ///
 /// While a new file is being created with the inode number of a deleted one, ext4 answers ENOMEM
 /// instead of ESTALE (`iget_locked`).
-fn open(mount: impl AsFd, stored: &[u8]) -> Result<OwnedFd, Errno> {
+pub(super) fn open(mount: impl AsFd, stored: &[u8]) -> Result<OwnedFd, Errno> {
     let until = Instant::now() + CREATION_MAX;
     loop {
         match open_once(&mount, stored) {

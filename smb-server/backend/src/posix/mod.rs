@@ -10,6 +10,7 @@
 mod async_io;
 mod attribute_cache;
 mod backend;
+mod blocked_files;
 mod capabilities;
 mod ceph;
 mod ceph_cache;
@@ -109,6 +110,7 @@ use crate::{
     VolumeInfo, Walk, api::still_there, meta::cluster_of, security::is_unfinished,
 };
 pub use backend::PosixBackend;
+pub use blocked_files::{expect_blocked, forget_blocked};
 pub use program::{ProgramRunner, run_programs_with};
 
 pub use coherence::{CoherenceCheck, Sight, change_for_check, look_for_check};

@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use super::errno::{error, walk_error};
 use super::mapped_names::{has_stand_ins, path_on_disk, shown};
 use super::names::{KnownNames, Names, STAMP};
-use super::replace;
+use super::{blocked_files, replace};
 use crate::{BackendError, RelPath, Result, name};
 
 const RESOLVE: ResolveFlags = ResolveFlags::BENEATH.union(ResolveFlags::NO_MAGICLINKS);
@@ -20,7 +20,7 @@ const STRAIGHT: ResolveFlags = RESOLVE.union(ResolveFlags::NO_SYMLINKS);
 const LISTABLE: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY);
 /// The kernel answers EAGAIN when a directory on the way is renamed; that cannot go on for ever.
 const RESOLVE_TRIES: usize = 64;
-const LIST_BUFFER_BYTES: usize = 32 * 1024;
+pub(super) const LIST_BUFFER_BYTES: usize = 32 * 1024;
 /// Most entries a directory may have to be listed: a snapshot holds all names in memory.
 pub(super) const DIRECTORY_NAMES_MAX: usize = 4_000_000;
 
@@ -84,7 +84,33 @@ pub(super) fn open_straight(root: BorrowedFd<'_>, path: &str) -> Result<OwnedFd,
     open_resolved(root, path, OFlags::PATH, Mode::empty(), STRAIGHT)
 }
 
+/// Opens a directory without waiting for blocked files first.
+pub(super) fn open_directly(
+    root: BorrowedFd<'_>,
+    path: &str,
+    flags: OFlags,
+) -> Result<OwnedFd, Errno> {
+    look_up(root, path, flags, Mode::empty(), RESOLVE)
+}
+
 fn open_resolved(
+    root: BorrowedFd<'_>,
+    path: &str,
+    flags: OFlags,
+    mode: Mode,
+    resolve: ResolveFlags,
+) -> Result<OwnedFd, Errno> {
+    if blocked_files::are_expected() {
+        blocked_files::wait_for_entry(root, path);
+        match look_up(root, path, flags, mode, STRAIGHT) {
+            Err(Errno::LOOP) if resolve != STRAIGHT => blocked_files::wait_behind_links(root, path),
+            done => return done,
+        }
+    }
+    look_up(root, path, flags, mode, resolve)
+}
+
+fn look_up(
     root: BorrowedFd<'_>,
     path: &str,
     flags: OFlags,

@@ -10,7 +10,7 @@ use persistence_model::{
 use smb_backend::{RelPath, name::eq_ignore_case};
 use smb_proto::wildcard::Pattern;
 use smb_types::{AccessMask, NtStatus};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::wait::{pending, pending_if_slow, until_none};
 use crate::{
@@ -33,6 +33,10 @@ const WRITERS_MAX: usize = 16;
 enum Risk {
     /// Another node writes to it, and may have failed a moment ago.
     OpenAt(NodeId),
+    /// The same, and its mount may have lost the storage.
+    MountAt(NodeId),
+    /// The same, and its mount may have been evicted.
+    Written(FileKey),
     /// Its writer has left the given node.
     LeftAt(NodeId, FileKey),
     /// Its writer on the given node was lost. The string is the file's path.
@@ -41,8 +45,58 @@ enum Risk {
 
 /// Remembers the file of a handle that the records have forgotten.
 pub(crate) fn note_lost(server: &Server, lost: &LostHandle) {
-    if lost.written_file.is_some() && server.backends().takes_journals(lost.share) {
-        server.journals.lost_writers.note(lost);
+    let file = lost.written_file;
+    let Some(file) = file.filter(|_| server.backends().blocks_files(lost.share)) else {
+        return;
+    };
+    let is_noted = server.journals.lost_writers.note(lost);
+    if !(expect_blocked(&lost.path, file) && is_noted) {
+        warn_of_limit(server);
+    }
+}
+
+/// Tells the backend about the files that a failed node has written to. That covers the lookups
+/// that do not name such a file by its recorded path, such as those through a link.
+///
+/// `share`: the node has failed only for this one.
+pub(crate) fn note_failure(server: &Server, node: NodeId, share: Option<ShareId>) {
+    let mut shares: BTreeSet<ShareId> = match share {
+        Some(share) => [share].into(),
+        None => (server.store).with_state(|state| state.shares().map(|it| it.id).collect()),
+    };
+    shares.retain(|it| server.backends().blocks_files(*it));
+    if shares.is_empty() {
+        return;
+    }
+    let written = |open: &Record| {
+        let writes = !open.is_directory && open.granted_access.contains(AccessMask::WRITE_DATA);
+        let file = open
+            .file
+            .filter(|_| writes && last_node(open) == Some(node))?;
+        (shares.contains(&open.share)).then(|| (Arc::clone(&open.path), file))
+    };
+    let files: Vec<(Arc<str>, FileKey)> = server.store.with_state(|state| match share {
+        Some(share) => (state.opens_of_share(share).into_iter())
+            .filter_map(|id| written(state.open(id)?))
+            .collect(),
+        None => state.opens().filter_map(written).collect(),
+    });
+    if !files.iter().all(|(path, file)| expect_blocked(path, *file)) {
+        warn_of_limit(server);
+    }
+}
+
+fn expect_blocked(path: &str, file: FileKey) -> bool {
+    let name = path.rsplit('\\').next().unwrap_or(path);
+    smb_backend::expect_blocked(name.split(':').next().unwrap_or(name), file.inode)
+}
+
+fn warn_of_limit(server: &Server) {
+    if server.journals.lost_writers.is_warning_due() {
+        tracing::warn!(
+            "too many files of failed writers to remember: until Ceph has recovered them, opening \
+            one can delay changes in its directory"
+        );
     }
 }
 
@@ -57,12 +111,23 @@ fn risks_of(state: &State, own: NodeId, open: &Record) -> impl Iterator<Item = R
     let writes = |it: &OpenProfile| it.access.contains(AccessMask::WRITE_DATA);
     let file = open.file.filter(|_| !open.is_directory).into_iter();
     let writers = file.flat_map(move |file| state.opens_where(file, writes).take(WRITERS_MAX));
-    writers.filter_map(
-        move |it| match it.owner.filter(|owner| !state.is_over(owner)) {
-            Some(owner) => (owner.node != own).then_some(Risk::OpenAt(owner.node)),
-            None => Some(Risk::LeftAt(last_node(it)?, it.file?)),
-        },
-    )
+    let risks = move |it: &Record| match it.owner.filter(|owner| !state.is_over(owner)) {
+        Some(owner) if owner.node == own => [None, None, None],
+        Some(owner) => [
+            Some(Risk::OpenAt(owner.node)),
+            Some(Risk::MountAt(owner.node)),
+            it.file.map(Risk::Written),
+        ],
+        None => {
+            let left = last_node(it).zip(it.file);
+            [
+                left.map(|(node, file)| Risk::LeftAt(node, file)),
+                None,
+                None,
+            ]
+        }
+    };
+    writers.flat_map(risks).flatten()
 }
 
 /// Before the lookup of a path.
@@ -127,7 +192,7 @@ async fn until_reachable(
         })
         .await?;
         let server = caller.server();
-        if !server.backends().takes_journals(share) {
+        if !server.backends().blocks_files(share) {
             return Ok(());
         }
         let found = server.store.with_state(|state| {
@@ -167,9 +232,16 @@ async fn first_danger(
 }
 
 async fn is_harmless(server: &Server, share: ShareId, risk: &Risk) -> bool {
-    let is_recovered = async |node, file: &FileKey| match server.backends().recovery(share) {
-        Some(storage) => storage.blocked_for(file.inode, Some(node)).await.is_none(),
-        None => true,
+    let storage = || server.backends().recovery(share);
+    let is_recovered = async |node, file: &FileKey| {
+        let is_free = match storage() {
+            Some(storage) => storage.blocked_for(file.inode, node).await.is_none(),
+            None => true,
+        };
+        if is_free {
+            smb_backend::forget_blocked(file.inode);
+        }
+        is_free
     };
     match (risk, server.reporter.peers.get()) {
         (Risk::OpenAt(_), None) => true,
@@ -177,9 +249,16 @@ async fn is_harmless(server: &Server, share: ShareId, risk: &Risk) -> bool {
             let answer = peers::ask(&**others, *node, &Request::Ping, PING_MAX).await;
             answer.is_some()
         }
-        (Risk::LeftAt(node, file), _) => is_recovered(*node, file).await,
+        (Risk::MountAt(node), _) => match storage() {
+            Some(storage) => timeout(PING_MAX, storage.mount_answers(*node))
+                .await
+                .is_ok(),
+            None => true,
+        },
+        (Risk::Written(file), _) => is_recovered(None, file).await,
+        (Risk::LeftAt(node, file), _) => is_recovered(Some(*node), file).await,
         (Risk::Lost(node, file, path), _) => {
-            let is_free = is_recovered(*node, file).await;
+            let is_free = is_recovered(Some(*node), file).await;
             if is_free {
                 server.journals.lost_writers.forget(share, path);
             }

@@ -34,6 +34,7 @@ pub(in crate::fs) async fn for_reclaim(
     let server = Arc::clone(caller.server());
     let (store, client) = (&server.store, caller.connection().client_guid());
     let may_get_one = server.backends().takes_journals(share.share_id);
+    let blocks_files = server.backends().blocks_files(share.share_id);
     let find = |state: &State| {
         let record = state
             .open(open)
@@ -42,7 +43,7 @@ pub(in crate::fs) async fn for_reclaim(
         let writes = record.granted_access.contains(AccessMask::WRITE_DATA);
         let suits = may_get_one && state.suits_journal(record);
         let may_block =
-            may_get_one && (writes || unjournaled::former_writer(state, record).is_some());
+            blocks_files && (writes || unjournaled::former_writer(state, record).is_some());
         (suits || may_block || state.journal_of(file).is_some())
             .then(|| (record.clone(), file, suits))
     };
@@ -52,7 +53,7 @@ pub(in crate::fs) async fn for_reclaim(
     if !has_left_its_node(caller, &record).await? {
         return Ok(None);
     }
-    let mut may_be_blocked = may_get_one;
+    let mut may_be_blocked = blocks_files;
     loop {
         let known = server.journals.by_file.lock().get(&file).cloned();
         let recorded = store.with_state(|state| {
@@ -77,7 +78,10 @@ pub(in crate::fs) async fn for_reclaim(
                 unjournaled::until_recovered(caller, share, &record).await?;
                 continue;
             }
-            None => return Ok(None),
+            None => {
+                smb_backend::forget_blocked(file.inode);
+                return Ok(None);
+            }
         }
         .unwrap_or_default();
         let changed = local.changed.notified();

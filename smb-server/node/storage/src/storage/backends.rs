@@ -84,6 +84,10 @@ impl BackendFactory for Storage {
         self.recoveries.takes_journals(&self.store, share)
     }
 
+    fn blocks_files(&self, share: ShareId) -> bool {
+        self.recoveries.blocks_files(&self.store, share)
+    }
+
     fn is_cache_alive<'a>(
         &'a self,
         share: ShareId,

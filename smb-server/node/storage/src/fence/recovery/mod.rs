@@ -18,7 +18,7 @@ use std::{
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use persistence::Store;
-use persistence_model::{NodeId, ShareId, State};
+use persistence_model::{NodeId, ShareId, ShareSettings, State};
 use smb_backend::{
     CephClient, FileKey,
     journal::{BlockedData, BlockedFile},
@@ -94,12 +94,21 @@ impl Recoveries {
         }
     }
 
-    /// Tells whether a share is on managed storage.
+    /// Tells whether a share is on managed storage, and is continuously available.
     pub(crate) fn takes_journals(&self, store: &Store, share: ShareId) -> bool {
+        self.is_managed(store, share, |settings| settings.ca)
+    }
+
+    /// Tells whether a share is on managed storage.
+    pub(crate) fn blocks_files(&self, store: &Store, share: ShareId) -> bool {
+        self.is_managed(store, share, |_| true)
+    }
+
+    fn is_managed(&self, store: &Store, share: ShareId, fits: fn(&ShareSettings) -> bool) -> bool {
         self.stand_in.is_some()
             || store.with_state(|state| {
                 state.share(share).is_some_and(|it| {
-                    it.settings.ca && state.storage_at(&it.settings.path).is_some()
+                    fits(&it.settings) && state.storage_at(&it.settings.path).is_some()
                 })
             })
     }
@@ -219,6 +228,10 @@ impl StorageRecovery for CephRecovery {
                 .ok()??
                 .recovery_time()
         })
+    }
+
+    fn mount_answers(&self, node: NodeId) -> BoxFuture<'_, ()> {
+        Box::pin(self.mounts.ask(&self.directory, node).cancelled_owned())
     }
 
     fn inspect<'a>(
