@@ -10,6 +10,7 @@ use smb_backend::{Backend, BackendError, Fault, FaultyBackend, Gate, MemoryBacke
 use smb_proto::{
     Command,
     message::{
+        close::CloseRequest,
         create::{CreateRequest, CreateResponse},
         echo::EchoRequest,
         flush::FlushRequest,
@@ -17,8 +18,8 @@ use smb_proto::{
         write::WriteRequest,
     },
 };
-use smb_server::{Limits, ServerConfig};
-use smb_types::{AccessMask, CreateDisposition, FileId, NtStatus, ShareAccess};
+use smb_server::{Limits, ServerConfig, state::share_io::HUNG_AFTER};
+use smb_types::{AccessMask, CreateDisposition, CreateOptions, FileId, NtStatus, ShareAccess};
 
 /// Longer than any machine needs.
 const LONG: Duration = Duration::from_secs(120);
@@ -271,6 +272,39 @@ async fn a_request_that_a_hanging_share_cannot_take_is_to_be_tried_again() {
     tokio::time::timeout(LONG, one_too_many())
         .await
         .expect("nothing else hangs");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_call_that_waits_for_one_file_does_not_stop_the_deletion_of_others() {
+    let gate = Gate::default();
+    let rig = rig(Op::Write, &gate, ServerConfig::default());
+    let mut client = Busy::new(&rig, "data", 40).await;
+    let blocked = client.create("blocked").await;
+    let hanging = (client.send(Command::Write, |out| write(blocked).encode(out))).await;
+    until(|| gate.waiting() == 1).await;
+    let shares = &rig.server.config.share_ios;
+    shares.check_calls(std::time::Instant::now() + HUNG_AFTER);
+    assert_eq!(shares.hung().borrow().len(), 1);
+    let mut statuses = Vec::new();
+    for number in 0..32 {
+        let mut request = CreateRequest {
+            desired_access: AccessMask::DELETE,
+            create_disposition: CreateDisposition::Create,
+            create_options: CreateOptions::DELETE_ON_CLOSE,
+            name: number.to_string(),
+            ..CreateRequest::default()
+        };
+        let (_, message) = client.ask(Command::Create, |out| request.encode(out)).await;
+        let file_id = CreateResponse::decode(&message).unwrap().file_id;
+        let close = CloseRequest { flags: 0, file_id };
+        client.ask(Command::Close, |out| close.encode(out)).await;
+        request.create_disposition = CreateDisposition::Open;
+        let (header, _) = client.ask(Command::Create, |out| request.encode(out)).await;
+        statuses.push(header.status());
+    }
+    gate.open();
+    client.answer(hanging).await;
+    assert_eq!(statuses, [NtStatus::OBJECT_NAME_NOT_FOUND; 32]);
 }
 
 async fn hangs_at_once() {

@@ -46,7 +46,7 @@ smb() { smbclient "//${NETWORK[clients]}.1$1/$2" -U "$USER_NAME%$PASSWORD" -c "$
 # Ceph recovers a large file whose writer had no persistent handle. Clients that ask for it by any of its names wait, and hold
 # up no neighbour.
 blocked_neighbours() { # SHARE FAULT
-  local share=$1 big=big-$2 writer began n asker askers=()
+  local share=$1 big=big-$1-$2 writer began n asker askers=()
   at 1 "cd $MOUNT/$share && mkdir -m 777 $big $big-links && setfattr -n ceph.dir.layout.object_size -v $((4 << 20)) $big &&
     truncate -s 200G $big/image && chmod 666 $big/image && sync $big/image &&
     ln -s $big $big-way && ln -s ../$big/image $big-links/link"
@@ -57,6 +57,13 @@ blocked_neighbours() { # SHARE FAULT
   echo "open $big/image" >&8
   await "writer" expect_text "$big" at 3 'holdfast handles'
   ask() { smb 3 "$share" "timeout 240; $1" >"$LAB/answer${#askers[@]}" & askers+=($!); }
+  # Takes a few seconds at most, and has no error.
+  neighbour() {
+    local start=$SECONDS said
+    said=$(smb 3 "$share" "timeout 240; put /etc/hostname $big/new; $1" 2>&1) || true
+    [[ $said != *NT_STATUS* ]] && ((SECONDS - start < 10)) ||
+      { echo "lab: after $((SECONDS - start)) s, a neighbour got: $said" >&2; return 1; }
+  }
   if [ "$2" = power ]; then
     unplug 2 && power_off 2
     kill "$writer"
@@ -72,7 +79,7 @@ blocked_neighbours() { # SHARE FAULT
   ask "allinfo $big/image"
   ask "ls $big/*"
   for n in 1 2 3 4 5; do
-    smb 3 "$share" "timeout 240; put /etc/hostname $big/new; rename $big/new $big/neighbour$n" 2>/dev/null
+    neighbour "rename $big/new $big/neighbour$n"
     for asker in "${askers[@]}"; do
       kill -0 "$asker" || { echo "lab: neighbour $n has waited for the blocked file" >&2; return 1; }
     done
@@ -80,9 +87,7 @@ blocked_neighbours() { # SHARE FAULT
   echo "the neighbours were written after $((SECONDS - began)) s"
   # Also during the recovery that follows a late eviction.
   while kill -0 "${askers[-1]}" 2>/dev/null; do
-    n=$SECONDS
-    smb 3 "$share" "timeout 240; put /etc/hostname $big/new; del $big/new" 2>/dev/null
-    ((SECONDS - n < 10)) || { echo "lab: a neighbour has waited for $((SECONDS - n)) s" >&2; return 1; }
+    neighbour "del $big/new"
     sleep 1
   done
   for asker in "${askers[@]}"; do wait "$asker"; done

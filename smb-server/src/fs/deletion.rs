@@ -193,7 +193,9 @@ async fn remove_and_tell(
     }
     let io = server.share_io(&record);
     let mut hung = io.watch();
+    // A call that waits for one blocked file does not stop the deletion of others.
     let slot = tokio::select! {
+        biased;
         slot = io.slot() => Some(slot),
         _ = hung.wait_for(Option::is_some) => None,
     };
