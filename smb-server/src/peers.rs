@@ -59,6 +59,8 @@ pub(crate) enum Request {
     Flush(FileKey),
     /// Asks for a sign of life.
     Ping,
+    /// The sender's mount of a volume is about to be evicted.
+    Eviction { volume: u64 },
 }
 
 /// As [`Request`].
@@ -108,6 +110,10 @@ pub async fn answer(server: &Server, from: NodeId, message: &[u8]) -> Vec<u8> {
             Some(synced.map_or_else(Reply::Failed, |()| Reply::Done))
         }
         Some(Request::Ping) => Some(Reply::Done),
+        Some(Request::Eviction { volume }) => {
+            crate::journal::failed_writers::note_failure(server, from, Some(volume));
+            Some(Reply::Done)
+        }
         None => None,
     };
     encode(&reply.unwrap_or(Reply::Unknown))
@@ -139,6 +145,11 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 mod tests {
     use super::*;
     use crate::notify::message::{Directory, News, SentChange};
+
+    #[test]
+    fn bytes_of_an_eviction_stay() {
+        assert_eq!(encode(&Request::Eviction { volume: 5 }), [1, 7, 5]);
+    }
 
     #[test]
     fn bytes_of_a_write_back_stay() {

@@ -67,17 +67,20 @@ blocked_neighbours() { # SHARE FAULT
   if [ "$2" = power ]; then
     unplug 2 && power_off 2
     kill "$writer"
-    await "verdict" expect_text 'node declared dead' cat "$LAB"/m[13]/lib/node.log
-    ask "ls $big-links/*"
-    ask "allinfo $big-links/link"
-    ask "allinfo $big-way/image"
   else
     # The node still answers, and nothing has reported a failure yet.
     disconnect storage 2
+    ask "allinfo $big/image"
   fi
-  began=$SECONDS
+  # Until its eviction, the silent mount's own capabilities hold the directory.
+  is_closed() { ! at 3 'holdfast handles' | grep -q "$big"; }
+  await "end of the writer's handle" is_closed
+  ask "ls $big-links/*"
+  ask "allinfo $big-links/link"
+  ask "allinfo $big-way/image"
   ask "allinfo $big/image"
   ask "ls $big/*"
+  began=$SECONDS
   for n in 1 2 3 4 5; do
     neighbour "rename $big/new $big/neighbour$n"
     for asker in "${askers[@]}"; do
@@ -85,7 +88,6 @@ blocked_neighbours() { # SHARE FAULT
     done
   done
   echo "the neighbours were written after $((SECONDS - began)) s"
-  # Also during the recovery that follows a late eviction.
   while kill -0 "${askers[-1]}" 2>/dev/null; do
     neighbour "del $big/new"
     sleep 1

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
-use persistence_model::{FileKey, LostHandle, NodeId, ShareId, fold_path};
+use persistence_model::{FileKey, NodeId, ShareId, fold_path};
 use tokio::time::Instant;
 
 /// Longer than any recovery that was measured.
@@ -48,18 +48,15 @@ fn bytes_of((_, directory, name): &Place) -> usize {
 
 impl LostWriters {
     /// False: there is no room.
-    pub(crate) fn note(&self, lost: &LostHandle) -> bool {
-        let Some(file) = lost.written_file else {
-            return true;
-        };
-        let (mut files, place) = (self.0.lock(), place(lost.share, &lost.path));
+    pub(crate) fn note(&self, share: ShareId, path: &str, node: NodeId, file: FileKey) -> bool {
+        let (mut files, place) = (self.0.lock(), place(share, path));
         files.expire();
         let bytes = files.bytes + bytes_of(&place);
         if bytes > BYTES_MAX {
             return false;
         }
         files.last_loss = Some(Instant::now());
-        if (files.by_place.insert(place, (lost.client.node, file))).is_none() {
+        if (files.by_place.insert(place, (node, file))).is_none() {
             files.bytes = bytes;
         }
         true

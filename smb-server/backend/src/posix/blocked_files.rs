@@ -13,14 +13,13 @@ use std::{
 
 use parking_lot::Mutex;
 use rustix::{
-    fs::{self, AtFlags, OFlags, RawDir, StatxFlags},
+    fs::{self, AtFlags, Mode, OFlags, RawDir, ResolveFlags, StatxFlags},
     io::Errno,
 };
 
 use super::{
-    kernel_handle,
-    mapped_names::{on_disk, shown, shown_path},
-    resolve::{LIST_BUFFER_BYTES, open_directly},
+    file_handle,
+    mapped_names::{on_disk, path_on_disk, shown, shown_path},
 };
 use crate::name::fold;
 
@@ -30,6 +29,7 @@ const KEPT_FOR: Duration = Duration::from_secs(3600);
 const FILES_MAX: usize = 100_000;
 /// As many as the kernel follows.
 const LINKS_MAX: usize = 40;
+const LIST_BUFFER_BYTES: usize = 32 * 1024;
 /// FILEID_INO64_GEN, the type of FUSE's file handles.
 const FUSE_HANDLE: i32 = 0x81;
 
@@ -113,13 +113,25 @@ fn split(path: &str) -> (&str, &str) {
     path.rsplit_once('/').unwrap_or((".", path))
 }
 
+fn open_directory(root: BorrowedFd<'_>, path: &str, flags: OFlags) -> Result<OwnedFd, Errno> {
+    let flags = flags | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
+    fs::openat2(
+        root,
+        &*path_on_disk(root, path),
+        flags,
+        Mode::empty(),
+        resolve,
+    )
+}
+
 /// Waits for the entry that a path names. Errors are left to the lookup.
 pub(super) fn wait_for_entry(root: BorrowedFd<'_>, path: &str) {
     let (parent, name) = split(path);
-    if !is_announced(name, 0..=u64::MAX) {
+    if !are_expected() || !is_announced(name, 0..=u64::MAX) {
         return;
     }
-    let Ok(directory) = open_directly(root, parent, OFlags::RDONLY | OFlags::DIRECTORY) else {
+    let Ok(directory) = open_directory(root, parent, OFlags::RDONLY) else {
         return;
     };
     // Files of the same name in other directories are common, and must not wait.
@@ -135,7 +147,7 @@ pub(super) fn wait_for_entry(root: BorrowedFd<'_>, path: &str) {
 pub(super) fn wait_behind_links(root: BorrowedFd<'_>, path: &str) {
     let target_of = |path: &str| {
         let (parent, name) = split(path);
-        let directory = open_directly(root, parent, OFlags::PATH | OFlags::DIRECTORY).ok()?;
+        let directory = open_directory(root, parent, OFlags::PATH).ok()?;
         let target = fs::readlinkat(&directory, &*on_disk(&directory, name), Vec::new()).ok()?;
         let target = shown_path(target.as_bytes());
         (!target.starts_with('/')).then(|| format!("{parent}/{target}"))
@@ -170,7 +182,7 @@ fn wait_for_inode(mount: &OwnedFd, inode: u64) -> Result<(), Errno> {
     let half = |bits: u64| u32::try_from(bits & 0xffff_ffff).expect("32 bits");
     let words = [half(inode >> 32), half(inode), 0].map(u32::to_ne_bytes);
     let handle = [&FUSE_HANDLE.to_le_bytes(), words.as_flattened()].concat();
-    let file = kernel_handle::open(mount, &handle)?;
+    let file = file_handle::open(mount, &handle)?;
     let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC;
     fs::statx(file, "", flags, StatxFlags::SIZE).map(drop)
 }

@@ -1,11 +1,6 @@
-//! File handles of the kernel: name_to_handle_at(2) and open_by_handle_at(2).
+//! Finds an open file again by its kernel file handle.
 
-use std::{
-    io,
-    os::fd::{AsFd, AsRawFd as _, FromRawFd as _, OwnedFd, RawFd},
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
 
 use rustix::{
     fs::{FileType, OFlags},
@@ -14,49 +9,14 @@ use rustix::{
 use smb_types::CreateAction;
 
 use super::{
-    PosixBackend, errno::error, file_handle::of, node::Node, shared::Shared, stream::StreamFile,
+    PosixBackend,
+    errno::error,
+    file_handle::{of, open},
+    node::Node,
+    shared::Shared,
+    stream::StreamFile,
 };
 use crate::{BackendFile as _, ByKernelHandle, OpenHow, Opened, Result, Want};
-
-/// Timeout for the creation of a file that has taken the inode number of a deleted one.
-const CREATION_MAX: Duration = Duration::from_secs(5);
-const CREATION_PAUSE: Duration = Duration::from_millis(1);
-
-/// Opens a handle with O_PATH. `stored`: its type, little-endian, and its bytes.
-///
-/// While a new file is being created with the inode number of a deleted one, ext4 answers ENOMEM
-/// instead of ESTALE (`iget_locked`).
-pub(super) fn open(mount: impl AsFd, stored: &[u8]) -> Result<OwnedFd, Errno> {
-    let until = Instant::now() + CREATION_MAX;
-    loop {
-        match open_once(&mount, stored) {
-            Err(Errno::NOMEM) if Instant::now() < until => std::thread::sleep(CREATION_PAUSE),
-            done => return done,
-        }
-    }
-}
-
-#[expect(unsafe_code, reason = "neither rustix nor nix has open_by_handle_at")]
-fn open_once(mount: impl AsFd, stored: &[u8]) -> Result<OwnedFd, Errno> {
-    let (kind, bytes) = stored.split_first_chunk().ok_or(Errno::INVAL)?;
-    let length = u32::try_from(bytes.len()).map_err(|_| Errno::INVAL)?;
-    let kind = i32::from_le_bytes(*kind);
-    let handle = [&length.to_ne_bytes(), &kind.to_ne_bytes(), bytes].concat();
-    // SAFETY: the descriptor is open, and the handle is as long as its first field says.
-    let fd = unsafe {
-        libc::syscall(
-            libc::SYS_open_by_handle_at,
-            mount.as_fd().as_raw_fd(),
-            handle.as_ptr(),
-            libc::O_PATH | libc::O_CLOEXEC,
-        )
-    };
-    let Ok(fd @ 0..) = RawFd::try_from(fd) else {
-        return Err(Errno::from_io_error(&io::Error::last_os_error()).unwrap_or(Errno::IO));
-    };
-    // SAFETY: the descriptor is new, and nothing else owns it.
-    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
-}
 
 impl Shared {
     /// The handle of a file in the form that is stored; None if another node could not open it.

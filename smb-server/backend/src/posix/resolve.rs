@@ -20,7 +20,7 @@ const STRAIGHT: ResolveFlags = RESOLVE.union(ResolveFlags::NO_SYMLINKS);
 const LISTABLE: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY);
 /// The kernel answers EAGAIN when a directory on the way is renamed; that cannot go on for ever.
 const RESOLVE_TRIES: usize = 64;
-pub(super) const LIST_BUFFER_BYTES: usize = 32 * 1024;
+const LIST_BUFFER_BYTES: usize = 32 * 1024;
 /// Most entries a directory may have to be listed: a snapshot holds all names in memory.
 pub(super) const DIRECTORY_NAMES_MAX: usize = 4_000_000;
 
@@ -82,15 +82,6 @@ pub(super) fn open_beneath(
 /// The same for names and attributes only, where no link is on the way: ELOOP else.
 pub(super) fn open_straight(root: BorrowedFd<'_>, path: &str) -> Result<OwnedFd, Errno> {
     open_resolved(root, path, OFlags::PATH, Mode::empty(), STRAIGHT)
-}
-
-/// Opens a directory without waiting for blocked files first.
-pub(super) fn open_directly(
-    root: BorrowedFd<'_>,
-    path: &str,
-    flags: OFlags,
-) -> Result<OwnedFd, Errno> {
-    look_up(root, path, flags, Mode::empty(), RESOLVE)
 }
 
 fn open_resolved(

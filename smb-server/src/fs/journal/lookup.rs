@@ -4,8 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use persistence_model::{
-    FileKey, JournalRecord, LostHandle, NodeId, Open as Record, OpenProfile, ShareId, ShareOption,
-    State,
+    FileKey, JournalRecord, NodeId, Open as Record, OpenProfile, ShareId, ShareOption, State,
 };
 use smb_backend::{RelPath, name::eq_ignore_case};
 use smb_proto::wildcard::Pattern;
@@ -41,63 +40,6 @@ enum Risk {
     LeftAt(NodeId, FileKey),
     /// Its writer on the given node was lost. The string is the file's path.
     Lost(NodeId, FileKey, String),
-}
-
-/// Remembers the file of a handle that the records have forgotten.
-pub(crate) fn note_lost(server: &Server, lost: &LostHandle) {
-    let file = lost.written_file;
-    let Some(file) = file.filter(|_| server.backends().blocks_files(lost.share)) else {
-        return;
-    };
-    let is_noted = server.journals.lost_writers.note(lost);
-    if !(expect_blocked(&lost.path, file) && is_noted) {
-        warn_of_limit(server);
-    }
-}
-
-/// Tells the backend about the files that a failed node has written to. That covers the lookups
-/// that do not name such a file by its recorded path, such as those through a link.
-///
-/// `share`: the node has failed only for this one.
-pub(crate) fn note_failure(server: &Server, node: NodeId, share: Option<ShareId>) {
-    let mut shares: BTreeSet<ShareId> = match share {
-        Some(share) => [share].into(),
-        None => (server.store).with_state(|state| state.shares().map(|it| it.id).collect()),
-    };
-    shares.retain(|it| server.backends().blocks_files(*it));
-    if shares.is_empty() {
-        return;
-    }
-    let written = |open: &Record| {
-        let writes = !open.is_directory && open.granted_access.contains(AccessMask::WRITE_DATA);
-        let file = open
-            .file
-            .filter(|_| writes && last_node(open) == Some(node))?;
-        (shares.contains(&open.share)).then(|| (Arc::clone(&open.path), file))
-    };
-    let files: Vec<(Arc<str>, FileKey)> = server.store.with_state(|state| match share {
-        Some(share) => (state.opens_of_share(share).into_iter())
-            .filter_map(|id| written(state.open(id)?))
-            .collect(),
-        None => state.opens().filter_map(written).collect(),
-    });
-    if !files.iter().all(|(path, file)| expect_blocked(path, *file)) {
-        warn_of_limit(server);
-    }
-}
-
-fn expect_blocked(path: &str, file: FileKey) -> bool {
-    let name = path.rsplit('\\').next().unwrap_or(path);
-    smb_backend::expect_blocked(name.split(':').next().unwrap_or(name), file.inode)
-}
-
-fn warn_of_limit(server: &Server) {
-    if server.journals.lost_writers.is_warning_due() {
-        tracing::warn!(
-            "too many files of failed writers to remember: until Ceph has recovered them, opening \
-            one can delay changes in its directory"
-        );
-    }
 }
 
 /// The node that has an open, or had it last.

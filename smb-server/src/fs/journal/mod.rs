@@ -1,6 +1,7 @@
 //! Serves a file from its failover journal while the storage recovers it
 //! (docs/design/failover-journal.md).
 
+pub(crate) mod failed_writers;
 mod file;
 mod holder;
 pub(crate) mod lookup;
@@ -9,5 +10,6 @@ mod unjournaled;
 mod upkeep;
 pub(crate) mod wait;
 
+pub use failed_writers::announce_eviction;
 pub(super) use reclaim::for_reclaim;
 pub use upkeep::{progress, run};

@@ -9,6 +9,7 @@ use rustix::{
 
 use super::{
     super::{
+        blocked_files,
         mapped_names::{on_disk, shown_path},
         node::Node,
         replace::{open_again, open_entry},
@@ -83,6 +84,7 @@ impl PosixFile {
         if !crate::name::is_speakable(name) || self.shared.is_reserved(name) {
             return Ok(None);
         }
+        blocked_files::wait_for_entry(self.node.fd.as_fd(), name);
         let (directory, raw) = (self.node.fd.as_fd(), on_disk(&self.node.fd, name));
         let opened = match open_entry(directory, &raw) {
             Err(Errno::NOENT) if self.mount.page_cache.is_ceph_fuse() => {
