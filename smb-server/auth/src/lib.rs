@@ -6,6 +6,7 @@
 //! databases or SMB2 messages beyond the header fields that signing needs.
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "tests"))]
 
+mod cmac;
 mod crypto;
 pub mod domain;
 pub mod error;

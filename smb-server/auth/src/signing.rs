@@ -6,10 +6,11 @@
 
 use std::fmt;
 
-use aws_lc_rs::{aead, cmac, hmac};
+use aws_lc_rs::{aead, hmac};
 use smb_types::Dialect;
 
 use crate::Role;
+use crate::cmac;
 use crate::crypto::equal;
 use crate::secret::Secret;
 
@@ -71,7 +72,7 @@ pub struct SigningKey(Prepared);
 
 enum Prepared {
     Hmac(Box<hmac::Key>),
-    Cmac(cmac::Key),
+    Cmac(Box<cmac::Key>),
     Gmac(Box<aead::LessSafeKey>),
 }
 
@@ -84,9 +85,7 @@ impl SigningKey {
             SigningAlgorithm::HmacSha256 => {
                 Prepared::Hmac(Box::new(hmac::Key::new(hmac::HMAC_SHA256, key)))
             }
-            SigningAlgorithm::AesCmac => Prepared::Cmac(
-                cmac::Key::new(cmac::AES_128, key).expect("the key has AES-128's length"),
-            ),
+            SigningAlgorithm::AesCmac => Prepared::Cmac(Box::new(cmac::Key::new(key))),
             SigningAlgorithm::AesGmac => {
                 let key = aead::UnboundKey::new(&aead::AES_128_GCM, key)
                     .expect("the key has AES-128's length");
@@ -152,7 +151,7 @@ impl SigningKey {
         let parts = [before, &[0; 16], after];
         match &self.0 {
             Prepared::Hmac(key) => equal(&hmac_parts(key, &parts), claimed),
-            Prepared::Cmac(key) => cmac_parts(key, &parts).is_some_and(|e| equal(&e, claimed)),
+            Prepared::Cmac(key) => key.sign(&parts).is_some_and(|e| equal(&e, claimed)),
             Prepared::Gmac(_) => self
                 .compute_zeroed(&parts.concat(), sender)
                 .is_some_and(|e| equal(&e, claimed)),
@@ -177,7 +176,7 @@ impl SigningKey {
     pub fn sign_payload(&self, data: &[u8], nonce: &[u8]) -> Option<[u8; 16]> {
         match &self.0 {
             Prepared::Hmac(key) => Some(hmac_parts(key, &[data])),
-            Prepared::Cmac(key) => cmac_parts(key, &[data]),
+            Prepared::Cmac(key) => key.sign(&[data]),
             Prepared::Gmac(key) => {
                 let nonce = aead::Nonce::assume_unique_for_key(nonce.try_into().ok()?);
                 let tag = key
@@ -203,14 +202,6 @@ fn hmac_parts(key: &hmac::Key, parts: &[&[u8]]) -> [u8; 16] {
         .zip(h.sign().as_ref())
         .for_each(|(o, &t)| *o = t);
     out
-}
-
-fn cmac_parts(key: &cmac::Key, parts: &[&[u8]]) -> Option<[u8; 16]> {
-    let mut c = cmac::Context::with_key(key);
-    for p in parts {
-        c.update(p).ok()?;
-    }
-    c.sign().ok()?.as_ref().try_into().ok()
 }
 
 /// MessageId, then a word with bit 0 for the server and bit 1 for CANCEL.
