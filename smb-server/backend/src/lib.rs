@@ -24,6 +24,7 @@ mod memory;
 mod meta;
 mod ntacl;
 mod parallel;
+mod parallel_copy;
 mod path;
 mod piecewise;
 mod posix;

@@ -18,7 +18,7 @@ const QUESTIONS_PER_THREAD: usize = 4;
 static FURTHER_THREADS: AtomicUsize = AtomicUsize::new(0);
 
 /// The right to run further threads.
-struct Threads<'a> {
+pub(crate) struct Threads<'a> {
     running: &'a AtomicUsize,
     count: usize,
 }
@@ -34,6 +34,41 @@ impl<'a> Threads<'a> {
             running,
             count: taken,
         }
+    }
+}
+
+impl Threads<'static> {
+    /// Takes as many as are free, up to `wanted`.
+    pub(crate) fn of_process(wanted: usize) -> Self {
+        Self::take(&FURTHER_THREADS, wanted)
+    }
+
+    pub(crate) const fn count(&self) -> usize {
+        self.count
+    }
+
+    /// Asks about the items at once, and gives the answers to `take` in their order, on this thread.
+    pub(crate) fn in_order<T: Copy + Send, R: Send, E>(
+        &self,
+        items: impl Iterator<Item = T>,
+        ask: impl Fn(T) -> R + Sync,
+        mut take: impl FnMut(R) -> Result<(), E>,
+    ) -> Result<(), E> {
+        thread::scope(|scope| {
+            let ask = &ask;
+            let begin = |(index, item)| {
+                let spawn = || thread::Builder::new().spawn_scoped(scope, move || ask(item));
+                let has_thread = (1..=self.count).contains(&index);
+                (item, has_thread.then(spawn).and_then(Result::ok))
+            };
+            let begun: Vec<_> = items.enumerate().map(begin).collect();
+            begun.into_iter().try_for_each(|(item, thread)| {
+                take(match thread.map(thread::ScopedJoinHandle::join) {
+                    Some(answer) => answer.unwrap_or_else(|it| std::panic::resume_unwind(it)),
+                    None => ask(item),
+                })
+            })
+        })
     }
 }
 

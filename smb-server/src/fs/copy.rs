@@ -55,6 +55,11 @@ impl Extent {
         ))
     }
 
+    fn is_continued_by(self, next: Self) -> bool {
+        let ends = [self.from, self.to].map(|it| it.checked_add(self.length));
+        ends == [Some(next.from), Some(next.to)]
+    }
+
     const fn overlaps(self) -> bool {
         self.from.abs_diff(self.to) < self.length
     }
@@ -73,14 +78,38 @@ pub(crate) async fn chunks(
     let mut change = Change::begin(caller, open, FileOp::Copy)?;
     let result = async {
         check_rights(caller, &mut change, source, also)?;
-        for chunk in chunks {
-            copy_extent(caller, &mut change, source, *chunk).await?;
-            *done += 1;
+        let is_other_file = source.file != open.file;
+        for run in chunks.chunk_by(|a, b| is_other_file && a.is_continued_by(*b)) {
+            // The backend can read the pieces of a long extent at once.
+            if run.len() > 1 {
+                let length = run.iter().map(|it| it.length).sum();
+                match copy_extent(caller, &mut change, source, Extent { length, ..run[0] }).await {
+                    Ok(()) => {
+                        *done += run.len();
+                        continue;
+                    }
+                    // The client is told which chunk that concerns.
+                    Err(refusal) if concerns_a_range(&refusal) => {}
+                    Err(refusal) => return Err(refusal),
+                }
+            }
+            for chunk in run {
+                copy_extent(caller, &mut change, source, *chunk).await?;
+                *done += 1;
+            }
         }
         Ok(())
     }
     .await;
     change.finish(caller, result).await
+}
+
+fn concerns_a_range(refusal: &Refusal) -> bool {
+    *refusal == SOURCE_IS_SHORTER
+        || matches!(
+            refusal.status,
+            NtStatus::FILE_LOCK_CONFLICT | NtStatus::INVALID_PARAMETER
+        )
 }
 
 // windows: the right to execute is enough to copy from a file.

@@ -40,6 +40,18 @@ async fn a_copy_that_fails_at_its_second_chunk_is_synced_notified_and_audited() 
     assert_eq!(watcher.names().await, ["f"]);
 }
 
+// MS-SMB2 3.3.5.15.6
+#[tokio::test]
+async fn adjacent_chunks_are_copied_up_to_the_one_that_fails() {
+    let (scene, mut attempt) = start(FileOp::Copy).await;
+    attempt.prepare().await.unwrap();
+    let target = || std::fs::read(scene.path("d\\f")).unwrap();
+    assert!(attempt.copy(&[(0, 4), (4, 6), (10, SIZE)]).await.is_err());
+    assert!(target().starts_with(b"sourcesourf"));
+    attempt.copy(&[(10, 1), (11, 2)]).await.unwrap();
+    assert!(target().starts_with(b"sourcesourcesf"));
+}
+
 #[tokio::test]
 async fn a_copy_that_fails_at_its_first_chunk_has_no_effect() {
     let (scene, mut attempt) = start(FileOp::Copy).await;

@@ -7,6 +7,7 @@ use rustix::io::{Errno, ReadWriteFlags};
 
 use super::super::errno::error;
 use super::{Descriptor, OFFSET_MAX, PosixFile};
+use crate::parallel_copy::copy_in_parallel;
 use crate::piecewise::{copy_through, write_zeros};
 use crate::{BackendFile, Range, Result, Stability, WritePath};
 
@@ -114,6 +115,11 @@ impl PosixFile {
             return copy_through(self, offset, source, source_offset, length);
         }
         let writable = self.for_writing(WritePath::Copy)?;
+        // The kernel would copy it in small pieces, one after the other.
+        let is_ceph_fuse = |it: &Self| it.mount.page_cache.is_ceph_fuse();
+        if is_ceph_fuse(self) && is_ceph_fuse(other) && self.key() != other.key() {
+            return copy_in_parallel(self, offset, source, source_offset, length);
+        }
         let (to, from) = (writable.as_fd(), other.for_reading()?);
         // The kernel would read it in small pieces, and across its end.
         let cache = other.mount.page_cache;
