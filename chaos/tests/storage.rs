@@ -44,6 +44,11 @@ fn a_held_write_does_not_overwrite_newer_data_after_a_stop() {
 }
 
 #[test]
+fn a_held_extension_of_a_file_cuts_off_no_newer_data() {
+    judge("--on fuse-direct --answer late --leave kill --write extend --depth 32");
+}
+
+#[test]
 fn a_node_with_a_held_write_can_be_drained() {
     judge("--on fuse --answer late --leave drain --write blocking --depth 1 --hold 2");
 }

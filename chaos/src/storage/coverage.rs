@@ -28,7 +28,7 @@ impl Operation {
             WritePath::Layer => &[Self::Layer],
             WritePath::Copy => &[Self::Copy, Self::Clone],
             WritePath::Zero => &[Self::Zero],
-            WritePath::Size => &[Self::Size],
+            WritePath::Size => &[Self::Size, Self::Extend],
         }
     }
 }

@@ -29,6 +29,8 @@ impl FileSystem {
 pub enum Operation {
     /// Unbuffered, aligned writes that the node submits as direct I/O
     Aio,
+    /// The same beyond the end of the file, which the node extends first
+    Extend,
     /// Unbuffered writes that share one sync
     SharedSync,
     /// Buffered writes; on FUSE the node submits concurrent ones asynchronously
@@ -85,6 +87,7 @@ impl Operation {
     fn exists_on(self, on: FileSystem) -> bool {
         match self {
             Self::Aio => on != FileSystem::Fuse,
+            Self::Extend => on == FileSystem::FuseDirect,
             Self::SharedSync | Self::Layer => on == FileSystem::Fuse,
             Self::Journal | Self::Merge => !on.is_on_device(),
             Self::Clone => on == FileSystem::Xfs,

@@ -14,6 +14,8 @@ use crate::workload::copy_chunks;
 
 const PAGE_BYTES: usize = 4096;
 const SECTOR_BYTES: usize = 512;
+/// More than any writer has, and within one READ.
+const EXTENDED_BLOCKS: usize = 255;
 const APPEND_OFFSET: u64 = u64::MAX;
 
 impl Operation {
@@ -31,7 +33,7 @@ impl Operation {
             plan.share_access = ShareAccess::READ;
         }
         match self {
-            Self::Aio | Self::SharedSync | Self::Unaligned => {
+            Self::Aio | Self::Extend | Self::SharedSync | Self::Unaligned => {
                 plan.options |= CreateOptions::NO_INTERMEDIATE_BUFFERING
             }
             Self::Append => plan.desired_access.remove(AccessMask::WRITE_DATA),
@@ -53,6 +55,8 @@ impl Operation {
         match self {
             Self::Stream => block as usize * STAMP_BYTES,
             Self::Unaligned => block as usize * PAGE_BYTES + SECTOR_BYTES,
+            // Rounds take the highest blocks first.
+            Self::Extend => (EXTENDED_BLOCKS - block as usize) * PAGE_BYTES,
             _ => block as usize * PAGE_BYTES,
         }
     }
@@ -81,6 +85,7 @@ impl Operation {
         let fsctl = async |code, input: Vec<u8>| tree.fsctl(id, code, &input, once).await.map(drop);
         match self {
             Self::Aio
+            | Self::Extend
             | Self::SharedSync
             | Self::Blocking
             | Self::Unaligned

@@ -79,7 +79,7 @@ impl Writer {
                 .chain([(write.path(self.id), 0, FIRST_VERSION)])
         {
             let file = Handle::open(tree, &OpenPlan::read_write(&path)).await?;
-            if write != Operation::Append {
+            if !matches!(write, Operation::Append | Operation::Extend) {
                 let mut content = vec![0; start + write.offset(self.unused.get())];
                 for block in 0..self.unused.get() {
                     let data = self.data(block, version);
@@ -130,7 +130,10 @@ impl Writer {
         let first = self.unused.get() - count;
         self.unused.set(first);
         let requests = (0..depth).map(async |number| {
-            let block = first + number % count;
+            let block = match write {
+                Operation::Extend => first + count - 1 - number,
+                _ => first + number % count,
+            };
             let (data, index) = self.record(block, FAULTED_VERSION);
             let result = write
                 .send(&handles.moving, handles.second.id, block, data)
@@ -251,7 +254,7 @@ impl Writer {
     fn data(&self, block: u16, version: u16) -> Bytes {
         let length = self.load.write.block_bytes();
         match (self.load.write, version) {
-            (Operation::Append, FIRST_VERSION)
+            (Operation::Append | Operation::Extend, FIRST_VERSION)
             | (Operation::Zero | Operation::Size, FAULTED_VERSION) => vec![0; length].into(),
             _ => Stamp {
                 writer: self.id,

@@ -16,6 +16,8 @@ pub struct Transfer {
     pub write: Option<Stability>,
     /// The client wants no cache between itself and the storage.
     pub is_unbuffered: bool,
+    /// Other requests of its handle are in progress, and no other handle can change the file.
+    pub may_extend_first: bool,
 }
 
 impl Transfer {
@@ -26,6 +28,7 @@ impl Transfer {
             range,
             write: None,
             is_unbuffered: true,
+            may_extend_first: false,
         }
     }
 
@@ -36,6 +39,7 @@ impl Transfer {
             range,
             write: Some(stability),
             is_unbuffered,
+            may_extend_first: false,
         }
     }
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use smb_backend::{AsyncIo, Completion, Stability, Transfer};
-use smb_types::{CreateOptions, NtStatus};
+use smb_types::{CreateOptions, NtStatus, ShareAccess};
 use tokio::sync::oneshot;
 
 use super::{Caller, conflicts, traffic, turn};
@@ -14,7 +14,7 @@ use crate::state::stalled::Subject;
 use crate::{
     blocking::{blocking, waiting},
     error::Refusal,
-    state::{Open, fair_queue::Flow},
+    state::{Open, fair_queue::Flow, queue_depth::Request},
     store::IoGuard,
 };
 
@@ -25,6 +25,11 @@ pub(super) fn is_unbuffered(open: &Open) -> bool {
 
 fn has_company(open: &Open) -> bool {
     open.channel_sequence.lock().in_progress() > 1
+}
+
+/// See [`Transfer::may_extend_first`].
+pub(super) fn may_extend_first(open: &Open) -> bool {
+    !open.share_access.contains(ShareAccess::WRITE) && !open.is_posix() && has_company(open)
 }
 
 /// The file's asynchronous side, if a transfer is to go that way.
@@ -56,9 +61,15 @@ pub(super) async fn perform(
     };
     let (depth, bytes) = (&io.depth, transfer.range.length);
     let flow = Flow::new(open.client_guid, Some(open.file_id.persistent));
-    let in_flight = match depth.try_enter(flow, bytes) {
+    let request = Request {
+        flow,
+        bytes,
+        is_lone: !has_company(open),
+        search: &share.depth_search,
+    };
+    let in_flight = match depth.try_enter(request) {
         Some(in_flight) => in_flight,
-        None => turn::wait(caller, io, || depth.progress(), depth.enter(flow, bytes)).await?,
+        None => turn::wait(caller, io, || depth.progress(), depth.enter(request)).await?,
     };
     in_flight.set_subject(Subject::open(open.open_id.0, Some(transfer.range.offset)));
     let mut prepared = blocking(|| way.prepare(transfer));

@@ -164,7 +164,8 @@ pub(crate) async fn write(
             return Ok(());
         }
         let is_unbuffered = flags.is_unbuffered || async_io::is_unbuffered(open);
-        let transfer = Transfer::write(range, stability, is_unbuffered);
+        let mut transfer = Transfer::write(range, stability, is_unbuffered);
+        transfer.may_extend_first = is_unbuffered && async_io::may_extend_first(open);
         if !appends
             && let Some(way) = async_io::way_for(open, transfer)
             && Box::pin(change.write_async(caller, way, (transfer, data))).await?

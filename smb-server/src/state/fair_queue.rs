@@ -46,6 +46,8 @@ pub(crate) struct FairQueue(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     capacity: usize,
+    /// Below the capacity: nothing more is admitted, except by `try_take_urgent`.
+    bound: Option<usize>,
     used: usize,
     holders: usize,
     given_back: u64,
@@ -108,6 +110,20 @@ impl FairQueue {
         state.admits(flow).then(|| state.hold(flow, cost))
     }
 
+    /// The same, whatever the bound is.
+    pub(crate) fn try_take_urgent(&self, flow: Flow, cost: usize) -> Option<Held> {
+        let mut state = self.0.lock();
+        state.has_room_for(flow).then(|| state.hold(flow, cost))
+    }
+
+    /// Tells whether the flow holds nothing else, and waits for nothing.
+    pub(crate) fn is_only(&self, held: &Held) -> bool {
+        let mut state = self.0.lock();
+        let files = state.waiting.get_mut(held.flow.client);
+        files.and_then(|it| it.get_mut(held.flow.file)).is_none()
+            && state.of_file(held.flow) == held.cost
+    }
+
     /// Waits for the flow's turn.
     pub(crate) async fn take(&self, flow: Flow, cost: usize) -> Held {
         let (admit, admitted) = oneshot::channel();
@@ -135,17 +151,19 @@ impl FairQueue {
 
     /// Call it once for each [`Held`].
     pub(crate) fn give_back(&self, held: &Held) {
-        self.give_back_and_resize(held, |capacity, _| capacity);
+        self.give_back_and_resize(held, None, |capacity, _| capacity);
     }
 
-    /// The same. `resize` gets the capacity, and whether anything waits.
+    /// The same, with a new bound. `resize` gets the capacity, and whether anything waits.
     pub(crate) fn give_back_and_resize(
         &self,
         held: &Held,
+        bound: Option<usize>,
         resize: impl FnOnce(usize, bool) -> usize,
     ) {
         let mut state = self.0.lock();
         state.capacity = resize(state.capacity, !state.waiting.is_empty());
+        state.bound = bound;
         state.release(held);
         state.given_back += 1;
         state.admit_waiters();
@@ -175,9 +193,17 @@ impl State {
         self.by_file.get(&flow).copied().unwrap_or(0)
     }
 
+    fn is_below_bound(&self) -> bool {
+        self.used < self.bound.unwrap_or(usize::MAX).min(self.capacity)
+    }
+
+    fn admits(&self, flow: Flow) -> bool {
+        self.is_below_bound() && self.has_room_for(flow)
+    }
+
     /// A file gets at most half. The last quarter is for files that hold nothing, and for clients
     /// that hold less than their part of the rest.
-    fn admits(&self, flow: Flow) -> bool {
+    fn has_room_for(&self, flow: Flow) -> bool {
         let (of_file, common) = (self.of_file(flow), self.capacity - self.capacity / 4);
         let is_below_its_part = || self.of_client(flow.client) * self.by_client.len() < common;
         self.used < self.capacity
@@ -231,7 +257,7 @@ impl State {
     }
 
     fn admit_waiters(&mut self) {
-        while self.used < self.capacity
+        while self.is_below_bound()
             && let Some(flow) = self.next_flow()
         {
             let files = self.waiting.move_to_back(flow.client);

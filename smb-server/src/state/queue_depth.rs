@@ -11,6 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 
+use super::depth_search::{DepthSearch, Ended};
 use super::fair_queue::{FairQueue, Flow, Held};
 use super::stalled::Subject;
 
@@ -43,6 +44,19 @@ struct State {
     idle_latency: Duration,
 }
 
+/// The search for the depth of one file system, which all its shares have in common.
+#[derive(Debug, Default, Clone)]
+pub(crate) struct SharedSearch(Arc<Mutex<DepthSearch>>);
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Request<'a> {
+    pub(crate) flow: Flow,
+    pub(crate) bytes: u64,
+    /// Its handle has no other request in progress, as with a log writer.
+    pub(crate) is_lone: bool,
+    pub(crate) search: &'a SharedSearch,
+}
+
 /// A request is in flight until this is dropped.
 #[derive(Debug)]
 pub(crate) struct InFlight {
@@ -50,6 +64,8 @@ pub(crate) struct InFlight {
     held: Held,
     number: u64,
     is_idle: bool,
+    is_lone: bool,
+    search: SharedSearch,
 }
 
 impl Default for QueueDepth {
@@ -77,16 +93,24 @@ fn resized(limit: usize, cost: usize, [took, idle]: [Duration; 2], others_wait: 
 }
 
 impl QueueDepth {
-    pub(crate) fn try_enter(self: &Arc<Self>, flow: Flow, bytes: u64) -> Option<InFlight> {
-        Some(self.begin(self.queue.try_take(flow, cost(bytes))?))
+    pub(crate) fn try_enter(self: &Arc<Self>, request: Request<'_>) -> Option<InFlight> {
+        let (flow, cost) = (request.flow, cost(request.bytes));
+        let held = match request.is_lone {
+            true => self.queue.try_take_urgent(flow, cost),
+            false => self.queue.try_take(flow, cost),
+        };
+        Some(self.begin(held?, request))
     }
 
     /// Waits for the flow's turn.
-    pub(crate) async fn enter(self: &Arc<Self>, flow: Flow, bytes: u64) -> InFlight {
-        self.begin(self.queue.take(flow, cost(bytes)).await)
+    pub(crate) async fn enter(self: &Arc<Self>, request: Request<'_>) -> InFlight {
+        self.begin(
+            self.queue.take(request.flow, cost(request.bytes)).await,
+            request,
+        )
     }
 
-    fn begin(self: &Arc<Self>, held: Held) -> InFlight {
+    fn begin(self: &Arc<Self>, held: Held, request: Request<'_>) -> InFlight {
         let mut state = self.state.lock();
         state.last_number += 1;
         let (number, is_idle) = (state.last_number, state.begun.len() < IDLE_REQUESTS);
@@ -96,6 +120,8 @@ impl QueueDepth {
             held,
             number,
             is_idle,
+            is_lone: request.is_lone,
+            search: request.search.clone(),
         }
     }
 
@@ -132,15 +158,25 @@ impl InFlight {
 impl Drop for InFlight {
     fn drop(&mut self) {
         let mut state = self.depth.state.lock();
-        let began = state.begun.remove(&self.number);
-        let took = began.map(|(began, _)| began.elapsed()).unwrap_or_default();
+        let now = Instant::now();
+        let began = state.begun.remove(&self.number).map_or(now, |it| it.0);
+        let took = now - began;
         if self.is_idle {
             state.idle_latency = (state.idle_latency * 3 + took.min(QUICK_MAX)) / 4;
         }
         let times = [took, state.idle_latency];
         drop(state);
-        let resize = |limit, others_wait| resized(limit, self.held.cost(), times, others_wait);
-        self.depth.queue.give_back_and_resize(&self.held, resize);
+        let (queue, cost) = (&self.depth.queue, self.held.cost());
+        let ended = Ended {
+            began,
+            units: u32::try_from(cost).unwrap_or(u32::MAX),
+            is_lone: self.is_lone && queue.is_only(&self.held),
+        };
+        let bound = self.search.0.lock().note(ended, now);
+        // Requests that wait for the bound are no reason for a higher limit.
+        let resize =
+            |limit, others_wait| resized(limit, cost, times, others_wait && bound.is_none());
+        queue.give_back_and_resize(&self.held, bound, resize);
     }
 }
 
@@ -171,9 +207,15 @@ mod tests {
     #[test]
     fn the_memory_in_flight_is_bounded() {
         let depth = Arc::<QueueDepth>::default();
-        let flow = |file| Flow::new(smb_types::Guid([1; 16]), Some(file));
+        let search = &SharedSearch::default();
+        let request = |file| Request {
+            flow: Flow::new(smb_types::Guid([1; 16]), Some(file)),
+            bytes: 1 << 20,
+            is_lone: true,
+            search,
+        };
         let entered: Vec<_> = (0..1000)
-            .filter_map(|file| depth.try_enter(flow(file), 1 << 20))
+            .filter_map(|file| depth.try_enter(request(file)))
             .collect();
         assert_eq!(entered.len(), DEPTH_AT_START / 16);
         assert!(depth.oldest().is_some());

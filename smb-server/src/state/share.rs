@@ -40,6 +40,7 @@ pub struct Share {
     pub is_scaleout: bool,
     /// Its calls into the file system; None for IPC$.
     pub(crate) io: Option<Arc<ShareIo>>,
+    pub(crate) depth_search: super::queue_depth::SharedSearch,
     /// One node owns it: clients on others are told to go there.
     pub is_asymmetric: bool,
     /// What follows the record at once: all that stand for the share have the same.
@@ -56,6 +57,7 @@ impl Share {
             directory: String::new(),
             kind: ShareKind::Pipe,
             io: None,
+            depth_search: Default::default(),
             is_ca: false,
             is_scaleout: false,
             is_asymmetric: false,

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::fair_queue::{self, FairQueue, Flow};
 use super::file_traffic::{BusyFiles, FileUse, IoCounts};
-use super::queue_depth::QueueDepth;
+use super::queue_depth::{QueueDepth, SharedSearch};
 use super::share_pace::SharePace;
 use super::share_traffic::{ShareTraffic, TrafficCounts};
 use super::stalled::{OpeningNames, StalledCall, Subject, SubjectCell};
@@ -49,6 +49,8 @@ const ALL_CALLS_MAX: usize = 8192;
 #[derive(Debug)]
 pub struct ShareIos {
     shares: Mutex<BTreeMap<ShareId, Arc<ShareIo>>>,
+    /// By volume.
+    searches: Mutex<BTreeMap<u64, SharedSearch>>,
     hung: watch::Sender<BTreeMap<ShareId, Instant>>,
     budget: Arc<ThreadBudget>,
 }
@@ -65,6 +67,7 @@ impl ShareIos {
     pub fn with_calls(calls_max: usize) -> Self {
         Self {
             shares: Mutex::default(),
+            searches: Mutex::default(),
             hung: watch::Sender::default(),
             budget: Arc::new(ThreadBudget::new(calls_max)),
         }
@@ -79,6 +82,11 @@ impl ShareIos {
                 .entry(share)
                 .or_insert_with(|| Arc::new(ShareIo::new(name, calls_max, &self.budget))),
         )
+    }
+
+    /// The search for the queue depth of a file system.
+    pub(crate) fn depth_search(&self, volume: u64) -> SharedSearch {
+        self.searches.lock().entry(volume).or_default().clone()
     }
 
     /// Forgets a share that was removed. Calls that hang in it go on hanging.

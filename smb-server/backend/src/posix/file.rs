@@ -26,7 +26,7 @@ use rustix::{
 use smb_types::{FileAttributes, FileTime};
 
 use super::{
-    async_io::AsyncState,
+    async_io::{AsyncState, Extension},
     node::Node,
     node_cache::Reader,
     share_mounts::ShareMount,
@@ -50,6 +50,7 @@ pub(super) struct PosixFile {
     pub(super) node: Node,
     pub(super) mount: Arc<ShareMount>,
     pub(super) async_state: OnceLock<Box<AsyncState>>,
+    pub(super) extension: Extension,
     /// Made at the first sync.
     pub(super) sync_errors: OnceLock<Arc<SyncErrors>>,
     reader: Reader,
@@ -113,6 +114,7 @@ impl PosixFile {
             mount: Arc::clone(node.mount_at(stat)?),
             has_recalled: AtomicBool::new(stat.stx_size == 0),
             async_state: OnceLock::new(),
+            extension: Extension::default(),
             sync_errors: OnceLock::new(),
             reader: Reader::default(),
             key: node.key_of(stat),

@@ -1,5 +1,6 @@
 //! Asynchronous reads and writes of an open file (docs/design/async-io.md).
 
+mod extension;
 mod fuse_limits;
 mod kernel;
 mod method;
@@ -24,6 +25,7 @@ use crate::{
     AsyncIo, BackendFile as _, Completion, FinalCheck, OnCompletion, PreparedTransfer, Stability,
     Transfer, WritePath,
 };
+pub(super) use extension::Extension;
 pub use fuse_limits::FuseLimits;
 pub(super) use method::is_asynchronous;
 pub(super) use overlaps::Writing;
@@ -180,7 +182,14 @@ impl PreparedTransfer for Prepared<'_> {
             false => done,
         };
         match self.way {
-            Way::Direct(context, fd) => context.submit(fd, file.request(transfer, data, done)),
+            Way::Direct(context, fd) => {
+                let end = transfer.range.offset + transfer.range.length;
+                if transfer.may_extend_first && file.mount.rules.is_fuse {
+                    file.extend_to(end);
+                }
+                let _growing = transfer.write.map(|_| file.extension.for_write(end));
+                context.submit(fd, file.request(transfer, data, done));
+            }
             Way::SharedSync(announced) => {
                 if let Err(error) = file.write_by(
                     WritePath::SharedSync,
@@ -203,6 +212,17 @@ impl PreparedTransfer for Prepared<'_> {
 }
 
 impl PosixFile {
+    /// After a failure, the write extends the file itself, or reports the error.
+    fn extend_to(&self, end: u64) {
+        let size = || Some(self.node.statx().ok()?.stx_size);
+        self.extension.grow_to(end, size, || {
+            WritePath::Size.trace();
+            if let Ok(_marked) = self.mount.mark_change() {
+                _ = rustix::fs::ftruncate(&self.node.fd, end);
+            }
+        });
+    }
+
     /// The request for a direct transfer. Waits for the buffered writes that it overlaps.
     fn request(&self, transfer: Transfer, data: &[u8], done: OnCompletion) -> Request {
         let (offset, end) = (

@@ -24,6 +24,7 @@ const USUAL_BYTES_MAX: u64 = (16 << 40) - CLUSTER_BYTES_MAX;
 pub(super) struct Writable<'a> {
     fd: Descriptor<'a>,
     _marked: Option<MarkedChange<'static>>,
+    _growing: parking_lot::RwLockReadGuard<'a, ()>,
 }
 
 impl AsFd for Writable<'_> {
@@ -56,7 +57,12 @@ impl PosixFile {
             Descriptor::Other(self.node.reopen(OFlags::WRONLY)?)
         };
         let _marked = self.mount.mark_change()?;
-        Ok(Writable { fd, _marked })
+        let _growing = self.extension.for_change();
+        Ok(Writable {
+            fd,
+            _marked,
+            _growing,
+        })
     }
 
     /// Refuses a write beyond the largest file of the file system. The kernel would write a part.
