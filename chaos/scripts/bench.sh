@@ -12,8 +12,8 @@ chaos/scripts/setup.sh tests || echo "bench: smbd cannot be installed here; its 
 # As it is installed, and as the peers are: optimised.
 cargo build --release --features chaos/etcd,holdfast/jemalloc || exit
 chaos=$CARGO_TARGET_DIR/release/chaos
-if [ "${1:-}" = disks ]; then
-  chaos/scripts/setup.sh machines && exec chaos/scripts/disks.sh "$chaos" "${@:2}"
+if [[ ${1:-} =~ ^(disks|jobs)$ ]]; then
+  chaos/scripts/setup.sh machines && exec "chaos/scripts/$1.sh" "$chaos" "${@:2}"
   exit
 fi
 [ "${1:-}" = cephfs ] || exec "$chaos" bench "$@"

@@ -349,7 +349,7 @@ pub struct BenchArgs {
     /// Rounds of a row; default: 3, quick 1
     #[arg(long)]
     pub rounds: Option<usize>,
-    /// Of the everyday requests only rows with this in their name, such as "plain READ 64 KiB"
+    /// Of the everyday requests only rows with this in their name, such as "plain READ 64 KiB"; jobs take several texts, separated by |
     #[arg(long, value_name = "TEXT")]
     pub row: Option<String>,
     /// Another build of the program, measured in turns with the first where only requests count
@@ -361,7 +361,11 @@ pub struct BenchArgs {
     /// The admin socket of the Ceph MDS behind it, to count its requests per file
     #[arg(long, value_name = "PATH", requires = "shares_on")]
     pub mds_socket: Option<PathBuf>,
-    /// In the section disks, delay the packets that arrive on this interface
+    /// In the section jobs, also measure smbd with libcephfs as this Ceph user; --shares-on must be
+    /// the root of the CephFS
+    #[arg(long, value_name = "NAME", requires = "shares_on")]
+    pub ceph_user: Option<String>,
+    /// In the sections disks and jobs, delay the packets that arrive on this interface
     #[arg(long, value_name = "INTERFACE", requires_all = ["shares_on", "delay_ms"])]
     pub delay_on: Option<String>,
     /// By how much

@@ -239,6 +239,7 @@ async fn run_bench(args: BenchArgs) -> anyhow::Result<bool> {
         against: args.against,
         shares_on: args.shares_on,
         mds_socket: args.mds_socket,
+        ceph_user: args.ceph_user,
         delay: (args.delay_on).zip(args.delay_ms.map(std::time::Duration::from_millis)),
         peer,
         sections,

@@ -1,4 +1,4 @@
-//! Counts the requests that a Ceph MDS has had, through its admin socket.
+//! Counts the requests that Ceph's daemons have had, through their admin sockets.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
@@ -6,17 +6,44 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-/// Since it started; 0 without a socket.
+/// The prefix of a kind of daemon's sockets, and its counter of requests.
+type Kind = (&'static str, &'static str, &'static str);
+const MDS: Kind = ("mds.", "mds_server", "handle_client_request");
+const OSD: Kind = ("osd.", "osd", "op");
+
+/// Those of one MDS since it started; 0 without a socket.
 pub(super) fn requests(socket: Option<&Path>) -> anyhow::Result<u64> {
-    let Some(socket) = socket else {
-        return Ok(0);
+    socket.map_or(Ok(0), |socket| {
+        counter(socket, MDS)?.context("the MDS counts no requests")
+    })
+}
+
+/// Those of all MDSs, and of all OSDs, whose sockets lie beside this one.
+pub(super) fn of_all_daemons(socket: Option<&Path>) -> anyhow::Result<[u64; 2]> {
+    let mut sums = [0; 2];
+    let Some(directory) = socket.and_then(Path::parent) else {
+        return Ok(sums);
     };
+    for entry in directory.read_dir()? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        for (sum, kind) in sums.iter_mut().zip([MDS, OSD]) {
+            if name.starts_with(kind.0) && name.ends_with(".asok") {
+                // A standby MDS has no such counter.
+                *sum += counter(&directory.join(&name), kind)?.unwrap_or(0);
+            }
+        }
+    }
+    Ok(sums)
+}
+
+fn counter(socket: &Path, (_, logger, name): Kind) -> anyhow::Result<Option<u64>> {
     let mut stream = UnixStream::connect(socket).with_context(|| socket.display().to_string())?;
-    stream.write_all(b"{\"prefix\": \"perf dump\", \"logger\": \"mds_server\"}\0")?;
+    let command = serde_json::json!({"prefix": "perf dump", "logger": logger});
+    stream.write_all(format!("{command}\0").as_bytes())?;
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let mut answer = vec![0; usize::try_from(u32::from_be_bytes(length))?];
     stream.read_exact(&mut answer)?;
     let counters: serde_json::Value = serde_json::from_slice(&answer)?;
-    (counters["mds_server"]["handle_client_request"].as_u64()).context("the MDS counts no requests")
+    Ok(counters[logger][name].as_u64())
 }

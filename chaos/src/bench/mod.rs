@@ -16,6 +16,7 @@ pub mod etcd;
 mod files;
 mod handles;
 pub mod helper;
+mod jobs;
 mod mds;
 mod names;
 mod notify;
@@ -81,6 +82,8 @@ pub enum Section {
     Transports,
     /// Virtual disks and databases, beside fio and smbd; only when it is named
     Disks,
+    /// Whole jobs of a hypervisor, a database and an office, beside smbd; only when it is named
+    Jobs,
 }
 
 impl Section {
@@ -123,6 +126,7 @@ impl Section {
             Self::Witness => "witness",
             Self::Transports => "transports",
             Self::Disks => "disks",
+            Self::Jobs => "jobs",
         }
     }
 }
@@ -210,6 +214,8 @@ pub struct BenchOptions {
     pub shares_on: Option<PathBuf>,
     /// The admin socket of the Ceph MDS behind them.
     pub mds_socket: Option<PathBuf>,
+    /// The Ceph user for smbd with libcephfs, if `shares_on` is the root of a CephFS.
+    pub ceph_user: Option<String>,
     /// The interface that leads to that storage, and by how much its packets are delayed.
     pub delay: Option<(String, std::time::Duration)>,
     /// Another SMB server.
@@ -281,6 +287,9 @@ pub async fn bench(options: &BenchOptions) -> anyhow::Result<bool> {
     }
     if wants(Section::Disks) {
         good &= disks::disks(options).await?;
+    }
+    if wants(Section::Jobs) {
+        good &= jobs::jobs(options).await?;
     }
     Ok(good)
 }

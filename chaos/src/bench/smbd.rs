@@ -47,9 +47,19 @@ impl Smbd {
         name: &str,
         settings: &str,
     ) -> anyhow::Result<Self> {
+        make_public(&shared)?;
+        Self::with_path(shared, dir, name, settings).await
+    }
+
+    /// The same with a path that exists for its VFS module.
+    pub(super) async fn with_path(
+        shared: std::path::PathBuf,
+        dir: &Path,
+        name: &str,
+        settings: &str,
+    ) -> anyhow::Result<Self> {
         let dir = dir.join(name.replace(' ', "-"));
         std::fs::create_dir_all(&dir)?;
-        make_public(&shared)?;
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
             .local_addr()?
             .port();
