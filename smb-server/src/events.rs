@@ -140,7 +140,7 @@ fn handle(server: &Arc<Server>, event: &Event) {
             }
         }
         Event::WritesLost { .. } => writes_lost(server, event),
-        Event::HandleLost(lost) => crate::journal::failed_writers::note_lost(server, lost),
+        Event::HandleLost(lost) => crate::failed_writers::note_lost(server, lost),
         Event::FileChanged { file } => notify::file_changed(server, *file),
         Event::ShareChanged { share } => {
             let is_gone = server.store.with_state(|state| state.share(*share).is_none());
@@ -158,7 +158,7 @@ fn handle(server: &Arc<Server>, event: &Event) {
             if *dead == node && *incarnation == server.store.incarnation() {
                 stand_down(server);
             }
-            crate::journal::failed_writers::note_failure(server, *dead, None);
+            crate::failed_writers::note_failure(server, *dead, None);
             // What it had open may have its turn later, but who asks for one of its files anew
             // finds it free of that node.
             server.file_watches.all_changed();

@@ -20,6 +20,7 @@ pub mod error;
 pub mod events;
 pub mod executor;
 pub mod failed_logons;
+pub mod failed_writers;
 pub mod file_audit;
 pub mod file_watch;
 #[allow(

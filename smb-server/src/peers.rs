@@ -111,7 +111,7 @@ pub async fn answer(server: &Server, from: NodeId, message: &[u8]) -> Vec<u8> {
         }
         Some(Request::Ping) => Some(Reply::Done),
         Some(Request::Eviction { volume }) => {
-            crate::journal::failed_writers::note_failure(server, from, Some(volume));
+            crate::failed_writers::note_failure(server, from, Some(volume));
             Some(Reply::Done)
         }
         None => None,

@@ -25,6 +25,7 @@ use smb_proto::{
     context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, dh2q},
     info::{DirectoryClass, DirectoryEntry},
     message::{
+        close::CloseRequest,
         create::{CreateRequest, CreateResponse},
         query_directory::QueryDirectoryRequest,
         query_info::QueryInfoResponse,
@@ -437,6 +438,26 @@ async fn a_lookup_and_a_listing_wait_for_the_file_of_a_writer_that_the_records_h
         last(&mut lister, listing).await.0.status(),
         NtStatus::SUCCESS
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lookup_waits_for_a_file_that_was_closed_after_its_node_had_announced_an_eviction() {
+    const VERSION_AND_EVICTION: [u8; 2] = [1, 7];
+    let storage = Storage::new();
+    let rig = storage.cluster();
+    let mut client = rig.ready("data").await;
+    let first = create(&mut client, None).await;
+    let file_id = opened(&mut client, first).await.file_id;
+    let message = (VERSION_AND_EVICTION, storage.file.key().volume);
+    let message = bincode::serde::encode_to_vec(message, bincode::config::standard()).unwrap();
+    smb_server::peers::answer(&rig.server, rig.server.store.node(), &message).await;
+    let close = CloseRequest { flags: 0, file_id };
+    (client.request(Command::Close, |out| close.encode(out))).await;
+    storage.is_blocked.store(true, SeqCst);
+    let first = create(&mut client, None).await;
+    assert_eq!(first.0.status(), NtStatus::PENDING);
+    storage.recover();
+    opened(&mut client, first).await;
 }
 
 /// Keeps the contents of the file at each snapshot.

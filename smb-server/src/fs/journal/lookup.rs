@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::wait::{pending, pending_if_slow, until_none};
 use crate::{
     error::Refusal,
+    failed_writers::last_node,
     fs::Caller,
     peers::{self, Request},
     state::{Open, Server},
@@ -40,12 +41,6 @@ enum Risk {
     LeftAt(NodeId, FileKey),
     /// Its writer on the given node was lost. The string is the file's path.
     Lost(NodeId, FileKey, String),
-}
-
-/// The node that has an open, or had it last.
-pub(super) fn last_node(open: &Record) -> Option<NodeId> {
-    let owner = open.owner.map(|owner| owner.node);
-    owner.or_else(|| Some(open.away.as_ref()?.node))
 }
 
 /// The risks of the file that an open belongs to.

@@ -1,7 +1,6 @@
 //! Serves a file from its failover journal while the storage recovers it
 //! (docs/design/failover-journal.md).
 
-pub(crate) mod failed_writers;
 mod file;
 mod holder;
 pub(crate) mod lookup;
@@ -10,6 +9,5 @@ mod unjournaled;
 mod upkeep;
 pub(crate) mod wait;
 
-pub use failed_writers::announce_eviction;
 pub(super) use reclaim::for_reclaim;
 pub use upkeep::{progress, run};

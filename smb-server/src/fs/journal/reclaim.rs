@@ -7,9 +7,10 @@ use smb_backend::BackendFile;
 use smb_types::AccessMask;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{file::JournaledFile, holder, lookup, unjournaled, wait};
+use super::{file::JournaledFile, holder, unjournaled, wait};
 use crate::{
     error::Refusal,
+    failed_writers::last_node,
     fs::{
         Caller,
         wait::{Holder, wait_for_holder},
@@ -127,7 +128,7 @@ enum Late {
 async fn is_late(server: &Server, share: &Share, file: FileKey) -> Late {
     let writer = server.store.with_state(|state| {
         let writer = state.writer_for_journal(file)?;
-        lookup::last_node(writer)
+        last_node(writer)
     });
     let Some(storage) = writer
         .filter(|_| file.volume == share.volume)

@@ -8,9 +8,10 @@ use smb_backend::{ByKernelHandle, RelPath, Want};
 use smb_types::AccessMask;
 use tokio::time::{Instant, sleep};
 
-use super::{lookup, wait};
+use super::wait;
 use crate::{
     error::Refusal,
+    failed_writers::last_node,
     fs::Caller,
     state::{Server, Share},
     store::StoreExt as _,
@@ -28,7 +29,7 @@ pub(super) fn former_writer(state: &State, own: &Record) -> Option<NodeId> {
         let is_live = |(node, _)| state.node(node).is_some_and(Node::is_live);
         open.access.contains(AccessMask::WRITE_DATA) && !open.owner.is_some_and(is_live)
     };
-    (state.opens_where(own.file?, has_left).next()).and_then(lookup::last_node)
+    (state.opens_where(own.file?, has_left).next()).and_then(last_node)
 }
 
 /// Waits until the storage has recovered the file of an open, or the file has got a journal.

@@ -163,7 +163,7 @@ impl ShareMonitor {
         if clients.is_empty() {
             return false;
         }
-        smb_server::journal::announce_eviction(server, share.settings.volume.id).await;
+        smb_server::failed_writers::announce_eviction(server, share.settings.volume.id).await;
         if let Err(error) = self.fencer.evict_own(other, clients).await {
             tracing::error!(
                 share = share.name,

@@ -7,7 +7,6 @@ use futures::future::join_all;
 use persistence_model::{FileKey, LostHandle, NodeId, Open as Record, ShareId};
 use smb_types::AccessMask;
 
-use super::lookup::last_node;
 use crate::{
     peers::{self, Request},
     state::Server,
@@ -30,6 +29,12 @@ pub async fn announce_eviction(server: &Server, volume: u64) {
     let request = Request::Eviction { volume };
     let nodes = nodes.into_iter().filter(|it| *it != server.store.node());
     join_all(nodes.map(|node| peers::ask(&**others, node, &request, ANSWER_MAX))).await;
+}
+
+/// The node that has an open, or had it last.
+pub(crate) fn last_node(open: &Record) -> Option<NodeId> {
+    let owner = open.owner.map(|owner| owner.node);
+    owner.or_else(|| Some(open.away.as_ref()?.node))
 }
 
 pub(crate) fn note_lost(server: &Server, lost: &LostHandle) {
