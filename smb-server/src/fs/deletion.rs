@@ -193,11 +193,10 @@ async fn remove_and_tell(
     }
     let io = server.share_io(&record);
     let mut hung = io.watch();
-    // A call that waits for one blocked file does not stop the deletion of others.
     let slot = tokio::select! {
-        biased;
         slot = io.slot() => Some(slot),
-        _ = hung.wait_for(Option::is_some) => None,
+        // A call that waits for one blocked file does not stop the deletion of others.
+        _ = hung.wait_for(Option::is_some) => io.try_slot(),
     };
     let Some((_slot, share)) =
         slot.and_then(|slot| Some((slot, server.share_by_id(delete.share)?)))
