@@ -90,7 +90,6 @@ blocked_neighbours() { # SHARE FAULT
   echo "the neighbours were written after $((SECONDS - began)) s"
   while kill -0 "${askers[-1]}" 2>/dev/null; do
     neighbour "del $big/new"
-    sleep 1
   done
   for asker in "${askers[@]}"; do wait "$asker"; done
   kill "$writer" 2>/dev/null || true
