@@ -184,6 +184,17 @@ fn runs_that_lose_a_majority_keep_every_promise() {
     }
 }
 
+/// A node asks for a delegation during an outage, gets no answer, and then has no more clients.
+#[test]
+fn a_delegation_that_is_granted_late_is_given_back() {
+    let late = Run {
+        program: Program::Workload,
+        ..run(5, 1_001_762)
+    };
+    let report = late.make_in_process(Path::new(env!("CARGO_BIN_EXE_chaos")));
+    assert_eq!(report.broken, [""; 0], "again with: {}", late.command());
+}
+
 /// What the command prints that replays a run.
 fn replay(run: Run) -> String {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_chaos"));

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use persistence_model::{
-    Command, Durability, FileKey, Grip, LogTime, Node, NodeId, OpenId, Outcome, State, WithLocks,
+    Command, Durability, FileKey, Grip, Incarnation, LogTime, Node, NodeId, OpenId, Outcome, State,
+    WithLocks,
 };
 use raftstore::{Passed, Point};
 use tokio::time::Instant;
@@ -50,6 +51,9 @@ pub(crate) async fn run(proposer: Arc<Proposer>) {
     let mut next_review = Instant::now() + period;
     // There is nothing to review before the first delegation or doubt.
     let mut is_idle = true;
+    // A request for delegations whose outcome is unknown can be applied as long as this
+    // incarnation lives, and nothing would wake this task then.
+    let mut unconfirmed = None;
     loop {
         let woken = proposer.local.wake.notified();
         if is_idle {
@@ -60,10 +64,12 @@ pub(crate) async fn run(proposer: Arc<Proposer>) {
         loop {
             // Most opens end before that.
             tokio::time::sleep(LOOK_PAUSE).await;
-            let has_more = tend(&proposer).await;
+            let has_more = tend(&proposer, &mut unconfirmed).await;
             is_idle = false;
             if Instant::now() >= next_review {
-                is_idle = !review(&proposer).await;
+                let own = proposer.node.live_incarnation(proposer.node.id);
+                unconfirmed = unconfirmed.filter(|asked| Some(*asked) == own);
+                is_idle = !review(&proposer).await && unconfirmed.is_none();
                 next_review = Instant::now() + period;
             }
             if !has_more {
@@ -104,7 +110,7 @@ fn may_hold_all(node: &LocalNode, state: &State) -> bool {
 }
 
 /// One round. Says whether there is more to do, now or later.
-async fn tend(proposer: &Arc<Proposer>) -> bool {
+async fn tend(proposer: &Arc<Proposer>, unconfirmed: &mut Option<Incarnation>) -> bool {
     let node = &proposer.node;
     let now = node.replica.log_time();
     let lasting = |state: &State| {
@@ -129,7 +135,7 @@ async fn tend(proposer: &Arc<Proposer>) -> bool {
     {
         tracing::debug!(%error, "locks that last are known to this node alone");
     }
-    ask_for_more(proposer).await;
+    ask_for_more(proposer, unconfirmed).await;
     let given_up = proposer.local.given_up(node);
     let unused = given_up
         .iter()
@@ -138,7 +144,7 @@ async fn tend(proposer: &Arc<Proposer>) -> bool {
     !given_up.is_empty() || node.with_state(State::has_local_records)
 }
 
-async fn ask_for_more(proposer: &Proposer) {
+async fn ask_for_more(proposer: &Proposer, unconfirmed: &mut Option<Incarnation>) {
     let node = &proposer.node;
     let now = node.replica.log_time();
     let wanted = proposer.local.take_wanted();
@@ -168,7 +174,8 @@ async fn ask_for_more(proposer: &Proposer) {
         files,
     };
     if let Err(error) = proposer.propose(Entry::Plain(ask), OWN_MAX).await {
-        tracing::debug!(%error, "no file is delegated to this node");
+        *unconfirmed = Some(incarnation);
+        tracing::debug!(%error, "no file is delegated to this node yet");
     }
 }
 
