@@ -5,7 +5,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use persistence_model::{FileKey, LostHandle, NodeId, Open as Record, ShareId};
+use smb_backend::WaitForRecovery;
 use smb_types::AccessMask;
+use tokio::{runtime::Handle, time::sleep};
 
 use crate::{
     peers::{self, Request},
@@ -15,6 +17,7 @@ use crate::{
 
 /// A node that does not answer delays the eviction by no more.
 const ANSWER_MAX: Duration = Duration::from_millis(300);
+const POLL_PAUSE: Duration = Duration::from_millis(250);
 
 /// Call it before this node's mount of a volume is evicted. Its handles are then closed as if by
 /// their clients, so no event names their files.
@@ -67,8 +70,8 @@ pub(crate) fn note_failure(server: &Server, node: NodeId, volume: Option<u64>) {
 fn note(server: &Server, node: NodeId, (share, path): (ShareId, &str), file: FileKey) {
     let name = path.rsplit('\\').next().unwrap_or(path);
     // The backend covers the lookups that do not name the file by its recorded path.
-    let is_expected =
-        smb_backend::expect_blocked(name.split(':').next().unwrap_or(name), file.inode);
+    let name = name.split(':').next().unwrap_or(name);
+    let is_expected = smb_backend::expect_blocked(name, file.inode, waiting(server, node, share));
     let lost = &server.journals.lost_writers;
     if !(lost.note(share, path, node, file) && is_expected) && lost.is_warning_due() {
         tracing::warn!(
@@ -76,4 +79,26 @@ fn note(server: &Server, node: NodeId, (share, path): (ShareId, &str), file: Fil
             one can delay changes in its directory"
         );
     }
+}
+
+/// Lets a thread of the backend wait for a file that a node has written to, by asking the storage.
+fn waiting(server: &Server, node: NodeId, share: ShareId) -> WaitForRecovery {
+    let (backends, stop) = (
+        Arc::downgrade(server.backends()),
+        server.journals.stop.clone(),
+    );
+    let runtime = Handle::current();
+    Arc::new(move |inode| {
+        let Some(storage) = backends.upgrade().and_then(|it| it.recovery(share)) else {
+            return;
+        };
+        let (ends, ended) = std::sync::mpsc::channel::<()>();
+        runtime.spawn(stop.clone().run_until_cancelled_owned(async move {
+            let _ends = ends;
+            while storage.blocked_for(inode, Some(node)).await.is_some() {
+                sleep(POLL_PAUSE).await;
+            }
+        }));
+        _ = ended.recv();
+    })
 }

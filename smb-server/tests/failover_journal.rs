@@ -57,6 +57,8 @@ struct Storage {
     file: Arc<dyn BackendFile>,
     is_blocked: Arc<AtomicBool>,
     has_plain_layout: Arc<AtomicBool>,
+    /// The file is recovered as soon as it is put first.
+    has_queue: Arc<AtomicBool>,
 }
 
 impl BackendFactory for Storage {
@@ -76,6 +78,18 @@ impl BackendFactory for Storage {
 impl StorageRecovery for Storage {
     fn blocked_for(&self, _: u64, _: Option<NodeId>) -> BoxFuture<'_, Option<Duration>> {
         Box::pin(async { self.is_blocked.load(SeqCst).then_some(Duration::MAX) })
+    }
+
+    fn recover_first(&self, _: u64) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            if self.has_queue.load(SeqCst) {
+                self.recover();
+            }
+        })
+    }
+
+    fn path_of(&self, _: u64) -> Option<String> {
+        Some("/volumes/data/moved".to_owned())
     }
 
     fn inspect<'a>(&'a self, _: FileKey, _: &'a str) -> BoxFuture<'a, Result<BlockedFile, String>> {
@@ -126,6 +140,7 @@ impl Storage {
             file,
             is_blocked,
             has_plain_layout: Arc::new(AtomicBool::new(true)),
+            has_queue: Arc::default(),
         }
     }
 
@@ -361,6 +376,29 @@ async fn a_file_without_a_journal_is_asked_for_by_its_kernel_handle_and_not_by_i
     let (mut client, file) = reclaim(&rig, file, 8).await;
     write(&mut client, file, 0, b"new").await;
     assert_eq!(storage.contents(), b"new data");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_without_a_journal_or_a_kernel_handle_is_recovered_first() {
+    let (storage, rig, file) = blocked().await;
+    storage.has_plain_layout.store(false, SeqCst);
+    storage.has_queue.store(true, SeqCst);
+    let (mut client, file) = reclaim(&rig, file, 8).await;
+    assert_eq!(read(&mut client, file).await, b"old data");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_moved_file_is_reclaimed_at_the_path_that_the_storage_reports() {
+    let (storage, rig, file) = blocked().await;
+    storage.recover();
+    let path = |text| RelPath::parse_smb(text).unwrap();
+    (storage.disk)
+        .rename(&path("vm"), &path("moved"), false, Stability::Cached)
+        .unwrap();
+    let search = Fault::hook(Op::List, |_, _| panic!("the share is searched"));
+    storage.disk.inject(search.on(""));
+    let (mut client, file) = reclaim(&rig, file, 8).await;
+    assert_eq!(read(&mut client, file).await, b"old data");
 }
 
 /// Sends a QUERY_DIRECTORY for the root of the share, from another client.

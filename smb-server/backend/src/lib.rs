@@ -68,7 +68,9 @@ pub use posix::{
     CephDaemon, CephLayout, CephPool, CephSpace, ceph_snapshot_directory, set_managed_layout,
 };
 pub use posix::{DirectoryStriping, Rewrite, ShareMount, Striping, stripe_directory};
-pub use posix::{FileSystem, expect_blocked, forget_blocked, set_former_share_roots};
+pub use posix::{
+    FileSystem, WaitForRecovery, expect_blocked, forget_blocked, set_former_share_roots,
+};
 pub use posix::{FuseLimits, Marker, VisibilityFile, VolumeOwner, VolumeStatus, inspect_volume};
 pub use security::{
     DescriptorStore, PosixEntry, PosixWho, Security, StoredDescriptor, UNFINISHED_MODE, UnixOwner,

@@ -2,12 +2,17 @@
 //!
 //! A lookup on `ceph-fuse` waits for the recovery of the file's size, and holds the kernel's lock of
 //! the directory meanwhile. A request by kernel file handle waits just as long, and locks nothing.
+//! Ceph 20 refuses the handle of a file that the kernel has not cached, so the caller also gives a
+//! way to wait that does not use the mount.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
     os::fd::{AsFd as _, BorrowedFd, OwnedFd},
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
@@ -33,16 +38,19 @@ const LIST_BUFFER_BYTES: usize = 32 * 1024;
 /// FILEID_INO64_GEN, the type of FUSE's file handles.
 const FUSE_HANDLE: i32 = 0x81;
 
+/// Blocks until the storage has recovered the file with this inode number.
+pub type WaitForRecovery = Arc<dyn Fn(u64) + Send + Sync>;
+
 /// The files that may be blocked, with their folded names.
 struct Files {
-    by_name: BTreeSet<(String, u64)>,
+    by_name: BTreeMap<(String, u64), WaitForRecovery>,
     by_inode: BTreeSet<(u64, String)>,
     last_announced: Option<Instant>,
 }
 
 impl Files {
     const NONE: Self = Self {
-        by_name: BTreeSet::new(),
+        by_name: BTreeMap::new(),
         by_inode: BTreeSet::new(),
         last_announced: None,
     };
@@ -50,12 +58,6 @@ impl Files {
 
 static FILES: Mutex<Files> = Mutex::new(Files::NONE);
 static HAS_FILES: AtomicBool = AtomicBool::new(false);
-
-#[cfg(test)]
-thread_local! {
-    /// The inodes that this thread has waited for.
-    static AWAITED: std::cell::RefCell<Vec<u64>> = const { std::cell::RefCell::new(Vec::new()) };
-}
 
 fn with_files<R>(work: impl FnOnce(&mut Files) -> R) -> R {
     let mut files = FILES.lock();
@@ -70,11 +72,11 @@ fn with_files<R>(work: impl FnOnce(&mut Files) -> R) -> R {
 /// Announces that CephFS may block a file, because its writer has failed. From now on, no lookup of
 /// this name locks its directory while it waits. False: too many files are announced.
 #[must_use]
-pub fn expect_blocked(name: &str, inode: u64) -> bool {
+pub fn expect_blocked(name: &str, inode: u64, wait: WaitForRecovery) -> bool {
     with_files(|files| {
         let has_room = files.by_name.len() < FILES_MAX;
         if has_room {
-            files.by_name.insert((fold(name), inode));
+            files.by_name.insert((fold(name), inode), wait);
             files.by_inode.insert((inode, fold(name)));
             files.last_announced = Some(Instant::now());
         }
@@ -102,11 +104,11 @@ pub(super) fn are_expected() -> bool {
     HAS_FILES.load(Relaxed)
 }
 
-/// Tells whether an announced file has this name, and one of these inode numbers.
-fn is_announced(name: &str, inodes: RangeInclusive<u64>) -> bool {
+/// Finds an announced file that has this name, and one of these inode numbers.
+fn announced(name: &str, inodes: RangeInclusive<u64>) -> Option<WaitForRecovery> {
     let name = fold(name);
     let range = (name.clone(), *inodes.start())..=(name, *inodes.end());
-    with_files(|files| files.by_name.range(range).next().is_some())
+    with_files(|files| Some(Arc::clone(files.by_name.range(range).next()?.1)))
 }
 
 fn split(path: &str) -> (&str, &str) {
@@ -128,7 +130,7 @@ fn open_directory(root: BorrowedFd<'_>, path: &str, flags: OFlags) -> Result<Own
 /// Waits for the entry that a path names. Errors are left to the lookup.
 pub(super) fn wait_for_entry(root: BorrowedFd<'_>, path: &str) {
     let (parent, name) = split(path);
-    if !are_expected() || !is_announced(name, 0..=u64::MAX) {
+    if !are_expected() || announced(name, 0..=u64::MAX).is_none() {
         return;
     }
     let Ok(directory) = open_directory(root, parent, OFlags::RDONLY) else {
@@ -136,9 +138,11 @@ pub(super) fn wait_for_entry(root: BorrowedFd<'_>, path: &str) {
     };
     // Files of the same name in other directories are common, and must not wait.
     if let Some(inode) = inode_of(&directory, name)
-        && is_announced(name, inode..=inode)
-        && wait_for_inode(&directory, inode).is_ok()
+        && let Some(wait) = announced(name, inode..=inode)
     {
+        if wait_for_inode(&directory, inode).is_err() {
+            wait(inode);
+        }
         forget_blocked(inode);
     }
 }
@@ -175,10 +179,8 @@ fn inode_of(directory: &OwnedFd, name: &str) -> Option<u64> {
 }
 
 /// `ceph-fuse` uses the inode number as FUSE's node id, and no generation. The kernel's client
-/// refuses this type of handle; its lookups do not wait.
+/// refuses this type of handle.
 fn wait_for_inode(mount: &OwnedFd, inode: u64) -> Result<(), Errno> {
-    #[cfg(test)]
-    AWAITED.with_borrow_mut(|all| all.push(inode));
     let half = |bits: u64| u32::try_from(bits & 0xffff_ffff).expect("32 bits");
     let words = [half(inode >> 32), half(inode), 0].map(u32::to_ne_bytes);
     let handle = [&FUSE_HANDLE.to_le_bytes(), words.as_flattened()].concat();
@@ -212,7 +214,9 @@ mod tests {
         symlink("circle", at("circle")).unwrap();
         let inode = at("vm").join(NAME).metadata().unwrap().ino();
         let backend = PosixBackend::open_root(dir.path()).unwrap();
-        let has_waited = || AWAITED.take().contains(&inode);
+        let (waits, awaited) = std::sync::mpsc::channel();
+        let wait: WaitForRecovery = Arc::new(move |inode| waits.send(inode).unwrap());
+        let has_waited = || Vec::from_iter(awaited.try_iter()) == [inode];
         let path = |text: &str| RelPath::parse_smb(text).unwrap();
 
         for (text, waits) in [
@@ -225,13 +229,13 @@ mod tests {
             (r"vm\neighbour".to_owned(), false),
             (format!(r"other\{NAME}"), false),
         ] {
-            assert!(expect_blocked(NAME, inode));
+            assert!(expect_blocked(NAME, inode, Arc::clone(&wait)));
             backend.lookup(&path(&text)).unwrap();
             assert_eq!(has_waited(), waits, "{text}");
         }
         assert!(backend.lookup(&path("circle")).is_err());
         for (directory, name) in [("vm", NAME), ("links", "first")] {
-            assert!(expect_blocked(NAME, inode));
+            assert!(expect_blocked(NAME, inode, Arc::clone(&wait)));
             let opened = backend.open(&path(directory), &OpenHow::existing(Want::READ));
             assert!(!has_waited());
             opened.unwrap().file.entry(name).unwrap().unwrap();

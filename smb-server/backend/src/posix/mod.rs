@@ -110,7 +110,7 @@ use crate::{
     VolumeInfo, Walk, api::still_there, meta::cluster_of, security::is_unfinished,
 };
 pub use backend::PosixBackend;
-pub use blocked_files::{expect_blocked, forget_blocked};
+pub use blocked_files::{WaitForRecovery, expect_blocked, forget_blocked};
 pub use program::{ProgramRunner, run_programs_with};
 
 pub use coherence::{CoherenceCheck, Sight, change_for_check, look_for_check};

@@ -262,8 +262,8 @@ pub(super) fn open_recorded(
     }
 }
 
-/// Opens a file that was moved outside SMB: by its kernel file handle, or else by a search of its
-/// share and the shares around that. The handle keeps its recorded name, as it did before.
+/// Opens a file that was moved outside SMB: by its kernel file handle, by the path that the storage
+/// reports, or by a search of its share and the shares around that. The handle keeps its recorded name, as it did before.
 pub(super) fn find_moved(
     server: &Server,
     tree: &TreeConnect,
@@ -275,7 +275,10 @@ pub(super) fn find_moved(
     if let Some(found) = open_by_kernel_handle(server, &tree.share, record, &was)? {
         return Ok(Some(found));
     }
-    let mut found = search(&tree.share, &tree.root, record, &was)?;
+    let mut found = match open_at_reported_path(server, tree, record, &was)? {
+        Some(found) => Some(found),
+        None => search(&tree.share, &tree.root, record, &was)?,
+    };
     // Home folders are private: nothing is found in another user's.
     let around = server.store.with_state(|state| {
         let around = state.nested_with(record.share).filter_map(|other| {
@@ -337,6 +340,35 @@ fn open_by_kernel_handle(
         tracing::info!(share = share.name, from = %was.path, "the file of a disconnected handle was moved outside SMB");
         BackendHandle::new(allowed, was.stream.clone())
     }))
+}
+
+/// The storage does not know where the share begins, so each end of its path is tried.
+fn open_at_reported_path(
+    server: &Server,
+    tree: &TreeConnect,
+    record: &persistence_model::Open,
+    was: &Target,
+) -> Result<Option<BackendHandle>, Refusal> {
+    let (share, storage) = (&tree.share, server.backends().recovery(record.share));
+    let (Some(names), Some(file), Some(storage)) = (share.names(), record.file, storage) else {
+        return Ok(None);
+    };
+    let whole = storage.path_of(file.inode).unwrap_or_default();
+    let ends = whole.match_indices('/').map(|(at, _)| &whole[at + 1..]);
+    let paths = ends.filter_map(|end| RelPath::parse_smb(&end.replace('/', "\\")).ok());
+    for path in paths.filter(|path| path.starts_with(&tree.root)) {
+        let at = Target {
+            path,
+            ..was.clone()
+        };
+        let found =
+            waiting(|| open_if_same(names, share, record, &at, file, want_of(share, record)));
+        if let Some(found) = found.map_err(|_| NOT_VISIBLE)? {
+            tracing::info!(share = share.name, from = %was.path, to = %at.path, "the file of a disconnected handle was moved outside SMB");
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
 }
 
 /// The shares that are nested with a share, or with one of those.

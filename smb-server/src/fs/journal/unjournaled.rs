@@ -61,11 +61,18 @@ pub(super) async fn until_recovered(
             sleep((began.elapsed() / 8).clamp(POLL_PAUSE_MIN, POLL_PAUSE_MAX)).await;
         }
     };
+    let recover_first = async {
+        let waited = wait_by_kernel_handle(&server, share, record).await;
+        if waited.is_none() {
+            storage.recover_first(file.inode).await;
+        }
+        waited
+    };
     wait::pending(caller, async {
         tokio::select! {
             biased;
             () = poll => {}
-            Some(()) = recover_first(&server, share, record) => {}
+            Some(()) = recover_first => {}
         }
     })
     .await
@@ -73,7 +80,7 @@ pub(super) async fn until_recovered(
 
 /// The MDS recovers those files first that a request waits for. A request by kernel file handle
 /// locks no directory. None: the file cannot be reached that way.
-async fn recover_first(server: &Server, share: &Share, record: &Record) -> Option<()> {
+async fn wait_by_kernel_handle(server: &Server, share: &Share, record: &Record) -> Option<()> {
     let handle = (server.store).with_state(|it| it.kernel_handle(record.id).map(Vec::from))?;
     let names = Arc::clone(share.names()?);
     let turn = Arc::clone(&server.journals.urgent).acquire_owned().await;

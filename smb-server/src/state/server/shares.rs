@@ -98,8 +98,8 @@ impl Server {
     }
 
     /// What makes the file systems of shares.
-    pub(crate) fn backends(&self) -> &dyn crate::BackendFactory {
-        &*self.backends
+    pub(crate) fn backends(&self) -> &Arc<dyn crate::BackendFactory> {
+        &self.backends
     }
 
     /// The shares whose roots are open.

@@ -45,7 +45,12 @@ impl Connection {
         Self(sender)
     }
 
-    fn send(&self, call: Call, limit: Duration, reply: impl FnOnce(Answer) + Send + 'static) {
+    pub(super) fn send(
+        &self,
+        call: Call,
+        limit: Duration,
+        reply: impl FnOnce(Answer) + Send + 'static,
+    ) {
         _ = self.0.send(Request {
             call,
             deadline: Instant::now() + limit,
@@ -105,12 +110,14 @@ async fn exchange(
     requests: &mut mpsc::UnboundedReceiver<Request>,
 ) -> io::Result<Vec<Request>> {
     let waiting = Mutex::new(BTreeMap::<u64, Request>::new());
+    let is_awaited = || (waiting.lock().values()).any(|it| it.deadline >= Instant::now());
     let send = async {
         for number in 1_u64.. {
             let request = match backlog.pop() {
                 Some(request) => request,
                 None => match timeout(IDLE_MAX, requests.recv()).await {
                     Ok(Some(request)) => request,
+                    Err(_) if is_awaited() => continue,
                     Ok(None) | Err(_) => break,
                 },
             };
@@ -163,6 +170,17 @@ mod tests {
     use tokio::io::AsyncBufReadExt as _;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_process_stays_until_the_deadline_of_its_last_call() {
+        let (sender, mut requests) = mpsc::unbounded_channel();
+        let (connection, (own, _process)) = (Connection(sender), tokio::io::duplex(4096));
+        let (began, limit) = (Instant::now(), IDLE_MAX * 10);
+        connection.send(Call::RecoverFirst(1), limit, drop);
+        let (output, input) = tokio::io::split(own);
+        let left = exchange((input, output), Vec::new(), &mut requests).await;
+        assert!(left.unwrap().is_empty() && began.elapsed() >= limit);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn calls_behind_an_overdue_one_go_to_the_next_process() {

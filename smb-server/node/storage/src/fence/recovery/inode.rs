@@ -104,6 +104,11 @@ impl Inode {
             .map_err(|error| format!("unexpected output of `dump inode`: {error}"))
     }
 
+    /// From the root of the file system. None: its first name is deleted.
+    pub(super) fn path(&self) -> Option<Vec<u8>> {
+        self.path.starts_with('/').then(|| bytes_of(&self.path))
+    }
+
     /// The mounts that have capabilities.
     pub(super) fn clients(&self) -> impl Iterator<Item = u64> {
         self.client_caps.iter().map(|it| it.client_id)

@@ -2,6 +2,7 @@
 
 mod connection;
 mod inode;
+mod libcephfs;
 mod mounts;
 pub mod process;
 mod stand_in;
@@ -26,6 +27,7 @@ use smb_backend::{
 use smb_server::StorageRecovery;
 use tokio::{
     runtime::Handle,
+    sync::Semaphore,
     time::{Instant, sleep, timeout},
 };
 
@@ -46,15 +48,27 @@ const SIZE_MAX: Duration = Duration::from_secs(25);
 const POLL_PAUSE: Duration = Duration::from_millis(40);
 /// A mount that lives answers within this time, so a plain crash needs no question to the MDS.
 const MOUNT_ANSWER_MAX: Duration = Duration::from_millis(100);
+/// Longer than any recovery that was measured.
+const RECOVERY_MAX: Duration = Duration::from_secs(3600);
+/// Each of these files has a CephFS client of its own.
+const URGENT_MAX: usize = 8;
 const ROOT_INODE: u64 = 1;
 
 /// The connections of one node to its managed storage.
 #[derive(Debug)]
 pub struct Recoveries {
     ceph_dir: PathBuf,
-    connections: Mutex<BTreeMap<Logon, Connection>>,
+    connections: Mutex<BTreeMap<Logon, (Connection, Urgent)>>,
     mounts: Arc<MountQuestions>,
     stand_in: Option<Arc<StandIn>>,
+}
+
+/// A second process, for [`Call::RecoverFirst`]. An overdue call of a journal must not end it: the
+/// MDS would wait a minute for its sessions.
+#[derive(Debug, Clone)]
+struct Urgent {
+    connection: Connection,
+    turns: Arc<Semaphore>,
 }
 
 fn logon_at(ceph_dir: &Path, state: &State, path: &str) -> Option<Logon> {
@@ -144,12 +158,20 @@ impl Recoveries {
             self.connections
                 .lock()
                 .entry(logon)
-                .or_insert_with_key(|logon| Connection::new(logon.clone(), runtime))
+                .or_insert_with_key(|logon| {
+                    let urgent = Urgent {
+                        connection: Connection::new(logon.clone(), runtime),
+                        turns: Arc::new(Semaphore::new(URGENT_MAX)),
+                    };
+                    (Connection::new(logon.clone(), runtime), urgent)
+                })
                 .clone()
         };
+        let (connection, urgent) = logon.map(connect).unzip();
         Some(Arc::new(CephRecovery {
             store: store.clone(),
-            connection: logon.map(connect),
+            connection,
+            urgent,
             directory: path.into(),
             mounts: Arc::clone(&self.mounts),
         }))
@@ -159,6 +181,7 @@ impl Recoveries {
 struct CephRecovery {
     store: Store,
     connection: Option<Connection>,
+    urgent: Option<Urgent>,
     /// That of the share.
     directory: PathBuf,
     mounts: Arc<MountQuestions>,
@@ -232,6 +255,26 @@ impl StorageRecovery for CephRecovery {
 
     fn mount_answers(&self, node: NodeId) -> BoxFuture<'_, ()> {
         Box::pin(self.mounts.ask(&self.directory, node).cancelled_owned())
+    }
+
+    fn recover_first(&self, inode: u64) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(urgent) = &self.urgent else { return };
+            let turn = Arc::clone(&urgent.turns).acquire_owned().await;
+            let call = Call::RecoverFirst(inode);
+            urgent.connection.send(call, RECOVERY_MAX, move |answer| {
+                drop(turn);
+                if let Err(error) = answer {
+                    tracing::warn!(error, inode, "a blocked file waits for its turn at the MDS");
+                }
+            });
+        })
+    }
+
+    fn path_of(&self, inode: u64) -> Option<String> {
+        let connection = self.connection.as_ref()?;
+        let dump = connection.call_blocking(Call::Inode(inode), ANSWER_MAX);
+        String::from_utf8(Inode::parse(&dump.ok()?).ok()?.path()?).ok()
     }
 
     fn inspect<'a>(

@@ -1,10 +1,7 @@
 //! `holdfast ceph-recovery`: a child process of a node that asks the MDS about blocked files, and
 //! reads their objects. It changes nothing: a direct write would alter snapshots.
 
-#![allow(
-    unsafe_code,
-    reason = "calls the C interfaces of librados and libcephfs"
-)]
+#![allow(unsafe_code, reason = "calls the C interface of librados")]
 
 use std::{
     collections::BTreeMap,
@@ -16,25 +13,22 @@ use std::{
 };
 
 use holdfast_base::exit::{Failure, UNAVAILABLE};
-use libloading::Library;
 use parking_lot::Mutex;
 
 use super::{
     inode::Inode,
+    libcephfs::{self, Mds},
     wire::{Call, Logon, Objects},
 };
 use crate::fence::{
     access::Access,
-    librados::{
-        Cluster, Connect, Context, Create, Free, Rados, ReadFile, SETTINGS, Set, SetNamespace,
-        Transfer, checked, symbol,
-    },
+    librados::{Cluster, Connect, Context, Rados, SetNamespace, Transfer, checked, symbol},
 };
 
 /// Objects of one file that are probed at once.
 const PROBES_MAX: usize = 128;
 
-// The types of rados/librados.h and cephfs/libcephfs.h.
+// The types of rados/librados.h.
 type Completion = *mut c_void;
 type OpenPool = unsafe extern "C" fn(Cluster, i64, *mut Context) -> c_int;
 type NewCompletion = unsafe extern "C" fn(*mut c_void, *const c_void, *mut Completion) -> c_int;
@@ -42,92 +36,9 @@ type Stat =
     unsafe extern "C" fn(Context, *const c_char, Completion, *mut u64, *mut c_void) -> c_int;
 type OfCompletion = unsafe extern "C" fn(Completion) -> c_int;
 type Release = unsafe extern "C" fn(Completion);
-type MdsCommand = unsafe extern "C" fn(
-    Cluster,
-    *const c_char,
-    *const *const c_char,
-    usize,
-    *const c_char,
-    usize,
-    *mut *mut c_char,
-    *mut usize,
-    *mut *mut c_char,
-    *mut usize,
-) -> c_int;
-
-/// A client of the metadata servers without a mount. It ends with the process.
-struct Mds {
-    client: AtomicPtr<c_void>,
-    command: MdsCommand,
-    free: Free,
-}
-
-impl Mds {
-    fn connect(logon: &Logon) -> io::Result<Self> {
-        let (user, conf) = (
-            CString::new(&*logon.mds_user)?,
-            CString::new(logon.conf.as_os_str().as_encoded_bytes())?,
-        );
-        let mut client = ptr::null_mut();
-        // SAFETY: the library is never unloaded, each symbol has the type of its declaration, the
-        // strings outlive the calls, and `client` is used only after it was created.
-        unsafe {
-            let library = Box::leak(Box::new(
-                Library::new("libcephfs.so.2").map_err(io::Error::other)?,
-            ));
-            checked(symbol::<Create>(library, c"ceph_create")?(
-                &raw mut client,
-                user.as_ptr(),
-            ))?;
-            checked(symbol::<ReadFile>(library, c"ceph_conf_read_file")?(
-                client,
-                conf.as_ptr(),
-            ))?;
-            for (name, value) in SETTINGS {
-                checked(symbol::<Set>(library, c"ceph_conf_set")?(
-                    client,
-                    name.as_ptr(),
-                    value.as_ptr(),
-                ))?;
-            }
-            checked(symbol::<Connect>(library, c"ceph_init")?(client))?;
-            Ok(Self {
-                client: client.into(),
-                command: symbol(library, c"ceph_mds_command")?,
-                free: symbol(library, c"ceph_buffer_free")?,
-            })
-        }
-    }
-
-    fn run(&self, server: &CString, command: &str) -> io::Result<Vec<u8>> {
-        let command = CString::new(command)?;
-        let (mut output, mut status, mut bytes, mut status_bytes) =
-            (ptr::null_mut(), ptr::null_mut(), 0, 0);
-        // SAFETY: the client is initialised and has its own lock. Each buffer is null or has its
-        // length, and is freed once, after its last use.
-        unsafe {
-            let code = (self.command)(
-                self.client.load(Relaxed),
-                server.as_ptr(),
-                [command.as_ptr()].as_ptr(),
-                1,
-                c"".as_ptr(),
-                0,
-                &raw mut output,
-                &raw mut bytes,
-                &raw mut status,
-                &raw mut status_bytes,
-            );
-            let answer = (!output.is_null())
-                .then(|| std::slice::from_raw_parts(output.cast::<u8>(), bytes).to_vec());
-            (self.free)(output);
-            (self.free)(status);
-            checked(code).map(|()| answer.unwrap_or_default())
-        }
-    }
-}
 
 struct FileSystem {
+    logon: Logon,
     rados: Rados,
     mds: Mds,
     ranks: Vec<CString>,
@@ -163,6 +74,7 @@ impl FileSystem {
             ranks: ranks.collect::<Result<_, _>>()?,
             file_bytes_max: field("max_file_size").parse().map_err(io::Error::other)?,
             mds: Mds::connect(logon)?,
+            logon: logon.clone(),
             rados,
             pools: Mutex::default(),
         };
@@ -178,7 +90,26 @@ impl FileSystem {
                 self.file_bytes_max,
             ))?),
             Call::Read(objects, offset, length) => self.read(&objects, offset, length),
+            Call::RecoverFirst(number) => self.recover_first(number).map(|()| Vec::new()),
         }
+    }
+
+    /// The MDS recovers those files first that a request waits for.
+    fn recover_first(&self, number: u64) -> io::Result<()> {
+        let command = r#"{"prefix": "perf dump", "logger": "mds_cache", "format": "json"}"#;
+        let has_queue = |rank| {
+            let counters: serde_json::Value =
+                serde_json::from_slice(&self.mds.run(rank, command).ok()?).ok()?;
+            Some(counters["mds_cache"]["num_recovering_enqueued"].as_u64()? > 0)
+        };
+        if self.ranks.iter().all(|rank| has_queue(rank) == Some(false)) {
+            return Ok(());
+        }
+        let inode = Inode::parse(&self.inode(number)?).ok();
+        let blocked = inode.filter(|it| it.recovery_time().is_some());
+        blocked.and_then(|it| it.path()).map_or(Ok(()), |path| {
+            libcephfs::wait_for_attributes(&self.logon, path)
+        })
     }
 
     fn inode(&self, number: u64) -> io::Result<Vec<u8>> {
