@@ -68,6 +68,25 @@ await_merges() {
   await "end of the journals" at 1 "holdfast status --json | jq -en 'input | tostring | contains(\"journal_active\") | not'"
 }
 
+# The MDS recovers one file at a time, and a program on machine N writes to ten more large files: N
+lengthen_recovery_queue() {
+  ceph config set mds mds_max_file_recover 1
+  at "$1" "cd \$(mktemp -d -p $MOUNT) && setfattr -n ceph.dir.layout.object_size -v $((4 << 20)) . && for n in \$(seq 10); do
+    truncate -s 30G \$n && exec 3<>\$n && echo >&3 && sync \$n && setsid -f sleep 600 </dev/null >/dev/null 2>&1; done"
+}
+
+# A file with a second name gets no journal: N PATH
+deny_journal() { at "$1" "ln $MOUNT/share/$2 $MOUNT/share/$2.link && sync $MOUNT/share"; }
+
+# The client's file was opened after ten others and before ten more, so in its turn it would have left ten at most.
+end_recovery_queue() {
+  local left
+  left=$(ceph tell mds.cephfs:0 perf dump 2>/dev/null | jq .mds_cache.num_recovering_enqueued)
+  ceph config set mds mds_max_file_recover 1024
+  ((left > 10)) || { echo "lab: the file has waited for its turn: only $left of 20 files are behind it" >&2; return 1; }
+  echo "the file was written while $left of 20 others still waited for their recovery"
+}
+
 mount_freshly() { mkdir -p "$LAB/fresh" && ceph-fuse -c "$C/ceph.conf" "$LAB/fresh" >&2; }
 
 # No journal may be left.

@@ -13,6 +13,7 @@
 #   cut-osd N | break-mtu N | repair-network N | stop-mount N | continue-mount N | break-fence | repair-fence
 #   clear-blocklist N | restart-site | ceph ARGUMENTS...   see ceph_faults.sh
 #   make-shrunk-file | second-fault | await-journal | await-merges | compare-freshly   see ceph_journal.sh
+#   lengthen-recovery-queue | deny-journal | end-recovery-queue   the same
 #   make-guest-image | run-guest | await-guest-round | stop-guest | check-guest-image   see ceph_guest.sh
 #   check full_pool | layouts | remount | interrupted_restripe | shadow_copy | full_load   see ceph_checks.sh
 #   add-plain-share NAME     a share without `ca`, unless it exists
@@ -220,6 +221,7 @@ case $verb in
   continue-osd) signal_osd CONT ;;
   cut-osd | break-mtu | repair-network | break-fence | repair-fence | restore-fence | clear-blocklist | restart-site | ceph) "${verb//-/_}" "$@" ;;
   make-shrunk-file | second-fault | await-journal | await-merges | compare-freshly) "${verb//-/_}" "$@" ;;
+  lengthen-recovery-queue | deny-journal | end-recovery-queue) "${verb//-/_}" "$@" ;;
   make-guest-image | run-guest | await-guest-round | stop-guest | check-guest-image) "${verb//-/_}" "$@" ;;
   stop-mount) at "$1" 'pkill -STOP -x ceph-fuse || true' ;;
   continue-mount) at "$1" 'pkill -CONT -x ceph-fuse || true' ;;

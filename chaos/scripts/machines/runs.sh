@@ -34,7 +34,11 @@ each_run() {
     managed journal_readiness subvolume entry_removal snapshot_order; do
     run --on ceph-fuse --exec "\$LAB_SH check $check"
   done
-  for check in managed subvolume_name fence_key entry_removal snapshot_order; do run --sid --exec "\$LAB_SH check $check"; done
+  for check in managed subvolume_name fence_key entry_removal snapshot_order blocked_neighbours; do
+    run --sid --exec "\$LAB_SH check $check"
+  done
+  run --fault recovery-queue
+  run --sid --fault recovery-queue
   for check in inner_mount remount takeover; do run --on ceph-fuse --fstab --exec "\$LAB_SH check $check"; done
   run --on ceph-fuse --fstab --fault site-restart --fault stopped-mount --fault osd-network
   run --on ceph-fuse --random 3600 --disks 20

@@ -86,6 +86,9 @@ pub enum Fault {
     Journal,
     /// Machines lose power under a Linux guest with a dynamic VHDX; only if it is named
     Guest,
+    /// The machine loses power, and a file without a journal is in the middle of the MDS's recovery
+    /// queue; only if it is named
+    RecoveryQueue,
 }
 
 impl Fault {
@@ -113,7 +116,7 @@ impl Fault {
                 true
             }
             Self::TwoNodes => true,
-            Self::Guest => false,
+            Self::Guest | Self::RecoveryQueue => false,
             Self::Journal => {
                 args.has_journals() && args.package.is_none() && !args.on.is_emulated()
             }

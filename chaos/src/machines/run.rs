@@ -208,7 +208,15 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
         format!("{}-{number}", word(&fault)),
         (victim + 1).to_string(),
     );
+    let has_queue = fault == Fault::RecoveryQueue;
+    if has_queue {
+        lab.run(&["lengthen-recovery-queue", &machine]).await?;
+    }
     let mut clients = Clients::start(lab, fault, victim, &path).await?;
+    if has_queue {
+        lab.run(&["lengthen-recovery-queue", &machine]).await?;
+        lab.run(&["deny-journal", &machine, &path]).await?;
+    }
     let (writer, stop_writer) = (Arc::clone(&clients.writer), CancellationToken::new());
     let writing = tokio::spawn(Arc::clone(&writer).run(stop_writer.clone()));
     clients.written().await?;
@@ -363,6 +371,10 @@ async fn end(
             let seconds = lab.run(&["clear-blocklist", machine]).await?;
             row.notes
                 .push(format!("the entry was restored after {} s", seconds.trim()));
+        }
+        Fault::RecoveryQueue => {
+            let note = lab.run(&["end-recovery-queue"]).await?;
+            row.notes.push(note.trim().to_owned());
         }
         Fault::OsdNetwork | Fault::Mtu => end_half_working(lab, machine).await?,
         Fault::PowerLossWithMds => {
