@@ -202,21 +202,31 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
     Ok(())
 }
 
+/// For [`Fault::RecoveryQueue`], other large files are opened before and after the writer's.
+async fn start_clients(
+    lab: &Lab,
+    fault: Fault,
+    victim: usize,
+    path: &str,
+) -> anyhow::Result<Clients> {
+    if fault != Fault::RecoveryQueue {
+        return Clients::start(lab, fault, victim, path).await;
+    }
+    let machine = (victim + 1).to_string();
+    lab.run(&["lengthen-recovery-queue", &machine]).await?;
+    let clients = Clients::start(lab, fault, victim, path).await?;
+    lab.run(&["lengthen-recovery-queue", &machine]).await?;
+    lab.run(&["deny-journal", &machine, path]).await?;
+    Ok(clients)
+}
+
 async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Result<()> {
     let (fault, victim) = (row.fault, number % NODES);
     let (path, machine) = (
         format!("{}-{number}", word(&fault)),
         (victim + 1).to_string(),
     );
-    let has_queue = fault == Fault::RecoveryQueue;
-    if has_queue {
-        lab.run(&["lengthen-recovery-queue", &machine]).await?;
-    }
-    let mut clients = Clients::start(lab, fault, victim, &path).await?;
-    if has_queue {
-        lab.run(&["lengthen-recovery-queue", &machine]).await?;
-        lab.run(&["deny-journal", &machine, &path]).await?;
-    }
+    let mut clients = start_clients(lab, fault, victim, &path).await?;
     let (writer, stop_writer) = (Arc::clone(&clients.writer), CancellationToken::new());
     let writing = tokio::spawn(Arc::clone(&writer).run(stop_writer.clone()));
     clients.written().await?;

@@ -263,7 +263,8 @@ pub(super) fn open_recorded(
 }
 
 /// Opens a file that was moved outside SMB: by its kernel file handle, by the path that the storage
-/// reports, or by a search of its share and the shares around that. The handle keeps its recorded name, as it did before.
+/// reports, or by a search of its share and the shares around that. The handle keeps its recorded
+/// name, as it did before.
 pub(super) fn find_moved(
     server: &Server,
     tree: &TreeConnect,
