@@ -116,3 +116,5 @@ pub const OVERWRITTEN_STREAMS: u16 = 8;
 pub const RECLAIMABLE_PATHS: u16 = 8;
 /// On a share with POSIX extensions, hard links that differ only in case are different names.
 pub const EXACT_LINKS: u16 = 8;
+/// The rename of a directory waits while an open file beneath it is being renamed.
+pub const LEAVING_CHILDREN: u16 = 8;

@@ -11,16 +11,19 @@ fn stream(at: At) -> OpenRequest {
     r
 }
 
-fn rename(w: &mut World, at: At, open: OpenId, to: &str) -> Outcome {
-    let by = at.incarnation;
-    let outcome = w.run(Command::RenameIntent {
+fn announce(w: &mut World, at: At, open: OpenId, to: &str) -> Outcome {
+    w.run(Command::RenameIntent {
         open,
         new_path: to.into(),
         replace: false,
         target: None,
         claim: None,
-        by,
-    });
+        by: at.incarnation,
+    })
+}
+
+fn rename(w: &mut World, at: At, open: OpenId, to: &str) -> Outcome {
+    let (outcome, by) = (announce(w, at, open, to), at.incarnation);
     if matches!(outcome, Outcome::Refused(_)) {
         return outcome;
     }
@@ -88,4 +91,28 @@ fn hard_links_that_differ_in_case_are_different_names_for_posix_clients() {
     let deletes = [w.close(b, open), w.close(a, kept)];
     let paths = Vec::from_iter(deletes.iter().flatten().map(|it| it.path.to_string()));
     assert_eq!(paths, ["aB"]);
+}
+
+#[test]
+fn a_directory_s_rename_waits_for_a_file_that_is_leaving_it() {
+    for (has_left, expected) in [
+        (true, Outcome::Done),
+        (false, Outcome::Refused(NtStatus::ACCESS_DENIED)),
+    ] {
+        let mut w = World::new();
+        let (a, b) = (w.session(1, 1), w.session(2, 2));
+        // The first open in the way is not the one that renames.
+        w.opened(request(b).of(11, "d\\f"));
+        let file = w.opened(request(a).of(11, "d\\f")).open;
+        let directory = w.opened(request(b).of(12, "d").directory()).open;
+        assert_eq!(announce(&mut w, a, file, "f"), Outcome::Done);
+        let outcome = announce(&mut w, b, directory, "e");
+        assert!(matches!(outcome, Outcome::MustWait { .. }), "{outcome:?}");
+        w.run(Command::RenameDone {
+            open: file,
+            done: has_left,
+            by: a.incarnation,
+        });
+        assert_eq!(announce(&mut w, b, directory, "e"), expected);
+    }
 }

@@ -252,13 +252,26 @@ fn settle_children(
             && is_reclaimable(state, &moved_path(&o.path, &directory.path, new_path))
     };
     let is_in_the_way = |o: &Open| !is_apart(state, o, directory) && !follows(o);
-    if (state.any_within_directory(directory)).any(|o| is_in_the_way(o) && held(state, o).is_none())
-    {
-        return refuse(NtStatus::ACCESS_DENIED);
+    let stays = |o: &&Open| is_in_the_way(o) && held(state, o).is_none();
+    if let Some(child) = state.any_within_directory(directory).find(stays) {
+        return refuse_because_of(state, child);
     }
     let mut children = state.opens_within_directory(directory);
     children.retain(|id| state.open(*id).is_none_or(is_in_the_way));
     ask_to_close(state, fx, &children)
+}
+
+/// ACCESS_DENIED, unless the open's path is changing: other clients may already have seen its file
+/// leave, before the records learn of it.
+fn refuse_because_of(state: &State, open: &Open) -> CommandResult<()> {
+    let renaming = (open.file).and_then(|file| state.renaming_opens(file.unnamed()).next());
+    let above = || check_steady(state, None, open.share, &open.path);
+    match wait_for_rename(renaming).and_then(|()| above()) {
+        Err(wait @ Outcome::MustWait { .. }) if state.level() >= level::LEAVING_CHILDREN => {
+            Err(wait)
+        }
+        _ => refuse(NtStatus::ACCESS_DENIED),
+    }
 }
 
 /// Tells whether an open seems to be beneath a POSIX open's directory only if case is ignored.
@@ -323,18 +336,15 @@ fn held(state: &State, open: &Open) -> Option<(FileKey, LeaseId)> {
 /// Ok when the opens are gone; waits while those that can be asked have not answered; else
 /// ACCESS_DENIED.
 fn ask_to_close(state: &mut State, fx: &mut Effects, opens: &[OpenId]) -> CommandResult<()> {
-    let held = |state: &State, id: &OpenId| held(state, state.open(*id)?);
-    if opens
-        .iter()
-        .any(|id| state.open(*id).is_some() && held(state, id).is_none())
-    {
-        return refuse(NtStatus::ACCESS_DENIED);
+    let mut present = opens.iter().filter_map(|id| state.open(*id));
+    if let Some(open) = present.find(|open| held(state, open).is_none()) {
+        return refuse_because_of(state, open);
     }
     // One after the other: the first that keeps its handle spares the others the question.
     let asks_all = opens.len() > ASKED_IN_TURN_MAX && state.level() >= level::CROWDS;
     let mut wait = None;
     for id in opens {
-        if let Some((file, lease)) = held(state, id)
+        if let Some((file, lease)) = state.open(*id).and_then(|open| held(state, open))
             && break_lease(state, fx, file, lease, LeaseState::RW) == Broken::Pending
         {
             wait = wait.or(Some(file));
@@ -345,8 +355,8 @@ fn ask_to_close(state: &mut State, fx: &mut Effects, opens: &[OpenId]) -> Comman
     }
     match wait {
         Some(file) => Err(Outcome::MustWait { file }),
-        None if opens.iter().all(|id| state.open(*id).is_none()) => Ok(()),
-        None => refuse(NtStatus::ACCESS_DENIED),
+        None => (opens.iter().find_map(|id| state.open(*id)))
+            .map_or(Ok(()), |open| refuse_because_of(state, open)),
     }
 }
 
