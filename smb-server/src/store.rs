@@ -138,6 +138,10 @@ pub trait Store: Send + Sync + 'static {
     }
     /// Tells whether this node may answer clients now. One clock read.
     fn lease_valid(&self) -> bool;
+    /// Tells whether no other node can take this one's handles while its I/O still goes on.
+    fn is_fenced_or_alone(&self) -> bool {
+        false
+    }
     /// Tells whether a leader is known, so that a proposal has a chance.
     fn has_leader(&self) -> bool;
     /// The cluster's time now, as far as this node has heard.

@@ -18,6 +18,24 @@ impl Store {
         self.parts.fencing.use_agent(agent);
     }
 
+    /// Tells whether there is a fence, or no other node that serves clients.
+    #[must_use]
+    pub fn is_fenced_or_alone(&self) -> bool {
+        let node = &self.parts.node;
+        self.has_fence()
+            || node.with_state(|state| {
+                (state.nodes()).all(|it| it.id == node.id || it.is_voter_only())
+            })
+    }
+
+    fn has_fence(&self) -> bool {
+        let node = &self.parts.node;
+        node.config.fence != Fence::None
+            || node.with_state(|state| {
+                (state.fence_settings()).is_some_and(|it| !it.levels.is_empty())
+            })
+    }
+
     /// Declares a silent node dead without its fence: the caller vouches that its machine is off.
     /// Does nothing for a node that is down already.
     ///
@@ -32,17 +50,12 @@ impl Store {
     #[must_use]
     pub fn exit_report(&self) -> Option<ExitReport> {
         let node = &self.parts.node;
-        let has_levels = node.with_state(|state| {
-            state
-                .fence_settings()
-                .is_some_and(|it| !it.levels.is_empty())
-        });
         Some(ExitReport {
             incarnation: self.parts.renewal.own_end.served()?,
             members: Some(node.other_members()).filter(|members| !members.is_empty())?,
             identity: node.raft.identity(),
             lease: node.config.lease,
-            has_fence: has_levels || node.config.fence != Fence::None,
+            has_fence: self.has_fence(),
         })
     }
 

@@ -14,7 +14,7 @@ use crate::state::stalled::Subject;
 use crate::{
     blocking::{blocking, waiting},
     error::Refusal,
-    state::{Open, fair_queue::Flow, queue_depth::Request},
+    state::{Open, Server, fair_queue::Flow, queue_depth::Request},
     store::IoGuard,
 };
 
@@ -27,9 +27,13 @@ fn has_company(open: &Open) -> bool {
     open.channel_sequence.lock().in_progress() > 1
 }
 
-/// See [`Transfer::may_extend_first`].
-pub(super) fn may_extend_first(open: &Open) -> bool {
-    !open.share_access.contains(ShareAccess::WRITE) && !open.is_posix() && has_company(open)
+/// See [`Transfer::may_extend_first`]. Without a fence, a stalled change of the size could arrive
+/// after a failover, and cut off all that the client has written since.
+pub(super) fn may_extend_first(server: &Server, open: &Open) -> bool {
+    !open.share_access.contains(ShareAccess::WRITE)
+        && !open.is_posix()
+        && has_company(open)
+        && server.store.is_fenced_or_alone()
 }
 
 /// The file's asynchronous side, if a transfer is to go that way.

@@ -165,7 +165,8 @@ pub(crate) async fn write(
         }
         let is_unbuffered = flags.is_unbuffered || async_io::is_unbuffered(open);
         let mut transfer = Transfer::write(range, stability, is_unbuffered);
-        transfer.may_extend_first = is_unbuffered && async_io::may_extend_first(open);
+        transfer.may_extend_first =
+            is_unbuffered && async_io::may_extend_first(caller.server(), open);
         if !appends
             && let Some(way) = async_io::way_for(open, transfer)
             && Box::pin(change.write_async(caller, way, (transfer, data))).await?

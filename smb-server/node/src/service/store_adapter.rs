@@ -107,6 +107,10 @@ impl smb_server::Store for IncarnationStore {
         self.store.lease_valid() && self.store.incarnation() == Some(self.incarnation)
     }
 
+    fn is_fenced_or_alone(&self) -> bool {
+        self.store.is_fenced_or_alone()
+    }
+
     fn has_leader(&self) -> bool {
         self.store.has_leader()
     }
