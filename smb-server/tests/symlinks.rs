@@ -10,13 +10,14 @@ use smb_proto::{
     context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, UnknownContext, dh2q},
     fsctl::{
         code,
-        reparse_point::{ReparseData, TAG_SYMLINK},
+        reparse_point::{ReparseBuffer, ReparseData, TAG_MOUNT_POINT, TAG_SYMLINK},
     },
     info::{FileRenameInformation, RenameFlags},
     message::{
         change_notify::{ChangeNotifyRequest, CompletionFilter},
         create::CreateRequest,
         negotiate::NegotiateContext,
+        query_info::{InfoType, QueryInfoRequest},
         set_info::SetInfoRequest,
     },
     posix,
@@ -335,6 +336,80 @@ async fn a_windows_client_uses_the_target_and_renames_or_deletes_the_link() {
     share.sh("test ! -e d/f");
 }
 
+/// As `RemoveDirectory` and `GetFileAttributes` open a name.
+fn unfollowed(name: &str, access: AccessMask) -> CreateRequest {
+    CreateRequest {
+        create_options: CreateOptions::OPEN_REPARSE_POINT,
+        ..for_access(name, access | AccessMask::READ_ATTRIBUTES)
+    }
+}
+
+/// As `rmdir /s`, which does not enter a reparse point.
+async fn remove_tree(client: &mut Machine, directory: &str) {
+    let file_id = client.open(&folder(existing(directory))).await;
+    let entries = client.list(file_id).await;
+    client.close(file_id).await;
+    for entry in entries {
+        let path = format!(r"{directory}\{}", entry.file_name);
+        let kind = FileAttributes::DIRECTORY | FileAttributes::REPARSE_POINT;
+        if entry.file_attributes & kind == FileAttributes::DIRECTORY {
+            Box::pin(remove_tree(client, &path)).await;
+        } else {
+            let request = unfollowed(&path, AccessMask::DELETE);
+            delete(client, &request).await.unwrap();
+        }
+    }
+    let request = unfollowed(directory, AccessMask::DELETE);
+    delete(client, &request).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_windows_client_removes_a_tree_and_nothing_behind_its_links() {
+    let share = Share::new(
+        "mkdir -p data/sub tree/d; touch data/f data/sub/g tree/d/own
+         ln -s ../data tree/in; ln -s ../../data/f tree/d/file; ln -s ../.. tree/d/root",
+        [],
+    );
+    remove_tree(&mut share.windows().await, "tree").await;
+    share.sh("test ! -e tree; test -f data/f; test -f data/sub/g");
+}
+
+/// The attributes and the tag in FileAttributeTagInformation (MS-FSCC 2.4.6).
+async fn attributes_and_tag(client: &mut Machine, file_id: FileId) -> [u32; 2] {
+    let request = QueryInfoRequest::new(InfoType::File, 35, 8, file_id);
+    let answer = client.query(&request).await.unwrap();
+    [0, 4].map(|at| u32::from_le_bytes(answer[at..at + 4].try_into().unwrap()))
+}
+
+#[tokio::test]
+async fn a_link_to_a_directory_is_a_junction_for_windows() {
+    let share = Share::new(
+        "mkdir -p a/d; touch a/d/f; ln -s a/d in; ln -s a/d/f file",
+        [],
+    );
+    let mut client = share.windows().await;
+    let listed = [("a", 0), ("file", 0), ("in", TAG_MOUNT_POINT)];
+    let listed = listed.map(|(name, tag)| (name.to_owned(), tag));
+    assert_eq!(list(&mut client, existing("")).await, listed);
+    let root = client.open(&folder(existing(""))).await;
+    let found = client.find(root, "IN").await.remove(0);
+    assert_eq!((found.file_name, found.reparse_tag), listed[2]);
+    assert_eq!(names(&mut client, "in").await, ["f"]);
+    let followed = client.open(&existing("in")).await;
+    assert_eq!(attributes_and_tag(&mut client, followed).await, [0x10, 0]);
+
+    let request = unfollowed("in", AccessMask::NONE);
+    let first = client.open(&persistent(request.clone(), 1)).await;
+    let before = attributes_and_tag(&mut client, first).await;
+    let mut client = share.lose(client).await;
+    let link = client.open(&reclaiming(request, 1, first)).await;
+    let after = attributes_and_tag(&mut client, link).await;
+    assert_eq!([before, after], [[0x410, TAG_MOUNT_POINT]; 2]);
+    let buffer = client.fsctl(link, code::GET_REPARSE_POINT, &[]).await;
+    let target = ReparseBuffer::decode(&buffer.unwrap()).unwrap().junction();
+    assert_eq!(target.as_deref(), Some(r"\??\C:\data\a\d"));
+}
+
 #[tokio::test]
 async fn a_watcher_gets_changes_whichever_link_leads_to_its_folder() {
     let share = Share::new("mkdir -p a/d; ln -s a/d link; ln -s a above", []);
@@ -446,7 +521,7 @@ async fn chmod(linux: &mut Machine, name: &str, mode: u32) {
         .open(&of_posix(for_access(name, AccessMask::WRITE_DAC)))
         .await;
     let request = SetInfoRequest {
-        info_type: smb_proto::message::query_info::InfoType::Security,
+        info_type: InfoType::Security,
         additional_information: SecurityInformation::DACL.0,
         ..SetInfoRequest::file(0, file_id, descriptor.to_bytes())
     };

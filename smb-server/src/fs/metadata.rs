@@ -32,7 +32,7 @@ pub(crate) fn of(open: &Open) -> Result<Metadata, Refusal> {
     let file = open.view()?;
     let mut metadata = blocking(|| file.metadata())?;
     metadata.change = open.deferred_change_time.lock().unwrap_or(metadata.change);
-    open.mark_hidden(&mut metadata);
+    open.add_attributes_of_name(&mut metadata);
     if !open.is_directory {
         metadata.attributes = metadata.attributes.without(FileAttributes::DIRECTORY);
         if metadata.attributes.is_empty() {

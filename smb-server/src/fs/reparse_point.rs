@@ -1,4 +1,4 @@
-//! Sets and deletes reparse points (MS-FSA 2.1.5.10). The buffer is kept as it came, whatever its
+//! Reads, sets and deletes reparse points (MS-FSA 2.1.5.10). The buffer is kept as it came, whatever its
 //! tag. It never becomes a symbolic link of the file system.
 
 use std::sync::Arc;
@@ -13,9 +13,14 @@ use super::{
     data_change::mark_for_backup,
     location,
     metadata::{self, NOT_OFFERED},
+    view::TreeView,
 };
 use crate::{
-    access::Privileges, blocking::blocking, error::Refusal, state::Open, store::StoreExt as _,
+    access::Privileges,
+    blocking::blocking,
+    error::Refusal,
+    state::{Open, open_path::junction_target},
+    store::StoreExt as _,
 };
 
 pub(crate) const NONE: Refusal = Refusal::new(NtStatus::NOT_A_REPARSE_POINT, "no reparse point");
@@ -23,6 +28,21 @@ const INVALID: Refusal = Refusal::new(
     NtStatus::IO_REPARSE_DATA_INVALID,
     "the reparse data make no sense here",
 );
+
+/// The buffer of an open's reparse point. A symbolic link to a directory has that of a junction.
+///
+/// # Errors
+/// Those of the file system.
+pub(crate) fn of(open: &Open) -> Result<Option<Vec<u8>>, Refusal> {
+    let file = open.view()?;
+    Ok(blocking(|| file.reparse_point())?.or_else(|| {
+        let target = TreeView::of(&open.tree).path_for_client(junction_target(open)?.clone());
+        let target = format!(r"C:\{}\{}", open.tree.share.name, target.to_smb());
+        let mut buffer = Vec::new();
+        ReparseData::junction(&target).encode(&mut buffer);
+        Some(buffer)
+    }))
+}
 
 /// Sets a reparse point, or replaces one of the same tag and GUID.
 pub(crate) async fn set(

@@ -8,14 +8,14 @@
 use std::sync::Arc;
 
 use persistence_model::{ShareId, ShareOption};
-use smb_backend::{BackendError, BackendFile, DirEntry, RelPath, name::eq_ignore_case};
-use smb_types::NtStatus;
+use smb_backend::{BackendError, BackendFile, DirEntry, Entry, RelPath, name::eq_ignore_case};
+use smb_types::{CreateOptions, FileAttributes, NtStatus};
 
 use crate::{
     access::Asker,
     blocking::blocking,
     error::Refusal,
-    state::{Server, TreeConnect, features::Features},
+    state::{Open, Server, TreeConnect, features::Features, open_path::opens_junction},
     store::StoreExt as _,
 };
 
@@ -66,6 +66,8 @@ pub(crate) fn check_not_configured(
 pub(crate) struct TreeView<'a> {
     tree: &'a TreeConnect,
     features: Arc<Features>,
+    /// The entry of a symbolic link to a directory is a directory, and keeps the mode of a link.
+    lists_junctions: bool,
 }
 
 impl<'a> TreeView<'a> {
@@ -73,6 +75,17 @@ impl<'a> TreeView<'a> {
         Self {
             tree,
             features: tree.share.features(),
+            lists_junctions: false,
+        }
+    }
+
+    /// The view of a listing through an open. A junction stops a recursive deletion by Windows.
+    pub(crate) fn of_listing(open: &'a Open) -> Self {
+        Self {
+            lists_junctions: opens_junction(
+                open.create_options | CreateOptions::OPEN_REPARSE_POINT,
+            ),
+            ..Self::of(&open.tree)
         }
     }
 
@@ -224,7 +237,7 @@ impl<'a> TreeView<'a> {
     pub(crate) fn find_entry(
         &self,
         asker: &Asker,
-        directory: &RelPath,
+        (file, directory): (&dyn BackendFile, &RelPath),
         name: &str,
     ) -> Option<DirEntry> {
         let at = asker.reach(&directory.join(name).ok()?).ok()?;
@@ -236,6 +249,13 @@ impl<'a> TreeView<'a> {
         };
         if !self.lists(asker, directory, &entry.name) {
             return None;
+        }
+        if self.lists_junctions
+            && entry.metadata.is_directory()
+            && let Some(link) = file.entry_no_follow(&entry.name, false).ok()?
+            && link.metadata.is_symlink()
+        {
+            return self.target_of(asker, directory, link).ok()?;
         }
         if directory.is_no_follow() || (self.features.veto.is_empty() && !self.tree.is_dfs) {
             return Some(entry);
@@ -255,10 +275,18 @@ impl<'a> TreeView<'a> {
             return Ok(None);
         };
         match asker.names().behind_links(&path) {
-            Ok(target) => Ok((!self.hides(&target.path)).then_some(DirEntry {
-                metadata: target.metadata,
-                ..link
-            })),
+            Ok(target) if self.hides(&target.path) => Ok(None),
+            Ok(Entry { mut metadata, .. }) => {
+                if self.lists_junctions
+                    && link.metadata.is_symlink()
+                    && metadata.is_directory()
+                    && !metadata.attributes.contains(FileAttributes::REPARSE_POINT)
+                {
+                    metadata.attributes |= FileAttributes::REPARSE_POINT;
+                    metadata.mode = link.metadata.mode;
+                }
+                Ok(Some(DirEntry { metadata, ..link }))
+            }
             Err(error) if error.is_failure_of_storage() => Err(error),
             Err(_) => Ok(None),
         }

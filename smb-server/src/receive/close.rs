@@ -47,7 +47,7 @@ async fn attributes(ctx: &RequestContext, open: &Open) -> CloseResponse {
     let Ok(mut metadata) = blocking(|| file.metadata()) else {
         return CloseResponse::default();
     };
-    open.mark_hidden(&mut metadata);
+    open.add_attributes_of_name(&mut metadata);
     CloseResponse {
         flags: CLOSE_FLAG_POSTQUERY_ATTRIB,
         creation_time: metadata.creation,

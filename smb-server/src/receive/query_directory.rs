@@ -7,7 +7,7 @@ use smb_backend::{
 };
 use smb_proto::{
     apple::AppleCapabilities,
-    fsctl::reparse_point::TAG_SYMLINK,
+    fsctl::reparse_point::{TAG_MOUNT_POINT, TAG_SYMLINK},
     info::{DirectoryClass, DirectoryEntry, EntryWriter, Pushed},
     message::query_directory::{
         QueryDirectoryFlags, QueryDirectoryRequest, QueryDirectoryResponse,
@@ -94,8 +94,11 @@ fn answer(
         _ => Layout::Plain,
     };
     let listing = Listing {
+        view: match layout {
+            Layout::Plain => TreeView::of_listing(open),
+            Layout::Posix | Layout::Apple { .. } => TreeView::of(&open.tree),
+        },
         layout,
-        view: TreeView::of(&open.tree),
         open,
         directory,
         asker: &asker,
@@ -258,7 +261,7 @@ impl Listing<'_> {
             // One look instead of a snapshot of what may be a large directory.
             Source::One(
                 self.view
-                    .find_entry(self.asker, self.path, text)
+                    .find_entry(self.asker, (self.directory.as_ref(), self.path), text)
                     .map(Box::new),
             )
         };
@@ -309,7 +312,7 @@ impl Listing<'_> {
     ) -> Result<Option<DirEntry>, BackendError> {
         let directory = (self.directory.as_ref(), self.path);
         let respelled = || {
-            let found = self.view.find_entry(self.asker, self.path, name)?;
+            let found = self.view.find_entry(self.asker, directory, name)?;
             // The path may be another directory's by now.
             location::check_path(self.open, self.path, self.open.file).ok()?;
             (!is_known(&found.name)).then_some(found)
@@ -396,7 +399,12 @@ impl Listing<'_> {
     fn reparse_point_of(&self, name: &str, metadata: &Metadata) -> Option<Vec<u8>> {
         if metadata.is_symlink() {
             // A listing needs no more of it than the header.
-            return Some([TAG_SYMLINK.to_le_bytes(), [0; 4]].concat());
+            let tag = if metadata.is_directory() {
+                TAG_MOUNT_POINT
+            } else {
+                TAG_SYMLINK
+            };
+            return Some([tag.to_le_bytes(), [0; 4]].concat());
         }
         let is_one = metadata.attributes.contains(FileAttributes::REPARSE_POINT);
         self.directory

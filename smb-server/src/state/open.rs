@@ -433,10 +433,13 @@ impl Open {
         self.optional.get().map(Box::as_ref)
     }
 
-    /// Adds the HIDDEN attribute where the share hides its name.
-    pub(crate) fn mark_hidden(&self, metadata: &mut smb_backend::Metadata) {
+    /// Adds the attributes of its name: HIDDEN where the share hides it, and that of a junction.
+    pub(crate) fn add_attributes_of_name(&self, metadata: &mut smb_backend::Metadata) {
         let features = self.tree.share.features();
         features.mark_hidden(self.path.read().file_name(), metadata);
+        if super::open_path::junction_target(self).is_some() {
+            metadata.attributes |= smb_types::FileAttributes::REPARSE_POINT;
+        }
     }
 
     /// Its CREATE asked for deletion at the close.

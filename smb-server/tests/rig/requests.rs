@@ -141,12 +141,17 @@ impl Machine {
 
     /// Without the dots.
     pub async fn list(&mut self, file_id: FileId) -> Vec<DirectoryEntry> {
+        self.find(file_id, "*").await.split_off(2)
+    }
+
+    /// The entries that match a pattern.
+    pub async fn find(&mut self, file_id: FileId, pattern: &str) -> Vec<DirectoryEntry> {
         let request = QueryDirectoryRequest {
             information_class: 60,
             flags: Default::default(),
             file_index: 0,
             file_id,
-            pattern: "*".to_owned(),
+            pattern: pattern.to_owned(),
             output_buffer_length: 1 << 16,
         };
         let answer = QueryInfoResponse::decode(
@@ -156,8 +161,6 @@ impl Machine {
                 .unwrap(),
         )
         .unwrap();
-        DirectoryEntry::decode_list(DirectoryClass::from_wire(60).unwrap(), &answer.output)
-            .unwrap()
-            .split_off(2)
+        DirectoryEntry::decode_list(DirectoryClass::from_wire(60).unwrap(), &answer.output).unwrap()
     }
 }

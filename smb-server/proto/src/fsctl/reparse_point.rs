@@ -75,6 +75,27 @@ pub enum ReparseData {
 }
 
 impl ReparseData {
+    /// A junction to a directory such as `C:\data`.
+    // MS-FSCC 2.1.2.5
+    #[must_use]
+    pub fn junction(target: &str) -> Self {
+        let substitute = utf16::to_bytes(&format!(r"\??\{target}"));
+        let print = utf16::to_bytes(target);
+        let mut data = Vec::new();
+        data.put_u16(0);
+        data.put_u16(len_u16(substitute.len()));
+        data.put_u16(len_u16(substitute.len() + 2));
+        data.put_u16(len_u16(print.len()));
+        for name in [substitute, print] {
+            data.put_bytes(&name);
+            data.put_u16(0);
+        }
+        Self::Other {
+            tag: TAG_MOUNT_POINT,
+            data,
+        }
+    }
+
     /// ReparseTag.
     #[must_use]
     pub const fn tag(&self) -> u32 {

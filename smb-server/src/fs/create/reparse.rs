@@ -15,6 +15,7 @@ use crate::{
     blocking::blocking,
     error::Refusal,
     fs::{Caller, view::TreeView},
+    state::open_path::opens_junction,
 };
 
 /// Most junctions on one path, as on Windows.
@@ -81,7 +82,8 @@ pub(super) fn follow(
 }
 
 /// The path under which a file is opened after the symbolic links of the file system are followed.
-/// An open that may delete or rename keeps the name of a link at the end: it acts on that name.
+/// An open that may delete or rename keeps the name of a link at the end: it acts on that name. So
+/// does the open of a junction.
 fn behind_symlinks(caller: &dyn Caller, params: &mut CreateParams) -> Result<RelPath, Refusal> {
     let (view, asker) = (TreeView::of(caller.tree()?), caller.asker()?);
     let path = &params.target.path;
@@ -95,7 +97,11 @@ fn behind_symlinks(caller: &dyn Caller, params: &mut CreateParams) -> Result<Rel
     let may_delete = params
         .access
         .intersects(AccessMask::DELETE | AccessMask::MAXIMUM_ALLOWED);
-    if !may_delete || params.target.stream.is_some() {
+    let is_directory =
+        |at| blocking(|| asker.names().lookup(&at)).is_ok_and(|it| it.metadata.is_directory());
+    let is_junction =
+        || opens_junction(params.options) && asker.reach(&file).is_ok_and(is_directory);
+    if params.target.stream.is_some() || !(may_delete || is_junction()) {
         return Ok(file);
     }
     let name = view.resolve_directories(&asker, path)?;

@@ -143,7 +143,8 @@ fn check_deletable(caller: &dyn Caller, open: &Open, ignore_readonly: bool) -> R
     if metadata.attributes.contains(FileAttributes::READONLY) && !ignore_readonly {
         return Err(Refusal::new(NtStatus::CANNOT_DELETE, "a read-only file"));
     }
-    if open.is_directory {
+    // A junction goes alone, whatever its target holds.
+    if open.is_directory && crate::state::open_path::junction_target(open).is_none() {
         view::check_not_configured(caller.server(), open.tree.share.share_id, &path)?;
         let asker = caller.asker()?;
         let at = asker.reach(&path)?;

@@ -23,7 +23,7 @@ use crate::{
 /// What the file system says of a POSIX open's reparse point.
 pub(super) fn created(params: &CreateParams, reply: &Opened) -> Result<Response, Refusal> {
     let (grant, file_id, mut metadata) = (&reply.grant, reply.open.file_id, reply.metadata.clone());
-    reply.open.mark_hidden(&mut metadata);
+    reply.open.add_attributes_of_name(&mut metadata);
     let mut contexts = contexts(params, reply);
     contexts.extend(params.apple.clone());
     if params.posix_mode.is_some() {

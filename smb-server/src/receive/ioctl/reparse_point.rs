@@ -4,13 +4,12 @@ use smb_proto::message::ioctl::IoctlRequest;
 use smb_types::NtStatus;
 
 use super::Output;
-use crate::{blocking::blocking, error::Refusal, fs::reparse_point::NONE, state::Open};
+use crate::{error::Refusal, fs::reparse_point, state::Open};
 
 const HEADER_BYTES: usize = 8;
 
 pub(super) fn get(open: &Open, request: &IoctlRequest) -> Result<Output, Refusal> {
-    let file = open.view()?;
-    let buffer = blocking(|| file.reparse_point())?.ok_or(NONE)?;
+    let buffer = reparse_point::of(open)?.ok_or(reparse_point::NONE)?;
     smb_proto::info::fit(buffer, HEADER_BYTES, request.max_output_response)
         .map_err(|_| Refusal::new(NtStatus::BUFFER_TOO_SMALL, "no room for the header"))
 }

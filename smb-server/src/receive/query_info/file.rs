@@ -70,7 +70,7 @@ pub(super) fn query(
         FileClass::AttributeTag => {
             let reply = FileAttributeTagInformation {
                 file_attributes: metadata()?.attributes,
-                reparse_tag: crate::posix::reparse_tag(blocking(|| file.reparse_point())?),
+                reparse_tag: crate::posix::reparse_tag(fs::reparse_point::of(open)?),
             };
             whole(reply.to_bytes(), request)
         }
