@@ -1,5 +1,6 @@
 //! An open file or directory: one descriptor, kept from open to drop.
 
+mod aligned;
 mod at_hand;
 mod extras;
 mod layered;
@@ -249,7 +250,10 @@ impl BackendFile for PosixFile {
     fn read_onto(&self, offset: u64, length: usize, out: &mut Vec<u8>) -> Result<usize> {
         let fd = self.for_reading()?;
         let from = out.len();
-        let read = if self.layered()?.is_none() && !self.must_stop_at_end() {
+        let needs_alignment = self.mount.page_cache.is_ceph_fuse() && length >= aligned::FROM_BYTES;
+        let read = if needs_alignment {
+            aligned::read(out, length, |buffer| self.read_at(offset, buffer))
+        } else if self.layered()?.is_none() && !self.must_stop_at_end() {
             out.reserve_exact(length);
             let read = |at, _| io::pread(fd, spare_capacity(out), at);
             // The buffer may have had room for more.
