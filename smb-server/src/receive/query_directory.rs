@@ -235,7 +235,10 @@ impl Listing<'_> {
         let is_known = cursor.membership();
         cursor.look_ahead(wanted, |name| {
             let mut entry = self.entry(name, class != DirectoryClass::Names, &is_known)?;
-            if let Some(entry) = entry.as_mut().filter(|_| has_ea_size(class)) {
+            if let Some(entry) = entry
+                .as_mut()
+                .filter(|it| has_ea_size(class) && it.ea_lengths.is_none())
+            {
                 entry.ea_lengths = self.directory.ea_lengths_of(&entry.name).ok();
             }
             Ok(entry)

@@ -10,6 +10,7 @@ use rustix::{
 use super::{
     super::{
         blocked_files,
+        large::POINTER,
         mapped_names::{on_disk, shown_path},
         node::Node,
         replace::{open_again, open_entry},
@@ -19,8 +20,8 @@ use super::{
 };
 use crate::{
     BackendError, DirEntry, Result,
-    dosattrib::DosAttrib,
-    posix::stat::{STATX, read_growing},
+    dosattrib::{self, DosAttrib},
+    posix::stat::{STATX, is_symlink, read_growing},
     xname,
 };
 
@@ -110,15 +111,21 @@ impl PosixFile {
             Err(e) => return Err(self.node.error("statx", e)),
         };
         let entry = self.shared.node(fd, name, false);
-        let dosattrib = if everything {
+        // One list shows whether there are DOS attributes and EAs. Each call is a round trip.
+        let xattrs = (everything && !is_symlink(&stat)).then(|| entry.xattrs().ok());
+        let xattrs = xattrs.flatten();
+        let may_have = |name| (xattrs.as_ref()).is_none_or(|all| all.iter().any(|it| it == name));
+        let dosattrib = if everything && may_have(dosattrib::XATTR_NAME) {
             entry.dosattrib()
         } else {
             DosAttrib::default()
         };
+        let is_ea = |xattr: &String| xattr == POINTER || xname::ea_of(xattr).is_some();
+        let has_no_eas = xattrs.is_some_and(|all| !all.iter().any(is_ea));
         Ok(Some(DirEntry {
             name: name.to_owned(),
             metadata: entry.metadata_of(&stat, dosattrib)?,
-            ea_lengths: None,
+            ea_lengths: has_no_eas.then(Vec::new),
         }))
     }
 
@@ -138,10 +145,7 @@ impl PosixFile {
             Err(e) => return Err(self.node.error("listxattr", e)),
         };
         let names = list.split(|byte| *byte == 0);
-        if names
-            .clone()
-            .any(|xattr| xattr == super::super::large::POINTER.as_bytes())
-        {
+        if names.clone().any(|xattr| xattr == POINTER.as_bytes()) {
             let eas = self
                 .follow(name)?
                 .map(|node| node.eas())
