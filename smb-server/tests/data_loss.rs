@@ -49,6 +49,15 @@ fn over(backend: Arc<dyn Backend>, config: ServerConfig) -> Rig {
 }
 
 async fn open(client: &mut Client, name: &str, options: CreateOptions) -> FileId {
+    open_sharing(client, name, options, ShareAccess::ALL).await
+}
+
+async fn open_sharing(
+    client: &mut Client,
+    name: &str,
+    options: CreateOptions,
+    share_access: ShareAccess,
+) -> FileId {
     let mut desired_access = AccessMask::READ_DATA
         | AccessMask::WRITE_DATA
         | AccessMask::READ_ATTRIBUTES
@@ -58,7 +67,7 @@ async fn open(client: &mut Client, name: &str, options: CreateOptions) -> FileId
     }
     let request = CreateRequest {
         desired_access,
-        share_access: ShareAccess::ALL,
+        share_access,
         create_disposition: CreateDisposition::OpenIf,
         create_options: options,
         name: name.to_owned(),
@@ -244,6 +253,32 @@ async fn a_flush_covers_the_writes_of_other_handles() {
     assert_eq!(close(&mut client, writer).await, NtStatus::SUCCESS);
     disk.inject(Fault::io(Op::Flush));
     assert_eq!(flush(&mut client, other).await, NtStatus::IO_DEVICE_ERROR);
+}
+
+#[tokio::test]
+async fn only_the_sole_writer_on_a_ca_share_skips_a_second_sync() {
+    for (share, sharing, second) in [
+        ("data", ShareAccess::READ, NtStatus::SUCCESS),
+        ("data", ShareAccess::ALL, NtStatus::IO_DEVICE_ERROR),
+        ("plain", ShareAccess::READ, NtStatus::IO_DEVICE_ERROR),
+    ] {
+        let (rig, disk) = faulty();
+        let mut client = rig.ready(share).await;
+        let file = open_sharing(&mut client, "f", CreateOptions::WRITE_THROUGH, sharing).await;
+        // The first sync covers earlier handles, so it must succeed.
+        disk.inject(Fault::io(Op::Flush));
+        assert_eq!(flush(&mut client, file).await, NtStatus::IO_DEVICE_ERROR);
+        let before = disk.syncs();
+        assert_eq!(flush(&mut client, file).await, NtStatus::SUCCESS);
+        assert_eq!(disk.syncs(), before + 1);
+        write(&mut client, file, 0, b"stable").await;
+        disk.inject(Fault::io(Op::Flush));
+        assert_eq!(
+            flush(&mut client, file).await,
+            second,
+            "{share} {sharing:?}"
+        );
+    }
 }
 
 // MS-FSCC 2.4.4

@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use persistence_model::{ShareOption, State};
 use smb_backend::{AtHand, BackendError, BackendFile, Range, Stability, Transfer};
-use smb_types::{FileAttributes, NtStatus};
+use smb_types::{FileAttributes, NtStatus, ShareAccess};
 
 use super::{
     Caller, FileOp, async_io,
@@ -333,6 +333,20 @@ pub(crate) async fn set_allocation(
     .await
 }
 
+/// After one sync, no cache holds a write of a file whose only writer is write-through. On FUSE, a
+/// sync stops all writes of its file, and a guest flushes many times a second.
+fn has_nothing_to_sync(open: &Open, file: &dyn BackendFile) -> bool {
+    let share = &open.tree.share;
+    let is_only_writer = !open.share_access.contains(ShareAccess::WRITE)
+        && !open.is_directory
+        && !share.features().shared_use;
+    share.is_ca && open.write_through && is_only_writer && {
+        let mut unsynced = open.unsynced.lock();
+        unsynced.observe(file.sync_failures());
+        unsynced.is_still_synced()
+    }
+}
+
 /// Puts the file on stable storage, whichever handle has written it. Lost bytes stay lost although
 /// the next sync succeeds: FLUSH fails until their handle has written them again, or is closed.
 // MS-FSA 2.1.5.7
@@ -342,6 +356,9 @@ pub(crate) async fn flush(caller: &mut dyn Caller, open: &Arc<Open>) -> Result<(
         change.enter(caller, Step::default()).await?;
         // It changes nothing that a client could see: no request has to wait until it is done.
         change.leave();
+        if has_nothing_to_sync(open, &**change.file()?) {
+            return Ok(());
+        }
         let server = Arc::clone(caller.server());
         let others = Box::pin(cached_writes::sync_other_handles(&server, open));
         let others = long_wait(caller, others).await?;

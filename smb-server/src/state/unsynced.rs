@@ -71,6 +71,8 @@ pub struct Unsynced {
     failures: SyncFailures,
     /// Another request has taken an error that may concern the size, and no sync has reported it.
     may_have_lost_size: bool,
+    /// A sync has succeeded, and no write-back has failed since.
+    has_synced: bool,
 }
 
 impl Unsynced {
@@ -81,6 +83,11 @@ impl Unsynced {
             .iter()
             .all(|ranges| ranges.0.is_empty())
             && self.resized == (false, false)
+    }
+
+    /// Tells whether the file was synced through this open, which has cached nothing since.
+    pub(crate) fn is_still_synced(&self) -> bool {
+        self.has_synced && self.is_empty()
     }
 
     /// The file's size was changed, but for all that is known only in a cache.
@@ -118,7 +125,7 @@ impl Unsynced {
                 self.lost.add(from, to);
             }
         }
-        self.cause = Some(cause);
+        (self.cause, self.has_synced) = (Some(cause), false);
     }
 
     /// These bytes were written, and are on disk.
@@ -160,7 +167,7 @@ impl Unsynced {
         match self.cause {
             Some(status) if has_lost_size || !self.lost.0.is_empty() => Err(status),
             _ => {
-                self.cause = None;
+                (self.cause, self.has_synced) = (None, true);
                 Ok(())
             }
         }
