@@ -7,12 +7,13 @@ cd "$(dirname "$0")/../.."
 
 usage() {
   cat <<'END'
-make release-check [ARGS="[--table] [--json] [TEXT...]"]
+make release-check [ARGS="[--long] [--table] [--json] [TEXT...]"]
 
 Builds the package of the current commit, runs the checks that are too long for CI on its program, and prints one table.
 Another run continues with the checks that have not passed. Needs root.
 
   TEXT     run only the checks with one of these texts in their name
+  --long   add the long series and the less common set-ups, which take most of a day
   --table  run nothing
   --json   print the table as JSON lines
 
@@ -21,20 +22,33 @@ END
 }
 fail() { echo "release-check: $2" >&2 && exit "$1"; }
 
-# Calls `check NAME COMMAND...` for each check, the short ones first.
+# Calls `check NAME COMMAND...` for each check that every release needs, the short ones first.
 each_check() {
-  local nodes commit name from
+  local commit name
   check rpm chaos/scripts/rpm.sh "$deb"
   check shellcheck lint_scripts
   check licences chaos/scripts/deny.sh
   check advisories chaos/scripts/deny.sh advisories
   check "library interfaces" chaos/scripts/semver.sh "${releases[-1]}"
-  for nodes in 1 3; do check "conformance --nodes $nodes" "$chaos" conformance --nodes "$nodes"; done
+  check "conformance --nodes 3" "$chaos" conformance --nodes 3
   for commit in "${releases[@]}"; do check "upgrade from $commit" upgrade_from "$commit"; done
   check systemd under_systemd
   check linux chaos/scripts/linux/run.sh "$holdfast"
   for name in posix names; do check "linux $name" env HOLDFAST_LINUX_KERNEL=sid chaos/scripts/linux/run.sh "$holdfast" "$name"; done
-  for name in samba failover garbage conformance; do check "quic $name" chaos/scripts/transports/quic.sh "$state/bin" "$name"; done
+  check "quic samba" chaos/scripts/transports/quic.sh "$state/bin" samba
+  check "storage at a crash" "$chaos" storage --depth 32 --leave kill,power-loss
+  check "real seeds 1 to 100" "$chaos" workload --kill --seeds 100
+  for name in store journal; do check "$name seeds 1 to 200" "$chaos" simulate --program "$name" --seeds 200; done
+  check "simulated seeds 1 to 1000" "${workload[@]}" --seeds 1000
+  each_run "$deb"
+  HOLDFAST_LINUX_KERNEL=sid check "newest kernel on nfs" machines "$chaos" --on nfs --fault two-nodes
+}
+
+# Calls `check` for each check that `--long` adds.
+each_long_check() {
+  local name from
+  check "conformance --nodes 1" "$chaos" conformance --nodes 1
+  for name in failover garbage conformance; do check "quic $name" chaos/scripts/transports/quic.sh "$state/bin" "$name"; done
   check rdma chaos/scripts/transports/rdma.sh "$holdfast"
   check soak "$chaos" soak --plot "$state/soak.svg"
   for name in fuse fuse-direct xfs ext4; do check "storage on $name" "$chaos" storage --on "$name"; done
@@ -43,15 +57,12 @@ each_check() {
   check "storage without a fence" "$chaos" storage --no-fence --on fuse-direct,xfs,ext4 --answer late \
     --leave kill,restart,sigterm,panic,drain,failing-share,move,app-instance,close
   check "storage with one writer" "$chaos" storage --alone --answer lost-cache --leave power-loss
-  check "real seeds 1 to 400" "$chaos" workload --kill --seeds 400
-  check "store seeds 1 to 2000" "$chaos" simulate --program store --seeds 2000
-  check "journal seeds 1 to 2000" "$chaos" simulate --program journal --seeds 2000
-  for from in $(seq 1 2000 10000); do
-    check "simulated seeds $from to $((from + 1999))" \
-      "$chaos" simulate --program workload --nodes 3,3,3,3,3,3,5 --from "$from" --seeds 2000
+  check "real seeds 101 to 400" "$chaos" workload --kill --from 101 --seeds 300
+  for name in store journal; do check "$name seeds 201 to 2000" "$chaos" simulate --program "$name" --from 201 --seeds 1800; done
+  for from in $(seq 1001 1000 10000); do
+    check "simulated seeds $from to $((from + 999))" "${workload[@]}" --from "$from" --seeds 1000
   done
-  each_run "$deb"
-  HOLDFAST_LINUX_KERNEL=sid check "newest kernel on nfs" machines "$chaos" --on nfs --fault two-nodes
+  each_long_run "$deb"
 }
 run() { check "machines ${*/"$deb"/DEB}" machines "$chaos" "$@"; }
 
@@ -115,11 +126,12 @@ prepare() {
   mv "$deb.part" "$deb"
 }
 
-table_only='' json='' rows='' texts=()
+table_only='' long='' json='' rows='' texts=()
 for argument; do
   case $argument in
     --help | -h) usage && exit ;;
     --table) table_only=yes ;;
+    --long) long=yes ;;
     --json) json=yes ;;
     -*) usage >&2 && exit 64 ;;
     *) texts+=("$argument") ;;
@@ -130,11 +142,13 @@ read -ra releases <<<"${RELEASES:?run make release-check}"
 state=$CARGO_TARGET_DIR/release-check/$(git log -1 --abbrev=12 --format=%h -- . ':!README.md' ':!docs/figures.md')
 version=$(cargo pkgid -p holdfast)
 deb=$state/holdfast_${version##*@}-1_$(dpkg --print-architecture).deb chaos=$state/bin/chaos holdfast=$state/bin/holdfast
+workload=("$chaos" simulate --program workload --nodes "3,3,3,3,3,3,5")
 mkdir -p "$state"
 trap 'exit 130' INT
 # Several runs with different filters can share the work. Only one builds the package.
 [ -n "$table_only" ] || (flock 9 && prepare) 9>"$state/lock"
 each_check
+[ -z "$long" ] || each_long_check
 
 if [ -n "$json" ]; then
   jq -c . <<<"$rows"

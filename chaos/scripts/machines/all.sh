@@ -13,4 +13,5 @@ failed=0
 run() { echo "== $*" && machines "$chaos" "$@" || failed=1; }
 package=$(chaos/scripts/package.sh | sed -n 1p)
 each_run "$package"
+each_long_run "$package"
 exit "$failed"

@@ -16,11 +16,28 @@ machines() {
   "$1" machines "${@:2}"
 }
 
-# Calls the function `run` with the arguments of each run: PACKAGE
+# Calls the function `run` with the arguments of each run that every release needs: PACKAGE
 each_run() {
-  local lease power_loss size disks on check
+  local check
   run --on ceph-fuse
   run --sid
+  for check in hard_links replacements sizes remount late_recovery blocked_neighbours interrupted_restripe shadow_copy fence_key \
+    managed journal_readiness subvolume entry_removal snapshot_order; do
+    run --on ceph-fuse --exec "\$LAB_SH check $check"
+  done
+  for check in managed blocked_neighbours; do run --sid --exec "\$LAB_SH check $check"; done
+  run --fault journal --runs 7
+  run --fault power-loss --disks 100 --disk-gib 1024
+  run --sid --fault power-loss --disks 100 --disk-gib 1024
+  run --on glusterfs
+  # The MDS needs seconds to recover the size of so large a file: the first reads after the failover meet the old size.
+  run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 900 --no-journal
+  run --package "$1"
+}
+
+# Calls `run` for the long series and the less common set-ups: PACKAGE
+each_long_run() {
+  local lease power_loss size disks on check
   for lease in 1000 2000; do
     power_loss=(--on ceph-fuse --fault power-loss --lease-ms "$lease")
     run "${power_loss[@]}" --runs 9
@@ -29,14 +46,8 @@ each_run() {
   done
   for on in ceph-fuse glusterfs; do run --on $on --disks 1 --depth 32; done
   run --on ceph-fuse --fault freeze --runs 3
-  for check in hard_links replacements sizes remount late_recovery blocked_neighbours blocked_plain_share blocked_by_network \
-    interrupted_restripe shadow_copy full_load fence_key \
-    managed journal_readiness subvolume entry_removal snapshot_order; do
-    run --on ceph-fuse --exec "\$LAB_SH check $check"
-  done
-  for check in managed subvolume_name fence_key entry_removal snapshot_order blocked_neighbours; do
-    run --sid --exec "\$LAB_SH check $check"
-  done
+  for check in blocked_plain_share blocked_by_network full_load; do run --on ceph-fuse --exec "\$LAB_SH check $check"; done
+  for check in subvolume_name fence_key entry_removal snapshot_order; do run --sid --exec "\$LAB_SH check $check"; done
   run --fault recovery-queue
   run --sid --fault recovery-queue
   for check in inner_mount remount takeover; do run --on ceph-fuse --fstab --exec "\$LAB_SH check $check"; done
@@ -45,7 +56,7 @@ each_run() {
   run --fault journal --runs 100
   run --sid --fault journal --runs 21
   run --fault guest
-  for disks in '1 900' '1 4096' '24 127' '100 1024'; do
+  for disks in '1 900' '1 4096' '24 127'; do
     power_loss=(--fault power-loss --disks "${disks% *}" --disk-gib "${disks#* }")
     run "${power_loss[@]}"
     run --sid "${power_loss[@]}"
@@ -55,14 +66,10 @@ each_run() {
   run --on ceph-fuse --workload 100
   run --on ceph-fuse --quic
   run --on ceph-fuse --fence none
-  run --on glusterfs
   run --on ceph-kernel --fence ceph
-  # The MDS needs seconds to recover the size of so large a file: the first reads after the failover meet the old size.
-  run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 900 --no-journal
   run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 8192
   run --on ceph-kernel --fence none
   run --on nfs
   for on in ceph-kernel nfs; do run --on $on --speed 1000; done
-  run --package "$1"
   run --package "$1" --quic
 }

@@ -2,7 +2,7 @@
 //! storage (docs/design/opens.md, Unsynced writes of durable handles).
 //!
 //! An open counts as unsynced unless it was reported as synced, so writes need no command. Knows
-//! nothing of reclaims: `receive/create/survival.rs` judges the writes of a node that has ended.
+//! nothing of reclaims: `fs/create/survival.rs` judges the writes of a node that has ended.
 
 mod leave;
 mod other_handles;
