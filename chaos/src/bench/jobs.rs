@@ -180,7 +180,7 @@ pub(super) async fn jobs(options: &BenchOptions) -> anyhow::Result<bool> {
     let delay = (options.delay.as_ref()).map(|(interface, delay)| Delay::start(interface, *delay));
     let (delay, mut is_good) = (delay.transpose()?, true);
     for job in chosen {
-        is_good &= compare(options, (&servers, clusters.len()), job).await;
+        is_good &= compare(options, &roots, (&servers, clusters.len()), job).await;
         let share = roots.share("ours", PLAIN_SHARE);
         let rate = match job.1 {
             Job::Office(office::Job::Read) => {
@@ -203,6 +203,7 @@ pub(super) async fn jobs(options: &BenchOptions) -> anyhow::Result<bool> {
 /// `builds`: so many of the servers are Holdfast.
 async fn compare(
     options: &BenchOptions,
+    roots: &ShareRoots,
     (servers, builds): (&[Server], usize),
     (name, job): (&str, Job),
 ) -> bool {
@@ -215,7 +216,10 @@ async fn compare(
         let server = &servers[place];
         let measured = match job {
             Job::Disk(job) => job.run(&server.disks, &meter).await,
-            Job::Office(job) => job.run(&server.office, &meter).await,
+            Job::Office(job) => {
+                let share = roots.share(&server.office.name, &server.office.share);
+                job.run((&server.office, &share), &meter).await
+            }
         };
         match measured {
             Ok(measured) => rounds[place].push(measured),

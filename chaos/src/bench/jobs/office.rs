@@ -62,7 +62,12 @@ async fn save(tree: &Tree, folder: &str, until: Instant) -> anyhow::Result<f64> 
 }
 
 impl Job {
-    pub(super) async fn run(self, target: &Target, meter: &Meter<'_>) -> anyhow::Result<Measured> {
+    /// `share`: its directory.
+    pub(super) async fn run(
+        self,
+        (target, share): (&Target, &Path),
+        meter: &Meter<'_>,
+    ) -> anyhow::Result<Measured> {
         let clients = if matches!(self, Self::SaveTogether) {
             8
         } else {
@@ -72,6 +77,9 @@ impl Job {
         let tree = &trees[0];
         let measured = match self {
             Self::Download => {
+                // smbd on the mount would read it from the kernel's page cache.
+                let image = std::fs::File::open(share.join("image"))?;
+                rustix::fs::fadvise(image, 0, None, rustix::fs::Advice::DontNeed)?;
                 meter
                     .measure(async |until| download(tree, until).await)
                     .await
