@@ -1,6 +1,6 @@
 #!/bin/bash
 # `run.sh PROGRAM [CHECK...]`: the SMB client of the Linux kernel against three nodes, as root, in a network of its own.
-# Checks: trees, versions, links, watch, address, demo, anonymous, quotas, posix, names. The guest is emulated: only the rates of
+# Checks: trees, junctions, versions, links, watch, address, demo, anonymous, quotas, posix, names. The guest is emulated: only the rates of
 # the limited links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64, or sid,
 # and HOLDFAST_LINUX_KILLS the number of kills in `names`.
 set -euo pipefail
@@ -87,6 +87,17 @@ check_trees() {
   guest "rm -r docs && rm -rf clone && cd / && umount /run/mnt"
   [ -z "$(ls "$work/files")" ]
   echo "trees      tar x, git clone, fsck and rm -r of $files files"
+}
+
+# A Unix link to a folder is a junction, and an ordinary mount uses the folder through it.
+check_junctions() {
+  mkdir -m 777 "$work"/files/{folder,above} && echo kept >"$work/files/folder/file" && ln -s ../folder "$work/files/above/link"
+  guest "$MOUNT //10.96.1.11/files /run/mnt && cd /run/mnt/above && ls -lR >/dev/null && test -d link &&
+    echo new >link/new && mv link/new link/other && cat link/file link/other && ls -1 link && rm link/other"
+  [ "$said" = $'kept\nnew\nfile\nother' ]
+  guest "cd / && umount -R /run/mnt"
+  rm -r "$work"/files/{folder,above}
+  echo "junctions  a folder is listed, read and written through a link"
 }
 
 # A file as it was, from a snapshot that another node has made.
@@ -308,7 +319,7 @@ guest_start "$HOLDFAST_LINUX_IMAGE" "$work/guest.log"
 guest "mkdir /run/mnt /run/old && uname -r"
 echo "Linux $said against three nodes"
 if (($# == 0)); then
-  set -- trees versions links watch address demo anonymous quotas
+  set -- trees junctions versions links watch address demo anonymous quotas
   # Linux 6.12 mounts with the extensions, but git finds changes in a fresh clone.
   if ((${said%%.*} >= 7)); then set -- "$@" posix names; else echo "posix and names NOT RUN: they need Linux 7 (HOLDFAST_LINUX_KERNEL=sid)"; fi
 fi
