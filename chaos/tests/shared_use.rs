@@ -5,6 +5,7 @@ use std::fs::File;
 
 use bytes::Bytes;
 use chaos::client::file::HeldLock;
+use chaos::client::timeline::{Entry, Event};
 use chaos::client::{Mount, MountOptions, OpenPlan, PersistentFile, Session, Timeline, Tree, Try};
 use chaos::cluster::Cluster;
 use rustix::fs::{FlockOperation, fcntl_lock};
@@ -12,6 +13,7 @@ use smb_proto::message::oplock_break::{LeaseBreakAck, OplockBreakResponse};
 use smb_types::{Guid, LeaseState, NtStatus};
 
 use crate::office::{share, start};
+use crate::samba_tools::until;
 
 const LOCK: HeldLock = HeldLock {
     offset: 0,
@@ -91,9 +93,11 @@ async fn a_handle_outlasts_the_kernel_lock_of_its_frozen_node() {
         "both",
         cluster.identity(),
     );
-    let mount = Mount::connect(options, 0, Timeline::default())
-        .await
-        .unwrap();
+    let timeline = Timeline::default();
+    let mount = Mount::connect(options, 0, timeline.clone()).await.unwrap();
+    // Only the witness tells this client of a frozen node, and only that node names the witnesses.
+    let is_registered = |entry: &Entry| matches!(entry.event, Event::WitnessRegistered { .. });
+    until(async || timeline.entries().iter().any(is_registered)).await;
     let timeout = std::time::Duration::from_secs(10);
     let file = PersistentFile::open(
         &mount,
