@@ -3,7 +3,7 @@
 //! A transfer that was submitted cannot be taken back. Its request waits for it whatever happens, so
 //! everything that waits for requests also waits for the storage.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use smb_backend::{AsyncIo, Completion, Stability, Transfer};
 use smb_types::{CreateOptions, NtStatus, ShareAccess};
@@ -27,6 +27,16 @@ fn has_company(open: &Open) -> bool {
     open.channel_sequence.lock().in_progress() > 1
 }
 
+/// A buffered write-through write gains only beside others. When one sync has completed all writes
+/// of a handle, the first of the next ones is alone too, and must not take a sync for itself.
+fn expects_company(open: &Open) -> bool {
+    if has_company(open) {
+        open.optional().had_company.store(true, Relaxed);
+        return true;
+    }
+    (open.optional_if_used()).is_some_and(|it| it.had_company.swap(false, Relaxed))
+}
+
 /// See [`Transfer::may_extend_first`]. Without a fence, a stalled change of the size could arrive
 /// after a failover, and cut off all that the client has written since.
 pub(super) fn may_extend_first(server: &Server, open: &Open) -> bool {
@@ -38,8 +48,8 @@ pub(super) fn may_extend_first(server: &Server, open: &Open) -> bool {
 
 /// The file's asynchronous side, if a transfer is to go that way.
 pub(super) fn way_for(open: &Open, transfer: Transfer) -> Option<&dyn AsyncIo> {
-    // A write-through write gains only beside others.
-    if !(transfer.is_unbuffered || (transfer.write == Some(Stability::Stable) && has_company(open)))
+    if !(transfer.is_unbuffered
+        || (transfer.write == Some(Stability::Stable) && expects_company(open)))
     {
         return None;
     }
@@ -68,7 +78,7 @@ pub(super) async fn perform(
     let request = Request {
         flow,
         bytes,
-        is_lone: !has_company(open),
+        is_lone: transfer.is_unbuffered && !has_company(open),
         search: &share.depth_search,
     };
     let in_flight = match depth.try_enter(request) {

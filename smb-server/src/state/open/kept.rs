@@ -118,6 +118,7 @@ impl OptionalState {
             lock_change: _,
             unsynced_report: _,
             submitters: _,
+            had_company: _,
             kept_times: _,
             numbering: _,
             listed_by: _,

@@ -2,6 +2,7 @@
 
 mod extension;
 mod fuse_limits;
+mod group_commit;
 mod kernel;
 mod method;
 mod overlaps;

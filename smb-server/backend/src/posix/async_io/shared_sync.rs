@@ -1,16 +1,19 @@
 //! One sync for all the write-through writes that wait on a descriptor.
 //!
 //! FUSE holds the file's lock during a sync, so syncs of one file never overlap, and no write
-//! starts meanwhile. A sync therefore starts when no announced write is left.
+//! starts meanwhile. A sync therefore starts when no announced write is left, and the writes that
+//! are expected have come ([`GroupCommit`]).
 
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
 use super::super::sync_errors::{Running, SyncErrors};
 use super::failed;
+use super::group_commit::{GroupCommit, Next};
 use super::kernel::{Buffer, Context, Operation, Request};
 use crate::{Completion, OnCompletion, SyncFailures};
 
@@ -30,7 +33,9 @@ struct State {
     /// Writes that are announced, and not in the cache yet.
     announced: usize,
     written: Batch,
-    is_syncing: bool,
+    /// The start of the sync that is running.
+    syncing_since: Option<Instant>,
+    group: GroupCommit,
 }
 
 /// A write that the next sync waits for.
@@ -66,10 +71,15 @@ impl SharedSync {
 
     fn start_if_due(self: &Arc<Self>) {
         let mut state = self.state.lock();
-        if state.is_syncing || state.announced > 0 || state.written.is_empty() {
+        let (written, now) = (state.written.len(), Instant::now());
+        if state.syncing_since.is_some() || state.announced > 0 || written == 0 {
             return;
         }
-        state.is_syncing = true;
+        match state.group.next(written, now) {
+            Next::Wait => return,
+            Next::StartTimer(wait) if self.start_timer(wait) => return,
+            Next::StartTimer(_) | Next::Sync => state.syncing_since = Some(now),
+        }
         let (batch, own) = (std::mem::take(&mut state.written), Arc::clone(self));
         drop(state);
         let running = self.errors.begin();
@@ -85,6 +95,17 @@ impl SharedSync {
         }
     }
 
+    /// A thread for each wait: it may be the one to close the descriptor, which can hang.
+    fn start_timer(self: &Arc<Self>, wait: Duration) -> bool {
+        let own = Arc::downgrade(self);
+        let timer = move || {
+            std::thread::sleep(wait);
+            own.upgrade().inspect(Self::start_if_due);
+        };
+        let thread = std::thread::Builder::new().name("group-commit".to_owned());
+        thread.spawn(timer).is_ok()
+    }
+
     /// ECANCELED: the kernel has not taken the sync.
     fn finish(self: Arc<Self>, running: Running, batch: Batch, result: Result<(), Errno>) {
         let (errors, path) = (Arc::clone(&self.errors), Arc::clone(&self.path));
@@ -97,7 +118,13 @@ impl SharedSync {
         };
         // The batch must not wait for the next sync, so that one starts afterwards.
         errors.after_running(Box::new(move |failures| {
-            self.state.lock().is_syncing = false;
+            let mut state = self.state.lock();
+            let took = state.syncing_since.take().map(|began| began.elapsed());
+            let in_progress = batch.len() + state.announced + state.written.len();
+            state
+                .group
+                .sync_ended(took.unwrap_or_default(), in_progress);
+            drop(state);
             self.start_if_due();
             // While a write waits, its file is open: this thread never closes the descriptor.
             drop(self);
@@ -165,6 +192,13 @@ mod tests {
         assert_eq!(sync.state.lock().written.len(), 2);
         drop(given_up);
         assert_eq!(results.map(|told| told.recv().unwrap()), [Ok(()); 2]);
+    }
+
+    #[test]
+    fn a_write_is_synced_although_the_expected_ones_never_come() {
+        let sync = of_new_file();
+        (sync.state.lock().group).sync_ended(Duration::from_millis(10), 32);
+        assert_eq!(written(sync.announce()).recv().unwrap(), Ok(()));
     }
 
     #[test]
