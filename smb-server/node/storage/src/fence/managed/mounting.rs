@@ -17,6 +17,14 @@ use super::{files, mount_of};
 const PROGRAM_MAX: Duration = Duration::from_secs(30);
 /// A client that waits longer for the monitors backs off, and would notice their return late.
 const LOGON_LIMIT: &str = "--client_mount_timeout=5";
+/// For each request, `ceph-fuse` would read the caller's groups from `/proc`, pass the request
+/// through a pipe, and format debug messages that it keeps in memory. That is two thirds of its
+/// time for a lookup. These are only defaults: Ceph's configuration overrides them.
+const CHEAP_REQUESTS: [&str; 3] = [
+    "--default-fuse-set-user-groups=false",
+    "--default-fuse-splice-read=false",
+    "--default-debug-client=0/0",
+];
 
 /// Asks a mount for its client id on a thread that may never return. None: it has failed.
 pub(in crate::fence) fn session_at(point: PathBuf) -> Receiver<Option<u64>> {
@@ -179,6 +187,7 @@ async fn fuse_command(conf: &Path, storage: &ManagedStorage) -> Result<Command, 
         LOGON_LIMIT,
         "--fuse_disable_pagecache=true",
     ]);
+    command.args(CHEAP_REQUESTS);
     // An evicted mount must stay evicted, whatever the Ceph cluster's configuration says.
     command.args([
         "--client_reconnect_stale=false",
