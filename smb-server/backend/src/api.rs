@@ -234,6 +234,12 @@ pub trait BackendFile: Send + Sync + Debug + Any {
     /// File or directory.
     fn kind(&self) -> FileKind;
 
+    /// Opens a file that a [`Backend::walk`] has just found for its data, without a second lookup.
+    /// None where that saves nothing, or fails: [`Backend::open`] then gives the file or the error.
+    fn reopen(&self, _want: Want) -> Option<Arc<dyn BackendFile>> {
+        None
+    }
+
     /// Reads at `offset`; fewer bytes than asked only at the end of the file, 0 at or after it.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize>;
 

@@ -122,6 +122,13 @@ impl Unproven {
     pub(crate) fn path(&self) -> &RelPath {
         &self.path
     }
+
+    /// A file that was just met, opened for its data. None: [`Names::open`] has to do that.
+    pub(crate) fn reopen(self, want: Want) -> Option<Self> {
+        let is_current = self.path.snapshot().is_none();
+        let file = is_current.then(|| self.file.reopen(want))??;
+        Some(Self { file, ..self })
+    }
 }
 
 /// What a walk has seen that did not come to a file.

@@ -35,6 +35,11 @@ macro_rules! forward {
 
 #[deny(clippy::missing_trait_methods)]
 impl BackendFile for AfpInfo {
+    /// No walk ends at a stream.
+    fn reopen(&self, _want: smb_backend::Want) -> Option<Arc<dyn BackendFile>> {
+        None
+    }
+
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize> {
         if offset > SIZE {
             return Ok(0);

@@ -49,6 +49,11 @@ impl BackendFile for FaultyFile {
         self.inner.kind()
     }
 
+    /// Every open must meet the scripted faults.
+    fn reopen(&self, _want: crate::Want) -> Option<Arc<dyn BackendFile>> {
+        None
+    }
+
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize> {
         self.run(Op::Read, || self.inner.read_at(offset, buffer))
     }

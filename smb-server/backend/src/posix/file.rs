@@ -39,7 +39,7 @@ use super::{
 };
 use crate::{
     AtHand, BackendError, BackendFile, DirEntry, Ea, FileKey, FileKind, Metadata, Overwrite, Range,
-    Result, Security, SetBasic, Stability, StreamInfo, WritePath, meta::STORED_ATTRIBUTES,
+    Result, Security, SetBasic, Stability, StreamInfo, Want, WritePath, meta::STORED_ATTRIBUTES,
 };
 
 /// The kernel's largest offset.
@@ -63,7 +63,7 @@ pub(super) struct PosixFile {
     /// A kernel lease was taken on its descriptor. A second descriptor would break the lease.
     is_leased: AtomicBool,
     /// No other machine caches writes from before this open.
-    has_recalled: AtomicBool,
+    pub(super) has_recalled: AtomicBool,
     /// In a writable layer: where its data are.
     layered: OnceLock<Option<LayeredFile>>,
 }
@@ -231,6 +231,12 @@ impl BackendFile for PosixFile {
 
     fn kind(&self) -> FileKind {
         self.kind
+    }
+
+    fn reopen(&self, want: Want) -> Option<Arc<dyn BackendFile>> {
+        // There, each name of the path would be another request to the daemon.
+        let saves_lookups = self.mount.page_cache.is_ceph_fuse_file(&self.node.fd);
+        Some(Arc::new(saves_lookups.then(|| self.open_data(want))?.ok()?))
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize> {

@@ -3,7 +3,7 @@
 
 use std::{
     os::fd::{AsFd, OwnedFd},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
 };
 
 use rustix::{
@@ -19,6 +19,7 @@ use super::{
     mapped_names::{has_stand_ins, on_disk},
     node::Node,
     resolve::{Resolved, open_beneath, respell, spell},
+    shared::apply_rules,
     stat::{creation_of, kind_of},
 };
 use crate::{
@@ -147,13 +148,7 @@ impl PosixBackend {
         } else {
             how.want
         };
-        let flags = match (want.read, want.write) {
-            (false, false) => OFlags::PATH,
-            (true, false) => OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY,
-            (false, true) => OFlags::WRONLY | OFlags::NONBLOCK | OFlags::NOCTTY,
-            (true, true) => OFlags::RDWR | OFlags::NONBLOCK | OFlags::NOCTTY,
-        };
-        let errno = match self.open_path(path, flags) {
+        let errno = match self.open_path(path, flags_for(want)) {
             Ok(fd) => return Ok((fd, want.read, want.write)),
             Err(e) => e,
         };
@@ -287,6 +282,34 @@ impl PosixBackend {
     }
 }
 
+impl PosixFile {
+    /// Opens the same regular file with a descriptor of its own, whatever its name is by now.
+    pub(super) fn open_data(&self, want: Want) -> Result<Self> {
+        let (flags, path) = (flags_for(want) | OFlags::CLOEXEC, &self.node.path);
+        let fd = fs::open(self.node.proc_path(), flags, Mode::empty());
+        let fd = fd.map_err(|e| self.node.error("open", e))?;
+        let node = Node {
+            readable: want.read,
+            writable: want.write,
+            ..self.shared.node(fd, path, true)
+        };
+        // The identity cannot have changed, and the size was asked for a moment ago.
+        let cached = apply_rules(&node, true)?;
+        let file = Self::new(self.shared.clone(), node, &cached)?;
+        (file.has_recalled).store(self.has_recalled.load(Relaxed), Relaxed);
+        Ok(file)
+    }
+}
+
+fn flags_for(want: Want) -> OFlags {
+    match (want.read, want.write) {
+        (false, false) => OFlags::PATH,
+        (true, false) => OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY,
+        (false, true) => OFlags::WRONLY | OFlags::NONBLOCK | OFlags::NOCTTY,
+        (true, true) => OFlags::RDWR | OFlags::NONBLOCK | OFlags::NOCTTY,
+    }
+}
+
 /// Tells whether the attributes of a new file may lack room for its descriptor and EAs.
 fn may_need_store(with: &CreateArgs) -> bool {
     /// Fit on ext4 with its smallest blocks.
@@ -322,5 +345,34 @@ enum OpenFailure {
 impl From<BackendError> for OpenFailure {
     fn from(e: BackendError) -> Self {
         Self::Refused(e)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Backend as _, posix::resolve::LOOKUPS};
+
+    #[test]
+    fn a_file_that_was_walked_to_is_opened_without_a_lookup_and_only_for_what_is_wanted() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("f"), "abc").unwrap();
+        let backend = PosixBackend::open_root(dir.path()).unwrap();
+        let path = RelPath::parse_smb("f").unwrap();
+        let met = backend.walk(&path).unwrap().end.unwrap().file;
+        std::fs::rename(dir.path().join("f"), dir.path().join("moved")).unwrap();
+        std::fs::write(dir.path().join("f"), "another file").unwrap();
+        LOOKUPS.set(0);
+        let file = met.as_any().downcast_ref::<PosixFile>().unwrap();
+        let reader = file.open_data(Want::READ).unwrap();
+        assert_eq!((LOOKUPS.get(), reader.key()), (0, met.key()));
+        assert!(reader.write_at(0, b"x", Stability::Cached).is_err());
+        let writer = file.open_data(Want::READ_WRITE).unwrap();
+        writer.write_at(0, b"x", Stability::Cached).unwrap();
+        let mut data = Vec::new();
+        reader.read_onto(0, 100, &mut data).unwrap();
+        assert_eq!(data, b"xbc");
+        // The CREATE checks this before it responds.
+        assert!(backend.seen_again(&path, &reader).is_none());
     }
 }

@@ -95,6 +95,11 @@ impl PageCache {
         Ok(())
     }
 
+    /// Tells whether this is a regular file on the `ceph-fuse` mount.
+    pub(super) fn is_ceph_fuse_file(self, file: impl AsFd) -> bool {
+        is_file_on(self.fuse, file)
+    }
+
     /// Tells whether this is a regular file on the NFS mount.
     pub(super) fn is_nfs_file(self, file: impl AsFd) -> bool {
         is_file_on(self.nfs, file)

@@ -164,7 +164,7 @@ impl Shared {
             writable: true,
             ..self.node(fd, path, true)
         };
-        apply_rules(node, false)
+        prepare(node, false)
     }
 
     /// A descriptor for the data of a file that another node may have written, and its attributes.
@@ -181,7 +181,7 @@ impl Shared {
             writable,
             ..self.node(fd, path, has_data)
         };
-        apply_rules(node, has_data)
+        prepare(node, has_data)
     }
 
     /// The root, through the descriptor that is open anyway. `readable`: to be listed, too.
@@ -276,15 +276,22 @@ impl Shared {
 }
 
 /// Prepares a descriptor as its mount demands. Every descriptor for a client's data passes here.
-fn apply_rules(node: Node, may_be_recovering: bool) -> Result<(Node, Statx)> {
+/// Gives the attributes that the kernel has cached.
+pub(super) fn apply_rules(node: &Node, may_be_recovering: bool) -> Result<Statx> {
     let cached = cached_statx(&node.fd).map_err(|e| node.error("statx", e))?;
-    let mount = node.mount_at(&cached)?;
-    let (cache, is_local) = (mount.page_cache, mount.is_local());
-    cache.prepare(&node).map_err(|e| node.error("fcntl", e))?;
+    let cache = node.mount_at(&cached)?.page_cache;
+    cache.prepare(node).map_err(|e| node.error("fcntl", e))?;
     if may_be_recovering {
         let recovered = cache.wait_for_size_recovery(&node.fd);
         recovered.map_err(|e| node.error("statx", e))?;
     }
+    Ok(cached)
+}
+
+/// [`apply_rules`], and the current attributes.
+fn prepare(node: Node, may_be_recovering: bool) -> Result<(Node, Statx)> {
+    let cached = apply_rules(&node, may_be_recovering)?;
+    let is_local = node.mount_at(&cached)?.is_local();
     let stat = if is_local { cached } else { node.statx()? };
     Ok((node, stat))
 }

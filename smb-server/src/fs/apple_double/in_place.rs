@@ -289,6 +289,11 @@ impl BackendFile for InPlaceStream {
         FileKind::File
     }
 
+    /// No walk ends at a stream.
+    fn reopen(&self, _want: smb_backend::Want) -> Option<Arc<dyn BackendFile>> {
+        None
+    }
+
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize> {
         if let Some(stream) = self.converted()? {
             return stream.read_at(offset, buffer);

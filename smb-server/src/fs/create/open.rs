@@ -363,7 +363,7 @@ impl OpenAttempt<'_> {
         let watch = target.watch_of_own_lease(self.caller, found, overwrites);
         let shared = (watch.as_ref())
             .map(|it| Unproven::new(Arc::clone(&it.descriptor.file), found.path.clone()));
-        let unproven = match shared.or(file.filter(|_| target.needs_no_data(found, overwrites))) {
+        let unproven = match shared.or_else(|| target.open_met(file?, found, overwrites)) {
             None => open_when_free(self.caller, target, found, overwrites).await?,
             at_hand => at_hand,
         };

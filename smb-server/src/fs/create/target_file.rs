@@ -242,12 +242,34 @@ impl<'a> TargetFile<'a> {
         blocking(|| self.asker.names().finish_abandoned(at, metadata, decide))
     }
 
-    /// Tells whether a file that was opened to look at it can be the client's: nothing is read or
-    /// written through such an open.
-    pub(super) fn needs_no_data(&self, found: &Found, overwrites: bool) -> bool {
-        let is_directory = found.metadata.is_directory();
-        plan::want(self.params.access, is_directory, overwrites) == Want::PATH_ONLY
-            && !self.params.access.contains(AccessMask::MAXIMUM_ALLOWED)
+    /// The client's file, from the one that was opened to look at it. None: it takes [`Self::open`].
+    pub(super) fn open_met(
+        &self,
+        met: Unproven,
+        found: &Found,
+        overwrites: bool,
+    ) -> Option<Unproven> {
+        let (access, is_directory) = (self.params.access, found.metadata.is_directory());
+        if access.contains(AccessMask::MAXIMUM_ALLOWED) {
+            return None;
+        }
+        if plan::want(access, is_directory, overwrites) == Want::PATH_ONLY {
+            return Some(met);
+        }
+        blocking(|| met.reopen(self.want(found, overwrites)))
+            .filter(|file| file.key() == found.metadata.key)
+    }
+
+    /// What the descriptor must be good for.
+    fn want(&self, found: &Found, overwrites: bool) -> Want {
+        plan::readable_if(
+            plan::want(
+                self.params.access,
+                found.metadata.is_directory(),
+                overwrites,
+            ),
+            self.asker.features().shared_use || self.params.posix_mode.is_some(),
+        )
     }
 
     /// On a share with `shared-use`: the kernel lease that another open with the same lease key has.
@@ -286,11 +308,7 @@ impl<'a> TargetFile<'a> {
     ) -> Result<Option<Unproven>, BackendError> {
         let is_directory = found.metadata.is_directory();
         let access = self.params.access;
-        let want = plan::want(access, is_directory, overwrites);
-        let want = plan::readable_if(
-            want,
-            self.asker.features().shared_use || self.params.posix_mode.is_some(),
-        );
+        let want = self.want(found, overwrites);
         let most = [Want::READ_WRITE, Want { read: true, ..want }];
         let names = self.asker.names();
         let opened = blocking(|| {

@@ -235,6 +235,11 @@ macro_rules! forward {
 
 #[deny(clippy::missing_trait_methods)]
 impl BackendFile for OverlayFile {
+    /// The overlay opens its files by name.
+    fn reopen(&self, _want: crate::Want) -> Option<Arc<dyn BackendFile>> {
+        None
+    }
+
     forward! { current:
         fn read_at(offset: u64, buffer: &mut [u8]) -> usize;
         fn read_onto(offset: u64, length: usize, out: &mut Vec<u8>) -> usize;
