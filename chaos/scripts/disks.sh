@@ -1,6 +1,7 @@
 #!/bin/bash
 # `disks.sh CHAOS [STORAGE...] [-- ARGUMENTS OF chaos bench]`: virtual disks beside fio and smbd. As root.
-# STORAGE: cephfs-20, cephfs-2 and glusterfs-2 (milliseconds away), failover (on cephfs-20), xfs. Default: all.
+# STORAGE: newest-20 (the newest Ceph), cephfs-20, cephfs-2 and glusterfs-2 (milliseconds away), failover (on cephfs-20), xfs.
+# Default: all.
 # MOUNT_OPTIONS: further arguments of ceph-fuse, such as '-o max_background=256,max_threads=256'.
 set -uo pipefail
 export PATH=$PATH:/usr/sbin:/sbin
@@ -8,8 +9,9 @@ chaos=$1 storages=()
 shift
 while (($#)) && [ "$1" != -- ]; do storages+=("$1") && shift; done
 shift
-((${#storages[@]})) || storages=(cephfs-20 cephfs-2 failover glusterfs-2 xfs)
+((${#storages[@]})) || storages=(newest-20 cephfs-20 cephfs-2 failover glusterfs-2 xfs)
 [[ $* == *--seconds* ]] || set -- "$@" --seconds 3
+. chaos/scripts/machines/runs.sh
 bench=$(printf '%q ' "$chaos" bench --only disks "$@")
 
 # On the mount of the lab's first machine, whose own nodes are ended first.
@@ -38,6 +40,7 @@ rc=0
 for storage in "${storages[@]}"; do
   echo "== $storage" >&2
   case $storage in
+    newest-[0-9]*) bench_on_newest_ceph "$chaos" "${storage#*-}" 8 --only disks "$@" ;;
     cephfs-[0-9]*) in_lab ceph-fuse "${storage#*-}" "ceph-fuse --version >&2 && $remount" ;;
     glusterfs-[0-9]*) in_lab glusterfs "${storage#*-}" true ;;
     failover) "$chaos" machines --speed 20 ;;

@@ -16,6 +16,21 @@ machines() {
   "$1" machines "${@:2}"
 }
 
+# Runs `chaos bench` on a mount of the newest Ceph, with the options of managed storage: CHAOS MILLISECONDS CACHE-MIB ARGUMENTS...
+# The files are small, so Ceph's cache is, too. Samba's libcephfs gets the same settings. The lab's own nodes are ended first.
+bench_on_newest_ceph() {
+  local settings="[client]\nclient_oc_size = $(($3 << 20))\nfuse_set_user_groups = false\nfuse_splice_read = false\ndebug_client = 0/0\n"
+  local inside
+  inside="printf '$settings' >>/etc/ceph/ceph.conf && umount -l /srv/shared &&
+    ceph-fuse --id holdfast --fuse_disable_pagecache=true -o max_background=256,max_threads=1024 /srv/shared &&
+    ceph-fuse --version >&2 && smbd --version >&2 &&
+    $(printf '%q ' "$1" bench --shares-on /srv/shared --ceph-user holdfast --delay-on storage --delay-ms "$2" "${@:4}")"
+  . chaos/scripts/transports/sid.sh
+  sid_install samba samba-vfs-ceph fio &&
+    machines "$1" --sid --fstab --exec "for n in 1 2 3; do \$LAB_SH crash \$n; done
+      \$LAB_SH at 1 ${inside@Q}\"--mds-socket \$LAB/ceph/run/mds.a.asok\""
+}
+
 # Calls the function `run` with the arguments of each run that every release needs: PACKAGE
 each_run() {
   local check

@@ -71,8 +71,8 @@ struct Meter<'a> {
     time: Duration,
 }
 
-/// Units of a job per second, and the requests to the MDS and to the OSDs for each unit.
-type Measured = [f64; 3];
+/// Units of a job per second, and the requests to the MDS, to the OSDs and to FUSE for each unit.
+type Measured = [f64; 4];
 
 impl Meter<'_> {
     /// `work` gets the time at which it should end, and gives the units that it has done.
@@ -80,13 +80,18 @@ impl Meter<'_> {
         &self,
         work: impl AsyncFnOnce(Instant) -> anyhow::Result<f64>,
     ) -> anyhow::Result<Measured> {
-        let before = mds::of_all_daemons(self.socket)?;
+        let before = self.requests()?;
         let began = Instant::now();
         let units = work(began + self.time).await?;
         let rate = units / began.elapsed().as_secs_f64();
-        let after = mds::of_all_daemons(self.socket)?;
-        let each = |at: usize| (after[at] - before[at]) as f64 / units;
-        Ok([rate, each(0), each(1)])
+        let after = self.requests()?;
+        let each = |at: usize| after[at].saturating_sub(before[at]) as f64 / units;
+        Ok([rate, each(0), each(1), each(2)])
+    }
+
+    fn requests(&self) -> anyhow::Result<[u64; 3]> {
+        let [mds, osd] = mds::of_all_daemons(self.socket)?;
+        Ok([mds, osd, mds::of_fuse()?])
     }
 }
 
@@ -134,7 +139,7 @@ pub(super) async fn jobs(options: &BenchOptions) -> anyhow::Result<bool> {
         Section::Jobs,
         &[
             "Per second, signed; medians of rounds in turns. Each server has its own files. libcephfs: smbd with vfs_ceph_new.",
-            "In brackets: the requests to the MDS and to the OSDs for each unit of the job.",
+            "In brackets: the requests to the MDS, to the OSDs and (at most) to ceph-fuse for each unit of the job.",
         ],
     );
     let (roots, dir) = (ShareRoots::new(options)?, tempfile::tempdir()?);
@@ -230,15 +235,15 @@ async fn compare(
         }
     }
     let medians = Vec::from_iter(rounds.iter().map(|all: &Vec<Measured>| {
-        [0, 1, 2].map(|at| median(&Vec::from_iter(all.iter().map(|it| it[at]))))
+        [0, 1, 2, 3].map(|at| median(&Vec::from_iter(all.iter().map(|it| it[at]))))
     }));
     let faster = medians[builds..].iter().map(|it| it[0]).fold(0.0, f64::max);
     let mut text = format!("{name:<31} {:>7}", ratio(medians[0][0], faster));
     let mut values = json!({"what": name});
-    for (server, [rate, mds, osd]) in servers.iter().zip(medians) {
+    for (server, [rate, mds, osd, fuse]) in servers.iter().zip(medians) {
         let name = &server.disks.name;
-        text += &format!("   {name} {rate:.0} ({mds:.1}, {osd:.1})");
-        values[name] = json!({"per_second": rate, "mds_requests": mds, "osd_requests": osd});
+        text += &format!("   {name} {rate:.0} ({mds:.1}, {osd:.1}, {fuse:.1})");
+        values[name] = json!({"per_second": rate, "mds_requests": mds, "osd_requests": osd, "fuse_requests": fuse});
     }
     options.printer.row(Section::Jobs, &text, values);
     is_good

@@ -1,8 +1,8 @@
-//! Counts the requests that Ceph's daemons have had, through their admin sockets.
+//! Counts the requests that Ceph's daemons have had.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
@@ -34,6 +34,21 @@ pub(super) fn of_all_daemons(socket: Option<&Path>) -> anyhow::Result<[u64; 2]> 
         }
     }
     Ok(sums)
+}
+
+/// The write calls of the `ceph-fuse` daemons that have this process's mounts. Each answer to the
+/// kernel is one, and a message to Ceph can be another, so this is an upper bound of FUSE requests.
+pub(super) fn of_fuse() -> anyhow::Result<u64> {
+    let own = std::fs::read_link("/proc/self/ns/mnt")?;
+    let writes = |process: PathBuf| {
+        let read = |name| std::fs::read_to_string(process.join(name)).ok();
+        let is_here = std::fs::read_link(process.join("ns/mnt")).ok()? == own;
+        let io = (is_here && read("comm")? == "ceph-fuse\n").then(|| read("io"))??;
+        let count = io.lines().find_map(|line| line.strip_prefix("syscw: "))?;
+        count.parse::<u64>().ok()
+    };
+    let processes = std::fs::read_dir("/proc")?.flatten();
+    Ok(processes.filter_map(|it| writes(it.path())).sum())
 }
 
 fn counter(socket: &Path, (_, logger, name): Kind) -> anyhow::Result<Option<u64>> {

@@ -190,7 +190,7 @@ impl Job {
         host.session.log_off().await?;
         // Ceph's requests are those of both clients.
         Ok(if self == Self::Log {
-            [measured[0], 0.0, 0.0]
+            [measured[0], 0.0, 0.0, 0.0]
         } else {
             measured
         })
