@@ -2,20 +2,26 @@
 //!
 //! A greater depth only makes requests wait in the storage, where a log writer cannot overtake
 //! them. The search runs while such a *lone* request is slow, and costs nothing otherwise. It
-//! compares rates only, so it needs no idle latency, which a busy storage never shows.
+//! compares with the load without a bound, so it needs no idle latency, which a busy storage never
+//! shows. Rates are noisy, so each measurement only moves the bound by one step.
 
 use std::time::{Duration, Instant};
 
 /// The part of their rate that the other requests keep at a depth that is chosen.
-const KEPT: f64 = 0.8;
-/// Below this part for two measurements, the load or the storage has changed.
-const OUTDATED: f64 = 0.6;
+const KEPT: f64 = 0.82;
+/// A bound must lower the latency to this part, or it helps nobody.
+const FASTER: f64 = 0.9;
 const BOUND_MIN: f64 = 8.0;
+/// The factors by which one measurement changes the bound.
+const STEP_MIN: f64 = 1.1;
+const STEP_MAX: f64 = 2.0;
 const MEASUREMENT_MIN: Duration = Duration::from_millis(200);
 const MEASUREMENT_MAX: Duration = Duration::from_secs(2);
 const REQUESTS_MIN: u32 = 32;
-/// A result is used for so long.
-const HELD_FOR: Duration = Duration::from_secs(15);
+/// The load without a bound is measured again after so long.
+const BASELINE_FOR: Duration = Duration::from_secs(15);
+/// The first pause after a search that has found no bound.
+const PAUSE_MIN: Duration = Duration::from_secs(2);
 /// A lone request that is faster needs no help.
 const SLOW: Duration = Duration::from_millis(4);
 /// Two slow ones within this time start a search.
@@ -33,28 +39,65 @@ pub(super) struct Ended {
 #[derive(Debug, Default)]
 pub(super) struct DepthSearch {
     phase: Phase,
-    /// The units that a share may have in flight, lone requests apart.
-    bound: Option<f64>,
     measurement: Option<Measurement>,
     /// When the last two lone requests ended that wanted a bound.
     lone: [Option<Instant>; 2],
+    /// Where the last search has ended, and the next one begins.
+    last_bound: Option<f64>,
+    /// The last search has found no bound: when, and how long the next one waits.
+    pause: Option<(Instant, Duration)>,
+}
+
+/// Units per second, and the mean units in flight.
+#[derive(Debug, Clone, Copy)]
+struct Load {
+    rate: f64,
+    depth: f64,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
 enum Phase {
     #[default]
     Idle,
-    /// The last measurement was a busy one, without a bound.
-    Busy { rate: f64 },
-    /// The bound is halved until the rate falls. `good`: the last one that has kept the rate.
-    Halving { full: f64, good: Option<f64> },
-    /// One try between the good bound and its half.
-    Refining { full: f64, good: f64 },
-    Holding {
-        full: f64,
-        until: Instant,
-        was_low: bool,
-    },
+    /// One measurement was a busy one.
+    Starting(Load),
+    /// The moving average of several.
+    Busy(Load),
+    Searching(Search),
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Search {
+    baseline: Load,
+    until: Instant,
+    /// The units that a share may have in flight, lone requests apart.
+    bound: f64,
+    step: f64,
+    /// Whether each of the last two steps has lowered the bound; the later one is last.
+    lowered: [bool; 2],
+}
+
+impl Search {
+    /// The step shrinks when the direction changes, and grows when it stays for three steps.
+    fn after(self, load: Load) -> Self {
+        let (rate, depth) = (
+            load.rate / self.baseline.rate,
+            load.depth / self.baseline.depth,
+        );
+        let lowers = rate >= KEPT && depth <= FASTER * rate;
+        let step = match self.lowered.map(|it| it == lowers) {
+            [true, true] => (self.step * self.step).min(STEP_MAX),
+            [false, true] => self.step,
+            [_, false] => self.step.sqrt().max(STEP_MIN),
+        };
+        let factor = if lowers { step.recip() } else { step };
+        Self {
+            bound: (self.bound * factor).max(BOUND_MIN),
+            step,
+            lowered: [self.lowered[1], lowers],
+            ..self
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -78,13 +121,24 @@ impl Measurement {
             work: 0.0,
         }
     }
+
+    /// The result, once it is long enough. Requests complete in batches, so it spans two latencies.
+    fn load(&self, now: Instant) -> Option<Load> {
+        let time = now.saturating_duration_since(self.began);
+        let [rate, depth] = [self.units, self.work].map(|it| it / time.as_secs_f64());
+        let is_enough = !self.is_settling
+            && self.requests >= REQUESTS_MIN
+            && time >= MEASUREMENT_MIN
+            && self.units >= 2.0 * depth;
+        (is_enough || time >= MEASUREMENT_MAX).then_some(Load { rate, depth })
+    }
 }
 
 impl DepthSearch {
     /// Counts a request, and gives the bound from now on.
     pub(super) fn note(&mut self, request: Ended, now: Instant) -> Option<usize> {
-        let took = now.saturating_duration_since(request.began);
-        if request.is_lone && (took >= SLOW || self.bound.is_some()) {
+        let (took, before) = (now.saturating_duration_since(request.began), self.bound());
+        if request.is_lone && (took >= SLOW || before.is_some()) {
             self.lone = [self.lone[1], Some(now)];
         }
         let current = (self.measurement).get_or_insert(Measurement::new(now, false));
@@ -95,62 +149,72 @@ impl DepthSearch {
             current.units += f64::from(request.units);
             current.work += f64::from(request.units) * took.as_secs_f64();
         }
-        let time = now.saturating_duration_since(current.began);
-        let is_enough = !current.is_settling && current.requests >= REQUESTS_MIN;
-        if time >= MEASUREMENT_MAX || (time >= MEASUREMENT_MIN && is_enough) {
-            let [rate, depth] = [current.units, current.work].map(|it| it / time.as_secs_f64());
-            let before = self.bound;
-            (self.phase, self.bound) = self.next(rate, depth, now);
-            self.measurement = Some(Measurement::new(now, self.bound != before));
+        let load = current.load(now);
+        if let Some(load) = load {
+            self.phase = self.next(load, now);
         }
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            reason = "a small positive number"
-        )]
-        self.bound.map(|it| it as usize)
+        self.start_if_wanted(now);
+        let bound = self.bound();
+        if load.is_some() || bound != before {
+            self.measurement = Some(Measurement::new(now, bound != before));
+        }
+        bound
     }
 
-    fn next(&self, rate: f64, depth: f64, now: Instant) -> (Phase, Option<f64>) {
-        let is_wanted = self.lone[0].is_some_and(|at| now - at < LONE_PAUSE_MAX);
-        let (bound, until) = (self.bound.unwrap_or(depth), now + HELD_FOR);
-        let hold = |full, until, was_low, bound| {
-            (
-                Phase::Holding {
-                    full,
-                    until,
-                    was_low,
-                },
-                bound,
-            )
-        };
-        let halve = |full, good| match bound / 2.0 {
-            half if half < BOUND_MIN => hold(full, until, false, good),
-            half => (Phase::Halving { full, good }, Some(half)),
-        };
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "a small positive number"
+    )]
+    const fn bound(&self) -> Option<usize> {
         match self.phase {
-            Phase::Idle | Phase::Busy { .. } if depth < 2.0 * BOUND_MIN => (Phase::Idle, None),
-            Phase::Busy { rate: before } if is_wanted => halve(rate.midpoint(before), None),
-            Phase::Idle | Phase::Busy { .. } => (Phase::Busy { rate }, None),
-            _ if !is_wanted => (Phase::Idle, None),
-            Phase::Halving { full, .. } if rate >= KEPT * full => halve(full, self.bound),
-            Phase::Halving { full, good: None } => hold(full, until, false, None),
-            Phase::Halving {
-                full,
-                good: Some(good),
-            } => (Phase::Refining { full, good }, Some((good * bound).sqrt())),
-            Phase::Refining { full, good } => {
-                let best = if rate >= KEPT * full { bound } else { good };
-                hold(full, until, false, Some(best))
+            Phase::Searching(search) => Some(search.bound as usize),
+            _ => None,
+        }
+    }
+
+    fn is_wanted(&self, now: Instant) -> bool {
+        self.lone[0].is_some_and(|at| now - at < LONE_PAUSE_MAX)
+    }
+
+    fn start_if_wanted(&mut self, now: Instant) {
+        let Phase::Busy(baseline) = self.phase else {
+            return;
+        };
+        if !self.is_wanted(now) || self.pause.is_some_and(|(at, pause)| now < at + pause) {
+            return;
+        }
+        let first = baseline.depth / STEP_MAX;
+        let known = self.last_bound.filter(|bound| *bound < first);
+        self.phase = Phase::Searching(Search {
+            baseline,
+            until: now + BASELINE_FOR,
+            bound: known.unwrap_or(first),
+            step: known.map_or(STEP_MAX, |_| STEP_MIN),
+            lowered: [true; 2],
+        });
+    }
+
+    fn next(&mut self, load: Load, now: Instant) -> Phase {
+        match self.phase {
+            Phase::Searching(search) if !self.is_wanted(now) || now >= search.until => {
+                (self.last_bound, self.pause) = (Some(search.bound), None);
+                Phase::Idle
             }
-            Phase::Holding {
-                full,
-                until,
-                was_low,
-            } => match rate < OUTDATED * full {
-                is_low if now >= until || (is_low && was_low) => (Phase::Idle, None),
-                is_low => hold(full, until, is_low, self.bound),
+            Phase::Searching(search) => match search.after(load) {
+                search if search.bound < FASTER * search.baseline.depth => Phase::Searching(search),
+                _ => {
+                    let pause = self.pause.map_or(PAUSE_MIN, |(_, last)| last * 4);
+                    (self.last_bound, self.pause) = (None, Some((now, pause.min(BASELINE_FOR))));
+                    Phase::Idle
+                }
             },
+            _ if load.depth < 2.0 * BOUND_MIN => Phase::Idle,
+            Phase::Idle => Phase::Starting(load),
+            Phase::Starting(before) | Phase::Busy(before) => Phase::Busy(Load {
+                rate: before.rate + (load.rate - before.rate) / 4.0,
+                depth: load.depth.midpoint(before.depth),
+            }),
         }
     }
 }
@@ -167,6 +231,10 @@ mod tests {
         now: Instant,
         free_at: Instant,
         service: Duration,
+        /// The service time changes by up to so many percent, every 100 requests.
+        noise: u32,
+        random: u32,
+        sent: u32,
         bound: Option<usize>,
         /// With the time of their end.
         in_flight: VecDeque<(Instant, Ended)>,
@@ -182,13 +250,24 @@ mod tests {
                 now: Instant::now(),
                 free_at: Instant::now(),
                 service: Duration::from_secs(1) / per_second,
+                noise: 0,
+                random: 1,
+                sent: 0,
                 bound: None,
                 in_flight: VecDeque::new(),
             }
         }
 
         fn send(&mut self, is_lone: bool) {
-            self.free_at = self.free_at.max(self.now) + self.service;
+            self.sent += 1;
+            if self.sent.is_multiple_of(100) {
+                self.random = self
+                    .random
+                    .wrapping_mul(1_664_525)
+                    .wrapping_add(1_013_904_223);
+            }
+            let percent = 100 - self.noise + (self.random >> 16) % (2 * self.noise + 1);
+            self.free_at = self.free_at.max(self.now) + self.service * percent / 100;
             let (began, units) = (self.now, 1);
             let request = Ended {
                 began,
@@ -227,6 +306,18 @@ mod tests {
         assert!(disks > 1500 && log > 60, "{disks} and {log}");
         storage.run(3, false);
         assert_eq!(storage.bound, None, "the log writer has stopped");
+    }
+
+    #[test]
+    fn a_storage_whose_rate_varies_does_not_end_the_search() {
+        for seed in 1..=50 {
+            let mut storage = Storage::new(1200);
+            (storage.noise, storage.random) = (30, seed);
+            storage.run(2, false);
+            // Without a bound the log writer would get 6 a second.
+            let [disks, log] = storage.run(15, true);
+            assert!(disks > 900 && log >= 25, "seed {seed}: {disks} and {log}");
+        }
     }
 
     #[test]
