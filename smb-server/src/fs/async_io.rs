@@ -27,8 +27,8 @@ fn has_company(open: &Open) -> bool {
     open.channel_sequence.lock().in_progress() > 1
 }
 
-/// A buffered write-through write gains only beside others. When one sync has completed all writes
-/// of a handle, the first of the next ones is alone too, and must not take a sync for itself.
+/// Call it once for a request. When one sync has completed all writes of a handle, the first of the
+/// next ones is alone, but must neither take a sync for itself nor count as a log writer's.
 fn expects_company(open: &Open) -> bool {
     if has_company(open) {
         open.optional().had_company.store(true, Relaxed);
@@ -48,6 +48,7 @@ pub(super) fn may_extend_first(server: &Server, open: &Open) -> bool {
 
 /// The file's asynchronous side, if a transfer is to go that way.
 pub(super) fn way_for(open: &Open, transfer: Transfer) -> Option<&dyn AsyncIo> {
+    // A write-through write gains only beside others.
     if !(transfer.is_unbuffered
         || (transfer.write == Some(Stability::Stable) && expects_company(open)))
     {
@@ -78,7 +79,7 @@ pub(super) async fn perform(
     let request = Request {
         flow,
         bytes,
-        is_lone: transfer.is_unbuffered && !has_company(open),
+        is_lone: transfer.is_unbuffered && !expects_company(open),
         search: &share.depth_search,
     };
     let in_flight = match depth.try_enter(request) {

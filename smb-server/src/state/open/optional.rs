@@ -34,7 +34,7 @@ pub(crate) struct OptionalState {
     pub(crate) unsynced_report: tokio::sync::Mutex<()>,
     /// Held while an asynchronous read is submitted, and while a write is.
     pub(crate) submitters: [tokio::sync::Mutex<()>; 2],
-    /// Other requests were in progress beside its last buffered write-through write.
+    /// Other requests were in progress beside its last unbuffered or write-through one.
     pub(crate) had_company: AtomicBool,
     pub(crate) kept_times: Mutex<KeptTimes>,
     /// The values of its frozen times, its position as last set, and that of its listing.
