@@ -138,9 +138,6 @@ impl DepthSearch {
     /// Counts a request, and gives the bound from now on.
     pub(super) fn note(&mut self, request: Ended, now: Instant) -> Option<usize> {
         let (took, before) = (now.saturating_duration_since(request.began), self.bound());
-        if request.is_lone && (took >= SLOW || before.is_some()) {
-            self.lone = [self.lone[1], Some(now)];
-        }
         let current = (self.measurement).get_or_insert(Measurement::new(now, false));
         if !request.is_lone && current.is_settling && request.began >= current.began {
             *current = Measurement::new(now, false);
@@ -152,6 +149,11 @@ impl DepthSearch {
         let load = current.load(now);
         if let Some(load) = load {
             self.phase = self.next(load, now);
+        }
+        // On an idle storage, a lone request has not waited behind others.
+        let is_busy = !matches!(self.phase, Phase::Idle);
+        if request.is_lone && is_busy && (took >= SLOW || before.is_some()) {
+            self.lone = [self.lone[1], Some(now)];
         }
         self.start_if_wanted(now);
         let bound = self.bound();
@@ -318,6 +320,14 @@ mod tests {
             let [disks, log] = storage.run(15, true);
             assert!(disks > 900 && log >= 25, "seed {seed}: {disks} and {log}");
         }
+    }
+
+    #[test]
+    fn single_requests_before_a_burst_do_not_slow_it_down() {
+        let mut storage = Storage::new(2000);
+        (0..8).for_each(|_| storage.send(true));
+        let [disks, _] = storage.run(1, false);
+        assert_eq!(storage.bound, None, "{disks} a second");
     }
 
     #[test]
