@@ -15,7 +15,7 @@ use super::super::sync_errors::{Running, SyncErrors};
 use super::failed;
 use super::group_commit::{GroupCommit, Next};
 use super::kernel::{Buffer, Context, Operation, Request};
-use crate::{Completion, OnCompletion, SyncFailures};
+use crate::{Completion, OnCompletion, SyncFailures, parallel::Threads};
 
 /// Writes that are in the cache, each with the file's failures at its announcement.
 type Batch = Vec<(SyncFailures, OnCompletion)>;
@@ -97,10 +97,14 @@ impl SharedSync {
 
     /// A thread for each wait: it may be the one to close the descriptor, which can hang.
     fn start_timer(self: &Arc<Self>, wait: Duration) -> bool {
-        let own = Arc::downgrade(self);
+        let (own, budget) = (Arc::downgrade(self), Threads::of_process(1));
+        if budget.count() == 0 {
+            return false;
+        }
         let timer = move || {
             std::thread::sleep(wait);
             own.upgrade().inspect(Self::start_if_due);
+            drop(budget);
         };
         let thread = std::thread::Builder::new().name("group-commit".to_owned());
         thread.spawn(timer).is_ok()
