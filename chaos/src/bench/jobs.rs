@@ -17,7 +17,7 @@ use super::smbd::{Smbd, make_public};
 use super::trouble::target;
 use super::turns::in_turn;
 use super::{BenchOptions, Section, Target, mds};
-use crate::cluster::{Cluster, ClusterOptions, PLAIN_SHARE};
+use crate::cluster::{CA_SHARE, Cluster, ClusterOptions, PLAIN_SHARE};
 use crate::delay::Delay;
 
 /// Like Holdfast, smbd keeps descriptors and streams. It asks the file system for no locks.
@@ -186,13 +186,8 @@ pub(super) async fn jobs(options: &BenchOptions) -> anyhow::Result<bool> {
     let (delay, mut is_good) = (delay.transpose()?, true);
     for job in chosen {
         is_good &= compare(options, &roots, (&servers, clusters.len()), job).await;
-        let share = roots.share("ours", PLAIN_SHARE);
-        let rate = match job.1 {
-            Job::Office(office::Job::Read) => {
-                bare::read(&share, Duration::from_secs_f64(options.scale.seconds))?
-            }
-            Job::Office(office::Job::List) => bare::list(&share)?,
-            _ => continue,
+        let Some(rate) = without_smb(options, &roots, job.1)? else {
+            continue;
         };
         let text = format!("  by a bare program on the mount, without SMB: {rate:.0}");
         let values = json!({"what": job.0, "bare": {"per_second": rate}});
@@ -203,6 +198,26 @@ pub(super) async fn jobs(options: &BenchOptions) -> anyhow::Result<bool> {
         cluster.stop().await?;
     }
     Ok(is_good)
+}
+
+/// The median rate of a bare program, for the jobs that have one.
+fn without_smb(
+    options: &BenchOptions,
+    roots: &ShareRoots,
+    job: Job,
+) -> anyhow::Result<Option<f64>> {
+    let [disks, office] = [CA_SHARE, PLAIN_SHARE].map(|share| roots.share("ours", share));
+    let time = Duration::from_secs_f64(options.scale.seconds);
+    let round = |_| match job {
+        Job::Disk(disks::Job::Copy) => Some(bare::copy(&disks)),
+        Job::Office(office::Job::Download) => Some(bare::download(&office)),
+        Job::Office(office::Job::Read) => Some(bare::read(&office, time)),
+        Job::Office(office::Job::List) => Some(bare::list(&office)),
+        _ => None,
+    };
+    let rates = (0..options.scale.rounds).map_while(round);
+    let rates = rates.collect::<anyhow::Result<Vec<_>>>()?;
+    Ok((!rates.is_empty()).then(|| median(&rates)))
 }
 
 /// `builds`: so many of the servers are Holdfast.

@@ -1,10 +1,13 @@
-//! The least that any server must do on the mount for two jobs, without SMB.
+//! The least that any server must do on the mount for some jobs, without SMB.
 
 use std::fs::File;
 use std::io::Read as _;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use super::disks::{COPIED_MIB, IMAGE_MIB, MIB};
 use super::office::{LARGE_FOLDER, SAVED_FILES};
 
 /// Small files per second that are opened, read and closed.
@@ -41,4 +44,45 @@ pub(super) fn list(share: &Path) -> anyhow::Result<f64> {
         (Vec::from_iter(threads).into_iter()).try_for_each(|it| it.join().expect("no panic"))
     })?;
     Ok(names.len() as f64 / began.elapsed().as_secs_f64())
+}
+
+/// MiB per second that are read, eight at once.
+pub(super) fn download(share: &Path) -> anyhow::Result<f64> {
+    let (image, began) = (File::open(share.join("image"))?, Instant::now());
+    each_mib(IMAGE_MIB, 8, |data, at| image.read_exact_at(data, at))?;
+    Ok(IMAGE_MIB as f64 / began.elapsed().as_secs_f64())
+}
+
+/// MiB per second that are copied, sixteen at once, and synced.
+pub(super) fn copy(share: &Path) -> anyhow::Result<f64> {
+    let (source, path) = (File::open(share.join("template"))?, share.join("bare copy"));
+    let (target, began) = (File::create(&path)?, Instant::now());
+    target.set_len(COPIED_MIB * MIB)?;
+    each_mib(COPIED_MIB, 16, |data, at| {
+        source.read_exact_at(data, at)?;
+        target.write_all_at(data, at)
+    })?;
+    target.sync_all()?;
+    let rate = COPIED_MIB as f64 / began.elapsed().as_secs_f64();
+    std::fs::remove_file(path)?;
+    Ok(rate)
+}
+
+/// Calls `work` with a buffer and an offset for each MiB.
+fn each_mib(
+    count: u64,
+    threads: usize,
+    work: impl Fn(&mut [u8], u64) -> std::io::Result<()> + Sync,
+) -> std::io::Result<()> {
+    let next = AtomicU64::new(0);
+    let lane = || {
+        let mut data = vec![0; MIB as usize];
+        std::iter::repeat_with(|| next.fetch_add(1, Relaxed))
+            .take_while(|at| *at < count)
+            .try_for_each(|at| work(&mut data, at * MIB))
+    };
+    std::thread::scope(|scope| {
+        let lanes = Vec::from_iter((0..threads).map(|_| scope.spawn(lane)));
+        (lanes.into_iter()).try_for_each(|it| it.join().expect("no panic"))
+    })
 }

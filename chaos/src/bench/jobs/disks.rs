@@ -19,7 +19,7 @@ use crate::workload::copy_chunks;
 pub(super) const MIB: u64 = 1 << 20;
 /// Far more than the caches of the lab's clients.
 pub(super) const IMAGE_MIB: u64 = 256;
-const COPIED_MIB: u64 = 128;
+pub(super) const COPIED_MIB: u64 = 128;
 const CHUNKS: u64 = 16;
 const BUSY_DISKS: u64 = 50;
 const BUSY_DISK_MIB: u64 = 16;
