@@ -1,5 +1,5 @@
-# shellcheck shell=bash
-# Sourced by ceph.sh: a Linux guest with ext4 in a dynamic VHDX.
+# shellcheck shell=bash disable=SC2154
+# Sourced by ceph.sh: a Linux guest with ext4 in a dynamic VHDX. lab.sh sets `here`, and `guest` sets `said`.
 
 . "$here/../linux/guest.sh"
 
