@@ -170,6 +170,8 @@ follow_advice() {
   local command
   command=$(status "$1" | jq -r '.attention[]?' | sed -n "s/.* On fs$1, run: //p")
   [ -z "$command" ] || ((SECONDS < operator_at)) || { echo "$command" >>"$LAB/advice" && at "$1" "$command"; }
+  # Installed nodes have the default quarantine, which a series of faults sets off.
+  [ -z "${PACKAGE:-}" ] || [[ $(status "$1") != *node_quarantined* ]] || at "$1" "holdfast node undrain $1"
   serves "$1" && at "$1" "timeout 10 ls $MOUNT/share"
 }
 
