@@ -64,6 +64,9 @@ admin = "10.96.1.1$node:8450"
 raft = "10.96.1.1$node:7450"
 [smb]
 announce = false
+# Some checks kill one node many times.
+[takeover]
+quarantine_s = 0
 END
     if ((node == 1)); then
       at 1 init --net-name FILES --user ann --password-stdin \
