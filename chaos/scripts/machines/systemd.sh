@@ -35,10 +35,10 @@ install() { # MACHINE [PACKAGE]
 }
 # The voter mounts no share.
 start() { if (($2 == 3)); then SHARED='' "$@"; else SHARED=$LAB/shared "$@"; fi; }
-# The crashes are deliberate, and so frequent that they start quarantines.
+# The crashes are deliberate, and so frequent that they start quarantines. Version 0.4.0 has no `failovers`.
 healthy() {
   local forgive='holdfast failovers --acknowledge; holdfast status | grep -A1 node_quarantined | grep -o "holdfast node undrain [0-9]*" | sh'
-  await "healthy cluster" at "$1" "{ $forgive; } >/dev/null 2>&1; holdfast status --check" && cat "$LAB/await.out"
+  await "healthy cluster" at "$1" "{ $forgive; } >/dev/null 2>&1 || true; holdfast status --check" && cat "$LAB/await.out"
 }
 waits_for() { await "wait for $2" at "$1" "systemctl is-active holdfast && systemctl show -p StatusText holdfast | grep '$2'" && tail -n 1 "$LAB/await.out"; }
 reads_at() { smbclient "//192.0.2.1$1/data" -U "ann%$PASSWORD" -c 'get hostname -' 2>/dev/null | grep -c .; }
