@@ -111,7 +111,7 @@ form_cluster() {
 
 # systemd stops each node before its mount. The machines boot again while Ceph is unreachable.
 restart_site() {
-  local n
+  local n began=$EPOCHSECONDS
   for n in 1 2 3; do at "$n" 'systemctl --no-block poweroff'; done
   for n in 1 2 3; do
     await "shutdown of machine $n" test ! -e "/proc/$(first_process "$n")/exe"
@@ -119,7 +119,7 @@ restart_site() {
   done
   ip rule add pref 1 from "$SERVER" to "${NETWORK[clients]}.0/24" blackhole
   for n in 1 2 3; do WITHOUT_CEPH=1 boot "$n"; done
-  for n in 1 2 3; do at "$n" "! journalctl --boot -1 --identifier systemd | grep -E 'timed out|Failed (with|unmounting).*(result|$MOUNT)'" >&2; done
+  for n in 1 2 3; do at "$n" "! journalctl --boot -1 --since @$began --identifier systemd | grep -E 'timed out|Failed (with|unmounting).*(result|$MOUNT)'" >&2; done
   await "finding about the mount" expect_text storage_not_mounted status 1
 }
 
