@@ -9,6 +9,10 @@ use std::time::{Duration, Instant};
 
 /// The part of their rate that the other requests keep at a depth that is chosen.
 const KEPT: f64 = 0.82;
+/// The same while requests still take over [`LONG`]. A storage that is short of processor time
+/// loses rate with every step, and the search would find no bound at all.
+const KEPT_WHILE_LONG: f64 = 0.77;
+const LONG: Duration = Duration::from_millis(20);
 /// A bound must lower the latency to this part, or it helps nobody.
 const FASTER: f64 = 0.9;
 const BOUND_MIN: f64 = 8.0;
@@ -40,6 +44,8 @@ pub(super) struct Ended {
 pub(super) struct DepthSearch {
     phase: Phase,
     measurement: Option<Measurement>,
+    /// When the last request ended that was not a lone one.
+    last_end: Option<Instant>,
     /// When the last two lone requests ended that wanted a bound.
     lone: [Option<Instant>; 2],
     /// Where the last search has ended, and the next one begins.
@@ -84,7 +90,9 @@ impl Search {
             load.rate / self.baseline.rate,
             load.depth / self.baseline.depth,
         );
-        let lowers = rate >= KEPT && depth <= FASTER * rate;
+        let is_long = load.depth > load.rate * LONG.as_secs_f64();
+        let kept = if is_long { KEPT_WHILE_LONG } else { KEPT };
+        let lowers = rate >= kept && depth <= FASTER * rate;
         let step = match self.lowered.map(|it| it == lowers) {
             [true, true] => (self.step * self.step).min(STEP_MAX),
             [false, true] => self.step,
@@ -137,6 +145,7 @@ impl Measurement {
 impl DepthSearch {
     /// Counts a request, and gives the bound from now on.
     pub(super) fn note(&mut self, request: Ended, now: Instant) -> Option<usize> {
+        self.forget_ended_load(request, now);
         let (took, before) = (now.saturating_duration_since(request.began), self.bound());
         let current = (self.measurement).get_or_insert(Measurement::new(now, false));
         if !request.is_lone && current.is_settling && request.began >= current.began {
@@ -161,6 +170,20 @@ impl DepthSearch {
             self.measurement = Some(Measurement::new(now, bound != before));
         }
         bound
+    }
+
+    /// After a gap, the next load has another rate. With the old one as its baseline, the search
+    /// could hold it far below what the storage can do.
+    fn forget_ended_load(&mut self, request: Ended, now: Instant) {
+        if (self.last_end).is_some_and(|end| request.began > end + MEASUREMENT_MIN) {
+            *self = Self {
+                last_bound: self.last_bound,
+                ..Self::default()
+            };
+        }
+        if !request.is_lone {
+            self.last_end = Some(now);
+        }
     }
 
     #[expect(
@@ -328,6 +351,37 @@ mod tests {
         (0..8).for_each(|_| storage.send(true));
         let [disks, _] = storage.run(1, false);
         assert_eq!(storage.bound, None, "{disks} a second");
+    }
+
+    #[test]
+    fn a_new_load_is_not_compared_with_one_that_has_ended() {
+        let mut storage = Storage::new(500);
+        storage.run(5, true);
+        storage.in_flight.clear();
+        storage.now += Duration::from_millis(500);
+        storage.service /= 8;
+        let [disks, log] = storage.run(5, true);
+        assert!(disks > 3000 && log >= 25, "{disks} and {log}");
+    }
+
+    #[test]
+    fn a_slow_log_writer_is_worth_more_of_the_rate_than_a_fast_one() {
+        let baseline = Load {
+            rate: 3000.0,
+            depth: 300.0,
+        };
+        let lowers = |bound| {
+            let search = Search {
+                baseline,
+                until: Instant::now(),
+                bound,
+                step: STEP_MIN,
+                lowered: [true; 2],
+            };
+            let (rate, depth) = (2400.0, bound);
+            search.after(Load { rate, depth }).bound < bound
+        };
+        assert!(lowers(100.0) && !lowers(40.0));
     }
 
     #[test]
