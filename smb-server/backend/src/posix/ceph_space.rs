@@ -11,11 +11,14 @@ use rustix::fs::OFlags;
 
 use super::ceph::{text, upwards};
 use super::{CephMount, ShareMount, marker, tree};
-use crate::name::MARKER;
+use crate::{Result, name::MARKER};
 
 const FILE_POOL: &str = "ceph.file.layout.pool";
 /// Ceph itself updates the usage of a directory about this often.
 const CACHE_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// `statfs` is a round trip to a monitor, whose numbers are several seconds old anyway.
+const FREE_AGE_MAX: Duration = Duration::from_secs(1);
 
 static POOLS: Mutex<BTreeMap<String, CephPool>> = Mutex::new(BTreeMap::new());
 
@@ -100,9 +103,42 @@ fn number(directory: &OwnedFd, name: &str) -> Option<u64> {
 
 /// The last measurement of a share's root.
 #[derive(Debug, Default)]
-pub(super) struct SpaceCache(Mutex<Option<(Instant, CephSpace)>>);
+pub(super) struct SpaceCache(Mutex<Option<(Instant, CephSpace)>>, RecentlyFree);
+
+/// The time of the last `statfs`, and its free bytes less what files have grown by since.
+#[derive(Debug, Default)]
+struct RecentlyFree(Mutex<Option<(Instant, u64)>>);
+
+impl RecentlyFree {
+    /// Only a new measurement refuses.
+    fn lacks(
+        &self,
+        bytes: u64,
+        now: Instant,
+        measure: impl FnOnce() -> Result<u64>,
+    ) -> Result<bool> {
+        if let Some((at, free)) = &mut *self.0.lock()
+            && now < *at + FREE_AGE_MAX
+            && let Some(rest) = free.checked_sub(bytes)
+        {
+            *free = rest;
+            return Ok(false);
+        }
+        let rest = measure()?.checked_sub(bytes);
+        *self.0.lock() = rest.map(|rest| (now, rest));
+        Ok(rest.is_none())
+    }
+}
 
 impl ShareMount {
+    /// Tells whether the file system has less free space, which `measure` gives.
+    pub(super) fn lacks(&self, bytes: u64, measure: impl FnOnce() -> Result<u64>) -> Result<bool> {
+        match self.page_cache.is_ceph() {
+            true => self.space.1.lacks(bytes, Instant::now(), measure),
+            false => Ok(measure()? < bytes),
+        }
+    }
+
     /// [`CephSpace::limit`] for the share's root, on any file system.
     pub(super) fn limit_space(&self, root: &OwnedFd, of_mount: (u64, u64)) -> (u64, u64) {
         if !self.page_cache.is_ceph() {
@@ -130,5 +166,21 @@ impl ShareMount {
         let may_lack = self.page_cache.is_ceph() && POOLS.lock().values().any(lacks);
         may_lack
             && text(file, FILE_POOL).is_some_and(|name| POOLS.lock().get(&name).is_some_and(lacks))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn free_space_is_measured_again_when_it_is_old_or_used_up() {
+        let (recent, now) = (RecentlyFree::default(), Instant::now());
+        let lacks = |bytes, at, free| recent.lacks(bytes, at, || Ok(free)).unwrap();
+        assert!(!lacks(40, now, 100));
+        assert!(!lacks(40, now, 0), "not measured");
+        assert!(lacks(40, now, 20), "used up");
+        assert!(!lacks(40, now, 100), "a refusal is not kept");
+        assert!(lacks(1, now + FREE_AGE_MAX, 0), "old");
     }
 }

@@ -40,13 +40,16 @@ impl PosixFile {
         if bytes > OFFSET_MAX {
             return Err(self.too_large());
         }
-        let volume =
-            fs::fstatvfs(self.mount.directory()?).map_err(|e| self.node.error("statvfs", e))?;
-        let available = volume.f_bavail.saturating_mul(volume.f_frsize);
-        // Some file systems do not know how large they are.
-        if (volume.f_blocks > 0 && missing > available)
-            || self.mount.pool_lacks(&self.node.fd, missing)
-        {
+        let free = || {
+            let volume =
+                fs::fstatvfs(self.mount.directory()?).map_err(|e| self.node.error("statvfs", e))?;
+            // Some file systems do not know how large they are.
+            Ok(match volume.f_blocks {
+                0 => u64::MAX,
+                _ => volume.f_bavail.saturating_mul(volume.f_frsize),
+            })
+        };
+        if self.mount.lacks(missing, free)? || self.mount.pool_lacks(&self.node.fd, missing) {
             return Err(BackendError::NoSpace {
                 path: self.node.path.clone(),
             });
