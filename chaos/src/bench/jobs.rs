@@ -29,7 +29,7 @@ enum Job {
     Office(office::Job),
 }
 
-const JOBS: [(&str, Job); 15] = [
+const JOBS: [(&str, Job); 16] = [
     ("8 KiB writes, depth 32", Job::Disk(disks::Job::Writes)),
     ("70 % reads, depth 32", Job::Disk(disks::Job::Mixed)),
     ("writes beside flushes", Job::Disk(disks::Job::Flushing)),
@@ -43,6 +43,7 @@ const JOBS: [(&str, Job); 15] = [
     ),
     ("a log beside 50 busy disks", Job::Disk(disks::Job::Log)),
     ("50 disks beside a log", Job::Disk(disks::Job::Crowd)),
+    ("50 disks without a log", Job::Disk(disks::Job::Disks)),
     ("a server-side copy, MiB", Job::Disk(disks::Job::Copy)),
     (
         "an uncached download, MiB",
@@ -209,6 +210,7 @@ fn without_smb(
     let [disks, office] = [CA_SHARE, PLAIN_SHARE].map(|share| roots.share("ours", share));
     let time = Duration::from_secs_f64(options.scale.seconds);
     let round = |_| match job {
+        Job::Disk(disks::Job::Growth) => Some(bare::grow(&disks, time)),
         Job::Disk(disks::Job::Copy) => Some(bare::copy(&disks)),
         Job::Office(office::Job::Download) => Some(bare::download(&office)),
         Job::Office(office::Job::Read) => Some(bare::read(&office, time)),

@@ -68,6 +68,25 @@ pub(super) fn copy(share: &Path) -> anyhow::Result<f64> {
     Ok(rate)
 }
 
+/// Blocks per second of a dynamic disk that grows. Each size and each write is synced.
+pub(super) fn grow(share: &Path, time: Duration) -> anyhow::Result<f64> {
+    let (path, data) = (share.join("bare disk"), vec![7; 64 << 10]);
+    let (disk, began, mut blocks) = (File::create(&path)?, Instant::now(), 0_u32);
+    while began.elapsed() < time {
+        blocks += 1;
+        let offset = u64::from(blocks) * 2 * MIB;
+        disk.set_len(offset + 2 * MIB)?;
+        disk.sync_all()?;
+        for (offset, bytes) in [(offset, data.len()), (MIB, 8192), (0, 4096)] {
+            disk.write_all_at(&data[..bytes], offset)?;
+            disk.sync_data()?;
+        }
+    }
+    let rate = f64::from(blocks) / began.elapsed().as_secs_f64();
+    std::fs::remove_file(path)?;
+    Ok(rate)
+}
+
 /// Calls `work` with a buffer and an offset for each MiB.
 fn each_mib(
     count: u64,

@@ -35,6 +35,7 @@ pub(super) enum Job {
     Backup,
     Log,
     Crowd,
+    Disks,
     Copy,
 }
 
@@ -144,7 +145,9 @@ impl Job {
                     .measure(async |until| back_up(tree, file, until).await)
                     .await
             }
-            Self::Log | Self::Crowd => self.beside_busy_disks((target, tree, file), meter).await,
+            Self::Log | Self::Crowd | Self::Disks => {
+                self.beside_busy_disks((target, tree, file), meter).await
+            }
             Self::Copy => meter.measure(async |_| copy(tree, file).await).await,
         };
         tree.close(file, once).await?;
@@ -172,7 +175,10 @@ impl Job {
         let logging = async {
             tokio::time::sleep(WARM_UP).await;
             let append = async |at| {
-                database.write(log, at * 4096, record.clone(), once).await?;
+                match self {
+                    Self::Disks => tokio::time::sleep_until(until.into()).await,
+                    _ => database.write(log, at * 4096, record.clone(), once).await?,
+                }
                 Ok(true)
             };
             let work = async |until| {
