@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 /// After a faster sync, waiting costs more than it saves.
 const SLOW_SYNC: Duration = Duration::from_millis(2);
 const WAIT_MAX: Duration = Duration::from_millis(20);
-/// The syncs that do not wait after one that has waited in vain.
+/// The syncs that do not wait after two in a row have waited in vain. One late write is common.
 const SKIPPED: u8 = 15;
 
 #[derive(Debug, Default)]
@@ -18,6 +18,8 @@ pub(super) struct GroupCommit {
     wait: Duration,
     until: Option<Instant>,
     skips: u8,
+    /// The last wait has ended without the expected writes.
+    was_in_vain: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -36,20 +38,26 @@ impl GroupCommit {
             wait: (took / 2).min(WAIT_MAX),
             until: None,
             skips: self.skips.saturating_sub(1),
+            was_in_vain: self.was_in_vain,
         };
     }
 
     /// `written`: so many writes are ready for a sync, and no other one is announced.
     pub(super) fn next(&mut self, written: usize, now: Instant) -> Next {
         match self.until {
-            _ if written >= self.expected => Next::Sync,
+            _ if written >= self.expected => {
+                self.was_in_vain &= self.expected == 0;
+                Next::Sync
+            }
             None => {
                 self.until = Some(now + self.wait);
                 Next::StartTimer(self.wait)
             }
             Some(until) if now < until => Next::Wait,
             Some(_) => {
-                self.skips = SKIPPED;
+                if std::mem::replace(&mut self.was_in_vain, true) {
+                    self.skips = SKIPPED;
+                }
                 Next::Sync
             }
         }
@@ -94,6 +102,16 @@ mod tests {
                 assert_eq!(group.next(4, now + wait), Next::Sync);
             }
         }
-        assert_eq!(waited, 2 * WAIT_MAX);
+        assert_eq!(waited, 3 * WAIT_MAX);
+    }
+
+    #[test]
+    fn single_late_writes_do_not_stop_the_waiting() {
+        let (mut group, now) = (GroupCommit::default(), Instant::now());
+        for written in [31, 32, 31, 32] {
+            group.sync_ended(SYNC, 32);
+            assert_eq!(group.next(1, now), Next::StartTimer(SYNC / 2));
+            assert_eq!(group.next(written, now + SYNC), Next::Sync);
+        }
     }
 }
