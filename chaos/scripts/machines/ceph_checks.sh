@@ -7,6 +7,11 @@ expect_text() { # TEXT COMMAND...
   [[ $said == *"$1"* ]] || { echo "lab: \"$1\" is not in: $said" >&2; return 1; }
 }
 
+# With libfuse 3, random write-through writes have switched to direct I/O, which marks their file.
+expect_direct_writes() { # FILE
+  at 1 "! ldd /usr/bin/ceph-fuse | grep -q libfuse3 || getfattr --absolute-names -n user.holdfast.direct $MOUNT/share/$1"
+}
+
 # A full data pool shows in `status --check`, and ends by itself.
 check_full_pool() {
   at 1 "head -c 8M /dev/urandom >$MOUNT/share/filler && sync $MOUNT/share/filler"

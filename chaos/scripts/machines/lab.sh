@@ -16,6 +16,7 @@
 #   lengthen-recovery-queue | deny-journal | end-recovery-queue   the same
 #   make-guest-image | run-guest | await-guest-round | stop-guest | check-guest-image   see ceph_guest.sh
 #   check full_pool | layouts | remount | interrupted_restripe | shadow_copy | full_load   see ceph_checks.sh
+#   expect-direct-writes FILE   the same
 #   add-plain-share NAME     a share without `ca`, unless it exists
 #   await-finding TEXT       waits until the status has this text
 #   all-serve                waits until all nodes serve, with no operator
@@ -228,6 +229,7 @@ case $verb in
   stop-mount) at "$1" 'pkill -STOP -x ceph-fuse || true' ;;
   continue-mount) at "$1" 'pkill -CONT -x ceph-fuse || true' ;;
   await-finding) await "finding" expect_text "$1" status 1 ;;
+  expect-direct-writes) [ "$STORAGE" != ceph-fuse ] || expect_direct_writes "$1" ;;
   check) "check_$1" ;;
   add-plain-share) add_plain_share "$1" ;;
   all-serve) for n in 1 2 3; do await "service at node $n" serves "$n"; done ;;

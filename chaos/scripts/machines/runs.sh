@@ -44,6 +44,7 @@ each_run() {
   run --fault journal --runs 7
   run --fault power-loss --disks 100 --disk-gib 1024
   run --sid --fault power-loss --disks 100 --disk-gib 1024
+  run --sid --buffered --disks 1 --depth 32 --fault crash --fault power-loss --fault stuck-writes --fault late-return
   run --on glusterfs
   # The MDS needs seconds to recover the size of so large a file: the first reads after the failover meet the old size.
   run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 900 --no-journal

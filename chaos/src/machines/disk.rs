@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use bytes::Bytes;
+use futures::future::try_join_all;
 use smb_proto::fsctl::code;
+use smb_types::CreateOptions;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -20,6 +22,8 @@ use crate::failover::writer::region;
 pub(super) const BLOCKS: usize = 32;
 /// The block that is appended just before a fault.
 const APPENDED: usize = BLOCKS;
+/// Several times as many as a node needs to recognize random writes.
+const BURSTS: usize = 50;
 /// Older versions that a wrong block is compared with, for the message.
 const VERSIONS_MAX: usize = 100;
 /// The pause after a write, for each disk of the lab: one machine carries storage and clients.
@@ -65,13 +69,17 @@ pub(super) struct Disk {
 
 impl Disk {
     /// Creates it, locks its first bytes, and writes its last block.
-    async fn create(mount: &Arc<Mount>, path: String, size: u64) -> anyhow::Result<Self> {
-        let file = PersistentFile::open(mount, OpenPlan::virtual_disk(&path)).await?;
+    async fn create(lab: &Lab, mount: &Arc<Mount>, path: String) -> anyhow::Result<Self> {
+        let mut plan = OpenPlan::virtual_disk(&path);
+        if lab.is_buffered {
+            plan.options = (plan.options).without(CreateOptions::NO_INTERMEDIATE_BUFFERING);
+        }
+        let file = PersistentFile::open(mount, plan).await?;
         file.fsctl(code::SET_SPARSE, &[]).await?;
         file.lock(region(0)).await?;
         let disk = Self {
             path,
-            size,
+            size: lab.disk_bytes,
             file,
             history: Mutex::default(),
             wake: tokio::sync::Notify::new(),
@@ -150,6 +158,16 @@ impl Disk {
         history.last[block] = Some((by.node_id, Instant::now()));
         history.versions[block] = version;
         history.acknowledged.push(Instant::now());
+        Ok(())
+    }
+
+    /// Overwrites all blocks at once, and compares them, again and again. The node's mount has them
+    /// in its cache when the node switches to direct I/O.
+    async fn write_in_bursts(&self) -> Result<(), ClientError> {
+        for _ in 0..BURSTS {
+            try_join_all((0..BLOCKS).map(|block| self.overwrite(block))).await?;
+            try_join_all((0..BLOCKS).map(|block| self.compare(&self.file, block))).await?;
+        }
         Ok(())
     }
 
@@ -237,8 +255,12 @@ impl Disks {
             stop: CancellationToken::new(),
         };
         for (number, host) in (0..count).zip(hosts.iter().cycle()) {
-            let disk = Disk::create(host, format!("{name}-disk-{number}"), lab.disk_bytes).await;
+            let disk = Disk::create(lab, host, format!("{name}-disk-{number}")).await;
             let disk = Arc::new(disk.context("creating a disk")?);
+            if lab.is_buffered {
+                disk.write_in_bursts().await?;
+                lab.run(&["expect-direct-writes", &disk.path]).await?;
+            }
             for lane in 0..lab.depth {
                 let (pause, stop) = (PAUSE_PER_DISK * count, disks.stop.clone());
                 disks

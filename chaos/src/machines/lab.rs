@@ -61,6 +61,8 @@ pub(super) struct Lab {
     pub(super) disk_bytes: u64,
     /// Requests of each that are in flight.
     pub(super) depth: usize,
+    /// They are opened without `FILE_NO_INTERMEDIATE_BUFFERING`.
+    pub(super) is_buffered: bool,
     /// How long a machine is away that returns late.
     pub(super) absence: Duration,
     /// How its clients connect.
@@ -95,6 +97,7 @@ impl Lab {
             has_journals: args.has_journals(),
             disks: args.disks,
             depth: args.depth.into(),
+            is_buffered: args.buffered,
             disk_bytes: args.disk_gib << 30,
             absence: Duration::from_secs(args.absence_s),
             dialer: Dialer::default(),

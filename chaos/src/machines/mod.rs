@@ -191,6 +191,9 @@ pub struct MachinesArgs {
     /// Requests in flight on each
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=32))]
     pub depth: u8,
+    /// Open them without FILE_NO_INTERMEDIATE_BUFFERING; on `ceph-fuse` with libfuse 3, the node must switch to direct I/O
+    #[arg(long, requires = "disks")]
+    pub buffered: bool,
     /// Measure a disk's speed before and after a failover instead, with the storage so far away
     #[arg(long, value_name = "MILLISECONDS", conflicts_with_all = ["fault", "exec", "workload", "random"])]
     pub speed: Option<u64>,

@@ -54,7 +54,7 @@ pub(super) enum Direct {
     Aligned,
     /// Aligned write-through writes, too: as blocking calls they hold the file's lock.
     AlsoStable,
-    /// All unbuffered transfers.
+    /// All unbuffered transfers, and write-through writes that overwrite a file at random.
     Unaligned,
 }
 

@@ -31,6 +31,7 @@ impl Rules {
         &self,
         transfer: Transfer,
         is_asynchronous: impl Fn() -> bool,
+        is_random_overwrite: impl FnOnce() -> bool,
     ) -> Option<Method> {
         let is_stable = transfer.write == Some(Stability::Stable);
         let is_aligned =
@@ -39,7 +40,7 @@ impl Rules {
             Direct::Never => false,
             Direct::Aligned => is_aligned && transfer.is_unbuffered,
             Direct::AlsoStable => is_aligned && (transfer.is_unbuffered || is_stable),
-            Direct::Unaligned => transfer.is_unbuffered,
+            Direct::Unaligned => transfer.is_unbuffered || (is_stable && is_random_overwrite()),
         };
         let is_direct = suits && (!self.is_fuse || is_asynchronous());
         let shares_sync = is_stable && self.stable == Stable::BySync;
@@ -85,9 +86,13 @@ mod tests {
             ("fuse", true, [None, shared, shared, shared]),
             ("btrfs", true, [None; 4]),
         ] {
-            let methods =
-                transfers.map(|transfer| Rules::of(kind).method(transfer, || is_asynchronous));
-            assert_eq!(methods, expected, "{kind:?}");
+            let method = |transfer, is_random| {
+                Rules::of(kind).method(transfer, || is_asynchronous, || is_random)
+            };
+            assert_eq!(transfers.map(|it| method(it, false)), expected, "{kind:?}");
+            let switches = kind == "fuse.ceph-fuse" && is_asynchronous;
+            let if_random = if switches { direct } else { expected[3] };
+            assert_eq!(method(write(0, false), true), if_random, "{kind:?}");
         }
     }
 }

@@ -6,6 +6,7 @@ mod group_commit;
 mod kernel;
 mod method;
 mod overlaps;
+mod random_writes;
 mod shared_sync;
 
 use std::fmt;
@@ -109,13 +110,27 @@ impl PosixFile {
             self.node.readable && self.mount.page_cache.is_sure_up_to(&self.node.fd, end)
         }) && transfer.range.length > 0
             && self.check_written(transfer.range).is_ok();
-        let method = is_allowed.then(|| {
-            self.mount
-                .rules
-                .method(transfer, || self.mount.is_asynchronous())
-        })??;
+        let sync = || self.state().sync.get();
+        let choose = |may_switch: bool| {
+            let is_random =
+                |sync: &Arc<SharedSync>| sync.is_random_overwrite(end, || self.size_now());
+            let is_random = || may_switch && sync().is_some_and(is_random);
+            (self.mount.rules).method(transfer, || self.mount.is_asynchronous(), is_random)
+        };
+        let method = is_allowed.then(|| choose(true))??;
         let context = Context::shared()?;
-        (method != Method::Direct || self.open_direct(writes)).then_some((context, method))
+        if method != Method::Direct || self.open_direct(writes) {
+            return Some((context, method));
+        }
+        // Random writes keep their shared sync where direct I/O is refused.
+        sync()?.restart_pattern();
+        choose(false)
+            .filter(|it| *it != Method::Direct)
+            .map(|it| (context, it))
+    }
+
+    fn size_now(&self) -> Option<u64> {
+        Some(self.node.statx().ok()?.stx_size)
     }
 }
 
@@ -142,7 +157,7 @@ impl AsyncIo for PosixFile {
                         &self.node.path,
                     )
                 };
-                Way::SharedSync(state.sync.get_or_init(new).announce())
+                Way::SharedSync(state.sync.get_or_init(new).announce(transfer.range))
             }
             _ => Way::None,
         };
@@ -215,7 +230,7 @@ impl PreparedTransfer for Prepared<'_> {
 impl PosixFile {
     /// After a failure, the write extends the file itself, or reports the error.
     fn extend_to(&self, end: u64) {
-        let size = || Some(self.node.statx().ok()?.stx_size);
+        let size = || self.size_now();
         self.extension.grow_to(end, size, || {
             WritePath::Size.trace();
             if let Ok(_marked) = self.mount.mark_change() {

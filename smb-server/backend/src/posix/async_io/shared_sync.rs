@@ -15,7 +15,8 @@ use super::super::sync_errors::{Running, SyncErrors};
 use super::failed;
 use super::group_commit::{GroupCommit, Next};
 use super::kernel::{Buffer, Context, Operation, Request};
-use crate::{Completion, OnCompletion, SyncFailures, parallel::Threads};
+use super::random_writes::RandomWrites;
+use crate::{Completion, OnCompletion, Range, SyncFailures, parallel::Threads};
 
 /// Writes that are in the cache, each with the file's failures at its announcement.
 type Batch = Vec<(SyncFailures, OnCompletion)>;
@@ -36,6 +37,7 @@ struct State {
     /// The start of the sync that is running.
     syncing_since: Option<Instant>,
     group: GroupCommit,
+    pattern: RandomWrites,
 }
 
 /// A write that the next sync waits for.
@@ -61,12 +63,43 @@ impl SharedSync {
         })
     }
 
-    pub(super) fn announce(self: &Arc<Self>) -> Announced {
-        self.state.lock().announced += 1;
+    pub(super) fn announce(self: &Arc<Self>, range: Range) -> Announced {
+        let mut state = self.state.lock();
+        state.announced += 1;
+        state.pattern.add(range);
+        drop(state);
         Announced {
             sync: Arc::clone(self),
             failures: self.errors.failures(),
         }
+    }
+
+    /// Tells whether a write that ends at `end` continues random overwrites ([`RandomWrites`]).
+    ///
+    /// FUSE makes direct writes that grow a file one at a time. After a failed sync, the daemon
+    /// may still hold older data, and write them over those of a direct write.
+    pub(super) fn is_random_overwrite(&self, end: u64, size: impl FnOnce() -> Option<u64>) -> bool {
+        let has_failed = self.errors.failures() != SyncFailures::default();
+        let mut state = self.state.lock();
+        if has_failed || !state.pattern.is_recognized() {
+            return false;
+        }
+        if state.pattern.is_known_to_reach(end) {
+            return true;
+        }
+        drop(state);
+        let size = size().unwrap_or(0);
+        let pattern = &mut self.state.lock().pattern;
+        pattern.set_size(size);
+        if end > size {
+            pattern.restart();
+        }
+        end <= size
+    }
+
+    /// The writes must show their pattern again before any of them goes another way.
+    pub(super) fn restart_pattern(&self) {
+        self.state.lock().pattern.restart();
     }
 
     fn start_if_due(self: &Arc<Self>) {
@@ -80,6 +113,7 @@ impl SharedSync {
             Next::StartTimer(wait) if self.start_timer(wait) => return,
             Next::StartTimer(_) | Next::Sync => state.syncing_since = Some(now),
         }
+        state.pattern.end_batch();
         let (batch, own) = (std::mem::take(&mut state.written), Arc::clone(self));
         drop(state);
         let running = self.errors.begin();
@@ -165,6 +199,11 @@ mod tests {
 
     use super::*;
 
+    const PAGE: Range = Range {
+        offset: 0,
+        length: 4096,
+    };
+
     fn of_new_file() -> Arc<SharedSync> {
         let fd = OwnedFd::from(tempfile::tempfile().unwrap());
         SharedSync::new(
@@ -191,7 +230,7 @@ mod tests {
     #[test]
     fn a_sync_waits_until_each_announced_write_is_made_or_given_up() {
         let sync = of_new_file();
-        let [first, second, given_up] = [(); 3].map(|()| sync.announce());
+        let [first, second, given_up] = [(); 3].map(|()| sync.announce(PAGE));
         let results = [written(first), written(second)];
         assert_eq!(sync.state.lock().written.len(), 2);
         drop(given_up);
@@ -202,16 +241,46 @@ mod tests {
     fn a_write_is_synced_although_the_expected_ones_never_come() {
         let sync = of_new_file();
         (sync.state.lock().group).sync_ended(Duration::from_millis(10), 32);
-        assert_eq!(written(sync.announce()).recv().unwrap(), Ok(()));
+        assert_eq!(written(sync.announce(PAGE)).recv().unwrap(), Ok(()));
+    }
+
+    fn write_at_random(sync: &Arc<SharedSync>) {
+        for _ in 0..8 {
+            let at = |gib: u64| {
+                sync.announce(Range {
+                    offset: gib << 30,
+                    ..PAGE
+                })
+            };
+            let writes: Vec<_> = (0..16).map(at).collect();
+            let results: Vec<_> = writes.into_iter().map(written).collect();
+            assert!(results.iter().all(|told| told.recv().unwrap().is_ok()));
+        }
+    }
+
+    #[test]
+    fn random_overwrites_end_when_the_file_grows_or_a_sync_fails() {
+        let sync = of_new_file();
+        assert!(!sync.is_random_overwrite(10, || unreachable!()));
+        write_at_random(&sync);
+        assert!(sync.is_random_overwrite(10, || Some(20)));
+        assert!(sync.is_random_overwrite(20, || unreachable!()));
+        assert!(!sync.is_random_overwrite(21, || Some(20)));
+        assert!(!sync.is_random_overwrite(10, || Some(21)));
+        write_at_random(&sync);
+        assert!(sync.is_random_overwrite(21, || Some(21)));
+        let full = || Err::<(), _>(failed("fsync", "f", Errno::NOSPC));
+        assert!(sync.errors.sync("f", full).is_err());
+        assert!(!sync.is_random_overwrite(10, || Some(21)));
     }
 
     #[test]
     fn a_failure_that_another_sync_has_taken_fails_the_writes_before_it() {
         let sync = of_new_file();
-        let early = sync.announce();
+        let early = sync.announce(PAGE);
         let full = || Err::<(), _>(failed("fsync", "f", Errno::NOSPC));
         assert!(sync.errors.sync("f", full).is_err());
-        let late = sync.announce();
+        let late = sync.announce(PAGE);
         let results = [written(early), written(late)].map(|told| told.recv().unwrap());
         assert_eq!(results, [Err(NtStatus::DISK_FULL), Ok(())]);
     }
