@@ -39,11 +39,11 @@ use smb_server::{
     snapshots::{self, SnapshotMaker, SnapshotOrder},
     store::BoxFuture,
 };
-use smb_types::{AccessMask, CreateDisposition, FileId, Guid, NtStatus, ShareAccess};
+use smb_types::{AccessMask, CreateDisposition, Dialect, FileId, Guid, NtStatus, ShareAccess};
 
 use crate::rig::{
     Answer, Client, Rig,
-    machine::{existing, folder},
+    machine::{existing, folder, plain},
     open_to_all,
 };
 
@@ -313,6 +313,27 @@ async fn a_released_journal_is_continued_and_then_merged_without_its_client() {
     storage.recover();
     until(&rig, |state| state.journals().all.is_empty()).await;
     assert_eq!(storage.contents(), b"new writes");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_journal_is_released_while_the_close_of_another_file_hangs() {
+    let (storage, rig, client, _) = journaled().await;
+    // Only a close with cached writes can be made to hang, and SMB 3 has none on this share.
+    let mut other = rig.connect();
+    other.client_guid = Guid([2; 16]);
+    other.negotiate(&[Dialect::Smb210]).await;
+    assert_eq!(other.log_on("alice", "secret", 0).await, NtStatus::SUCCESS);
+    assert_eq!(other.tree("data").await.0, NtStatus::SUCCESS);
+    let request = plain("other");
+    let first = (other.request(Command::Create, |out| request.encode(out))).await;
+    opened(&mut other, first).await;
+    let gate = smb_backend::Gate::default();
+    (storage.disk).inject(Fault::hang(Op::Finish, &gate).on("other"));
+    disconnect(other).await;
+    until(&rig, |_| gate.waiting() == 1).await;
+    disconnect(client).await;
+    until(&rig, |state| state.journals().all[0].holder.is_none()).await;
+    gate.open();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

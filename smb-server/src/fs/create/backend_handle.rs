@@ -156,6 +156,7 @@ pub(super) async fn attach(
         .create_options
         .contains(smb_types::CreateOptions::WRITE_THROUGH)
         || record.is_persistent();
+    let journal_user = crate::fs::journal::take_user(&*below.file);
     let open = Arc::new(Open::new(OpenParts {
         open_id: grant.open,
         volatile_id: session.next_volatile_id(),
@@ -188,6 +189,9 @@ pub(super) async fn attach(
         write_through,
         channel_sequence: caller.channel_sequence(),
     }));
+    if let Some(user) = journal_user {
+        _ = open.optional().journal_user.set(user);
+    }
     handle_state::restore(caller.server(), &open);
     open.replay_eligible
         .store(record.replay_eligible, std::sync::atomic::Ordering::Release);

@@ -3,6 +3,7 @@
 
 use std::{any::Any, fmt::Debug, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use smb_backend::{
     AsyncIo, AtHand, BackendFile, DirEntry, Ea, FileExtras, FileKey, FileKind, Metadata, Overwrite,
     Range, Result, Security, SetBasic, Stability, StreamInfo, SyncFailures,
@@ -19,7 +20,14 @@ pub(super) struct JournaledFile {
     key: FileKey,
     pub(super) journal: Arc<Journal>,
     pub(super) local: Arc<LocalJournal>,
-    _user: Arc<()>,
+    /// Keeps the journal at this node until an open takes that over.
+    user: Mutex<Option<Arc<()>>>,
+}
+
+/// What keeps the journal of a file at this node. It must end with the open: the file of a
+/// disconnected client is closed later, behind others whose close may hang.
+pub(in crate::fs) fn take_user(file: &dyn BackendFile) -> Option<Arc<()>> {
+    JournaledFile::of(file)?.user.lock().take()
 }
 
 impl JournaledFile {
@@ -30,7 +38,7 @@ impl JournaledFile {
             key: journal.metadata()?.key,
             journal,
             local: Arc::clone(local),
-            _user: Arc::clone(&local.users),
+            user: Mutex::new(Some(Arc::clone(&local.users))),
         })
     }
 

@@ -9,5 +9,6 @@ mod unjournaled;
 mod upkeep;
 pub(crate) mod wait;
 
+pub(super) use file::take_user;
 pub(super) use reclaim::for_reclaim;
 pub use upkeep::{progress, run};

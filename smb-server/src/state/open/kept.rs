@@ -112,6 +112,7 @@ impl OptionalState {
             leased_descriptor: _,
             audited_rights: _,
             owed_write_time: _,
+            journal_user: _,
             // Each session reports its first use of a handle.
             audited: _,
             // Lost with the requests in progress.

@@ -30,6 +30,8 @@ pub(crate) struct OptionalState {
     pub(crate) lock_change: tokio::sync::Mutex<()>,
     /// Its descriptor, if a kernel lease was taken on that.
     pub(crate) leased_descriptor: OnceLock<Arc<crate::local_programs::LeasedDescriptor>>,
+    /// Keeps the failover journal of its file at this node.
+    pub(crate) journal_user: OnceLock<Arc<()>>,
     /// Held while its writes are reported as unsynced.
     pub(crate) unsynced_report: tokio::sync::Mutex<()>,
     /// Held while an asynchronous read is submitted, and while a write is.
