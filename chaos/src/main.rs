@@ -380,7 +380,7 @@ fn run_simulate(args: &SimulateArgs) -> anyhow::Result<bool> {
                     keep_trace,
                     scenario,
                 }
-                .make()
+                .make_alone()
             });
             let report = report
                 .join()

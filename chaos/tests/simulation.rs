@@ -200,7 +200,15 @@ fn replay(run: Run) -> String {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_chaos"));
     command.args(run.command().split(' ').skip(1));
     let output = command.output().expect("the program runs");
-    String::from_utf8(output.stdout).expect("a trace is text")
+    let trace = String::from_utf8(output.stdout).expect("a trace is text");
+    assert!(
+        output.status.success(),
+        "{}: {}, after {:?}",
+        run.command(),
+        output.status,
+        trace.lines().last()
+    );
+    trace
 }
 
 #[test]
@@ -218,7 +226,12 @@ fn the_same_seed_gives_the_same_run() {
             ..run(nodes, seed)
         };
         let (first, second) = (replay(run), replay(run));
-        assert!(first == second, "again with: {}", run.command());
+        assert!(
+            first == second,
+            "again with: {}\nfirst difference: {:#?}",
+            run.command(),
+            first.lines().zip(second.lines()).find(|(a, b)| a != b)
+        );
         let lines = first.lines().count();
         assert!(
             lines > 500 && first.contains("trace "),

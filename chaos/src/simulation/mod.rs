@@ -22,6 +22,7 @@ mod processor;
 mod record;
 mod service;
 pub mod table;
+mod threads;
 mod verdict;
 mod watch;
 mod world;
@@ -228,6 +229,7 @@ impl Run {
     #[must_use]
     pub fn make(&self) -> Report {
         seed_thread(Some(digest(self.seed, b"raft")));
+        smb_backend::forbid_further_threads();
         let mut driver = Driver::new(self);
         // An invariant that breaks inside of a node is a panic there.
         let ran = catch_unwind(AssertUnwindSafe(|| driver.run()));

@@ -503,7 +503,12 @@ impl Machine for StateMachine {
             }
             false
         });
-        let mut new = load::load(records)?;
+        // A simulation has only one thread.
+        let mut new = if self.clock.can_be_set() {
+            State::load(records).map_err(|error| error.to_string())?
+        } else {
+            load::load(records)?
+        };
         if let Some(because) = damaged {
             return Err(because);
         }

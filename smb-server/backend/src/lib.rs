@@ -51,6 +51,7 @@ pub use gate::Gate;
 pub use key::FileKey;
 pub use memory::MemoryBackend;
 pub use meta::{FileKind, Metadata, SetBasic, StorageProbe, VolumeInfo};
+pub use parallel::{allows_further_threads, forbid_further_threads};
 pub use path::{PATH_BYTES_MAX, PathError, RelPath};
 #[expect(deprecated, reason = "released in 0.2.0")]
 pub use posix::touch_marker;

@@ -1,5 +1,6 @@
 //! Many questions to a file system at once, where each waits for a network.
 
+use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,6 +18,21 @@ const QUESTIONS_PER_THREAD: usize = 4;
 
 static FURTHER_THREADS: AtomicUsize = AtomicUsize::new(0);
 
+thread_local! {
+    static IS_ALONE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// For a simulation: from now on, this thread makes its calls to file systems itself.
+pub fn forbid_further_threads() {
+    IS_ALONE.set(true);
+}
+
+/// False after [`forbid_further_threads`] on this thread.
+#[must_use]
+pub fn allows_further_threads() -> bool {
+    !IS_ALONE.get()
+}
+
 /// The right to run further threads.
 pub(crate) struct Threads<'a> {
     running: &'a AtomicUsize,
@@ -25,6 +41,7 @@ pub(crate) struct Threads<'a> {
 
 impl<'a> Threads<'a> {
     fn take(running: &'a AtomicUsize, wanted: usize) -> Self {
+        let wanted = if allows_further_threads() { wanted } else { 0 };
         let mut taken = 0;
         let _ = running.fetch_update(Ordering::AcqRel, Ordering::Acquire, |now| {
             taken = wanted.min(FURTHER_THREADS_MAX.saturating_sub(now));
@@ -159,6 +176,20 @@ mod tests {
             *n
         });
         assert_eq!(slow, items[..40]);
+    }
+
+    #[test]
+    fn a_simulation_asks_slow_questions_itself() {
+        let simulation = thread::spawn(|| {
+            forbid_further_threads();
+            ask_all(&AtomicUsize::new(0), &[(); 40], |()| {
+                thread::sleep(2 * QUICK_MAX);
+                thread::current().id()
+            })
+        });
+        let own = simulation.thread().id();
+        assert_eq!(simulation.join().unwrap(), [own; 40]);
+        assert!(allows_further_threads());
     }
 
     #[test]

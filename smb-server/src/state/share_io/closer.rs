@@ -13,11 +13,14 @@ const CLOSER_IDLE: Duration = Duration::from_secs(10);
 impl ShareIo {
     /// Closes a file on a thread of its own: the last close may write, and hang.
     pub(crate) fn close(&self, file: Arc<dyn BackendFile>, write_through: bool) {
-        let mut closer = self.closer.lock();
         let mut file = Closing {
             file,
             write_through,
         };
+        if !smb_backend::allows_further_threads() {
+            return close_unheard(&file);
+        }
+        let mut closer = self.closer.lock();
         if let Some(sender) = &*closer {
             match sender.send(file) {
                 Ok(()) => return,
