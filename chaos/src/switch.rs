@@ -14,7 +14,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use holdfast::config::{Config, Ports};
+use holdfast_base::config::{Config, Ports};
 use lab::Namespaces;
 use rustix::process::{Pid, Signal, kill_process};
 

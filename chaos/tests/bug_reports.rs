@@ -10,7 +10,7 @@ use bytes::Bytes;
 use chaos::client::{Mount, MountOptions, OpenPlan, PersistentFile, Timeline};
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD, USER};
 use chaos::replay::replay;
-use holdfast::config::{Config, FenceConfig};
+use holdfast_base::config::{Config, FenceConfig};
 use lab::Need;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, BufReader};

@@ -176,8 +176,8 @@ async fn requests_make_few_calls_and_allocations() {
     let mut cluster = Cluster::start(&options).await.unwrap();
     cluster.signal(0, Signal::TERM).unwrap();
     cluster.wait_gone(0).await.unwrap();
-    let args = holdfast::command::args::ServeArgs {
-        at: holdfast::command::args::Local {
+    let args = holdfast_cli::command::args::ServeArgs {
+        at: holdfast_cli::command::args::Local {
             config: cluster.config_file(0).unwrap(),
         },
         exit_with_stdin: false,

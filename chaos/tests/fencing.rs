@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
 use chaos::cluster::{Cluster, ClusterOptions, http};
-use holdfast::process::exit_watcher::mark_path;
+use holdfast_base::process::exit_watcher::mark_path;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Longer than any machine needs.
@@ -141,8 +141,8 @@ async fn a_crash_needs_no_fence_only_if_its_exit_is_reported_and_has_abandoned_n
     cluster.restart(node).await.unwrap();
     cluster.wait_ready().await.unwrap();
 
-    let config = holdfast::config::Config::read(&cluster.config_file(node).unwrap()).unwrap();
-    let identity = holdfast::data::identity::load(&config.data_dir).unwrap();
+    let config = holdfast_base::config::Config::read(&cluster.config_file(node).unwrap()).unwrap();
+    let identity = holdfast_base::data::identity::load(&config.data_dir).unwrap();
     let mark = mark_path(
         &identity.cluster.to_string(),
         identity.node_id,

@@ -6,7 +6,7 @@ use std::{os::unix::fs::PermissionsExt as _, path::Path, time::Duration};
 
 use chaos::client::{OpenPlan, Session, Tree, Try};
 use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD, Storage, USER, http};
-use holdfast::{
+use holdfast_base::{
     config::{Config, FenceConfig},
     data::identity,
 };

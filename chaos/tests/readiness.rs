@@ -7,7 +7,7 @@ use chaos::{
     client::{OpenPlan, Session, Tree, Try},
     cluster::{CA_SHARE, Cluster, ClusterOptions, USER, http},
 };
-use holdfast::config::{Config, FenceConfig};
+use holdfast_base::config::{Config, FenceConfig};
 use smb_proto::message::lock::{LockElement, LockFlags};
 
 use crate::samba_tools::{has, operator, until};

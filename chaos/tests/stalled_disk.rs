@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chaos::client::{OpenPlan, Try};
 use chaos::cluster::{Cluster, ClusterOptions, PLAIN_SHARE};
-use holdfast::config::{Config, FenceConfig, Takeover};
+use holdfast_base::config::{Config, FenceConfig, Takeover};
 use lab::{Namespaces, Need};
 use rustix::process::Signal;
 

@@ -13,7 +13,7 @@ pub(crate) mod wire;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use holdfast::config::Config;
+use holdfast_base::config::Config;
 use smb_server::limits::Limits;
 
 use crate::client::quic::await_logon;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
-use holdfast::config::Config;
+use holdfast_base::config::Config;
 use rustix::process::Signal;
 
 use super::handle::{Client, Handle, persevere};

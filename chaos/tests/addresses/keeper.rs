@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use chaos::cluster::program_beside_us;
 use chaos::switch::ip;
-use holdfast::addresses::keep::{Reply, Request};
+use holdfast_network::addresses::keep::{Reply, Request};
 
 use super::until;
 

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use chaos::client::{ClientIdentity, Session, Tree};
 use chaos::cluster::{CA_SHARE, PASSWORD, USER};
 use chaos::switch::{NET_NAME, Switch};
-use holdfast::config::{Config, FenceConfig};
+use holdfast_base::config::{Config, FenceConfig};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 

@@ -3,20 +3,25 @@
 use std::{backtrace::Backtrace, process::ExitCode};
 
 use holdfast::{
-    Failure, addresses,
     command::{
         self,
-        args::{InitArgs, JoinArgs, ServeArgs},
         cli::{Cli, Command},
-        say,
     },
-    config::Config,
     demo,
-    exit::USAGE,
-    process::{c_allocator, capabilities, logging},
-    programs,
     service::daemon,
 };
+use holdfast_base::{
+    config::Config,
+    exit::{Failure, USAGE},
+    process::{c_allocator, capabilities, logging},
+    programs,
+};
+use holdfast_cli::command::{
+    self as api_command,
+    args::{InitArgs, JoinArgs, ServeArgs},
+    say,
+};
+use holdfast_network::addresses;
 
 /// Threads for what is neither the SMB service nor the replication.
 const WORKERS: usize = 2;
@@ -34,7 +39,7 @@ fn main() -> ExitCode {
     };
     match cli
         .and_then(|cli| run(&cli.command))
-        .and_then(|()| command::finish())
+        .and_then(|()| api_command::finish())
     {
         Ok(()) => {
             logging::flush();
@@ -68,50 +73,50 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::Config(command) => command::config::run(command),
         Command::Doctor(args) => command::doctor::run(args),
         Command::Drill(args) => block_on(command::drill::run(args)),
-        Command::Status(args) => command::status::status(args),
-        Command::Failovers(args) => command::failovers::run(args),
-        Command::Top(args) => command::top::run(args),
-        Command::Sessions(args) => command::in_use::sessions(args),
-        Command::Handles(args) => command::in_use::handles(args),
-        Command::Locks(args) => command::in_use::locks(args),
-        Command::Session(command) => command::in_use::session(command),
-        Command::Handle(command) => command::in_use::handle(command),
-        Command::Client(command) => command::in_use::client(command),
-        Command::Witness(command) => command::witness::run(command),
-        Command::Events(args) => command::events::run(args),
-        Command::Cluster(command) => command::cluster::run(command),
-        Command::Domain(command) => command::domain::run(command),
-        Command::User(command) => command::user::run(command),
-        Command::Group(command) => command::group::run(command),
-        Command::Share(command) => command::share::run(command),
-        Command::Storage(command) => command::storage::run(command),
-        Command::Snapshot(command) => command::snapshot::run(command),
-        Command::Ip(command) => command::ip::run(command),
-        Command::Dns(args) => command::dns::run(args),
-        Command::Node(command) => command::node::run(command),
+        Command::Status(args) => api_command::status::status(args),
+        Command::Failovers(args) => api_command::failovers::run(args),
+        Command::Top(args) => api_command::top::run(args),
+        Command::Sessions(args) => api_command::in_use::sessions(args),
+        Command::Handles(args) => api_command::in_use::handles(args),
+        Command::Locks(args) => api_command::in_use::locks(args),
+        Command::Session(command) => api_command::in_use::session(command),
+        Command::Handle(command) => api_command::in_use::handle(command),
+        Command::Client(command) => api_command::in_use::client(command),
+        Command::Witness(command) => api_command::witness::run(command),
+        Command::Events(args) => api_command::events::run(args),
+        Command::Cluster(command) => api_command::cluster::run(command),
+        Command::Domain(command) => api_command::domain::run(command),
+        Command::User(command) => api_command::user::run(command),
+        Command::Group(command) => api_command::group::run(command),
+        Command::Share(command) => api_command::share::run(command),
+        Command::Storage(command) => api_command::storage::run(command),
+        Command::Snapshot(command) => api_command::snapshot::run(command),
+        Command::Ip(command) => api_command::ip::run(command),
+        Command::Dns(args) => api_command::dns::run(args),
+        Command::Node(command) => api_command::node::run(command),
         Command::Backup(args) => command::backup::run(args),
         Command::Restore(args) => block_on(command::backup::restore(args)),
         Command::Store(command) => command::store::run(command),
         Command::Journal(command) => command::journal::run(command),
         Command::Certificate(command) => command::certificate::run(command),
         Command::Authority(command) => command::certificate::authority(command),
-        Command::Quic(command) => command::quic::run(command),
-        Command::Import(command) => command::import::run(command),
-        Command::Apply(args) => command::apply::run(args),
-        Command::Export(args) => command::apply::export(args),
-        Command::Token(args) => command::node::token(args),
-        Command::Admin(command) => command::admin::run(command),
-        Command::Audit(args) => command::audit::run(args),
+        Command::Quic(command) => api_command::quic::run(command),
+        Command::Import(command) => api_command::import::run(command),
+        Command::Apply(args) => api_command::apply::run(args),
+        Command::Export(args) => api_command::apply::export(args),
+        Command::Token(args) => api_command::node::token(args),
+        Command::Admin(command) => api_command::admin::run(command),
+        Command::Audit(args) => api_command::audit::run(args),
         Command::Trace(args) => command::trace::run(args),
         Command::SupportBundle(args) => command::support_bundle::run(args),
         Command::Completions(args) => command::manual::completions(args),
         Command::KeepAddresses(args) => addresses::keep::run(args),
-        Command::EvictCeph { check } => holdfast::fence::ceph::run_script(*check),
-        Command::CephConnection => holdfast::fence::librados::run(),
-        Command::CephProbe => holdfast::fence::librados::probe(),
-        Command::CephRecovery => holdfast::fence::recovery::process::run(),
+        Command::EvictCeph { check } => holdfast_storage::fence::ceph::run_script(*check),
+        Command::CephConnection => holdfast_storage::fence::librados::run(),
+        Command::CephProbe => holdfast_storage::fence::librados::probe(),
+        Command::CephRecovery => holdfast_storage::fence::recovery::process::run(),
         Command::RunPrograms => programs::helper::run(),
-        Command::WatchExit => holdfast::process::exit_watcher::run(),
+        Command::WatchExit => holdfast_base::process::exit_watcher::run(),
         Command::Manual(args) => command::manual::write(args),
     }
 }
@@ -123,7 +128,7 @@ fn serve(args: &ServeArgs) -> Result<(), Failure> {
     capabilities::reduce();
     c_allocator::configure();
     holdfast_allocator::configure();
-    holdfast::process::descriptors::exceed_limits(false);
+    holdfast_base::process::descriptors::exceed_limits(false);
     block_on(daemon::serve(args))
 }
 
@@ -138,7 +143,7 @@ fn init(args: &InitArgs) -> Result<(), Failure> {
     };
     let made = block_on(command::init::run(&config, &beginning))?;
     if args.json {
-        return command::say_json(&made);
+        return api_command::say_json(&made);
     }
     say(&format!(
         "cluster {} was created; start this node with `holdfast serve`",
@@ -152,7 +157,7 @@ fn join(args: &JoinArgs) -> Result<(), Failure> {
     let token = command::join::token(args)?;
     let member = block_on(command::join::run(&config, &token, args.replace))?;
     if args.json {
-        return command::say_json(&member);
+        return api_command::say_json(&member);
     }
     say(&format!(
         "this is node {} now; start it with `holdfast serve`",
@@ -170,7 +175,7 @@ fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Fa
         .build();
     let runtime = runtime.map_err(|e| {
         Failure::new(
-            holdfast::exit::UNAVAILABLE,
+            holdfast_base::exit::UNAVAILABLE,
             format!("cannot start threads: {e}"),
         )
     })?;

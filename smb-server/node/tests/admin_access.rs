@@ -17,10 +17,8 @@ use admin_api::{
     client::{Answer, Connection, Endpoint, provider},
     in_use::HandleView,
 };
-use holdfast::{
-    client::tls_to,
-    exit::{DATA, NO_PERMISSION, USAGE},
-};
+use holdfast_base::exit::{DATA, NO_PERMISSION, USAGE};
+use holdfast_cli::client::tls_to;
 use hyper::{Method, StatusCode};
 use lab::Need;
 use persistence::{ClusterCa, any_node_name, cluster_of_authority};
@@ -732,7 +730,7 @@ fn secrets_on_a_command_line_are_refused_and_not_repeated() {
     assert!(!log.contains("-Secret"), "{log}");
     bad(
         &run(PROGRAM, &["join", "--token-stdin"], &at, "join1-00\n"),
-        holdfast::exit::CANNOT_CREATE,
+        holdfast_base::exit::CANNOT_CREATE,
     );
     let log =
         std::fs::read_to_string(dir.path().join("data").join("audit").join("changes.log")).unwrap();

@@ -9,7 +9,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use holdfast::exit::{CONFIG, DATA, IO, NO_PERMISSION, UNAVAILABLE, USAGE};
+use holdfast_base::exit::{CONFIG, DATA, IO, NO_PERMISSION, UNAVAILABLE, USAGE};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use smb_client::{

@@ -10,10 +10,8 @@ use std::{
 };
 
 use clap::CommandFactory as _;
-use holdfast::{
-    command::cli::Cli,
-    config::{AdminConfig, Config, FenceConfig, Kerberos, Ports},
-};
+use holdfast::command::cli::Cli;
+use holdfast_base::config::{AdminConfig, Config, FenceConfig, Kerberos, Ports};
 
 const KNOWN: &str = "interface.txt";
 

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use admin_api::health::Code;
 use clap::{Command, CommandFactory as _};
-use holdfast::{command::cli::Cli, config::Config};
+use holdfast::command::cli::Cli;
+use holdfast_base::config::Config;
 
 fn here(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
@@ -248,7 +249,7 @@ fn commands() {
 
 #[test]
 fn metrics() {
-    let mut all = holdfast::admin::figures::help::HELP.to_vec();
+    let mut all = holdfast_admin::admin::figures::help::HELP.to_vec();
     all.sort_unstable();
     let rows = all
         .iter()

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use holdfast::addresses::{Interfaces, Refusal};
+use holdfast_network::addresses::{Interfaces, Refusal};
 use persistence_model::{AddressCommand, PublicAddress};
 use raftstore::environment::Clock;
 use tokio::runtime::Handle;

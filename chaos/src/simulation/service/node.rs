@@ -59,7 +59,11 @@ pub(super) async fn run(service: Service, node: u64) -> turmoil::Result {
     store.serve(addresses(own));
     let interfaces = SimulatedInterfaces::of(&service, &process);
     let stop = CancellationToken::new();
-    tokio::spawn(holdfast::addresses::run(store.clone(), interfaces, stop));
+    tokio::spawn(holdfast_network::addresses::run(
+        store.clone(),
+        interfaces,
+        stop,
+    ));
     if service.workload.has(Feature::Operator) {
         tokio::spawn(super::operator::run(service.clone(), store.clone(), node));
     }

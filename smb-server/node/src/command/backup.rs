@@ -9,24 +9,29 @@ use std::{
 };
 
 use admin_api::routes::GetBackup;
-use indicatif::{ProgressBar, ProgressStyle};
-use persistence::{Backup, BackupError, BackupHead, BackupSize, ClusterCa, OpenError};
-use persistence_model::RestoreOptions;
-use serde::Serialize;
-use smb_types::Guid;
-
-use super::{init, local_audit, say, say_json};
-use crate::{
-    client::AdminClient,
-    command::args::{BackupArgs, BackupCommand, RestoreArgs, VerifyArgs},
+use holdfast_base::{
     config::Config,
     data::{
         data_dir::{self, Draft},
         identity,
     },
     exit::{CANNOT_CREATE, DATA, Failure, IO, UNAVAILABLE},
-    service::daemon,
 };
+use holdfast_cli::{
+    client::AdminClient,
+    command::{
+        args::{BackupArgs, BackupCommand, RestoreArgs, VerifyArgs},
+        say, say_json,
+    },
+};
+use indicatif::{ProgressBar, ProgressStyle};
+use persistence::{Backup, BackupError, BackupHead, BackupSize, ClusterCa, OpenError};
+use persistence_model::RestoreOptions;
+use serde::Serialize;
+use smb_types::Guid;
+
+use super::{init, local_audit};
+use crate::service::daemon;
 
 /// What there is to say of a backup. The shape is the JSON of `--json`.
 #[derive(Debug, Serialize)]
@@ -122,7 +127,7 @@ pub fn run(args: &BackupArgs) -> Result<(), Failure> {
         (Some(BackupCommand::Verify(args)), _) => verify(args),
         (None, Some(to)) => take(args, to),
         (None, None) => Err(Failure::new(
-            crate::exit::USAGE,
+            holdfast_base::exit::USAGE,
             "specify the file: holdfast backup --to FILE",
         )),
     }

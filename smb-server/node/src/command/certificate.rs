@@ -7,16 +7,21 @@ use admin_api::{
     routes::{GetCertificates, PostAuthorityRenew, PostAuthorityRetire, PostCertificatesRotate},
 };
 use clap::{Args, Subcommand};
-use serde::Serialize;
-
-use super::{local_audit, say, say_json};
-use crate::{
-    client::AdminClient,
-    command::args::{Local, LookArgs},
+use holdfast_base::{
     config::Config,
     data::identity,
     exit::{CONFIG, DATA, Failure, NO_INPUT},
 };
+use holdfast_cli::{
+    client::AdminClient,
+    command::{
+        args::{Local, LookArgs},
+        say, say_json,
+    },
+};
+use serde::Serialize;
+
+use super::local_audit;
 
 /// `certificate`.
 #[derive(Debug, Subcommand)]

@@ -1,15 +1,18 @@
 //! The command line.
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-
-use crate::command::args::{
-    BackupArgs, DemoArgs, InitArgs, JoinArgs, LookArgs, RestoreArgs, ServeArgs, StatusArgs,
-    TokenArgs,
+use holdfast_base::exit::Failure;
+use holdfast_cli::command::{
+    self as api_command,
+    args::{
+        BackupArgs, DemoArgs, InitArgs, JoinArgs, LookArgs, RestoreArgs, ServeArgs, StatusArgs,
+        TokenArgs,
+    },
 };
 
 /// Holdfast is a clustered SMB3 file server whose clients keep their open files when a node fails.
 #[derive(Debug, Parser)]
-#[command(name = "holdfast", version, propagate_version = true, mut_subcommands = super::summary::add_option)]
+#[command(name = "holdfast", version, propagate_version = true, mut_subcommands = api_command::summary::add_option)]
 pub struct Cli {
     /// What to do.
     #[command(subcommand)]
@@ -48,7 +51,7 @@ impl Cli {
     /// # Errors
     /// A node's name cannot be resolved. The inner error: the arguments are wrong, or ask for help
     /// or the version.
-    pub fn from_command_line() -> Result<clap::error::Result<Self>, crate::Failure> {
+    pub fn from_command_line() -> Result<clap::error::Result<Self>, Failure> {
         let command = Self::command();
         let mut list = String::new();
         for (heading, names) in GROUPS {
@@ -65,9 +68,9 @@ impl Cli {
         }
         let template =
             format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{list}Options:\n{{options}}\n");
-        let matches = super::node_names::parse(command.help_template(template))?;
+        let matches = api_command::node_names::parse(command.help_template(template))?;
         Ok(matches
-            .inspect(super::summary::begin_if_asked)
+            .inspect(api_command::summary::begin_if_asked)
             .and_then(|matches| Self::from_arg_matches(&matches)))
     }
 }
@@ -95,63 +98,63 @@ pub enum Command {
     /// Show health, shares, floating IPs and nodes
     Status(StatusArgs),
     /// Show past failovers with their kept and lost files, or acknowledge them
-    Failovers(crate::command::failovers::FailoversArgs),
+    Failovers(api_command::failovers::FailoversArgs),
     /// Show the load of nodes and shares, and waiting clients, until Ctrl-C
-    Top(crate::command::top::TopArgs),
+    Top(api_command::top::TopArgs),
     /// List SMB sessions
-    Sessions(crate::command::in_use::FindArgs),
+    Sessions(api_command::in_use::FindArgs),
     /// List open files, including those of disconnected clients
-    Handles(crate::command::in_use::FindArgs),
+    Handles(api_command::in_use::FindArgs),
     /// List byte-range locks
-    Locks(crate::command::in_use::FindArgs),
+    Locks(api_command::in_use::FindArgs),
     /// Close sessions
     #[command(subcommand)]
-    Session(crate::command::in_use::SessionCommand),
+    Session(api_command::in_use::SessionCommand),
     /// Close open files
     #[command(subcommand)]
-    Handle(crate::command::in_use::HandleCommand),
+    Handle(api_command::in_use::HandleCommand),
     /// Block and unblock client addresses
     #[command(subcommand)]
-    Client(crate::command::in_use::ClientCommand),
+    Client(api_command::in_use::ClientCommand),
     /// List witness registrations, move and notify clients
     #[command(subcommand)]
-    Witness(crate::command::witness::WitnessCommand),
+    Witness(api_command::witness::WitnessCommand),
     /// Show past and live cluster events
-    Events(crate::command::events::EventsArgs),
+    Events(api_command::events::EventsArgs),
     /// Show and change cluster-wide settings, such as signing, encryption and fencing
     #[command(subcommand)]
-    Cluster(crate::command::cluster::ClusterCommand),
+    Cluster(api_command::cluster::ClusterCommand),
     /// Join or leave an Active Directory domain
     #[command(subcommand)]
-    Domain(crate::command::domain::DomainCommand),
+    Domain(api_command::domain::DomainCommand),
     /// Manage local users
     #[command(subcommand)]
-    User(crate::command::user::UserCommand),
+    User(api_command::user::UserCommand),
     /// Manage local groups
     #[command(subcommand)]
-    Group(crate::command::group::GroupCommand),
+    Group(api_command::group::GroupCommand),
     /// Manage the CephFS file systems that the nodes mount
     #[command(subcommand)]
-    Storage(crate::command::storage::StorageCommand),
+    Storage(api_command::storage::StorageCommand),
     /// Manage shares and share permissions
     #[command(subcommand)]
-    Share(crate::command::share::ShareCommand),
+    Share(api_command::share::ShareCommand),
     /// Manage share snapshots (previous versions) and their schedules
     #[command(subcommand)]
-    Snapshot(crate::command::snapshot::SnapshotCommand),
+    Snapshot(api_command::snapshot::SnapshotCommand),
     /// Manage floating IPs (public addresses)
     #[command(subcommand)]
-    Ip(crate::command::ip::IpCommand),
+    Ip(api_command::ip::IpCommand),
     /// Print the cluster's DNS records
-    Dns(crate::command::dns::DnsArgs),
+    Dns(api_command::dns::DnsArgs),
     /// List, drain, remove and replace nodes
     #[command(subcommand)]
-    Node(crate::command::node::NodeCommand),
+    Node(api_command::node::NodeCommand),
     /// Import shares and users from Samba
     #[command(subcommand)]
-    Import(crate::command::import::ImportCommand),
+    Import(api_command::import::ImportCommand),
     /// Make settings, groups, shares and schedules match a TOML file
-    Apply(crate::command::apply::ApplyArgs),
+    Apply(api_command::apply::ApplyArgs),
     /// Print the cluster's configuration for `holdfast apply`
     Export(LookArgs),
     /// Create a one-time join token for a new node
@@ -174,12 +177,12 @@ pub enum Command {
     Authority(crate::command::certificate::AuthorityCommand),
     /// Turn SMB over QUIC on or off, and renew its certificate
     #[command(subcommand)]
-    Quic(crate::command::quic::QuicCommand),
+    Quic(api_command::quic::QuicCommand),
     /// Manage admin API tokens, and export the CA certificate
     #[command(subcommand)]
-    Admin(crate::command::admin::AdminCommand),
+    Admin(api_command::admin::AdminCommand),
     /// Show the audit log
-    Audit(crate::command::audit::AuditArgs),
+    Audit(api_command::audit::AuditArgs),
     /// Record a client's SMB and witness messages for Wireshark, without file data or keys
     Trace(crate::command::trace::TraceArgs),
     /// Collect versions, health, configuration and logs of all nodes for a bug report
@@ -188,7 +191,7 @@ pub enum Command {
     Completions(crate::command::manual::CompletionsArgs),
     /// Remove a node's floating IPs when the node fails: started by the node
     #[command(hide = true)]
-    KeepAddresses(crate::addresses::keep::KeepArgs),
+    KeepAddresses(holdfast_network::addresses::keep::KeepArgs),
     /// Evict the CephFS sessions of an unresponsive node: run by the fence script `ceph`
     #[command(hide = true)]
     EvictCeph {

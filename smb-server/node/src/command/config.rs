@@ -1,14 +1,12 @@
 //! `holdfast config`: what the configuration file says, and what is in force.
 
 use clap::{Args, Subcommand};
-use serde::Serialize;
-
-use super::{say, say_json};
-use crate::{
-    command::args::Local,
+use holdfast_base::{
     config::{Config, Setting},
     exit::Failure,
 };
+use holdfast_cli::command::{args::Local, say, say_json};
+use serde::Serialize;
 
 /// `config`.
 #[derive(Debug, Subcommand)]
@@ -45,7 +43,7 @@ pub fn run(command: &ConfigCommand) -> Result<(), Failure> {
     match command {
         ConfigCommand::Check(args) => {
             let file = &args.at.config;
-            crate::process::logging::check(Config::read(file)?.log.as_deref())?;
+            holdfast_base::process::logging::check(Config::read(file)?.log.as_deref())?;
             if args.json {
                 return say_json(&Checked { file, good: true });
             }

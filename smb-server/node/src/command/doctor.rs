@@ -6,16 +6,18 @@ use admin_api::{
     doctor::{Examined, Finding, Verdict},
     routes::GetDoctor,
 };
-
-use super::{say, say_json, setup, warn};
-use crate::{
-    client::AdminClient,
-    command::args::LookArgs,
+use holdfast_base::{
     config::{CONFIG_FILE, Config},
-    doctor::machine,
     exit::{CONFIG, Failure, UNAVAILABLE},
-    network::interfaces,
 };
+use holdfast_cli::{
+    client::AdminClient,
+    command::{args::LookArgs, say, say_json, warn},
+};
+use holdfast_monitor::doctor::machine;
+use holdfast_network::network::interfaces;
+
+use super::setup;
 
 /// Asks the node; where none runs, looks at the machine alone.
 ///

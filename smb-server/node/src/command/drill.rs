@@ -11,17 +11,19 @@ use admin_api::{
     witness::{ClientMove, NotifyResult},
 };
 use clap::Args;
+use holdfast_base::exit::{Failure, UNAVAILABLE, USAGE};
+use holdfast_cli::{
+    client::{ANSWER_MAX, endpoint_of, token_of},
+    command::{args::At, say, say_json, warn},
+    input::secret::PasswordArgs,
+};
 use smb_client::Event;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{args::At, say, say_json, warn};
 use crate::{
-    client::{ANSWER_MAX, endpoint_of, token_of},
     demo::Stop,
     drill::{Drill, Report, Target, servers},
-    exit::{Failure, UNAVAILABLE, USAGE},
-    input::secret::PasswordArgs,
 };
 
 /// `drill`.

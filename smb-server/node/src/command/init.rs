@@ -3,6 +3,19 @@
 use std::{path::Path, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _};
+use holdfast_base::{
+    config::Config,
+    data::{
+        data_dir::{self, Draft},
+        identity,
+    },
+    exit::{CANNOT_CREATE, CONFIG, DATA, Failure, UNAVAILABLE},
+};
+use holdfast_cli::{
+    command::{arg_types::ShareArg, args::InitArgs, share_settings::settings, warn},
+    input::{secret::Account, user_list::UserList},
+};
+use holdfast_storage::storage::{directories, layout};
 use persistence::{ClusterCa, Store, StoreError};
 use persistence_model::{
     ClusterOption, Command, Outcome, Rejection, ShareConfig, ShareDefinition, SharePlacement,
@@ -10,19 +23,8 @@ use persistence_model::{
 };
 use smb_types::{Guid, Sid};
 
-use super::{local_audit, share_settings::settings, warn};
-use crate::{
-    command::{arg_types::ShareArg, args::InitArgs},
-    config::Config,
-    data::{
-        data_dir::{self, Draft},
-        identity,
-    },
-    exit::{CANNOT_CREATE, CONFIG, DATA, Failure, UNAVAILABLE},
-    input::{secret::Account, user_list::UserList},
-    service::daemon,
-    storage::{directories, layout},
-};
+use super::local_audit;
+use crate::service::daemon;
 
 /// Longest wait for an outcome.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -180,7 +182,10 @@ async fn fill(
         let what = format!("share {name:?}");
         let mut options = store.with_state(State::options_of_new_share);
         if let Some(preset) = share.preset {
-            options.extend(crate::admin::shares::apply_preset(preset, &mut settings));
+            options.extend(holdfast_admin::admin::shares::apply_preset(
+                preset,
+                &mut settings,
+            ));
         }
         let definition = ShareDefinition::Add {
             name,

@@ -1,5 +1,13 @@
 //! `holdfast join`: spends a token and keeps the identity that the cluster gave.
 
+use admin_api::Secret;
+use holdfast_base::{
+    config::Config,
+    data::{data_dir, identity},
+    exit::{DATA, Failure, UNAVAILABLE},
+};
+use holdfast_cli::{command::args::JoinArgs, input::secret};
+use holdfast_network::network::bind::bind;
 use persistence::{JoinError, JoinToken, Newcomer};
 use persistence_model::NodeId;
 
@@ -7,15 +15,7 @@ use super::{
     init::{self, Membership},
     local_audit,
 };
-use crate::{
-    command::args::JoinArgs,
-    config::Config,
-    data::{data_dir, identity},
-    exit::{DATA, Failure, UNAVAILABLE},
-    input::secret::{self, Secret},
-    network::bind::bind,
-    service::daemon,
-};
+use crate::service::daemon;
 
 /// Makes this node a member.
 ///

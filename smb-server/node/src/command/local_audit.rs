@@ -10,14 +10,13 @@ use admin_api::{
     client::{Connection, Endpoint, ErrorKind},
     routes::PostAuditCommands,
 };
-use serde_json::Value;
-
-use super::warn;
-use crate::{
-    audit,
+use holdfast_base::{
     data::{data_dir, identity},
     exit::Failure,
 };
+use holdfast_cli::command::warn;
+use holdfast_monitor::audit;
+use serde_json::Value;
 
 /// Timeout for the running node.
 const TELL_MAX: Duration = Duration::from_secs(5);

@@ -4,13 +4,10 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;
+use holdfast_base::exit::{CANNOT_CREATE, Failure};
+use holdfast_cli::command::say;
 
-use super::say;
-use crate::{
-    command::cli::Cli,
-    command::setup,
-    exit::{CANNOT_CREATE, Failure},
-};
+use crate::command::{cli::Cli, setup};
 
 /// The program as it is called.
 const PROGRAM: &str = "holdfast";

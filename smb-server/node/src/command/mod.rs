@@ -16,5 +16,3 @@ pub mod setup;
 pub mod store;
 pub mod support_bundle;
 pub mod trace;
-
-pub use holdfast_cli::command::*;

@@ -6,9 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use holdfast_base::exit::{CANNOT_CREATE, Failure};
 use tempfile::NamedTempFile;
-
-use crate::exit::{CANNOT_CREATE, Failure};
 
 /// A file that has its name only when it is written.
 pub(super) struct NewFile {

@@ -12,8 +12,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use admin_api::doctor::Verdict;
+use admin_api::{Secret, doctor::Verdict};
 use clap::Args;
+use holdfast_base::{
+    config::{Config, Ports},
+    data::{data_dir, identity},
+    exit::{CANNOT_CREATE, CONFIG, DATA, Failure, USAGE},
+};
+use holdfast_cli::{
+    command::{arg_types::ShareArg, args::Local, say, say_json, share_settings::settings, warn},
+    input::secret::{self, Account, PasswordArgs},
+};
+use holdfast_monitor::doctor::machine;
+use holdfast_network::network::interfaces;
 use serde::Serialize;
 
 use self::{
@@ -22,18 +33,7 @@ use self::{
 };
 use super::{
     init::{self, Beginning, Membership},
-    join, say, say_json,
-    share_settings::settings,
-    warn,
-};
-use crate::{
-    command::{arg_types::ShareArg, args::Local},
-    config::{Config, Ports},
-    data::{data_dir, identity},
-    doctor::machine,
-    exit::{CANNOT_CREATE, CONFIG, DATA, Failure, USAGE},
-    input::secret::{self, Account, PasswordArgs, Secret},
-    network::interfaces,
+    join,
 };
 
 /// Data directory of a new configuration.
@@ -584,7 +584,7 @@ mod tests {
 
     #[test]
     fn the_example_is_not_taken_for_a_file_of_sambas() {
-        use crate::input::samba_conf::is_sambas;
+        use holdfast_cli::input::samba_conf::is_sambas;
         let own = example();
         assert!(!is_sambas(&own) && !is_sambas(&format!("{own}path = \"/a\"")));
     }

@@ -9,14 +9,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use indicatif::ProgressBar;
-use persistence::offline::{
-    self, FileKind, FileReport, Line, OfflineError, Plan, RepairStep, Report, What,
-};
-use serde::Serialize;
-
-use super::{local_audit, say, say_json};
-use crate::{
+use holdfast_base::{
     config::addresses::raft_address,
     data::{
         identity::{self, RECORDS},
@@ -24,6 +17,14 @@ use crate::{
     },
     exit::{CANNOT_CREATE, DATA, Failure, IO, NO_INPUT, NO_PERMISSION, UNAVAILABLE},
 };
+use holdfast_cli::command::{say, say_json};
+use indicatif::ProgressBar;
+use persistence::offline::{
+    self, FileKind, FileReport, Line, OfflineError, Plan, RepairStep, Report, What,
+};
+use serde::Serialize;
+
+use super::local_audit;
 
 /// `store`.
 #[derive(Debug, Subcommand)]

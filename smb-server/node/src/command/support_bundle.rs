@@ -16,23 +16,26 @@ use admin_api::{
 };
 use clap::Args;
 use flate2::{Compression, write::GzEncoder};
-use indicatif::ProgressBar;
-use serde::Serialize;
-
-use super::{apply, new_file::NewFile};
-use crate::{
+use holdfast_base::{
+    config::Config,
+    exit::{Failure, IO, NO_PERMISSION, UNAVAILABLE},
+};
+use holdfast_cli::{
     client::AdminClient,
     command::{
+        apply,
         args::LookArgs,
         output::{say, say_json, warn},
     },
-    config::Config,
-    exit::{Failure, IO, NO_PERMISSION, UNAVAILABLE},
-    support::{
-        files::{self, Files},
-        redact::redact,
-    },
 };
+use holdfast_monitor::support::{
+    files::{self, Files},
+    redact::redact,
+};
+use indicatif::ProgressBar;
+use serde::Serialize;
+
+use super::new_file::NewFile;
 
 /// The routes whose answers are in a bundle.
 const ROUTES: [&str; 8] = [
@@ -157,7 +160,7 @@ fn archive(files: &Files, out: impl Write) -> io::Result<()> {
         header.set_mode(0o600);
         header.set_uid(0);
         header.set_gid(0);
-        header.set_mtime(crate::clock::unix_s(std::time::SystemTime::now()));
+        header.set_mtime(holdfast_base::clock::unix_s(std::time::SystemTime::now()));
         archive.append_data(
             &mut header,
             format!("holdfast-support/{name}"),

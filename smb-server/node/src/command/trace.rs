@@ -13,20 +13,20 @@ use admin_api::{
 };
 use clap::Args;
 use futures::FutureExt as _;
-use indicatif::ProgressBar;
-use serde::Serialize;
-use tokio::signal::unix::{SignalKind, signal};
-
-use super::new_file::NewFile;
-use crate::{
+use holdfast_base::exit::{Failure, UNAVAILABLE, USAGE};
+use holdfast_cli::{
     client::AdminClient,
     command::{
         args::LookArgs,
         output::{say, say_json, warn},
     },
-    exit::{Failure, UNAVAILABLE, USAGE},
-    support::pcapng,
 };
+use holdfast_monitor::support::pcapng;
+use indicatif::ProgressBar;
+use serde::Serialize;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::new_file::NewFile;
 
 /// What the headers of a packet take in the file, and how much of a message one packet stands for.
 const PACKET_OVERHEAD: usize = 100;

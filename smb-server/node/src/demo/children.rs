@@ -8,11 +8,11 @@ use std::{
     time::Duration,
 };
 
+use holdfast_base::exit::{Failure, UNAVAILABLE};
+use holdfast_storage::storage::admission::ownership::TEMPORARY_VARIABLE;
 use tokio::process::{Child, Command};
 
 use super::layout::NodePlan;
-use crate::exit::{Failure, UNAVAILABLE};
-use crate::storage::admission::ownership::TEMPORARY_VARIABLE;
 
 /// How long a node may take to stop before it is killed.
 const STOP_MAX: Duration = Duration::from_secs(10);

@@ -1,22 +1,20 @@
 //! `holdfast demo --drill`: kills the last node under a writing client, and starts it again.
 
 use admin_api::{
+    Secret,
     routes::{GetShares, GetStatus, PostFailoversAcknowledge},
     shares::ShareView,
     status::Status,
 };
+use holdfast_base::exit::{CONFIG, Failure};
+use holdfast_cli::command::{args::DemoArgs, say, warn};
 use smb_client::Event;
 use tokio_util::sync::CancellationToken;
 
 use super::{
     READY_MAX, USER, ask, children::Children, layout::NodePlan, show::Progress, wait_ready,
 };
-use crate::{
-    command::{args::DemoArgs, say, warn},
-    drill::{Drill, Report, Target},
-    exit::{CONFIG, Failure},
-    input::secret::Secret,
-};
+use crate::drill::{Drill, Report, Target};
 
 /// Runs the drill. None: this demo cannot have one, and a warning has given the reason.
 const ACKNOWLEDGE_MAX: std::time::Duration = std::time::Duration::from_secs(10);

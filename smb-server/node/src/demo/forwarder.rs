@@ -12,10 +12,10 @@ use std::{
 
 use admin_api::routes::GetStatus;
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use holdfast_base::exit::{CONFIG, Failure, NO_PERMISSION, UNAVAILABLE};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::{LOOK_MAX, LOOK_PAUSE, ask, layout::NodePlan};
-use crate::exit::{CONFIG, Failure, NO_PERMISSION, UNAVAILABLE};
 
 /// Further connections wait in the kernel's queue.
 const CONNECTIONS_MAX: usize = 128;

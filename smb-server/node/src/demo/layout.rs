@@ -5,12 +5,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{
-    command::args::DemoArgs,
+use holdfast_base::{
     config::{Config, Kerberos, Ports, Silence},
     data::identity,
     exit::{CANNOT_CREATE, CONFIG, Failure, UNAVAILABLE},
 };
+use holdfast_cli::command::args::DemoArgs;
 
 /// Node 1 has this as the last number of its address.
 const FIRST_HOST: u8 = 11;

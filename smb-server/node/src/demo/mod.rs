@@ -16,6 +16,7 @@ use std::{
 };
 
 use admin_api::{
+    Secret,
     call::Call,
     client::{Connection, Endpoint},
     nodes::{CreateTokenRequest, Token},
@@ -27,18 +28,20 @@ use admin_api::{
 use children::Children;
 use forwarder::Forwarder;
 use futures::future::OptionFuture;
+use holdfast_base::{
+    data::identity,
+    exit::{CANNOT_CREATE, CONFIG, Failure, UNAVAILABLE, USAGE},
+};
+use holdfast_cli::{
+    command::{arg_types::ShareArg, args::DemoArgs, say_json},
+    input::{secret::Account, user_list::UserList},
+};
 use layout::NodePlan;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    command::{self, arg_types::ShareArg, args::DemoArgs, init::Beginning, say_json},
-    data::identity,
-    exit::{CANNOT_CREATE, CONFIG, Failure, UNAVAILABLE, USAGE},
-    input::{
-        secret::{Account, Secret},
-        user_list::UserList,
-    },
+    command::{self, init::Beginning},
     service::daemon,
 };
 
@@ -130,7 +133,7 @@ pub async fn run(args: &DemoArgs) -> Result<(), Failure> {
     if let DemoDirectory::Temporary(dir) = place {
         dir.close().map_err(|e| {
             Failure::new(
-                crate::exit::IO,
+                holdfast_base::exit::IO,
                 format!("the temporary directory could not be removed: {e}"),
             )
         })?;

@@ -9,13 +9,13 @@ use std::{
 };
 
 use admin_api::{printable::shell_word, routes::GetStatus, shares::ShareView, status::Status};
+use holdfast_cli::command::{args::DemoArgs, say};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{
     LOOK_MAX, Ready, ReadyNode, ReadyUser, Stop, ask, children::Children, forwarder::Forwarder,
     layout::NodePlan,
 };
-use crate::command::{args::DemoArgs, say};
 
 /// Pause between two looks at the nodes.
 const LOOK_PAUSE: Duration = Duration::from_millis(500);

@@ -18,8 +18,8 @@ use smb_types::{CreateDisposition, Guid, NtStatus, ShareAccess};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::exit::Failure;
 use blocks::{DEPTH, Region};
+use holdfast_base::exit::Failure;
 pub(crate) use report::Report;
 pub(crate) use target::{Target, servers};
 

@@ -2,11 +2,11 @@
 
 use std::time::Instant;
 
+use holdfast_base::exit::{Failure, IO, UNAVAILABLE};
 use serde::Serialize;
 use smb_client::{Entry, Event};
 
 use super::blocks::Region;
-use crate::exit::{Failure, IO, UNAVAILABLE};
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]

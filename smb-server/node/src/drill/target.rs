@@ -2,17 +2,16 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use admin_api::status::{NodeState, NodeView, Status};
+use admin_api::{
+    Secret,
+    status::{NodeState, NodeView, Status},
+};
+use holdfast_base::exit::{DATA, Failure, NO_PERMISSION, UNAVAILABLE};
 use smb_client::{
     ClientError, ClientIdentity, Endpoint, Mount, MountOptions, Session, Tree,
     file::HANDLE_TIMEOUT, random,
 };
 use smb_types::NtStatus;
-
-use crate::{
-    exit::{DATA, Failure, NO_PERMISSION, UNAVAILABLE},
-    input::secret::Secret,
-};
 
 /// The session timeout of Windows.
 const REQUEST_MAX: Duration = Duration::from_secs(60);

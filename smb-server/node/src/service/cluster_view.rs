@@ -7,6 +7,9 @@ use std::{
     sync::Arc,
 };
 
+use holdfast_domain::domain::service_names;
+use holdfast_monitor::observer::Journal;
+use holdfast_network::network::interfaces::addresses;
 use persistence::{EventPosition, Scope, WatchError};
 use persistence_model::{
     Event, Incarnation, Node, NodeId, NodeState, PublicAddress, ShareId, State,
@@ -17,8 +20,6 @@ use witness::{
     cluster::{ClusterEvent, ClusterView, Interface, InterfaceState, Share},
     message::Address,
 };
-
-use crate::{domain::service_names, network::interfaces::addresses, observer::Journal};
 
 /// The records, looked at with the witness's eyes.
 pub struct Records {

@@ -3,6 +3,47 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use dcerpc_rs::{Admission, EndpointMap, SecurityProvider};
+use holdfast_admin::admin::{
+    self, Admin,
+    listen::{Listeners, socket::Socket},
+    shares::RemoteShares,
+};
+use holdfast_base::{
+    config::Config,
+    current::Current,
+    data::{data_dir, disk_space, identity, moved, server_certificates::ServerCertificates},
+    exit::{DATA, Failure, UNAVAILABLE},
+    hooks::{Hooks, NodeName},
+    process::{
+        descriptors, exit_watcher, logging,
+        raft_runtime::Replication,
+        service_manager,
+        signals::{Running, Signals},
+        smb_runtime::SmbRuntime,
+        thread_limit,
+    },
+};
+use holdfast_cli::command::args::ServeArgs;
+use holdfast_domain::{
+    domain::{DomainLink, secure_channel::SecureChannel},
+    kerberos::{self, Keytab, ServiceKeys},
+    rpc_logons::RpcLogons,
+};
+use holdfast_monitor::{
+    audit::AuditLog,
+    crashes,
+    observer::{Journal, Observed, Observer},
+};
+use holdfast_network::{
+    addresses::{self, beside::RpcPorts},
+    discovery,
+    network::smb_listeners::SmbListeners,
+    registrations::Registrations,
+};
+use holdfast_storage::{
+    fence::{self, Fencer},
+    storage::share_monitor::ShareMonitor,
+};
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::RwLock;
 use persistence::{Faults, Store, StoreConfig};
@@ -16,44 +57,11 @@ use tokio::{io::AsyncReadExt as _, sync::watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use witness::{NtlmSecurity, WitnessService};
 
-use crate::{
-    addresses::{self, beside::RpcPorts},
-    admin::{
-        self, Admin,
-        listen::{Listeners, socket::Socket},
-        shares::RemoteShares,
-    },
-    audit::AuditLog,
-    command::args::ServeArgs,
-    config::Config,
-    crashes,
-    current::Current,
-    data::{data_dir, disk_space, identity, moved, server_certificates::ServerCertificates},
-    discovery,
-    domain::{DomainLink, secure_channel::SecureChannel},
-    exit::{DATA, Failure, UNAVAILABLE},
-    fence::{self, Fencer},
-    hooks::{Hooks, NodeName},
-    kerberos::{self, Keytab, ServiceKeys},
-    network::smb_listeners::SmbListeners,
-    observer::{Journal, Observed, Observer},
-    process::{
-        descriptors, exit_watcher, logging,
-        raft_runtime::Replication,
-        service_manager,
-        signals::{Running, Signals},
-        smb_runtime::SmbRuntime,
-        thread_limit,
-    },
-    registrations::Registrations,
-    rpc_logons::RpcLogons,
-    service::{
-        cluster_view::{Carrier, Records},
-        peer_dispatch, smb_service,
-        startup::{self, Ports, Prepared},
-        voter,
-    },
-    storage::share_monitor::ShareMonitor,
+use crate::service::{
+    cluster_view::{Carrier, Records},
+    peer_dispatch, smb_service,
+    startup::{self, Ports, Prepared},
+    voter,
 };
 
 /// Reads a configuration and runs its node until SIGTERM or SIGINT.
@@ -303,7 +311,10 @@ impl Services {
             tasks.spawn(stop.clone().run_until_cancelled_owned(hand_over));
         }
         #[cfg(feature = "krb5")]
-        tasks.spawn(crate::domain::keep_renewed(store.clone(), stop.clone()));
+        tasks.spawn(holdfast_domain::domain::keep_renewed(
+            store.clone(),
+            stop.clone(),
+        ));
     }
 
     /// Listens where the configuration says, and where public addresses come; announces them.
@@ -325,7 +336,7 @@ impl Services {
             (self.store.node().0, self.name()),
         );
         self.tasks.spawn(Arc::clone(&hooks).run(self.stop.clone()));
-        let roster = crate::hooks::follow_roster(self.store.clone(), Arc::clone(&hooks));
+        let roster = holdfast_base::hooks::follow_roster(self.store.clone(), Arc::clone(&hooks));
         self.tasks
             .spawn(self.stop.clone().run_until_cancelled_owned(roster));
         hooks
@@ -584,7 +595,7 @@ async fn wait_for_end(
         () = ending.cancelled() => Ok(()),
         () = stdin_ends => Ok(()),
         removed = removed(store, config) => removed,
-        because = store.stopped() => Err(Failure::new(crate::exit::IO, format!("replication \
+        because = store.stopped() => Err(Failure::new(holdfast_base::exit::IO, format!("replication \
             stopped: {because}"))),
     }
 }

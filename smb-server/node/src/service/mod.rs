@@ -10,4 +10,5 @@ pub(crate) mod startup;
 pub mod store_adapter;
 pub(crate) mod voter;
 
-pub use crate::{registrations, rpc_logons};
+pub use holdfast_domain::rpc_logons;
+pub use holdfast_network::registrations;

@@ -2,25 +2,30 @@
 
 use std::sync::{Arc, Weak};
 
-use persistence::Store;
-
-use crate::{
-    addresses::{self, CheckFloatingIp},
-    admin::in_use::protocols::{self, SessionProtocols},
-    audit::{AuditLog, file_search::Search, remote::ReadAudit},
+use holdfast_admin::admin::in_use::protocols::{self, SessionProtocols};
+use holdfast_base::{
     config::Config,
+    peers::{PAGE_BYTES, Router},
+};
+use holdfast_domain::domain::{secure_channel::SecureChannel, wire::DomainRequest};
+use holdfast_monitor::{
+    audit::{AuditLog, file_search::Search, remote::ReadAudit},
     doctor::{self, Examine},
-    domain::{secure_channel::SecureChannel, wire::DomainRequest},
-    fence::{
-        Fencer, check::CheckEviction, eviction::Evict, managed::MountStates, objects::ProbeObjects,
-    },
-    network::smb_listeners::{ListenRequest, SmbListeners},
     observer::{
         Observer,
         calls::{Condition, Failovers, Load, Top},
     },
-    peers::{PAGE_BYTES, Router},
+    support::{files::FilesPage, trace::TraceStep},
+};
+use holdfast_network::{
+    addresses::{self, CheckFloatingIp},
+    network::smb_listeners::{ListenRequest, SmbListeners},
     registrations::{Registrations, RegistrationsRequest},
+};
+use holdfast_storage::{
+    fence::{
+        Fencer, check::CheckEviction, eviction::Evict, managed::MountStates, objects::ProbeObjects,
+    },
     storage::{
         admission::exchange::{self, ShareDirectory},
         coherence::{self, CoherenceStep},
@@ -28,8 +33,8 @@ use crate::{
         name_peers::{self, NameChanges},
         share_monitor::{self, ProbeStorage},
     },
-    support::{files::FilesPage, trace::TraceStep},
 };
+use persistence::Store;
 
 /// The parts that answer. The weak ones are gone while the node stops.
 pub(super) struct Parts {
@@ -108,7 +113,7 @@ fn monitor(router: Router<Parts>) -> Router<Parts> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peers::{PeerCall, encode};
+    use holdfast_base::peers::{PeerCall, encode};
 
     /// Decodes a request of version 0.4.0, and expects the same bytes when it is encoded again.
     fn stays<C: PeerCall>() {

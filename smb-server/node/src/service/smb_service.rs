@@ -6,23 +6,25 @@
 
 use std::{sync::Arc, time::Duration};
 
+use holdfast_base::{
+    config::Config,
+    process::{descriptors, service_manager},
+};
+use holdfast_monitor::audit::file_access::{Choices, FileAudit};
+use holdfast_network::network::{links::SystemLinks, smb_listeners::SmbListeners};
+use holdfast_storage::{
+    fence::sessions::StorageSessions,
+    storage::{self, Storage, admission::Admission, share_monitor::ShareMonitor},
+};
 use persistence::Store;
 use persistence_model::{Event, Incarnation};
 use smb_server::{Server, ServerConfig, SystemClock, access::DomainIds};
 use smb_types::Guid;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{
-    audit::file_access::{Choices, FileAudit},
-    config::Config,
-    fence::sessions::StorageSessions,
-    network::{links::SystemLinks, smb_listeners::SmbListeners},
-    process::{descriptors, service_manager},
-    service::{daemon::Rpc, keytab_report, store_adapter::IncarnationStore},
-    storage::{self, Storage, admission::Admission, share_monitor::ShareMonitor},
-};
+use crate::service::{daemon::Rpc, keytab_report, store_adapter::IncarnationStore};
 
-pub use crate::current::Current;
+pub use holdfast_base::current::Current;
 
 /// What the SMB service of an incarnation needs.
 pub struct Parts {
@@ -61,22 +63,21 @@ pub async fn run(parts: Parts, stop: CancellationToken) {
     let audit_written = lasting
         .file_audit
         .start(data_dir.clone(), store.node().0, move || {
-            let policy = store.with_state(crate::policy::of_records);
+            let policy = store.with_state(holdfast_base::policy::of_records);
             Choices {
                 bytes_max: policy.audit_size,
                 syslog: policy.audit_syslog.then(|| SYSLOG.into()),
             }
         });
     #[cfg(feature = "krb5")]
-    tokio::spawn(
-        stop.clone()
-            .run_until_cancelled_owned(crate::domain::unix_ids::follow(
-                parts.store.clone(),
-                data_dir,
-                Arc::clone(&lasting.domain_ids),
-                Arc::clone(&parts.current),
-            )),
-    );
+    tokio::spawn(stop.clone().run_until_cancelled_owned(
+        holdfast_domain::domain::unix_ids::follow(
+            parts.store.clone(),
+            data_dir,
+            Arc::clone(&lasting.domain_ids),
+            Arc::clone(&parts.current),
+        ),
+    ));
     each_incarnation(&parts.store, &parts.current, &stop, |incarnation, ended| {
         serve_incarnation(&parts, &lasting, incarnation, ended)
     })

@@ -4,18 +4,19 @@
 use std::{collections::BTreeMap, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use dcerpc_rs::Listener;
-use persistence::NodeIdentity;
-use tokio::net::TcpListener;
-
-use crate::{
-    addresses::beside::RpcPorts,
+use holdfast_base::{
     config::Config,
     data::{identity, server_certificates::ServerCertificates},
     exit::{Failure, NO_INPUT, NO_PERMISSION},
-    kerberos::{self, Keytab},
-    network::bind::{bind, try_address},
     process::service_manager,
 };
+use holdfast_domain::kerberos::{self, Keytab};
+use holdfast_network::{
+    addresses::beside::RpcPorts,
+    network::bind::{bind, try_address},
+};
+use persistence::NodeIdentity;
+use tokio::net::TcpListener;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use holdfast::exit::{CONFIG, NO_INPUT};
+use holdfast_base::exit::{CONFIG, NO_INPUT};
 use serde_json::Value;
 
 use crate::{

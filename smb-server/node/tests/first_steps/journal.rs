@@ -2,7 +2,7 @@
 
 use std::{fs, io, process::Command, sync::Arc};
 
-use holdfast::exit::{DATA, NO_INPUT, USAGE};
+use holdfast_base::exit::{DATA, NO_INPUT, USAGE};
 use smb_backend::{
     Backend as _, PosixBackend, RelPath,
     journal::{BlockedData, BlockedFile, Change, Journal, JournalName},

@@ -18,7 +18,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use holdfast::{
+use holdfast_base::{
     config::{Config, Ports},
     data::identity,
     exit::{CONFIG, DATA, NO_INPUT, USAGE},
@@ -207,7 +207,7 @@ fn an_init_that_failed_can_be_corrected() {
         "given twice",
     );
     let config = Config {
-        listen: holdfast::config::Listen {
+        listen: holdfast_base::config::Listen {
             // TEST-NET-1 is no machine's.
             raft: "192.0.2.1:7450".parse().unwrap(),
             ..machine.config.listen.clone()
@@ -220,7 +220,7 @@ fn an_init_that_failed_can_be_corrected() {
     machine.done(&init, b"");
     machine.fails(
         &init,
-        holdfast::exit::CANNOT_CREATE,
+        holdfast_base::exit::CANNOT_CREATE,
         "already belongs to a cluster",
     );
 }
@@ -317,7 +317,7 @@ fn lists_of_users_are_read_as_people_save_them() {
     machine.fails(&["user", "import", "/dev/null"], DATA, "contains no users");
     machine.fails(
         &["user", "import", "/dev/null/x"],
-        holdfast::exit::IO,
+        holdfast_base::exit::IO,
         "/dev/null/x",
     );
     node.stop();

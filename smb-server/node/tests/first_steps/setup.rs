@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use holdfast::exit::{CANNOT_CREATE, UNAVAILABLE, USAGE};
+use holdfast_base::exit::{CANNOT_CREATE, UNAVAILABLE, USAGE};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 

@@ -12,6 +12,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+use admin_api::audit::{AuditResult, Entry, Origin};
 use axum::{
     Extension,
     body::{Body, Bytes, to_bytes},
@@ -21,7 +22,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use holdfast_base::clock::unix_s;
-use holdfast_monitor::audit::{AuditResult, Entry, Origin, redacted};
+use holdfast_monitor::audit::redacted;
 use persistence::Store;
 use persistence_model::{AdminRole, AdminToken};
 

@@ -155,7 +155,7 @@ pub(super) async fn log_on(
     }
     // A stranger must not be able to fill the log of changes.
     if made.is_err() {
-        entry.result = holdfast_monitor::audit::AuditResult::Forbidden;
+        entry.result = admin_api::audit::AuditResult::Forbidden;
     }
     admin.audit.write(entry).await;
     made.map(Json)

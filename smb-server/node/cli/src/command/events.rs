@@ -3,6 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use admin_api::{
+    Secret,
     call::Call as _,
     client::{Connection, Endpoint},
     events::{EventLine, GAP, IDLE_LINE},
@@ -20,7 +21,6 @@ use super::{is_output_open, output::say_heading, say, say_json};
 use crate::{
     client::{ANSWER_MAX, AdminClient, endpoint_of, tls_to, token_of},
     command::{arg_types::NodeAddress, args::At},
-    input::secret::Secret,
 };
 
 /// One answer lasts so long; then the same node is asked again. A node that has vanished without a

@@ -4,5 +4,3 @@ pub mod samba_conf;
 pub mod secret;
 pub(crate) mod typed_path;
 pub mod user_list;
-
-pub use holdfast_base::text_file;

@@ -9,6 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use admin_api::Secret;
 use clap::Args;
 use holdfast_base::{
     exit::{DATA, Failure, USAGE},
@@ -17,8 +18,6 @@ use holdfast_base::{
 use smb_auth::NtHash;
 
 use crate::command::output::warn;
-
-pub use admin_api::Secret;
 
 /// What there is where there is no terminal.
 const PASSWORD_INSTEAD: &str = "--password-stdin or --password-file FILE";

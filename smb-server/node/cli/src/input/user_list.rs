@@ -5,11 +5,12 @@
 
 use std::{collections::BTreeMap, path::Path};
 
+use admin_api::Secret;
 use holdfast_base::exit::{DATA, Failure};
 use smb_auth::NtHash;
 use smb_types::upcase::upcase;
 
-use crate::input::secret::{self, Account, Secret};
+use crate::input::secret::{self, Account};
 
 /// The NT hash of no password.
 const EMPTY_HASH: &str = "31D6CFE0D16AE931B73C59D7E0C089C0";

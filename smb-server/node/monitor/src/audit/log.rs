@@ -7,13 +7,14 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+use admin_api::audit::{AuditResult, Entry};
 use holdfast_base::clock::time_text;
 use rustix::fs::{FlockOperation, flock};
 use smb_server::rate_limit::PerMinute;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    AuditResult, DIRECTORY, Entry,
+    DIRECTORY,
     entry::fit,
     files::{RotatedFiles, make_private, open_private},
 };

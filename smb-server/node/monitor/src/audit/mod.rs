@@ -16,7 +16,6 @@ mod rpc;
 mod syslog;
 mod user;
 
-pub use admin_api::audit::{AuditResult, Entries, Entry, Origin};
 pub use entry::redacted;
 
 pub use log::READ_ENTRIES_MAX;

@@ -1,9 +1,10 @@
 //! Reads the audit log of another node.
 
+use admin_api::audit::Entry;
 use holdfast_base::peers::{self, PagedCall, PeerCall};
 use serde::{Deserialize, Serialize};
 
-use super::{AuditLog, Entry};
+use super::AuditLog;
 
 /// Audit entries, the newest first.
 #[derive(Debug, Serialize, Deserialize)]

@@ -1,10 +1,11 @@
 //! Lines about changes that administrators make over RPC.
 
+use admin_api::audit::{AuditResult, Entry, Origin};
 use futures::{FutureExt as _, future::BoxFuture};
 use serde_json::{Map, Value};
 use smb_server::audit::{ChangeLog, ChangeResult, RemoteChange};
 
-use super::{AuditLog, AuditResult, Entry, Origin};
+use super::AuditLog;
 
 /// The role of members of Administrators, as lines show it.
 const ROLE: &str = "administrator";

@@ -261,7 +261,7 @@ fn slowest_sync(dir: &Path) -> std::io::Result<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Verdict;
+    use admin_api::doctor::Verdict;
     use holdfast_base::config::Ports;
 
     fn config(dir: &Path, ip: [u8; 4]) -> Config {

@@ -13,6 +13,7 @@ pub mod witness;
 
 use std::{sync::Arc, time::Duration};
 
+use admin_api::doctor::{Examined, Finding, Verdict};
 use admin_api::{
     health::{self, Code, Severity},
     shares::ShareView,
@@ -28,8 +29,6 @@ use holdfast_storage::fence::Fencer;
 use persistence::{Quorum, Store};
 use persistence_model::NodeId;
 use serde::{Deserialize, Serialize};
-
-pub use admin_api::doctor::{Examined, Finding, Verdict};
 
 /// Timeout for the answer of a node: it tries ports that may be silent.
 const ANSWER_MAX: Duration = Duration::from_secs(20);

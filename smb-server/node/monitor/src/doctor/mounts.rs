@@ -82,7 +82,7 @@ fn judge(mount: &FuseLimits) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Verdict;
+    use admin_api::doctor::Verdict;
 
     #[test]
     fn the_remedy_names_the_options_that_are_too_low() {

@@ -220,7 +220,7 @@ fn principals(store: &Store, config: &Config) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Verdict;
+    use admin_api::doctor::Verdict;
 
     fn hosts(numbers: &[u8]) -> BTreeSet<IpAddr> {
         numbers.iter().map(|n| [192, 0, 2, *n].into()).collect()

@@ -7,12 +7,9 @@ use admin_api::{
     client::Endpoint,
     status::{NodeState, Status},
 };
+use holdfast_base::exit::{CONFIG, Failure, UNAVAILABLE};
+use holdfast_cli::client::confirm;
 use tokio::{net::UnixStream, process::Command};
-
-use crate::{
-    client::confirm,
-    exit::{CONFIG, Failure, UNAVAILABLE},
-};
 
 /// What the other clients notice if a node fails now.
 pub(super) fn consequences(status: &Status, node: u64) -> Vec<String> {

@@ -8,11 +8,11 @@ use std::{
 };
 
 use super::{Goal, SetupArgs};
-use crate::{
-    command::arg_types::ShareArg,
+use holdfast_base::{
     data::data_dir,
     exit::{CANNOT_CREATE, Failure},
 };
+use holdfast_cli::command::arg_types::ShareArg;
 
 /// In the data directory.
 const FILE: &str = "setup.part";

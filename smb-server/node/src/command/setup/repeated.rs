@@ -1,16 +1,16 @@
 //! `holdfast setup --if-missing` on a machine that has been set up.
 
 use admin_api::{routes::GetStatus, status::Status};
+use holdfast_base::{
+    config::Config,
+    data::identity,
+    exit::{CANNOT_CREATE, Failure},
+};
+use holdfast_cli::command::output::{say_exists, say_json};
 
 use super::{
     Membership, Progress, SetUp, SetupArgs, kept_config,
     service::{connection, start_service, wait_until_it_serves},
-};
-use crate::{
-    command::output::{say_exists, say_json},
-    config::Config,
-    data::identity,
-    exit::{CANNOT_CREATE, Failure},
 };
 
 /// Tells whether the command is such a repetition.
@@ -60,7 +60,7 @@ pub async fn run(args: &SetupArgs) -> Result<(), Failure> {
         token: None,
     };
     let mut result = serde_json::to_value(result)
-        .map_err(|error| Failure::new(crate::exit::DATA, error.to_string()))?;
+        .map_err(|error| Failure::new(holdfast_base::exit::DATA, error.to_string()))?;
     result["existed"] = true.into();
     say_json(&result)
 }

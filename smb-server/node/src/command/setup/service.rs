@@ -14,13 +14,12 @@ use admin_api::{
     status::Status,
     storage::MountState,
 };
-use tokio::process::Command;
-
-use crate::{
-    command::output::warn,
+use holdfast_base::{
     config::{CONFIG_FILE, Config},
     exit::{Failure, UNAVAILABLE},
 };
+use holdfast_cli::command::output::warn;
+use tokio::process::Command;
 
 /// What the package calls the service.
 const UNIT: &str = "holdfast.service";
