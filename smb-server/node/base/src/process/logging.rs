@@ -5,7 +5,6 @@
 //! can be written again.
 
 mod style;
-mod targets;
 
 use std::{
     collections::VecDeque,
@@ -170,7 +169,7 @@ fn write_all(messages: &Receiver<Message>, lost: &AtomicU64, mut out: impl Write
                 .as_ref()
                 .map_or_else(|| "it was read too slowly".to_owned(), io::Error::to_string);
             let gap = format!(
-                "WARN holdfast::logging: the log could not be written: lines_lost={missing} because={because:?}"
+                "WARN holdfast_base::process::logging: the log could not be written: lines_lost={missing} because={because:?}"
             );
             let gap = style.ranked(Level::WARN, style.entry(Level::WARN, &gap).as_bytes());
             if out.write_all(&gap).is_ok() {
@@ -317,7 +316,7 @@ fn filter(configured: Option<&str>) -> Result<EnvFilter, Failure> {
             ),
         )
     };
-    EnvFilter::try_new(targets::expand(text)).map_err(wrong)
+    EnvFilter::try_new(text).map_err(wrong)
 }
 
 #[cfg(test)]
