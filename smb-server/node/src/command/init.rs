@@ -15,7 +15,7 @@ use holdfast_cli::{
     command::{arg_types::ShareArg, args::InitArgs, share_settings::settings, warn},
     input::{secret::Account, user_list::UserList},
 };
-use holdfast_storage::storage::{directories, layout};
+use holdfast_storage::{directories, layout};
 use persistence::{ClusterCa, Store, StoreError};
 use persistence_model::{
     ClusterOption, Command, Outcome, Rejection, ShareConfig, ShareDefinition, SharePlacement,

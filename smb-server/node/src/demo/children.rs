@@ -9,7 +9,7 @@ use std::{
 };
 
 use holdfast_base::exit::{Failure, UNAVAILABLE};
-use holdfast_storage::storage::admission::ownership::TEMPORARY_VARIABLE;
+use holdfast_storage::admission::ownership::TEMPORARY_VARIABLE;
 use tokio::process::{Child, Command};
 
 use super::layout::NodePlan;

@@ -42,7 +42,7 @@ use holdfast_network::{
 };
 use holdfast_storage::{
     fence::{self, Fencer},
-    storage::share_monitor::ShareMonitor,
+    share_monitor::ShareMonitor,
 };
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::RwLock;

@@ -23,16 +23,14 @@ use holdfast_network::{
     registrations::{Registrations, RegistrationsRequest},
 };
 use holdfast_storage::{
+    admission::exchange::{self, ShareDirectory},
+    coherence::{self, CoherenceStep},
+    directories::{self, InspectDirectory},
     fence::{
         Fencer, check::CheckEviction, eviction::Evict, managed::MountStates, objects::ProbeObjects,
     },
-    storage::{
-        admission::exchange::{self, ShareDirectory},
-        coherence::{self, CoherenceStep},
-        directories::{self, InspectDirectory},
-        name_peers::{self, NameChanges},
-        share_monitor::{self, ProbeStorage},
-    },
+    name_peers::{self, NameChanges},
+    share_monitor::{self, ProbeStorage},
 };
 use persistence::Store;
 

@@ -13,8 +13,8 @@ use holdfast_base::{
 use holdfast_monitor::audit::file_access::{Choices, FileAudit};
 use holdfast_network::network::{links::SystemLinks, smb_listeners::SmbListeners};
 use holdfast_storage::{
-    fence::sessions::StorageSessions,
-    storage::{self, Storage, admission::Admission, share_monitor::ShareMonitor},
+    Storage, admission::Admission, check::free_deleted, fence::sessions::StorageSessions,
+    share_monitor::ShareMonitor,
 };
 use persistence::Store;
 use persistence_model::{Event, Incarnation};
@@ -221,7 +221,7 @@ async fn serve_incarnation(
     tasks.spawn(
         ended
             .clone()
-            .run_until_cancelled_owned(storage::check::free_deleted(store.clone())),
+            .run_until_cancelled_owned(free_deleted(store.clone())),
     );
     report_keytab(parts, &tasks, &ended).await;
     tasks.close();

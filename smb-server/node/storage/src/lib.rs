@@ -4,5 +4,17 @@
 #![recursion_limit = "256"]
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "tests"))]
 
+pub mod admission;
+mod backends;
+pub mod check;
+pub mod coherence;
+pub mod directories;
 pub mod fence;
-pub mod storage;
+pub mod layout;
+pub mod name_peers;
+pub mod refused_mounts;
+pub mod restripe;
+pub mod share_monitor;
+mod snapshot_barrier;
+
+pub use backends::{NO_PROGRAM, Storage};

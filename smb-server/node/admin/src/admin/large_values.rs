@@ -11,7 +11,7 @@ use axum::{
     extract::{Query, State},
     http::StatusCode,
 };
-use holdfast_storage::storage::check::{self, Check};
+use holdfast_storage::check::{self, Check};
 use smb_backend::LargeValues;
 
 use super::{Admin, Problem, problem::Answer, shares::lookup::named};

@@ -12,10 +12,7 @@ use holdfast_base::{
     process::service_manager,
 };
 use holdfast_network::addresses;
-use holdfast_storage::{
-    fence,
-    storage::{admission::volume_id, refused_mounts},
-};
+use holdfast_storage::{admission::volume_id, fence, refused_mounts};
 use persistence::Store;
 use persistence_model::ClusterOption;
 use rustix::process::{Resource, getrlimit};

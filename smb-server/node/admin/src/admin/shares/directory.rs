@@ -5,7 +5,7 @@ use std::{os::unix::fs::DirBuilderExt as _, path::Path, time::Duration};
 use admin_api::shares::{AclStep, ShareView};
 use axum::http::StatusCode;
 use holdfast_base::may_hang;
-use holdfast_storage::storage::{
+use holdfast_storage::{
     coherence::{self, verify},
     directories::{self, DirectoryView},
 };

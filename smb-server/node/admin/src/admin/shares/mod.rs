@@ -31,7 +31,7 @@ use axum::{
     http::StatusCode,
 };
 use futures::future::join_all;
-use holdfast_storage::storage::{
+use holdfast_storage::{
     admission::exchange::compare_everywhere,
     coherence::{self, verify},
     directories,

@@ -14,7 +14,7 @@ use admin_api::{
 };
 use axum::http::StatusCode;
 use holdfast_base::may_hang;
-use holdfast_storage::storage::{directories, layout};
+use holdfast_storage::{directories, layout};
 use persistence_model::{
     Coherence, Command, NodeId, Outcome, Rejection, ShareConfig, ShareDefinition, ShareId,
     SharePlacement, ShareSettings, State as Records, Volume, level,

@@ -8,7 +8,7 @@ use axum::{
     extract::{Query, State},
     http::StatusCode,
 };
-use holdfast_storage::storage::restripe::{self, Job};
+use holdfast_storage::restripe::{self, Job};
 use persistence_model::{Share, ShareOption};
 use smb_backend::RelPath;
 

@@ -1,7 +1,7 @@
 //! Shares as operators see them.
 
 use admin_api::shares::{EntryView, ShareView, TroubleView};
-use holdfast_storage::storage::coherence;
+use holdfast_storage::coherence;
 use persistence_model::{Network, Node, Share, ShareId, ShareTrouble, State as Records, UnixUser};
 use smb_server::{
     access::share_acl::{ShareAcl, ShareEntry},

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 
 use axum::http::StatusCode;
 use holdfast_base::may_hang;
-use holdfast_storage::storage::admission::ownership::{other_owner, takeover_wait};
+use holdfast_storage::admission::ownership::{other_owner, takeover_wait};
 use persistence_model::{
     Command, Node, Share, VolumeCommand, VolumeOwnership, VolumeRefusal, level,
 };

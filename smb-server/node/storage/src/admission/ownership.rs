@@ -8,7 +8,7 @@ use persistence_model::{Command, Share, VolumeCommand, VolumeOwnership, VolumeRe
 use smb_backend::{Marker, VolumeOwner, VolumeStatus};
 
 use super::{Admission, Entry, RECORD_MAX};
-use crate::storage::share_monitor::check_interval;
+use crate::share_monitor::check_interval;
 
 /// Set for the nodes of a cluster that is thrown away when it stops. Such a cluster leaves its name
 /// out of the markers, or the next one would be refused.

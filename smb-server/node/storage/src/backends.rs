@@ -16,7 +16,7 @@ use smb_server::{
 };
 
 use super::{name_peers, refused_mounts};
-use crate::{fence::sessions::StorageSessions, storage::admission::Admission};
+use crate::{admission::Admission, fence::sessions::StorageSessions};
 
 /// Longer than a write takes on a file system that does not hang.
 const QUIET_AFTER: Duration = Duration::from_secs(30);
