@@ -267,7 +267,7 @@ fn today() -> BTreeSet<String> {
         sources(&here(room), &mut files);
     }
     let shown = [
-        "admin/src/admin",
+        "admin/src",
         "src/command",
         "cli/src/command",
         "monitor/src/audit",

@@ -249,7 +249,7 @@ fn commands() {
 
 #[test]
 fn metrics() {
-    let mut all = holdfast_admin::admin::figures::help::HELP.to_vec();
+    let mut all = holdfast_admin::figures::help::HELP.to_vec();
     all.sort_unstable();
     let rows = all
         .iter()

@@ -182,10 +182,7 @@ async fn fill(
         let what = format!("share {name:?}");
         let mut options = store.with_state(State::options_of_new_share);
         if let Some(preset) = share.preset {
-            options.extend(holdfast_admin::admin::shares::apply_preset(
-                preset,
-                &mut settings,
-            ));
+            options.extend(holdfast_admin::shares::apply_preset(preset, &mut settings));
         }
         let definition = ShareDefinition::Add {
             name,

@@ -3,8 +3,8 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use dcerpc_rs::{Admission, EndpointMap, SecurityProvider};
-use holdfast_admin::admin::{
-    self, Admin,
+use holdfast_admin::{
+    self as admin, Admin,
     listen::{Listeners, socket::Socket},
     shares::RemoteShares,
 };

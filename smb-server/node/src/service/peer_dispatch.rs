@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use holdfast_admin::admin::in_use::protocols::{self, SessionProtocols};
+use holdfast_admin::in_use::protocols::{self, SessionProtocols};
 use holdfast_base::{
     config::Config,
     peers::{PAGE_BYTES, Router},

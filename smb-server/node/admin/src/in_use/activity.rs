@@ -11,7 +11,7 @@ use persistence_model::{Class, Open, Share, ShareId, State as Records, client_ip
 use smb_types::LeaseState;
 
 use super::views::client_of;
-use crate::admin::Admin;
+use crate::Admin;
 
 /// Clients that are told.
 const CLIENTS_MAX: usize = 500;
@@ -116,7 +116,7 @@ fn ip(address: &str) -> String {
 }
 
 /// GET /api/v1/activity.
-pub(in crate::admin) async fn show(State(admin): State<Arc<Admin>>) -> Json<Activity> {
+pub(crate) async fn show(State(admin): State<Arc<Admin>>) -> Json<Activity> {
     let mut clients: BTreeMap<String, Tally> = BTreeMap::new();
     admin.store.with_state(|records| {
         for session in records.sessions() {

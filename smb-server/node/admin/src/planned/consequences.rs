@@ -5,7 +5,7 @@ use persistence::Quorum;
 use persistence_model::{Share, SnapshotOrigin, State as Records, level};
 
 use super::{Draft, lost_access};
-use crate::admin::Admin;
+use crate::Admin;
 
 /// The health findings that the change would start, and the handles and identities that it ends.
 pub(super) fn of(admin: &Admin, draft: &Draft) -> Vec<String> {

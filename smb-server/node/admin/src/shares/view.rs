@@ -11,7 +11,7 @@ use smb_server::{
 use super::{features, options};
 
 /// Troubles of all shares, or of one, at live nodes.
-pub(in crate::admin) fn troubles(records: &Records, only: Option<ShareId>) -> Vec<TroubleView> {
+pub(crate) fn troubles(records: &Records, only: Option<ShareId>) -> Vec<TroubleView> {
     let of_node = |node: &Node| {
         let wanted = node
             .troubles

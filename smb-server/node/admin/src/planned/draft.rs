@@ -8,19 +8,19 @@ use persistence_model::{
     codec, level,
 };
 
-use crate::admin::Problem;
+use crate::Problem;
 
 /// A larger change does not fit into one entry of the Raft log.
 const TRANSACTION_BYTES_MAX: usize = 120 << 10;
 
-pub(in crate::admin) struct Draft {
+pub(crate) struct Draft {
     /// Of the configuration before the change.
     pub(super) version: u32,
     /// The configuration after the commands so far.
-    pub(in crate::admin) records: Records,
-    pub(in crate::admin) warnings: Vec<String>,
+    pub(crate) records: Records,
+    pub(crate) warnings: Vec<String>,
     /// A part of the change must not be committed alone.
-    pub(in crate::admin) needs_transaction: bool,
+    pub(crate) needs_transaction: bool,
     is_offer_fixed: bool,
     commands: Vec<(Command, Outcome)>,
 }
@@ -55,7 +55,7 @@ impl Draft {
     }
 
     /// Applies a command to the copy, with the code that applies it on every node.
-    pub(in crate::admin) fn run(&mut self, command: Command) -> Result<Outcome, Problem> {
+    pub(crate) fn run(&mut self, command: Command) -> Result<Outcome, Problem> {
         if self.records.level() < level_for(&command) {
             let because =
                 "this is possible when all nodes run this version: finish the upgrade first";

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use smb_auth::SigningAlgorithm;
 use smb_server::{Server, state::Session};
 
-use crate::admin::Admin;
+use crate::Admin;
 
 /// As many as fit into one answer.
 const SESSIONS_MAX: usize = 200;

@@ -12,11 +12,11 @@ mod restripe;
 mod view;
 mod volume;
 
-pub(in crate::admin) use options::on_disk as user_on_disk;
+pub(crate) use options::on_disk as user_on_disk;
 pub use preset::apply as apply_preset;
 pub use remote::RemoteShares;
-pub(in crate::admin) use restripe::{last_restripe, path_in_share, restripe};
-pub(in crate::admin) use view::troubles;
+pub(crate) use restripe::{last_restripe, path_in_share, restripe};
+pub(crate) use view::troubles;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

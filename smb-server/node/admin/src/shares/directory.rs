@@ -16,7 +16,7 @@ use smb_backend::{Backend as _, CephClient, OpenHow, PosixBackend, RelPath, Want
 use smb_server::access::share_acl;
 use smb_types::Guid;
 
-use crate::admin::{Admin, Problem, problem::bad};
+use crate::{Admin, Problem, problem::bad};
 
 /// Longest wait for the file system of a directory that an operator names.
 const LOOK_MAX: Duration = Duration::from_secs(5);

@@ -8,7 +8,7 @@ use persistence_model::{AdminRole, ShareId, State as Records};
 use smb_server::access::{Token, share_rights};
 use smb_types::AccessMask;
 
-use crate::admin::logon::role_of;
+use crate::logon::role_of;
 
 fn anyone(records: &Records, may: impl Fn(&Records, &Token) -> bool) -> bool {
     let enabled = records.users().filter(|user| !user.disabled);

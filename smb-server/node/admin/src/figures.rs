@@ -342,8 +342,8 @@ mod tests {
     #[test]
     fn alerts_and_board_ask_for_metrics_that_there_are() {
         let texts = [
-            include_str!("../../../../../docs/monitoring/alerts.yml"),
-            include_str!("../../../../../docs/monitoring/grafana.json"),
+            include_str!("../../../../docs/monitoring/alerts.yml"),
+            include_str!("../../../../docs/monitoring/grafana.json"),
         ];
         let words = texts
             .iter()

@@ -107,7 +107,7 @@ fn settings_with(
 }
 
 /// A user on disk: UID, UID:GID, or a user of the cluster that has a UID.
-pub(in crate::admin) fn on_disk(records: &Records, text: &str) -> Result<UnixUser, String> {
+pub(crate) fn on_disk(records: &Records, text: &str) -> Result<UnixUser, String> {
     if let Some(user) = records.user_by_name(text) {
         return user.unix.ok_or_else(|| {
             format!("{text} has no Unix uid: set one with `holdfast user map {text} --uid UID`")

@@ -2,12 +2,9 @@
 
 use axum::http::StatusCode;
 
-use crate::admin::{Admin, Problem};
+use crate::{Admin, Problem};
 
-pub(in crate::admin) fn named(
-    admin: &Admin,
-    name: &str,
-) -> Result<persistence_model::Share, Problem> {
+pub(crate) fn named(admin: &Admin, name: &str) -> Result<persistence_model::Share, Problem> {
     let share = admin
         .store
         .with_state(|state| state.share_by_name(name).cloned());

@@ -13,12 +13,12 @@ use persistence_model::{Share, ShareOption};
 use smb_backend::RelPath;
 
 use super::lookup::named;
-use crate::admin::{
+use crate::{
     Admin, Problem,
     problem::{Answer, bad},
 };
 
-pub(in crate::admin) async fn restripe(
+pub(crate) async fn restripe(
     State(admin): State<Arc<Admin>>,
     Json(request): Json<RestripeRequest>,
 ) -> Answer<RestripeView> {
@@ -45,7 +45,7 @@ pub(in crate::admin) async fn restripe(
     view(&restripe::begin(server, share, path))
 }
 
-pub(in crate::admin) async fn last_restripe(
+pub(crate) async fn last_restripe(
     State(admin): State<Arc<Admin>>,
     Query(request): Query<RestripeRequest>,
 ) -> Answer<RestripeView> {
@@ -67,7 +67,7 @@ fn view(job: &Job) -> Answer<RestripeView> {
 }
 
 /// A share, and a path in it as an operator has typed it.
-pub(in crate::admin) fn path_in_share(
+pub(crate) fn path_in_share(
     admin: &Admin,
     name: &str,
     typed: &str,

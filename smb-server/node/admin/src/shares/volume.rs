@@ -12,7 +12,7 @@ use persistence_model::{
 use smb_backend::Marker;
 use tokio::time::Instant;
 
-use crate::admin::{Admin, Problem, change::carry_out};
+use crate::{Admin, Problem, change::carry_out};
 
 /// Time for the checks of a share before and after a takeover.
 const CHECKS_MAX: Duration = Duration::from_secs(20);

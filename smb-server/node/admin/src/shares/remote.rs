@@ -9,7 +9,7 @@ use admin_api::{changes::Step, shares::ShareView};
 use futures::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use smb_server::ShareMaker;
 
-use crate::admin::{
+use crate::{
     Admin,
     planned::{self, Item},
 };

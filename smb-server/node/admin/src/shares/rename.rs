@@ -9,13 +9,9 @@ use persistence_model::{
 };
 
 use super::lookup::no_such_share;
-use crate::admin::{Admin, Problem, planned::Draft};
+use crate::{Admin, Problem, planned::Draft};
 
-pub(in crate::admin) fn plan(
-    admin: &Admin,
-    draft: &mut Draft,
-    request: &ShareRename,
-) -> Result<(), Problem> {
+pub(crate) fn plan(admin: &Admin, draft: &mut Draft, request: &ShareRename) -> Result<(), Problem> {
     let old = draft.records.share_by_name(&request.name).cloned();
     let old = old.ok_or_else(|| no_such_share(&request.name))?;
     if let Some(because) = admin.store.with_state(|records| obstacle(records, &old)) {

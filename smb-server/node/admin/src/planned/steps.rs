@@ -12,7 +12,7 @@ use persistence_model::Command;
 use smb_types::upcase::upcase;
 
 use super::Draft;
-use crate::admin::{
+use crate::{
     Admin, Problem, change, groups, settings,
     shares::{
         planning::{self, Directory},
@@ -22,12 +22,12 @@ use crate::admin::{
 };
 
 /// A step, with what the node adds to it.
-pub(in crate::admin) struct Item {
-    pub(in crate::admin) step: Step,
+pub(crate) struct Item {
+    pub(crate) step: Step,
     /// The share's new directory, once it is prepared.
-    pub(in crate::admin) directory: Option<Directory>,
+    pub(crate) directory: Option<Directory>,
     /// The permissions of a share that is added over RPC, as a security descriptor.
-    pub(in crate::admin) security: Option<Vec<u8>>,
+    pub(crate) security: Option<Vec<u8>>,
 }
 
 impl From<Step> for Item {
@@ -90,7 +90,7 @@ impl Item {
     }
 
     /// Makes a refusal name its step, if the change has several.
-    pub(in crate::admin) fn blame(&self, steps: usize) -> impl FnOnce(Problem) -> Problem + use<> {
+    pub(crate) fn blame(&self, steps: usize) -> impl FnOnce(Problem) -> Problem + use<> {
         let subject = match &self.step {
             Step::Settings(_) => "settings".to_owned(),
             Step::UserAdd(it) | Step::UserPassword(it) => format!("user {}", it.name),

@@ -6,7 +6,7 @@ use admin_api::in_use::{HandleView, LockView, SessionView};
 use holdfast_base::clock::time_text;
 use persistence_model::{ByteRangeLock, LogTime, Open, Session, State as Records};
 
-use crate::admin::Admin;
+use crate::Admin;
 
 /// Log time in the words of a clock on the wall.
 #[derive(Clone, Copy)]

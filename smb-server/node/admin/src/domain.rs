@@ -48,7 +48,7 @@ mod with_kerberos {
     };
     use holdfast_domain::domain::membership::{self, DomainError, JoinPlan, Login};
 
-    pub(in super::super) fn decisions() -> Routes {
+    pub(crate) fn decisions() -> Routes {
         Routes::default()
             .on::<routes::PostDomainJoin, _>(join)
             .on::<routes::PostDomainLeave, _>(leave)

@@ -25,7 +25,7 @@ use super::{
     lookup::{named, no_such_share},
     options, volume,
 };
-use crate::admin::{
+use crate::{
     Admin, Problem,
     planned::{Draft, Item},
     problem::bad,
@@ -33,13 +33,13 @@ use crate::admin::{
 };
 
 /// What was found when a directory got its marker.
-pub(in crate::admin) struct Directory {
+pub(crate) struct Directory {
     path: PathBuf,
     volume: Volume,
     coherence: Option<Coherence>,
 }
 
-pub(in crate::admin) fn id_of(records: &Records, name: &str) -> Result<ShareId, Problem> {
+pub(crate) fn id_of(records: &Records, name: &str) -> Result<ShareId, Problem> {
     Ok(records
         .share_by_name(name)
         .ok_or_else(|| no_such_share(name))?
@@ -54,7 +54,7 @@ fn set_directory(settings: &mut ShareSettings, path: &str, prepared: Option<&Dir
 }
 
 /// No client can connect before all options of the share are set.
-pub(in crate::admin) fn add(
+pub(crate) fn add(
     admin: &Admin,
     draft: &mut Draft,
     share: &ShareView,
@@ -124,7 +124,7 @@ pub(in crate::admin) fn add(
     (steps.into_iter()).try_for_each(|command| draft.run(command).map(drop))
 }
 
-pub(in crate::admin) fn set(
+pub(crate) fn set(
     admin: &Admin,
     draft: &mut Draft,
     update: &ShareUpdate,
@@ -150,7 +150,7 @@ pub(in crate::admin) fn set(
     })
 }
 
-pub(in crate::admin) fn set_acl(draft: &mut Draft, request: &AclChange) -> Result<(), Problem> {
+pub(crate) fn set_acl(draft: &mut Draft, request: &AclChange) -> Result<(), Problem> {
     change(draft, &request.name, |records, before| {
         let settings =
             options::acl_applied(&request.change, records, &before.settings).map_err(bad)?;
@@ -236,7 +236,7 @@ fn new_directory(admin: &Admin, step: &Step) -> Option<(Option<ShareId>, ShareVi
     }
 }
 
-pub(in crate::admin) async fn check_directory(admin: &Admin, step: &Step) -> Result<(), Problem> {
+pub(crate) async fn check_directory(admin: &Admin, step: &Step) -> Result<(), Problem> {
     match new_directory(admin, step) {
         Some((_, share)) => directory::check_new(admin, &share).await.map(drop),
         None => Ok(()),
@@ -244,7 +244,7 @@ pub(in crate::admin) async fn check_directory(admin: &Admin, step: &Step) -> Res
 }
 
 /// Checks the coherence of new directories, and gives them their markers. Returns warnings.
-pub(in crate::admin) async fn prepare_storage(
+pub(crate) async fn prepare_storage(
     admin: &Admin,
     items: &mut [Item],
 ) -> Result<Vec<String>, Problem> {
@@ -308,7 +308,7 @@ async fn prepare(
 /// Gives new directories the volume id of any share that their file system has got since they were
 /// prepared. If an id is still new, returns the version of the configuration in which it is: the
 /// change must be committed on exactly that version, so that the Raft log admits only one new id.
-pub(in crate::admin) async fn confirm_volume_ids(
+pub(crate) async fn confirm_volume_ids(
     admin: &Admin,
     items: &mut [Item],
 ) -> Result<Option<u32>, Problem> {
@@ -343,7 +343,7 @@ pub(in crate::admin) async fn confirm_volume_ids(
 }
 
 /// The work that needs the committed shares. Returns warnings.
-pub(in crate::admin) async fn after_commit(admin: &Admin, items: &[Item]) -> Vec<String> {
+pub(crate) async fn after_commit(admin: &Admin, items: &[Item]) -> Vec<String> {
     let (mut warnings, mut may_need_fence) = (Vec::new(), false);
     for item in items {
         let (name, is_new) = match &item.step {
