@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use admin_api::nodes::{Addresses, AddressesChange};
 use axum::{Json, extract::State, http::StatusCode};
 use holdfast_base::peers;
-use holdfast_network::network::smb_listeners::{ListenRequest, Reply};
+use holdfast_network::smb_listeners::{ListenRequest, Reply};
 use persistence_model::{Node, NodeId};
 
 use super::{Admin, Problem};

@@ -4,7 +4,7 @@ use std::mem::discriminant;
 
 use admin_api::policy::{CIPHERS, Policy, PolicyChange};
 use holdfast_base::policy::{dialect_word, of_records};
-use holdfast_network::network::quic::{access::Unmatched, keys};
+use holdfast_network::quic::{access::Unmatched, keys};
 use persistence_model::{ClusterOption, Command, Network, State as Records};
 use smb_types::Dialect;
 

@@ -8,7 +8,7 @@ use admin_api::{
 };
 use axum::{Json, extract::State, http::StatusCode};
 use holdfast_base::policy;
-use holdfast_network::network::quic::{
+use holdfast_network::quic::{
     keys::{self, view_of_records},
     server_name::KnownNames,
 };

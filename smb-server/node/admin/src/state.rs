@@ -8,7 +8,7 @@ use holdfast_base::{
 };
 use holdfast_domain::domain::DomainLink;
 use holdfast_monitor::{audit::AuditLog, observer::Observer};
-use holdfast_network::{network::smb_listeners::SmbListeners, registrations::Registrations};
+use holdfast_network::{registrations::Registrations, smb_listeners::SmbListeners};
 use holdfast_storage::fence::Fencer;
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;

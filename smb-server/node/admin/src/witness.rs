@@ -6,7 +6,7 @@ use std::{net::IpAddr, sync::Arc};
 use admin_api::witness::{ClientMove, Found, Notify, NotifyResult, ShareMove, Unregister};
 use axum::{Json, extract::State, http::StatusCode};
 use holdfast_network::{
-    network::interfaces::addresses,
+    interfaces::addresses,
     registrations::{AddressWord, Request},
 };
 use persistence_model::{Node, NodeId, NodeState};

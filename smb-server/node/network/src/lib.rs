@@ -5,6 +5,13 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "tests"))]
 
 pub mod addresses;
+pub mod bind;
+pub mod direct;
 pub mod discovery;
-pub mod network;
+pub mod interfaces;
+pub mod links;
+pub(crate) mod netlink;
+mod problems;
+pub mod quic;
 pub mod registrations;
+pub mod smb_listeners;

@@ -15,7 +15,7 @@ use holdfast_cli::{
     command::{args::LookArgs, say, say_json, warn},
 };
 use holdfast_monitor::doctor::machine;
-use holdfast_network::network::interfaces;
+use holdfast_network::interfaces;
 
 use super::setup;
 

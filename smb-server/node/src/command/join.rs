@@ -7,7 +7,7 @@ use holdfast_base::{
     exit::{DATA, Failure, UNAVAILABLE},
 };
 use holdfast_cli::{command::args::JoinArgs, input::secret};
-use holdfast_network::network::bind::bind;
+use holdfast_network::bind::bind;
 use persistence::{JoinError, JoinToken, Newcomer};
 use persistence_model::NodeId;
 

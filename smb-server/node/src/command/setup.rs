@@ -24,7 +24,7 @@ use holdfast_cli::{
     input::secret::{self, Account, PasswordArgs},
 };
 use holdfast_monitor::doctor::machine;
-use holdfast_network::network::interfaces;
+use holdfast_network::interfaces;
 use serde::Serialize;
 
 use self::{

@@ -9,7 +9,7 @@ use std::{
 
 use holdfast_domain::domain::service_names;
 use holdfast_monitor::observer::Journal;
-use holdfast_network::network::interfaces::addresses;
+use holdfast_network::interfaces::addresses;
 use persistence::{EventPosition, Scope, WatchError};
 use persistence_model::{
     Event, Incarnation, Node, NodeId, NodeState, PublicAddress, ShareId, State,

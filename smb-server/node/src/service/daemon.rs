@@ -37,8 +37,8 @@ use holdfast_monitor::{
 use holdfast_network::{
     addresses::{self, beside::RpcPorts},
     discovery,
-    network::smb_listeners::SmbListeners,
     registrations::Registrations,
+    smb_listeners::SmbListeners,
 };
 use holdfast_storage::{
     fence::{self, Fencer},

@@ -19,8 +19,8 @@ use holdfast_monitor::{
 };
 use holdfast_network::{
     addresses::{self, CheckFloatingIp},
-    network::smb_listeners::{ListenRequest, SmbListeners},
     registrations::{Registrations, RegistrationsRequest},
+    smb_listeners::{ListenRequest, SmbListeners},
 };
 use holdfast_storage::{
     admission::exchange::{self, ShareDirectory},

@@ -11,7 +11,7 @@ use holdfast_base::{
     process::{descriptors, service_manager},
 };
 use holdfast_monitor::audit::file_access::{Choices, FileAudit};
-use holdfast_network::network::{links::SystemLinks, smb_listeners::SmbListeners};
+use holdfast_network::{links::SystemLinks, smb_listeners::SmbListeners};
 use holdfast_storage::{
     Storage, admission::Admission, check::free_deleted, fence::sessions::StorageSessions,
     share_monitor::ShareMonitor,

@@ -13,7 +13,7 @@ use holdfast_base::{
 use holdfast_domain::kerberos::{self, Keytab};
 use holdfast_network::{
     addresses::beside::RpcPorts,
-    network::bind::{bind, try_address},
+    bind::{bind, try_address},
 };
 use persistence::NodeIdentity;
 use tokio::net::TcpListener;

@@ -22,7 +22,7 @@ use std::{
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use holdfast_base::hooks::{HookEvent, Hooks, KnownNodes};
 use holdfast_network::{
-    network::interfaces::addresses,
+    interfaces::addresses,
     registrations::{AddressWord, Registrations, Request},
 };
 use parking_lot::Mutex;

@@ -150,7 +150,7 @@ fn descriptors(is_running: bool) -> Finding {
 
 /// The devices of SMB Direct, and the memory that it locks.
 fn rdma(config: &Config, is_running: bool) -> Option<Finding> {
-    let devices = match holdfast_network::network::direct::devices() {
+    let devices = match holdfast_network::direct::devices() {
         Ok(devices) => devices.join(", "),
         Err(_) if !config.smb.direct => return None,
         Err(error) => {

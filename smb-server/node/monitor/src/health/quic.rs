@@ -2,7 +2,7 @@
 
 use admin_api::health::{Code, Finding};
 use holdfast_base::policy;
-use holdfast_network::network::quic::{access::Unmatched, keys};
+use holdfast_network::quic::{access::Unmatched, keys};
 
 use super::{CERTIFICATE_LOW_DAYS, Facts};
 

@@ -10,7 +10,7 @@ use dcerpc_rs::{Forwarder, Listener};
 use holdfast_base::config::Config;
 use tokio::task::JoinSet;
 
-use crate::network::bind::bind_ahead;
+use crate::bind::bind_ahead;
 
 /// Pause after an accept that failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -8,7 +8,7 @@ use std::{io, net::IpAddr, time::Duration};
 
 use rustix::net::AddressFamily;
 
-use crate::network::netlink::{ERROR, Socket, attribute, attributes, number, result};
+use crate::netlink::{ERROR, Socket, attribute, attributes, number, result};
 
 /// Says whose address it is, as `ip -details address` shows it ("proto"): a number that no other
 /// program has.

@@ -35,7 +35,7 @@ use super::{
     Interfaces, Refusal, Service, beside,
     keep::{Reply, Request, named},
 };
-use crate::network::smb_listeners::SmbListeners;
+use crate::smb_listeners::SmbListeners;
 
 /// The file in the data directory that names the addresses that this node may have.
 const FILE: &str = "public-addresses";

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use mdns_sd::{IfKind, ServiceDaemon, ServiceInfo, TxtProperty};
 
-use crate::network::interfaces::Interface;
+use crate::interfaces::Interface;
 
 const SERVICE: &str = "_smb._tcp.local.";
 /// Time Machine looks for this service, under the same name. Its port is not used.

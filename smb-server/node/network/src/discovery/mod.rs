@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use self::soap::Device;
-use crate::network::interfaces;
+use crate::interfaces;
 
 /// A node waits so long before it speaks: the one before it says goodbye meanwhile.
 const HANDOVER: Duration = Duration::from_millis(500);

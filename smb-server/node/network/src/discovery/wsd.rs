@@ -34,7 +34,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::soap::{Device, MESSAGE_BYTES_MAX, Message, Stamp};
-use crate::network::interfaces::Interface;
+use crate::interfaces::Interface;
 
 const UDP_PORT: u16 = 3702;
 const HTTP_PORT: u16 = 5357;

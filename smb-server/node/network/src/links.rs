@@ -11,7 +11,7 @@ use holdfast_base::config::InterfaceConfig;
 use parking_lot::Mutex;
 use smb_server::links::{Link, Links};
 
-use crate::network::netlink::{Socket, attribute, attributes, number};
+use crate::netlink::{Socket, attribute, attributes, number};
 
 /// Every new session may ask, and some drivers answer slowly.
 const KEPT: Duration = Duration::from_secs(10);
@@ -47,7 +47,7 @@ impl SystemLinks {
     }
 
     fn find(&self, address: IpAddr) -> Option<Link> {
-        let label = crate::network::interfaces::usable()
+        let label = crate::interfaces::usable()
             .ok()?
             .into_iter()
             .find(|other| other.address == address)?

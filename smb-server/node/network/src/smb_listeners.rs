@@ -22,7 +22,7 @@ use smb_server::{Server, executor::Spawner, transport::direct::Direct};
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::network::{
+use crate::{
     bind::{bind, bind_ahead},
     direct,
     quic::Quic,
