@@ -46,7 +46,7 @@ mod with_kerberos {
         super::{Problem, problem::Answer},
         *,
     };
-    use holdfast_domain::domain::membership::{self, DomainError, JoinPlan, Login};
+    use holdfast_domain::membership::{self, DomainError, JoinPlan, Login};
 
     pub(crate) fn decisions() -> Routes {
         Routes::default()

@@ -6,7 +6,7 @@ use ::witness::WitnessService;
 use holdfast_base::{
     config::Config, current::Current, data::server_certificates::ServerCertificates, hooks::Hooks,
 };
-use holdfast_domain::domain::DomainLink;
+use holdfast_domain::DomainLink;
 use holdfast_monitor::{audit::AuditLog, observer::Observer};
 use holdfast_network::{registrations::Registrations, smb_listeners::SmbListeners};
 use holdfast_storage::fence::Fencer;

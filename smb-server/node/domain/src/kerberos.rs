@@ -13,7 +13,7 @@ use smb_auth::kerberos::KerberosProvider;
 use witness::NtlmSecurity;
 
 #[cfg(feature = "krb5")]
-pub use {crate::domain::ServiceKeys, ::kerberos::Keytab};
+pub use {crate::ServiceKeys, ::kerberos::Keytab};
 
 /// No keytab: this build has no Kerberos.
 #[cfg(not(feature = "krb5"))]

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use holdfast_domain::domain::service_names;
+use holdfast_domain::service_names;
 use holdfast_monitor::observer::Journal;
 use holdfast_network::interfaces::addresses;
 use persistence::{EventPosition, Scope, WatchError};

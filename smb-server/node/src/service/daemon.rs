@@ -25,9 +25,10 @@ use holdfast_base::{
 };
 use holdfast_cli::command::args::ServeArgs;
 use holdfast_domain::{
-    domain::{DomainLink, secure_channel::SecureChannel},
+    DomainLink,
     kerberos::{self, Keytab, ServiceKeys},
     rpc_logons::RpcLogons,
+    secure_channel::SecureChannel,
 };
 use holdfast_monitor::{
     audit::AuditLog,
@@ -311,10 +312,7 @@ impl Services {
             tasks.spawn(stop.clone().run_until_cancelled_owned(hand_over));
         }
         #[cfg(feature = "krb5")]
-        tasks.spawn(holdfast_domain::domain::keep_renewed(
-            store.clone(),
-            stop.clone(),
-        ));
+        tasks.spawn(holdfast_domain::keep_renewed(store.clone(), stop.clone()));
     }
 
     /// Listens where the configuration says, and where public addresses come; announces them.

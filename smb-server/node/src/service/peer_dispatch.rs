@@ -7,7 +7,7 @@ use holdfast_base::{
     config::Config,
     peers::{PAGE_BYTES, Router},
 };
-use holdfast_domain::domain::{secure_channel::SecureChannel, wire::DomainRequest};
+use holdfast_domain::{secure_channel::SecureChannel, wire::DomainRequest};
 use holdfast_monitor::{
     audit::{AuditLog, file_search::Search, remote::ReadAudit},
     doctor::{self, Examine},

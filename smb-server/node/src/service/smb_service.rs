@@ -70,14 +70,15 @@ pub async fn run(parts: Parts, stop: CancellationToken) {
             }
         });
     #[cfg(feature = "krb5")]
-    tokio::spawn(stop.clone().run_until_cancelled_owned(
-        holdfast_domain::domain::unix_ids::follow(
-            parts.store.clone(),
-            data_dir,
-            Arc::clone(&lasting.domain_ids),
-            Arc::clone(&parts.current),
-        ),
-    ));
+    tokio::spawn(
+        stop.clone()
+            .run_until_cancelled_owned(holdfast_domain::unix_ids::follow(
+                parts.store.clone(),
+                data_dir,
+                Arc::clone(&lasting.domain_ids),
+                Arc::clone(&parts.current),
+            )),
+    );
     each_incarnation(&parts.store, &parts.current, &stop, |incarnation, ended| {
         serve_incarnation(&parts, &lasting, incarnation, ended)
     })

@@ -9,7 +9,7 @@ use std::{
 
 use futures::future::join_all;
 use holdfast_base::config::Config;
-use holdfast_domain::domain::service_names;
+use holdfast_domain::service_names;
 use persistence::Store;
 use persistence_model::{Node, NodeId};
 use tokio::net::{TcpStream, lookup_host};
