@@ -7,8 +7,8 @@ pub mod event_lines;
 pub mod event_names;
 mod failover;
 mod failover_file;
+mod failover_history;
 pub mod failover_report;
-mod journal;
 mod load;
 mod outage;
 mod readiness;
@@ -42,7 +42,7 @@ use witness::WitnessService;
 
 use crate::health::machine;
 
-pub use journal::Journal;
+pub use failover_history::Journal;
 
 /// Waiting requests that are told.
 const WAITS_MAX: usize = 100;
