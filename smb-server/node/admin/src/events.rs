@@ -260,7 +260,7 @@ impl Lines {
         if self.kinds.contains(line.kind.as_str())
             && self.node.is_none_or(|node| line.node == Some(node))
         {
-            line.time = self.observer.journal().time_of(placed.position);
+            line.time = self.observer.history().time_of(placed.position);
             push(text, &line);
         }
     }

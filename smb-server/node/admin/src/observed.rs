@@ -111,5 +111,5 @@ pub(super) async fn top(State(admin): State<Arc<Admin>>, Query(of): Query<OfTop>
 
 /// GET /api/v1/events/recent, the newest first.
 pub(super) async fn recent_events(State(admin): State<Arc<Admin>>) -> Json<Vec<RecentEvent>> {
-    Json(admin.observer.journal().events())
+    Json(admin.observer.history().events())
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use holdfast_domain::service_names;
-use holdfast_monitor::observer::Journal;
+use holdfast_monitor::observer::FailoverHistory;
 use holdfast_network::interfaces::addresses;
 use persistence::{EventPosition, Scope, WatchError};
 use persistence_model::{
@@ -161,13 +161,13 @@ pub struct Carrier {
     /// The floating IPs that answer, with their nodes.
     floating: BTreeMap<IpAddr, NodeId>,
     from: EventPosition,
-    journal: Arc<Journal>,
+    history: Arc<FailoverHistory>,
 }
 
 impl Carrier {
     /// From now on: made before the witness is, so that no event falls between the two.
     #[must_use]
-    pub fn new(store: persistence::Store, journal: Arc<Journal>) -> Self {
+    pub fn new(store: persistence::Store, history: Arc<FailoverHistory>) -> Self {
         let ((told, owners), floating, from) =
             store.with_state_at(|state, at| (witnessed(state), floating(state), at));
         Self {
@@ -176,7 +176,7 @@ impl Carrier {
             told,
             owners,
             from,
-            journal,
+            history,
         }
     }
 
@@ -232,7 +232,7 @@ impl Carrier {
                     },
                 );
                 let told = service.raise(&ClusterEvent::NodeDown { node_id: node.0 });
-                self.journal.notices_sent(*node, *incarnation, told);
+                self.history.notices_sent(*node, *incarnation, told);
             }
             Event::NodeDraining { node, on } => {
                 if let Some(told) = self.told.get_mut(node) {

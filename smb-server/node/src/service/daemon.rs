@@ -33,7 +33,7 @@ use holdfast_domain::{
 use holdfast_monitor::{
     audit::AuditLog,
     crashes,
-    observer::{Journal, Observed, Observer},
+    observer::{FailoverHistory, Observed, Observer},
 };
 use holdfast_network::{
     addresses::{self, beside::RpcPorts},
@@ -207,9 +207,9 @@ impl Services {
     fn start(self, ports: Ports, listeners: Listeners, smb_runtime: &SmbRuntime) {
         let (config, store) = (&self.config, &self.store);
         let (tasks, stop) = (&self.tasks, &self.stop);
-        let journal = Arc::new(Journal::open(store, &config.data_dir));
+        let history = Arc::new(FailoverHistory::open(store, &config.data_dir));
         self.start_upkeep();
-        let witness = self.witness(Arc::clone(&journal));
+        let witness = self.witness(Arc::clone(&history));
         let registrations = Registrations::new(store.clone(), Arc::clone(&witness));
         let spawner = smb_runtime.connections();
         let smb_listeners = SmbListeners::new(store.clone(), ports.smb, config, spawner.clone());
@@ -227,7 +227,7 @@ impl Services {
             witness: Arc::clone(&witness),
             current: Arc::clone(&current),
             share_ios: Arc::clone(&rpc.share_ios),
-            journal,
+            history,
         });
         peer_dispatch::serve(peer_dispatch::Parts {
             store: store.clone(),
@@ -351,10 +351,10 @@ impl Services {
     }
 
     /// The witness service, which hears the events of the records.
-    fn witness(&self, journal: Arc<Journal>) -> Arc<WitnessService> {
+    fn witness(&self, history: Arc<FailoverHistory>) -> Arc<WitnessService> {
         let view = Records::new(self.store.clone(), self.config.smb.aliases.clone());
         let service = WitnessService::new(view);
-        let carrier = Carrier::new(self.store.clone(), journal);
+        let carrier = Carrier::new(self.store.clone(), history);
         self.tasks
             .spawn(carrier.run(Arc::clone(&service), self.stop.clone()));
         service

@@ -98,7 +98,7 @@ fn monitor(router: Router<Parts>) -> Router<Parts> {
         .on(|node, call: FilesPage| async move {
             let observer = node.observer.upgrade()?;
             Some(
-                call.answer(&node.config, || observer.journal().events())
+                call.answer(&node.config, || observer.history().events())
                     .await,
             )
         })

@@ -46,7 +46,7 @@ const LEADER_MAX: Duration = Duration::from_secs(60);
 const WRITES_PAUSE: Duration = Duration::from_millis(100);
 
 /// What happens, as this node sees it.
-pub struct Journal {
+pub struct FailoverHistory {
     kept: Mutex<Kept>,
     /// The position from which events are followed.
     from: EventPosition,
@@ -87,7 +87,7 @@ fn count(own: NodeId, event: &Event) {
     metrics::counter!("holdfast_breaks_total", "result" => result).increment(1);
 }
 
-impl Journal {
+impl FailoverHistory {
     /// Continues the failovers in the data directory. Call it before the store serves.
     #[must_use]
     pub fn open(store: &Store, data_dir: &Path) -> Self {

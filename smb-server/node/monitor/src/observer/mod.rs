@@ -42,7 +42,7 @@ use witness::WitnessService;
 
 use crate::health::machine;
 
-pub use failover_history::Journal;
+pub use failover_history::FailoverHistory;
 
 /// Waiting requests that are told.
 const WAITS_MAX: usize = 100;
@@ -61,7 +61,7 @@ pub struct Observer {
     space: space::Space,
     slow_files: slow_files::SlowFiles,
     large_files: storage::LargeFiles,
-    journal: Arc<Journal>,
+    history: Arc<FailoverHistory>,
 }
 
 /// What an [`Observer`] looks at.
@@ -79,7 +79,7 @@ pub struct Observed {
     /// The shares' file systems.
     pub share_ios: Arc<ShareIos>,
     /// What happens.
-    pub journal: Arc<Journal>,
+    pub history: Arc<FailoverHistory>,
 }
 
 impl Observer {
@@ -93,7 +93,7 @@ impl Observer {
             witness,
             current,
             share_ios,
-            journal,
+            history,
         } = observed;
         Arc::new(Self {
             fencer,
@@ -106,26 +106,26 @@ impl Observer {
             space: space::Space::default(),
             slow_files: slow_files::SlowFiles::default(),
             large_files: Default::default(),
-            journal,
+            history,
         })
     }
 
     /// Follows load and events until cancelled.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let events = self.journal.follow(&self.store, &self.current);
+        let events = self.history.follow(&self.store, &self.current);
         let load = self.load.follow(&self.store, &self.share_ios);
-        let outages = outage::follow(&self.store, &self.config.data_dir, &self.journal);
+        let outages = outage::follow(&self.store, &self.config.data_dir, &self.history);
         let observed = stop.run_until_cancelled(async { tokio::join!(outages, events, load) });
         tokio::join!(
             observed,
-            self.journal
+            self.history
                 .keep_saved(&self.store, &self.config.data_dir, &stop)
         );
     }
 
     /// The recent events and the failovers.
-    pub fn journal(&self) -> &Journal {
-        &self.journal
+    pub fn history(&self) -> &FailoverHistory {
+        &self.history
     }
 
     /// What clients have moved through each share.
@@ -145,7 +145,7 @@ impl Observer {
 
     /// The failovers as this node has seen them, newest first.
     pub fn failovers(&self) -> Vec<FailoverView> {
-        self.journal.failovers(&self.store.deaths())
+        self.history.failovers(&self.store.deaths())
     }
 
     async fn sizes(&self) -> space::Sizes {

@@ -11,7 +11,7 @@ use holdfast_base::may_hang;
 use persistence::Store;
 use persistence_model::{Incarnation, NodeId};
 
-use super::Journal;
+use super::FailoverHistory;
 
 /// In the data directory. Its modification time is the last moment at which this node served while
 /// the cluster had clients. It does not exist while there are none, so an idle node writes nothing.
@@ -49,14 +49,14 @@ impl Outage {
 }
 
 /// Runs until it is dropped.
-pub(super) async fn follow(store: &Store, data_dir: &Path, journal: &Journal) {
+pub(super) async fn follow(store: &Store, data_dir: &Path, history: &FailoverHistory) {
     let (file, mut service) = (data_dir.join(FILE), store.watch_service());
     let before = file.metadata().and_then(|file| file.modified()).ok();
     let (mut is_marked, mut served, mut is_out) = (before.is_some(), before, false);
     loop {
         if store.lease_valid() {
             if std::mem::take(&mut is_out) {
-                journal.with_outage(|outage| {
+                history.with_outage(|outage| {
                     outage
                         .iter_mut()
                         .for_each(|outage| outage.ended = Some(Instant::now()));
@@ -79,7 +79,7 @@ pub(super) async fn follow(store: &Store, data_dir: &Path, journal: &Journal) {
             is_marked = has_clients;
         } else if let Some(began) = served.filter(|_| !is_out) {
             let new = Outage::since(store, began);
-            journal.with_outage(|outage| *outage = Some(new));
+            history.with_outage(|outage| *outage = Some(new));
             is_out = true;
         }
         if let Ok(Err(_)) = tokio::time::timeout(MARK_PAUSE, service.changed()).await {
