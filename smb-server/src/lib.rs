@@ -44,7 +44,6 @@ pub mod principal;
 pub mod rate_limit;
 pub mod receive;
 mod recovery;
-pub mod recycle_bin;
 pub mod replay_cache;
 pub mod send;
 pub mod share_limits;
@@ -65,11 +64,11 @@ pub use executor::Executor;
 /// For tests that must cover every operation; not part of the stable interface.
 #[doc(hidden)]
 pub use fs::FileOp;
-pub use fs::{apple_double, deletion, exclusive_open, home_folders, journal};
+pub use fs::{apple_double, deletion, exclusive_open, home_folders, journal, recycle};
 pub use limits::{Limit, Limits};
 pub use peers::Peers;
-pub use pipe::ShareMaker;
 pub use recovery::StorageRecovery;
+pub use share_maker::ShareMaker;
 pub use state::Server;
 pub use store::{LocalStore, Store, StoreError, StoreExt};
 pub use transport::{listen, listen_on};

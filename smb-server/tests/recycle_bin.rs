@@ -159,7 +159,7 @@ async fn expiry_removes_links_and_not_their_targets() {
     ] {
         symlink(target, at(link)).unwrap();
     }
-    smb_server::recycle_bin::expire(&rig.server).await;
+    smb_server::recycle::expire(&rig.server).await;
     assert!(at("bob/d/f").exists());
     assert_eq!(at(".recycle").read_dir().unwrap().count(), 0);
 }
@@ -170,7 +170,7 @@ async fn a_bin_that_is_a_link_keeps_files_and_never_expires() {
     let rig = share(directory.path(), &["photos/2001-01-01/old", "a", "b"]);
     symlink("photos", directory.path().join(".recycle")).unwrap();
     delete(&rig, &["a", "b"]).await;
-    smb_server::recycle_bin::expire(&rig.server).await;
+    smb_server::recycle::expire(&rig.server).await;
     assert_eq!(
         kept(&directory.path().join("photos")),
         ["alice/a", "alice/b", "old"]
@@ -403,10 +403,10 @@ async fn old_and_new_bins_of_a_home_folder_expire() {
     let mut alice = Machine::new(&rig, 1, "plain").await;
     let old = read_open(&mut alice, r".recycle\2001-01-02\old").await;
     alice.close(old.unwrap()).await;
-    smb_server::recycle_bin::expire(&rig.server).await;
+    smb_server::recycle::expire(&rig.server).await;
     assert_eq!(kept(&bin), ["alice/a"]);
     age(&bin.join("alice"));
-    smb_server::recycle_bin::expire(&rig.server).await;
+    smb_server::recycle::expire(&rig.server).await;
     assert_eq!(kept(&bin), [""; 0]);
 }
 
@@ -434,7 +434,7 @@ async fn each_mount_has_a_bin_that_expires() {
         age(&bin.join("alice"));
     }
     assert!(!root.join("a/.recycle").exists());
-    smb_server::recycle_bin::expire(&rig.server).await;
+    smb_server::recycle::expire(&rig.server).await;
     assert!(bins.iter().all(|bin| kept(bin).is_empty()));
     run("umount --lazy a/other a/bound", root);
 }

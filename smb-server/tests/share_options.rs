@@ -71,7 +71,7 @@ async fn old_days_expire_from_the_recycle_bin_unless_a_file_is_open() {
         ..existing(".recycle\\2001-01-02\\open")
     };
     reader.open(&reading).await;
-    smb_server::recycle_bin::expire(&rig.server).await;
+    smb_server::recycle::expire(&rig.server).await;
     assert_eq!(
         files.map(|file| bin.join(file).exists()),
         [false, true, true, true]

@@ -6,7 +6,7 @@ mod open_how;
 mod stability;
 mod values;
 
-use std::{any::Any, fmt::Debug, os::fd::BorrowedFd, sync::Arc};
+use std::{any::Any, fmt::Debug, sync::Arc};
 
 use smb_types::{
     FileTime,
@@ -257,12 +257,6 @@ pub trait BackendFile: Send + Sync + Debug + Any {
     /// machine.
     fn read_at_hand(&self, _offset: u64, _length: usize, _out: &mut Vec<u8>) -> AtHand {
         AtHand::Unknown
-    }
-
-    /// Never called, and returns 0: pages that go out without a copy show later writes.
-    #[deprecated(since = "0.3.0", note = "the server copies the data of every READ")]
-    fn lend(&self, _offset: u64, _length: usize, _pipe: BorrowedFd<'_>) -> usize {
-        0
     }
 
     /// Writes all of `data` at `offset`, growing the file.

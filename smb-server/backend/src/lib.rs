@@ -53,8 +53,6 @@ pub use memory::MemoryBackend;
 pub use meta::{FileKind, Metadata, SetBasic, StorageProbe, VolumeInfo};
 pub use parallel::{allows_further_threads, forbid_further_threads};
 pub use path::{PATH_BYTES_MAX, PathError, RelPath};
-#[expect(deprecated, reason = "released in 0.2.0")]
-pub use posix::touch_marker;
 pub use posix::{
     CephClient, CephMount, CoherenceCheck, JournalFlusher, KernelLease, LAYER_ENTRIES_MAX,
     LargeValues, MountPoints, NameChange, NamePeers, Observed, Observer, OutsideChange,

@@ -79,9 +79,6 @@ pub struct DomainIds {
     unmapped: Mutex<BTreeMap<Sid, (Arc<DomainAccount>, Instant)>>,
 }
 
-// Released versions have this trait, and a panic in the directory leaves the tables whole.
-impl std::panic::UnwindSafe for DomainIds {}
-
 impl DomainIds {
     /// Names the directory that is asked for missing ids. Only the first call counts.
     pub fn use_directory(&self, directory: Arc<dyn IdDirectory>) {

@@ -15,7 +15,7 @@ mod pool;
 mod socket;
 #[cfg(test)]
 mod tests;
-pub(crate) mod unacknowledged;
+pub mod unacknowledged;
 mod watch;
 
 use std::{future::Future, io, net::TcpStream, sync::Arc, thread};

@@ -1,7 +1,7 @@
 //! The stream AFP_AfpInfo as macOS serves it. It always has 60 bytes, and is read and written from
 //! its start whatever the offset. Finder info of all zeros deletes it.
 
-use std::{any::Any, fmt::Debug, os::fd::BorrowedFd, sync::Arc};
+use std::{any::Any, fmt::Debug, sync::Arc};
 
 use smb_backend::{
     AtHand, BackendFile, DirEntry, Ea, FileExtras, FileKey, FileKind, Metadata, Overwrite, Range,
@@ -62,10 +62,6 @@ impl BackendFile for AfpInfo {
 
     fn read_at_hand(&self, _: u64, _: usize, _: &mut Vec<u8>) -> AtHand {
         AtHand::Unknown
-    }
-
-    fn lend(&self, _: u64, _: usize, _: BorrowedFd<'_>) -> usize {
-        0
     }
 
     fn write_at(&self, offset: u64, data: &[u8], stability: Stability) -> Result<()> {

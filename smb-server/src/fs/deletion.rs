@@ -99,14 +99,9 @@ async fn conclude(server: &Arc<Server>, delete: &PendingDelete) {
     }
 }
 
-/// The same for a client that waits for its CLOSE, which is answered when the file is gone: the
-/// records are told behind the answer, and requests that want the name meanwhile wait for that.
-/// Only one party knows of the deletion: the holder of the directory lease `by` need not be told.
-pub async fn perform_for_close(server: &Arc<Server>, delete: &PendingDelete, by: Option<LeaseId>) {
-    _ = remove_for_close(server, delete, by).await;
-}
-
-/// [`perform_for_close`], with the answer for the client.
+/// Deletes a file for a client that waits for its CLOSE, which is answered when the file is gone.
+/// The records are updated after the answer, and requests for the name wait for that meanwhile.
+/// The holder of the directory lease `by` knows of the deletion, and is not notified.
 ///
 /// # Errors
 /// CANNOT_DELETE if the file stays because the recycle bin does not take it.

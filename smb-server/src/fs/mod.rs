@@ -32,7 +32,7 @@ mod op;
 pub(crate) mod parent_lease;
 pub(crate) mod preallocation;
 pub(crate) mod quota;
-pub(crate) mod recycle;
+pub mod recycle;
 pub(crate) mod reparse_point;
 pub(crate) mod security;
 pub(crate) mod semantics;

@@ -17,13 +17,18 @@ use crate::{
 ///
 /// `by` is the client and the ParentLeaseKey of the open that did it; that lease stays. The change
 /// has happened already, so no request waits: the breaks are proposed behind the caller's back.
-pub fn entry_changed(server: &Arc<Server>, share: &Share, path: &RelPath, by: Option<LeaseId>) {
+pub(crate) fn entry_changed(
+    server: &Arc<Server>,
+    share: &Share,
+    path: &RelPath,
+    by: Option<LeaseId>,
+) {
     entries_changed(server, share, &[path], by);
 }
 
 /// The same for several entries that one operation has changed: their directories' leases are
 /// broken in this order.
-pub fn entries_changed(
+pub(crate) fn entries_changed(
     server: &Arc<Server>,
     share: &Share,
     paths: &[&RelPath],

@@ -42,8 +42,6 @@ use in_use::InUse;
 use opener::Opener;
 use provider::Provider;
 
-pub use crate::share_maker::ShareMaker;
-
 /// A read that finds nothing for this long becomes asynchronous.
 // MS-SMB2 3.3.4.2
 const PATIENCE: Duration = Duration::from_millis(20);

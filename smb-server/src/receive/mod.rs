@@ -20,7 +20,6 @@ pub(crate) mod memory;
 pub mod message;
 pub mod negotiate;
 pub mod oplock_break;
-pub mod parent_lease;
 pub mod query_directory;
 pub mod query_info;
 mod quota;
@@ -34,7 +33,6 @@ mod storage_error;
 pub mod tree_connect;
 pub mod tree_disconnect;
 mod verify;
-pub mod wait;
 pub mod write;
 
 use smb_proto::Command;

@@ -48,6 +48,7 @@ pub use file_view::FileView;
 pub use memory_budget::MemoryBudget;
 pub use notify::NotifyState;
 pub use open::{Open, OpenKind};
+pub use outgoing::Outgoing;
 pub use pipe::Pipe;
 pub use request::Request;
 pub use sequence_window::SequenceWindow;

@@ -459,16 +459,6 @@ impl Session {
         self.open(open.file_id)
     }
 
-    /// Finds an open by its record.
-    #[must_use]
-    pub fn open_by_id(&self, open_id: OpenId) -> Option<Arc<Open>> {
-        self.opens
-            .read()
-            .values()
-            .find(|open| open.open_id == open_id)
-            .cloned()
-    }
-
     /// Adds an open. Use [`super::Server::add_open`], which also enters it in the node's table.
     pub(crate) fn add_open(&self, open: Arc<Open>) {
         self.opens.write().insert(open.file_id.volatile, open);

@@ -17,13 +17,13 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     connection::{self, Accepted, is_blocked},
-    outgoing::{Outgoing, TcpWriter},
+    outgoing::TcpWriter,
     stream::Framed,
 };
 use crate::{
     executor::Spawner,
     rate_limit::PerMinute,
-    state::{Server, Transport},
+    state::{Outgoing, Server, Transport},
 };
 
 /// Pause after a failed accept: the usual cause is a shortage of descriptors, which passes.

@@ -10,5 +10,4 @@ mod reader;
 mod stream;
 
 pub use listener::{listen, listen_on, serve};
-pub use outgoing::{Outgoing, Unacknowledged};
 pub use reader::SMALL_BYTES;

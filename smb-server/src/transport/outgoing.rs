@@ -14,8 +14,7 @@ use tokio::{
     net::{TcpStream, tcp::OwnedWriteHalf},
 };
 
-use crate::executor::unacknowledged::unacknowledged;
-pub use crate::{executor::unacknowledged::Unacknowledged, state::outgoing::Outgoing};
+use crate::executor::unacknowledged::{Unacknowledged, unacknowledged};
 
 /// Writes to a TCP connection that others may ask about.
 pub(super) struct TcpWriter(Arc<OwnedWriteHalf>);
@@ -85,6 +84,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::state::Outgoing;
 
     /// Both ends of a connection; the accepted one takes little at a time.
     async fn pair() -> (TcpWriter, TcpStream) {

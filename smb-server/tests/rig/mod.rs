@@ -46,8 +46,8 @@ use smb_proto::{
 };
 use smb_server::{
     BackendFactory, LocalStore, Server, ServerConfig, StoreExt as _, SystemClock, events,
+    state::Outgoing,
     transport::{
-        Outgoing,
         direct::{
             Direct,
             emulated::{Emulated, Memory},

@@ -193,27 +193,6 @@ impl Initiator {
         }
     }
 
-    /// Ends a logon whose last leg has no answer (NTLM in auth3 of DCE/RPC); None when AUTHENTICATE
-    /// is not made yet.
-    #[must_use]
-    #[deprecated(
-        since = "0.3.0",
-        note = "the server is not authenticated without its last token"
-    )]
-    pub fn into_established(self) -> Option<Initiated> {
-        match self.state {
-            State::Authenticated {
-                session_key,
-                context,
-                ..
-            } => Some(Initiated {
-                session_key,
-                security_context: *context,
-            }),
-            State::Start | State::Offered { .. } | State::Over => None,
-        }
-    }
-
     fn authenticate(
         &mut self,
         challenge: &[u8],

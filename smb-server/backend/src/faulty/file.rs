@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::fmt::{self, Debug};
-use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
 use super::{Op, Script};
@@ -68,10 +67,6 @@ impl BackendFile for FaultyFile {
             return AtHand::Unknown;
         }
         self.inner.read_at_hand(offset, length, out)
-    }
-
-    fn lend(&self, _offset: u64, _length: usize, _pipe: BorrowedFd<'_>) -> usize {
-        0
     }
 
     fn write_at(&self, offset: u64, data: &[u8], stability: Stability) -> Result<()> {

@@ -151,29 +151,6 @@ fn may_write(root: &OwnedFd) -> bool {
     !matches!(asked, Err(Errno::ACCESS | Errno::PERM | Errno::ROFS))
 }
 
-/// Changes a time of the marker, and waits until the file system has taken it: only a change shows
-/// that one which hangs does so. Any answer does, an error too.
-#[deprecated(
-    since = "0.3.0",
-    note = "use `probe_storage_at`, which reports the result"
-)]
-pub fn touch_marker(directory: &Path) {
-    let Ok(root) = open(directory) else { return };
-    let now = fs::Timespec {
-        tv_sec: 0,
-        tv_nsec: fs::UTIME_NOW,
-    };
-    let _ = fs::utimensat(
-        &root,
-        MARKER,
-        &fs::Timestamps {
-            last_access: now,
-            last_modification: now,
-        },
-        AtFlags::SYMLINK_NOFOLLOW,
-    );
-}
-
 /// Creates the marker unless one exists, and returns its UUID. If several nodes do this at the
 /// same time, all of them return the same UUID.
 ///

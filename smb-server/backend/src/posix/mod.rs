@@ -123,8 +123,6 @@ pub use ceph::CephMount;
 pub use kernel_lease::KernelLease;
 pub use large::{LargeValues, RemovedShares, check_large_values, has_retired_values};
 pub use lease::waits_for_program;
-#[expect(deprecated, reason = "released in 0.2.0")]
-pub use marker::touch_marker;
 pub use marker::{
     Marker, RootStatus, VolumeStatus, ensure_marker, inspect_root, inspect_volume,
     is_same_directory, is_same_volume, replace_marker, volume_of_marker,

@@ -270,7 +270,7 @@ fn spawn_upkeep(
     tasks.spawn(smb_server::notify::run(server(), peers, ended.clone()));
     tasks.spawn(smb_server::home_folders::run(server(), ended.clone()));
     tasks.spawn(smb_server::journal::run(server(), ended.clone()));
-    tasks.spawn(smb_server::recycle_bin::run(server(), ended.clone()));
+    tasks.spawn(smb_server::recycle::run(server(), ended.clone()));
 }
 
 fn options(config: &Config, rpc: &Rpc, lasting: &Lasting, net_name: String) -> ServerConfig {

@@ -3,7 +3,6 @@
 use std::{
     any::Any,
     fmt::Debug,
-    os::fd::BorrowedFd,
     sync::{Arc, OnceLock},
 };
 
@@ -312,10 +311,6 @@ impl BackendFile for InPlaceStream {
 
     fn read_at_hand(&self, _: u64, _: usize, _: &mut Vec<u8>) -> AtHand {
         AtHand::Unknown
-    }
-
-    fn lend(&self, _: u64, _: usize, _: BorrowedFd<'_>) -> usize {
-        0
     }
 
     fn inner_mount(&self) -> Option<&smb_backend::ShareMount> {

@@ -3,7 +3,6 @@
 
 use std::any::Any;
 use std::fmt::Debug;
-use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -280,10 +279,6 @@ impl BackendFile for OverlayFile {
 
     fn read_at_hand(&self, _offset: u64, _length: usize, _out: &mut Vec<u8>) -> AtHand {
         AtHand::Unknown
-    }
-
-    fn lend(&self, _offset: u64, _length: usize, _pipe: BorrowedFd<'_>) -> usize {
-        0
     }
 
     fn flush(&self) -> Result<()> {
