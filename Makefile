@@ -13,7 +13,7 @@ PROGRAM := $(ENV) && cargo build --bin holdfast && exec $$CARGO_TARGET_DIR/debug
 # For what computes for long.
 OPTIMISED := $(ENV) optimised && cargo build --profile optimised --features holdfast/jemalloc --bin holdfast --bin chaos
 
-.PHONY: help demo check test test-system package upgrade clusterfs storage machines systemd failover linux quic rdma conformance garbage soak chaos bench logons lint deny semver release-check
+.PHONY: help demo check test test-system package upgrade clusterfs storage machines systemd failover linux quic rdma conformance garbage soak chaos bench lint deny semver release-check
 .DEFAULT_GOAL := demo
 
 help: ## this list
@@ -84,11 +84,8 @@ chaos: ## 6,000 simulated clusters, the workload on real nodes, silent clients, 
 	  . chaos/scripts/env.sh && cargo build $(SYSTEM) && cargo test $(SYSTEM) --test all -- silence narrow_link --nocapture && \
 	  exec $$CARGO_TARGET_DIR/optimised/chaos storm $(ARGS)
 
-bench: ## throughput and latency beside a flush of the disk and beside peers, printed
+bench: ## throughput and latency beside smbd, as docs/figures.md has them
 	@$(ENV) optimised && chaos/scripts/bench.sh $(ARGS)
-
-logons: ## logons a second as a member of a domain, beside Samba's smbd as a member of the same one; as root
-	@chaos/scripts/setup.sh tests && $(OPTIMISED) && exec chaos/scripts/logons.sh $$CARGO_TARGET_DIR/optimised/holdfast $(ARGS)
 
 lint: ## format and clippy
 	@$(ENV) && cargo fmt --all --check && cargo clippy --workspace --all-targets -- -D warnings

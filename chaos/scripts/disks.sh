@@ -1,6 +1,6 @@
 #!/bin/bash
 # `disks.sh CHAOS [STORAGE...] [-- ARGUMENTS OF chaos bench]`: virtual disks beside fio and smbd. As root.
-# STORAGE: newest-20 (the newest Ceph), cephfs-20, cephfs-2 and glusterfs-2 (milliseconds away), failover (on cephfs-20), xfs.
+# STORAGE: newest-20 (the newest Ceph), cephfs-20, cephfs-2 and glusterfs-2 (milliseconds away), xfs.
 # Default: all.
 # MOUNT_OPTIONS: further arguments of ceph-fuse, such as '-o max_background=256,max_threads=256'.
 set -uo pipefail
@@ -9,7 +9,7 @@ chaos=$1 storages=()
 shift
 while (($#)) && [ "$1" != -- ]; do storages+=("$1") && shift; done
 shift
-((${#storages[@]})) || storages=(newest-20 cephfs-20 cephfs-2 failover glusterfs-2 xfs)
+((${#storages[@]})) || storages=(newest-20 cephfs-20 cephfs-2 glusterfs-2 xfs)
 [[ $* == *--seconds* ]] || set -- "$@" --seconds 3
 . chaos/scripts/machines/runs.sh
 bench=$(printf '%q ' "$chaos" bench --only disks "$@")
@@ -43,7 +43,6 @@ for storage in "${storages[@]}"; do
     newest-[0-9]*) bench_on_newest_ceph "$chaos" "${storage#*-}" 8 --only disks "$@" ;;
     cephfs-[0-9]*) in_lab ceph-fuse "${storage#*-}" "ceph-fuse --version >&2 && $remount" ;;
     glusterfs-[0-9]*) in_lab glusterfs "${storage#*-}" true ;;
-    failover) "$chaos" machines --speed 20 ;;
     xfs) on_xfs ;;
     *) sed -n '2,/^set /s/^# \?//p' "$0" >&2 && exit 64 ;;
   esac || rc=1

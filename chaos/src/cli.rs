@@ -33,12 +33,8 @@ pub enum Command {
     /// Attacks nodes as strangers do, with floods, long messages and garbage, beside an honest
     /// client
     Garbage(GarbageArgs),
-    /// Measures the store and the server, beside a flush of the disk and beside peers
+    /// Measures the server, beside smbd and other servers
     Bench(BenchArgs),
-    /// Puts a load on etcd, as the bench tells it
-    #[cfg(feature = "etcd")]
-    #[command(hide = true)]
-    EtcdLoad,
     /// Replaces the program of a running cluster, one node after the other, under clients that
     /// write
     Upgrade(UpgradeArgs),
@@ -355,10 +351,10 @@ pub struct BenchArgs {
     /// Another build of the program, measured in turns with the first where only requests count
     #[arg(long, value_name = "PATH")]
     pub against: Option<PathBuf>,
-    /// Put the shares of the sections rows, files, names and disks below this directory
+    /// Put the shares of the sections rows, files, disks and jobs below this directory
     #[arg(long, value_name = "DIR")]
     pub shares_on: Option<PathBuf>,
-    /// The admin socket of the Ceph MDS behind it, to count its requests per file
+    /// The admin socket of the Ceph MDS behind it, to count the requests of the section jobs
     #[arg(long, value_name = "PATH", requires = "shares_on")]
     pub mds_socket: Option<PathBuf>,
     /// In the section jobs, also measure smbd with libcephfs as this Ceph user; --shares-on must be

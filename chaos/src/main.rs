@@ -58,8 +58,6 @@ async fn run(command: Command) -> anyhow::Result<bool> {
         Command::Conformance(args) => run_conformance(args).await,
         Command::Garbage(args) => run_garbage(args).await,
         Command::Bench(args) => run_bench(args).await,
-        #[cfg(feature = "etcd")]
-        Command::EtcdLoad => chaos::bench::etcd::load::run().await.map(|()| true),
         Command::Clusterfs(args) => run_clusterfs(args).await,
         Command::Machines(args) => run_machines(args).await,
         Command::Storage(args) => chaos::storage::storage(&args).await,

@@ -86,6 +86,5 @@ each_long_run() {
   run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 8192
   run --on ceph-kernel --fence none
   run --on nfs
-  for on in ceph-kernel nfs; do run --on $on --speed 1000; done
   run --package "$1" --quic
 }

@@ -3,8 +3,8 @@
 
 use std::path::PathBuf;
 
+use super::opens::target;
 use super::smbd::{Smbd, make_public};
-use super::trouble::target;
 use super::{BenchOptions, Section, Target};
 use crate::cluster::{CA_SHARE, Cluster, ClusterOptions, PLAIN_SHARE, Storage};
 

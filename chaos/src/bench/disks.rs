@@ -14,9 +14,9 @@ use serde_json::json;
 
 use self::load::{Job, Kind};
 use super::beside::ShareRoots;
+use super::opens::target;
 use super::printer::{median, ratio};
 use super::smbd::Smbd;
-use super::trouble::target;
 use super::turns::in_turn;
 use super::{BenchOptions, Section, Target};
 use crate::cluster::{CA_SHARE, Cluster, ClusterOptions};

@@ -17,7 +17,7 @@ use super::beside::Servers;
 use super::opens::tree;
 use super::printer::{Printer, median, ratio};
 use super::turns::in_turn;
-use super::{BenchOptions, Section, Target, mds, trees};
+use super::{BenchOptions, Section, Target};
 use crate::client::{OpenPlan, Tree, Try};
 
 /// Bytes of a file.
@@ -75,8 +75,6 @@ pub(super) async fn files(options: &BenchOptions) -> anyhow::Result<()> {
     let mut servers = Servers::start(Section::Files, options).await?;
     servers.add_continuously_available();
     let mut rates = vec![vec![Vec::new(); servers.targets.len()]; What::EVERY.len()];
-    let mut requests = rates.clone();
-    let mds = options.mds_socket.as_deref();
     for round in 0..scale.rounds {
         let (dir, mut trees) = (format!("round-{round}"), Vec::new());
         for (target, _) in &servers.targets {
@@ -85,10 +83,9 @@ pub(super) async fn files(options: &BenchOptions) -> anyhow::Result<()> {
             trees.push(tree);
         }
         for (row, what) in What::EVERY.into_iter().enumerate() {
-            let costs = with_all(&trees, what, &dir, scale.small_files, mds).await?;
-            for (place, (took, asked)) in costs.into_iter().enumerate() {
+            let costs = with_all(&trees, what, &dir, scale.small_files).await?;
+            for (place, took) in costs.into_iter().enumerate() {
                 rates[row][place].push(f64::from(scale.small_files) / took.as_secs_f64());
-                requests[row][place].push(f64::from(asked) / f64::from(scale.small_files));
             }
         }
         for tree in trees {
@@ -98,9 +95,6 @@ pub(super) async fn files(options: &BenchOptions) -> anyhow::Result<()> {
     for (what, rates) in What::EVERY.iter().zip(&rates) {
         let name = format!("{} {}", what.name(), scale.small_files);
         print(printer, &servers.targets, &name, rates);
-    }
-    for (what, requests) in What::EVERY.iter().zip(&requests).filter(|_| mds.is_some()) {
-        print_requests(printer, &servers.targets, what.name(), requests);
     }
     for entries in scale.listings {
         let mut rates = vec![Vec::new(); servers.targets.len()];
@@ -119,29 +113,24 @@ pub(super) async fn files(options: &BenchOptions) -> anyhow::Result<()> {
             &rates,
         );
     }
-    for (name, rates) in trees::measure(&servers.targets, scale).await? {
-        print(printer, &servers.targets, &name, &rates);
-    }
     servers.stop().await
 }
 
-/// Does the same with each file at each server; gives the time and the MDS requests of each.
+/// Does the same with each file at each server; gives the time of each.
 async fn with_all(
     trees: &[Tree],
     what: What,
     dir: &str,
     files: u32,
-    mds: Option<&Path>,
-) -> anyhow::Result<Vec<(Duration, u32)>> {
-    let mut took = vec![(Duration::ZERO, 0); trees.len()];
+) -> anyhow::Result<Vec<Duration>> {
+    let mut took = vec![Duration::ZERO; trees.len()];
     for (turn, first) in (0..files).step_by(FILES_OF_TURN).enumerate() {
         for place in in_turn(trees.len(), turn) {
-            let (before, began) = (mds::requests(mds)?, Instant::now());
+            let began = Instant::now();
             for number in (first..files).take(FILES_OF_TURN) {
                 work(&trees[place], what, &format!("{dir}\\file-{number}.txt")).await?;
             }
-            took[place].0 += began.elapsed();
-            took[place].1 += u32::try_from(mds::requests(mds)? - before)?;
+            took[place] += began.elapsed();
         }
     }
     Ok(took)
@@ -164,19 +153,6 @@ fn print(printer: Printer, targets: &[(Target, PathBuf)], name: &str, rates: &[V
         Section::Files,
         &text,
         json!({"what": name, "per_second": named}),
-    );
-}
-
-fn print_requests(printer: Printer, targets: &[(Target, PathBuf)], name: &str, each: &[Vec<f64>]) {
-    let (mut text, mut named) = (format!("MDS requests: {name:<13}"), serde_json::Map::new());
-    for ((target, _), rounds) in targets.iter().zip(each) {
-        text += &format!("   {} {:.1}", target.name, median(rounds));
-        named.insert(target.name.clone(), json!(median(rounds)));
-    }
-    printer.row(
-        Section::Files,
-        &text,
-        json!({"what": name, "mds_requests": named}),
     );
 }
 

@@ -11,10 +11,9 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::beside::ShareRoots;
-use super::opens::tree;
+use super::opens::{target, tree};
 use super::printer::{median, ratio};
 use super::smbd::{Smbd, make_public};
-use super::trouble::target;
 use super::turns::in_turn;
 use super::{BenchOptions, Section, Target, mds};
 use crate::cluster::{CA_SHARE, Cluster, ClusterOptions, PLAIN_SHARE};

@@ -11,13 +11,6 @@ type Kind = (&'static str, &'static str, &'static str);
 const MDS: Kind = ("mds.", "mds_server", "handle_client_request");
 const OSD: Kind = ("osd.", "osd", "op");
 
-/// Those of one MDS since it started; 0 without a socket.
-pub(super) fn requests(socket: Option<&Path>) -> anyhow::Result<u64> {
-    socket.map_or(Ok(0), |socket| {
-        counter(socket, MDS)?.context("the MDS counts no requests")
-    })
-}
-
 /// Those of all MDSs, and of all OSDs, whose sockets lie beside this one.
 pub(super) fn of_all_daemons(socket: Option<&Path>) -> anyhow::Result<[u64; 2]> {
     let mut sums = [0; 2];

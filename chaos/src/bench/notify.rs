@@ -8,9 +8,8 @@ use serde_json::json;
 use smb_types::FileId;
 
 use super::files::make_directory;
-use super::opens::tree;
+use super::opens::{target, tree};
 use super::printer::{Printer, median, ratio};
-use super::trouble::target;
 use super::{Scale, Section, Target};
 use crate::client::{DirectoryWatch, OpenPlan, Tree, Try};
 use crate::cluster::{Cluster, ClusterOptions, PLAIN_SHARE, resident_kib};
@@ -86,11 +85,7 @@ async fn print_watches(
     cluster: &Cluster,
     at: &[Target],
 ) -> anyhow::Result<()> {
-    let count = scale
-        .listeners
-        .last()
-        .copied()
-        .unwrap_or(WATCHES_OF_CONNECTION);
+    let count = scale.watches;
     let bytes = bytes_of_watches(cluster, at, count).await?;
     let text = format!("{count} watches over all nodes   bytes for each, node by node: {bytes:?}");
     printer.row(

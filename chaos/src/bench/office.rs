@@ -1,5 +1,5 @@
 //! An office at three nodes: many clients that read, look, list and save, mostly among the same
-//! documents; and what the first open of a file costs that another node decides about.
+//! documents.
 
 use std::time::{Duration, Instant};
 
@@ -10,9 +10,8 @@ use smb_types::{AccessMask, CreateDisposition, CreateOptions};
 use tokio::task::JoinSet;
 
 use super::files::{What, make_directory, plan, work};
-use super::opens::tree;
+use super::opens::{target, tree};
 use super::printer::Printer;
-use super::trouble::target;
 use super::{Scale, Section, Target};
 use crate::client::{OpenPlan, Tree, Try};
 use crate::cluster::{Cluster, ClusterOptions, PLAIN_SHARE, resident_kib};
@@ -23,8 +22,6 @@ use crate::stats::Samples;
 const DOCUMENTS: u64 = 200;
 /// Their folder.
 const FOLDER: &str = "documents";
-/// Files whose first open at another node is timed.
-const CONTENDED: u32 = 200;
 
 /// Measures and prints.
 pub(super) async fn office(
@@ -35,7 +32,7 @@ pub(super) async fn office(
     printer.section(
         Section::Office,
         &["Clients at three nodes, each with a connection, one operation after the other: half read one of 200 documents, a quarter look",
-          "at one, the rest list them or save one. Below: the first open of a file that another node opens all the time, beside one that none does."],
+          "at one, the rest list them or save one."],
     );
     let cluster = Cluster::start_signing(&ClusterOptions {
         nodes: 3,
@@ -69,7 +66,6 @@ pub(super) async fn office(
                 "p99_ms": times.percentile(99), "more_kib": grown}),
         );
     }
-    contended(printer, &first, &tree(&targets[1]).await?).await?;
     first.session.log_off().await?;
     cluster.stop().await
 }
@@ -136,40 +132,4 @@ async fn operation(tree: &Tree, client: u64, rng: &mut Rng) -> anyhow::Result<()
         }
         _ => work(tree, What::CopyIn, &format!("{FOLDER}\\own-{client}.docx")).await,
     }
-}
-
-async fn contended(printer: Printer, owner: &Tree, newcomer: &Tree) -> anyhow::Result<()> {
-    let (mut taken, mut free) = (Vec::new(), Vec::new());
-    for number in 0..CONTENDED {
-        let (busy, idle) = (format!("busy-{number}"), format!("idle-{number}"));
-        for path in [&busy, &idle] {
-            work(owner, What::CopyIn, path).await?;
-        }
-        // From the second time on its node decides about it.
-        for _ in 0..20 {
-            work(owner, What::Look, &busy).await?;
-        }
-        // Both find their node awake.
-        open_ms(newcomer, &document(0)).await?;
-        taken.push(open_ms(newcomer, &busy).await?);
-        free.push(open_ms(newcomer, &idle).await?);
-    }
-    let (taken, free) = (Samples::new(taken), Samples::new(free));
-    let (busy, idle) = (taken.percentile(50), free.percentile(50));
-    printer.row(
-        Section::Office,
-        &format!("first open of another node's file   p50 {busy:.2} ms, of no node's {idle:.2} ms ({:.2}x)   p99 {:.2} and {:.2} ms",
-            busy / idle, taken.percentile(99), free.percentile(99)),
-        json!({"contended_p50_ms": busy, "free_p50_ms": idle}),
-    );
-    Ok(())
-}
-
-async fn open_ms(tree: &Tree, path: &str) -> anyhow::Result<f64> {
-    let wanted = plan(path, AccessMask::READ_DATA, CreateDisposition::Open).request();
-    let from = Instant::now();
-    let opened = tree.create(&wanted, Try::default()).await?;
-    let ms = from.elapsed().as_secs_f64() * 1000.0;
-    tree.close(opened.file_id, Try::default()).await?;
-    Ok(ms)
 }

@@ -17,6 +17,7 @@ use super::turns::in_turn;
 use super::{Scale, Section};
 use crate::client::tree::durable_grant;
 use crate::client::{ClientIdentity, OpenPlan, Session, Tree, Try, random};
+use crate::cluster::{CA_SHARE, Cluster};
 use crate::stats::Samples;
 
 /// Connections of the rows.
@@ -79,6 +80,16 @@ pub struct Target {
     pub share: String,
     /// Who measures.
     pub identity: ClientIdentity,
+}
+
+/// The continuously available share at a node.
+pub(super) fn target(cluster: &Cluster, index: usize) -> Target {
+    Target {
+        name: String::new(),
+        address: cluster.nodes[index % cluster.nodes.len()].smb,
+        share: CA_SHARE.to_owned(),
+        identity: cluster.identity(),
+    }
 }
 
 /// One row: opens per second and the time of one.

@@ -14,7 +14,6 @@ mod lab;
 mod random;
 mod run;
 mod space;
-mod speed;
 mod two_nodes;
 mod workload;
 
@@ -194,9 +193,6 @@ pub struct MachinesArgs {
     /// Open them without FILE_NO_INTERMEDIATE_BUFFERING; on `ceph-fuse` with libfuse 3, the node must switch to direct I/O
     #[arg(long, requires = "disks")]
     pub buffered: bool,
-    /// Measure a disk's speed before and after a failover instead, with the storage so far away
-    #[arg(long, value_name = "MILLISECONDS", conflicts_with_all = ["fault", "exec", "workload", "random"])]
-    pub speed: Option<u64>,
     /// The CephFS layout of the share, as setfattr takes it; default: what `share add` chooses
     #[arg(long)]
     pub layout: Option<String>,
@@ -338,11 +334,6 @@ pub async fn machines(
     let lab = Lab::start(args, directory).await?;
     if let Some(command) = &args.exec {
         return lab.exec(command).await;
-    }
-    if let Some(delay_ms) = args.speed {
-        return speed::run(&lab, args.on, delay_ms, args.json)
-            .await
-            .map(|()| true);
     }
     if let Some(seeds) = args.workload {
         return workload::run(&lab, (args.from, seeds), &args.feature, args.json).await;
