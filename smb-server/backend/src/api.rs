@@ -432,6 +432,12 @@ pub trait BackendFile: Send + Sync + Debug + Any {
         None
     }
 
+    /// Tells one CephFS from another, on every node. Unlike the volume id, no copy has it. It is 0
+    /// for other kinds of file system.
+    fn file_system_id(&self) -> Result<u64> {
+        Ok(0)
+    }
+
     /// The concrete file, for `copy_from`.
     fn as_any(&self) -> &dyn Any;
 }

@@ -231,6 +231,10 @@ impl BackendFile for FaultyFile {
         self.inner.kernel_handle()
     }
 
+    fn file_system_id(&self) -> Result<u64> {
+        self.inner.file_system_id()
+    }
+
     fn as_any(&self) -> &dyn Any {
         self
     }

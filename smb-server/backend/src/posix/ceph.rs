@@ -5,9 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::fs;
+use rustix::{fs, io::Errno};
 
-use super::{ceph_client::CephClient, marker, mounts, stat::read_growing};
+use super::{ceph_client::CephClient, errno::error, marker, mounts, stat::read_growing};
+use crate::{Result, key::fnv1a};
 
 /// A mount of CephFS, by the kernel's client or by ceph-fuse.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -70,6 +71,19 @@ pub(super) fn upwards(root: &OwnedFd) -> impl Iterator<Item = OwnedFd> {
         open(below, "..").filter(|(_, is)| is.st_dev == was.st_dev && is.st_ino != was.st_ino)
     };
     std::iter::successors(open(root, "."), above).map(|(directory, _)| directory)
+}
+
+/// A hash of the Ceph cluster and the data pool of an open file. A pool belongs to one file system.
+pub(super) fn file_system_id(file: &OwnedFd, path: &str) -> Result<u64> {
+    let mut names = Vec::new();
+    for name in ["ceph.cluster_fsid", "ceph.file.layout.pool"] {
+        match read_growing(|buffer| fs::fgetxattr(file, name, buffer)) {
+            Ok(value) => names.extend(value.into_iter().filter(|byte| *byte != 0)),
+            Err(Errno::NODATA | Errno::NOTSUP) => return Ok(0),
+            Err(errno) => return Err(error("getxattr", path, errno)),
+        }
+    }
+    Ok(fnv1a(names))
 }
 
 /// A virtual attribute.

@@ -527,6 +527,10 @@ impl BackendFile for PosixFile {
         self.shared.kernel_handle(&self.node, self.key().inode)
     }
 
+    fn file_system_id(&self) -> Result<u64> {
+        super::ceph::file_system_id(&self.node.fd, &self.node.path)
+    }
+
     fn as_any(&self) -> &dyn Any {
         self
     }
