@@ -77,7 +77,10 @@ impl State {
         self.nodes.clear();
         crate::command::incident::edit(&mut self, &mut fx, |all| *all = Default::default());
         crate::command::storage::edit(&mut self, &mut fx, |all| *all = Default::default());
-        crate::command::storage::journal::forget_all(&mut self, &mut fx);
+        // A kept handle must not get its file without the writes in the file's journal.
+        if !options.keep_handles {
+            crate::command::storage::journal::forget_all(&mut self, &mut fx);
+        }
         self.node_fences.clear();
         self.node_mounts.clear();
         self.sessions.clear();

@@ -90,6 +90,23 @@ fn a_journal_has_one_holder_and_outlasts_its_handle() {
 }
 
 #[test]
+fn a_restore_keeps_the_journals_of_the_handles_that_it_keeps() {
+    for keep_handles in [false, true] {
+        let (mut w, file, _) = writer();
+        w.kill(1);
+        let begin = Begin(file, holder(&w, 2, 1));
+        assert!(is_done(&mut w, begin));
+        let options = RestoreOptions {
+            keep_handles,
+            ..RestoreOptions::default()
+        };
+        let (state, _) = w.state.restored(LogTime::default(), &options).unwrap();
+        let holder = state.journal_of(file).map(|it| state.journal_node(it));
+        assert_eq!(holder, keep_handles.then_some(None));
+    }
+}
+
+#[test]
 fn the_bytes_stay() {
     let (mut w, file, share) = writer();
     let by = holder(&w, 2, 7);

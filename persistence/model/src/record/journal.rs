@@ -21,7 +21,7 @@ pub struct Journals {
 pub struct JournalRecord {
     /// The file whose writes it has.
     pub file: FileKey,
-    /// The random part of its name.
+    /// The random part of its name, or [`Self::BLOCK`].
     pub id: u64,
     /// The share that stores it.
     pub share: ShareId,
@@ -31,6 +31,18 @@ pub struct JournalRecord {
     pub holder: Option<JournalHolder>,
     /// Why the last attempt to merge it has failed.
     pub problem: Option<String>,
+}
+
+impl JournalRecord {
+    /// The id of a block. No journal has it.
+    pub const BLOCK: u64 = 0;
+
+    /// Tells whether the record only blocks its file, because the storage has journals for `path`
+    /// that this cluster has not begun. With a `problem`, the block waits for an operator.
+    #[must_use]
+    pub const fn is_block(&self) -> bool {
+        self.id == Self::BLOCK
+    }
 }
 
 /// One period in which a node holds a journal.
