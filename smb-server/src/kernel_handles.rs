@@ -4,7 +4,6 @@
 //! Most opens are closed within [`DELAY`], and cost no command. A task runs only while opens wait.
 
 use std::{
-    collections::VecDeque,
     sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
@@ -14,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::{
     blocking::blocking,
-    state::{Open, Server},
+    state::{Open, Server, kernel_handle_queue::KernelHandleQueue},
     store::StoreExt as _,
 };
 
@@ -24,13 +23,6 @@ const DELAY: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(1);
 /// Handles in one command: at most 40 KiB.
 const AT_ONCE: usize = 256;
-
-/// The opens whose kernel file handles are not recorded yet, oldest first.
-#[derive(Debug, Default)]
-pub(crate) struct Queue {
-    due: VecDeque<(Instant, OpenId)>,
-    has_task: bool,
-}
 
 /// An open is new, or resilient from now on.
 pub(crate) fn record_later(server: &Arc<Server>, open: &Open) {
@@ -72,7 +64,7 @@ async fn run(server: Weak<Server>) {
 fn take_due(server: &Server) -> Option<Vec<OpenId>> {
     let (now, mut queue) = (Instant::now(), server.kernel_handles.lock());
     if queue.due.is_empty() {
-        *queue = Queue::default();
+        *queue = KernelHandleQueue::default();
         return None;
     }
     let count = queue.due.partition_point(|(at, _)| *at <= now);

@@ -7,18 +7,16 @@
 mod leave;
 mod other_handles;
 mod quiet;
+mod reporter;
 
-use std::sync::{
-    Arc, OnceLock,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::Arc;
 
-use parking_lot::Mutex;
 use persistence_model::{Command, WriteState, WritesReport};
 
 pub(crate) use leave::leave;
 pub(crate) use other_handles::{sync_for_peer, sync_other_handles};
 pub(crate) use quiet::report_when_quiet;
+pub(crate) use reporter::Reporter;
 
 use crate::{
     error::{Refusal, check_outcome},
@@ -27,21 +25,6 @@ use crate::{
 
 /// Reports in one command: at most 32 KiB.
 const REPORTS_AT_ONCE: usize = 1024;
-
-/// The reports of one node.
-#[derive(Default)]
-pub(crate) struct Reporter {
-    last_number: AtomicU64,
-    quiet: Mutex<quiet::Queue>,
-    /// The other nodes, which sync their handles for a FLUSH.
-    pub(crate) peers: OnceLock<Arc<dyn crate::Peers>>,
-}
-
-impl Reporter {
-    fn next_number(&self) -> u64 {
-        self.last_number.fetch_add(1, Ordering::Relaxed) + 1
-    }
-}
 
 /// The record of a new `Open` says that its writes are synced: it was reclaimed.
 pub(crate) fn begin_as_synced(server: &Server, open: &Open) {

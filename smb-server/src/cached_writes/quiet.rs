@@ -2,7 +2,6 @@
 //! after a power loss. A task runs only while opens are waiting for that.
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
@@ -19,13 +18,6 @@ use crate::{
 
 /// Pause between two checks of the queue.
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// The opens that may be reported soon.
-#[derive(Debug, Default)]
-pub(super) struct Queue {
-    due: BTreeMap<OpenId, Instant>,
-    has_task: bool,
-}
 
 /// An open is new, resilient from now on, or flushed: it is reported as synced if it stays so.
 pub(crate) fn report_when_quiet(server: &Arc<Server>, open: &Open) {

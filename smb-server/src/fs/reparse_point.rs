@@ -19,7 +19,7 @@ use crate::{
     access::Privileges,
     blocking::blocking,
     error::Refusal,
-    state::{Open, open_path::junction_target},
+    state::{Open, junction::junction_target},
     store::StoreExt as _,
 };
 

@@ -15,7 +15,7 @@ use crate::{
     access::Asker,
     blocking::blocking,
     error::Refusal,
-    state::{Open, Server, TreeConnect, features::Features, open_path::opens_junction},
+    state::{Open, Server, TreeConnect, features::Features, junction::opens_junction},
     store::StoreExt as _,
 };
 

@@ -1,5 +1,5 @@
-//! A descriptor that the opens of one SMB lease share. A second descriptor of the file would break
-//! the kernel's write lease, and with it the client's own SMB lease.
+//! A kernel lease, and its descriptor, which the opens of one SMB lease share. A second descriptor
+//! of the file would break the kernel's write lease, and with it the client's own SMB lease.
 
 use std::{
     fmt,
@@ -7,21 +7,56 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use persistence_model::{FileKey, LeaseId, OpenId};
-use smb_backend::{BackendFile, Want};
-use smb_types::AccessMask;
+use smb_backend::{BackendFile, FileKind, KernelLease};
+use smb_types::{AccessMask, LeaseState};
+use tokio_util::sync::CancellationToken;
 
-use super::Watch;
-use crate::{
-    state::{Open, Server},
-    store::StoreExt as _,
-};
+use crate::{blocking::blocking, state::Open};
+
+/// A kernel lease, and its break.
+pub(crate) struct Watch {
+    lease: KernelLease,
+    pub(super) is_breaking: CancellationToken,
+    pub(crate) descriptor: Arc<LeasedDescriptor>,
+}
+
+impl Watch {
+    /// None: the file is open elsewhere, or its file system cannot tell when it is opened.
+    pub(crate) fn take(
+        file: &Arc<dyn BackendFile>,
+        access: AccessMask,
+        exclusive: bool,
+    ) -> Option<Arc<Self>> {
+        let is_breaking = CancellationToken::new();
+        let on_break = is_breaking.clone();
+        let extras = file.extras().filter(|_| file.kind() == FileKind::File)?;
+        let lease = blocking(|| extras.take_lease(exclusive, Box::new(move || on_break.cancel())))?;
+        Some(Arc::new_cyclic(|own| Self {
+            lease,
+            is_breaking,
+            descriptor: Arc::new(LeasedDescriptor::new(Arc::clone(file), access, own.clone())),
+        }))
+    }
+
+    pub(super) fn is_intact_write_lease(&self) -> bool {
+        self.lease.is_exclusive() && !self.is_breaking.is_cancelled()
+    }
+
+    /// The most that a client may cache under it.
+    pub(crate) fn caching(&self) -> LeaseState {
+        if self.lease.is_exclusive() {
+            LeaseState::RWH
+        } else {
+            LeaseState::RH
+        }
+    }
+}
 
 /// A descriptor on which a kernel lease was taken.
 pub(crate) struct LeasedDescriptor {
     pub(crate) file: Arc<dyn BackendFile>,
-    is_writable: bool,
-    watch: Weak<Watch>,
+    pub(super) is_writable: bool,
+    pub(super) watch: Weak<Watch>,
     opens: Mutex<Vec<Weak<Open>>>,
     /// Held while its locks in the kernel differ from the records of its opens.
     pub(super) lock_change: tokio::sync::Mutex<()>,
@@ -34,7 +69,7 @@ impl fmt::Debug for LeasedDescriptor {
 }
 
 impl LeasedDescriptor {
-    pub(super) fn new(file: Arc<dyn BackendFile>, access: AccessMask, watch: Weak<Watch>) -> Self {
+    fn new(file: Arc<dyn BackendFile>, access: AccessMask, watch: Weak<Watch>) -> Self {
         Self {
             file,
             is_writable: access.intersects(AccessMask::WRITE_DATA | AccessMask::APPEND_DATA),
@@ -68,21 +103,4 @@ pub(crate) fn others_on_descriptor(open: &Open) -> Vec<Arc<Open>> {
         .collect();
     opens.retain(|other| other.open_id != open.open_id && !other.ended.is_cancelled());
     opens
-}
-
-/// The kernel's write lease behind an SMB lease, if its descriptor can serve another open.
-pub(crate) fn watch_of_lease(
-    server: &Server,
-    (file, lease): (FileKey, LeaseId),
-    want: Want,
-) -> Option<Arc<Watch>> {
-    let opens: Vec<OpenId> = server.store.with_state(|state| {
-        let lease = state.lease(&file, lease).into_iter();
-        lease.flat_map(|it| it.opens.iter().copied()).collect()
-    });
-    opens.into_iter().find_map(|id| {
-        let open = server.open(id)?;
-        let descriptor = LeasedDescriptor::of(&open).filter(|it| it.is_writable || !want.write)?;
-        (descriptor.watch.upgrade()).filter(|watch| watch.is_intact_write_lease())
-    })
 }

@@ -6,58 +6,20 @@ use std::{
     time::Duration,
 };
 
-use persistence_model::{Command, Grant, IoKind, Outcome, RequestedDurability, RequestedOplock};
-use smb_backend::{BackendFile, FileKind, KernelLease};
+use persistence_model::{
+    Command, FileKey, Grant, IoKind, LeaseId, OpenId, Outcome, RequestedDurability, RequestedOplock,
+};
+use smb_backend::{BackendFile, Want};
 use smb_types::{AccessMask, LeaseState, OplockLevel};
-use tokio_util::sync::CancellationToken;
 
-use super::LeasedDescriptor;
+use super::{LeasedDescriptor, Watch};
 use crate::{
-    blocking::blocking,
     state::{Open, Server, Share},
+    store::StoreExt as _,
 };
 
 /// The pause before the records are asked again when they do not answer.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-
-/// A kernel lease, and its break.
-pub(crate) struct Watch {
-    lease: KernelLease,
-    is_breaking: CancellationToken,
-    pub(crate) descriptor: Arc<LeasedDescriptor>,
-}
-
-impl Watch {
-    /// None: the file is open elsewhere, or its file system cannot tell when it is opened.
-    pub(crate) fn take(
-        file: &Arc<dyn BackendFile>,
-        access: AccessMask,
-        exclusive: bool,
-    ) -> Option<Arc<Self>> {
-        let is_breaking = CancellationToken::new();
-        let on_break = is_breaking.clone();
-        let extras = file.extras().filter(|_| file.kind() == FileKind::File)?;
-        let lease = blocking(|| extras.take_lease(exclusive, Box::new(move || on_break.cancel())))?;
-        Some(Arc::new_cyclic(|own| Self {
-            lease,
-            is_breaking,
-            descriptor: Arc::new(LeasedDescriptor::new(Arc::clone(file), access, own.clone())),
-        }))
-    }
-
-    pub(super) fn is_intact_write_lease(&self) -> bool {
-        self.lease.is_exclusive() && !self.is_breaking.is_cancelled()
-    }
-
-    /// The most that a client may cache under it.
-    pub(crate) fn caching(&self) -> LeaseState {
-        if self.lease.is_exclusive() {
-            LeaseState::RWH
-        } else {
-            LeaseState::RH
-        }
-    }
-}
 
 /// The most that may be cached of what is about to be made; None: the share sets no limit.
 pub(crate) fn caching_of_new(share: &Share, is_no_file: bool) -> Option<LeaseState> {
@@ -89,6 +51,23 @@ pub(crate) fn watch_new(
         .lacks_kernel_leases
         .store(watch.is_none(), Ordering::Relaxed);
     watch
+}
+
+/// The kernel's write lease behind an SMB lease, if its descriptor can serve another open.
+pub(crate) fn watch_of_lease(
+    server: &Server,
+    (file, lease): (FileKey, LeaseId),
+    want: Want,
+) -> Option<Arc<Watch>> {
+    let opens: Vec<OpenId> = server.store.with_state(|state| {
+        let lease = state.lease(&file, lease).into_iter();
+        lease.flat_map(|it| it.opens.iter().copied()).collect()
+    });
+    opens.into_iter().find_map(|id| {
+        let open = server.open(id)?;
+        let descriptor = LeasedDescriptor::of(&open).filter(|it| it.is_writable || !want.write)?;
+        (descriptor.watch.upgrade()).filter(|watch| watch.is_intact_write_lease())
+    })
 }
 
 /// What a CREATE asks for, within `most`. A handle that outlives its descriptor caches no writes:

@@ -5,6 +5,6 @@ mod descriptor;
 mod leases;
 mod locks;
 
-pub(crate) use descriptor::{LeasedDescriptor, others_on_descriptor, watch_of_lease};
-pub(crate) use leases::{Watch, caches_writes, caching_of_new, guard, limited, watch_new};
+pub(crate) use descriptor::{LeasedDescriptor, Watch, others_on_descriptor};
+pub(crate) use leases::{caches_writes, caching_of_new, guard, limited, watch_new, watch_of_lease};
 pub(crate) use locks::{KernelLocks, release, restore_locks};

@@ -27,7 +27,7 @@ fn heard<'a>(
         };
         (watch, state.events.back().cloned())
     };
-    let directory = crate::state::open_path::watched_path(watcher);
+    let directory = crate::state::junction::watched_path(watcher);
     let mut asker = None;
     let mut heard = Vec::new();
     for change in changes

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     permits::Permit,
-    state::{Open, open_path::watched_path},
+    state::{Open, junction::watched_path},
 };
 
 /// Where changes come from, beside this node's handlers.
@@ -54,6 +54,9 @@ pub(super) struct Backlog {
     pub(super) wake: Arc<Notify>,
 }
 
+/// The paths of a directory by share, and whether it is marked for deletion.
+pub(super) type Whereabouts = (BTreeMap<ShareId, Arc<str>>, bool);
+
 /// The watches of a node.
 #[derive(Debug, Default)]
 pub struct NotifyRegistry {
@@ -77,7 +80,7 @@ pub(super) struct Tables {
     /// Directories with many watchers whose records have changed.
     pub(super) changed_crowds: BTreeSet<FileKey>,
     /// What their watchers were last woken for.
-    pub(super) seen_crowds: BTreeMap<FileKey, super::route::Whereabouts>,
+    pub(super) seen_crowds: BTreeMap<FileKey, Whereabouts>,
     pub(super) recent: RecentNames,
     /// Nodes on one machine see the same mount: the one that reported first is believed.
     pub(super) reporters: BTreeMap<(ShareId, u64), NodeId>,

@@ -1,9 +1,6 @@
 //! The way of a change to the opens and nodes that watch its directory.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use persistence_model::{NodeId, ShareId};
 use tokio::time::Instant;
@@ -13,13 +10,10 @@ use super::{
     directories::Listener,
     message::{NamedChange, News, SentChange},
     recent_names::{Sighting, exists_after},
-    registry::Tables,
+    registry::{Tables, Whereabouts},
 };
 use crate::{
-    state::{
-        Open, Server,
-        open_path::{current_path, watched_path},
-    },
+    state::{Open, Server, junction::watched_path, open_path::current_path},
     store::StoreExt as _,
 };
 
@@ -42,9 +36,6 @@ pub(super) fn route(server: &Server, share: ShareId, changes: &[NamedChange<'_>]
         queue_changes(server, &open, changes);
     }
 }
-
-/// The paths of a directory by share, and whether it is marked for deletion.
-pub(super) type Whereabouts = (BTreeMap<ShareId, Arc<str>>, bool);
 
 /// Wakes the crowds whose directories were renamed, or marked for deletion.
 fn wake_crowds(server: &Server) {

@@ -87,7 +87,7 @@ fn new_session(
         .logon_address
         .set(ctx.connection.local.ip().to_canonical());
     let authentication = Authentication {
-        conversation: Conversation::new(&ctx.server),
+        conversation: Conversation::new(ctx.server.acceptor()),
         preauth: *ctx.connection.preauth.lock(),
         is_binding: false,
         previous_session_id: request.previous_session_id,
@@ -299,7 +299,7 @@ async fn renew(
     let mut authentication = match under_way {
         Some(authentication) => authentication,
         None => Authentication {
-            conversation: Conversation::new(&ctx.server),
+            conversation: Conversation::new(ctx.server.acceptor()),
             preauth: PreauthHash::START,
             is_binding: false,
             previous_session_id: 0,

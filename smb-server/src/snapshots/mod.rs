@@ -6,6 +6,7 @@
 pub(crate) mod caches;
 mod journals;
 mod make;
+mod records;
 mod token;
 mod upkeep;
 
@@ -13,16 +14,16 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use persistence_model::{
-    Command, Outcome, Rejection, Share, ShareId, SnapshotCommand, SnapshotContent, SnapshotMethod,
-    level,
-};
+use persistence_model::{Rejection, Share, ShareId, SnapshotContent, SnapshotMethod, level};
 use smb_backend::SnapshotProgress;
 use tokio::sync::Notify;
 
-use crate::{Peers, Server};
+use crate::Peers;
 pub(crate) use make::check_backup;
 pub use make::{CACHE_WAIT, adopt, begin, method_of};
+pub use records::change;
+use records::now_s;
+pub(crate) use records::propose;
 pub(crate) use token::time_of_token;
 pub use token::{token, typed_time};
 pub use upkeep::{is_caretaker, run};
@@ -125,34 +126,6 @@ impl Snapshots {
     }
 }
 
-/// Changes the records of a share's snapshots.
-///
-/// # Errors
-/// They reject it, or do not answer.
-pub async fn change(
-    server: &Server,
-    share: ShareId,
-    command: SnapshotCommand,
-) -> Result<(), SnapshotError> {
-    propose(server, Command::Snapshot(share, command)).await
-}
-
-pub(crate) async fn propose(server: &Server, command: Command) -> Result<(), SnapshotError> {
-    if crate::StoreExt::with_state(&*server.store, |state| state.level()) < LEVEL {
-        return Err(SnapshotError::Unavailable(
-            "snapshots need this version at every node: finish the upgrade".to_owned(),
-        ));
-    }
-    match server.propose(command).await {
-        Ok(Outcome::Rejected(rejection)) => Err(rejection.into()),
-        Ok(_) => {
-            server.snapshots.changed.notify_one();
-            Ok(())
-        }
-        Err(refusal) => Err(SnapshotError::Unavailable(refusal.because.to_owned())),
-    }
-}
-
 /// Runs work that may take hours, or hang, where it holds up nothing else.
 ///
 /// # Errors
@@ -168,14 +141,4 @@ pub async fn on_thread<T: Send + 'static>(
         .spawn(move || drop(sender.send(work())))
         .map_err(|error| format!("no thread can be started: {error}"))?;
     result.await.map_err(|error| error.to_string())?
-}
-
-fn now_s(server: &Server) -> u64 {
-    server
-        .clock
-        .now()
-        .to_unix()
-        .0
-        .try_into()
-        .unwrap_or_default()
 }

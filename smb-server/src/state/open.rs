@@ -437,7 +437,7 @@ impl Open {
     pub(crate) fn add_attributes_of_name(&self, metadata: &mut smb_backend::Metadata) {
         let features = self.tree.share.features();
         features.mark_hidden(self.path.read().file_name(), metadata);
-        if super::open_path::junction_target(self).is_some() {
+        if super::junction::junction_target(self).is_some() {
             metadata.attributes |= smb_types::FileAttributes::REPARSE_POINT;
         }
     }

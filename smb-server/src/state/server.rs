@@ -32,6 +32,7 @@ use super::{
     connection::{Connection, ConnectionId},
     connection_table::{ConnectionTable, Entered, LogonPlace, LogonTable},
     features::LiveShare,
+    kernel_handle_queue::KernelHandleQueue,
     open::Open,
     session::Session,
     share::Share,
@@ -95,7 +96,7 @@ pub struct Server {
     pub(crate) backup_marks: BackupMarks,
     /// Reports which opens have unsynced writes.
     pub(crate) reporter: crate::cached_writes::Reporter,
-    pub(crate) kernel_handles: Mutex<crate::kernel_handles::Queue>,
+    pub(crate) kernel_handles: Mutex<KernelHandleQueue>,
     pub(crate) journals: super::journals::LocalJournals,
     /// Breaks on their way to clients of this node.
     pub pending_breaks: Arc<PendingBreaks>,
@@ -489,6 +490,14 @@ impl Server {
     #[must_use]
     pub fn open(&self, open_id: OpenId) -> Option<Arc<Open>> {
         self.opens.read().get(&open_id).cloned()
+    }
+
+    /// Finds an open of a session by its record, without a search of the session's other opens.
+    pub(crate) fn open_of_session(&self, session: &Session, id: OpenId) -> Option<Arc<Open>> {
+        let open = self
+            .open(id)
+            .filter(|it| it.session_id == session.session_id)?;
+        session.open(open.file_id)
     }
 
     /// GlobalOpenTable (opens attached to this node).

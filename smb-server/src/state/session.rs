@@ -13,11 +13,11 @@ use std::{
 use parking_lot::{Mutex, RwLock};
 use persistence_model::{OpenId, SessionId};
 use smb_auth::{
-    Acceptor, NonceSequence, PreauthHash, SealingKey, SessionKeys, SigningAlgorithm, SigningKey,
-    domain::DomainAccount, kerberos::KerberosAcceptor,
+    Acceptor, AcceptorConfig, NonceSequence, PreauthHash, SealingKey, SessionKeys,
+    SigningAlgorithm, SigningKey, kerberos::KerberosAcceptor,
 };
 use smb_proto::apple::AppleCapabilities;
-use smb_types::{ClientGuid, Dialect, FileId, Sid};
+use smb_types::{ClientGuid, Dialect, FileId};
 use tokio::time::Instant;
 
 use crate::access::Token;
@@ -26,35 +26,9 @@ use super::{
     connection::{ConnectionId, Negotiated},
     connection_table::LogonPlace,
     open::Open,
-    server::Server,
     tree_connect::TreeConnect,
+    user::User,
 };
-
-/// Who logged on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct User {
-    /// The user's SID: what opens are owned by.
-    pub sid: Sid,
-    /// The name as configured.
-    pub name: String,
-    /// A logon without a password: IPC$ and guest shares only, no keys.
-    pub is_anonymous: bool,
-    /// The record's generation when the user proved himself: with another one the session ends.
-    pub generation: u32,
-    /// What a domain says of him; None for a user of the cluster's own list.
-    pub domain: Option<Arc<DomainAccount>>,
-}
-
-impl User {
-    /// The name of a session whose logon named an unknown user.
-    pub(crate) const GUEST: &str = "Guest";
-
-    /// Tells whether the logon named an unknown user, and was let in as an anonymous one.
-    #[must_use]
-    pub fn is_guest(&self) -> bool {
-        self.is_anonymous && self.name == Self::GUEST
-    }
-}
 
 /// Who speaks with a client until it has proved who it is.
 pub enum Conversation {
@@ -66,8 +40,8 @@ pub enum Conversation {
 
 impl Conversation {
     /// One that begins. What the client's first token prefers decides whether it stays so.
-    pub(crate) fn new(server: &Server) -> Self {
-        Self::Ntlm(Acceptor::new(server.acceptor()))
+    pub(crate) fn new(config: Arc<AcceptorConfig>) -> Self {
+        Self::Ntlm(Acceptor::new(config))
     }
 }
 
@@ -449,14 +423,6 @@ impl Session {
             .get(&file_id.volatile)
             .filter(|open| open.file_id == file_id)
             .cloned()
-    }
-
-    /// Finds an open by its record, without a look at the session's other opens.
-    pub(crate) fn open_at(&self, server: &super::Server, id: OpenId) -> Option<Arc<Open>> {
-        let open = server
-            .open(id)
-            .filter(|it| it.session_id == self.session_id)?;
-        self.open(open.file_id)
     }
 
     /// Adds an open. Use [`super::Server::add_open`], which also enters it in the node's table.

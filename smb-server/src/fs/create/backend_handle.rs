@@ -114,7 +114,7 @@ pub(super) async fn attach(
 ) -> Result<Arc<Open>, Refusal> {
     let session = Arc::clone(caller.session()?);
     let tree = Arc::clone(caller.tree()?);
-    if let Some(open) = session.open_at(caller.server(), grant.open) {
+    if let Some(open) = caller.server().open_of_session(&session, grant.open) {
         // A replay of what this session has already.
         caller.opened(open.file_id);
         return Ok(open);

@@ -8,6 +8,7 @@ mod backend_handle;
 mod interrupted_rename;
 mod obstacles;
 mod open;
+mod opened;
 mod params;
 mod plan;
 mod reconnect;
@@ -20,25 +21,12 @@ use std::sync::{Arc, OnceLock};
 
 pub(crate) use backend_handle::{close, is_still_there, renamed_key, reopen_as};
 pub(crate) use interrupted_rename::report_rename;
+pub(crate) use opened::Opened;
 pub(crate) use params::CreateParams;
-use persistence_model::Grant;
-use smb_backend::Metadata;
-use smb_types::{AccessMask, ClientGuid, CreateGuid, CreateOptions, NtStatus};
+use smb_types::{ClientGuid, CreateGuid, CreateOptions, NtStatus};
 
 use super::{Caller, FileOp, audit::Audit, recycle};
-use crate::{
-    error::Refusal,
-    state::{Open, Server},
-};
-
-/// The result of a CREATE.
-pub(crate) struct Opened {
-    pub(crate) grant: Grant,
-    pub(crate) open: Arc<Open>,
-    pub(crate) metadata: Metadata,
-    /// The most that the user may do with the file.
-    pub(crate) maximal_access: AccessMask,
-}
+use crate::{error::Refusal, state::Server};
 
 /// Opens, creates, overwrites or reclaims a file. `name` is the path as the client sent it. The
 /// path in `params` follows junctions and previous versions.

@@ -15,7 +15,7 @@ use crate::{
     blocking::blocking,
     error::Refusal,
     fs::{Caller, view::TreeView},
-    state::open_path::opens_junction,
+    state::junction::opens_junction,
 };
 
 /// Most junctions on one path, as on Windows.

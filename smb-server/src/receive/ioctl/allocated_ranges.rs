@@ -4,7 +4,7 @@ use smb_backend::Range;
 use smb_proto::{fsctl::AllocatedRange, message::ioctl::IoctlRequest};
 use smb_types::{FileAttributes, NtStatus};
 
-use super::Output;
+use super::output::Output;
 use crate::{
     blocking::blocking,
     error::Refusal,

@@ -7,7 +7,7 @@ use smb_proto::{
 };
 use smb_types::{AccessMask, NtStatus};
 
-use super::Output;
+use super::output::Output;
 use crate::{error::Refusal, state::Open};
 
 /// Length of the output.

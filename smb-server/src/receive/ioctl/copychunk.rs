@@ -11,7 +11,7 @@ use smb_proto::{
 };
 use smb_types::{AccessMask, NtStatus};
 
-use super::{Output, resume_key};
+use super::{output::Output, resume_key};
 use crate::{
     error::Refusal,
     fs::{self, copy::Extent},

@@ -8,7 +8,7 @@ use smb_proto::{
 };
 use smb_types::NtStatus;
 
-use super::Output;
+use super::output::Output;
 use crate::{
     clock::random, error::Refusal, receive::RequestContext, state::features::Features,
     store::StoreExt as _,

@@ -6,7 +6,7 @@ use smb_proto::fsctl::file_regions::{
 use smb_proto::message::ioctl::IoctlRequest;
 use smb_types::NtStatus;
 
-use super::{Output, whole};
+use super::output::{Output, whole};
 use crate::{error::Refusal, fs::metadata, state::Open};
 
 pub(super) fn query(open: &Open, request: &IoctlRequest) -> Result<Output, Refusal> {

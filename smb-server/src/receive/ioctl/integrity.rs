@@ -8,7 +8,7 @@ use smb_proto::fsctl::{
 };
 use smb_proto::message::ioctl::IoctlRequest;
 
-use super::{Output, unknown, whole};
+use super::output::{Output, unknown, whole};
 use crate::{
     blocking::blocking,
     error::Refusal,

@@ -11,6 +11,7 @@ mod integrity;
 mod network_interface;
 mod object_id;
 mod offload;
+mod output;
 mod pipe;
 mod reparse_point;
 mod resiliency;
@@ -29,11 +30,9 @@ use smb_proto::{
 };
 use smb_types::{FileId, NtStatus};
 
+use self::output::{Output, unknown};
 use super::RequestContext;
 use crate::{error::Refusal, fs, send::Response, state::Open, unsupported::Unsupported};
-
-/// What a code answers: the output buffer and SUCCESS or BUFFER_OVERFLOW.
-type Output = (Vec<u8>, NtStatus);
 
 /// Answers the request.
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
@@ -144,26 +143,4 @@ async fn with_file(
 fn unsupported(ctx: &RequestContext, code: u32) -> Refusal {
     Unsupported::Fsctl.report(format_args!("{code:#010x}"), ctx.connection.peer);
     unknown()
-}
-
-/// Clients take this for "the feature is absent".
-fn unknown() -> Refusal {
-    Refusal::new(
-        NtStatus::INVALID_DEVICE_REQUEST,
-        "no such control code here",
-    )
-}
-
-/// A reply of fixed length.
-///
-/// # Errors
-/// BUFFER_TOO_SMALL when the client has no room for it.
-fn whole(output: Vec<u8>, request: &IoctlRequest) -> Result<Output, Refusal> {
-    if output.len() > usize::try_from(request.max_output_response).unwrap_or(usize::MAX) {
-        return Err(Refusal::new(
-            NtStatus::BUFFER_TOO_SMALL,
-            "no room for the output",
-        ));
-    }
-    Ok((output, NtStatus::SUCCESS))
 }

@@ -9,7 +9,7 @@ use smb_proto::{
 };
 use smb_types::NtStatus;
 
-use super::Output;
+use super::output::Output;
 use crate::{error::Refusal, receive::RequestContext, store::StoreExt as _};
 
 /// What is said of a link whose speed is unknown.

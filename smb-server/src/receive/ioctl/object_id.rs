@@ -4,7 +4,7 @@
 use smb_proto::{fsctl::ObjectIdBuffer, message::ioctl::IoctlRequest};
 use smb_types::Guid;
 
-use super::{Output, whole};
+use super::output::{Output, whole};
 use crate::{error::Refusal, state::Open};
 
 /// Tells the id: the same on every node, and never another file's.

@@ -12,7 +12,7 @@ use smb_proto::{
 };
 use smb_types::NtStatus;
 
-use super::{Output, whole};
+use super::output::{Output, whole};
 use crate::{
     error::Refusal,
     fs::offload::{self, SECTOR_BYTES},

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use smb_proto::{fsctl::PipeWaitRequest, message::ioctl::IoctlRequest, wire::Put as _};
 use smb_types::{AccessMask, NtStatus};
 
-use super::{Output, unknown};
+use super::output::{Output, unknown};
 use crate::{error::Refusal, pipe, receive::RequestContext, state::Open};
 
 /// FILE_PIPE_CONNECTED_STATE.

@@ -3,7 +3,7 @@
 use smb_proto::message::ioctl::IoctlRequest;
 use smb_types::NtStatus;
 
-use super::Output;
+use super::output::Output;
 use crate::{error::Refusal, fs::reparse_point, state::Open};
 
 const HEADER_BYTES: usize = 8;

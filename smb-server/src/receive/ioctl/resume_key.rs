@@ -5,7 +5,7 @@ use persistence_model::OpenId;
 use smb_proto::{fsctl::ResumeKeyResponse, message::ioctl::IoctlRequest};
 use smb_types::NtStatus;
 
-use super::{Output, whole};
+use super::output::{Output, whole};
 use crate::{
     error::Refusal,
     fs::{self, FileOp},
@@ -51,7 +51,7 @@ pub(super) fn find(ctx: &RequestContext, key: &[u8; 24]) -> Result<Arc<Open>, Re
 /// FILE_NOT_AVAILABLE while the client has yet to reclaim it.
 pub(super) fn source(ctx: &RequestContext, persistent: u64) -> Result<Option<Arc<Open>>, Refusal> {
     let (id, client) = (OpenId(persistent), ctx.connection.client_guid());
-    if let Some(open) = ctx.session()?.open_at(&ctx.server, id) {
+    if let Some(open) = ctx.server.open_of_session(ctx.session()?, id) {
         return Ok(Some(open).filter(|open| !open.is_revoked()));
     }
     let is_coming = ctx.server.store.with_state(|state| {

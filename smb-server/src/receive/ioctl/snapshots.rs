@@ -6,7 +6,7 @@ use smb_proto::{
 };
 use smb_types::NtStatus;
 
-use super::Output;
+use super::output::Output;
 use crate::{error::Refusal, receive::RequestContext, snapshots::token, store::StoreExt as _};
 
 /// Lists them.

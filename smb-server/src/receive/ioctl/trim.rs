@@ -11,7 +11,7 @@ use smb_proto::{
 };
 use smb_types::NtStatus;
 
-use super::Output;
+use super::output::Output;
 use crate::{error::Refusal, fs, receive::RequestContext, state::Open};
 
 /// Frees the ranges of a file.

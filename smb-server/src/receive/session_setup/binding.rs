@@ -170,7 +170,7 @@ pub(super) async fn bind_leg(
     let mut authentication = match under_way {
         Some(authentication) => authentication,
         None => Authentication {
-            conversation: Conversation::new(&ctx.server),
+            conversation: Conversation::new(ctx.server.acceptor()),
             // The hash starts from the new connection's, not from the session's.
             preauth: *ctx.connection.preauth.lock(),
             is_binding: true,

@@ -9,11 +9,7 @@ use persistence_model::ClusterOption;
 use smb_auth::{AcceptorConfig, ServerNames};
 use smb_types::{AccessMask, NtStatus};
 
-use super::super::{
-    open::Open,
-    session::{Session, User},
-    share::Share,
-};
+use super::super::{open::Open, session::Session, share::Share, user::User};
 use super::Server;
 use crate::{
     access::{Accounts, Asker, ShareRules, Token},

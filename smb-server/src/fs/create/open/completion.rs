@@ -193,11 +193,8 @@ impl OpenAttempt<'_> {
 
     /// The CREATE has been answered before, here or on another node: the same answer again.
     pub(super) async fn replayed(&mut self, mut grant: Grant) -> Result<AttemptEnd, Refusal> {
-        let open = match self
-            .caller
-            .session()?
-            .open_at(self.caller.server(), grant.open)
-        {
+        let session = self.caller.session()?;
+        let open = match self.caller.server().open_of_session(session, grant.open) {
             Some(open) => {
                 self.caller.opened(open.file_id);
                 open

@@ -3,19 +3,17 @@
 //! A node reports its authenticators to the others in the background. A logon does not wait for
 //! that, because clients log on exactly when a node has just died (docs/design/security.md).
 
+mod report;
+
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use parking_lot::Mutex;
 use smb_auth::spnego::authenticator::AuthenticatorId;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
-use crate::peers::{self, Peers, Request};
-use crate::{Server, StoreExt as _};
+pub use self::report::run;
 
 /// An authenticator is valid from five minutes before its time until five minutes after it.
 const KEPT: Duration = Duration::from_mins(10);
@@ -23,8 +21,6 @@ const KEPT: Duration = Duration::from_mins(10);
 const ENTRIES_MAX: usize = 1 << 20;
 /// Authenticators in one message: 32 KiB.
 const MESSAGE_ENTRIES_MAX: usize = 2048;
-/// Longest time for which a silent node delays the reports to the others.
-const REPORT_MAX: Duration = Duration::from_millis(250);
 
 /// The cache of one node.
 #[derive(Debug, Default)]
@@ -74,23 +70,6 @@ impl ReplayCache {
         for id in ids {
             entries.insert(id);
         }
-    }
-}
-
-/// Reports this node's authenticators to the other nodes until `stop`.
-pub async fn run(server: Arc<Server>, peers: Arc<dyn Peers>, stop: CancellationToken) {
-    let (cache, own) = (&server.replay_cache, server.store.node());
-    let next = || stop.run_until_cancelled(cache.has_unreported.notified());
-    while next().await.is_some() {
-        let request = Request::Authenticators(std::mem::take(&mut cache.entries.lock().unreported));
-        let others: Vec<_> = server.store.with_state(|state| {
-            let others = state
-                .nodes()
-                .filter(|node| node.is_live() && node.id != own);
-            others.map(|node| node.id).collect()
-        });
-        let report = |node| peers::ask(&*peers, node, &request, REPORT_MAX);
-        join_all(others.into_iter().map(report)).await;
     }
 }
 

@@ -2,18 +2,18 @@
 //!
 //! Knows no socket and no certificate: the node program carries the bytes.
 
-use std::{sync::Arc, time::Duration};
+mod incoming;
+
+use std::time::Duration;
 
 use persistence_model::{FileKey, NodeId, ShareId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use smb_types::NtStatus;
 
+pub use self::incoming::answer;
 use crate::{
-    notify::{
-        message::{Batch, Subscription},
-        subscribers,
-    },
-    state::{Server, throttle::Usage},
+    notify::message::{Batch, Subscription},
+    state::throttle::Usage,
     store::BoxFuture,
 };
 
@@ -32,14 +32,6 @@ pub trait Peers: Send + Sync + 'static {
         message: Vec<u8>,
         timeout: Duration,
     ) -> BoxFuture<'_, Option<Vec<u8>>>;
-}
-
-impl Server {
-    /// Gives the server its way to the other nodes, so that a FLUSH covers their cached writes.
-    /// Only the first call counts.
-    pub fn set_peers(&self, peers: Arc<dyn Peers>) {
-        self.reporter.peers.get_or_init(|| peers);
-    }
 }
 
 /// New variants are added at the end: the position is part of the format.
@@ -74,49 +66,6 @@ pub(crate) enum Reply {
     Unwritten(Vec<String>),
     /// A sync has failed.
     Failed(NtStatus),
-}
-
-/// Answers a message of another node.
-pub async fn answer(server: &Server, from: NodeId, message: &[u8]) -> Vec<u8> {
-    let reply = match decode(message) {
-        Some(Request::Subscribe(subscription)) => {
-            subscribers::subscribe(&server.notify, from, subscription)
-                .await
-                .map(|()| Reply::Done)
-        }
-        Some(Request::Fetch { subscription }) => {
-            subscribers::fetch(&server.notify, from, subscription)
-                .await
-                .map(Reply::Changes)
-        }
-        Some(Request::WriteBack { share, wait }) => Some(Reply::Unwritten(
-            crate::snapshots::caches::write_back(server, share, wait).await,
-        )),
-        Some(Request::Authenticators(ids)) => {
-            server.replay_cache.learn(ids);
-            Some(Reply::Done)
-        }
-        Some(Request::Usage(shares)) => {
-            let now = tokio::time::Instant::now();
-            for (share, usage) in shares {
-                server
-                    .live_share(share)
-                    .inspect(|live| live.throttle.learn(usage, now));
-            }
-            Some(Reply::Done)
-        }
-        Some(Request::Flush(file)) => {
-            let synced = crate::cached_writes::sync_for_peer(server, file).await;
-            Some(synced.map_or_else(Reply::Failed, |()| Reply::Done))
-        }
-        Some(Request::Ping) => Some(Reply::Done),
-        Some(Request::Eviction { volume }) => {
-            crate::failed_writers::note_failure(server, from, Some(volume));
-            Some(Reply::Done)
-        }
-        None => None,
-    };
-    encode(&reply.unwrap_or(Reply::Unknown))
 }
 
 /// None: no usable answer.
