@@ -1,4 +1,4 @@
-//! No import cycle in the node's crates or in the backend has more than ten files.
+//! Import cycles stay small in the node's crates, the backend, `smb-server` and the model.
 //!
 //! A file imports the file that defines an item it names, also through a re-export. Tests, comments
 //! and calls of methods do not count.
@@ -9,7 +9,10 @@ use std::{
     path::Path,
 };
 
+/// The most files in one cycle.
 const FILES_MAX: usize = 10;
+/// Crates that are held at their largest cycle. Lower a bound when its cycle shrinks.
+const BOUNDS: [(&str, usize); 2] = [("..", 8), ("../../persistence/model", 45)];
 
 /// The code of each file, by its module: `crate::a::b`.
 type Sources = BTreeMap<String, String>;
@@ -176,7 +179,7 @@ fn a_cycle_is_found_through_nested_imports_and_re_exports() {
 
 #[test]
 fn no_cycle_is_large() {
-    for name in [
+    let crates = [
         ".",
         "base",
         "network",
@@ -186,7 +189,12 @@ fn no_cycle_is_large() {
         "admin",
         "cli",
         "../backend",
-    ] {
+    ];
+    for (name, files_max) in crates
+        .map(|name| (name, FILES_MAX))
+        .into_iter()
+        .chain(BOUNDS)
+    {
         let mut sources = Sources::new();
         read(
             &Path::new(env!("CARGO_MANIFEST_DIR")).join(name).join("src"),
@@ -195,6 +203,6 @@ fn no_cycle_is_large() {
         );
         let cycle = largest_cycle(&sources);
         println!("{name}: {} of {} files", cycle.len(), sources.len());
-        assert!(cycle.len() <= FILES_MAX, "{name}: {cycle:?}");
+        assert!(cycle.len() <= files_max, "{name}: {cycle:?}");
     }
 }
