@@ -9,7 +9,7 @@ use holdfast_base::{
 use holdfast_domain::DomainLink;
 use holdfast_monitor::{audit::AuditLog, observer::Observer};
 use holdfast_network::{registrations::Registrations, smb_listeners::SmbListeners};
-use holdfast_storage::fence::Fencer;
+use holdfast_storage::fence::{Ceph, Fencer};
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
 use persistence::{Faults, Store};
@@ -40,6 +40,8 @@ pub struct Admin {
     pub config: Arc<Config>,
     /// The fence.
     pub fencer: Arc<Fencer>,
+    /// This node's use of Ceph.
+    pub ceph: Arc<Ceph>,
     /// Only where they are asked for.
     pub faults: Option<Faults>,
     /// Renders the metrics.
@@ -82,7 +84,7 @@ const _: () = {
         ($($field:ident)*) => { |Admin { $($field),* }: &Admin| { $(let _: &(dyn Send + Sync) = $field;)* } };
     }
     _ = check_fields!(
-        store witness registrations domain hooks smb_listeners current observer config fencer faults
-        metrics shown audit tasks invalid_tokens health_judged committing logons
+        store witness registrations domain hooks smb_listeners current observer config fencer ceph
+        faults metrics shown audit tasks invalid_tokens health_judged committing logons
     );
 };

@@ -87,7 +87,7 @@ pub(super) async fn add(
     {
         return Err(Problem::new(StatusCode::CONFLICT, conflict));
     }
-    admin.fencer.check_storage(&storage).await.map_err(bad)?;
+    admin.ceph.check_storage(&storage).await.map_err(bad)?;
     carry_out(&admin, StorageCommand::Add(name, storage).into()).await
 }
 

@@ -42,7 +42,7 @@ use holdfast_network::{
     smb_listeners::SmbListeners,
 };
 use holdfast_storage::{
-    fence::{self, Fencer},
+    fence::{self, Ceph, Fencer},
     share_monitor::ShareMonitor,
 };
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -121,9 +121,11 @@ async fn run(
     let store = store?;
     let smb_runtime = SmbRuntime::start()?;
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+    let ceph = Ceph::new(&store, &config.data_dir);
     let services = Services {
         config: Arc::clone(&config),
-        fencer: Fencer::install(&store, config.fence()),
+        fencer: Fencer::install(&store, config.fence(), Arc::clone(&ceph)),
+        ceph,
         store: store.clone(),
         keytab: prepared.keytab,
         faults,
@@ -137,17 +139,12 @@ async fn run(
     let runtimes = vec![replication.handle().clone(), smb_runtime.handle().clone()];
     tasks.spawn(service_manager::pulse(runtimes, stop.clone()));
     starting.cancel();
-    addresses::remove_former(&config.data_dir)
-        .await
-        .map_err(|error| former_stay(&error))?;
+    let removed = addresses::remove_former(&config.data_dir).await;
+    removed.map_err(|error| former_stay(&error))?;
     exit_watcher::start(&store, &config.data_dir);
     let orderly = CancellationToken::new();
-    tasks.spawn(crashes::run(
-        store.clone(),
-        Arc::clone(&config),
-        stop.clone(),
-        orderly.clone(),
-    ));
+    let (ended, in_order) = (stop.clone(), orderly.clone());
+    tasks.spawn(crashes::run(store.clone(), config.clone(), ended, in_order));
     store.serve(addresses(&config));
     tracing::info!(node = store.node().0, data_dir = %config.data_dir.display(), "node started");
     let why = wait_for_end(&store, &config, ending, args.exit_with_stdin).await;
@@ -193,6 +190,7 @@ struct Services {
     config: Arc<Config>,
     store: Store,
     fencer: Arc<Fencer>,
+    ceph: Arc<Ceph>,
     keytab: Option<Keytab>,
     faults: Option<Faults>,
     metrics: PrometheusHandle,
@@ -222,6 +220,7 @@ impl Services {
         let current = Current::new(RwLock::new(None));
         let observer = Observer::new(Observed {
             fencer: Arc::clone(&self.fencer),
+            ceph: Arc::clone(&self.ceph),
             store: store.clone(),
             config: Arc::clone(config),
             witness: Arc::clone(&witness),
@@ -229,16 +228,7 @@ impl Services {
             share_ios: Arc::clone(&rpc.share_ios),
             history,
         });
-        peer_dispatch::serve(peer_dispatch::Parts {
-            store: store.clone(),
-            config: Arc::clone(config),
-            audit: self.audit.clone(),
-            fencer: Arc::clone(&self.fencer),
-            channel: SecureChannel::new(store.clone()),
-            registrations: Arc::downgrade(&registrations),
-            listeners: Arc::downgrade(&smb_listeners),
-            observer: Arc::downgrade(&observer),
-        });
+        self.answer_peers(&registrations, &smb_listeners, &observer);
         tasks.spawn(Arc::clone(&observer).run(stop.clone()));
         let parts = smb_service::Parts {
             config: Arc::clone(config),
@@ -260,6 +250,7 @@ impl Services {
             observer,
             config: Arc::clone(config),
             fencer: self.fencer,
+            ceph: self.ceph,
             faults: self.faults,
             metrics: self.metrics,
             shown: self.shown,
@@ -274,6 +265,25 @@ impl Services {
         admin::start(admin, listeners, stop);
     }
 
+    fn answer_peers(
+        &self,
+        registrations: &Arc<Registrations>,
+        listeners: &Arc<SmbListeners>,
+        observer: &Arc<Observer>,
+    ) {
+        peer_dispatch::serve(peer_dispatch::Parts {
+            store: self.store.clone(),
+            config: Arc::clone(&self.config),
+            audit: self.audit.clone(),
+            fencer: Arc::clone(&self.fencer),
+            ceph: Arc::clone(&self.ceph),
+            channel: SecureChannel::new(self.store.clone()),
+            registrations: Arc::downgrade(registrations),
+            listeners: Arc::downgrade(listeners),
+            observer: Arc::downgrade(observer),
+        });
+    }
+
     fn share_monitor(
         &self,
         registrations: &Arc<Registrations>,
@@ -283,7 +293,7 @@ impl Services {
             self.store.clone(),
             Arc::clone(registrations),
             Arc::clone(hooks),
-            Arc::clone(&self.fencer),
+            Arc::clone(&self.ceph),
         )
     }
 
@@ -299,10 +309,10 @@ impl Services {
         tasks.spawn(disk_space::watch(Arc::clone(config), stop.clone()));
         let tested = fence::readiness::keep_tested(Arc::clone(&self.fencer));
         tasks.spawn(stop.clone().run_until_cancelled_owned(tested));
-        let evict = fence::evict_dead_mounts(Arc::clone(&self.fencer));
+        let evict = fence::evict_dead_mounts(Arc::clone(&self.ceph));
         tasks.spawn(stop.clone().run_until_cancelled_owned(evict));
         if !config.voter_only {
-            let remount = fence::keep_storage(Arc::clone(&self.fencer), &config.data_dir);
+            let remount = fence::keep_storage(Arc::clone(&self.ceph));
             tasks.spawn(stop.clone().run_until_cancelled_owned(remount));
         }
         let found = moved::forget_when_serving(store.clone(), config.data_dir.clone());

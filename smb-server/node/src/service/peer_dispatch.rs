@@ -27,7 +27,8 @@ use holdfast_storage::{
     coherence::{self, CoherenceStep},
     directories::{self, InspectDirectory},
     fence::{
-        Fencer, check::CheckEviction, eviction::Evict, managed::MountStates, objects::ProbeObjects,
+        Ceph, Fencer, check::CheckEviction, eviction::Evict, managed::MountStates,
+        objects::ProbeObjects,
     },
     name_peers::{self, NameChanges},
     share_monitor::{self, ProbeStorage},
@@ -40,6 +41,7 @@ pub(super) struct Parts {
     pub(super) config: Arc<Config>,
     pub(super) audit: AuditLog,
     pub(super) fencer: Arc<Fencer>,
+    pub(super) ceph: Arc<Ceph>,
     pub(super) channel: Arc<SecureChannel>,
     pub(super) registrations: Weak<Registrations>,
     pub(super) listeners: Weak<SmbListeners>,
@@ -69,14 +71,14 @@ fn storage(router: Router<Parts>) -> Router<Parts> {
             Some(exchange::answer(share, question).await)
         })
         .on(|node, call: Evict| async move {
-            Some(node.fencer.answer_evict(call.node, &call.clients).await)
+            Some(node.ceph.answer_evict(call.node, &call.clients).await)
         })
-        .on(|node, MountStates| async move { Some(node.fencer.mount_states()) })
-.on(|node, call: ProbeObjects| async move { Some(node.fencer.reachable_objects(call).await) })
-.on(|node, CheckEviction| async move { Some(node.fencer.check_eviction().await) })
+        .on(|node, MountStates| async move { Some(node.ceph.mount_states()) })
+        .on(|node, call: ProbeObjects| async move { Some(node.ceph.reachable_objects(call).await) })
+        .on(|node, CheckEviction| async move { Some(node.fencer.check_eviction().await) })
         .on(|node, call: ProbeStorage| async move {
             let server = node.observer.upgrade()?.server();
-            Some(share_monitor::answer_probe(server, &node.fencer, call).await)
+            Some(share_monitor::answer_probe(server, &node.store, &node.ceph, call).await)
         })
 }
 

@@ -185,7 +185,7 @@ async fn serve_incarnation(
                 .map(|cluster| (cluster.net_name.clone(), cluster.server_guid))
         })
         .unwrap_or_else(|| ("HOLDFAST".to_owned(), Guid::ZERO));
-    let sessions = StorageSessions::new(shares.fencer(), incarnation);
+    let sessions = StorageSessions::new(shares.ceph(), incarnation);
     let storage = Arc::new(Storage {
         admission: Admission::begin(store.clone(), incarnation, ended.clone()),
         sessions: Arc::clone(&sessions),

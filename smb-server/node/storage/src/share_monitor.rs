@@ -40,7 +40,7 @@ use self::{
     schedule::{Due, Schedule},
 };
 use super::admission;
-use crate::fence::Fencer;
+use crate::fence::Ceph;
 
 pub use self::isolation::{ProbeStorage, answer_probe};
 pub(super) use self::schedule::check_interval;
@@ -61,7 +61,7 @@ pub struct ShareMonitor {
     store: Store,
     registrations: Arc<Registrations>,
     hooks: Arc<Hooks>,
-    fencer: Arc<Fencer>,
+    ceph: Arc<Ceph>,
     /// Limits the shares that are opened at one time before a client asks for them.
     opening: Arc<Semaphore>,
     /// Shares that hang or became read-only.
@@ -102,13 +102,13 @@ impl ShareMonitor {
         store: Store,
         registrations: Arc<Registrations>,
         hooks: Arc<Hooks>,
-        fencer: Arc<Fencer>,
+        ceph: Arc<Ceph>,
     ) -> Arc<Self> {
         Arc::new(Self {
             store,
             registrations,
             hooks,
-            fencer,
+            ceph,
             opening: Arc::new(Semaphore::new(OPENING_MAX)),
             ailing: Mutex::default(),
             space_tested: Mutex::default(),
@@ -116,9 +116,9 @@ impl ShareMonitor {
         })
     }
 
-    /// The node's fence.
-    pub fn fencer(&self) -> Arc<Fencer> {
-        Arc::clone(&self.fencer)
+    /// The node's use of Ceph.
+    pub fn ceph(&self) -> Arc<Ceph> {
+        Arc::clone(&self.ceph)
     }
 
     /// Runs for one incarnation of the node.
@@ -429,7 +429,7 @@ impl ShareMonitor {
     ) {
         // A CephFS mount that hangs is left together with its eviction, or not at all.
         let is_ailing = |trouble: &ShareTrouble| match trouble {
-            ShareTrouble::Hung => self.fencer.own_sessions_under(share).is_empty(),
+            ShareTrouble::Hung => self.ceph.own_sessions_under(share).is_empty(),
             other => *other == ShareTrouble::ReadOnly,
         };
         let Some(trouble) = now.filter(is_ailing) else {

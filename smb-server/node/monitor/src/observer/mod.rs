@@ -32,7 +32,7 @@ use admin_api::{
     top::{TopOrder, TopView},
 };
 use holdfast_base::{config::Config, current::Current};
-use holdfast_storage::fence::Fencer;
+use holdfast_storage::fence::{Ceph, Fencer};
 use load::Load;
 use persistence::Store;
 use persistence_model::{FileKey, Open, SessionId, ShareId, State as Records};
@@ -52,6 +52,7 @@ const HOLDERS_MAX: usize = 5;
 /// What a node has seen.
 pub struct Observer {
     fencer: Arc<Fencer>,
+    ceph: Arc<Ceph>,
     store: Store,
     config: Arc<Config>,
     witness: Arc<WitnessService>,
@@ -68,6 +69,8 @@ pub struct Observer {
 pub struct Observed {
     /// The fence.
     pub fencer: Arc<Fencer>,
+    /// The node's use of Ceph.
+    pub ceph: Arc<Ceph>,
     /// The records.
     pub store: Store,
     /// The node's configuration.
@@ -88,6 +91,7 @@ impl Observer {
     pub fn new(observed: Observed) -> Arc<Self> {
         let Observed {
             fencer,
+            ceph,
             store,
             config,
             witness,
@@ -97,6 +101,7 @@ impl Observer {
         } = observed;
         Arc::new(Self {
             fencer,
+            ceph,
             store,
             config,
             witness,

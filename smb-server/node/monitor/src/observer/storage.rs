@@ -70,7 +70,7 @@ impl Observer {
             journal_bytes: journals.iter().map(|it| it.unmerged_bytes).sum(),
             recovery_s: Some(estimate.recovery_s),
             recovery_without_journals_s: Some(estimate.recovery_without_journals_s),
-            mount_failures: self.fencer.mount_failures(),
+            mount_failures: self.ceph.mount_failures(),
             stalled_files: stalled.map(|(share, path)| (name(share), path)).collect(),
             large_files,
             pools: self.store.with_state(|state| pools(state, &sizes)),

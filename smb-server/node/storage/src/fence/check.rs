@@ -16,18 +16,10 @@ use persistence_model::{
 use serde::{Deserialize, Serialize};
 use smb_backend::CephMount;
 
-use super::{
-    Fencer, Level, ceph,
-    error::FenceError,
-    mds::{FileSystem, FsDump},
-    monitors::{AskMonitors as _, MonitorCommand},
-    programs::Program,
-};
+use super::{Fencer, Level, ceph, error::FenceError, programs::Program};
 
 /// Longest check of one level; another node waits for `doctor`'s answer a little longer.
 const CHECK_MAX: Duration = Duration::from_secs(12);
-/// The monitors collect changes for this long before they commit them; their default is 1 s.
-const PROPOSE_INTERVAL_S: f64 = 0.1;
 const NOT_CHECKED: &str = "the fence was not checked: a file system does not answer";
 const SLOW_FAILOVER: &str = "when a machine loses power, its open files stay blocked for about a minute, until Ceph times its session out";
 
@@ -99,7 +91,8 @@ impl Fencer {
             let sessions = storage.flat_map(|storage| &storage.ceph);
             mounts.extend(sessions.map(|session| (session.fsid.clone(), session.client)));
         });
-        ceph::within(CHECK_MAX, ceph::check(&self.monitors, &mounts))
+        self.ceph
+            .check_eviction(&mounts, CHECK_MAX)
             .await
             .map_err(FenceError)
     }
@@ -209,7 +202,7 @@ impl Fencer {
         let mut findings = join_all(checks).await.concat();
         let has_more = levels.iter().any(|level| !matches!(level, Level::Ceph));
         let on = |ceph: bool| shares.iter().find(|(_, mount)| mount.is_some() == ceph);
-        if let Some((share, _)) = on(true).filter(|_| !self.evicts()) {
+        if let Some((share, _)) = on(true).filter(|_| !self.ceph.evicts()) {
             findings.push(Finding::doubtful(
                 "fence",
                 format!(
@@ -231,45 +224,11 @@ impl Fencer {
         findings
     }
 
-    /// Ceph's settings that limit failovers and virtual disks. What cannot be read is left out.
-    async fn examine_ceph(&self) -> Vec<Finding> {
-        let interval = self
-            .monitors
-            .read::<serde_json::Value>(MonitorCommand::ProposeInterval);
-        let dump = self.monitors.read::<FsDump>(MonitorCommand::FsDump);
-        let (interval, dump) = tokio::join!(
-            ceph::within(CHECK_MAX, interval),
-            ceph::within(CHECK_MAX, dump)
-        );
-        // A number or a string, depending on the version of Ceph.
-        let seconds =
-            |value: serde_json::Value| value.as_f64().or_else(|| value.as_str()?.parse().ok());
-        let mut findings = Vec::new();
-        if let Some(seconds) = interval
-            .ok()
-            .and_then(seconds)
-            .filter(|s| *s > PROPOSE_INTERVAL_S)
-        {
-            findings.push(Finding::doubtful(
-                "fence",
-                format!("Ceph's paxos_propose_interval is {seconds} s, which delays an eviction by up to that time"),
-                format!("run `ceph config set mon paxos_propose_interval {PROPOSE_INTERVAL_S}`"),
-            ));
-        }
-        for FileSystem { mdsmap } in dump.into_iter().flat_map(|dump| dump.filesystems) {
-            let (name, size) = (mdsmap.fs_name, admin_api::size::bytes(mdsmap.max_file_size));
-            findings.push(Finding::good(
-                "shares",
-                format!("files on CephFS {name} can have {size}; for larger virtual disks, run `ceph fs set {name} max_file_size BYTES`"),
-            ));
-        }
-        findings
-    }
-
     async fn examine_level(&self, level: &Level, others: &[Node]) -> Vec<Finding> {
         match level {
             Level::Ceph => {
-                let (checked, settings) = tokio::join!(self.check_eviction(), self.examine_ceph());
+                let (checked, settings) =
+                    tokio::join!(self.check_eviction(), self.ceph.examine_settings(CHECK_MAX));
                 let eviction = match checked {
                     Ok(()) => Finding::good("fence", "ceph: this node can evict CephFS sessions"),
                     Err(error) => {

@@ -11,7 +11,7 @@ use persistence::{Scope, Store, WatchError};
 use persistence_model::{Event, Incarnation, Node, NodeId};
 use tokio::task::JoinSet;
 
-use super::{Fencer, ceph::Mount, eviction::with_addresses, journal};
+use super::{Ceph, ceph::Mount, eviction::with_addresses, journal};
 
 /// A mount that lives answers within milliseconds.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -21,18 +21,18 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 const TRIES: usize = 20;
 
 /// Follows the ends of nodes. Every node does, and one of them acts.
-pub async fn evict_dead_mounts(fencer: Arc<Fencer>) {
-    let store = &fencer.store;
+pub async fn evict_dead_mounts(ceph: Arc<Ceph>) {
+    let store = &ceph.store;
     let (mut events, mut checks) = (store.watch_new(Scope::News), JoinSet::new());
     loop {
         while checks.try_join_next().is_some() {}
         match events.next().await {
             Ok(placed) => {
                 if let Event::NodeDown { node, incarnation } = *placed.event {
-                    for (directory, mount) in mounts_of(&fencer, node, incarnation) {
+                    for (directory, mount) in mounts_of(&ceph, node, incarnation) {
                         journal::flush_after_end_of(store, node, &mount.session);
-                        if fencer.evicts() && judge_of(store, node) == Some(store.node()) {
-                            checks.spawn(check(Arc::clone(&fencer), node, directory, mount));
+                        if ceph.evicts() && judge_of(store, node) == Some(store.node()) {
+                            checks.spawn(check(Arc::clone(&ceph), node, directory, mount));
                         }
                     }
                 }
@@ -56,8 +56,8 @@ fn judge_of(store: &Store, dead: NodeId) -> Option<NodeId> {
 }
 
 /// The mounts of an incarnation, each with the directory of a share on it.
-fn mounts_of(fencer: &Fencer, node: NodeId, incarnation: Incarnation) -> Vec<(PathBuf, Mount)> {
-    fencer.store.with_state(|state| {
+fn mounts_of(ceph: &Ceph, node: NodeId, incarnation: Incarnation) -> Vec<(PathBuf, Mount)> {
+    ceph.store.with_state(|state| {
         let sessions = state
             .node_storage(node, incarnation)
             .map(|storage| &storage.ceph[..]);
@@ -70,7 +70,7 @@ fn mounts_of(fencer: &Fencer, node: NodeId, incarnation: Incarnation) -> Vec<(Pa
     })
 }
 
-async fn check(fencer: Arc<Fencer>, node: NodeId, directory: PathBuf, mount: Mount) {
+async fn check(ceph: Arc<Ceph>, node: NodeId, directory: PathBuf, mount: Mount) {
     let (share_path, session) = (directory.clone(), mount.session.clone());
     let on_mount =
         may_hang::briefly(move || super::inner_mounts::directory_on(&share_path, &session));
@@ -84,7 +84,7 @@ async fn check(fencer: Arc<Fencer>, node: NodeId, directory: PathBuf, mount: Mou
     let judge = async {
         for _ in 0..TRIES {
             // The mount gets its time while the metadata servers answer, not while they restart.
-            if mds_answers(&directory, &fencer).await {
+            if mds_answers(&directory, &ceph).await {
                 tokio::time::sleep(ANSWER_MAX).await;
                 return true;
             }
@@ -99,8 +99,8 @@ async fn check(fencer: Arc<Fencer>, node: NodeId, directory: PathBuf, mount: Mou
     };
     // The node may be back, and serve through that very mount.
     let is_in_use = || {
-        let recorded = fencer.storage_of(node).ceph;
-        let is_live = fencer
+        let recorded = ceph.storage_of(node).ceph;
+        let is_live = ceph
             .store
             .with_state(|state| state.node(node).is_some_and(Node::is_live));
         is_live && recorded.iter().any(|session| session.client == client)
@@ -110,7 +110,7 @@ async fn check(fencer: Arc<Fencer>, node: NodeId, directory: PathBuf, mount: Mou
         if !is_dead || is_in_use() {
             return;
         }
-        result = fencer.evict(node, std::slice::from_ref(&mount)).await;
+        result = ceph.evict(node, std::slice::from_ref(&mount)).await;
         if result.is_ok() {
             return;
         }
@@ -125,8 +125,8 @@ async fn check(fencer: Arc<Fencer>, node: NodeId, directory: PathBuf, mount: Mou
 }
 
 /// Tells whether it is the other mount that does not answer, and not this node's or the MDS.
-async fn mds_answers(directory: &std::path::Path, fencer: &Fencer) -> bool {
-    let (directory, own) = (directory.to_owned(), fencer.store.node().0);
+async fn mds_answers(directory: &std::path::Path, ceph: &Ceph) -> bool {
+    let (directory, own) = (directory.to_owned(), ceph.store.node().0);
     let flush =
         move || smb_backend::JournalFlusher::open(&directory, own).is_some_and(|file| file.flush());
     may_hang::briefly(flush).await == Some(true)

@@ -7,7 +7,7 @@ use persistence_model::{Command, Eviction, NodeId, Outcome, State, StorageComman
 use smb_backend::{CephClient, CephDaemon};
 
 use super::{
-    Fencer, blocklist,
+    Ceph, blocklist,
     ceph::Mount,
     eviction::with_addresses,
     monitors::{AskMonitors as _, MonitorCommand},
@@ -17,7 +17,7 @@ const RECORD_MAX: Duration = Duration::from_secs(5);
 /// An entry outlasts its mount by twice the time after which Ceph reports a request as slow.
 const KEPT_MS: u64 = 60_000;
 
-impl Fencer {
+impl Ceph {
     /// `addresses`: those that were blocklisted for these mounts.
     pub(super) async fn record_evictions(
         &self,

@@ -9,7 +9,7 @@ use persistence_model::{CephSession, NodeId, Share, State};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Fencer,
+    Ceph,
     ceph::{self, Mount},
     error::FenceError,
     journal,
@@ -42,7 +42,7 @@ pub(super) fn with_addresses(state: &State, node: NodeId, sessions: &[CephSessio
     sessions.iter().map(mount).collect()
 }
 
-impl Fencer {
+impl Ceph {
     /// Evicts from here, or through the other nodes: this one may lack the key, or the storage
     /// network.
     pub(super) async fn evict_by_any_node(
@@ -175,6 +175,22 @@ impl Fencer {
         }
         self.record_evictions(node, &boot_id.unwrap_or_default(), mounts, addresses)
             .await
+    }
+
+    /// Tries everything that an eviction needs, and evicts nothing. A mount is given by the fsid of
+    /// its cluster and its client id.
+    pub(crate) async fn check_eviction(
+        &self,
+        mounts: &[(String, u64)],
+        limit: Duration,
+    ) -> Result<(), String> {
+        ceph::within(limit, ceph::check(&self.monitors, mounts)).await
+    }
+
+    /// Checks that the monitors of these clusters let the fence's key change the blocklist.
+    pub(crate) async fn check_permission(fsids: &[&str], limit: Duration) -> Result<(), String> {
+        // An open connection would keep the permissions that its key had at the start.
+        ceph::within(limit, ceph::check_permission(&Monitors::default(), fsids)).await
     }
 
     /// Replaces a dead connection to the monitors ahead of a fence, or opens the first one.

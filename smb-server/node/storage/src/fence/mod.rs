@@ -27,20 +27,23 @@ pub mod readiness;
 pub mod recovery;
 mod remount;
 pub mod sessions;
+mod settings;
+mod state;
 mod upkeep;
 
 use std::{
-    sync::{Arc, Weak, atomic::AtomicBool},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
 use persistence::{Fence, FenceAgent, Store};
-use persistence_model::{CEPH_FENCE, FenceSettings, Node, NodeId, NodeStorage};
+use persistence_model::{CEPH_FENCE, FenceSettings, Node, NodeId};
 
-use self::{monitors::Monitors, programs::Program};
+use self::programs::Program;
 
 pub use dead_mounts::evict_dead_mounts;
+pub use state::Ceph;
 pub use upkeep::keep_storage;
 
 /// One way to fence a node.
@@ -58,51 +61,25 @@ pub struct Fencer {
     store: Store,
     /// `takeover.fence`.
     configured: Fence,
-    monitors: Arc<Monitors>,
-    /// The connection to the monitors is being checked, or just was.
-    is_preparing: Arc<AtomicBool>,
-    /// The client ids of this node's CephFS mounts that hold the root of a share.
-    root_sessions: parking_lot::Mutex<Vec<u64>>,
+    ceph: Arc<Ceph>,
     last_test: parking_lot::Mutex<Option<admin_api::readiness::FenceTest>>,
     /// Asks for a new test before it is due.
     test_again: tokio::sync::Notify,
-    /// Holds the configuration and the keys of the managed storage.
-    ceph_dir: std::sync::OnceLock<std::path::PathBuf>,
-    /// Why the last attempt to mount has failed, by mount point.
-    mount_failures: parking_lot::Mutex<std::collections::BTreeMap<String, String>>,
-    /// The client id that each mount point has reported last.
-    mounted_clients: parking_lot::Mutex<std::collections::BTreeMap<String, u64>>,
 }
 
 impl Fencer {
     /// Makes the fence that the store uses for as long as the result lives.
     #[must_use]
-    pub fn install(store: &Store, configured: Fence) -> Arc<Self> {
+    pub fn install(store: &Store, configured: Fence, ceph: Arc<Ceph>) -> Arc<Self> {
         let fencer = Arc::new(Self {
             store: store.clone(),
             configured,
-            monitors: Arc::default(),
-            is_preparing: Arc::default(),
+            ceph,
             last_test: None.into(),
-            ceph_dir: Default::default(),
-            mount_failures: Default::default(),
-            mounted_clients: Default::default(),
             test_again: tokio::sync::Notify::new(),
-            root_sessions: parking_lot::Mutex::default(),
         });
         store.fence_with(Arc::new(Agent(Arc::downgrade(&fencer))));
         fencer
-    }
-
-    /// Where the node keeps the configuration and the keys of its managed storage.
-    pub(crate) fn ceph_dir(data_dir: &std::path::Path) -> std::path::PathBuf {
-        std::path::absolute(data_dir)
-            .unwrap_or_else(|_| data_dir.into())
-            .join("ceph")
-    }
-
-    pub(crate) const fn store(&self) -> &Store {
-        &self.store
     }
 
     fn settings(&self) -> FenceSettings {
@@ -112,11 +89,6 @@ impl Fencer {
 
     fn timeout(&self) -> Duration {
         Duration::from_millis(self.settings().timeout_ms.into())
-    }
-
-    /// Tells whether the cluster's fence evicts CephFS sessions.
-    pub(crate) fn evicts(&self) -> bool {
-        self.settings().evicts_ceph_sessions()
     }
 
     fn levels(&self) -> Vec<Level> {
@@ -141,21 +113,9 @@ impl Fencer {
         settings.levels.iter().map(named).chain(last).collect()
     }
 
-    /// The storage of a node's present incarnation. One that has reported none uses no CephFS.
-    fn storage_of(&self, node: NodeId) -> NodeStorage {
-        let reported = self.store.with_state(|state| {
-            let incarnation = state.node(node)?.incarnation;
-            state.node_storage(node, incarnation).cloned()
-        });
-        reported.unwrap_or(NodeStorage {
-            ceph: Vec::new(),
-            has_other: true,
-        })
-    }
-
     /// Tells whether the levels cut a node off from all its storage.
     fn covers(&self, node: NodeId) -> bool {
-        let storage = self.storage_of(node);
+        let storage = self.ceph.storage_of(node);
         self.levels().iter().any(|level| match level {
             Level::Ceph => !storage.has_other && !storage.ceph.is_empty(),
             Level::Program(_) | Level::Watchdog => true,
@@ -167,11 +127,11 @@ impl Fencer {
         if node.is_voter_only() {
             return Ok(());
         }
-        let (levels, storage) = (self.levels(), self.storage_of(node.id));
-        let (mounts, mut failures) = (self.mounts_of(node.id), Vec::new());
+        let (levels, storage) = (self.levels(), self.ceph.storage_of(node.id));
+        let (mounts, mut failures) = (self.ceph.mounts_of(node.id), Vec::new());
         for (number, level) in levels.iter().enumerate() {
             let done = match level {
-                Level::Ceph => self.evict_by_any_node(node.id, &mounts).await,
+                Level::Ceph => self.ceph.evict_by_any_node(node.id, &mounts).await,
                 Level::Program(program) => program.fence(node, &mounts).await,
                 Level::Watchdog => self.configured.fence(node).await,
             };
@@ -215,10 +175,10 @@ impl FenceAgent for Agent {
 
     fn prepare(&self, node: NodeId) {
         if let Some(fencer) = self.0.upgrade()
-            && fencer.evicts()
-            && !fencer.storage_of(node).ceph.is_empty()
+            && fencer.ceph.evicts()
+            && !fencer.ceph.storage_of(node).ceph.is_empty()
         {
-            fencer.prepare_connection();
+            fencer.ceph.prepare_connection();
         }
     }
 }

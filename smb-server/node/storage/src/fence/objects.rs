@@ -13,7 +13,7 @@ use tokio::{
     net::unix::pipe,
 };
 
-use super::{Fencer, access::Access, librados, managed};
+use super::{Ceph, access::Access, librados, managed};
 
 /// How long a node that works may take, its logon included.
 pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(2);
@@ -58,7 +58,7 @@ impl ObjectProbe {
     }
 }
 
-impl Fencer {
+impl Ceph {
     /// Starts a probe, with the key of the share's storage if that is managed.
     pub(crate) async fn probe_objects(
         &self,
@@ -68,7 +68,7 @@ impl Fencer {
         let managed = self.store.with_state(|state| {
             let (name, storage) = state.storage_at(&state.share(share)?.settings.path)?;
             Some(managed::files::access(
-                self.ceph_dir.get()?,
+                &self.directory,
                 name,
                 &storage.mount_key,
             ))

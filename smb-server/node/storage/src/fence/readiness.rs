@@ -10,7 +10,7 @@ use persistence_model::{Event, Node, ShareId};
 use smb_backend::CephMount;
 use tokio::time::timeout;
 
-use super::{Fencer, Level, ceph, monitors::Monitors, recovery};
+use super::{Ceph, Fencer, Level, recovery};
 
 /// Pause after a test that has passed, and after one that has failed.
 const PAUSE: Duration = Duration::from_mins(5);
@@ -74,6 +74,7 @@ pub async fn keep_tested(fencer: Arc<Fencer>) {
             () = fencer.other_levels(&subject.levels) => *fencer.last_test.lock() = None,
             _ = timeout(if has_passed { PAUSE } else { FAILED_PAUSE }, outdated) => {}
             () = fencer.test_again.notified() => {}
+            () = fencer.ceph.access_changed() => {}
         }
     }
 }
@@ -134,7 +135,7 @@ impl Fencer {
         let shared = may_hang::start(move || on_shared_storage(shares))
             .await
             .ok()??;
-        let (levels, evicts) = (self.levels(), self.evicts());
+        let (levels, evicts) = (self.levels(), self.ceph.evicts());
         let on_ceph: Vec<&CephMount> = shared
             .iter()
             .filter_map(|(_, mount)| mount.as_ref())
@@ -157,16 +158,9 @@ impl Fencer {
                 .iter()
                 .filter_map(|mount| Some(mount.session.as_ref()?.0.as_str()))
                 .collect();
-            // An open connection would keep the permissions that its key had at the start.
-            let checked = ceph::within(
-                CEPH_MAX,
-                ceph::check_permission(&Monitors::default(), &fsids),
-            )
-            .await;
+            let checked = Ceph::check_permission(&fsids, CEPH_MAX).await;
             test.failure = checked.err().map(|error| format!("ceph: {error}"));
-            if let Some(ceph_dir) = self.ceph_dir.get() {
-                test.journal_failure = recovery::test(&self.store, ceph_dir).await.err();
-            }
+            test.journal_failure = recovery::test(&self.ceph).await.err();
         } else if !on_ceph.is_empty() {
             test.delay_s = test.delay_s.max(SESSION_TIMEOUT_S);
         }

@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::{
-    Fencer,
+    Ceph,
     access::Access,
     blocklist,
     ceph::{self, Mount},
@@ -99,17 +99,17 @@ struct Watched {
 }
 
 impl Mounts {
-    pub(super) fn new(fencer: &Fencer, ceph_dir: PathBuf) -> Self {
+    pub(super) fn new(ceph: &Ceph) -> Self {
         let automatic = fstab::read()
             .into_iter()
             .filter_map(|(point, is)| is.then_some(point));
         let mounts = Self {
-            ceph_dir,
+            ceph_dir: ceph.directory.clone(),
             storages: None,
             failed_at_boot: automatic.collect(),
             watched: BTreeMap::new(),
         };
-        mounts.write_files(&fencer.store.with_state(|state| state.storages().clone()));
+        mounts.write_files(&ceph.store.with_state(|state| state.storages().clone()));
         mounts
     }
 
@@ -125,15 +125,15 @@ impl Mounts {
         written
     }
 
-    async fn follow_storages(&mut self, fencer: &Fencer) {
+    async fn follow_storages(&mut self, ceph: &Ceph) {
         let changed = |state: &State| {
             (self.storages.as_ref() != Some(state.storages())).then(|| state.storages().clone())
         };
-        let Some(storages) = fencer.store.with_state(changed) else {
+        let Some(storages) = ceph.store.with_state(changed) else {
             return;
         };
         // The records of a node that has not caught up may lack a storage.
-        if !self.write_files(&storages) || !fencer.store.lease_valid() {
+        if !self.write_files(&storages) || !ceph.store.lease_valid() {
             return;
         }
         for name in files::names(&self.ceph_dir) {
@@ -142,12 +142,12 @@ impl Mounts {
             }
         }
         if self.storages.replace(storages).is_some() {
-            fencer.test_again.notify_one();
+            ceph.access_changed.notify_one();
         }
     }
 
-    fn wanted(&self, fencer: &Fencer, state: &State) -> BTreeMap<String, Wanted> {
-        let (own, mut all) = (fencer.store.node(), BTreeMap::<String, Wanted>::new());
+    fn wanted(&self, ceph: &Ceph, state: &State) -> BTreeMap<String, Wanted> {
+        let (own, mut all) = (ceph.store.node(), BTreeMap::<String, Wanted>::new());
         let recorded = state
             .last_node_storage(own)
             .map(|storage| &storage.ceph[..]);
@@ -182,14 +182,14 @@ impl Mounts {
     }
 
     /// Makes one attempt for each mount that needs it. Tells whether any mount point is watched.
-    pub(super) async fn reconcile(&mut self, fencer: &Fencer) -> bool {
-        self.follow_storages(fencer).await;
+    pub(super) async fn reconcile(&mut self, ceph: &Ceph) -> bool {
+        self.follow_storages(ceph).await;
         self.failed_at_boot
             .retain(|point| CephClient::mounted_on(point).is_none());
-        let (store, own) = (&fencer.store, fencer.store.node());
+        let (store, own) = (&ceph.store, ceph.store.node());
         let (wanted, troubles) = store.with_state(|state| {
             (
-                self.wanted(fencer, state),
+                self.wanted(ceph, state),
                 state.node(own).map(|it| it.troubles.clone()),
             )
         });
@@ -203,8 +203,7 @@ impl Mounts {
             });
         }
         REMOUNTING.lock().retain(|point| points.contains(point));
-        fencer
-            .mount_failures
+        ceph.mount_failures
             .lock()
             .retain(|point, _| points.contains(point));
         // Outer mounts come first. Unmounting one of them detaches the mounts inside it.
@@ -226,26 +225,26 @@ impl Mounts {
                 || known.wanted.session.as_ref().is_none_or(is_failing);
             if is_doubtful
                 && known.not_before <= Some(Instant::now())
-                && let Some(seen) = known.examine(fencer, point).await
+                && let Some(seen) = known.examine(ceph, point).await
             {
-                leave_shares_around(fencer, point, &points, seen).await;
+                leave_shares_around(ceph, point, &points, seen).await;
                 let done = known.mount(&self.ceph_dir, point, seen).await;
                 detached.extend(done.is_ok().then_some(point));
-                report(fencer, point, seen, done);
+                report(ceph, point, seen, done);
             }
         }
         !points.is_empty()
     }
 }
 
-async fn leave_shares_around(fencer: &Fencer, point: &str, points: &[String], seen: Seen) {
+async fn leave_shares_around(ceph: &Ceph, point: &str, points: &[String], seen: Seen) {
     REMOUNTING.lock().extend(
         points
             .iter()
             .filter(|it| Path::new(it).starts_with(point))
             .cloned(),
     );
-    let (store, until) = (&fencer.store, Instant::now() + LEAVE_MAX);
+    let (store, until) = (&ceph.store, Instant::now() + LEAVE_MAX);
     while seen != Seen::Nothing
         && Instant::now() < until
         && store.with_state(|state| is_in_served_share(state, store.node(), point))
@@ -254,9 +253,9 @@ async fn leave_shares_around(fencer: &Fencer, point: &str, points: &[String], se
     }
 }
 
-fn report(fencer: &Fencer, mount_point: &str, before: Seen, done: Result<(), String>) {
-    fencer.mounted_clients.lock().remove(mount_point);
-    let mut failures = fencer.mount_failures.lock();
+fn report(ceph: &Ceph, mount_point: &str, before: Seen, done: Result<(), String>) {
+    ceph.mounted_clients.lock().remove(mount_point);
+    let mut failures = ceph.mount_failures.lock();
     if let Err(error) = done {
         if failures
             .insert(mount_point.to_owned(), error.clone())
@@ -277,8 +276,8 @@ fn report(fencer: &Fencer, mount_point: &str, before: Seen, done: Result<(), Str
 
 impl Watched {
     /// Returns what is at the mount point if it must be mounted.
-    async fn examine(&mut self, fencer: &Fencer, point: &str) -> Option<Seen> {
-        let incarnation = fencer.store.incarnation();
+    async fn examine(&mut self, ceph: &Ceph, point: &str) -> Option<Seen> {
+        let incarnation = ceph.store.incarnation();
         let session = self.wanted.session.clone().filter(|_| !self.is_replaced);
         if CephClient::mounted_on(point.as_ref()).is_none() {
             // systemd may still be mounting it.
@@ -290,20 +289,16 @@ impl Watched {
         }
         let is_listed = match session.as_ref().and_then(|it| it.address.as_deref()) {
             Some(address) => {
-                ceph::within(
-                    MONITORS_MAX,
-                    blocklist::contains(&*fencer.monitors, address),
-                )
-                .await
+                ceph::within(MONITORS_MAX, blocklist::contains(&*ceph.monitors, address)).await
             }
             None => Ok(false),
         };
-        let seen = self.look(fencer, point).await;
+        let seen = self.look(ceph, point).await;
         let since = self.failing_since.unwrap_or_else(Instant::now);
         self.failing_since = matches!(seen, Seen::Failing(_)).then_some(since);
         if !needs_mount(seen, is_listed == Ok(true), since.elapsed()) {
             REMOUNTING.lock().remove(point);
-            fencer.mount_failures.lock().remove(point);
+            ceph.mount_failures.lock().remove(point);
             self.is_unmounted = false;
             self.is_replaced |= seen == Seen::Replaced;
             self.cleared_in = incarnation.filter(|_| is_listed.is_ok() && self.look.is_none());
@@ -315,15 +310,15 @@ impl Watched {
             return None;
         }
         // A process that has died keeps its files blocked for a minute.
-        if let Some(session) = session.filter(|_| is_listed == Ok(false) && fencer.evicts())
-            && let Err(error) = fencer.evict(fencer.store.node(), &[session]).await
+        if let Some(session) = session.filter(|_| is_listed == Ok(false) && ceph.evicts())
+            && let Err(error) = ceph.evict(ceph.store.node(), &[session]).await
         {
             tracing::warn!(error, "the CephFS session of a dead mount was not evicted");
         }
         Some(seen)
     }
 
-    async fn look(&mut self, fencer: &Fencer, point: &str) -> Seen {
+    async fn look(&mut self, ceph: &Ceph, point: &str) -> Seen {
         let Some(client) = CephClient::mounted_on(point.as_ref()) else {
             return Seen::Nothing;
         };
@@ -334,7 +329,7 @@ impl Watched {
             .unwrap_or_else(|| mounting::session_at(point.into()));
         match timeout(LOOK_MAX, &mut look).await {
             Ok(Ok(Some(id))) => {
-                fencer.mounted_clients.lock().insert(point.to_owned(), id);
+                ceph.mounted_clients.lock().insert(point.to_owned(), id);
                 match &self.wanted.session {
                     Some(recorded) if recorded.session.client == id => Seen::Recorded(client),
                     _ => Seen::Replaced,

@@ -17,7 +17,7 @@ use smb_backend::{CephMount, ShareMount};
 use tokio::{runtime::Handle, sync::Notify};
 
 use super::{
-    Fencer, blocklist, ceph,
+    Ceph, blocklist, ceph,
     inner_mounts::{self, InnerMounts, MountRefusal},
     mds,
 };
@@ -44,7 +44,7 @@ struct Addresses {
 /// The storage of the shares that one incarnation has opened.
 pub struct StorageSessions {
     store: Store,
-    fencer: Arc<Fencer>,
+    ceph: Arc<Ceph>,
     incarnation: Incarnation,
     runtime: Handle,
     /// None for a share without a CephFS session.
@@ -57,10 +57,10 @@ pub struct StorageSessions {
 
 impl StorageSessions {
     /// Starts without sessions, for one incarnation of this node.
-    pub fn new(fencer: Arc<Fencer>, incarnation: Incarnation) -> Arc<Self> {
+    pub fn new(ceph: Arc<Ceph>, incarnation: Incarnation) -> Arc<Self> {
         Arc::new(Self {
-            store: fencer.store.clone(),
-            fencer,
+            store: ceph.store.clone(),
+            ceph,
             incarnation,
             runtime: Handle::current(),
             shares: Mutex::default(),
@@ -115,7 +115,7 @@ impl StorageSessions {
         let mut all = Vec::from_iter(self.shares.lock().clone());
         (self.store).with_state(|state| all.retain(|(id, _)| state.share(*id).is_some()));
         let roots = all.iter().filter_map(|(_, session)| session.as_ref());
-        *self.fencer.root_sessions.lock() = roots.map(|session| session.client).collect();
+        *self.ceph.root_sessions.lock() = roots.map(|session| session.client).collect();
         all.extend(self.inner.lock().in_use());
         self.store.with_state(|state| storage_of(state, &all))
     }
@@ -136,17 +136,17 @@ impl StorageSessions {
         if !is_on_ceph || mounts.is_empty() || !self.has_key() {
             return Some(false);
         }
-        let ask = ceph::are_alive(&*self.fencer.monitors, mounts);
+        let ask = ceph::are_alive(&*self.ceph.monitors, mounts);
         ceph::within(self.lookup_max(), ask).await.ok()
     }
 
     /// A lookup runs the same `ceph` command as a fence. Where that is slow, both need more time.
     fn lookup_max(&self) -> Duration {
-        LOOKUP_MAX.max(self.fencer.timeout() / 2)
+        LOOKUP_MAX.max(self.ceph.timeout() / 2)
     }
 
     fn has_key(&self) -> bool {
-        self.fencer.evicts() || super::access::Access::of_fence().key.is_some()
+        self.ceph.evicts() || super::access::Access::of_fence().key.is_some()
     }
 
     /// Keeps the record true. Rests on a node without CephFS.
@@ -195,7 +195,7 @@ impl StorageSessions {
     async fn forget_blocklisted(&self, addresses: &mut Addresses) {
         let (began, mut kept) = (Instant::now(), Vec::new());
         for mount in std::mem::take(&mut addresses.known) {
-            let listed = blocklist::contains(&*self.fencer.monitors, &mount.address);
+            let listed = blocklist::contains(&*self.ceph.monitors, &mount.address);
             // An address that cannot be checked is looked up again.
             if ceph::within(BLOCKLIST_MAX, listed).await == Ok(false) {
                 kept.push(mount);
@@ -215,7 +215,7 @@ impl StorageSessions {
         {
             return;
         }
-        let monitors = &*self.fencer.monitors;
+        let monitors = &*self.ceph.monitors;
         let fsids: Vec<&str> = missing
             .iter()
             .map(|session| session.fsid.as_str())

@@ -1,7 +1,7 @@
 //! Keeps mounts and blocklist entries in the state that the records ask for. A step that hangs
 //! delays no other step. A node without CephFS rests.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use persistence_model::{Event, State};
 use smb_backend::CephPool;
@@ -10,7 +10,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Fencer, access::Access, ceph, pools, remount::Mounts};
+use super::{Ceph, access::Access, ceph, pools, remount::Mounts};
 
 const PAUSE: Duration = Duration::from_secs(1);
 const SLOW_PAUSE: Duration = Duration::from_secs(10);
@@ -19,12 +19,11 @@ const STEP_MAX: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
 
 /// Gives the fence its keys at once. The result runs for the life of a file server's process.
-pub fn keep_storage(fencer: Arc<Fencer>, data_dir: &Path) -> impl Future<Output = ()> + use<> {
-    let ceph_dir = fencer.ceph_dir.get_or_init(|| Fencer::ceph_dir(data_dir));
-    let mut mounts = Mounts::new(&fencer, ceph_dir.clone());
+pub fn keep_storage(ceph: Arc<Ceph>) -> impl Future<Output = ()> {
+    let mut mounts = Mounts::new(&ceph);
     let changed = Arc::new(Notify::new());
     let observed = Arc::clone(&changed);
-    fencer.store.observe(move |event| {
+    ceph.store.observe(move |event| {
         if matches!(event, Event::SettingsChanged | Event::ShareChanged { .. }) {
             observed.notify_one();
         }
@@ -33,8 +32,8 @@ pub fn keep_storage(fencer: Arc<Fencer>, data_dir: &Path) -> impl Future<Output 
         let uses_ceph = Notify::new();
         let keep_mounts = async {
             loop {
-                let has_mounts = mounts.reconcile(&fencer).await;
-                if has_mounts || fencer.store.with_state(has_evictions) {
+                let has_mounts = mounts.reconcile(&ceph).await;
+                if has_mounts || ceph.store.with_state(has_evictions) {
                     uses_ceph.notify_one();
                 }
                 drop(
@@ -49,9 +48,9 @@ pub fn keep_storage(fencer: Arc<Fencer>, data_dir: &Path) -> impl Future<Output 
         let ask_ceph = async {
             uses_ceph.notified().await;
             tokio::join!(
-                keep_entries(&fencer),
-                repeat(SLOW_PAUSE, || fencer.remove_entries()),
-                repeat(SLOW_PAUSE, || measure_pools(&fencer)),
+                keep_entries(&ceph),
+                repeat(SLOW_PAUSE, || ceph.remove_entries()),
+                repeat(SLOW_PAUSE, || measure_pools(&ceph)),
             );
         };
         tokio::join!(keep_mounts, ask_ceph);
@@ -63,10 +62,10 @@ fn has_evictions(state: &State) -> bool {
 }
 
 /// After a failure the fence is tested at once, so that health shows the cause.
-async fn keep_entries(fencer: &Fencer) {
+async fn keep_entries(ceph: &Ceph) {
     let mut has_failed = false;
     loop {
-        let result = ceph::within(STEP_MAX, fencer.restore_entries()).await;
+        let result = ceph::within(STEP_MAX, ceph.restore_entries()).await;
         if let Err(error) = &result
             && !has_failed
         {
@@ -74,7 +73,7 @@ async fn keep_entries(fencer: &Fencer) {
                 error,
                 "the blocklist entries of evicted mounts cannot be verified"
             );
-            fencer.test_again.notify_one();
+            ceph.access_changed.notify_one();
         }
         has_failed = result.is_err();
         sleep(if has_failed { RETRY_PAUSE } else { PAUSE }).await;
@@ -82,11 +81,11 @@ async fn keep_entries(fencer: &Fencer) {
 }
 
 /// Old values must not refuse a client's request.
-async fn measure_pools(fencer: &Fencer) -> Result<(), String> {
-    if Access::of_fence().key.is_none() && !fencer.evicts() {
+async fn measure_pools(ceph: &Ceph) -> Result<(), String> {
+    if Access::of_fence().key.is_none() && !ceph.evicts() {
         return Ok(());
     }
-    let measured = ceph::within(STEP_MAX / 2, pools::measure(&*fencer.monitors)).await;
+    let measured = ceph::within(STEP_MAX / 2, pools::measure(&*ceph.monitors)).await;
     measured.inspect_err(|_| CephPool::set_all([].into()))
 }
 

@@ -19,6 +19,7 @@ use holdfast_base::{
     may_hang,
     peers::{self, PeerCall},
 };
+use persistence::Store;
 use persistence_model::{NodeId, NodeState, Share, ShareId, ShareTrouble};
 use serde::{Deserialize, Serialize};
 use smb_backend::StorageProbe;
@@ -33,7 +34,7 @@ use super::{
     ShareMonitor,
     check::{Check, probe_of},
 };
-use crate::fence::Fencer;
+use crate::fence::Ceph;
 
 /// Pause between two looks at the calls in progress; the longer one without the ceph fence.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -64,7 +65,7 @@ impl ShareMonitor {
     pub(super) async fn watch_isolation(&self, server: &Arc<Server>) {
         let (mut volumes, mut judged) = (BTreeSet::new(), FuturesUnordered::new());
         loop {
-            let evicts = self.fencer.evicts();
+            let evicts = self.ceph.evicts();
             let suspects = if evicts {
                 self.suspects(server)
             } else {
@@ -72,7 +73,7 @@ impl ShareMonitor {
             };
             for share in suspects {
                 let volume = share.settings.volume.id;
-                if self.fencer.own_sessions_under(&share).is_empty() {
+                if self.ceph.own_sessions_under(&share).is_empty() {
                     continue;
                 }
                 let [probe, objects] =
@@ -118,7 +119,7 @@ impl ShareMonitor {
 
     /// Returns when a write to this node's own file in the share has returned.
     async fn judge(&self, server: &Arc<Server>, share: Share) {
-        let (clients, began) = (self.fencer.own_sessions_under(&share), Instant::now());
+        let (clients, began) = (self.ceph.own_sessions_under(&share), Instant::now());
         let probe = may_hang::start(probe_of(server, &share));
         let mut probe = std::pin::pin!(probe.map(drop));
         let isolated = async {
@@ -164,7 +165,7 @@ impl ShareMonitor {
             return false;
         }
         smb_server::failed_writers::announce_eviction(server, share.settings.volume.id).await;
-        if let Err(error) = self.fencer.evict_own(other, clients).await {
+        if let Err(error) = self.ceph.evict_own(other, clients).await {
             tracing::error!(
                 share = share.name,
                 error,
@@ -187,7 +188,7 @@ impl ShareMonitor {
             return true;
         }
         // It may still have lost an OSD or the MDS.
-        if hang.may_be_reported(Instant::now()) && !self.fencer.ceph_reports_no_stall().await {
+        if hang.may_be_reported(Instant::now()) && !self.ceph.ceph_reports_no_stall().await {
             hang.explain(Instant::now());
         }
         hang.is_own_fault(Instant::now())
@@ -203,8 +204,8 @@ impl ShareMonitor {
         let by_own_connections = async {
             sleep(MOUNT_CONTACT_MAX).await;
             tokio::select! {
-                true = self.fencer.monitors_answer() => {}
-                true = Fencer::reaches_a_monitor() => {}
+                true = self.ceph.monitors_answer() => {}
+                true = Ceph::reaches_a_monitor() => {}
                 else => std::future::pending().await,
             }
         };
@@ -257,10 +258,10 @@ impl ShareMonitor {
 /// Answers another node's [`ProbeStorage`].
 pub async fn answer_probe(
     server: Option<Arc<Server>>,
-    fencer: &Fencer,
+    store: &Store,
+    ceph: &Ceph,
     ProbeStorage { share, must_evict }: ProbeStorage,
 ) -> bool {
-    let store = fencer.store();
     let (Some(server), Some(share)) = (server, store.with_state(|s| s.share(share).cloned()))
     else {
         return false;
@@ -274,7 +275,7 @@ pub async fn answer_probe(
         let probed = may_hang::start(probe_of(&server, &share)).await;
         let is_unwritable = share.settings.read_only && probed == Ok(StorageProbe::Unknown);
         (probed == Ok(StorageProbe::Answers) || is_unwritable)
-            && (!must_evict || fencer.monitors_answer().await)
+            && (!must_evict || ceph.monitors_answer().await)
     };
     timeout(OTHER_PROBE_MAX, works).await == Ok(true) && store.lease_valid()
 }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use smb_backend::CephClient;
 
 use super::{
-    Fencer, ceph,
+    Ceph, ceph,
     error::FenceError,
     mds::FsDump,
     monitors::{AskMonitors as _, MonitorCommand, Monitors},
@@ -34,7 +34,7 @@ pub fn mount_of(storage: &ManagedStorage) -> StorageMount {
     }
 }
 
-impl Fencer {
+impl Ceph {
     /// Checks that this node could use a storage: wrong keys must not replace a fence that works.
     ///
     /// # Errors
@@ -98,11 +98,7 @@ impl Fencer {
             (None, Some(_)) if CephClient::mounted_on(point.as_ref()).is_none() => {
                 MountState::Mounting
             }
-            (None, Some(client)) => match self
-                .ceph_dir
-                .get()
-                .and_then(|dir| files::own_mount(dir, name))
-            {
+            (None, Some(client)) => match files::own_mount(&self.directory, name) {
                 Some((own, _)) if own == *client => MountState::Mounted,
                 _ => MountState::External,
             },

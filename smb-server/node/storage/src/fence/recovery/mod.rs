@@ -38,7 +38,7 @@ use self::{
     stand_in::StandIn,
     wire::{Call, Logon, Objects},
 };
-use super::managed::files;
+use super::{Ceph, managed::files};
 
 pub use stand_in::STAND_IN_VARIABLE;
 
@@ -81,12 +81,12 @@ fn logon_at(ceph_dir: &Path, state: &State, path: &str) -> Option<Logon> {
 }
 
 /// Asks the MDS of each storage with journals about its root, as a failover would about a file.
-pub(super) async fn test(store: &Store, ceph_dir: &Path) -> Result<(), String> {
-    let logons: std::collections::BTreeSet<Logon> = store.with_state(|state| {
+pub(super) async fn test(ceph: &Ceph) -> Result<(), String> {
+    let logons: std::collections::BTreeSet<Logon> = ceph.store.with_state(|state| {
         state
             .shares()
             .filter(|it| it.settings.ca && state.share_uses_journals(it.id))
-            .filter_map(|it| logon_at(ceph_dir, state, &it.settings.path))
+            .filter_map(|it| logon_at(&ceph.directory, state, &it.settings.path))
             .collect()
     });
     for logon in logons {
@@ -101,7 +101,7 @@ impl Recoveries {
     #[must_use]
     pub fn new(data_dir: &Path) -> Self {
         Self {
-            ceph_dir: super::Fencer::ceph_dir(data_dir),
+            ceph_dir: Ceph::directory_in(data_dir),
             connections: Mutex::default(),
             mounts: Arc::default(),
             stand_in: StandIn::configured().map(Arc::new),

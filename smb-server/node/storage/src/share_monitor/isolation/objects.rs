@@ -33,7 +33,7 @@ impl ShareMonitor {
     pub(super) async fn judge_objects(&self, server: &Arc<Server>, share: Share) {
         let (volume, clients) = (
             share.settings.volume.id,
-            self.fencer.own_sessions_under(&share),
+            self.ceph.own_sessions_under(&share),
         );
         let (calls, asked) = (
             self.stalled_calls(server, volume, SLOW_CALL),
@@ -79,7 +79,7 @@ impl ShareMonitor {
         objects: BTreeSet<CephObject>,
     ) -> Option<(NodeId, BTreeSet<CephObject>)> {
         objects.first()?;
-        let mut own = self.fencer.probe_objects(share.id, objects).await.ok()?;
+        let mut own = self.ceph.probe_objects(share.id, objects).await.ok()?;
         own.wait(ROUND_PAUSE).await.ok()?;
         let mut others = peers::live_others(&self.store);
         self.store.with_state(|state| {
