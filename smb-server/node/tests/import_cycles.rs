@@ -184,6 +184,7 @@ fn no_cycle_is_large() {
         "base",
         "network",
         "domain",
+        "ceph",
         "storage",
         "monitor",
         "admin",

@@ -254,6 +254,7 @@ fn today() -> BTreeSet<String> {
         "base/src",
         "network/src",
         "domain/src",
+        "ceph/src",
         "storage/src",
         "monitor/src",
         "admin/src",

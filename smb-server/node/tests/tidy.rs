@@ -616,6 +616,7 @@ fn a_node_starts_programs_only_through_its_helper() {
         "base",
         "network",
         "domain",
+        "ceph",
         "storage",
         "monitor",
         "admin",

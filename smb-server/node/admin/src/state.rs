@@ -6,10 +6,11 @@ use ::witness::WitnessService;
 use holdfast_base::{
     config::Config, current::Current, data::server_certificates::ServerCertificates, hooks::Hooks,
 };
+use holdfast_ceph::Ceph;
 use holdfast_domain::DomainLink;
 use holdfast_monitor::{audit::AuditLog, observer::Observer};
 use holdfast_network::{registrations::Registrations, smb_listeners::SmbListeners};
-use holdfast_storage::fence::{Ceph, Fencer};
+use holdfast_storage::fence::Fencer;
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
 use persistence::{Faults, Store};

@@ -8,7 +8,7 @@ use admin_api::{
 };
 use axum::{Json, extract::State, http::StatusCode};
 use holdfast_base::peers;
-use holdfast_storage::fence::managed::{MountStates, mount_of};
+use holdfast_ceph::managed::{MountStates, mount_of};
 use persistence_model::{
     CephKey, ManagedStorage, Node, ShareTrouble, State as Records, StorageCommand, level,
 };

@@ -23,6 +23,7 @@ use holdfast_base::{
         thread_limit,
     },
 };
+use holdfast_ceph::Ceph;
 use holdfast_cli::command::args::ServeArgs;
 use holdfast_domain::{
     DomainLink,
@@ -42,7 +43,7 @@ use holdfast_network::{
     smb_listeners::SmbListeners,
 };
 use holdfast_storage::{
-    fence::{self, Ceph, Fencer},
+    fence::{self, Fencer},
     share_monitor::ShareMonitor,
 };
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -309,10 +310,10 @@ impl Services {
         tasks.spawn(disk_space::watch(Arc::clone(config), stop.clone()));
         let tested = fence::readiness::keep_tested(Arc::clone(&self.fencer));
         tasks.spawn(stop.clone().run_until_cancelled_owned(tested));
-        let evict = fence::evict_dead_mounts(Arc::clone(&self.ceph));
+        let evict = holdfast_ceph::evict_dead_mounts(Arc::clone(&self.ceph));
         tasks.spawn(stop.clone().run_until_cancelled_owned(evict));
         if !config.voter_only {
-            let remount = fence::keep_storage(Arc::clone(&self.ceph));
+            let remount = holdfast_ceph::keep_storage(Arc::clone(&self.ceph));
             tasks.spawn(stop.clone().run_until_cancelled_owned(remount));
         }
         let found = moved::forget_when_serving(store.clone(), config.data_dir.clone());

@@ -7,6 +7,7 @@ use holdfast_base::{
     config::Config,
     peers::{PAGE_BYTES, Router},
 };
+use holdfast_ceph::{Ceph, eviction::Evict, managed::MountStates, objects::ProbeObjects};
 use holdfast_domain::{secure_channel::SecureChannel, wire::DomainRequest};
 use holdfast_monitor::{
     audit::{AuditLog, file_search::Search, remote::ReadAudit},
@@ -26,10 +27,7 @@ use holdfast_storage::{
     admission::exchange::{self, ShareDirectory},
     coherence::{self, CoherenceStep},
     directories::{self, InspectDirectory},
-    fence::{
-        Ceph, Fencer, check::CheckEviction, eviction::Evict, managed::MountStates,
-        objects::ProbeObjects,
-    },
+    fence::{Fencer, check::CheckEviction},
     name_peers::{self, NameChanges},
     share_monitor::{self, ProbeStorage},
 };

@@ -10,11 +10,11 @@ use holdfast_base::{
     config::Config,
     process::{descriptors, service_manager},
 };
+use holdfast_ceph::sessions::StorageSessions;
 use holdfast_monitor::audit::file_access::{Choices, FileAudit};
 use holdfast_network::{links::SystemLinks, smb_listeners::SmbListeners};
 use holdfast_storage::{
-    Storage, admission::Admission, check::free_deleted, fence::sessions::StorageSessions,
-    share_monitor::ShareMonitor,
+    Storage, admission::Admission, check::free_deleted, share_monitor::ShareMonitor,
 };
 use persistence::Store;
 use persistence_model::{Event, Incarnation};
@@ -191,7 +191,7 @@ async fn serve_incarnation(
         sessions: Arc::clone(&sessions),
         runtime: tokio::runtime::Handle::current(),
         programs: config.programs.clone(),
-        recoveries: holdfast_storage::fence::recovery::Recoveries::new(&config.data_dir),
+        recoveries: holdfast_ceph::recovery::Recoveries::new(&config.data_dir),
         store: store.clone(),
     });
     let records = IncarnationStore::new(store.clone(), incarnation);

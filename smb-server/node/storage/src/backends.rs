@@ -4,6 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use holdfast_base::config::Programs;
+use holdfast_ceph::sessions::StorageSessions;
 use persistence_model::{
     Share, ShareId, ShareSettings, SnapshotContent, SnapshotMethod, WriteCache, level,
 };
@@ -16,7 +17,7 @@ use smb_server::{
 };
 
 use super::{name_peers, refused_mounts};
-use crate::{admission::Admission, fence::sessions::StorageSessions};
+use crate::admission::Admission;
 
 /// Longer than a write takes on a file system that does not hang.
 const QUIET_AFTER: Duration = Duration::from_secs(30);
@@ -37,7 +38,7 @@ pub struct Storage {
     /// Runs the calls to other nodes.
     pub runtime: tokio::runtime::Handle,
     /// Reaches the files that CephFS recovers.
-    pub recoveries: crate::fence::recovery::Recoveries,
+    pub recoveries: holdfast_ceph::recovery::Recoveries,
 }
 
 /// Only with its marker: nothing is done in the place of a missing mount.

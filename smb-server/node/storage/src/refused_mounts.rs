@@ -7,9 +7,8 @@ use std::{
 };
 
 use admin_api::health::RefusedMount;
+use holdfast_ceph::inner_mounts::MountRefusal;
 use parking_lot::Mutex;
-
-use crate::fence::inner_mounts::MountRefusal;
 
 /// How long a refusal is reported after the last request. Nothing signals the unmount.
 const REPORTED_FOR: Duration = Duration::from_mins(10);

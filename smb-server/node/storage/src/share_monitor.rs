@@ -21,6 +21,7 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use holdfast_base::hooks::{HookEvent, Hooks, KnownNodes};
+use holdfast_ceph::Ceph;
 use holdfast_network::{
     interfaces::addresses,
     registrations::{AddressWord, Registrations, Request},
@@ -40,7 +41,6 @@ use self::{
     schedule::{Due, Schedule},
 };
 use super::admission;
-use crate::fence::Ceph;
 
 pub use self::isolation::{ProbeStorage, answer_probe};
 pub(super) use self::schedule::check_interval;

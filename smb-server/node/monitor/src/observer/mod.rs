@@ -32,7 +32,8 @@ use admin_api::{
     top::{TopOrder, TopView},
 };
 use holdfast_base::{config::Config, current::Current};
-use holdfast_storage::fence::{Ceph, Fencer};
+use holdfast_ceph::Ceph;
+use holdfast_storage::fence::Fencer;
 use load::Load;
 use persistence::Store;
 use persistence_model::{FileKey, Open, SessionId, ShareId, State as Records};

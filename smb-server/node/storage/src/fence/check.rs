@@ -9,6 +9,7 @@ use holdfast_base::{
     may_hang,
     peers::{self, PeerCall},
 };
+use holdfast_ceph::{error::FenceError, key_remedy};
 use persistence::Store;
 use persistence_model::{
     CEPH_FENCE, Command, FenceCommand, FenceSettings, Node, NodeId, Outcome, Share,
@@ -16,7 +17,7 @@ use persistence_model::{
 use serde::{Deserialize, Serialize};
 use smb_backend::CephMount;
 
-use super::{Fencer, Level, ceph, error::FenceError, programs::Program};
+use super::{Fencer, Level, programs::Program};
 
 /// Longest check of one level; another node waits for `doctor`'s answer a little longer.
 const CHECK_MAX: Duration = Duration::from_secs(12);
@@ -127,7 +128,7 @@ impl Fencer {
                     "; then run `holdfast cluster set fence=ceph`",
                 ),
             };
-            let remedy = format!("{effect}. To fix that, {}{then}", ceph::key_remedy());
+            let remedy = format!("{effect}. To fix that, {}{then}", key_remedy());
             return failures.into_iter().chain([remedy]).collect();
         }
         if chosen.is_some() {
@@ -210,7 +211,7 @@ impl Fencer {
                 ),
                 format!(
                     "{}; then run `holdfast cluster set fence=ceph`",
-                    ceph::key_remedy()
+                    key_remedy()
                 ),
             ));
         }
@@ -231,9 +232,7 @@ impl Fencer {
                     tokio::join!(self.check_eviction(), self.ceph.examine_settings(CHECK_MAX));
                 let eviction = match checked {
                     Ok(()) => Finding::good("fence", "ceph: this node can evict CephFS sessions"),
-                    Err(error) => {
-                        Finding::bad("fence", format!("ceph: {error}"), ceph::key_remedy())
-                    }
+                    Err(error) => Finding::bad("fence", format!("ceph: {error}"), key_remedy()),
                 };
                 [eviction].into_iter().chain(settings).collect()
             }

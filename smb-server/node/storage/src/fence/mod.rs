@@ -3,33 +3,10 @@
 //!
 //! Knows nothing of when a node is silent, or of what follows from its death.
 
-mod access;
 pub mod arguments;
-mod blocklist;
-pub mod ceph;
 pub mod check;
-mod dead_mounts;
-pub mod error;
-mod evicted_mounts;
-pub mod eviction;
-mod fstab;
-pub(crate) mod inner_mounts;
-mod journal;
-pub mod librados;
-pub mod managed;
-mod mds;
-mod monitors;
-pub mod objects;
-mod osds;
-mod pools;
 mod programs;
 pub mod readiness;
-pub mod recovery;
-mod remount;
-pub mod sessions;
-mod settings;
-mod state;
-mod upkeep;
 
 use std::{
     sync::{Arc, Weak},
@@ -37,14 +14,11 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
+use holdfast_ceph::Ceph;
 use persistence::{Fence, FenceAgent, Store};
 use persistence_model::{CEPH_FENCE, FenceSettings, Node, NodeId};
 
 use self::programs::Program;
-
-pub use dead_mounts::evict_dead_mounts;
-pub use state::Ceph;
-pub use upkeep::keep_storage;
 
 /// One way to fence a node.
 #[derive(Debug)]

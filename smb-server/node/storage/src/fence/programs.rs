@@ -8,11 +8,12 @@ use std::{
 };
 
 use holdfast_base::programs;
+use holdfast_ceph::Mount;
 use persistence::fence_command;
 use persistence_model::Node;
 use rustix::fs::{Access, access};
 
-use super::{arguments, ceph::Mount};
+use super::arguments;
 
 /// Where a level's name is looked up: the operator's programs, then the packaged ones.
 const DIRECTORIES: [&str; 2] = ["/etc/holdfast/fence", "/usr/share/holdfast/fence"];

@@ -5,12 +5,13 @@ use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 use admin_api::readiness::FenceTest;
 use futures::future::join_all;
 use holdfast_base::may_hang;
+use holdfast_ceph::{Ceph, recovery};
 use persistence::Fence;
 use persistence_model::{Event, Node, ShareId};
 use smb_backend::CephMount;
 use tokio::time::timeout;
 
-use super::{Ceph, Fencer, Level, recovery};
+use super::{Fencer, Level};
 
 /// Pause after a test that has passed, and after one that has failed.
 const PAUSE: Duration = Duration::from_mins(5);

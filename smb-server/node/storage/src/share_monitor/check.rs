@@ -8,6 +8,7 @@ use std::{
 };
 
 use holdfast_base::may_hang;
+use holdfast_ceph::inner_mounts::has_failing_mount;
 use persistence_model::{Share, ShareId, ShareTrouble};
 use smb_backend::{RootId, StorageProbe, VolumeStatus};
 use smb_server::{Server, StoreExt as _, state::share_health::diagnose};
@@ -17,7 +18,6 @@ use tokio::{
 };
 
 use super::schedule::HUNG_AFTER;
-use crate::fence::inner_mounts::has_failing_mount;
 
 /// When a check takes longer, a probe finds out whether the storage answers at all.
 const SLOW_AFTER: Duration = Duration::from_secs(2);

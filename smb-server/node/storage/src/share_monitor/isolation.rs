@@ -19,6 +19,7 @@ use holdfast_base::{
     may_hang,
     peers::{self, PeerCall},
 };
+use holdfast_ceph::Ceph;
 use persistence::Store;
 use persistence_model::{NodeId, NodeState, Share, ShareId, ShareTrouble};
 use serde::{Deserialize, Serialize};
@@ -34,7 +35,6 @@ use super::{
     ShareMonitor,
     check::{Check, probe_of},
 };
-use crate::fence::Ceph;
 
 /// Pause between two looks at the calls in progress; the longer one without the ceph fence.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -11,6 +11,7 @@ use std::{
 };
 
 use holdfast_base::{may_hang, peers};
+use holdfast_ceph::objects::{ANSWER_MAX, CephObject, ProbeObjects};
 use persistence_model::{NodeId, Share, State};
 use smb_backend::CephLayout;
 use smb_server::{Server, state::StalledCall};
@@ -18,7 +19,6 @@ use smb_types::AccessMask;
 use tokio::time::sleep;
 
 use super::{SLOW_CALL, ShareMonitor};
-use crate::fence::objects::{ANSWER_MAX, CephObject, ProbeObjects};
 
 /// How long this node's probe must stay unanswered after the other node's first success.
 const SILENCE_MIN: Duration = Duration::from_secs(4);

@@ -10,7 +10,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Ceph, access::Access, ceph, pools, remount::Mounts};
+use super::{Ceph, access::Access, monitors::within, pools, remount::Mounts};
 
 const PAUSE: Duration = Duration::from_secs(1);
 const SLOW_PAUSE: Duration = Duration::from_secs(10);
@@ -65,7 +65,7 @@ fn has_evictions(state: &State) -> bool {
 async fn keep_entries(ceph: &Ceph) {
     let mut has_failed = false;
     loop {
-        let result = ceph::within(STEP_MAX, ceph.restore_entries()).await;
+        let result = within(STEP_MAX, ceph.restore_entries()).await;
         if let Err(error) = &result
             && !has_failed
         {
@@ -85,14 +85,14 @@ async fn measure_pools(ceph: &Ceph) -> Result<(), String> {
     if Access::of_fence().key.is_none() && !ceph.evicts() {
         return Ok(());
     }
-    let measured = ceph::within(STEP_MAX / 2, pools::measure(&*ceph.monitors)).await;
+    let measured = within(STEP_MAX / 2, pools::measure(&*ceph.monitors)).await;
     measured.inspect_err(|_| CephPool::set_all([].into()))
 }
 
 /// The periodic test of the fence reports a Ceph cluster that cannot be asked.
 async fn repeat<F: Future<Output = Result<(), String>>>(pause: Duration, step: impl Fn() -> F) {
     loop {
-        if let Err(error) = ceph::within(STEP_MAX, step()).await {
+        if let Err(error) = within(STEP_MAX, step()).await {
             tracing::debug!(error, "Ceph was not checked; retrying");
             sleep(RETRY_PAUSE).await;
         }

@@ -66,12 +66,12 @@ impl Ceph {
     }
 
     /// Tells whether the cluster's fence evicts CephFS sessions.
-    pub(crate) fn evicts(&self) -> bool {
+    pub fn evicts(&self) -> bool {
         self.fence_settings().evicts_ceph_sessions()
     }
 
     /// The storage of a node's present incarnation. One that has reported none uses no CephFS.
-    pub(crate) fn storage_of(&self, node: NodeId) -> NodeStorage {
+    pub fn storage_of(&self, node: NodeId) -> NodeStorage {
         let reported = self.store.with_state(|state| {
             let incarnation = state.node(node)?.incarnation;
             state.node_storage(node, incarnation).cloned()
@@ -83,7 +83,7 @@ impl Ceph {
     }
 
     /// Returns when earlier tests of the access to Ceph are outdated. One task may wait for it.
-    pub(crate) async fn access_changed(&self) {
+    pub async fn access_changed(&self) {
         self.access_changed.notified().await;
     }
 }

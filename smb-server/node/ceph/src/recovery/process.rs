@@ -20,7 +20,7 @@ use super::{
     libcephfs::{self, Mds},
     wire::{Call, Logon, Objects},
 };
-use crate::fence::{
+use crate::{
     access::Access,
     librados::{Cluster, Connect, Context, Rados, SetNamespace, Transfer, checked, symbol},
 };

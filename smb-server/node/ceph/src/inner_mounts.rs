@@ -17,22 +17,25 @@ pub(super) static REMOUNTING: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new
 
 /// Why a mount inside a share is not used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum MountRefusal {
+pub enum MountRefusal {
+    /// Only this machine has it.
     #[error(
         "it is a local file system, so the other nodes cannot see what clients write there: use shared storage, or mount it read-only"
     )]
     Local,
+    /// Its session is unknown.
     #[error(
         "its CephFS client does not report ceph.client_id, so it cannot be fenced: check the mount, which needs Linux 5.12 or ceph-fuse 16"
     )]
     NoSession,
+    /// The cluster does not know its session.
     #[error("it could not be recorded for fencing: {0}")]
     NotRecorded(String),
 }
 
 impl MountRefusal {
     /// The error for the request that has reached the mount.
-    pub(crate) fn for_client(self, mount: &ShareMount) -> BackendError {
+    pub fn for_client(self, mount: &ShareMount) -> BackendError {
         let path = mount.mount_point().display().to_string();
         match self {
             Self::Local => BackendError::AccessDenied { path },
@@ -115,7 +118,7 @@ pub(super) fn directory_on(share_path: &Path, session: &CephSession) -> PathBuf 
 
 /// Tells whether a recorded CephFS mount below a share's real path returns errors, or is about to
 /// be mounted again. Blocks.
-pub(crate) fn has_failing_mount(root: &Path, sessions: &[CephSession]) -> bool {
+pub fn has_failing_mount(root: &Path, sessions: &[CephSession]) -> bool {
     if REMOUNTING.lock().iter().any(|point| is_inside(point, root)) {
         return true;
     }

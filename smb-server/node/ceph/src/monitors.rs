@@ -12,7 +12,10 @@ use tokio::{
     net::unix::pipe,
 };
 
-use super::{access::Access, ceph, librados};
+use super::{
+    access::{self, Access},
+    librados,
+};
 
 /// A connection that has not answered by then is replaced: its monitor may have died with the node
 /// that is to be fenced, and librados notices that after 30 s only. The limit doubles with each try.
@@ -105,6 +108,16 @@ pub(super) trait AskMonitors: Sync {
     }
 }
 
+/// Limits the time that Ceph may take.
+pub(super) async fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, String>>,
+) -> Result<T, String> {
+    let late = || format!("Ceph did not answer within {} s", limit.as_secs());
+    let done = tokio::time::timeout(limit, work).await;
+    done.unwrap_or_else(|_| Err(late()))
+}
+
 /// The monitors of the Ceph cluster.
 #[derive(Debug, Default)]
 pub(super) struct Monitors {
@@ -122,7 +135,7 @@ impl AskMonitors for Monitors {
                 Ok(Ok(answer)) => return answer,
                 Ok(Err(error)) => {
                     tracing::debug!(%error, "librados is not usable: running the ceph program");
-                    return ceph::run(&self.access(), &command.words()).await;
+                    return access::run(&self.access(), &command.words()).await;
                 }
                 Err(_) => limit = (2 * limit).min(LAST_TRY_MAX),
             }

@@ -81,7 +81,7 @@ fn logon_at(ceph_dir: &Path, state: &State, path: &str) -> Option<Logon> {
 }
 
 /// Asks the MDS of each storage with journals about its root, as a failover would about a file.
-pub(super) async fn test(ceph: &Ceph) -> Result<(), String> {
+pub async fn test(ceph: &Ceph) -> Result<(), String> {
     let logons: std::collections::BTreeSet<Logon> = ceph.store.with_state(|state| {
         state
             .shares()
@@ -109,12 +109,12 @@ impl Recoveries {
     }
 
     /// Tells whether a share is on managed storage, and is continuously available.
-    pub(crate) fn takes_journals(&self, store: &Store, share: ShareId) -> bool {
+    pub fn takes_journals(&self, store: &Store, share: ShareId) -> bool {
         self.is_managed(store, share, |settings| settings.ca)
     }
 
     /// Tells whether a share is on managed storage.
-    pub(crate) fn blocks_files(&self, store: &Store, share: ShareId) -> bool {
+    pub fn blocks_files(&self, store: &Store, share: ShareId) -> bool {
         self.is_managed(store, share, |_| true)
     }
 
@@ -128,7 +128,7 @@ impl Recoveries {
     }
 
     /// None: the share is not on CephFS, or this node only votes.
-    pub(crate) fn of(
+    pub fn of(
         &self,
         store: &Store,
         share: ShareId,

@@ -9,15 +9,15 @@ use std::{
 
 use persistence_model::{CephKey, ManagedStorage};
 
-use crate::fence::access::Access;
+use crate::access::Access;
 
 const KINDS: [&str; 3] = ["keyring", "mounted", "conf"];
 
-pub(in crate::fence) fn path(dir: &Path, name: &str, kind: &str) -> PathBuf {
+pub(crate) fn path(dir: &Path, name: &str, kind: &str) -> PathBuf {
     dir.join(format!("{name}.{kind}"))
 }
 
-pub(in crate::fence) fn access(dir: &Path, name: &str, key: &CephKey) -> Access {
+pub(crate) fn access(dir: &Path, name: &str, key: &CephKey) -> Access {
     Access {
         conf: Some(path(dir, name, "conf")),
         key: Some((key.user.clone(), path(dir, name, "keyring"))),
@@ -25,7 +25,7 @@ pub(in crate::fence) fn access(dir: &Path, name: &str, key: &CephKey) -> Access 
 }
 
 /// Writes the configuration and the keyring, which only the node's user can read.
-pub(in crate::fence) fn write(dir: &Path, name: &str, storage: &ManagedStorage) -> io::Result<()> {
+pub(crate) fn write(dir: &Path, name: &str, storage: &ManagedStorage) -> io::Result<()> {
     std::fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
@@ -90,7 +90,7 @@ pub(super) fn own_mount(dir: &Path, name: &str) -> Option<(u64, String)> {
 }
 
 /// The storages that have files.
-pub(in crate::fence) fn names(dir: &Path) -> Vec<String> {
+pub(crate) fn names(dir: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     entries
         .filter_map(|entry| {

@@ -11,9 +11,7 @@ use std::{
 use libloading::Library;
 
 use super::wire::Logon;
-use crate::fence::librados::{
-    Cluster, Connect, Create, Free, ReadFile, SETTINGS, Set, checked, symbol,
-};
+use crate::librados::{Cluster, Connect, Create, Free, ReadFile, SETTINGS, Set, checked, symbol};
 
 // The types of cephfs/libcephfs.h.
 type WithText = unsafe extern "C" fn(Cluster, *const c_char) -> c_int;

@@ -16,28 +16,31 @@ use tokio::{
 use super::{Ceph, access::Access, librados, managed};
 
 /// How long a node that works may take, its logon included.
-pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(2);
+pub const ANSWER_MAX: Duration = Duration::from_secs(2);
 
 /// A RADOS object.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CephObject {
-    pub(crate) pool: String,
-    pub(crate) namespace: String,
-    pub(crate) name: String,
+    /// The name of its pool.
+    pub pool: String,
+    /// Empty for the default namespace.
+    pub namespace: String,
+    /// Its name in the namespace.
+    pub name: String,
 }
 
 /// A probe in progress. Its process is killed when this is dropped.
-pub(crate) struct ObjectProbe {
+pub struct ObjectProbe {
     _child: Child,
     answers: Lines<BufReader<pipe::Receiver>>,
     asked: Vec<CephObject>,
     /// The objects that have not answered yet.
-    pub(crate) silent: BTreeSet<CephObject>,
+    pub silent: BTreeSet<CephObject>,
 }
 
 impl ObjectProbe {
     /// Collects answers until all have come, or the time is over. An error: silence proves nothing.
-    pub(crate) async fn wait(&mut self, limit: Duration) -> io::Result<()> {
+    pub async fn wait(&mut self, limit: Duration) -> io::Result<()> {
         let collect = async {
             while !self.silent.is_empty() {
                 let line = self
@@ -60,7 +63,7 @@ impl ObjectProbe {
 
 impl Ceph {
     /// Starts a probe, with the key of the share's storage if that is managed.
-    pub(crate) async fn probe_objects(
+    pub async fn probe_objects(
         &self,
         share: ShareId,
         objects: BTreeSet<CephObject>,
@@ -104,8 +107,10 @@ impl Ceph {
 /// Asks a node which of these objects it reaches now.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ProbeObjects {
-    pub(crate) share: ShareId,
-    pub(crate) objects: BTreeSet<CephObject>,
+    /// The share whose key is used.
+    pub share: ShareId,
+    /// The objects to probe.
+    pub objects: BTreeSet<CephObject>,
 }
 
 impl PeerCall for ProbeObjects {

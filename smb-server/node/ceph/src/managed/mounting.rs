@@ -27,7 +27,7 @@ const CHEAP_REQUESTS: [&str; 3] = [
 ];
 
 /// Asks a mount for its client id on a thread that may never return. None: it has failed.
-pub(in crate::fence) fn session_at(point: PathBuf) -> Receiver<Option<u64>> {
+pub(crate) fn session_at(point: PathBuf) -> Receiver<Option<u64>> {
     may_hang::start(move || {
         let mount = std::fs::metadata(&point)
             .ok()
@@ -37,7 +37,7 @@ pub(in crate::fence) fn session_at(point: PathBuf) -> Receiver<Option<u64>> {
 }
 
 /// Detaches a mount, and fails the calls that hang in it.
-pub(in crate::fence) async fn force_unmount(point: &str) -> Result<(), String> {
+pub(crate) async fn force_unmount(point: &str) -> Result<(), String> {
     let daemons = CephDaemon::all_for(point.as_ref());
     // `umount` must not resolve the path: that would ask the dead mount.
     run(Command::new("umount").args([
@@ -52,7 +52,7 @@ pub(in crate::fence) async fn force_unmount(point: &str) -> Result<(), String> {
     Ok(())
 }
 
-pub(in crate::fence) async fn mount_from_fstab(point: &str) -> Result<(), String> {
+pub(crate) async fn mount_from_fstab(point: &str) -> Result<(), String> {
     mount_with(
         Command::new("mount")
             .arg(point)
@@ -62,11 +62,7 @@ pub(in crate::fence) async fn mount_from_fstab(point: &str) -> Result<(), String
     .await
 }
 
-pub(in crate::fence) async fn mount(
-    dir: &Path,
-    name: &str,
-    storage: &ManagedStorage,
-) -> Result<(), String> {
+pub(crate) async fn mount(dir: &Path, name: &str, storage: &ManagedStorage) -> Result<(), String> {
     let point = &storage.mount_point;
     let not_written = |error| format!("{} cannot be written: {error}", dir.display());
     files::write(dir, name, storage).map_err(not_written)?;
@@ -89,7 +85,7 @@ pub(in crate::fence) async fn mount(
 }
 
 /// Unmounts what this node has mounted for a storage, unless that is still wanted.
-pub(in crate::fence) async fn retire(
+pub(crate) async fn retire(
     dir: &Path,
     name: &str,
     wanted: Option<&ManagedStorage>,

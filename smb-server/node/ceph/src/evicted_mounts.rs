@@ -8,7 +8,7 @@ use smb_backend::{CephClient, CephDaemon};
 
 use super::{
     Ceph, blocklist,
-    ceph::Mount,
+    clients::Mount,
     eviction::with_addresses,
     monitors::{AskMonitors as _, MonitorCommand},
 };

@@ -20,11 +20,12 @@ use super::{
     Ceph,
     access::Access,
     blocklist,
-    ceph::{self, Mount},
+    clients::Mount,
     eviction::with_addresses,
     fstab,
     inner_mounts::{REMOUNTING, is_in_served_share},
     managed::{files, mounting},
+    monitors::within,
 };
 
 /// Longest wait for the mount, and for the monitors.
@@ -289,7 +290,7 @@ impl Watched {
         }
         let is_listed = match session.as_ref().and_then(|it| it.address.as_deref()) {
             Some(address) => {
-                ceph::within(MONITORS_MAX, blocklist::contains(&*ceph.monitors, address)).await
+                within(MONITORS_MAX, blocklist::contains(&*ceph.monitors, address)).await
             }
             None => Ok(false),
         };

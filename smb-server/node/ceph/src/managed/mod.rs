@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 use smb_backend::CephClient;
 
 use super::{
-    Ceph, ceph,
+    Ceph, clients,
     error::FenceError,
     mds::FsDump,
-    monitors::{AskMonitors as _, MonitorCommand, Monitors},
+    monitors::{AskMonitors as _, MonitorCommand, Monitors, within},
 };
 
 /// A record as the API shows it.
@@ -55,7 +55,7 @@ impl Ceph {
         let [mount, fence] = [&storage.mount_key, &storage.fence_key]
             .map(|key| Monitors::with(files::access(dir.path(), "new", key)));
         let check = async {
-            let permitted = ceph::check_permission(&fence, &[&storage.fsid]).await;
+            let permitted = clients::check_permission(&fence, &[&storage.fsid]).await;
             permitted.map_err(|error| format!("the key of the fence does not work: {error}"))?;
             let dump = mount.read::<FsDump>(MonitorCommand::FsDump).await;
             let dump =
@@ -72,7 +72,7 @@ impl Ceph {
             })
         };
         let remedy = "check that this node reaches the monitors, and compare the keys with `holdfast storage add --print-commands`";
-        ceph::within(self.timeout(), check)
+        within(self.timeout(), check)
             .await
             .map_err(|error| FenceError(format!("{error}; {remedy}")))
     }

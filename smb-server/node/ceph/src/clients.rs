@@ -1,69 +1,27 @@
-//! Evicts CephFS sessions, from Ceph 16 on: the key, the `ceph` program, and the fence script.
+//! Evicts CephFS sessions, from Ceph 16 on.
 //!
 //! An eviction is an entry in the blocklist. Knows nothing of nodes.
 
-use std::{net::IpAddr, time::Duration};
-
-use holdfast_base::{
-    exit::{Failure, UNAVAILABLE},
-    programs,
-};
 use persistence_model::{CephSession, MountAddress};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    access::Access,
     blocklist, mds,
     monitors::{AskMonitors, MonitorCommand, Monitors},
 };
 
-/// The Ceph user of the fence. Without its keyring, Ceph's default user is taken.
-pub(super) const USER: &str = "holdfast-fence";
-pub(super) const KEYRING: &str = "/etc/ceph/ceph.client.holdfast-fence.keyring";
-/// Longest run of one command; callers have shorter limits of their own.
-const COMMAND_MAX: Duration = Duration::from_mins(10);
 /// No client has this address (RFC 5737): removing it from the blocklist tries the permission and
 /// changes nothing.
 const NO_CLIENT: &str = "192.0.2.255:0/1";
 
 /// A session to evict; also an element of `HOLDFAST_CEPH_SESSIONS`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Mount {
+pub struct Mount {
     #[serde(flatten)]
     pub(super) session: CephSession,
     /// None if its node has not recorded it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) address: Option<String>,
-}
-
-/// How an operator gets a key that may evict.
-#[must_use]
-pub fn key_remedy() -> String {
-    if Access::of_fence().conf.is_some() {
-        return "install ceph-common on every node, and repair the keys with `holdfast storage renew NAME`".to_owned();
-    }
-    format!(
-        "install ceph-common, run `ceph auth get-or-create client.{USER} mon 'allow r, allow command \"osd blocklist\"' mds 'allow *' -o {KEYRING}` with an admin key, and copy that file to every node"
-    )
-}
-
-/// Limits the time that Ceph may take.
-pub(super) async fn within<T>(
-    limit: Duration,
-    work: impl Future<Output = Result<T, String>>,
-) -> Result<T, String> {
-    let late = || format!("Ceph did not answer within {} s", limit.as_secs());
-    let done = tokio::time::timeout(limit, work).await;
-    done.unwrap_or_else(|_| Err(late()))
-}
-
-/// Runs the `ceph` program.
-pub(super) async fn run(access: &Access, words: &[String]) -> Result<String, String> {
-    let mut command = access.program();
-    command.args(["--connect-timeout", "5"]).args(words);
-    programs::checked(&command, COMMAND_MAX)
-        .await
-        .map_err(|error| format!("ceph {error}"))
 }
 
 /// Refuses mounts of another Ceph cluster than that of the monitors.
@@ -139,48 +97,6 @@ pub(super) async fn check(monitors: &Monitors, mounts: &[(String, u64)]) -> Resu
             "no MDS lists client.{id}: that mount was evicted or unmounted"
         )),
     }
-}
-
-/// `holdfast evict-ceph`, which the packaged fence script `ceph` runs: evicts the sessions in
-/// `HOLDFAST_CEPH_SESSIONS`, or those that come from the node's address.
-///
-/// # Errors
-/// Nothing was evicted.
-pub fn run_script(only_check: bool) -> Result<(), Failure> {
-    let variable = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
-    let run = async {
-        let monitors = Monitors::default();
-        if only_check {
-            return check(&monitors, &[]).await;
-        }
-        if let Some(recorded) = variable("HOLDFAST_CEPH_SESSIONS") {
-            let mounts: Vec<Mount> =
-                serde_json::from_str(&recorded).map_err(|error| error.to_string())?;
-            return evict(&monitors, &mounts).await.map(drop);
-        }
-        let address = variable("FENCE_ADDRESS").or_else(|| variable("HOLDFAST_NODE_ADDRESS"));
-        let address = address.ok_or("HOLDFAST_NODE_ADDRESS is not set")?;
-        let ip = address
-            .parse()
-            .or_else(|_| address.parse().map(|at: std::net::SocketAddr| at.ip()));
-        let ip: IpAddr = ip.map_err(|_| format!("{address:?} is not an IP address"))?;
-        let clients = mds::clients(&monitors, |_| false).await?;
-        let meant = clients.iter().filter(|client| client.ip() == Some(ip));
-        let addresses: Vec<String> = meant.map(|client| client.address().to_owned()).collect();
-        if addresses.is_empty() {
-            return Err(format!(
-                "the node has recorded no CephFS session, and none comes from {ip}"
-            ));
-        }
-        blocklist::add_all(&monitors, &addresses).await
-    };
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let done = runtime
-        .map_err(|error| error.to_string())
-        .and_then(|runtime| runtime.block_on(within(COMMAND_MAX, run)));
-    done.map_err(|error| Failure::new(UNAVAILABLE, error))
 }
 
 /// Checks that the monitors of these clusters let the key change the blocklist. Changes nothing.

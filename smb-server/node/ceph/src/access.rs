@@ -5,12 +5,17 @@ use std::{
     ffi::OsString,
     path::{Path, PathBuf},
     process::Command,
+    time::Duration,
 };
 
+use holdfast_base::programs;
 use parking_lot::Mutex;
 
-use super::ceph::{KEYRING, USER};
-
+/// The Ceph user of the fence. Without its keyring, Ceph's default user is taken.
+const USER: &str = "holdfast-fence";
+const KEYRING: &str = "/etc/ceph/ceph.client.holdfast-fence.keyring";
+/// Longest run of one command; callers have shorter limits of their own.
+pub(super) const COMMAND_MAX: Duration = Duration::from_mins(10);
 /// How a child process of the node learns its access.
 const VARIABLES: [&str; 3] = [
     "HOLDFAST_CEPH_CONF",
@@ -77,4 +82,24 @@ impl Access {
                 .zip(keyring.map(Into::into)),
         }
     }
+}
+
+/// Runs the `ceph` program.
+pub(super) async fn run(access: &Access, words: &[String]) -> Result<String, String> {
+    let mut command = access.program();
+    command.args(["--connect-timeout", "5"]).args(words);
+    programs::checked(&command, COMMAND_MAX)
+        .await
+        .map_err(|error| format!("ceph {error}"))
+}
+
+/// How an operator gets a key that may evict.
+#[must_use]
+pub fn key_remedy() -> String {
+    if Access::of_fence().conf.is_some() {
+        return "install ceph-common on every node, and repair the keys with `holdfast storage renew NAME`".to_owned();
+    }
+    format!(
+        "install ceph-common, run `ceph auth get-or-create client.{USER} mon 'allow r, allow command \"osd blocklist\"' mds 'allow *' -o {KEYRING}` with an admin key, and copy that file to every node"
+    )
 }

@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Ceph,
-    ceph::{self, Mount},
+    clients::{self, Mount},
     error::FenceError,
-    journal,
-    monitors::{AskMonitors as _, MonitorCommand, Monitors},
+    mds_journal,
+    monitors::{AskMonitors as _, MonitorCommand, Monitors, within},
 };
 
 /// The other nodes are asked too when an eviction takes longer: the leader may have lost the storage
@@ -21,18 +21,6 @@ use super::{
 const ASK_OTHERS_AFTER: Duration = Duration::from_secs(3);
 /// Longest check of the connection to the monitors.
 const PREPARE_MAX: Duration = Duration::from_secs(5);
-/// Ceph's health checks under which I/O can hang at some clients and not at others.
-const STALLING_CHECKS: [&str; 8] = [
-    "SLOW_OPS",
-    "OSD_DOWN",
-    "OSD_FULL",
-    "POOL_FULL",
-    "PG_AVAILABILITY",
-    "FS_DEGRADED",
-    "MDS_SLOW_METADATA_IO",
-    "MDS_SLOW_REQUEST",
-];
-
 /// Sessions that a node has reported last, each with its address.
 pub(super) fn with_addresses(state: &State, node: NodeId, sessions: &[CephSession]) -> Vec<Mount> {
     let mount = |session: &CephSession| Mount {
@@ -45,11 +33,7 @@ pub(super) fn with_addresses(state: &State, node: NodeId, sessions: &[CephSessio
 impl Ceph {
     /// Evicts from here, or through the other nodes: this one may lack the key, or the storage
     /// network.
-    pub(super) async fn evict_by_any_node(
-        &self,
-        node: NodeId,
-        mounts: &[Mount],
-    ) -> Result<(), String> {
+    pub async fn evict_by_any_node(&self, node: NodeId, mounts: &[Mount]) -> Result<(), String> {
         if mounts.is_empty() {
             return Ok(());
         }
@@ -111,7 +95,7 @@ impl Ceph {
     }
 
     /// This node's sessions under a share, if the fence would evict them.
-    pub(crate) fn own_sessions_under(&self, share: &Share) -> Vec<u64> {
+    pub fn own_sessions_under(&self, share: &Share) -> Vec<u64> {
         if !self.evicts() {
             return Vec::new();
         }
@@ -129,7 +113,7 @@ impl Ceph {
     }
 
     /// Has another node evict sessions of this one, so that writes that hang in them never arrive.
-    pub(crate) async fn evict_own(&self, by: NodeId, clients: Vec<u64>) -> Result<(), String> {
+    pub async fn evict_own(&self, by: NodeId, clients: Vec<u64>) -> Result<(), String> {
         self.ask_to_evict(by, self.store.node(), clients).await
     }
 
@@ -146,7 +130,7 @@ impl Ceph {
     }
 
     /// The mounts of a node's present incarnation.
-    pub(super) fn mounts_of(&self, node: NodeId) -> Vec<Mount> {
+    pub fn mounts_of(&self, node: NodeId) -> Vec<Mount> {
         let sessions = self.storage_of(node).ceph;
         self.store
             .with_state(|state| with_addresses(state, node, &sessions))
@@ -157,8 +141,8 @@ impl Ceph {
         let boot_id = self
             .store
             .with_state(|state| Some(state.node(node)?.boot_id.clone()));
-        let evict = ceph::evict(&*self.monitors, mounts);
-        let addresses = ceph::within(self.timeout(), evict).await?;
+        let evict = clients::evict(&*self.monitors, mounts);
+        let addresses = within(self.timeout(), evict).await?;
         let clients: Vec<u64> = mounts.iter().map(|mount| mount.session.client).collect();
         if addresses.is_empty() {
             tracing::warn!(node = node.0, ?clients, "CephFS sessions had ended already");
@@ -171,7 +155,7 @@ impl Ceph {
             "CephFS sessions evicted and blocklisted"
         );
         for mount in mounts {
-            journal::flush_after_end_of(&self.store, node, &mount.session);
+            mds_journal::flush_after_end_of(&self.store, node, &mount.session);
         }
         self.record_evictions(node, &boot_id.unwrap_or_default(), mounts, addresses)
             .await
@@ -179,70 +163,36 @@ impl Ceph {
 
     /// Tries everything that an eviction needs, and evicts nothing. A mount is given by the fsid of
     /// its cluster and its client id.
-    pub(crate) async fn check_eviction(
+    pub async fn check_eviction(
         &self,
         mounts: &[(String, u64)],
         limit: Duration,
     ) -> Result<(), String> {
-        ceph::within(limit, ceph::check(&self.monitors, mounts)).await
+        within(limit, clients::check(&self.monitors, mounts)).await
     }
 
     /// Checks that the monitors of these clusters let the fence's key change the blocklist.
-    pub(crate) async fn check_permission(fsids: &[&str], limit: Duration) -> Result<(), String> {
+    pub async fn check_permission(fsids: &[&str], limit: Duration) -> Result<(), String> {
         // An open connection would keep the permissions that its key had at the start.
-        ceph::within(limit, ceph::check_permission(&Monitors::default(), fsids)).await
+        within(
+            limit,
+            clients::check_permission(&Monitors::default(), fsids),
+        )
+        .await
     }
 
     /// Replaces a dead connection to the monitors ahead of a fence, or opens the first one.
-    pub(super) fn prepare_connection(&self) {
+    pub fn prepare_connection(&self) {
         if self.is_preparing.swap(true, Ordering::AcqRel) {
             return;
         }
         let (monitors, is_preparing) = (self.monitors.clone(), self.is_preparing.clone());
         tokio::spawn(async move {
             // The fence reports what fails. The pause keeps a node that stays late from costing more.
-            let ask = ceph::within(PREPARE_MAX, monitors.ask(MonitorCommand::Fsid));
+            let ask = within(PREPARE_MAX, monitors.ask(MonitorCommand::Fsid));
             drop(tokio::join!(ask, tokio::time::sleep(PREPARE_MAX)));
             is_preparing.store(false, Ordering::Release);
         });
-    }
-
-    /// Tells whether the monitors have a quorum and answer this node. Waits while they are silent.
-    pub(crate) async fn monitors_answer(&self) -> bool {
-        self.monitors
-            .ask(MonitorCommand::BlocklistList)
-            .await
-            .is_ok()
-    }
-
-    /// Tells whether any monitor accepts a new connection from this node. Waits while none does.
-    pub(crate) async fn reaches_a_monitor() -> bool {
-        Monitors::default().ask(MonitorCommand::Fsid).await.is_ok()
-    }
-
-    /// Tells whether Ceph reports none of the problems that make I/O hang, and no OSD stands still.
-    pub(crate) async fn ceph_reports_no_stall(&self) -> bool {
-        #[derive(serde::Deserialize)]
-        struct Health {
-            checks: std::collections::BTreeMap<String, serde::de::IgnoredAny>,
-        }
-        let health = self.monitors.read::<Health>(MonitorCommand::Health);
-        let stalls = |health: &Health| {
-            STALLING_CHECKS
-                .iter()
-                .any(|c| health.checks.contains_key(*c))
-        };
-        let health = ceph::within(PREPARE_MAX, health).await;
-        if !health.is_ok_and(|health| !stalls(&health)) {
-            return false;
-        }
-        let osds = self
-            .monitors
-            .read::<super::osds::OsdMap>(MonitorCommand::OsdDump);
-        match ceph::within(PREPARE_MAX, osds).await {
-            Ok(osds) => !osds.has_stalling_flag() && !osds.has_stalled_osd().await,
-            Err(_) => false,
-        }
     }
 }
 

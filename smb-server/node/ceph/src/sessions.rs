@@ -17,9 +17,10 @@ use smb_backend::{CephMount, ShareMount};
 use tokio::{runtime::Handle, sync::Notify};
 
 use super::{
-    Ceph, blocklist, ceph,
+    Ceph, blocklist, clients,
     inner_mounts::{self, InnerMounts, MountRefusal},
     mds,
+    monitors::within,
 };
 
 /// Longest wait for the record.
@@ -71,7 +72,7 @@ impl StorageSessions {
     }
 
     /// A share was opened on this mount. Blocks until the cluster knows its session.
-    pub(crate) fn opened(
+    pub fn opened(
         self: &Arc<Self>,
         share: ShareId,
         mount: Option<CephMount>,
@@ -86,7 +87,7 @@ impl StorageSessions {
     }
 
     /// Admits a mount inside a share. Blocks until the cluster knows how to fence it.
-    pub(crate) fn admit(
+    pub fn admit(
         self: &Arc<Self>,
         share: ShareId,
         is_root_shared: bool,
@@ -131,13 +132,13 @@ impl StorageSessions {
 
     /// Tells whether the mounts that another incarnation had are alive, if a share is on CephFS.
     /// None: Ceph does not answer now.
-    pub(crate) async fn are_alive(&self, share: ShareId, mounts: &[MountAddress]) -> Option<bool> {
+    pub async fn are_alive(&self, share: ShareId, mounts: &[MountAddress]) -> Option<bool> {
         let is_on_ceph = matches!(self.shares.lock().get(&share), Some(Some(_)));
         if !is_on_ceph || mounts.is_empty() || !self.has_key() {
             return Some(false);
         }
-        let ask = ceph::are_alive(&*self.ceph.monitors, mounts);
-        ceph::within(self.lookup_max(), ask).await.ok()
+        let ask = clients::are_alive(&*self.ceph.monitors, mounts);
+        within(self.lookup_max(), ask).await.ok()
     }
 
     /// A lookup runs the same `ceph` command as a fence. Where that is slow, both need more time.
@@ -197,7 +198,7 @@ impl StorageSessions {
         for mount in std::mem::take(&mut addresses.known) {
             let listed = blocklist::contains(&*self.ceph.monitors, &mount.address);
             // An address that cannot be checked is looked up again.
-            if ceph::within(BLOCKLIST_MAX, listed).await == Ok(false) {
+            if within(BLOCKLIST_MAX, listed).await == Ok(false) {
                 kept.push(mount);
             }
         }
@@ -222,10 +223,10 @@ impl StorageSessions {
             .collect();
         let ids: Vec<u64> = missing.iter().map(|session| session.client).collect();
         let lookup = async {
-            ceph::check_cluster(monitors, &fsids).await?;
+            clients::check_cluster(monitors, &fsids).await?;
             mds::addresses_of(monitors, &ids).await
         };
-        let found = ceph::within(self.lookup_max(), lookup).await.unwrap_or_else(|error| {
+        let found = within(self.lookup_max(), lookup).await.unwrap_or_else(|error| {
             if failed.is_none() {
                 tracing::warn!(error, "the address of a CephFS mount is not known, so fencing this node needs an active MDS; retrying");
             }

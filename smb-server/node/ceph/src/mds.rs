@@ -7,8 +7,8 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use serde::Deserialize;
 
 use super::{
+    access::{self, Access},
     blocklist::plain,
-    ceph,
     monitors::{AskMonitors, MonitorCommand},
 };
 
@@ -112,14 +112,8 @@ pub(super) async fn clients(
 
 async fn clients_of(server: String) -> Result<Vec<Client>, String> {
     let words = ["tell", &server, "client", "ls", "--format", "json"];
-    serde_json::from_str(
-        &ceph::run(
-            &super::access::Access::of_fence(),
-            &words.map(str::to_owned),
-        )
-        .await?,
-    )
-    .map_err(|error| format!("unexpected output of `ceph tell {server} client ls`: {error}"))
+    serde_json::from_str(&access::run(&Access::of_fence(), &words.map(str::to_owned)).await?)
+        .map_err(|error| format!("unexpected output of `ceph tell {server} client ls`: {error}"))
 }
 
 /// The addresses of these mounts, in their order. None: no MDS has that session any more.

@@ -5,9 +5,9 @@ use std::time::Duration;
 use admin_api::doctor::Finding;
 
 use super::{
-    Ceph, ceph,
+    Ceph,
     mds::{FileSystem, FsDump},
-    monitors::{AskMonitors as _, MonitorCommand},
+    monitors::{AskMonitors as _, MonitorCommand, within},
 };
 
 /// The monitors collect changes for this long before they commit them; their default is 1 s.
@@ -15,13 +15,12 @@ const PROPOSE_INTERVAL_S: f64 = 0.1;
 
 impl Ceph {
     /// Ceph's settings that limit failovers and virtual disks. What cannot be read is left out.
-    pub(crate) async fn examine_settings(&self, limit: Duration) -> Vec<Finding> {
+    pub async fn examine_settings(&self, limit: Duration) -> Vec<Finding> {
         let interval = self
             .monitors
             .read::<serde_json::Value>(MonitorCommand::ProposeInterval);
         let dump = self.monitors.read::<FsDump>(MonitorCommand::FsDump);
-        let (interval, dump) =
-            tokio::join!(ceph::within(limit, interval), ceph::within(limit, dump));
+        let (interval, dump) = tokio::join!(within(limit, interval), within(limit, dump));
         // A number or a string, depending on the version of Ceph.
         let seconds =
             |value: serde_json::Value| value.as_f64().or_else(|| value.as_str()?.parse().ok());

@@ -11,7 +11,7 @@ use persistence::{Scope, Store, WatchError};
 use persistence_model::{Event, Incarnation, Node, NodeId};
 use tokio::task::JoinSet;
 
-use super::{Ceph, ceph::Mount, eviction::with_addresses, journal};
+use super::{Ceph, clients::Mount, eviction::with_addresses, mds_journal};
 
 /// A mount that lives answers within milliseconds.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ pub async fn evict_dead_mounts(ceph: Arc<Ceph>) {
             Ok(placed) => {
                 if let Event::NodeDown { node, incarnation } = *placed.event {
                     for (directory, mount) in mounts_of(&ceph, node, incarnation) {
-                        journal::flush_after_end_of(store, node, &mount.session);
+                        mds_journal::flush_after_end_of(store, node, &mount.session);
                         if ceph.evicts() && judge_of(store, node) == Some(store.node()) {
                             checks.spawn(check(Arc::clone(&ceph), node, directory, mount));
                         }

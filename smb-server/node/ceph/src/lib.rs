@@ -1,0 +1,41 @@
+//! A node's use of Ceph: monitors, CephFS mounts and their sessions, evictions, pools, and the
+//! files that CephFS recovers.
+//!
+//! Knows nothing of the levels of a fence, of when a node is silent, or of SMB clients. Ceph's
+//! libraries are loaded only in child processes.
+
+// The futures nest those of the store and of Raft.
+#![recursion_limit = "256"]
+#![cfg_attr(test, allow(clippy::unwrap_used, reason = "tests"))]
+
+mod access;
+mod blocklist;
+mod clients;
+mod dead_mounts;
+pub mod error;
+mod evicted_mounts;
+pub mod eviction;
+pub mod fence_script;
+mod fstab;
+mod health;
+pub mod inner_mounts;
+pub mod librados;
+pub mod managed;
+mod mds;
+mod mds_journal;
+mod monitors;
+pub mod objects;
+mod osds;
+mod pools;
+pub mod recovery;
+mod remount;
+pub mod sessions;
+mod settings;
+mod state;
+mod upkeep;
+
+pub use access::key_remedy;
+pub use clients::Mount;
+pub use dead_mounts::evict_dead_mounts;
+pub use state::Ceph;
+pub use upkeep::keep_storage;
