@@ -16,4 +16,5 @@ pub mod peers;
 pub mod policy;
 pub mod process;
 pub mod programs;
+pub mod remote_error;
 pub mod text_file;

@@ -11,6 +11,8 @@ use std::{
 use holdfast_base::programs;
 use parking_lot::Mutex;
 
+use super::CephError;
+
 /// The Ceph user of the fence. Without its keyring, Ceph's default user is taken.
 const USER: &str = "holdfast-fence";
 const KEYRING: &str = "/etc/ceph/ceph.client.holdfast-fence.keyring";
@@ -85,12 +87,12 @@ impl Access {
 }
 
 /// Runs the `ceph` program.
-pub(super) async fn run(access: &Access, words: &[String]) -> Result<String, String> {
+pub(super) async fn run(access: &Access, words: &[String]) -> Result<String, CephError> {
     let mut command = access.program();
     command.args(["--connect-timeout", "5"]).args(words);
     programs::checked(&command, COMMAND_MAX)
         .await
-        .map_err(|error| format!("ceph {error}"))
+        .map_err(CephError::Program)
 }
 
 /// How an operator gets a key that may evict.

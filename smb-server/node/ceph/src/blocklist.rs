@@ -8,7 +8,10 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use serde::Deserialize;
 
-use super::monitors::{AskMonitors, MonitorCommand};
+use super::{
+    CephError,
+    monitors::{AskMonitors, MonitorCommand},
+};
 
 /// An entry must last for as long as the machine could come back with old writes: ten years.
 const ENTRY_S: u32 = 3650 * 24 * 60 * 60;
@@ -41,7 +44,7 @@ pub(super) fn plain(address: &str) -> &str {
     typeless.into_iter().flatten().next().unwrap_or(address)
 }
 
-async fn entry_of(monitors: &impl AskMonitors, address: &str) -> Result<Option<Entry>, String> {
+async fn entry_of(monitors: &impl AskMonitors, address: &str) -> Result<Option<Entry>, CephError> {
     let all: Vec<Entry> = monitors.read(MonitorCommand::BlocklistList).await?;
     Ok(all
         .into_iter()
@@ -51,7 +54,7 @@ async fn entry_of(monitors: &impl AskMonitors, address: &str) -> Result<Option<E
 /// The addresses of all entries, each with whether it lasts as a fence must.
 pub(super) async fn list(
     monitors: &impl AskMonitors,
-) -> Result<std::collections::BTreeMap<String, bool>, String> {
+) -> Result<std::collections::BTreeMap<String, bool>, CephError> {
     let all: Vec<Entry> = monitors.read(MonitorCommand::BlocklistList).await?;
     Ok(all
         .iter()
@@ -60,7 +63,10 @@ pub(super) async fn list(
 }
 
 /// Tells whether a mount is blocklisted, for however long.
-pub(super) async fn contains(monitors: &impl AskMonitors, address: &str) -> Result<bool, String> {
+pub(super) async fn contains(
+    monitors: &impl AskMonitors,
+    address: &str,
+) -> Result<bool, CephError> {
     Ok(entry_of(monitors, address).await?.is_some())
 }
 
@@ -68,17 +74,17 @@ pub(super) async fn contains(monitors: &impl AskMonitors, address: &str) -> Resu
 pub(super) async fn add_all(
     monitors: &impl AskMonitors,
     addresses: &[String],
-) -> Result<(), String> {
+) -> Result<(), CephError> {
     let each = addresses.iter().map(|address| add(monitors, address));
     try_join_all(each).await.map(drop)
 }
 
-async fn add(monitors: &impl AskMonitors, address: &str) -> Result<(), String> {
+async fn add(monitors: &impl AskMonitors, address: &str) -> Result<(), CephError> {
     let add = MonitorCommand::BlocklistAdd {
         address,
         seconds: ENTRY_S,
     };
-    let mut problem = String::new();
+    let mut until = None;
     for _ in 0..TRIES {
         monitors.ask(add).await?;
         let mut entry = entry_of(monitors, address).await?;
@@ -91,19 +97,21 @@ async fn add(monitors: &impl AskMonitors, address: &str) -> Result<(), String> {
             // Ceph 16 prints the new date and keeps the old one. No handle fails over between the
             // removal and the next entry, because the fence has not succeeded yet.
             Some(entry) => {
-                problem = format!("its entry expires on {}", entry.until);
+                until = Some(entry.until);
                 monitors
                     .ask(MonitorCommand::BlocklistRemove { address })
                     .await?;
             }
-            None => problem = "it is missing from `ceph osd blocklist ls`".to_owned(),
+            None => until = None,
         }
     }
     // A short entry is better than none.
     monitors.ask(add).await?;
-    Err(format!(
-        "{address} is not blocklisted for ten years: {problem}"
-    ))
+    let address = address.to_owned();
+    Err(match until {
+        Some(until) => CephError::EntryExpires { address, until },
+        None => CephError::EntryMissing(address),
+    })
 }
 
 #[cfg(test)]
@@ -126,7 +134,7 @@ mod tests {
     }
 
     impl AskMonitors for Ceph16 {
-        async fn ask(&self, command: MonitorCommand<'_>) -> Result<String, String> {
+        async fn ask(&self, command: MonitorCommand<'_>) -> Result<String, CephError> {
             let mut entries = self.entries.lock();
             match command {
                 MonitorCommand::BlocklistAdd { address, seconds } => {
@@ -154,21 +162,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_fence_that_is_repeated_never_lifts_its_entry() {
         let ceph = Ceph16::default();
-        assert_eq!(contains(&ceph, ADDRESS).await, Ok(false));
+        assert!(!contains(&ceph, ADDRESS).await.unwrap());
         for address in [ADDRESS, "v1:192.0.2.11:0/7"] {
-            assert_eq!(add(&ceph, address).await, Ok(()));
+            add(&ceph, address).await.unwrap();
         }
         assert_eq!(ceph.entries.lock()[ADDRESS], 315_360_000);
         assert_eq!(*ceph.removals.lock(), 0);
-        assert_eq!(contains(&ceph, ADDRESS).await, Ok(true));
-        assert_eq!(contains(&ceph, "192.0.2.11:0/70").await, Ok(false));
+        assert!(contains(&ceph, ADDRESS).await.unwrap());
+        assert!(!contains(&ceph, "192.0.2.11:0/70").await.unwrap());
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_entry_of_one_hour_that_ceph_has_made_is_replaced() {
         let ceph = Ceph16::default();
         ceph.entries.lock().insert(ADDRESS.to_owned(), 3600);
-        assert_eq!(add(&ceph, ADDRESS).await, Ok(()));
+        add(&ceph, ADDRESS).await.unwrap();
         assert_eq!(ceph.entries.lock()[ADDRESS], 315_360_000);
     }
 
@@ -179,9 +187,9 @@ mod tests {
                 forced_s: Some(forced_s),
                 ..Ceph16::default()
             };
-            let error = add(&ceph, ADDRESS).await.unwrap_err();
+            let error = add(&ceph, ADDRESS).await.unwrap_err().to_string();
             assert!(error.contains(problem), "{error}");
-            assert_eq!(contains(&ceph, ADDRESS).await, Ok(forced_s > 0));
+            assert_eq!(contains(&ceph, ADDRESS).await.unwrap(), forced_s > 0);
         }
     }
 }

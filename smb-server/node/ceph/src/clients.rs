@@ -6,7 +6,7 @@ use persistence_model::{CephSession, MountAddress};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    blocklist, mds,
+    CephError, blocklist, mds,
     monitors::{AskMonitors, MonitorCommand, Monitors},
 };
 
@@ -28,7 +28,7 @@ pub struct Mount {
 pub(super) async fn check_cluster(
     monitors: &impl AskMonitors,
     fsids: &[&str],
-) -> Result<(), String> {
+) -> Result<(), CephError> {
     #[derive(Deserialize)]
     struct Cluster {
         fsid: String,
@@ -39,9 +39,10 @@ pub(super) async fn check_cluster(
         .find(|other| !other.eq_ignore_ascii_case(&fsid))
     {
         None => Ok(()),
-        Some(other) => Err(format!(
-            "the share is on Ceph cluster {other}, but the fence reaches {fsid}"
-        )),
+        Some(other) => Err(CephError::OtherCluster {
+            of_mount: (*other).to_owned(),
+            of_monitors: fsid,
+        }),
     }
 }
 
@@ -50,7 +51,7 @@ pub(super) async fn check_cluster(
 pub(super) async fn evict(
     monitors: &impl AskMonitors,
     mounts: &[Mount],
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, CephError> {
     let fsids: Vec<&str> = mounts.iter().map(|m| m.session.fsid.as_str()).collect();
     check_cluster(monitors, &fsids).await?;
     let mut addresses: Vec<String> = mounts.iter().filter_map(|m| m.address.clone()).collect();
@@ -58,7 +59,7 @@ pub(super) async fn evict(
     let unknown = mounts.iter().filter(|mount| mount.address.is_none());
     let ids: Vec<u64> = unknown.map(|mount| mount.session.client).collect();
     let found = mds::addresses_of(monitors, &ids).await;
-    let found = found.map_err(|error| format!("the address of a mount is not known: {error}"))?;
+    let found = found.map_err(|error| CephError::NoAddress(error.into()))?;
     let found: Vec<String> = found.into_iter().flatten().collect();
     blocklist::add_all(monitors, &found).await?;
     addresses.extend(found);
@@ -70,7 +71,7 @@ pub(super) async fn evict(
 pub(super) async fn are_alive(
     monitors: &impl AskMonitors,
     mounts: &[MountAddress],
-) -> Result<bool, String> {
+) -> Result<bool, CephError> {
     let fsids: Vec<&str> = mounts.iter().map(|mount| mount.fsid.as_str()).collect();
     check_cluster(monitors, &fsids).await?;
     for mount in mounts {
@@ -85,7 +86,7 @@ pub(super) async fn are_alive(
 }
 
 /// Tries everything that an eviction of these mounts needs, and evicts nothing.
-pub(super) async fn check(monitors: &Monitors, mounts: &[(String, u64)]) -> Result<(), String> {
+pub(super) async fn check(monitors: &Monitors, mounts: &[(String, u64)]) -> Result<(), CephError> {
     let fsids: Vec<&str> = mounts.iter().map(|(fsid, _)| fsid.as_str()).collect();
     check_permission(monitors, &fsids).await?;
     let is_listed = |clients: &[mds::Client], id: u64| clients.iter().any(|client| client.id == id);
@@ -93,14 +94,12 @@ pub(super) async fn check(monitors: &Monitors, mounts: &[(String, u64)]) -> Resu
     let clients = mds::clients(monitors, |clients| missing(clients).is_none()).await?;
     match missing(&clients) {
         None => Ok(()),
-        Some((_, id)) => Err(format!(
-            "no MDS lists client.{id}: that mount was evicted or unmounted"
-        )),
+        Some((_, id)) => Err(CephError::NoSession(*id)),
     }
 }
 
 /// Checks that the monitors of these clusters let the key change the blocklist. Changes nothing.
-pub(super) async fn check_permission(monitors: &Monitors, fsids: &[&str]) -> Result<(), String> {
+pub(super) async fn check_permission(monitors: &Monitors, fsids: &[&str]) -> Result<(), CephError> {
     check_cluster(monitors, fsids).await?;
     monitors
         .ask(MonitorCommand::BlocklistRemove { address: NO_CLIENT })
@@ -116,7 +115,7 @@ mod tests {
     struct MonitorsAlone;
 
     impl AskMonitors for MonitorsAlone {
-        async fn ask(&self, command: MonitorCommand<'_>) -> Result<String, String> {
+        async fn ask(&self, command: MonitorCommand<'_>) -> Result<String, CephError> {
             Ok(match command {
                 MonitorCommand::Fsid => r#"{"fsid":"A"}"#,
                 MonitorCommand::FsDump => {
@@ -141,11 +140,15 @@ mod tests {
         let recorded = r#","address":"192.0.2.11:0/7""#;
         let evicted = evict(&MonitorsAlone, &mount("a", recorded)).await;
         assert_eq!(evicted.unwrap(), ["192.0.2.11:0/7"]);
-        let error = evict(&MonitorsAlone, &mount("a", "")).await.unwrap_err();
+        let error = evict(&MonitorsAlone, &mount("a", ""))
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("rank 0 of vms has no active MDS"), "{error}");
         let error = evict(&MonitorsAlone, &mount("b", recorded))
             .await
-            .unwrap_err();
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("Ceph cluster b"), "{error}");
     }
 }

@@ -119,7 +119,7 @@ async fn check(ceph: Arc<Ceph>, node: NodeId, directory: PathBuf, mount: Mount) 
     tracing::error!(
         node = node.0,
         client,
-        error = result.err(),
+        error = result.err().map(|error| error.to_string()),
         "CephFS session of a dead node not evicted: its files stay blocked for up to a minute"
     );
 }

@@ -7,7 +7,7 @@ use persistence_model::{Command, Eviction, NodeId, Outcome, State, StorageComman
 use smb_backend::{CephClient, CephDaemon};
 
 use super::{
-    Ceph, blocklist,
+    Ceph, EvictionError, blocklist,
     clients::Mount,
     eviction::with_addresses,
     monitors::{AskMonitors as _, MonitorCommand},
@@ -25,7 +25,7 @@ impl Ceph {
         boot_id: &str,
         mounts: &[Mount],
         addresses: Vec<String>,
-    ) -> Result<(), String> {
+    ) -> Result<(), EvictionError> {
         let eviction = |address: String| {
             let mount = mounts
                 .iter()
@@ -49,14 +49,14 @@ impl Ceph {
         .await
     }
 
-    async fn record(&self, command: StorageCommand) -> Result<(), String> {
+    async fn record(&self, command: StorageCommand) -> Result<(), EvictionError> {
         let command = Command::from(command);
         if self.store.with_state(State::level) < command.format() {
             return Ok(());
         }
         match self.store.propose_within(command, RECORD_MAX).await {
             Ok(Outcome::Done) => Ok(()),
-            other => Err(format!("the eviction was not recorded: {other:?}")),
+            other => Err(EvictionError::NotRecorded(other.into())),
         }
     }
 
@@ -72,7 +72,7 @@ impl Ceph {
     }
 
     /// Adds the entries that are missing. Asks nothing while no mount is evicted.
-    pub(super) async fn restore_entries(&self) -> Result<(), String> {
+    pub(super) async fn restore_entries(&self) -> Result<(), EvictionError> {
         let before = self.evictions();
         if before.is_empty() {
             return Ok(());
@@ -104,7 +104,7 @@ impl Ceph {
     }
 
     /// Reports this node's evicted mounts that are gone, and later removes their entries.
-    pub(super) async fn remove_entries(&self) -> Result<(), String> {
+    pub(super) async fn remove_entries(&self) -> Result<(), EvictionError> {
         let own =
             |mount: &Eviction| mount.node == Some(self.store.node()) && self.store.lease_valid();
         for mount in self.evictions().into_iter().filter(own) {

@@ -4,14 +4,16 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use futures::{FutureExt as _, future::select_ok};
-use holdfast_base::peers::{self, PeerCall};
+use holdfast_base::{
+    peers::{self, PeerCall},
+    remote_error::RemoteError,
+};
 use persistence_model::{CephSession, NodeId, Share, State};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Ceph,
+    Ceph, CephError, EvictionError,
     clients::{self, Mount},
-    error::FenceError,
     mds_journal,
     monitors::{AskMonitors as _, MonitorCommand, Monitors, within},
 };
@@ -33,7 +35,11 @@ pub(super) fn with_addresses(state: &State, node: NodeId, sessions: &[CephSessio
 impl Ceph {
     /// Evicts from here, or through the other nodes: this one may lack the key, or the storage
     /// network.
-    pub async fn evict_by_any_node(&self, node: NodeId, mounts: &[Mount]) -> Result<(), String> {
+    pub async fn evict_by_any_node(
+        &self,
+        node: NodeId,
+        mounts: &[Mount],
+    ) -> Result<(), EvictionError> {
         if mounts.is_empty() {
             return Ok(());
         }
@@ -44,7 +50,7 @@ impl Ceph {
             Ok(Err(error)) => {
                 tracing::warn!(
                     node = node.0,
-                    error,
+                    error = error.to_string(),
                     "CephFS sessions not evicted: asking the other nodes"
                 );
                 by_others.await.or(Err(error))
@@ -66,7 +72,7 @@ impl Ceph {
     }
 
     /// Asks all other live nodes at once, because one of them may be dead too.
-    async fn evict_by_others(&self, node: NodeId, mounts: &[Mount]) -> Result<(), String> {
+    async fn evict_by_others(&self, node: NodeId, mounts: &[Mount]) -> Result<(), EvictionError> {
         let own = self.store.node();
         let others: Vec<NodeId> = self.store.with_state(|state| {
             let live = state.nodes().filter(|other| other.is_live());
@@ -74,7 +80,7 @@ impl Ceph {
             ids.filter(|id| *id != own && *id != node).collect()
         });
         if others.is_empty() {
-            return Err("no other node is up".to_owned());
+            return Err(EvictionError::NoOtherNode);
         }
         let clients: Vec<u64> = mounts.iter().map(|mount| mount.session.client).collect();
         let ask = |other| self.ask_to_evict(other, node, clients.clone()).boxed();
@@ -86,12 +92,12 @@ impl Ceph {
         by: NodeId,
         node: NodeId,
         clients: Vec<u64>,
-    ) -> Result<(), String> {
+    ) -> Result<(), EvictionError> {
         let request = Evict { node, clients };
         let answer = peers::ask(&self.store, by, &request, self.timeout()).await;
         answer
-            .map_err(|error| error.to_string())?
-            .map_err(|error| error.0)
+            .map_err(EvictionError::Unanswered)?
+            .map_err(|source| EvictionError::AtOtherNode { by, source })
     }
 
     /// This node's sessions under a share, if the fence would evict them.
@@ -113,20 +119,18 @@ impl Ceph {
     }
 
     /// Has another node evict sessions of this one, so that writes that hang in them never arrive.
-    pub async fn evict_own(&self, by: NodeId, clients: Vec<u64>) -> Result<(), String> {
+    pub async fn evict_own(&self, by: NodeId, clients: Vec<u64>) -> Result<(), EvictionError> {
         self.ask_to_evict(by, self.store.node(), clients).await
     }
 
     /// Evicts for another node. Only sessions that the named node has recorded are touched.
-    pub async fn answer_evict(&self, node: NodeId, clients: &[u64]) -> Result<(), FenceError> {
+    pub async fn answer_evict(&self, node: NodeId, clients: &[u64]) -> Result<(), EvictionError> {
         let mut mounts = self.mounts_of(node);
         mounts.retain(|mount| clients.contains(&mount.session.client));
         if !self.evicts() || mounts.len() != clients.len() {
-            return Err(FenceError(format!(
-                "node {node} has other CephFS sessions by now"
-            )));
+            return Err(EvictionError::OtherSessions(node));
         }
-        self.evict(node, &mounts).await.map_err(FenceError)
+        self.evict(node, &mounts).await
     }
 
     /// The mounts of a node's present incarnation.
@@ -136,7 +140,7 @@ impl Ceph {
             .with_state(|state| with_addresses(state, node, &sessions))
     }
 
-    pub(super) async fn evict(&self, node: NodeId, mounts: &[Mount]) -> Result<(), String> {
+    pub(super) async fn evict(&self, node: NodeId, mounts: &[Mount]) -> Result<(), EvictionError> {
         // The machine may boot again during the eviction.
         let boot_id = self
             .store
@@ -167,12 +171,12 @@ impl Ceph {
         &self,
         mounts: &[(String, u64)],
         limit: Duration,
-    ) -> Result<(), String> {
+    ) -> Result<(), CephError> {
         within(limit, clients::check(&self.monitors, mounts)).await
     }
 
     /// Checks that the monitors of these clusters let the fence's key change the blocklist.
-    pub async fn check_permission(fsids: &[&str], limit: Duration) -> Result<(), String> {
+    pub async fn check_permission(fsids: &[&str], limit: Duration) -> Result<(), CephError> {
         // An open connection would keep the permissions that its key had at the start.
         within(
             limit,
@@ -207,5 +211,5 @@ pub struct Evict {
 
 impl PeerCall for Evict {
     const NAME: &str = "evict";
-    type Reply = Result<(), FenceError>;
+    type Reply = Result<(), RemoteError>;
 }

@@ -19,37 +19,37 @@ use super::{
 /// Nothing was evicted.
 pub fn run_script(only_check: bool) -> Result<(), Failure> {
     let variable = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
+    let failure = |message: String| Failure::new(UNAVAILABLE, message);
     let run = async {
         let monitors = Monitors::default();
         if only_check {
-            return check(&monitors, &[]).await;
+            return Ok(check(&monitors, &[]).await?);
         }
         if let Some(recorded) = variable("HOLDFAST_CEPH_SESSIONS") {
             let mounts: Vec<Mount> =
-                serde_json::from_str(&recorded).map_err(|error| error.to_string())?;
-            return evict(&monitors, &mounts).await.map(drop);
+                serde_json::from_str(&recorded).map_err(|error| failure(error.to_string()))?;
+            return Ok(evict(&monitors, &mounts).await.map(drop)?);
         }
         let address = variable("FENCE_ADDRESS").or_else(|| variable("HOLDFAST_NODE_ADDRESS"));
-        let address = address.ok_or("HOLDFAST_NODE_ADDRESS is not set")?;
+        let address =
+            address.ok_or_else(|| failure("HOLDFAST_NODE_ADDRESS is not set".to_owned()))?;
         let ip = address
             .parse()
             .or_else(|_| address.parse().map(|at: std::net::SocketAddr| at.ip()));
-        let ip: IpAddr = ip.map_err(|_| format!("{address:?} is not an IP address"))?;
+        let ip: IpAddr = ip.map_err(|_| failure(format!("{address:?} is not an IP address")))?;
         let clients = mds::clients(&monitors, |_| false).await?;
         let meant = clients.iter().filter(|client| client.ip() == Some(ip));
         let addresses: Vec<String> = meant.map(|client| client.address().to_owned()).collect();
         if addresses.is_empty() {
-            return Err(format!(
+            return Err(failure(format!(
                 "the node has recorded no CephFS session, and none comes from {ip}"
-            ));
+            )));
         }
-        blocklist::add_all(&monitors, &addresses).await
+        Ok(blocklist::add_all(&monitors, &addresses).await?)
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let done = runtime
-        .map_err(|error| error.to_string())
-        .and_then(|runtime| runtime.block_on(within(COMMAND_MAX, run)));
-    done.map_err(|error| Failure::new(UNAVAILABLE, error))
+    let runtime = runtime.map_err(|error| failure(error.to_string()))?;
+    runtime.block_on(within(COMMAND_MAX, run))
 }

@@ -11,6 +11,8 @@ use parking_lot::Mutex;
 use persistence_model::{CephSession, NodeId, ShareId, ShareTrouble, State};
 use smb_backend::{BackendError, CephClient, ShareMount};
 
+use super::RecordError;
+
 /// The mount points that this node is mounting again. The shares around them are not served, or
 /// clients would reach the empty directories below.
 pub(super) static REMOUNTING: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
@@ -30,7 +32,7 @@ pub enum MountRefusal {
     NoSession,
     /// The cluster does not know its session.
     #[error("it could not be recorded for fencing: {0}")]
-    NotRecorded(String),
+    NotRecorded(#[source] RecordError),
 }
 
 impl MountRefusal {

@@ -12,7 +12,10 @@ use std::{
     ptr,
 };
 
-use holdfast_base::exit::{Failure, UNAVAILABLE};
+use holdfast_base::{
+    exit::{Failure, UNAVAILABLE},
+    remote_error::RemoteError,
+};
 use libloading::Library;
 
 use super::{access::Access, objects::CephObject};
@@ -117,8 +120,8 @@ impl Rados {
         }
     }
 
-    pub(super) fn run(&self, command: &str) -> Result<String, String> {
-        let command = CString::new(command).map_err(|error| error.to_string())?;
+    pub(super) fn run(&self, command: &str) -> io::Result<String> {
+        let command = CString::new(command)?;
         let commands = [command.as_ptr()];
         let (mut output, mut output_bytes) = (ptr::null_mut(), 0);
         let (mut status, mut status_bytes) = (ptr::null_mut(), 0);
@@ -143,8 +146,8 @@ impl Rados {
         };
         match checked(code) {
             Ok(()) => Ok(output),
-            Err(error) if status.is_empty() => Err(error.to_string()),
-            Err(error) => Err(format!("{status}: {error}")),
+            Err(error) if status.is_empty() => Err(error),
+            Err(error) => Err(io::Error::new(error.kind(), format!("{status}: {error}"))),
         }
     }
 
@@ -209,16 +212,16 @@ pub(super) fn checked(code: c_int) -> io::Result<()> {
 /// # Errors
 /// The node is gone.
 pub fn run() -> Result<(), Failure> {
-    let answer = |result: Result<String, String>| {
+    let answer = |result: io::Result<String>| {
         let mut output = io::stdout().lock();
-        serde_json::to_writer(&mut output, &result)?;
+        serde_json::to_writer(&mut output, &result.map_err(RemoteError::of))?;
         writeln!(output)?;
         output.flush()
     };
     let serve = || {
         let rados = match Rados::connect() {
             Ok(rados) => rados,
-            Err(error) => return answer(Err(error.to_string())),
+            Err(error) => return answer(Err(error)),
         };
         answer(Ok(String::new()))?;
         let mut commands = io::stdin().lines();

@@ -7,6 +7,7 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use serde::Deserialize;
 
 use super::{
+    CephError,
     access::{self, Access},
     blocklist::plain,
     monitors::{AskMonitors, MonitorCommand},
@@ -48,14 +49,14 @@ impl FsDump {
     }
 
     /// Names a rank that has no active server, if there is one.
-    fn inactive(&self) -> Option<String> {
+    fn inactive(&self) -> Option<CephError> {
         self.filesystems.iter().find_map(|FileSystem { mdsmap }| {
             let is_active = |rank: &&i64| mdsmap.active().any(|server| server.rank == **rank);
             let rank = mdsmap.ranks.iter().find(|rank| !is_active(rank))?;
-            Some(format!(
-                "rank {rank} of {} has no active MDS",
-                mdsmap.fs_name
-            ))
+            Some(CephError::InactiveRank {
+                rank: *rank,
+                file_system: mdsmap.fs_name.clone(),
+            })
         })
     }
 }
@@ -91,7 +92,7 @@ impl Client {
 pub(super) async fn clients(
     monitors: &impl AskMonitors,
     is_enough: impl Fn(&[Client]) -> bool,
-) -> Result<Vec<Client>, String> {
+) -> Result<Vec<Client>, CephError> {
     let dump: FsDump = monitors.read(MonitorCommand::FsDump).await?;
     let mut lists = FuturesUnordered::new();
     for server in dump.active() {
@@ -110,17 +111,20 @@ pub(super) async fn clients(
     problem.map_or(Ok(found), Err)
 }
 
-async fn clients_of(server: String) -> Result<Vec<Client>, String> {
+async fn clients_of(server: String) -> Result<Vec<Client>, CephError> {
     let words = ["tell", &server, "client", "ls", "--format", "json"];
     serde_json::from_str(&access::run(&Access::of_fence(), &words.map(str::to_owned)).await?)
-        .map_err(|error| format!("unexpected output of `ceph tell {server} client ls`: {error}"))
+        .map_err(|source| CephError::Unreadable {
+            command: format!("tell {server} client ls"),
+            source,
+        })
 }
 
 /// The addresses of these mounts, in their order. None: no MDS has that session any more.
 pub(super) async fn addresses_of(
     monitors: &impl AskMonitors,
     ids: &[u64],
-) -> Result<Vec<Option<String>>, String> {
+) -> Result<Vec<Option<String>>, CephError> {
     if ids.is_empty() {
         return Ok(Vec::new());
     }
@@ -166,7 +170,10 @@ mod tests {
                 json!({ "mdsmap": { "fs_name": name, "max_file_size": 1, "in": [0], "info": info } })
             };
             let dump = json!({ "filesystems": [fs("other", Some("up:active")), fs("vms", state)] });
-            serde_json::from_value::<FsDump>(dump).unwrap().inactive()
+            serde_json::from_value::<FsDump>(dump)
+                .unwrap()
+                .inactive()
+                .map(|error| error.to_string())
         };
         assert_eq!(inactive(Some("up:active")), None);
         for state in [None, Some("up:replay"), Some("up:standby-replay")] {

@@ -3,7 +3,10 @@
 
 use std::{process::Command, time::Duration};
 
-use holdfast_base::programs::{Child, Lifetime, OWN_PROGRAM, Streams};
+use holdfast_base::{
+    programs::{Child, Lifetime, OWN_PROGRAM, Streams},
+    remote_error::RemoteError,
+};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -13,6 +16,7 @@ use tokio::{
 };
 
 use super::{
+    CephError,
     access::{self, Access},
     librados,
 };
@@ -91,31 +95,31 @@ pub(super) trait AskMonitors: Sync {
     fn ask(
         &self,
         command: MonitorCommand<'_>,
-    ) -> impl Future<Output = Result<String, String>> + Send;
+    ) -> impl Future<Output = Result<String, CephError>> + Send;
 
     /// Decodes the first value of the output: Ceph 16 prints two lists for `osd blocklist ls`.
     fn read<T: DeserializeOwned>(
         &self,
         command: MonitorCommand<'_>,
-    ) -> impl Future<Output = Result<T, String>> + Send {
+    ) -> impl Future<Output = Result<T, CephError>> + Send {
         async move {
             let output = self.ask(command).await?;
             let mut values = serde_json::Deserializer::from_str(&output);
-            T::deserialize(&mut values).map_err(|error| {
-                format!("unexpected output of `ceph {}`: {error}", command.parts().0)
+            T::deserialize(&mut values).map_err(|source| CephError::Unreadable {
+                command: command.parts().0.to_owned(),
+                source,
             })
         }
     }
 }
 
 /// Limits the time that Ceph may take.
-pub(super) async fn within<T>(
+pub(super) async fn within<T, E: From<CephError>>(
     limit: Duration,
-    work: impl Future<Output = Result<T, String>>,
-) -> Result<T, String> {
-    let late = || format!("Ceph did not answer within {} s", limit.as_secs());
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
     let done = tokio::time::timeout(limit, work).await;
-    done.unwrap_or_else(|_| Err(late()))
+    done.unwrap_or_else(|_| Err(CephError::TimedOut(limit).into()))
 }
 
 /// The monitors of the Ceph cluster.
@@ -128,11 +132,11 @@ pub(super) struct Monitors {
 }
 
 impl AskMonitors for Monitors {
-    async fn ask(&self, command: MonitorCommand<'_>) -> Result<String, String> {
+    async fn ask(&self, command: MonitorCommand<'_>) -> Result<String, CephError> {
         let mut limit = FIRST_TRY_MAX;
         loop {
             match tokio::time::timeout(limit, self.ask_librados(command)).await {
-                Ok(Ok(answer)) => return answer,
+                Ok(Ok(answer)) => return answer.map_err(CephError::Refused),
                 Ok(Err(error)) => {
                     tracing::debug!(%error, "librados is not usable: running the ceph program");
                     return access::run(&self.access(), &command.words()).await;
@@ -159,7 +163,7 @@ impl Monitors {
     async fn ask_librados(
         &self,
         command: MonitorCommand<'_>,
-    ) -> std::io::Result<Result<String, String>> {
+    ) -> std::io::Result<Result<String, RemoteError>> {
         let idle = self.idle.lock().take();
         let mut connection = match idle {
             Some(connection) => connection,
@@ -202,7 +206,7 @@ impl Connection {
         Ok(connection)
     }
 
-    async fn answer(&mut self) -> std::io::Result<Result<String, String>> {
+    async fn answer(&mut self) -> std::io::Result<Result<String, RemoteError>> {
         let line = self.output.next_line().await?;
         let line = line.ok_or(std::io::ErrorKind::UnexpectedEof)?;
         Ok(serde_json::from_str(&line)?)

@@ -4,6 +4,7 @@ use serde::Deserialize;
 use smb_backend::CephPool;
 
 use super::{
+    CephError,
     mds::FsDump,
     monitors::{AskMonitors, MonitorCommand},
 };
@@ -30,7 +31,7 @@ struct Stats {
 }
 
 /// Gives the backend the state of all data pools.
-pub(super) async fn measure(monitors: &impl AskMonitors) -> Result<(), String> {
+pub(super) async fn measure(monitors: &impl AskMonitors) -> Result<(), CephError> {
     let usage: Usage = monitors.read(MonitorCommand::PoolUsage).await?;
     let dump: FsDump = monitors.read(MonitorCommand::FsDump).await?;
     let describe = |Pool { id, name, stats }| {

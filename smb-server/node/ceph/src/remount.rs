@@ -24,7 +24,7 @@ use super::{
     eviction::with_addresses,
     fstab,
     inner_mounts::{REMOUNTING, is_in_served_share},
-    managed::{files, mounting},
+    managed::{MountError, files, mounting},
     monitors::within,
 };
 
@@ -139,7 +139,11 @@ impl Mounts {
         }
         for name in files::names(&self.ceph_dir) {
             if let Err(error) = mounting::retire(&self.ceph_dir, &name, storages.get(&name)).await {
-                tracing::warn!(storage = name, error, "a removed storage stays mounted");
+                tracing::warn!(
+                    storage = name,
+                    error = error.to_string(),
+                    "a removed storage stays mounted"
+                );
             }
         }
         if self.storages.replace(storages).is_some() {
@@ -254,10 +258,11 @@ async fn leave_shares_around(ceph: &Ceph, point: &str, points: &[String], seen: 
     }
 }
 
-fn report(ceph: &Ceph, mount_point: &str, before: Seen, done: Result<(), String>) {
+fn report(ceph: &Ceph, mount_point: &str, before: Seen, done: Result<(), MountError>) {
     ceph.mounted_clients.lock().remove(mount_point);
     let mut failures = ceph.mount_failures.lock();
     if let Err(error) = done {
+        let error = error.to_string();
         if failures
             .insert(mount_point.to_owned(), error.clone())
             .as_ref()
@@ -288,21 +293,22 @@ impl Watched {
                 return Some(Seen::Nothing);
             }
         }
+        // None: Ceph has not answered.
         let is_listed = match session.as_ref().and_then(|it| it.address.as_deref()) {
-            Some(address) => {
-                within(MONITORS_MAX, blocklist::contains(&*ceph.monitors, address)).await
-            }
-            None => Ok(false),
+            Some(address) => within(MONITORS_MAX, blocklist::contains(&*ceph.monitors, address))
+                .await
+                .ok(),
+            None => Some(false),
         };
         let seen = self.look(ceph, point).await;
         let since = self.failing_since.unwrap_or_else(Instant::now);
         self.failing_since = matches!(seen, Seen::Failing(_)).then_some(since);
-        if !needs_mount(seen, is_listed == Ok(true), since.elapsed()) {
+        if !needs_mount(seen, is_listed == Some(true), since.elapsed()) {
             REMOUNTING.lock().remove(point);
             ceph.mount_failures.lock().remove(point);
             self.is_unmounted = false;
             self.is_replaced |= seen == Seen::Replaced;
-            self.cleared_in = incarnation.filter(|_| is_listed.is_ok() && self.look.is_none());
+            self.cleared_in = incarnation.filter(|_| is_listed.is_some() && self.look.is_none());
             self.not_before = self
                 .wanted
                 .session
@@ -311,10 +317,13 @@ impl Watched {
             return None;
         }
         // A process that has died keeps its files blocked for a minute.
-        if let Some(session) = session.filter(|_| is_listed == Ok(false) && ceph.evicts())
+        if let Some(session) = session.filter(|_| is_listed == Some(false) && ceph.evicts())
             && let Err(error) = ceph.evict(ceph.store.node(), &[session]).await
         {
-            tracing::warn!(error, "the CephFS session of a dead mount was not evicted");
+            tracing::warn!(
+                error = error.to_string(),
+                "the CephFS session of a dead mount was not evicted"
+            );
         }
         Some(seen)
     }
@@ -346,10 +355,10 @@ impl Watched {
         }
     }
 
-    async fn mount(&mut self, ceph_dir: &Path, point: &str, seen: Seen) -> Result<(), String> {
+    async fn mount(&mut self, ceph_dir: &Path, point: &str, seen: Seen) -> Result<(), MountError> {
         (self.not_before, self.cleared_in) = (Some(Instant::now() + RETRY_PAUSE), None);
         if self.wanted.storage.is_none() && !fstab::read().contains_key(Path::new(point)) {
-            return Err("it is not in /etc/fstab: mount it again by hand".to_owned());
+            return Err(MountError::NotInFstab);
         }
         if seen != Seen::Nothing {
             mounting::force_unmount(point).await?;

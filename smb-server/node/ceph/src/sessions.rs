@@ -17,7 +17,7 @@ use smb_backend::{CephMount, ShareMount};
 use tokio::{runtime::Handle, sync::Notify};
 
 use super::{
-    Ceph, blocklist, clients,
+    Ceph, RecordError, blocklist, clients,
     inner_mounts::{self, InnerMounts, MountRefusal},
     mds,
     monitors::within,
@@ -76,7 +76,7 @@ impl StorageSessions {
         self: &Arc<Self>,
         share: ShareId,
         mount: Option<CephMount>,
-    ) -> Result<(), String> {
+    ) -> Result<(), RecordError> {
         let session = mount.and_then(|mount| session_of(share, mount));
         let has_session = session.is_some();
         self.shares.lock().insert(share, session);
@@ -121,13 +121,13 @@ impl StorageSessions {
         self.store.with_state(|state| storage_of(state, &all))
     }
 
-    fn record_now(self: &Arc<Self>) -> Result<(), String> {
+    fn record_now(self: &Arc<Self>) -> Result<(), RecordError> {
         self.uses_ceph.notify_one();
         let (sender, result) = std::sync::mpsc::channel();
         let (own, opened) = (Arc::clone(self), Instant::now());
         self.runtime
             .spawn(async move { sender.send(own.report(Some(opened)).await) });
-        result.recv().map_err(|_| "the node is stopping")?
+        result.recv().map_err(|_| RecordError::Stopping)?
     }
 
     /// Tells whether the mounts that another incarnation had are alive, if a share is on CephFS.
@@ -156,13 +156,16 @@ impl StorageSessions {
         loop {
             tokio::time::sleep(PAUSE).await;
             if let Err(error) = self.report(None).await {
-                tracing::debug!(error, "CephFS sessions not recorded; retrying");
+                tracing::debug!(
+                    error = error.to_string(),
+                    "CephFS sessions not recorded; retrying"
+                );
             }
         }
     }
 
     /// `opened`: when the share was opened that waits for the report.
-    async fn report(&self, opened: Option<Instant>) -> Result<(), String> {
+    async fn report(&self, opened: Option<Instant>) -> Result<(), RecordError> {
         let mut turn = self.reporting.lock().await;
         let (node, by) = (self.store.node(), self.incarnation);
         let storage = self.storage();
@@ -198,7 +201,7 @@ impl StorageSessions {
         for mount in std::mem::take(&mut addresses.known) {
             let listed = blocklist::contains(&*self.ceph.monitors, &mount.address);
             // An address that cannot be checked is looked up again.
-            if within(BLOCKLIST_MAX, listed).await == Ok(false) {
+            if matches!(within(BLOCKLIST_MAX, listed).await, Ok(false)) {
                 kept.push(mount);
             }
         }
@@ -228,7 +231,7 @@ impl StorageSessions {
         };
         let found = within(self.lookup_max(), lookup).await.unwrap_or_else(|error| {
             if failed.is_none() {
-                tracing::warn!(error, "the address of a CephFS mount is not known, so fencing this node needs an active MDS; retrying");
+                tracing::warn!(error = error.to_string(), "the address of a CephFS mount is not known, so fencing this node needs an active MDS; retrying");
             }
             Vec::new()
         });
@@ -249,16 +252,16 @@ impl StorageSessions {
     }
 
     /// Leaves out what the cluster's format level does not have yet.
-    async fn record(&self, command: FenceCommand) -> Result<(), String> {
+    async fn record(&self, command: FenceCommand) -> Result<(), RecordError> {
         let command = Command::Fence(command);
         if self.store.with_state(State::level) < command.format() {
             return Ok(());
         }
         match self.store.propose_within(command, RECORD_MAX).await {
             Ok(Outcome::Done) => Ok(()),
-            Ok(Outcome::Rejected(why)) => Err(format!("{why} (a node can have 256 CephFS mounts)")),
-            Ok(outcome) => Err(format!("{outcome:?}")),
-            Err(error) => Err(error.to_string()),
+            Ok(Outcome::Rejected(why)) => Err(RecordError::Rejected(why)),
+            Ok(outcome) => Err(RecordError::Unexpected(outcome.into())),
+            Err(error) => Err(RecordError::Propose(error)),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps mounts and blocklist entries in the state that the records ask for. A step that hangs
 //! delays no other step. A node without CephFS rests.
 
-use std::{sync::Arc, time::Duration};
+use std::{error::Error, sync::Arc, time::Duration};
 
 use persistence_model::{Event, State};
 use smb_backend::CephPool;
@@ -10,7 +10,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Ceph, access::Access, monitors::within, pools, remount::Mounts};
+use super::{Ceph, CephError, access::Access, monitors::within, pools, remount::Mounts};
 
 const PAUSE: Duration = Duration::from_secs(1);
 const SLOW_PAUSE: Duration = Duration::from_secs(10);
@@ -70,7 +70,7 @@ async fn keep_entries(ceph: &Ceph) {
             && !has_failed
         {
             tracing::warn!(
-                error,
+                error = error.to_string(),
                 "the blocklist entries of evicted mounts cannot be verified"
             );
             ceph.access_changed.notify_one();
@@ -81,7 +81,7 @@ async fn keep_entries(ceph: &Ceph) {
 }
 
 /// Old values must not refuse a client's request.
-async fn measure_pools(ceph: &Ceph) -> Result<(), String> {
+async fn measure_pools(ceph: &Ceph) -> Result<(), CephError> {
     if Access::of_fence().key.is_none() && !ceph.evicts() {
         return Ok(());
     }
@@ -90,10 +90,14 @@ async fn measure_pools(ceph: &Ceph) -> Result<(), String> {
 }
 
 /// The periodic test of the fence reports a Ceph cluster that cannot be asked.
-async fn repeat<F: Future<Output = Result<(), String>>>(pause: Duration, step: impl Fn() -> F) {
+async fn repeat<F, E>(pause: Duration, step: impl Fn() -> F)
+where
+    F: Future<Output = Result<(), E>>,
+    E: From<CephError> + Error,
+{
     loop {
         if let Err(error) = within(STEP_MAX, step()).await {
-            tracing::debug!(error, "Ceph was not checked; retrying");
+            tracing::debug!(error = error.to_string(), "Ceph was not checked; retrying");
             sleep(RETRY_PAUSE).await;
         }
         sleep(pause).await;

@@ -6,6 +6,7 @@ use holdfast_admin::in_use::protocols::{self, SessionProtocols};
 use holdfast_base::{
     config::Config,
     peers::{PAGE_BYTES, Router},
+    remote_error::RemoteError,
 };
 use holdfast_ceph::{Ceph, eviction::Evict, managed::MountStates, objects::ProbeObjects};
 use holdfast_domain::{secure_channel::SecureChannel, wire::DomainRequest};
@@ -69,11 +70,18 @@ fn storage(router: Router<Parts>) -> Router<Parts> {
             Some(exchange::answer(share, question).await)
         })
         .on(|node, call: Evict| async move {
-            Some(node.ceph.answer_evict(call.node, &call.clients).await)
+            Some(
+                node.ceph
+                    .answer_evict(call.node, &call.clients)
+                    .await
+                    .map_err(RemoteError::of),
+            )
         })
         .on(|node, MountStates| async move { Some(node.ceph.mount_states()) })
         .on(|node, call: ProbeObjects| async move { Some(node.ceph.reachable_objects(call).await) })
-        .on(|node, CheckEviction| async move { Some(node.fencer.check_eviction().await) })
+        .on(|node, CheckEviction| async move {
+            Some(node.fencer.check_eviction().await.map_err(RemoteError::of))
+        })
         .on(|node, call: ProbeStorage| async move {
             let server = node.observer.upgrade()?.server();
             Some(share_monitor::answer_probe(server, &node.store, &node.ceph, call).await)

@@ -1,5 +1,6 @@
 //! Managed storage at one node: the check of a new storage, and the state of its mounts.
 
+mod error;
 pub(super) mod files;
 pub(super) mod mounting;
 
@@ -13,10 +14,12 @@ use smb_backend::CephClient;
 
 use super::{
     Ceph, clients,
-    error::FenceError,
     mds::FsDump,
     monitors::{AskMonitors as _, MonitorCommand, Monitors, within},
 };
+
+pub(crate) use error::MountError;
+pub use error::StorageCheckError;
 
 /// A record as the API shows it.
 #[must_use]
@@ -39,42 +42,31 @@ impl Ceph {
     ///
     /// # Errors
     /// The cause and the remedy.
-    pub async fn check_storage(&self, storage: &ManagedStorage) -> Result<(), FenceError> {
+    pub async fn check_storage(&self, storage: &ManagedStorage) -> Result<(), StorageCheckError> {
         let point = &storage.mount_point;
         if CephClient::mounted_on(point.as_ref())
             .is_some_and(|it| (it == CephClient::Kernel) != storage.uses_kernel)
         {
-            return Err(FenceError(format!(
-                "{point} is mounted with the other CephFS client, which identifies files differently: choose that client with --client"
-            )));
+            return Err(StorageCheckError::OtherClient(point.clone()));
         }
-        let failed =
-            |error: std::io::Error| FenceError(format!("the keys cannot be checked: {error}"));
-        let dir = tempfile::tempdir().map_err(failed)?;
-        files::write(dir.path(), "new", storage).map_err(failed)?;
+        let dir = tempfile::tempdir().map_err(StorageCheckError::Files)?;
+        files::write(dir.path(), "new", storage).map_err(StorageCheckError::Files)?;
         let [mount, fence] = [&storage.mount_key, &storage.fence_key]
             .map(|key| Monitors::with(files::access(dir.path(), "new", key)));
         let check = async {
             let permitted = clients::check_permission(&fence, &[&storage.fsid]).await;
-            permitted.map_err(|error| format!("the key of the fence does not work: {error}"))?;
+            permitted.map_err(StorageCheckError::FenceKey)?;
             let dump = mount.read::<FsDump>(MonitorCommand::FsDump).await;
-            let dump =
-                dump.map_err(|error| format!("the key of the mounts does not work: {error}"))?;
+            let dump = dump.map_err(StorageCheckError::MountKey)?;
             let found = dump
                 .filesystems
                 .iter()
                 .find(|it| it.mdsmap.fs_name == storage.file_system);
-            found.map(drop).ok_or_else(|| {
-                format!(
-                    "the key of the mounts has no access to the file system {}",
-                    storage.file_system
-                )
-            })
+            found
+                .map(drop)
+                .ok_or_else(|| StorageCheckError::NoFileSystem(storage.file_system.clone()))
         };
-        let remedy = "check that this node reaches the monitors, and compare the keys with `holdfast storage add --print-commands`";
-        within(self.timeout(), check)
-            .await
-            .map_err(|error| FenceError(format!("{error}; {remedy}")))
+        within(self.timeout(), check).await
     }
 
     /// Why this node could not mount CephFS, by mount point.

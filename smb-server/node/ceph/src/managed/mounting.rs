@@ -11,7 +11,7 @@ use persistence_model::ManagedStorage;
 use smb_backend::{CephClient, CephDaemon, CephMount};
 use tokio::{sync::oneshot::Receiver, time::timeout};
 
-use super::{files, mount_of};
+use super::{MountError, files, mount_of};
 
 /// Longest run of a program.
 const PROGRAM_MAX: Duration = Duration::from_secs(30);
@@ -37,7 +37,7 @@ pub(crate) fn session_at(point: PathBuf) -> Receiver<Option<u64>> {
 }
 
 /// Detaches a mount, and fails the calls that hang in it.
-pub(crate) async fn force_unmount(point: &str) -> Result<(), String> {
+pub(crate) async fn force_unmount(point: &str) -> Result<(), MountError> {
     let daemons = CephDaemon::all_for(point.as_ref());
     // `umount` must not resolve the path: that would ask the dead mount.
     run(Command::new("umount").args([
@@ -52,7 +52,7 @@ pub(crate) async fn force_unmount(point: &str) -> Result<(), String> {
     Ok(())
 }
 
-pub(crate) async fn mount_from_fstab(point: &str) -> Result<(), String> {
+pub(crate) async fn mount_from_fstab(point: &str) -> Result<(), MountError> {
     mount_with(
         Command::new("mount")
             .arg(point)
@@ -62,13 +62,23 @@ pub(crate) async fn mount_from_fstab(point: &str) -> Result<(), String> {
     .await
 }
 
-pub(crate) async fn mount(dir: &Path, name: &str, storage: &ManagedStorage) -> Result<(), String> {
+pub(crate) async fn mount(
+    dir: &Path,
+    name: &str,
+    storage: &ManagedStorage,
+) -> Result<(), MountError> {
     let point = &storage.mount_point;
-    let not_written = |error| format!("{} cannot be written: {error}", dir.display());
+    let not_written = |source| MountError::WriteFiles {
+        dir: dir.to_owned(),
+        source,
+    };
     files::write(dir, name, storage).map_err(not_written)?;
     let directory = PathBuf::from(point);
     let prepared = may_hang::within(PROGRAM_MAX, move || prepare(&directory)).await?;
-    prepared.map_err(|error| format!("{point} cannot be a mount point: {error}"))?;
+    prepared.map_err(|source| MountError::MountPoint {
+        point: point.clone(),
+        source,
+    })?;
     let conf = files::path(dir, name, "conf");
     let mut command = match storage.uses_kernel {
         true => kernel_command(&conf, storage),
@@ -77,10 +87,7 @@ pub(crate) async fn mount(dir: &Path, name: &str, storage: &ManagedStorage) -> R
     mount_with(&mut command, point).await?;
     match timeout(PROGRAM_MAX, session_at(point.into())).await {
         Ok(Ok(Some(client))) => files::note_mount(dir, name, client, storage).map_err(not_written),
-        _ => Err(
-            "the new mount does not report its session: it needs Linux 5.12 or ceph-fuse 16"
-                .to_owned(),
-        ),
+        _ => Err(MountError::NoSession),
     }
 }
 
@@ -89,7 +96,7 @@ pub(crate) async fn retire(
     dir: &Path,
     name: &str,
     wanted: Option<&ManagedStorage>,
-) -> Result<(), String> {
+) -> Result<(), MountError> {
     let outdated = files::own_mount(dir, name)
         .filter(|(_, mounted)| wanted.is_none_or(|it| files::identity(it) != *mounted));
     if let Some((client, mounted)) = outdated {
@@ -111,7 +118,7 @@ pub(crate) async fn retire(
         }
     }
     wanted.map_or_else(
-        || files::remove(dir, name).map_err(|error| error.to_string()),
+        || files::remove(dir, name).map_err(MountError::RemoveFiles),
         |_| Ok(()),
     )
 }
@@ -144,7 +151,7 @@ fn kernel_command(conf: &Path, storage: &ManagedStorage) -> Command {
     command
 }
 
-async fn fuse_command(conf: &Path, storage: &ManagedStorage) -> Result<Command, String> {
+async fn fuse_command(conf: &Path, storage: &ManagedStorage) -> Result<Command, MountError> {
     // As ldd(1) does. `ceph-fuse -V` prints nothing with libfuse 3.
     let libraries = run(Command::new("ceph-fuse").env("LD_TRACE_LOADED_OBJECTS", "1")).await?;
     let libfuse = libraries
@@ -206,30 +213,29 @@ fn fuse_options(libfuse: &str) -> &'static str {
     }
 }
 
-async fn mount_with(command: &mut Command, point: &str) -> Result<(), String> {
+async fn mount_with(command: &mut Command, point: &str) -> Result<(), MountError> {
     let said = run(command).await?;
     // The helper of ceph-fuse exits with 0 even if ceph-fuse has failed, as without an MDS.
     let mounted = CephClient::mounted_on(Path::new(point));
-    mounted
-        .map(drop)
-        .ok_or_else(|| format!("nothing was mounted: {}", last_line(&said)))
+    mounted.map(drop).ok_or_else(|| MountError::NothingMounted {
+        last_line: last_line(&said).to_owned(),
+    })
 }
 
 /// Returns the output. A program that times out is killed with its helpers, which would otherwise
 /// mount a second time when the network is back.
-async fn run(command: &mut Command) -> Result<String, String> {
+async fn run(command: &mut Command) -> Result<String, MountError> {
     command.env("LC_ALL", "C.UTF-8").current_dir("/");
     let program = command.get_program().display().to_string();
     match programs::logged(command, PROGRAM_MAX, u64::MAX).await {
         Ok((Some(status), output)) if status.success() => Ok(output),
-        Ok((Some(status), output)) => Err(format!(
-            "{program} failed with {status}: {}",
-            last_line(&output)
-        )),
-        Ok((None, _)) => Err(format!(
-            "{program} did not finish in time: check that Ceph's monitors and an MDS are reachable"
-        )),
-        Err(error) => Err(format!("{program} cannot be run: {error}; install it")),
+        Ok((Some(status), output)) => Err(MountError::Failed {
+            program,
+            status,
+            last_line: last_line(&output).to_owned(),
+        }),
+        Ok((None, _)) => Err(MountError::TimedOut { program }),
+        Err(source) => Err(MountError::NotRun { program, source }),
     }
 }
 

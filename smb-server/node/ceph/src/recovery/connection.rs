@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, io, process::Command, time::Duration};
 
-use holdfast_base::programs::{Child, Lifetime, OWN_PROGRAM, Streams};
+use holdfast_base::{
+    programs::{Child, Lifetime, OWN_PROGRAM, Streams},
+    remote_error::RemoteError,
+};
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader},
@@ -11,14 +14,17 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::wire::{COMMAND, Call, Logon};
+use super::{
+    RecoveryError,
+    wire::{COMMAND, Call, Logon},
+};
 
 const IDLE_MAX: Duration = Duration::from_secs(30);
 /// A process that takes no input for this long is replaced.
 const SEND_MAX: Duration = Duration::from_secs(60);
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
-type Answer = Result<Vec<u8>, String>;
+type Answer = Result<Vec<u8>, RecoveryError>;
 
 struct Request {
     call: Call,
@@ -76,7 +82,7 @@ impl Connection {
 }
 
 fn unanswered() -> Answer {
-    Err("Ceph does not answer".to_owned())
+    Err(RecoveryError::Unanswered)
 }
 
 /// Runs processes until there is no more work.
@@ -160,7 +166,9 @@ async fn receive(
         (request.ok_or(io::ErrorKind::InvalidData)?.reply)(if has_failed == 0 {
             Ok(bytes)
         } else {
-            Err(String::from_utf8_lossy(&bytes).into_owned())
+            Err(RecoveryError::Failed(RemoteError::of(
+                String::from_utf8_lossy(&bytes),
+            )))
         });
     }
 }

@@ -8,7 +8,7 @@ use smb_backend::{FileKey, FileKind, Metadata, Striping, journal::BlockedFile, n
 use smb_types::{FileAttributes, FileTime};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use super::wire::Objects;
+use super::{RecoveryError, wire::Objects};
 
 /// Four times Ceph's default of `mds_client_writeable_range_max_inc_objs`.
 const PROBES_MAX: u64 = 4096;
@@ -99,9 +99,9 @@ fn time_of(text: &str) -> Option<FileTime> {
 
 impl Inode {
     /// Extended attributes are raw bytes in the JSON, so it is read as Latin-1.
-    pub(super) fn parse(dump: &[u8]) -> Result<Self, String> {
+    pub(super) fn parse(dump: &[u8]) -> Result<Self, RecoveryError> {
         serde_json::from_str(&String::from_iter(dump.iter().copied().map(char::from)))
-            .map_err(|error| format!("unexpected output of `dump inode`: {error}"))
+            .map_err(RecoveryError::UnreadableInode)
     }
 
     /// From the root of the file system. None: its first name is deleted.
@@ -150,7 +150,7 @@ impl Inode {
     }
 
     /// Its objects, if they hold exactly its data. `path`: where its handle has it in its share.
-    pub(super) fn objects(&self, path: &str) -> Result<Objects, &'static str> {
+    pub(super) fn objects(&self, path: &str) -> Result<Objects, RecoveryError> {
         let may_write = |caps: &String| {
             caps.split_once('F')
                 .is_some_and(|(_, of_file)| of_file.contains(['w', 'b', 'x']))
@@ -162,32 +162,29 @@ impl Inode {
             pool_id,
             ref pool_ns,
         } = self.layout;
-        self.recovery_time().ok_or("it is not being recovered")?;
+        self.recovery_time().ok_or(RecoveryError::NotBlocked)?;
         let doubts = [
-            (self.truncate_pending > 0, "it is being truncated"),
+            (self.truncate_pending > 0, RecoveryError::Truncating),
             (
                 self.client_caps
                     .iter()
                     .any(|it| may_write(&it.issued) || may_write(&it.wanted)),
-                "another mount has it open for writing",
+                RecoveryError::OtherWriter,
             ),
-            (
-                !self.mds_caps_wanted.is_empty(),
-                "it is open through another MDS",
-            ),
+            (!self.mds_caps_wanted.is_empty(), RecoveryError::OtherMds),
             (
                 stripe_count != 1 || !pool_ns.is_ascii(),
-                "its layout is not supported",
+                RecoveryError::Layout,
             ),
-            (self.nlink != 1, "it is deleted, or has hard links"),
+            (self.nlink != 1, RecoveryError::Links),
             // With fscrypt, the names and the objects are encrypted.
             (
                 !stored.ends_with(&fold(&format!("/{}", path.replace('\\', "/")))),
-                "the MDS has another path for it",
+                RecoveryError::OtherPath,
             ),
             (
                 (self.writable_end() - self.size) / object_size > PROBES_MAX,
-                "it may have grown by too many objects",
+                RecoveryError::TooManyObjects,
             ),
         ];
         match doubts.into_iter().find(|(holds, _)| *holds) {

@@ -1,6 +1,7 @@
 //! Reaches the files that CephFS blocks after an eviction, for their failover journals.
 
 mod connection;
+mod error;
 mod inode;
 mod libcephfs;
 mod mounts;
@@ -40,7 +41,7 @@ use self::{
 };
 use super::{Ceph, managed::files};
 
-pub use stand_in::STAND_IN_VARIABLE;
+pub use error::RecoveryError;
 
 /// After this time, a file is opened in the usual way.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -81,7 +82,7 @@ fn logon_at(ceph_dir: &Path, state: &State, path: &str) -> Option<Logon> {
 }
 
 /// Asks the MDS of each storage with journals about its root, as a failover would about a file.
-pub async fn test(ceph: &Ceph) -> Result<(), String> {
+pub async fn test(ceph: &Ceph) -> Result<(), RecoveryError> {
     let logons: std::collections::BTreeSet<Logon> = ceph.store.with_state(|state| {
         state
             .shares()
@@ -196,7 +197,7 @@ impl CephRecovery {
         connection: &Connection,
         number: u64,
         is_silent: impl Fn() -> bool,
-    ) -> Result<Option<Inode>, String> {
+    ) -> Result<Option<Inode>, RecoveryError> {
         let began = Instant::now();
         loop {
             let dump = connection.call(Call::Inode(number), ANSWER_MAX).await?;
@@ -222,6 +223,36 @@ impl CephRecovery {
             sleep(POLL_PAUSE.max(began.elapsed() / 4)).await;
         }
     }
+
+    async fn describe(&self, file: FileKey, path: &str) -> Result<BlockedFile, RecoveryError> {
+        let connection = self.connection.clone().ok_or(RecoveryError::NotManaged)?;
+        let inode = self
+            .settled(&connection, file.inode, || false)
+            .await?
+            .ok_or(RecoveryError::NotBlocked)?;
+        let objects = inode.objects(path)?;
+        let sizes = connection
+            .call(
+                Call::Size(objects.clone(), inode.size, inode.writable_end()),
+                SIZE_MAX,
+            )
+            .await?;
+        let (size, size_max) =
+            serde_json::from_slice(&sizes).map_err(RecoveryError::UnreadableSize)?;
+        let metadata = inode
+            .metadata(file, size)
+            .ok_or(RecoveryError::UnreadableTimes)?;
+        Ok(BlockedFile::new(
+            metadata,
+            size_max,
+            Arc::new(ObjectData {
+                connection,
+                objects,
+                warning: Once::new(),
+            }),
+        )
+        .with_dos_attributes(&inode.dos_attributes()))
+    }
 }
 
 impl StorageRecovery for CephRecovery {
@@ -243,7 +274,7 @@ impl StorageRecovery for CephRecovery {
             found
                 .inspect_err(|error| {
                     tracing::warn!(
-                        error,
+                        error = error.to_string(),
                         inode,
                         "the MDS does not tell whether it recovers a file"
                     )
@@ -265,7 +296,11 @@ impl StorageRecovery for CephRecovery {
             urgent.connection.send(call, RECOVERY_MAX, move |answer| {
                 drop(turn);
                 if let Err(error) = answer {
-                    tracing::warn!(error, inode, "a blocked file waits for its turn at the MDS");
+                    tracing::warn!(
+                        error = error.to_string(),
+                        inode,
+                        "a blocked file waits for its turn at the MDS"
+                    );
                 }
             });
         })
@@ -283,36 +318,9 @@ impl StorageRecovery for CephRecovery {
         path: &'a str,
     ) -> BoxFuture<'a, Result<BlockedFile, String>> {
         Box::pin(async move {
-            let connection = self
-                .connection
-                .clone()
-                .ok_or("its storage is not managed")?;
-            let inode = self
-                .settled(&connection, file.inode, || false)
-                .await?
-                .ok_or("it is not being recovered")?;
-            let objects = inode.objects(path)?;
-            let sizes = connection
-                .call(
-                    Call::Size(objects.clone(), inode.size, inode.writable_end()),
-                    SIZE_MAX,
-                )
-                .await?;
-            let (size, size_max) =
-                serde_json::from_slice(&sizes).map_err(|error| error.to_string())?;
-            let metadata = inode
-                .metadata(file, size)
-                .ok_or("its times are unreadable")?;
-            Ok(BlockedFile::new(
-                metadata,
-                size_max,
-                Arc::new(ObjectData {
-                    connection,
-                    objects,
-                    warning: Once::new(),
-                }),
-            )
-            .with_dos_attributes(&inode.dos_attributes()))
+            self.describe(file, path)
+                .await
+                .map_err(|error| error.to_string())
         })
     }
 }
@@ -330,7 +338,7 @@ impl BlockedData for ObjectData {
         let data = self.connection.call_blocking(call, ANSWER_MAX).map_err(|error| {
             self.warning.call_once(|| {
                 tracing::warn!(
-                    error,
+                    error = error.to_string(),
                     inode = self.objects.inode,
                     "the objects of a blocked file cannot be read: its reads wait, at most until the merge"
                 );

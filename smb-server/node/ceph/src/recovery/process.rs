@@ -58,7 +58,7 @@ impl FileSystem {
         })?;
         // Only the plain format tells of inline data, which is in no object.
         let command = serde_json::json!({"prefix": "fs get", "fs_name": logon.file_system});
-        let map = rados.run(&command.to_string()).map_err(io::Error::other)?;
+        let map = rados.run(&command.to_string())?;
         let field = |name: &str| {
             map.lines()
                 .find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'))

@@ -21,7 +21,7 @@ use smb_server::StorageRecovery;
 use smb_types::{FileAttributes, FileTime};
 
 /// Names a directory. A file counts as blocked while a link to its data has its inode number there.
-pub const STAND_IN_VARIABLE: &str = "HOLDFAST_FAULTS_BLOCKED_FILES";
+const STAND_IN_VARIABLE: &str = "HOLDFAST_FAULTS_BLOCKED_FILES";
 
 #[derive(Debug)]
 pub(super) struct StandIn(PathBuf);

@@ -8,8 +8,9 @@ use holdfast_base::{
     config::{Config, FenceConfig},
     may_hang,
     peers::{self, PeerCall},
+    remote_error::RemoteError,
 };
-use holdfast_ceph::{error::FenceError, key_remedy};
+use holdfast_ceph::key_remedy;
 use persistence::Store;
 use persistence_model::{
     CEPH_FENCE, Command, FenceCommand, FenceSettings, Node, NodeId, Outcome, Share,
@@ -17,7 +18,7 @@ use persistence_model::{
 use serde::{Deserialize, Serialize};
 use smb_backend::CephMount;
 
-use super::{Fencer, Level, programs::Program};
+use super::{FenceError, Fencer, Level, programs::Program};
 
 /// Longest check of one level; another node waits for `doctor`'s answer a little longer.
 const CHECK_MAX: Duration = Duration::from_secs(12);
@@ -29,7 +30,7 @@ pub fn find_programs(settings: &FenceSettings) -> Result<(), FenceError> {
     let named = settings.levels.iter().filter(|name| *name != CEPH_FENCE);
     named
         .map(|name| Program::named(name, CHECK_MAX).find())
-        .try_for_each(|found| found.map(drop).map_err(FenceError))
+        .try_for_each(|found| found.map(drop))
 }
 
 /// Why this node could not run one of its fence programs.
@@ -45,8 +46,8 @@ pub fn missing_program(store: &Store, config: &Config) -> Option<String> {
     };
     let of_cluster = settings.and_then(|settings| find_programs(&settings).err());
     of_cluster
-        .map(|error| error.0)
         .or_else(|| configured?.find().err())
+        .map(|error| error.to_string())
 }
 
 impl Fencer {
@@ -70,18 +71,9 @@ impl Fencer {
     /// recorded.
     pub async fn check_eviction(&self) -> Result<(), FenceError> {
         let mut mounts = Vec::new();
-        for (share, mount) in self
-            .ca_shares()
-            .await
-            .map_err(|error| FenceError(error.to_string()))?
-        {
+        for (share, mount) in self.ca_shares().await.map_err(FenceError::Mounts)? {
             if let Some(mount) = mount {
-                let unknown = || {
-                    format!(
-                        "the CephFS client under {share} does not report ceph.client_id: that needs Linux 5.12 or ceph-fuse 16"
-                    )
-                };
-                mounts.push(mount.session.ok_or_else(unknown).map_err(FenceError)?);
+                mounts.push(mount.session.ok_or(FenceError::NoSession(share))?);
             }
         }
         self.store.with_state(|state| {
@@ -95,7 +87,7 @@ impl Fencer {
         self.ceph
             .check_eviction(&mounts, CHECK_MAX)
             .await
-            .map_err(FenceError)
+            .map_err(FenceError::CephCheck)
     }
 
     /// If a continuously available share is on CephFS: checks on every node that eviction works,
@@ -161,7 +153,7 @@ impl Fencer {
         });
         let ask = |node| async move {
             let answer = peers::ask(&self.store, node, &CheckEviction, 2 * CHECK_MAX).await;
-            let checked = answer.unwrap_or_else(|error| Err(FenceError(error.to_string())));
+            let checked = answer.unwrap_or_else(|error| Err(RemoteError::of(error)));
             let error = checked.err()?;
             Some(format!("node {node} cannot evict CephFS sessions: {error}"))
         };
@@ -247,7 +239,7 @@ impl Fencer {
 async fn examine_program(program: &Program, node: &Node) -> Finding {
     let (path, name) = (program.path.display(), &node.name);
     let checked = tokio::time::timeout(CHECK_MAX, program.check(name)).await;
-    match checked.unwrap_or_else(|_| Err(format!("{path} does not answer"))) {
+    match checked.unwrap_or_else(|_| Err(FenceError::CheckTimedOut(program.path.clone()))) {
         Ok(true) => Finding::good("fence", format!("{path} can fence {name}")),
         Ok(false) => Finding::doubtful(
             "fence",
@@ -268,5 +260,5 @@ pub struct CheckEviction;
 
 impl PeerCall for CheckEviction {
     const NAME: &str = "check_eviction";
-    type Reply = Result<(), FenceError>;
+    type Reply = Result<(), RemoteError>;
 }

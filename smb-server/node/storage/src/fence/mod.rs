@@ -5,6 +5,7 @@
 
 pub mod arguments;
 pub mod check;
+mod error;
 mod programs;
 pub mod readiness;
 
@@ -19,6 +20,8 @@ use persistence::{Fence, FenceAgent, Store};
 use persistence_model::{CEPH_FENCE, FenceSettings, Node, NodeId};
 
 use self::programs::Program;
+
+pub use error::FenceError;
 
 /// One way to fence a node.
 #[derive(Debug)]
@@ -96,7 +99,7 @@ impl Fencer {
         })
     }
 
-    async fn fence(&self, node: &Node) -> Result<(), String> {
+    async fn fence(&self, node: &Node) -> Result<(), FenceError> {
         // It has written to no share.
         if node.is_voter_only() {
             return Ok(());
@@ -105,9 +108,17 @@ impl Fencer {
         let (mounts, mut failures) = (self.ceph.mounts_of(node.id), Vec::new());
         for (number, level) in levels.iter().enumerate() {
             let done = match level {
-                Level::Ceph => self.ceph.evict_by_any_node(node.id, &mounts).await,
+                Level::Ceph => self
+                    .ceph
+                    .evict_by_any_node(node.id, &mounts)
+                    .await
+                    .map_err(FenceError::Eviction),
                 Level::Program(program) => program.fence(node, &mounts).await,
-                Level::Watchdog => self.configured.fence(node).await,
+                Level::Watchdog => self
+                    .configured
+                    .fence(node)
+                    .await
+                    .map_err(|error| FenceError::Watchdog(error.into())),
             };
             // An eviction does not cut a node off from other storage, so another level must. A node
             // without sessions may not have reported its storage.
@@ -127,7 +138,7 @@ impl Fencer {
         if failures.is_empty() {
             return Ok(());
         }
-        Err(failures.join("; "))
+        Err(FenceError::Levels(failures))
     }
 }
 
@@ -138,7 +149,7 @@ impl FenceAgent for Agent {
     fn fence<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<(), String>> {
         let fence = async move {
             let fencer = self.0.upgrade().ok_or("the leader is shutting down")?;
-            fencer.fence(node).await
+            fencer.fence(node).await.map_err(|error| error.to_string())
         };
         fence.boxed()
     }

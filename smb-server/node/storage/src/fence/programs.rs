@@ -7,13 +7,13 @@ use std::{
     time::Duration,
 };
 
-use holdfast_base::programs;
+use holdfast_base::programs::{self, ProgramError};
 use holdfast_ceph::Mount;
 use persistence::fence_command;
 use persistence_model::Node;
 use rustix::fs::{Access, access};
 
-use super::arguments;
+use super::{FenceError, arguments};
 
 /// Where a level's name is looked up: the operator's programs, then the packaged ones.
 const DIRECTORIES: [&str; 2] = ["/etc/holdfast/fence", "/usr/share/holdfast/fence"];
@@ -46,39 +46,40 @@ impl Program {
         }
     }
 
-    pub(super) async fn fence(&self, node: &Node, ceph: &[Mount]) -> Result<(), String> {
+    pub(super) async fn fence(&self, node: &Node, ceph: &[Mount]) -> Result<(), FenceError> {
         let mut command = fence_command(&self.path, &self.args, node).into_std();
         if !ceph.is_empty() {
-            let sessions = serde_json::to_string(ceph).map_err(|error| error.to_string())?;
+            let sessions = serde_json::to_string(ceph).map_err(FenceError::EncodeSessions)?;
             command.env("HOLDFAST_CEPH_SESSIONS", sessions);
         }
-        let done = self.run(&command).await;
-        done.map(drop)
-            .map_err(|error| arguments::hide(&error, &self.args))
+        self.run(&command, &self.args).await.map(drop)
     }
 
-    async fn run(&self, command: &Command) -> Result<String, String> {
+    /// `secrets`: the arguments that an error must not repeat.
+    async fn run(&self, command: &Command, secrets: &[String]) -> Result<String, FenceError> {
         let output = programs::checked(command, self.timeout).await;
-        output.map_err(|error| format!("{} {error}", command.get_program().display()))
+        output.map_err(|error| FenceError::Program {
+            path: command.get_program().into(),
+            source: match error {
+                ProgramError::Failed(how) => ProgramError::Failed(arguments::hide(&how, secrets)),
+                ProgramError::Io(_) | ProgramError::TimedOut(_) => error,
+            },
+        })
     }
 
     /// The file that would be run.
-    pub(super) fn find(&self) -> Result<PathBuf, String> {
+    pub(super) fn find(&self) -> Result<PathBuf, FenceError> {
         let is_program = |path: &PathBuf| path.is_file() && access(path, Access::EXEC_OK).is_ok();
         let search = std::env::var_os("PATH").unwrap_or_default();
         // An absolute path replaces the directory that it is joined to.
         let mut places = std::env::split_paths(&search).map(|place| place.join(&self.path));
-        let missing = || {
-            format!(
-                "{} does not exist, or is not executable",
-                self.path.display()
-            )
-        };
-        places.find(is_program).ok_or_else(missing)
+        places
+            .find(is_program)
+            .ok_or_else(|| FenceError::NoProgram(self.path.clone()))
     }
 
     /// Tries the program's access to a node's machine. `Ok(false)`: it has no such check.
-    pub(super) async fn check(&self, node: &str) -> Result<bool, String> {
+    pub(super) async fn check(&self, node: &str) -> Result<bool, FenceError> {
         let (path, mut head) = (self.find()?, Vec::new());
         let read = std::fs::File::open(&path)
             .and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut head));
@@ -87,7 +88,7 @@ impl Program {
         }
         let mut command = Command::new(path);
         command.args(["check", node]);
-        self.run(&command).await.map(|_| true)
+        self.run(&command, &[]).await.map(|_| true)
     }
 }
 
@@ -114,13 +115,13 @@ mod tests {
                 timeout: Duration::from_secs(60),
             }
         };
-        assert_eq!(program("blind", "exit 1").check("fs1").await, Ok(false));
+        assert!(!program("blind", "exit 1").check("fs1").await.unwrap());
         let marked = format!("# {CHECK_MARK}\n[ \"$* $HOLDFAST_NODE_NAME\" = 'check fs1 ' ]");
         let marked = program("marked", &marked);
-        assert_eq!(marked.check("fs1").await, Ok(true));
+        assert!(marked.check("fs1").await.unwrap());
         assert!(marked.check("fs2").await.is_err());
         let missing = Program::named("no-such-fence", Duration::ZERO);
-        let error = missing.check("fs1").await.unwrap_err();
+        let error = missing.check("fs1").await.unwrap_err().to_string();
         assert!(
             error.starts_with("/etc/holdfast/fence/no-such-fence"),
             "{error}"

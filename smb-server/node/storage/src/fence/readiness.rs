@@ -161,7 +161,10 @@ impl Fencer {
                 .collect();
             let checked = Ceph::check_permission(&fsids, CEPH_MAX).await;
             test.failure = checked.err().map(|error| format!("ceph: {error}"));
-            test.journal_failure = recovery::test(&self.ceph).await.err();
+            test.journal_failure = recovery::test(&self.ceph)
+                .await
+                .err()
+                .map(|error| error.to_string());
         } else if !on_ceph.is_empty() {
             test.delay_s = test.delay_s.max(SESSION_TIMEOUT_S);
         }
@@ -173,7 +176,7 @@ impl Fencer {
                 match checked {
                     Ok(true) => {}
                     Ok(false) => test.untested_program = Some(program.path.display().to_string()),
-                    Err(error) => test.failure = Some(error),
+                    Err(error) => test.failure = Some(error.to_string()),
                 }
             }
         }

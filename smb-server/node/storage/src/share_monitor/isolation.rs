@@ -168,7 +168,7 @@ impl ShareMonitor {
         if let Err(error) = self.ceph.evict_own(other, clients).await {
             tracing::error!(
                 share = share.name,
-                error,
+                error = error.to_string(),
                 "this node's CephFS session was not evicted: handles with a write in progress stay blocked until the storage answers"
             );
             return false;
