@@ -23,6 +23,8 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 /// A process that takes no input for this long is replaced.
 const SEND_MAX: Duration = Duration::from_secs(60);
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
+/// The memory for a longer answer is allocated while the answer arrives.
+const RESERVED_BYTES_MAX: u64 = 8 << 20;
 
 type Answer = Result<Vec<u8>, RecoveryError>;
 
@@ -160,8 +162,13 @@ async fn receive(
             output.read_u64().await?,
             output.read_u64().await?,
         );
-        let mut bytes = vec![0; usize::try_from(length).map_err(io::Error::other)?];
-        output.read_exact(&mut bytes).await?;
+        // If a library prints to the output, its text is read as a length.
+        let mut bytes = Vec::with_capacity(length.min(RESERVED_BYTES_MAX) as usize);
+        let is_awaited = waiting.lock().contains_key(&number);
+        if !is_awaited || (&mut output).take(length).read_to_end(&mut bytes).await? as u64 != length
+        {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
         let request = waiting.lock().remove(&number);
         (request.ok_or(io::ErrorKind::InvalidData)?.reply)(if has_failed == 0 {
             Ok(bytes)
@@ -188,6 +195,13 @@ mod tests {
         let (output, input) = tokio::io::split(own);
         let left = exchange((input, output), Vec::new(), &mut requests).await;
         assert!(left.unwrap().is_empty() && began.elapsed() >= limit);
+    }
+
+    #[tokio::test]
+    async fn text_in_the_place_of_an_answer_ends_only_the_process() {
+        let text = b"WARNING: all dangerous and experimental features are enabled.\n";
+        let error = receive(&text[..], &Mutex::default()).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     }
 
     #[tokio::test(start_paused = true)]

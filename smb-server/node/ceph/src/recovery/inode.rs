@@ -14,9 +14,9 @@ use super::{RecoveryError, wire::Objects};
 const PROBES_MAX: u64 = 4096;
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Inode {
-    pub(super) is_auth: bool,
-    pub(super) size: u64,
+pub(crate) struct Inode {
+    pub(crate) is_auth: bool,
+    pub(crate) size: u64,
     ino: u64,
     path: String,
     mode: u32,
@@ -84,6 +84,13 @@ fn bytes_of(text: &str) -> Vec<u8> {
         .collect()
 }
 
+/// Tells whether capabilities such as `pAsLsXsFscr` allow a write, or cannot be read.
+fn may_write(caps: &str) -> bool {
+    let (of_inode, of_file) = caps.split_once('F').unwrap_or((caps, ""));
+    let has_only = |text: &str, letters: &str| text.chars().all(|it| letters.contains(it));
+    caps.is_empty() || !has_only(of_inode, "-pALXsx") || !has_only(of_file, "scral")
+}
+
 /// Ceph writes the offset without a colon, and the first years after 1970 as seconds.
 fn time_of(text: &str) -> Option<FileTime> {
     if let Some(seconds) = text.split('.').next().and_then(|it| it.parse().ok()) {
@@ -99,29 +106,29 @@ fn time_of(text: &str) -> Option<FileTime> {
 
 impl Inode {
     /// Extended attributes are raw bytes in the JSON, so it is read as Latin-1.
-    pub(super) fn parse(dump: &[u8]) -> Result<Self, RecoveryError> {
+    pub(crate) fn parse(dump: &[u8]) -> Result<Self, RecoveryError> {
         serde_json::from_str(&String::from_iter(dump.iter().copied().map(char::from)))
             .map_err(RecoveryError::UnreadableInode)
     }
 
     /// From the root of the file system. None: its first name is deleted.
-    pub(super) fn path(&self) -> Option<Vec<u8>> {
+    pub(crate) fn path(&self) -> Option<Vec<u8>> {
         self.path.starts_with('/').then(|| bytes_of(&self.path))
     }
 
     /// The mounts that have capabilities.
-    pub(super) fn clients(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn clients(&self) -> impl Iterator<Item = u64> {
         self.client_caps.iter().map(|it| it.client_id)
     }
 
     /// Tells whether a mount with a session may write.
-    pub(super) fn has_writer(&self) -> bool {
+    pub(crate) fn has_writer(&self) -> bool {
         let mut ranges = self.client_ranges.iter();
         ranges.any(|range| self.clients().any(|id| id == range.client))
     }
 
     /// No mount has written beyond this.
-    pub(super) fn writable_end(&self) -> u64 {
+    pub(crate) fn writable_end(&self) -> u64 {
         self.client_ranges
             .iter()
             .map(|it| it.bytes.last)
@@ -129,7 +136,7 @@ impl Inode {
     }
 
     /// None: it is not being recovered.
-    pub(super) fn recovery_time(&self) -> Option<Duration> {
+    pub(crate) fn recovery_time(&self) -> Option<Duration> {
         let objects = self.writable_end().checked_div(self.layout.object_size)?;
         // The dump does not name that state. It shows a writer whose session has ended, and a lock that
         // is stuck although no update of the inode is in progress.
@@ -150,11 +157,7 @@ impl Inode {
     }
 
     /// Its objects, if they hold exactly its data. `path`: where its handle has it in its share.
-    pub(super) fn objects(&self, path: &str) -> Result<Objects, RecoveryError> {
-        let may_write = |caps: &String| {
-            caps.split_once('F')
-                .is_some_and(|(_, of_file)| of_file.contains(['w', 'b', 'x']))
-        };
+    pub(crate) fn objects(&self, path: &str) -> Result<Objects, RecoveryError> {
         let stored = fold(&String::from_utf8_lossy(&bytes_of(&self.path)));
         let Layout {
             stripe_count,
@@ -199,7 +202,7 @@ impl Inode {
     }
 
     /// Without what [`Self::dos_attributes`] has.
-    pub(super) fn metadata(&self, key: FileKey, size: u64) -> Option<Metadata> {
+    pub(crate) fn metadata(&self, key: FileKey, size: u64) -> Option<Metadata> {
         let last_write = time_of(&self.mtime)?;
         Some(Metadata {
             key,
@@ -218,7 +221,7 @@ impl Inode {
         })
     }
 
-    pub(super) fn dos_attributes(&self) -> Vec<u8> {
+    pub(crate) fn dos_attributes(&self) -> Vec<u8> {
         self.xattrs
             .iter()
             .find(|it| it.key == BlockedFile::DOS_XATTR)
@@ -272,6 +275,10 @@ mod tests {
             (
                 caps,
                 r#"client_caps":[{"client_id":4148,"issued":"p","wanted":"-"}"#,
+            ),
+            (
+                caps,
+                r#"client_caps":[{"client_id":1,"issued":"pAs","wanted":"write"}"#,
             ),
             (r#"pending":0"#, r#"pending":1"#),
             (r#"count":1"#, r#"count":2"#),

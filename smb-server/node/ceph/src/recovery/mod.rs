@@ -2,12 +2,13 @@
 
 mod connection;
 mod error;
-mod inode;
+pub(crate) mod inode;
 mod libcephfs;
+pub(crate) mod mds_map;
 mod mounts;
 pub mod process;
 mod stand_in;
-mod wire;
+pub(crate) mod wire;
 
 use std::{
     collections::BTreeMap,

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use super::{
     inode::Inode,
     libcephfs::{self, Mds},
+    mds_map::MdsMap,
     wire::{Call, Logon, Objects},
 };
 use crate::{
@@ -56,23 +57,12 @@ impl FileSystem {
             conf: Some(logon.conf.clone()),
             key: Some(key),
         })?;
-        // Only the plain format tells of inline data, which is in no object.
         let command = serde_json::json!({"prefix": "fs get", "fs_name": logon.file_system});
-        let map = rados.run(&command.to_string())?;
-        let field = |name: &str| {
-            map.lines()
-                .find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'))
-                .unwrap_or_default()
-        };
-        if field("inline_data") == "enabled" {
-            return Err(io::Error::other("the file system has inline data"));
-        }
-        let ranks = field("in")
-            .split(',')
-            .map(|rank| CString::new(format!("{}:{rank}", logon.file_system)));
+        let map = MdsMap::parse(&rados.run(&command.to_string())?)?;
+        let name = |rank| CString::new(format!("{}:{rank}", logon.file_system));
         let fs = Self {
-            ranks: ranks.collect::<Result<_, _>>()?,
-            file_bytes_max: field("max_file_size").parse().map_err(io::Error::other)?,
+            ranks: map.ranks.iter().map(name).collect::<Result<_, _>>()?,
+            file_bytes_max: map.file_bytes_max,
             mds: Mds::connect(logon)?,
             logon: logon.clone(),
             rados,
@@ -116,13 +106,18 @@ impl FileSystem {
         let command =
             serde_json::json!({"prefix": "dump inode", "number": number, "format": "json"})
                 .to_string();
+        // An empty answer means "not cached", so an unreadable one is passed on.
+        let mut unreadable = Vec::new();
         for rank in &self.ranks {
             let dump = self.mds.run(rank, &command)?;
-            if self.ranks.len() == 1 || Inode::parse(&dump).is_ok_and(|inode| inode.is_auth) {
-                return Ok(dump);
+            match Inode::parse(&dump) {
+                _ if self.ranks.len() == 1 => return Ok(dump),
+                Ok(inode) if inode.is_auth => return Ok(dump),
+                Err(_) if !dump.trim_ascii().is_empty() => unreadable = dump,
+                Ok(_) | Err(_) => {}
             }
         }
-        Ok(Vec::new())
+        Ok(unreadable)
     }
 
     fn pool(&self, objects: &Objects) -> io::Result<Context> {

@@ -22,7 +22,7 @@ pub(super) struct Logon {
 
 /// The objects of a file without striping.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Objects {
+pub(crate) struct Objects {
     pub(super) pool: i64,
     pub(super) namespace: String,
     pub(super) inode: u64,
