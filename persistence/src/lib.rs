@@ -40,6 +40,7 @@ mod config;
 mod error;
 mod events;
 mod liveness;
+pub mod offline;
 mod peer;
 mod replica;
 mod store;
@@ -63,7 +64,6 @@ pub use liveness::quorum::{Quorum, Seen};
 pub use peer::app_message::{AskError, PROGRAM_BYTES_MAX, ProgramHandler};
 pub use peer::rpc::CertificateReport;
 pub use raftstore::backup::{BackupError, BackupHead, BackupSize};
-pub use raftstore::offline;
 pub use raftstore::pki::{
     CertificateFacts, ClusterCa, JoinToken, NodeIdentity, PkiError, any_node_name,
     cluster_of_authority, node_name,

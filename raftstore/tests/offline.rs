@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::common::{Cluster, SOON};
+use crate::common::{Cluster, Map, SOON};
 use raftstore::backup::BackupReader;
-use raftstore::offline::{self, FileKind, Line, OfflineError, RepairStep, What};
+use raftstore::offline::{self, FileKind, OfflineError, RepairStep};
 use raftstore::{Class, Limits, Role};
 use tokio::time::Instant;
 
@@ -118,12 +118,10 @@ async fn a_sound_directory_is_told_so_and_shown() {
             "{kind:?}"
         );
     }
-    let (mut entries, mut keys) = (Vec::new(), 0);
-    offline::dump(&dir, What::Log, |line| {
-        let Line::Entry { index, command, .. } = line else {
-            panic!("{line:?}")
-        };
-        entries.push((index, command));
+    let mut entries = Vec::new();
+    offline::dump_log(&dir, |entry| {
+        assert!(entry.is_known_committed);
+        entries.push((entry.index, entry.command));
         Ok(())
     })
     .unwrap();
@@ -135,17 +133,19 @@ async fn a_sound_directory_is_told_so_and_shown() {
         (report.first, report.last)
     );
     assert!(entries.iter().any(|(_, command)| command.starts_with(b"k")));
-    offline::dump(&dir, What::State, |line| {
-        keys += usize::from(matches!(line, Line::Value { .. }));
-        Ok(())
-    })
-    .unwrap();
+    let state = offline::replay(&dir, &Map::default()).unwrap();
+    assert!(state.commit_unknown.is_empty() && state.incomplete.is_none());
+    let keys = state.values.len();
+    let (stored, replayed) = (Map::default(), Map::default());
+    let applied = offline::replay_from_start(&dir, &stored, &replayed).unwrap();
+    assert_eq!(applied, report.snapshot.unwrap() + 1..=state.index);
+    assert_eq!((stored.all().len(), stored.all()), (keys, replayed.all()));
     assert!(keys >= 40, "{keys}");
     assert!(
         offline::repair(&dir, true).unwrap().steps.is_empty(),
         "nothing to do, nothing done"
     );
-    let (backup, head, size) = offline::export(&dir, BTreeMap::new(), Vec::new()).unwrap();
+    let (backup, head, size) = offline::export(&state, BTreeMap::new(), Vec::new()).unwrap();
     assert_eq!(
         (Some(head.index), size.entries),
         (report.applied, keys as u64)
@@ -192,6 +192,10 @@ async fn a_damaged_state_is_made_anew_from_what_is_there() {
         .map(|file| file.kind)
         .collect();
     assert_eq!(bad, [FileKind::State], "{report:?}");
+    let map = Map::default();
+    let state = offline::replay(&dir, &map).unwrap();
+    assert_eq!((Some(state.index), state.incomplete), (report.last, None));
+    assert_eq!(map.all(), cluster.nodes.values().next().unwrap().map.all());
     let (_, plan) = offline::plan(&dir).unwrap();
     assert!(
         matches!(plan.steps.as_slice(), [RepairStep::MakeStateAnew { .. }]),
@@ -255,6 +259,9 @@ async fn a_damaged_log_is_refilled_by_the_others_when_allowed() {
         bad.len() == 1 && bad[0].path == log && bad[0].problems[0].contains("at byte"),
         "{report:?}"
     );
+    let state = offline::replay(&dir, &Map::default()).unwrap();
+    assert_eq!(Some(state.index), before.applied);
+    assert!(state.incomplete.unwrap().contains("is corrupt at byte"));
     let refused = offline::repair(&dir, false);
     assert!(
         matches!(&refused, Err(OfflineError::Refused(because)) if because.contains("--refill")),
@@ -315,4 +322,74 @@ async fn damaged_marks_are_written_anew() {
         assert!(offline::check(&dir, |_| {}).unwrap().is_sound(), "{name}");
     }
     comes_back(&mut cluster, id, address).await;
+}
+
+/// The contents of every file below a directory.
+fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut all = BTreeMap::new();
+    for path in files(dir, "") {
+        if path.is_dir() {
+            all.extend(contents(&path));
+        } else {
+            all.insert(path.clone(), std::fs::read(path).unwrap());
+        }
+    }
+    all
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_state_holds_what_was_acknowledged_though_its_database_does_not() {
+    let mut cluster = Cluster::new(1).await;
+    cluster.set(1, "early", "yes").await.unwrap();
+    let address = cluster.stop(1).await;
+    let dir = cluster.data_dir(1);
+    free(&dir).await;
+    // What a power loss leaves: the log and the run marker of the last moment, and an older state.
+    let mut left = contents(&dir.join("db"));
+    cluster.start(1, Some(address)).await;
+    let mut last = 0;
+    for n in 0..5 {
+        last = cluster.set(1, &format!("k{n}"), "v").await.unwrap().index;
+    }
+    left.extend(contents(&dir.join("log")));
+    let marker = dir.join("last-run");
+    left.insert(marker.clone(), std::fs::read(marker).unwrap());
+    let acknowledged = cluster.nodes[&1].map.all();
+    cluster.stop(1).await;
+    free(&dir).await;
+    std::fs::remove_dir_all(dir.join("db")).unwrap();
+    std::fs::create_dir(dir.join("db")).unwrap();
+    for (path, bytes) in left {
+        std::fs::write(path, bytes).unwrap();
+    }
+
+    let (before, map) = (contents(&dir), Map::default());
+    assert!(offline::check(&dir, |_| {}).unwrap().applied < Some(last - 4));
+    let state = offline::replay(&dir, &map).unwrap();
+    assert_eq!((state.index, map.all()), (last, acknowledged));
+    assert!(state.values.keys().eq(map.all().keys()));
+    assert_eq!(state.incomplete, None);
+    let unknown = state.commit_unknown.last().unwrap();
+    assert_eq!((unknown.index, &unknown.command[..]), (last, &b"k4=v"[..]));
+    let is_unknown = |key: &[u8]| state.keys_of_unknown_commit.contains(key);
+    assert!(is_unknown(b"k4") && !is_unknown(b"k0") && !is_unknown(b"early"));
+    let mut dumped = Vec::new();
+    offline::dump_log(&dir, |entry| {
+        dumped.extend((!entry.is_known_committed).then_some(entry));
+        Ok(())
+    })
+    .unwrap();
+    assert_eq!(dumped, state.commit_unknown);
+    let (stored, replayed) = (Map::default(), Map::default());
+    let applied = offline::replay_from_start(&dir, &stored, &replayed).unwrap();
+    assert_eq!((*applied.start(), stored.all().len()), (0, 1));
+    assert_eq!(stored.all(), replayed.all());
+    assert!(contents(&dir) == before, "a file was changed");
+
+    std::fs::remove_dir_all(dir.join("log")).unwrap();
+    let state = offline::replay(&dir, &map).unwrap();
+    assert!(state.incomplete.unwrap().contains("are missing"));
+    std::fs::remove_dir_all(dir.join("db")).unwrap();
+    let nothing = offline::replay(&dir, &map);
+    assert!(matches!(nothing, Err(OfflineError::NoState { .. })));
 }

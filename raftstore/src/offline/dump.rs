@@ -1,165 +1,107 @@
-//! Shows what a directory holds, line by line.
+//! Shows the entries of a directory's log.
 
 use std::io;
 use std::path::Path;
 
-use crate::codec::{self, Kind};
+use openraft::EntryPayload;
+
+use crate::codec::Kind;
 use crate::layout;
-use crate::storage::log::record;
-use crate::storage::log::scan::ScanError;
-use crate::storage::records::{Records, Table};
-use crate::storage::shutdown_marker::{self};
-use crate::storage::{DATABASE, log};
+use crate::storage::log::scan::{Contents, EntryPlace};
+use crate::storage::log::{self, record};
 use crate::types::Entry;
 
-use super::check::words;
-use super::{DataDirectory, OfflineError, failed, owner_of};
+use super::replay::{caches, known_commit};
+use super::{DataDirectory, OfflineError, failed};
 
-/// The part to show.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum What {
-    /// Entries of the log.
-    Log,
-    /// Keys of the state.
-    State,
-}
-
-/// One line of a dump.
+/// An entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Line {
-    /// A log entry.
-    Entry {
-        /// Its place in the log.
-        index: u64,
-        /// Its term.
-        term: u64,
-        /// The leader that wrote it.
-        leader: u64,
-        /// Log time, for commands.
-        time_ms: u64,
-        /// Its class, or what else it is.
-        what: String,
-        /// The command.
-        command: Vec<u8>,
-    },
-    /// A key of the state.
-    Value {
-        /// The key.
-        key: Vec<u8>,
-        /// Its value.
-        value: Vec<u8>,
-    },
+#[non_exhaustive]
+pub struct LogEntry {
+    /// Its place in the log.
+    pub index: u64,
+    /// Its term.
+    pub term: u64,
+    /// The leader that wrote it.
+    pub leader: u64,
+    /// Log time, for commands.
+    pub time_ms: u64,
+    /// Its class, or what else it is.
+    pub what: String,
+    /// The command.
+    pub command: Vec<u8>,
+    /// This node knows that the entry was committed.
+    pub is_known_committed: bool,
 }
 
-/// Shows what a directory holds, line by line, until `show` says that it is enough.
-///
-/// # Errors
-/// As [`check`]; or what should be shown is damaged.
-pub fn dump(
-    dir: &Path,
-    what: What,
-    mut show: impl FnMut(Line) -> io::Result<()>,
-) -> Result<(), OfflineError> {
-    let place = DataDirectory::open(dir)?;
-    match what {
-        What::Log => dump_log(&place, &mut show),
-        What::State => dump_state(&place, &mut show),
-    }
-}
-
-fn dump_log(
-    place: &DataDirectory,
-    show: &mut dyn FnMut(Line) -> io::Result<()>,
-) -> Result<(), OfflineError> {
-    let folder = place.dir.join(log::FOLDER);
-    let owner = owner_of(place).ok_or_else(|| {
-        OfflineError::Refused(format!(
-            "{} contains no readable Raft log file",
-            folder.display()
-        ))
-    })?;
-    let mark = shutdown_marker::read(place.disk.as_ref(), &place.dir)
-        .ok()
-        .flatten();
-    let (contents, damage) = match place.scan_log(owner, mark.as_ref()) {
-        Ok(contents) => (contents, None),
-        Err(ScanError::Damage(damage)) => {
-            let text = damage.text();
-            (*damage.before, Some(text))
-        }
-        Err(ScanError::Io(err)) => return Err(failed("read the log in", &folder)(err)),
-    };
-    for entry in &contents.entries {
-        let Some(segment) = contents
-            .segments
-            .iter()
-            .find(|segment| segment.number == entry.at.segment())
-        else {
-            continue;
+impl LogEntry {
+    pub(super) fn of(entry: &Entry, is_known_committed: bool) -> Self {
+        let (what, time_ms, command) = match &entry.payload {
+            EntryPayload::Blank => ("blank".to_owned(), 0, Vec::new()),
+            EntryPayload::Normal(command) => (
+                format!("{:?}", command.class).to_lowercase(),
+                command.time_ms,
+                command.data.0.to_vec(),
+            ),
+            EntryPayload::Membership(members) => (format!("members {members}"), 0, Vec::new()),
         };
-        let mut bytes = vec![0; record::padded(entry.bytes as usize)];
-        segment
-            .file
-            .read_exact_at(&mut bytes, u64::from(entry.at.offset()))
-            .map_err(failed("read", &segment.path))?;
-        let read =
-            record::read(&bytes, entry.at).and_then(|record| record::split_entry(record.payload));
-        let Some((log_id, time_ms, envelope)) = read else {
-            continue;
-        };
-        let (what, command) =
-            match layout::decode::<Entry>(Kind::Entry, envelope).map(|entry| entry.payload) {
-                Ok(openraft::EntryPayload::Blank) => ("blank".to_owned(), Vec::new()),
-                Ok(openraft::EntryPayload::Normal(command)) => (
-                    format!("{:?}", command.class).to_lowercase(),
-                    command.data.0.to_vec(),
-                ),
-                Ok(openraft::EntryPayload::Membership(members)) => {
-                    (format!("members {members}"), Vec::new())
-                }
-                Err(err) => (format!("damaged: {err}"), Vec::new()),
-            };
-        let (index, term, leader) = (
-            log_id.index,
-            log_id.leader_id.term,
-            log_id.leader_id.node_id,
-        );
-        show(Line::Entry {
-            index,
-            term,
-            leader,
+        Self {
+            index: entry.log_id.index,
+            term: entry.log_id.leader_id.term,
+            leader: entry.log_id.leader_id.node_id,
             time_ms,
             what,
             command,
-        })
-        .map_err(failed("print the contents of", &folder))?;
+            is_known_committed,
+        }
     }
-    damage.map_or(Ok(()), |text| {
-        Err(OfflineError::Refused(format!(
-            "the remaining entries cannot be read: {text}"
-        )))
-    })
 }
 
-fn dump_state(
-    place: &DataDirectory,
-    show: &mut dyn FnMut(Line) -> io::Result<()>,
+/// Passes each entry of a directory's log to `show`, until `show` fails.
+///
+/// # Errors
+/// As [`check`](super::check); or the log is corrupt after the entries that were shown.
+pub fn dump_log(
+    dir: &Path,
+    mut show: impl FnMut(LogEntry) -> io::Result<()>,
 ) -> Result<(), OfflineError> {
-    let path = place.dir.join(DATABASE);
-    let unreadable = |because: String| {
-        OfflineError::Refused(format!("{} cannot be read: {because}", path.display()))
-    };
-    let database = Records::open_to_read(&path).map_err(|err| unreadable(words(&err)))?;
-    for item in database.scan(Table::State) {
-        let (key, value) = item.map_err(|err| unreadable(words(&err)))?;
-        let value = codec::unwrap(Kind::Value, &value)
-            .map_err(|err| unreadable(format!("the value of key {} is {err}", key.escape_ascii())))?
-            .to_vec();
-        show(Line::Value {
-            key: key.into_vec(),
-            value,
-        })
-        .map_err(failed("print the contents of", &path))?;
+    let place = DataDirectory::open(dir)?;
+    let folder = place.dir.join(log::FOLDER);
+    let (log, damage) = place.read_log(place.known_owner()?)?;
+    let committed = known_commit(&log, &caches(&place)?);
+    for entry in &log.entries {
+        let is_known_committed = Some(entry.log_id.index) <= committed;
+        show(LogEntry::of(&read_entry(&log, entry)?, is_known_committed))
+            .map_err(failed("print the contents of", &folder))?;
     }
-    Ok(())
+    match damage {
+        Some(text) => Err(OfflineError::Refused(format!(
+            "the remaining entries cannot be read: {text}"
+        ))),
+        None if log.segments.is_empty() => Err(OfflineError::Refused(format!(
+            "{} contains no readable Raft log file",
+            folder.display()
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Reads an entry that a scan has found.
+pub(super) fn read_entry(log: &Contents, place: &EntryPlace) -> Result<Entry, OfflineError> {
+    let corrupt = |because: &dyn std::fmt::Display| {
+        let index = place.log_id.index;
+        OfflineError::Refused(format!("the Raft log entry {index} is {because}"))
+    };
+    let mut segments = log.segments.iter();
+    let segment = segments.find(|segment| segment.number == place.at.segment());
+    let segment = segment.ok_or_else(|| corrupt(&"in no file"))?;
+    let mut bytes = vec![0; record::padded(place.bytes as usize)];
+    segment
+        .file
+        .read_exact_at(&mut bytes, u64::from(place.at.offset()))
+        .map_err(failed("read", &segment.path))?;
+    let (_, _, envelope) = record::read(&bytes, place.at)
+        .and_then(|record| record::split_entry(record.payload))
+        .ok_or_else(|| corrupt(&"corrupt"))?;
+    layout::decode(Kind::Entry, envelope).map_err(|err| corrupt(&err))
 }

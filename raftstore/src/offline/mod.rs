@@ -1,19 +1,22 @@
 //! A data directory whose node does not run: looked at, shown, repaired.
 //!
-//! [`check`] reads every byte and changes nothing. [`repair`] does only what is safe, and keeps
-//! everything that it takes out of the way: it has the state made anew from snapshot and log, or
-//! has the node forget what it holds and get it from the others. It never guesses: a log that is
-//! damaged in the middle is not cut off, because what came after it may have been promised.
+//! [`check`] reads every byte and changes nothing. [`replay`] is the only source of the state.
+//! [`repair`] does only what is safe, and keeps everything that it takes out of the way: it has the
+//! state made anew from snapshot and log, or has the node forget what it holds and get it from the
+//! others. It never guesses: a log that is damaged in the middle is not cut off, because what came
+//! after it may have been promised.
 
 mod check;
 mod dump;
 mod export;
 mod repair;
+mod replay;
 
 pub use check::check;
-pub use dump::{Line, What, dump};
+pub use dump::{LogEntry, dump_log};
 pub use export::export;
 pub use repair::{Plan, RepairStep, plan, repair};
+pub use replay::{Replayed, replay, replay_from_start};
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -63,6 +66,28 @@ pub enum OfflineError {
         /// What the system said.
         #[source]
         source: io::Error,
+    },
+    /// None of its files yields a state.
+    #[error(
+        "the state in {path} cannot be read: {because}. Run `holdfast store check` for details, \
+         and use another node or a backup"
+    )]
+    NoState {
+        /// The directory.
+        path: PathBuf,
+        /// The cause.
+        because: String,
+    },
+    /// The machine refuses the stored state or an entry.
+    #[error(
+        "this version cannot use the data in {path}: {because}. Use the version that wrote it, or \
+         a newer one"
+    )]
+    NotUnderstood {
+        /// The directory.
+        path: PathBuf,
+        /// The machine's reason.
+        because: String,
     },
     /// The repair would lose what only other nodes may hold.
     #[error("{0}")]
@@ -228,6 +253,29 @@ impl DataDirectory {
         codec::decode(Kind::Identity, &bytes)
             .map(|identity| Some((identity, bytes.len() as u64)))
             .map_err(|err| err.to_string())
+    }
+
+    /// The run marker, if it can be read.
+    fn mark(&self) -> Option<Mark> {
+        let mark = shutdown_marker::read(self.disk.as_ref(), &self.dir);
+        mark.ok().flatten()
+    }
+
+    /// The log as far as it can be read, and the corruption that ends it.
+    fn read_log(
+        &self,
+        owner: DirectoryIdentity,
+    ) -> Result<(Contents, Option<String>), OfflineError> {
+        match self.scan_log((owner.cluster, owner.node_id), self.mark().as_ref()) {
+            Ok(contents) => Ok((contents, None)),
+            Err(ScanError::Damage(damage)) => {
+                let text = damage.text();
+                Ok((*damage.before, Some(text)))
+            }
+            Err(ScanError::Io(err)) => {
+                Err(failed("read the log in", &self.dir.join(log::FOLDER))(err))
+            }
+        }
     }
 
     fn scan_log(&self, owner: (u128, u64), mark: Option<&Mark>) -> Result<Contents, ScanError> {

@@ -5,8 +5,10 @@
 //! is missing.
 
 mod loading;
+mod progress;
 
-pub(crate) use self::loading::{Fit, explained, fit};
+pub(crate) use self::loading::{Fit, explained, fit, panic_text};
+pub(crate) use self::progress::Progress;
 use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,13 +19,11 @@ use futures::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, watch};
 
-use self::loading::{LoadError, fill, load, name_of, panic_text};
+use self::loading::{LoadError, fill, load, name_of};
 use super::completeness::Part;
 use super::leaderships::Leaderships;
-use super::log::must_be_stable;
 use super::log::scan::Contents;
 use super::records::{Batch, Table};
 use super::room::is_lack_of_room;
@@ -34,7 +34,6 @@ use crate::clock::LogClock;
 use crate::codec::{self, Kind};
 use crate::error::StartError;
 use crate::faults::Point;
-use crate::layout;
 use crate::machine::{Applied, Machine};
 use crate::store::pending_proposals::PendingProposals;
 use crate::types::{LeaderId, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
@@ -47,20 +46,6 @@ const READ_AHEAD_CHUNKS: usize = 8;
 const BATCH_ENTRIES_MAX: usize = 256;
 /// Longest wait for the free disk space before a snapshot. No entry is applied meanwhile.
 const ROOM_CHECK_MAX: Duration = Duration::from_millis(50);
-
-/// How far the state is.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Progress {
-    #[serde(with = "layout")]
-    pub(crate) log_id: Option<LogId>,
-    #[serde(with = "layout")]
-    pub(crate) membership: StoredMembership,
-    pub(crate) time_ms: u64,
-    /// The last applied entry that a majority had on its disks before it was committed, and with it
-    /// everything before it.
-    #[serde(with = "layout")]
-    pub(crate) stable: Option<LogId>,
-}
 
 /// What others see of the progress.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -211,13 +196,7 @@ impl StateStore {
 
     /// The members as of the last applied entry.
     pub(crate) fn members(&self) -> BTreeMap<u64, String> {
-        self.inner
-            .progress
-            .lock()
-            .membership
-            .nodes()
-            .map(|(id, node)| (*id, node.addr.clone()))
-            .collect()
+        self.inner.progress.lock().members()
     }
 
     /// The last applied entry that a majority had on its disks.
@@ -270,38 +249,17 @@ impl StateCore {
         let mut progress = self.progress.lock().clone();
         let (mut outcomes, mut responders, mut has_new_leader) = (Vec::new(), Vec::new(), false);
         for (entry, responder) in entries {
-            let index = entry.log_id.index;
-            progress.log_id = Some(entry.log_id);
             has_new_leader |= self.leaderships.lock().note(entry.log_id);
-            if must_be_stable(&entry) {
-                progress.stable = Some(entry.log_id);
-            }
-            match entry.payload {
-                EntryPayload::Blank => {}
-                EntryPayload::Normal(command) => {
-                    // Two proposals may overtake each other between stamp and log: the log's order
-                    // is time's order.
-                    progress.time_ms = progress.time_ms.max(command.time_ms);
-                    let command_bytes = &command.data.0;
-                    let outcome = if command_bytes.is_empty() {
-                        Vec::new()
-                    } else {
-                        self.machine.apply(index, progress.time_ms, command_bytes)
-                    };
-                    if self.pending_proposals.waits(command.operation) {
-                        outcomes.push((
-                            command.operation,
-                            Applied {
-                                index,
-                                leader: entry.log_id.leader_id.into(),
-                                outcome,
-                            },
-                        ));
-                    }
-                }
-                EntryPayload::Membership(membership) => {
-                    progress.membership = StoredMembership::new(Some(entry.log_id), membership)
-                }
+            let outcome = progress.apply(&entry, self.machine.as_ref());
+            if let EntryPayload::Normal(command) = &entry.payload
+                && self.pending_proposals.waits(command.operation)
+            {
+                let applied = Applied {
+                    index: entry.log_id.index,
+                    leader: entry.log_id.leader_id.into(),
+                    outcome,
+                };
+                outcomes.push((command.operation, applied));
             }
             responders.extend(responder);
         }
@@ -568,7 +526,7 @@ impl RaftStateMachine<TypeConfig> for StateStore {
 
 /// A progress as it stands in the database, for tests of the directory.
 #[cfg(test)]
-pub(crate) fn tests_progress(log_id: LogId) -> impl Serialize {
+pub(crate) fn tests_progress(log_id: LogId) -> Progress {
     Progress {
         log_id: Some(log_id),
         ..Progress::default()

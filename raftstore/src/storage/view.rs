@@ -62,11 +62,7 @@ impl<I: Iterator<Item = io::Result<Item>>> View<I> {
     }
 
     pub(crate) fn members(&self) -> BTreeMap<u64, String> {
-        self.progress
-            .membership
-            .nodes()
-            .map(|(id, node)| (*id, node.addr.clone()))
-            .collect()
+        self.progress.members()
     }
 
     /// Shows every entry, in the order of the keys.

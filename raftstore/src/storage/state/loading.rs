@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::super::log::scan::Contents;
 use super::super::records::{Batch, Table};
-use super::super::snapshot::{Head, SnapshotReader};
+use super::super::snapshot::SnapshotReader;
 use super::super::{Database, key};
 use super::{Progress, READ_AHEAD_CHUNKS, READ_AHEAD_ENTRIES, codec};
 use crate::codec::Kind;
@@ -77,18 +77,7 @@ pub(super) fn fill(database: &Database, path: &Path) -> io::Result<Progress> {
         }
         database.write(batch, false)?;
     }
-    let Head {
-        meta,
-        time_ms,
-        stable,
-        leaderships,
-    } = head;
-    let progress = Progress {
-        log_id: meta.last_log_id,
-        membership: meta.last_membership,
-        time_ms,
-        stable,
-    };
+    let progress = Progress::of(&head);
     let mut batch = Batch::default();
     batch.put(
         Table::Meta,
@@ -98,7 +87,7 @@ pub(super) fn fill(database: &Database, path: &Path) -> io::Result<Progress> {
     batch.put(
         Table::Meta,
         key::LEADERSHIPS,
-        codec::encode(Kind::Leaderships, &leaderships).map_err(io::Error::other)?,
+        codec::encode(Kind::Leaderships, &head.leaderships).map_err(io::Error::other)?,
     );
     batch.delete(Table::Meta, key::INSTALLING);
     database.write(batch, true)?;
@@ -162,7 +151,7 @@ pub(super) fn load_from(
     }
 }
 
-pub(super) fn panic_text(panic: &(dyn Any + Send)) -> String {
+pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
     text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
         .unwrap_or_else(|| "for an unknown reason".to_owned())

@@ -21,7 +21,7 @@ use holdfast_cli::{
     client::AdminClient,
     command::{
         args::{BackupArgs, BackupCommand, RestoreArgs, VerifyArgs},
-        say, say_json,
+        say, say_json, warn,
     },
 };
 use indicatif::{ProgressBar, ProgressStyle};
@@ -32,6 +32,9 @@ use smb_types::Guid;
 
 use super::{init, local_audit};
 use crate::service::daemon;
+
+/// The key of the note that says why a backup may lack acknowledged changes.
+pub(super) const INCOMPLETE: &str = "incomplete";
 
 /// What there is to say of a backup. The shape is the JSON of `--json`.
 #[derive(Debug, Serialize)]
@@ -90,7 +93,12 @@ impl BackupView {
         }
     }
 
-    fn print(&self) {
+    /// Reads a backup to its end, and checks it.
+    pub(super) fn read(file: &Path, is_json: bool) -> Result<Self, Failure> {
+        Ok(Self::of(file, &read_file(file, is_json)?))
+    }
+
+    pub(super) fn print(&self) {
         say(&format!(
             "cluster {} ({}), Raft entry {}, taken by node {}",
             self.net_name, self.cluster, self.index, self.node
@@ -115,6 +123,14 @@ impl BackupView {
                 self.users.join(", ")
             }
         ));
+    }
+
+    fn warn_if_incomplete(&self) {
+        if let Some(because) = self.notes.get(INCOMPLETE) {
+            warn(&format!(
+                "this backup may lack acknowledged changes: {because}"
+            ));
+        }
     }
 }
 
@@ -292,20 +308,16 @@ fn read_file(path: &Path, is_json: bool) -> Result<Backup, Failure> {
 }
 
 fn verify(args: &VerifyArgs) -> Result<(), Failure> {
-    verify_file(&args.file, args.json)
-}
-
-/// Reads a backup to its end and says what it holds.
-///
-/// # Errors
-/// It is none, or damaged.
-pub(super) fn verify_file(file: &Path, is_json: bool) -> Result<(), Failure> {
-    let view = BackupView::of(file, &read_file(file, is_json)?);
-    if is_json {
+    let view = BackupView::read(&args.file, args.json)?;
+    view.warn_if_incomplete();
+    if args.json {
         return say_json(&view);
     }
     view.print();
-    say("all data was read; no corruption was found");
+    say(match view.notes.get(INCOMPLETE) {
+        Some(_) => "the backup file is intact",
+        None => "all data was read; no corruption was found",
+    });
     Ok(())
 }
 
@@ -360,6 +372,7 @@ async fn restore_into(config: &Config, args: &RestoreArgs) -> Result<Restored, F
     // Nothing is written before the whole file was read and found good.
     let backup = tokio::task::block_in_place(|| read_file(&args.from, args.json))?;
     let view = BackupView::of(&args.from, &backup);
+    view.warn_if_incomplete();
     let missing: Vec<String> = backup
         .state
         .shares()

@@ -1,9 +1,10 @@
 //! `holdfast store`: the records of a node that does not run.
 
+mod contents;
+
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     time::SystemTime,
 };
@@ -15,15 +16,14 @@ use holdfast_base::{
         identity::{self, RECORDS},
         moved,
     },
-    exit::{CANNOT_CREATE, DATA, Failure, IO, NO_INPUT, NO_PERMISSION, UNAVAILABLE},
+    exit::{DATA, Failure, IO, NO_INPUT, NO_PERMISSION, UNAVAILABLE},
 };
 use holdfast_cli::command::{say, say_json};
 use indicatif::ProgressBar;
-use persistence::offline::{
-    self, FileKind, FileReport, Line, OfflineError, Plan, RepairStep, Report, What,
-};
+use persistence::offline::{self, FileKind, FileReport, OfflineError, Plan, RepairStep, Report};
 use serde::Serialize;
 
+use self::contents::{LogEnd, backup, dump};
 use super::local_audit;
 
 /// `store`.
@@ -106,7 +106,7 @@ pub struct StoreDir {
 pub enum DumpWhat {
     /// The entries of the Raft log
     Log,
-    /// The keys of the state database
+    /// The keys of the state after the last entry of the Raft log
     State,
 }
 
@@ -139,7 +139,7 @@ pub struct RepairArgs {
     pub json: bool,
 }
 
-/// Carries it out.
+/// Checks, shows, repairs or backs up the database of a stopped node.
 ///
 /// # Errors
 /// The directory is missing, in use, or damaged (65).
@@ -293,6 +293,17 @@ fn word(kind: FileKind) -> &'static str {
     }
 }
 
+const NO_CORRUPTION: &str = "all data was read; no corruption was found";
+
+/// What `store check --json` prints.
+#[derive(Debug, Serialize)]
+struct Checked<'a> {
+    #[serde(flatten)]
+    report: &'a Report,
+    #[serde(flatten)]
+    log_end: Option<LogEnd>,
+}
+
 fn check(args: &StoreDir) -> Result<(), Failure> {
     let dir = records(&args.dir);
     let bar = if args.json {
@@ -306,13 +317,25 @@ fn check(args: &StoreDir) -> Result<(), Failure> {
     });
     bar.finish_and_clear();
     let report = report.map_err(failure)?;
+    let state = offline::read(&dir);
+    let log_end = state.as_ref().ok().map(LogEnd::of);
     if args.json {
-        say_json(&report)?;
+        let report = &report;
+        say_json(&Checked { report, log_end })?;
     } else {
         print_report(&report);
+        log_end.iter().for_each(LogEnd::print);
     }
-    if report.is_sound() {
-        return Ok(());
+    match state {
+        _ if !report.is_sound() => {}
+        // A node that is about to resynchronize has no state.
+        Ok(_) | Err(OfflineError::NoState { .. }) => {
+            if !args.json {
+                say(NO_CORRUPTION);
+            }
+            return Ok(());
+        }
+        Err(error) => return Err(failure(error)),
     }
     Err(Failure::new(
         DATA,
@@ -347,7 +370,7 @@ fn print_report(report: &Report) {
         number(report.committed)
     ));
     say(&format!(
-        "  state at entry {}, snapshot at {}",
+        "  state database at entry {}, snapshot at {}",
         number(report.applied),
         number(report.snapshot)
     ));
@@ -383,92 +406,6 @@ fn print_report(report: &Report) {
         .problems
         .iter()
         .for_each(|problem| say(&format!("  PROBLEM: {problem}")));
-    if report.is_sound() {
-        say("all data was read; no corruption was found");
-    }
-}
-
-/// One line of `dump --json`.
-#[derive(Debug, Serialize)]
-#[serde(untagged)]
-enum DumpLine {
-    Entry {
-        index: u64,
-        term: u64,
-        leader: u64,
-        time_ms: u64,
-        what: String,
-        command: String,
-        bytes: usize,
-    },
-    Value {
-        key: String,
-        record: String,
-        bytes: usize,
-    },
-}
-
-fn dump(args: &DumpArgs) -> Result<(), Failure> {
-    let what = match args.what {
-        DumpWhat::Log => What::Log,
-        DumpWhat::State => What::State,
-    };
-    let mut failed = None;
-    let shown = offline::dump(&records(&args.dir), what, |line| {
-        let line = match line {
-            Line::Entry {
-                index,
-                term,
-                leader,
-                time_ms,
-                what,
-                command,
-            } => DumpLine::Entry {
-                index,
-                term,
-                leader,
-                time_ms,
-                what,
-                bytes: command.len(),
-                command: persistence::describe_entry(&command),
-            },
-            Line::Value { key, value } => DumpLine::Value {
-                record: persistence::describe_key(&key),
-                bytes: value.len(),
-                key: hex::encode(&key),
-            },
-        };
-        if args.json {
-            if let Err(failure) = say_json(&line) {
-                failed = Some(failure);
-                return Err(std::io::ErrorKind::InvalidData.into());
-            }
-            return Ok(());
-        }
-        match line {
-            DumpLine::Entry {
-                index,
-                term,
-                leader,
-                time_ms,
-                what,
-                command,
-                bytes,
-            } => {
-                say(&format!(
-                    "{index:>10}  term {term:<4} by {leader:<3} at {time_ms:>10} ms  {what:<11} {command} ({bytes} bytes)"
-                ));
-            }
-            DumpLine::Value { key, record, bytes } => {
-                say(&format!("{record:<14} {key} ({bytes} bytes)"))
-            }
-        }
-        Ok(())
-    });
-    match failed {
-        Some(failure) => Err(failure),
-        None => shown.map_err(failure),
-    }
 }
 
 /// What `repair --json` prints.
@@ -477,40 +414,6 @@ struct Repaired<'a> {
     is_done: bool,
     #[serde(flatten)]
     plan: &'a Plan,
-}
-
-fn backup(args: &StoreBackupArgs) -> Result<(), Failure> {
-    if args.to.exists() {
-        return Err(Failure::new(
-            CANNOT_CREATE,
-            format!("{} exists; specify another file", args.to.display()),
-        ));
-    }
-    let io = |e: std::io::Error| Failure::file("write", &args.to, &e);
-    let file = std::fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&args.to)
-        .map_err(io)?;
-    let notes = std::collections::BTreeMap::from([
-        ("program".to_owned(), env!("CARGO_PKG_VERSION").to_owned()),
-        (
-            "made by".to_owned(),
-            "holdfast store backup, of one node that did not run".to_owned(),
-        ),
-    ]);
-    let written = offline::export(&records(&args.dir), notes, std::io::BufWriter::new(file))
-        .map_err(failure)
-        .and_then(|(out, _, _)| {
-            let file = out.into_inner().map_err(|e| io(e.into_error()))?;
-            file.sync_all().map_err(io)
-        });
-    written.inspect_err(|_| {
-        // What is left of it is of no use.
-        let _ = std::fs::remove_file(&args.to);
-    })?;
-    super::backup::verify_file(&args.to, args.json)
 }
 
 fn repair(args: &RepairArgs) -> Result<(), Failure> {
