@@ -156,10 +156,10 @@ pub struct NodeCondition {
     pub shares: Vec<ShareRate>,
     /// Requests of its clients that wait for other clients, the oldest first; no more than 100.
     pub waits: Vec<WaitView>,
-    /// Facts about its machine; left out by versions before 0.3.0.
+    /// Facts about its machine; left out if the node has not answered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub machine: Option<crate::health::MachineFacts>,
-    /// Facts about its failover readiness; left out by versions before 0.5.0.
+    /// Facts about its failover readiness; left out if the node has not answered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub readiness: Option<crate::readiness::NodeReadiness>,
 }

@@ -160,7 +160,7 @@ const BASIC: &[OptionInfo] = &[
         "Required: refuse unsigned sessions, which stops NTLM relays. Default: required."),
     OptionInfo::new("encryption", ENCRYPTION, OptionGroup::Access, "SMB encryption",
         "Required: refuse unencrypted sessions. Desired: encrypt the sessions that can use AES-GCM. \
-         Default: desired; offered in clusters created before 0.5.0."),
+         Default: desired for a new cluster."),
     OptionInfo::new("lockout-threshold", NUMBER.syntax, OptionGroup::Access, "Account lockout threshold",
         "Consecutive failed logons that lock an account. 0: never."),
     OptionInfo::new("lockout-minutes", NUMBER.syntax, OptionGroup::Access, "Account lockout duration (min)",

@@ -88,15 +88,14 @@ pub struct Status {
     /// Shares in trouble, by node.
     #[serde(default)]
     pub troubles: Vec<TroubleView>,
-    /// The findings as lines of text.
+    /// The findings as lines of text. Only `holdfast top` of 0.5.0 reads them, during an upgrade.
     #[serde(default)]
+    #[schemars(skip)]
     pub attention: Vec<String>,
-    /// The cluster's health, the worst first; left out by versions before 0.3.0.
-    #[serde(default)]
-    pub findings: Option<Vec<Finding>>,
-    /// Whether a failure would be survived now; left out by versions before 0.5.0.
-    #[serde(default)]
-    pub readiness: Option<crate::readiness::Readiness>,
+    /// The cluster's health, the worst first.
+    pub findings: Vec<Finding>,
+    /// Whether a failure would be survived now.
+    pub readiness: crate::readiness::Readiness,
     /// The number of shares.
     #[serde(default)]
     pub shares: usize,
@@ -154,9 +153,8 @@ pub struct NodeView {
     pub smb: Vec<SocketAddr>,
     /// The admin API.
     pub admin: SocketAddr,
-    /// The endpoint mapper, through which clients find the witness; left out before 0.5.0.
-    #[serde(default)]
-    pub mapper: Option<SocketAddr>,
+    /// The endpoint mapper, through which clients find the witness.
+    pub mapper: SocketAddr,
     /// Opens attached to it.
     pub opens: usize,
     /// It votes.

@@ -20,7 +20,7 @@ pub struct TopView {
     pub clients: Vec<IoRate>,
     /// By name.
     pub users: Vec<IoRate>,
-    /// Nodes that have not answered, or run an older version. Their requests are missing.
+    /// Nodes that have not answered. Their requests are missing.
     pub missing_nodes: Vec<u64>,
 }
 

@@ -31,7 +31,7 @@ pub struct RegistrationView {
     pub sent: u64,
     /// Messages that are kept until it asks.
     pub queued: usize,
-    /// The address from which the client has registered. Nodes of older versions leave it out.
+    /// The address from which the client has registered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_address: Option<std::net::IpAddr>,
 }

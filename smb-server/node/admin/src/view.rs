@@ -122,8 +122,8 @@ async fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
         disk_free_bytes,
         troubles: super::shares::troubles(state, None),
         attention,
-        findings: Some(report.findings),
-        readiness: Some(report.readiness),
+        findings: report.findings,
+        readiness: report.readiness,
         shares: state.shares().count(),
         fullest_shares: holdfast_monitor::health::fullest(&report.nodes),
         addresses: state
@@ -150,7 +150,7 @@ fn node_views(state: &Records, own: &StoreStatus, quorum: &Quorum) -> Vec<NodeVi
             incarnation: node.incarnation.0,
             smb: node.addresses.smb.clone(),
             admin: node.addresses.admin,
-            mapper: Some(node.addresses.mapper),
+            mapper: node.addresses.mapper,
             opens: state.open_count_of_node(node.id),
             voter: member.is_some_and(|member| member.voter),
             raft: member

@@ -70,13 +70,13 @@ pub(crate) fn markup(findings: &[Finding], activity: &Activity) -> Markup {
 }
 
 /// Whether a failure would be survived now, in one line.
-pub(crate) fn readiness(readiness: Option<&Readiness>) -> Markup {
-    let is_ready = readiness.is_some_and(|it| it.state == ReadinessState::Ready);
+pub(crate) fn readiness(readiness: &Readiness) -> Markup {
+    let is_ready = readiness.state == ReadinessState::Ready;
     html! {
         p.readiness.state .good[is_ready] .doubtful[!is_ready] {
-            strong { "Failover: " } (readiness.map_or("unknown", |it| &it.summary))
+            strong { "Failover: " } (readiness.summary)
         }
-        @for gap in readiness.iter().flat_map(|it| &it.gaps) {
+        @for gap in &readiness.gaps {
             p.quiet { "What to do: " (with_commands(&gap.hint)) }
         }
     }

@@ -100,7 +100,7 @@ pub fn run(args: &SupportBundleArgs) -> Result<(), Failure> {
         .map(|(part, because)| format!("{part} is missing: {because}"))
         .collect();
     bundle.add("missing.txt", Ok(missing.join("\n")));
-    // Nodes of an earlier version have not redacted their files.
+    // Nodes redact their own files. This covers the files that this command has collected.
     redact(&mut bundle.files);
     bundle.file = file.write(|out| archive(&bundle.files, out))?;
     if args.look.json {

@@ -1,6 +1,6 @@
 //! Where a drill connects and as whom, and why that can fail.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use admin_api::{
     Secret,
@@ -15,8 +15,6 @@ use smb_types::NtStatus;
 
 /// The session timeout of Windows.
 const REQUEST_MAX: Duration = Duration::from_secs(60);
-/// Versions before 0.5.0 do not report their endpoint mapper.
-const MAPPER_PORT: u16 = 135;
 
 /// A share, a user, and the node at which the writer begins.
 pub(crate) struct Target {
@@ -135,9 +133,7 @@ impl Target {
 
 fn endpoint(node: &NodeView) -> Endpoint {
     let smb = node.smb[0];
-    let mut mapper = node
-        .mapper
-        .unwrap_or(SocketAddr::new(smb.ip(), MAPPER_PORT));
+    let mut mapper = node.mapper;
     if mapper.ip().is_unspecified() {
         mapper.set_ip(smb.ip());
     }

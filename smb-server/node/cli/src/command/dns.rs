@@ -169,7 +169,8 @@ mod tests {
             "sessions":0,"opens":0,"disconnected_opens":0,"connections":0,"registrations":0,
             "nodes":[{"id":1,"name":"n1.example.com","state":"up","reach":"answers",
             "incarnation":1,"smb":["192.0.2.1:445"],"admin":"192.0.2.1:8450","opens":0,
-            "voter":true}]}"#,
+            "voter":true,"mapper":"192.0.2.1:135"}],"findings":[],
+            "readiness":{"state":"ready","summary":"ready","pause_s":2,"gaps":[]}}"#,
         )
         .unwrap()
     }

@@ -7,7 +7,7 @@ use admin_api::{
     hooks::HooksView,
     routes::{GetHooks, GetStatus},
     size::bytes,
-    status::{BriefStatus, NodeState, NodeView, Status},
+    status::{BriefStatus, NodeView, Status},
 };
 use holdfast_base::exit::{DATA, Failure, NO_MAJORITY, UNAVAILABLE};
 use serde::{Deserialize as _, Serialize};
@@ -42,12 +42,16 @@ pub fn status(args: &StatusArgs) -> Result<(), Failure> {
     if let Ok(brief) = BriefStatus::deserialize(&answer) {
         return brief_status(&args.look, &brief);
     }
-    let status = Status::deserialize(&answer)
-        .map_err(|e| Failure::new(DATA, format!("invalid response: {e}")))?;
-    let findings = findings_of(&status);
+    let status = Status::deserialize(&answer).map_err(|e| {
+        Failure::new(
+            DATA,
+            format!("invalid response: {e}; use the same version as the node"),
+        )
+    })?;
+    let findings = &status.findings;
     if !args.look.json {
-        print_health(&status, &findings);
-        print_readiness(&status, &findings);
+        print_health(&status, findings);
+        print_readiness(&status, findings);
         print_cluster(&status);
         if args.verbose {
             print_details(&status);
@@ -75,43 +79,6 @@ fn ask(args: &StatusArgs) -> Result<serde_json::Value, Failure> {
         }
         std::thread::sleep(WAIT_PAUSE);
     }
-}
-
-/// The findings of a status. A node before version 0.3.0 sends the facts alone.
-fn findings_of(status: &Status) -> Vec<Finding> {
-    if let Some(findings) = &status.findings {
-        return findings.clone();
-    }
-    let new = |code, message: String| Finding::new(code, message, "upgrade this node for details");
-    let mut found = Vec::new();
-    match &status.problem {
-        Some(problem) => found.push(new(Code::NoQuorum, problem.clone())),
-        None if status.serving => {}
-        None => found.push(new(
-            Code::NodeNotServing,
-            format!("node {} is out of service", status.node),
-        )),
-    }
-    let down = status
-        .nodes
-        .iter()
-        .filter(|node| node.state == NodeState::Down);
-    found.extend(down.map(|node| new(Code::NodeDown, format!("node {} is down", node.name))));
-    found.extend(status.troubles.iter().map(|at| {
-        let code = if at.served {
-            Code::ShareDegraded
-        } else {
-            Code::ShareUnavailable
-        };
-        new(
-            code,
-            format!("share {} at node {}: {}", at.share, at.node, at.text),
-        )
-    }));
-    let lines = status.attention.iter().skip(status.problem.iter().count());
-    found.extend(lines.map(|line| new(Code::UpgradeIncomplete, line.clone())));
-    found.sort_by_key(|finding| finding.severity);
-    found
 }
 
 fn print_health(status: &Status, findings: &[Finding]) {
@@ -250,7 +217,7 @@ impl Check {
 fn check(args: &LookArgs) -> Result<(), Failure> {
     let asked = AdminClient::of(&args.at).and_then(|client| client.call(GetStatus));
     let (check, nodes) = match asked {
-        Ok(status) => (Check::of(&findings_of(&status)), status.nodes.len()),
+        Ok(status) => (Check::of(&status.findings), status.nodes.len()),
         Err(error) => (Check::unknown(error.message), 0),
     };
     if args.json {
@@ -341,9 +308,7 @@ fn serving(
 }
 
 fn print_readiness(status: &Status, findings: &[Finding]) {
-    let Some(readiness) = &status.readiness else {
-        return say("failover: unknown, because this node runs an earlier version");
-    };
+    let readiness = &status.readiness;
     say(&format!("failover: {}", readiness.summary));
     let new = readiness
         .gaps
@@ -358,21 +323,11 @@ mod tests {
 
     #[test]
     fn the_worst_problem_decides_the_exit_code() {
-        let text = r#"{"node":1,"net_name":"F","serving":true,"incarnation":1,"leader":1,"majority":true,"problem":null,"term":1,"role":"Leader",
-            "applied":1,"log_time_ms":1,"nodes":[],"sessions":0,"opens":0,"disconnected_opens":0,"connections":0,"registrations":0}"#;
-        let well: Status = serde_json::from_str(text).expect("a status");
-        let of_older_node = |status: &Status| Check::of(&findings_of(status));
-        assert_eq!(of_older_node(&well).verdict, "OK");
-        let noted = Status {
-            attention: vec!["free disk space".to_owned()],
-            ..well.clone()
-        };
-        assert_eq!(of_older_node(&noted).verdict, "WARNING");
-        let stopped = Status {
-            serving: false,
-            ..noted
-        };
-        let check = of_older_node(&stopped);
+        let finding = |code| Finding::new(code, "a problem".to_owned(), "a hint");
+        let (warning, error) = (finding(Code::DiskLow), finding(Code::NodeNotServing));
+        assert_eq!(Check::of(&[]).verdict, "OK");
+        assert_eq!(Check::of(std::slice::from_ref(&warning)).verdict, "WARNING");
+        let check = Check::of(&[error, warning]);
         assert_eq!((check.verdict, check.problems.len()), ("CRITICAL", 2));
         assert!(check.findings[0].is(Code::NodeNotServing));
     }

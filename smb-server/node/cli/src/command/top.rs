@@ -89,8 +89,7 @@ fn update(client: &AdminClient, args: &TopArgs) -> Result<(), Failure> {
     if args.look.json {
         return say_json(&nodes);
     }
-    // A node of an older version has no such lists.
-    let top = top_io::fetch(client, args.sort).unwrap_or_default();
+    let top = top_io::fetch(client, args.sort)?;
     show(&screen(&status, &nodes, &top));
     Ok(())
 }
@@ -126,9 +125,9 @@ fn screen(status: &Status, nodes: &[NodeCondition], top: &TopView) -> Vec<String
     )];
     lines.extend(
         status
-            .attention
+            .findings
             .iter()
-            .map(|line| format!("attention: {line}")),
+            .map(|finding| format!("attention: {}", finding.line())),
     );
     lines.extend(top_io::missing(top));
     lines.extend([String::new(), head("NODE") + "  CONNS  OPENS  STATE"]);

@@ -286,7 +286,7 @@ pub(crate) mod tests {
     pub(crate) fn status() -> Status {
         let node = |id: u64| NodeView {
             fence_failure: None,
-            mapper: None,
+            mapper: ([192, 0, 2, 1], 135).into(),
             id,
             name: format!("fs{id}"),
             state: NodeState::Up,
@@ -303,7 +303,8 @@ pub(crate) mod tests {
             "node": 1, "net_name": "HF", "serving": true, "incarnation": 1, "leader": 1,
             "majority": true, "problem": null, "term": 1, "role": "Leader", "applied": 7,
             "log_time_ms": 1, "nodes": [node(1), node(2)], "sessions": 0, "opens": 0,
-            "disconnected_opens": 0, "connections": 0, "registrations": 0,
+            "disconnected_opens": 0, "connections": 0, "registrations": 0, "findings": [],
+            "readiness": {"state": "ready", "summary": "ready", "pause_s": 2, "gaps": []},
         });
         serde_json::from_value(status).unwrap()
     }

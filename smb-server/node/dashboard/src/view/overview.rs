@@ -36,12 +36,12 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     );
     let (status, nodes, activity, mut recent) = (status?, nodes?, activity?, recent?);
     recent.truncate(EVENTS);
-    let findings = status.findings.as_deref().unwrap_or_default();
+    let findings = &status.findings;
     let is_operator = api.is_operator();
     Ok(vec![
         Section::new("verdict", verdict::markup(findings, &activity)),
         Section::new("incidents", incidents(findings, is_operator)),
-        Section::new("readiness", verdict::readiness(status.readiness.as_ref())),
+        Section::new("readiness", verdict::readiness(&status.readiness)),
         Section::new("numbers", numbers(&status, &activity)),
         Section::new("nodes", of_nodes(&status, &nodes, is_operator)),
         Section::new("load", super::load::overview(&load?)),

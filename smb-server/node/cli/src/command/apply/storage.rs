@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use admin_api::{
-    routes::{GetOpenapi, GetStorage},
+    routes::GetStorage,
     storage::{MountClient, StorageMount},
 };
 use holdfast_base::exit::{DATA, Failure};
@@ -38,16 +38,9 @@ impl Storage {
     }
 }
 
-/// The cluster's storage. A node before 0.5.0 has none, and lacks the route.
+/// The cluster's storage.
 pub(super) fn present(client: &AdminClient) -> Result<BTreeMap<String, Storage>, Failure> {
-    let is_old = || {
-        client
-            .get::<serde_json::Value>(GetOpenapi::PATH)
-            .is_ok_and(|it| it["paths"].get(GetStorage::PATH).is_none())
-    };
-    let all = client
-        .call(GetStorage)
-        .or_else(|failure| is_old().then(Vec::new).ok_or(failure))?;
+    let all = client.call(GetStorage)?;
     let entry = |StorageMount {
                      cephfs,
                      path,
