@@ -3,10 +3,8 @@
 # written against it. Installs cargo-semver-checks beside the builds where it is missing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-# The libraries that have examples, and those that the examples import.
-LIBRARIES=(raftstore persistence persistence-model smb-types smb-server smb-auth smb-backend witness dcerpc-rs)
-# A new format level cannot do without new variants in these enums of the replicated log. They are listed, and are no failure.
-GROWING='ShareOption|ClusterOption|Command|FenceCommand|Event|Kind'
+# The libraries that the README offers.
+LIBRARIES=(raftstore persistence witness dcerpc-rs)
 
 commit=$(git rev-parse --verify --quiet "${1:?name the commit of a release}^{commit}") || {
   echo "semver: the history has no $1: clone the project whole (git fetch --unshallow), or name another commit" >&2
@@ -54,12 +52,7 @@ for library in "${LIBRARIES[@]}"; do
     echo "$library: ok ($(grep -o '[0-9]* checks: .*' "$work/said"))"
     continue
   fi
-  awk '/^--- / {fails = $2 == "failure"} /^Failed in:/ {listing = fails; next} !/^  [^ ]/ {listing = 0} listing' "$work/said" >"$work/found"
-  if [ "$library" = persistence-model ] && [ -s "$work/found" ] && ! grep -qvE "^  variant ($GROWING):\w+ in " "$work/found"; then
-    echo "$library: ok, with new variants: $(awk '{print $2}' "$work/found" | sort -u | xargs)"
-  else
-    echo "$library: FAILED" && cat "$work/said"
-    broken=1
-  fi
+  echo "$library: FAILED" && cat "$work/said"
+  broken=1
 done
 exit "$broken"
