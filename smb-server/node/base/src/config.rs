@@ -19,7 +19,7 @@ use smb_server::{Limits, state::MemoryBudget, transport::direct::MEMORY_BYTES_MI
 
 use crate::{
     exit::{CONFIG, Failure},
-    text_file::Text,
+    text_file,
 };
 
 pub use machine::{InterfaceConfig, Programs};
@@ -340,7 +340,7 @@ impl Config {
     fn text(path: &Path) -> Result<String, Failure> {
         let failed = |e| Failure::file("read the configuration", path, &e);
         let file = std::fs::File::open(path).map_err(failed)?;
-        Ok(Text::read(file, &path.display().to_string())?.text)
+        text_file::read(file, &path.display().to_string())
     }
 
     fn parse(text: &str) -> Result<Self, String> {

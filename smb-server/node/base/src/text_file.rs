@@ -1,160 +1,161 @@
-//! Text as people save it: with a byte-order mark, as UTF-16, with the line ends of Windows or old
-//! Macs, in the letters that Windows had before Unicode. Readers get plain lines.
+//! Reads the text files that people write: UTF-8, or UTF-16 with a byte order mark. Never guesses
+//! another encoding, because a wrong guess changes names and passwords without an error.
 
 use std::{io::Read, path::Path};
+
+use encoding_rs::{DecoderResult, UTF_8};
 
 use crate::exit::{DATA, Failure};
 
 /// Longest file, bytes: a list of 100,000 users, which is as many as a cluster has.
 const FILE_BYTES_MAX: usize = 16 << 20;
-/// The letters of Windows-1252 from 0x80 to 0x9F; a blank where there is none.
-const WINDOWS_1252: &str = "€ ‚ƒ„…†‡ˆ‰Š‹Œ Ž  ‘’“”•–—˜™š›œ žŸ";
 
-/// What a file says.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Text {
-    /// Its lines end with `\n`.
-    pub text: String,
-    /// It is no Unicode, and was taken for Windows-1252, which contains Latin-1.
-    pub is_latin: bool,
+/// Reads a file. The result has no byte order marks, and its lines end with `\n`.
+///
+/// # Errors
+/// The file cannot be read, is too long, or has another encoding.
+pub fn read_file(path: &Path) -> Result<String, Failure> {
+    let file = std::fs::File::open(path).map_err(|e| Failure::file("read", path, &e))?;
+    read(file, &path.display().to_string())
 }
 
-impl Text {
-    /// Reads it to its end.
-    ///
-    /// # Errors
-    /// The input fails, is too long, or is no text. `what` names it.
-    pub fn read(input: impl Read, what: &str) -> Result<Self, Failure> {
-        let mut bytes = Vec::new();
-        let failed = |e| Failure::new(DATA, format!("{what} cannot be read: {e}"));
-        let max = FILE_BYTES_MAX as u64 + 1;
-        input.take(max).read_to_end(&mut bytes).map_err(failed)?;
-        if bytes.len() > FILE_BYTES_MAX {
-            let max_mib = FILE_BYTES_MAX >> 20;
-            return Err(Failure::new(
-                DATA,
-                format!("{what} is longer than {max_mib} MiB and was not read; split it"),
-            ));
-        }
-        Self::decode(&bytes)
-            .ok_or_else(|| Failure::new(DATA, format!("{what} is not text: save it as UTF-8")))
-    }
-
-    /// Reads a file.
-    ///
-    /// # Errors
-    /// As [`Text::read`].
-    pub fn of_file(path: &Path) -> Result<Self, Failure> {
-        let file = std::fs::File::open(path).map_err(|e| Failure::file("read", path, &e))?;
-        Self::read(file, &path.display().to_string())
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let (text, is_latin) = match bytes {
-            [0xFF, 0xFE, rest @ ..] => (utf16(rest, u16::from_le_bytes)?, false),
-            [0xFE, 0xFF, rest @ ..] => (utf16(rest, u16::from_be_bytes)?, false),
-            // Without a mark: what is not Asian has a zero in every pair.
-            [first, 0, ..] if *first != 0 => (utf16(bytes, u16::from_le_bytes)?, false),
-            [0, first, ..] if *first != 0 => (utf16(bytes, u16::from_be_bytes)?, false),
-            _ => match std::str::from_utf8(bytes) {
-                Ok(text) => (text.to_owned(), false),
-                Err(_) => (windows_1252(bytes)?, true),
-            },
-        };
-        // Files that were put together have marks in their middle.
-        let text = text
-            .replace('\u{FEFF}', "")
-            .replace("\r\n", "\n")
-            .replace('\r', "\n");
-        (!text.contains('\0')).then_some(Self { text, is_latin })
-    }
-}
-
-fn utf16(bytes: &[u8], unit: impl Fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let units = pairs.iter().map(|pair| unit(*pair));
-    let text: Result<String, _> = char::decode_utf16(units).collect();
-    text.ok().filter(|_| rest.is_empty())
-}
-
-fn windows_1252(bytes: &[u8]) -> Option<String> {
-    let letter = |byte: &u8| match byte {
-        0x80..=0x9F => WINDOWS_1252
-            .chars()
-            .nth(usize::from(byte - 0x80))
-            .filter(|letter| *letter != ' '),
-        _ => Some(char::from(*byte)),
+/// Reads a file of certificates or keys. `code` is the exit code if its content is wrong.
+///
+/// # Errors
+/// The file cannot be read, or is not a PEM file in a supported encoding.
+pub fn read_pem(path: &Path, code: u8) -> Result<String, Failure> {
+    const CONVERT: &str = "convert it with `openssl x509 -inform der` or `openssl pkcs12 -noenc`";
+    let name = path.display().to_string();
+    let file = std::fs::File::open(path).map_err(|e| Failure::file("read", path, &e))?;
+    let message = match read(file, &name) {
+        Ok(text) if text.contains("-----BEGIN ") => return Ok(text),
+        Ok(_) => format!("{name} is not a PEM file: {CONVERT}"),
+        Err(failure) => format!("{}. If it is not a PEM file, {CONVERT}", failure.message),
     };
-    bytes.iter().map(letter).collect()
+    Err(Failure::new(code, message))
+}
+
+/// Reads an input to its end, as [`read_file`] reads a file. `what` names the input in errors.
+///
+/// # Errors
+/// The input fails, is too long, or has another encoding.
+pub fn read(input: impl Read, what: &str) -> Result<String, Failure> {
+    let mut bytes = Vec::new();
+    let failed = |e| Failure::new(DATA, format!("{what} cannot be read: {e}"));
+    let max = FILE_BYTES_MAX as u64 + 1;
+    input.take(max).read_to_end(&mut bytes).map_err(failed)?;
+    if bytes.len() > FILE_BYTES_MAX {
+        let max_mib = FILE_BYTES_MAX >> 20;
+        return Err(Failure::new(
+            DATA,
+            format!("{what} is longer than {max_mib} MiB and was not read; split it"),
+        ));
+    }
+    decode(&bytes, what)
+}
+
+/// Errors name the line but do not quote it: the line may be a password.
+fn decode(bytes: &[u8], what: &str) -> Result<String, Failure> {
+    // A byte order mark switches this decoder to UTF-16. It stops at the first invalid byte.
+    let mut decoder = UTF_8.new_decoder();
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = String::with_capacity(capacity.expect("the length is limited"));
+    let (result, _) = decoder.decode_to_string_without_replacement(bytes, &mut text, true);
+    // Concatenated files have marks in their middle.
+    let text = (text.replace('\u{FEFF}', "").replace("\r\n", "\n")).replace('\r', "\n");
+    // UTF-16 without a mark, and UTF-32, decode to NUL characters.
+    let valid = match text.split_once('\0') {
+        Some((valid, _)) => valid,
+        None if result == DecoderResult::InputEmpty => return Ok(text),
+        None => &text,
+    };
+    let (line, encoding) = (valid.split('\n').count(), decoder.encoding().name());
+    let remedy = "save the text as UTF-8, or convert it with `iconv -f ITS-ENCODING -t UTF-8`";
+    Err(Failure::new(
+        DATA,
+        format!("{what}: line {line} is not {encoding}: {remedy}"),
+    ))
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::text_file::*;
+    use super::*;
 
-    fn text(bytes: &[u8]) -> Option<(String, bool)> {
-        Text::decode(bytes).map(|text| (text.text, text.is_latin))
+    const TEXT: &str = "ann:Żółć€𝄞\nbob:\u{FFFD}\n";
+
+    fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(bytes).collect()
     }
 
     #[test]
-    fn every_way_of_saving_says_the_same() {
-        let said = "ann:Grün€\nbob:x\n";
-        let utf16 = |mark: &[u8], bytes: fn(u16) -> [u8; 2], text: &str| {
-            let units = text.encode_utf16().flat_map(bytes);
-            mark.iter().copied().chain(units).collect::<Vec<u8>>()
-        };
-        let windows = said.replace('\n', "\r\n");
-        for (what, bytes, is_latin) in [
-            ("UTF-8", said.as_bytes().to_vec(), false),
-            ("a mark", [b"\xEF\xBB\xBF", said.as_bytes()].concat(), false),
-            ("CRLF", windows.clone().into_bytes(), false),
-            ("CR", said.replace('\n', "\r").into_bytes(), false),
-            (
-                "Notepad's Unicode",
-                utf16(&[0xFF, 0xFE], u16::to_le_bytes, &windows),
-                false,
-            ),
-            (
-                "big endian",
-                utf16(&[0xFE, 0xFF], u16::to_be_bytes, said),
-                false,
-            ),
-            ("without a mark", utf16(&[], u16::to_le_bytes, said), false),
-            (
-                "Windows-1252",
-                b"ann:Gr\xFCn\x80\r\nbob:x\r\n".to_vec(),
-                true,
-            ),
-        ] {
-            assert_eq!(text(&bytes), Some((said.to_owned(), is_latin)), "{what}");
-        }
-    }
-
-    #[test]
-    fn what_is_no_text_is_refused() {
+    fn utf_8_and_utf_16_with_its_mark_give_the_same_text() {
+        let windows = format!("\u{FEFF}{}", TEXT.replace('\n', "\r\n"));
         for bytes in [
-            &b"a\0b\0c"[..],
-            b"\x7FELF\x02\x01\0\0",
-            b"\x81\xFF",
-            b"\0\0a",
+            TEXT.into(),
+            TEXT.replace('\n', "\r").into_bytes(),
+            TEXT.replace("bob", "\u{FEFF}bob").into_bytes(),
+            windows.clone().into_bytes(),
+            utf16(&windows, u16::to_le_bytes),
+            utf16(&windows, u16::to_be_bytes),
         ] {
-            assert_eq!(text(bytes), None, "{bytes:?}");
+            assert_eq!(decode(&bytes, "it").as_deref(), Ok(TEXT), "{bytes:?}");
         }
-        assert_eq!(text(b""), Some((String::new(), false)));
+        assert_eq!(decode(b"", "it").as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn any_other_encoding_is_refused_with_its_line_and_the_remedy() {
+        let marked = |text: &str| utf16(&format!("\u{FEFF}{text}"), u16::to_le_bytes);
+        for (bytes, expected) in [
+            // Windows-1250, and Windows-1252 with the line ends of Windows and of old Macs.
+            (b"secret\xAF\xF3\xB3\xE6".to_vec(), "line 1 is not UTF-8"),
+            (b"a\r\n\r\nsecret\xFC\r\n".to_vec(), "line 3 is not UTF-8"),
+            (b"a\r\xFC".to_vec(), "line 2 is not UTF-8"),
+            ([TEXT.as_bytes(), b"\xC5"].concat(), "line 3 is not UTF-8"),
+            // UTF-16 without a mark, and UTF-32.
+            (utf16("a\nb\n", u16::to_le_bytes), "line 1 is not UTF-8"),
+            (utf16(TEXT, u16::to_be_bytes), "line 1 is not UTF-8"),
+            (b"\xFF\xFE\0\0a\0\0\0".to_vec(), "line 1 is not UTF-16LE"),
+            // Half a character, and a surrogate without its partner.
+            (
+                [marked("a\n"), vec![b'b']].concat(),
+                "line 2 is not UTF-16LE",
+            ),
+            (
+                [marked("a\n"), vec![0, 0xDC]].concat(),
+                "line 2 is not UTF-16LE",
+            ),
+        ] {
+            let Failure { code, message, .. } = decode(&bytes, "users").unwrap_err();
+            let start = format!("users: {expected}: save the text as UTF-8");
+            assert!(message.starts_with(&start), "{bytes:?}: {message}");
+            assert!(code == DATA && !message.contains("secret"), "{message}");
+        }
+    }
+
+    #[test]
+    fn a_pem_file_is_text_too() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |bytes: &[u8]| {
+            std::fs::write(file.path(), bytes).unwrap();
+            read_pem(file.path(), DATA).map_err(|failure| failure.message)
+        };
+        let marked = utf16("\u{FEFF}-----BEGIN X-----\r\n", u16::to_le_bytes);
+        assert_eq!(read(&marked).as_deref(), Ok("-----BEGIN X-----\n"));
+        for not_pem in [&b"\x30\x82\x01\x00"[..], b"MIIB"] {
+            assert!(read(not_pem).unwrap_err().contains("-inform der"));
+        }
     }
 
     #[test]
     fn a_file_that_is_too_long_is_not_cut() {
         let endless = std::io::repeat(b'a');
-        let failure = Text::read(endless, "the list").unwrap_err();
+        let failure = read(endless, "the list").unwrap_err();
         assert!(
             failure.message.contains("the list is longer than 16 MiB"),
             "{failure}"
         );
         let longest = std::io::repeat(b'a').take(FILE_BYTES_MAX as u64);
-        assert_eq!(
-            Text::read(longest, "it").unwrap().text.len(),
-            FILE_BYTES_MAX
-        );
+        assert_eq!(read(longest, "it").unwrap().len(), FILE_BYTES_MAX);
     }
 }

@@ -207,7 +207,7 @@ fn stamp(files: &AdminConfig) -> Stamp {
 }
 
 fn read(files: &AdminConfig) -> Result<Arc<CertifiedKey>, Failure> {
-    let text = |path: &PathBuf| std::fs::read(path).map_err(|e| Failure::file("read", path, &e));
+    let text = |path: &PathBuf| crate::text_file::read_pem(path, CONFIG).map(String::into_bytes);
     let unfit = |path: &PathBuf, because: String| {
         Failure::new(
             CONFIG,
@@ -298,7 +298,7 @@ mod tests {
                 .map(drop)
                 .unwrap_err()
                 .message
-                .contains("no PEM certificate")
+                .contains("is not a PEM file")
         );
         std::fs::remove_file(&files.certificate).unwrap();
         assert!(

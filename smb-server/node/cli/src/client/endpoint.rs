@@ -43,8 +43,8 @@ pub fn endpoint_of(at: &At) -> Result<Endpoint, Failure> {
         let message = "specify the cluster's CA certificate with --ca FILE: `holdfast admin ca` on a node exports it";
         return Err(Failure::new(USAGE, message));
     };
-    let pem = std::fs::read(ca).map_err(|e| Failure::file("read", ca, &e))?;
-    let tls = tls_to(&pem, node)
+    let pem = holdfast_base::text_file::read_pem(ca, CONFIG)?;
+    let tls = tls_to(pem.as_bytes(), node)
         .map_err(|because| Failure::new(CONFIG, format!("{}: {because}", ca.display())))?;
     Ok(Endpoint::Tls(tls))
 }

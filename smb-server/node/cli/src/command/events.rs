@@ -90,7 +90,9 @@ impl<'a> Watcher<'a> {
         let first = endpoint_of(&args.at)?;
         let token = token_of(&args.at, &first)?;
         let authorities = match &args.at.ca {
-            Some(ca) => Some(std::fs::read(ca).map_err(|e| Failure::file("read", ca, &e))?),
+            Some(ca) => Some(
+                holdfast_base::text_file::read_pem(ca, holdfast_base::exit::CONFIG)?.into_bytes(),
+            ),
             None => local_authorities(&args.at.config),
         };
         let nodes = vec![first.clone()];

@@ -24,7 +24,7 @@ use clap::{Args, Subcommand};
 use holdfast_base::{
     config::CONFIG_FILE,
     exit::{DATA, Failure},
-    text_file::Text,
+    text_file,
 };
 use serde::Serialize;
 use smb_types::upcase::upcase;
@@ -250,7 +250,7 @@ fn source_and_node(args: &SambaArgs) -> (PathBuf, At) {
     }
     // A pipe can be read only once.
     let is_sambas = at.config.is_file()
-        && Text::of_file(&at.config).is_ok_and(|read| samba_conf::is_sambas(&read.text));
+        && text_file::read_file(&at.config).is_ok_and(|text| samba_conf::is_sambas(&text));
     if !is_sambas {
         return (SMB_CONF.into(), at);
     }

@@ -10,7 +10,7 @@ use admin_api::{
 use clap::{Args, Subcommand};
 use holdfast_base::{
     exit::{DATA, Failure},
-    text_file::Text,
+    text_file,
 };
 
 use super::{say, say_json};
@@ -51,15 +51,7 @@ pub struct SetArgs {
 }
 
 fn pem(path: &Path) -> Result<String, Failure> {
-    let file = std::fs::File::open(path).map_err(|error| Failure::file("read", path, &error))?;
-    let text = Text::read(file, &path.display().to_string()).map(|read| read.text);
-    text.ok().filter(|text| text.contains("-----BEGIN ")).ok_or_else(|| {
-        let message = format!(
-            "{} is not a PEM file: convert it with `openssl x509 -inform der` or `openssl pkcs12 -noenc`",
-            path.display()
-        );
-        Failure::new(DATA, message)
-    })
+    text_file::read_pem(path, DATA)
 }
 
 /// `holdfast quic`.

@@ -13,7 +13,7 @@ use admin_api::Secret;
 use clap::Args;
 use holdfast_base::{
     exit::{DATA, Failure, USAGE},
-    text_file::Text,
+    text_file,
 };
 use smb_auth::NtHash;
 
@@ -222,7 +222,7 @@ pub(crate) fn lines_of_file(path: &Path) -> Result<Vec<String>, Failure> {
             path.display()
         ));
     }
-    Ok(lines(Text::of_file(path)?, &path.display().to_string()))
+    Ok(lines(&text_file::read_file(path)?))
 }
 
 /// As [`lines_of_file`], of standard input.
@@ -230,18 +230,11 @@ pub(crate) fn lines_of_file(path: &Path) -> Result<Vec<String>, Failure> {
 /// # Errors
 /// As there.
 pub(crate) fn lines_of_stdin() -> Result<Vec<String>, Failure> {
-    let what = "standard input";
-    Ok(lines(Text::read(std::io::stdin(), what)?, what))
+    Ok(lines(&text_file::read(std::io::stdin(), "standard input")?))
 }
 
-fn lines(text: Text, what: &str) -> Vec<String> {
-    if text.is_latin {
-        warn(&format!(
-            "{what} is not UTF-8 and was read as Windows-1252 (Latin-1): if it is something else, save it as UTF-8"
-        ));
-    }
-    let lines = text.text.lines();
-    lines.map(|line| line.trim().to_owned()).collect()
+fn lines(text: &str) -> Vec<String> {
+    text.lines().map(|line| line.trim().to_owned()).collect()
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use clap::Args;
 use file::ClusterFile;
 use holdfast_base::{
     exit::{DATA, Failure},
-    text_file::Text,
+    text_file,
 };
 use plan::Plan;
 use serde::Serialize;
@@ -136,7 +136,7 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
     } else {
         args.file.as_path()
     };
-    let text = Text::of_file(path)?.text;
+    let text = text_file::read_file(path)?;
     let file: ClusterFile = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
     let mut client = AdminClient::patient(&args.at)?;
     let storage = storage::apply(&client, &file.storage, args.dry_run)?;

@@ -13,7 +13,7 @@ use admin_api::{
 use clap::Args;
 use holdfast_base::{
     exit::{DATA, Failure, UNAVAILABLE},
-    text_file::Text,
+    text_file,
 };
 use serde::Deserialize;
 
@@ -205,7 +205,7 @@ impl CephArgs {
                     ),
                 )
             };
-            value_in(&Text::of_file(file)?.text, &entity, "key").ok_or_else(missing)?
+            value_in(&text_file::read_file(file)?, &entity, "key").ok_or_else(missing)?
         } else {
             let run = |verb| {
                 self.run(
