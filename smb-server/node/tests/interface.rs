@@ -1,7 +1,9 @@
-//! What scripts, dashboards and programs use of Holdfast: commands with their flags, exit codes,
-//! settings, routes and fields of the admin API, metrics, events, variables of hooks.
-//! `interface.txt` holds a line for each that was ever released. Something new is added by
-//! `HOLDFAST_BLESS=1 cargo test -p holdfast --test interface`; nothing is taken away.
+//! What the manual offers to scripts: commands with their flags, exit codes, settings, routes and
+//! fields of the admin API, metrics, events, hooks and variables. Hidden commands and flags, and
+//! whatever only tests or the nodes themselves use, are not part of it.
+//!
+//! `interface.txt` has a line for each. `HOLDFAST_BLESS=1 cargo test -p holdfast --test interface`
+//! adds what is new, and removes nothing.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::{
@@ -14,6 +16,14 @@ use holdfast::command::cli::Cli;
 use holdfast_base::config::{AdminConfig, Config, FenceConfig, Kerberos, Ports};
 
 const KNOWN: &str = "interface.txt";
+/// Parts of the admin API that are not offered: those for tests, and a field for the last
+/// release's command line.
+const NOT_OFFERED: [&str; 4] = [
+    "route post /api/v1/faults/links",
+    "field Links.cut",
+    "route post /api/v1/snapshot",
+    "field Status.attention",
+];
 
 fn here(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
@@ -21,7 +31,8 @@ fn here(path: &str) -> PathBuf {
 
 /// Commands, their flags, and arguments by place.
 fn commands(command: &clap::Command, path: &str, lines: &mut BTreeSet<String>) {
-    for argument in command.get_arguments() {
+    for argument in command.get_arguments().filter(|it| !it.is_hide_set()) {
+        lines.extend((argument.get_env()).map(|name| format!("variable {}", name.display())));
         match argument.get_long() {
             // Every command has those.
             Some("help" | "version") => {}
@@ -32,7 +43,8 @@ fn commands(command: &clap::Command, path: &str, lines: &mut BTreeSet<String>) {
             }
         }
     }
-    for inner in command.get_subcommands().filter(|c| c.get_name() != "help") {
+    let is_shown = |it: &&clap::Command| !it.is_hide_set() && it.get_name() != "help";
+    for inner in command.get_subcommands().filter(is_shown) {
         let path = format!("{path} {}", inner.get_name());
         lines.insert(format!("command {path}"));
         commands(inner, &path, lines);
@@ -111,14 +123,25 @@ fn is_name(word: &str) -> bool {
     word.contains('_') && word.chars().all(is_of_name)
 }
 
-/// What the sources say in quotation marks.
-fn words(code: &str, lines: &mut BTreeSet<String>) {
+/// The words of the operator's pages.
+fn words_of_manual() -> BTreeSet<String> {
+    let pages = ["operations", "reference"].into_iter();
+    let pages = pages.flat_map(|part| here("../../docs").join(part).read_dir().unwrap());
+    let text: String = pages
+        .map(|page| std::fs::read_to_string(page.unwrap().path()).unwrap())
+        .collect();
+    let words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
+    words.map(str::to_owned).collect()
+}
+
+/// The metrics that the sources name in quotation marks, and the variables that the manual has too.
+fn words(code: &str, manual: &BTreeSet<String>, lines: &mut BTreeSet<String>) {
     const PREFIXES: [&str; 5] = ["holdfast_", "smb_", "witness_", "raft_", "store_"];
     for quoted in code.split('"').skip(1).step_by(2) {
         if is_name(quoted) && PREFIXES.iter().any(|prefix| quoted.starts_with(prefix)) {
             lines.insert(format!("metric {quoted}"));
         }
-        if quoted.starts_with("HOLDFAST_") && !quoted.contains([' ', '{']) {
+        if quoted.starts_with("HOLDFAST_") && manual.contains(quoted) {
             lines.insert(format!("variable {quoted}"));
         }
     }
@@ -271,19 +294,18 @@ fn today() -> BTreeSet<String> {
         "admin/src",
         "src/command",
         "cli/src/command",
-        "monitor/src/audit",
         "base/src/config/settings.rs",
         "src/demo",
-        "monitor/src/doctor",
         "cli/src/input/samba_conf.rs",
         "base/src/hooks",
         "admin-api/src",
     ]
     .map(here);
+    let manual = words_of_manual();
     for file in files {
         let text = std::fs::read_to_string(&file).unwrap();
         let code = text.split("#[cfg(test)]").next().unwrap_or_default();
-        words(code, &mut lines);
+        words(code, &manual, &mut lines);
 
         if shown.iter().any(|room| file.starts_with(room)) {
             fields(code, &mut lines);
@@ -304,6 +326,12 @@ fn today() -> BTreeSet<String> {
     let called = called.split("fn ").next().unwrap_or_default();
     let called = called.split('"').skip(1).step_by(2);
     lines.extend(called.map(|hook| format!("hook {hook}")));
+    for line in NOT_OFFERED {
+        assert!(
+            lines.remove(line),
+            "{line} is gone: delete it from NOT_OFFERED"
+        );
+    }
     lines
 }
 
@@ -333,7 +361,7 @@ fn nothing_that_is_used_goes_away() {
     let gone: Vec<&String> = known.difference(&today).collect();
     assert!(
         gone.is_empty(),
-        "scripts and programs use these: keep them, hidden or deprecated if need be\n{gone:#?}"
+        "the manual offers these, and scripts use them: keep them\n{gone:#?}"
     );
     let new: Vec<&String> = today.difference(&known).collect();
     if !new.is_empty() && std::env::var_os("HOLDFAST_BLESS").is_some() {
@@ -347,11 +375,10 @@ fn nothing_that_is_used_goes_away() {
     );
 }
 
-/// The released examples of the libraries, with the beginning of their SHA-256.
-const EXAMPLES: [(&str, &str); 6] = [
+/// The released examples of the libraries in the README, with the beginning of their SHA-256.
+const EXAMPLES: [(&str, &str); 5] = [
     ("persistence/examples/lease_break.rs", "aa7b783f7398a093"),
     ("raftstore/examples/counter.rs", "422c0a35bcef8318"),
-    ("smb-server/examples/local.rs", "4b5ffc2467d23320"),
     ("witness/dcerpc-rs/examples/greeter.rs", "b41104e8c68c7ac8"),
     ("witness/examples/ask.rs", "6648b3d7375d1fc4"),
     ("witness/examples/serve.rs", "1100dee759688720"),
