@@ -345,9 +345,8 @@ impl Config {
 
     fn parse(text: &str) -> Result<Self, String> {
         let config: Self = toml::from_str(text).map_err(|e| {
-            let hint = if text.contains('\u{A0}') {
-                "it contains no-break spaces, probably copied from a web page: replace them with \
-                 normal spaces"
+            let hint = if let Some(hint) = text_file::no_break_hint(text) {
+ hint
             } else if text.parse::<toml::Table>().is_err() {
                 "put strings, addresses and paths in straight quotes, like name = \"fs1\" and raft = \"192.0.2.11:7450\""
             } else {

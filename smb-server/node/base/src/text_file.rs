@@ -54,6 +54,15 @@ pub fn read(input: impl Read, what: &str) -> Result<String, Failure> {
     decode(&bytes, what)
 }
 
+/// A hint for a syntax error, if the text has no-break spaces. They look like spaces.
+#[must_use]
+pub fn no_break_hint(text: &str) -> Option<&'static str> {
+    text.contains('\u{A0}').then_some(
+        "it contains no-break spaces, probably copied from a web page: replace them with \
+         normal spaces",
+    )
+}
+
 /// Errors name the line but do not quote it: the line may be a password.
 fn decode(bytes: &[u8], what: &str) -> Result<String, Failure> {
     // A byte order mark switches this decoder to UTF-16. It stops at the first invalid byte.

@@ -137,7 +137,9 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
         args.file.as_path()
     };
     let text = text_file::read_file(path)?;
-    let file: ClusterFile = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
+    let hint = || text_file::no_break_hint(&text).unwrap_or_default();
+    let file: ClusterFile =
+        toml::from_str(&text).map_err(|error| wrong(format!("{error}{}", hint())))?;
     let mut client = AdminClient::patient(&args.at)?;
     let storage = storage::apply(&client, &file.storage, args.dry_run)?;
     let checked = match check(&client, &file, args) {
