@@ -149,7 +149,8 @@ fn words(code: &str, manual: &BTreeSet<String>, lines: &mut BTreeSet<String>) {
 
 /// Fields and variants of what is printed with `--json` and answered by the admin API.
 fn fields(code: &str, lines: &mut BTreeSet<String>) {
-    for item in code.split("Serialize").skip(1) {
+    let is_import = |item: &&str| item.lines().next().is_some_and(|rest| rest.ends_with(';'));
+    for item in code.split("Serialize").skip(1).filter(|it| !is_import(it)) {
         let Some((head, body)) = item.split_once('{') else {
             continue;
         };
@@ -218,6 +219,10 @@ fn serialized(variant: &str, attributes: &str) -> String {
 #[test]
 fn fields_and_variants_are_found_in_sources() {
     let code = r#"
+use serde::Serialize;
+pub struct Args {
+    pub output: String,
+}
 #[derive(Serialize)]
 pub struct Times {
     /// Half of them: the median.
