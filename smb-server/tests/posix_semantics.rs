@@ -318,7 +318,7 @@ async fn a_directory_that_holds_something_stays_without_a_warning() {
 async fn what_everybody_has_forgotten_is_removed() {
     let directory = tempfile::tempdir().unwrap();
     let place = directory.path().join(PLACE);
-    std::fs::create_dir(&place).unwrap();
+    rustix::fs::mkdir(&place, rustix::fs::Mode::RWXU).unwrap();
     std::fs::write(place.join("0000000000000007"), b"forgotten").unwrap();
     let rig = on_disk(directory.path());
     let _client = rig.ready("plain").await;

@@ -4,7 +4,7 @@ use std::io;
 
 use smb_types::status::NtStatus;
 
-use crate::PathError;
+use crate::{own_file::UntrustedFile, path::PathError};
 
 /// The result of every backend call.
 pub type Result<T, E = BackendError> = std::result::Result<T, E>;
@@ -115,6 +115,9 @@ pub enum BackendError {
         /// Which directory.
         path: String,
     },
+    /// A file with a name of the server's is not the server's, or others could have changed it.
+    #[error(transparent)]
+    Untrusted(Box<UntrustedFile>),
     /// The name now belongs to another file than the caller means.
     #[error("{path}: was replaced by another file")]
     KeyMismatch {
@@ -161,7 +164,9 @@ impl BackendError {
             Self::NotADirectory { .. } => NtStatus::NOT_A_DIRECTORY,
             Self::IsADirectory { .. } => NtStatus::FILE_IS_A_DIRECTORY,
             Self::NotEmpty { .. } => NtStatus::DIRECTORY_NOT_EMPTY,
-            Self::AccessDenied { .. } | Self::Escapes { .. } => NtStatus::ACCESS_DENIED,
+            Self::AccessDenied { .. } | Self::Escapes { .. } | Self::Untrusted(_) => {
+                NtStatus::ACCESS_DENIED
+            }
             Self::NoSpace { .. } | Self::OverQuota { .. } => NtStatus::DISK_FULL,
             Self::NameTooLong { .. } | Self::NameInvalid { .. } => NtStatus::OBJECT_NAME_INVALID,
             Self::ReadOnly { .. } => NtStatus::MEDIA_WRITE_PROTECTED,
@@ -223,6 +228,7 @@ impl BackendError {
             | Self::TooLarge { path, .. }
             | Self::NotSupported { path, .. }
             | Self::Io { path, .. } => path,
+            Self::Untrusted(file) => file.path.to_str().unwrap_or_default(),
         }
     }
 

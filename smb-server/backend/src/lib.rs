@@ -23,6 +23,7 @@ mod key;
 mod memory;
 mod meta;
 mod ntacl;
+mod own_file;
 mod parallel;
 mod parallel_copy;
 mod path;
@@ -51,6 +52,7 @@ pub use gate::Gate;
 pub use key::FileKey;
 pub use memory::MemoryBackend;
 pub use meta::{FileKind, Metadata, SetBasic, StorageProbe, VolumeInfo};
+pub use own_file::{OwnFile, UntrustedFile};
 pub use parallel::{allows_further_threads, forbid_further_threads};
 pub use path::{PATH_BYTES_MAX, PathError, RelPath};
 pub use posix::{
@@ -71,6 +73,7 @@ pub use posix::{
     FileSystem, WaitForRecovery, expect_blocked, forget_blocked, set_former_share_roots,
 };
 pub use posix::{FuseLimits, Marker, VisibilityFile, VolumeOwner, VolumeStatus, inspect_volume};
+pub use posix::{is_server_user, untrusted_files};
 pub use security::{
     DescriptorStore, PosixEntry, PosixWho, Security, StoredDescriptor, UNFINISHED_MODE, UnixOwner,
 };

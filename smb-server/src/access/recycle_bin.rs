@@ -30,7 +30,7 @@ pub(crate) fn is_in_main_bin(features: &Features, path: &RelPath) -> bool {
 
 /// Tells whether a directory belongs on disk to the server's user or to root.
 pub(crate) fn is_servers(directory: &Security) -> bool {
-    directory.uid == 0 || directory.uid == rustix::process::geteuid().as_raw()
+    smb_backend::is_server_user(directory.uid)
 }
 
 /// Tells whether a directory is a private bin.

@@ -147,7 +147,7 @@ pub fn trouble_of(error: &BackendError) -> ShareTrouble {
         BackendError::NotFound { .. }
         | BackendError::ParentNotFound { .. }
         | BackendError::NotADirectory { .. } => ShareTrouble::NoDirectory,
-        BackendError::MarkerMissing { .. } => ShareTrouble::NoMarker,
+        BackendError::MarkerMissing { .. } | BackendError::Untrusted(_) => ShareTrouble::NoMarker,
         BackendError::MarkerMismatch { .. } => ShareTrouble::OtherVolume,
         _ => ShareTrouble::Failing,
     }

@@ -20,13 +20,13 @@ use rustix::{
 
 use super::{
     mount_rules::Rules,
-    mounts,
+    mounts, own,
     stat::{STATX, key_of},
-    update_lock,
+    tree, update_lock,
 };
 use crate::{
     Capabilities,
-    name::MARKER,
+    own_file::OwnFile,
     xname::{VALUE_BYTES_MAX, XATTR_NAME_BYTES_MAX},
 };
 
@@ -94,16 +94,10 @@ fn clear(root: &OwnedFd, directory: &OwnedFd, name: &str) {
 
 impl<'a> Room<'a> {
     fn new(root: &'a OwnedFd) -> Option<Self> {
-        let open = |name: &str| {
-            fs::openat(
-                root,
-                name,
-                OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC,
-                Mode::empty(),
-            )
-        };
-        for number in 0..PROBES_MAX {
-            let name = format!("{MARKER}.probe.{number}");
+        let open = |name: &str| tree::directory(root, name);
+        let numbered = (0..PROBES_MAX).map(|number| OwnFile::Probe.named(number));
+        // A local user may have taken all numbers.
+        for name in numbered.chain([own::temporary_name(OwnFile::Probe)]) {
             match fs::mkdirat(root, name.as_str(), Mode::RWXU) {
                 Ok(()) => {
                     return open(&name).ok().map(|directory| Self {
@@ -347,8 +341,8 @@ mod tests {
         )
         .unwrap();
         let running = Room::new(&root).unwrap();
-        let old = dir.path().join(format!("{MARKER}.probe.1"));
-        std::fs::create_dir(&old).unwrap();
+        let old = dir.path().join(OwnFile::Probe.named(1));
+        fs::mkdir(&old, Mode::RWXU).unwrap();
         std::fs::write(old.join("one"), b"").unwrap();
         std::fs::File::open(&old)
             .unwrap()

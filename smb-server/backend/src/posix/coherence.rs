@@ -14,10 +14,12 @@ use rustix::fs::{self, AtFlags, Mode, OFlags};
 use serde::{Deserialize, Serialize};
 use xattr::FileExt as _;
 
-use super::{tree, update_lock};
-use crate::name::MARKER;
+use super::{own::OwnPath, tree, update_lock};
+use crate::own_file::OwnFile;
 
 const ATTRIBUTE: &str = "user.holdfast.round";
+/// More than the number of any round has.
+const DATA_BYTES_MAX: u64 = 16;
 
 /// What a node sees.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -41,16 +43,19 @@ pub struct Sight {
 pub struct CoherenceCheck {
     root: OwnedFd,
     name: String,
+    directory: OwnedFd,
     lock: Option<OwnedFd>,
 }
 
 fn name_of(id: u64) -> String {
-    format!("{MARKER}.check.{id:016x}")
+    OwnFile::Check.named(format_args!("{id:016x}"))
 }
 
-/// Opens the directory of a check. A user may have put a symbolic link in its place.
+/// Opens the directory of a check.
 fn place(root: &Path, id: u64) -> io::Result<OwnedFd> {
-    Ok(tree::directory(File::open(root)?, name_of(id))?)
+    let name = name_of(id);
+    let own = OwnPath::of(name.as_bytes()).expect("a name of the server's");
+    Ok(own.open(File::open(root)?, OFlags::DIRECTORY, Mode::empty())?)
 }
 
 fn of_round(round: u32) -> String {
@@ -64,17 +69,20 @@ impl CoherenceCheck {
     /// The root is missing or cannot be written.
     pub fn begin(root: &Path, id: u64) -> io::Result<Self> {
         let (root, name) = (OwnedFd::from(File::open(root)?), name_of(id));
-        fs::mkdirat(&root, &name, Mode::RWXU | Mode::RWXG | Mode::RWXO)?;
+        fs::mkdirat(&root, &name, Mode::RWXU)?;
+        let directory = tree::directory(&root, &name)?;
+        // A local user has given the name to another directory, which must not be emptied.
+        if !tree::names(&directory)?.is_empty() {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
         let mut check = Self {
             root,
             name,
+            directory,
             lock: None,
         };
-        let create = |name: &str| {
-            let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-            let place = tree::directory(&check.root, &check.name)?;
-            fs::openat(place, name, flags, Mode::from_raw_mode(0o666))
-        };
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
+        let create = |name: &str| tree::open(&check.directory, name, flags);
         File::from(create("data")?).write_all(of_round(0).as_bytes())?;
         create(&of_round(0))?;
         let lock = create("lock")?;
@@ -89,7 +97,12 @@ impl Drop for CoherenceCheck {
     fn drop(&mut self) {
         // NFS and FUSE keep an open file under another name when it is deleted.
         self.lock = None;
-        if let Err(error) = tree::remove(&self.root, &*self.name) {
+        // Through its descriptor: the name may lead to another directory by now.
+        let unlink = |name| fs::unlinkat(&self.directory, name, AtFlags::empty());
+        let removed = tree::names(&self.directory)
+            .and_then(|names| names.into_iter().try_for_each(unlink))
+            .and_then(|()| fs::unlinkat(&self.root, &self.name, AtFlags::REMOVEDIR));
+        if let Err(error) = tree::found(removed) {
             tracing::warn!(%error, place = self.name, "coherence check directory not \
                 removed: remove it manually");
         }
@@ -103,6 +116,9 @@ impl Drop for CoherenceCheck {
 pub fn change_for_check(root: &Path, id: u64, round: u32) -> io::Result<()> {
     let place = place(root, id)?;
     let mut data = File::from(tree::open(&place, "data", OFlags::WRONLY)?);
+    if data.metadata()?.len() > DATA_BYTES_MAX {
+        return Err(io::Error::other("the check's directory holds another file"));
+    }
     // In place and of the same length: nothing but the data tells.
     data.write_all(of_round(round).as_bytes())?;
     match data.set_xattr(ATTRIBUTE, of_round(round).as_bytes()) {
@@ -135,7 +151,7 @@ pub fn look_for_check(root: &Path, id: u64, round: u32) -> io::Result<Sight> {
         File::from(tree::open(&place, "data", OFlags::RDONLY)?),
         Vec::new(),
     );
-    data.read_to_end(&mut bytes)?;
+    (&mut data).take(DATA_BYTES_MAX).read_to_end(&mut bytes)?;
     Ok(Sight {
         data: number(&bytes),
         name: name.filter(|name| exists(*name)),

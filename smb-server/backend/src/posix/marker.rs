@@ -11,7 +11,6 @@ use std::{
         unix::fs::MetadataExt as _,
     },
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant},
 };
 
@@ -26,12 +25,13 @@ use super::{
     errno::error,
     marker_owner::VolumeOwner,
     mounts,
+    own::{self, GateError, OwnPath},
     page_cache::PageCache,
     root_id::RootId,
     stat::STATX,
     volumes::{self, FileSystem},
 };
-use crate::{BackendError, Result, key::fnv1a, name::MARKER};
+use crate::{BackendError, Result, key::fnv1a, name::MARKER, own_file::OwnFile};
 
 /// Start of the first line, before the UUID.
 const WORD: &str = "holdfast-volume ";
@@ -118,6 +118,7 @@ pub fn inspect_volume(directory: &Path) -> Result<VolumeStatus> {
     let free_bytes = status
         .f_bavail
         .saturating_mul(status.f_frsize.unsigned_abs());
+    own::check_again(&root);
     let marker = read_whole(&root)?;
     let is_mounted_read_only = flags.contains(fs::StatVfsMountFlags::RDONLY);
     let stat = stat(&root)?;
@@ -200,7 +201,7 @@ pub fn is_same_directory(a: &Path, b: &Path) -> Result<bool> {
     if volumes::is_same(&here, &there) {
         return Ok(here.stx_ino == there.stx_ino);
     }
-    let name = temporary();
+    let name = own::temporary_name(OwnFile::Temporary);
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
     fs::openat(&a, &name, flags, Mode::empty()).map_err(|e| error("create", &name, e))?;
     let seen = fs::statx(&b, &name, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::INO).is_ok();
@@ -231,12 +232,12 @@ pub(super) fn read(root: &OwnedFd) -> Result<Option<Guid>> {
 
 /// The contents and the inode number. `careful`: avoid the errors of this CephFS client.
 fn read_bytes(root: &OwnedFd, careful: Option<PageCache>) -> Result<Option<(Vec<u8>, u64)>> {
-    let mut flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let mut flags = OFlags::RDONLY;
     flags.set(OFlags::DIRECT, careful.is_some_and(PageCache::is_ceph_fuse));
-    let file = match fs::openat(root, MARKER, flags, Mode::empty()) {
+    let file = match OwnPath::from(OwnFile::Marker).open(root, flags, Mode::empty()) {
         Ok(file) => std::fs::File::from(file),
-        Err(Errno::NOENT) => return Ok(None),
-        Err(e) => return Err(error("open", MARKER, e)),
+        Err(GateError::Os(Errno::NOENT)) => return Ok(None),
+        Err(failure) => return Err(failure.in_call("open", MARKER)),
     };
     let mut bytes = Vec::with_capacity(BYTES_MAX);
     let io = |source| BackendError::Io {
@@ -320,33 +321,10 @@ pub(super) fn text(marker: Guid, is_taken_over: bool) -> String {
     )
 }
 
-/// A unique file name for this node and thread; hidden from clients by its prefix.
-fn temporary() -> String {
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    let now = std::time::SystemTime::now()
-        .duration_since(std::time::UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_nanos();
-    let next = NEXT.fetch_add(1, Ordering::Relaxed);
-    format!("{MARKER}.{:x}.{now:x}.{next:x}", std::process::id())
-}
-
-/// A file without a name; it is gone when the descriptor is closed.
-pub(super) fn unnamed_file(root: &OwnedFd) -> Result<OwnedFd, Errno> {
-    let flags = OFlags::RDWR | OFlags::CLOEXEC;
-    let mode = Mode::RUSR | Mode::WUSR;
-    fs::openat(root, ".", flags | OFlags::TMPFILE, mode).or_else(|_| {
-        let name = temporary();
-        let file = fs::openat(root, &name, flags | OFlags::CREATE | OFlags::EXCL, mode)?;
-        fs::unlinkat(root, &name, AtFlags::empty())?;
-        Ok(file)
-    })
-}
-
 /// Writes a temporary file and links it to its final name, so that no node reads half a marker.
 pub(super) fn make(root: &OwnedFd, text: &str, replace: bool) -> Result<()> {
     let failed = |op| move |e| error(op, MARKER, e);
-    let name = temporary();
+    let name = own::temporary_name(OwnFile::Temporary);
     let write = |name: &str| -> Result<()> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let file =

@@ -11,6 +11,7 @@ use smb_types::Guid;
 use super::errno::error;
 use super::marker::{self, BYTES_MAX, Marker};
 use super::page_cache::PageCache;
+use super::tree;
 use crate::name::MARKER;
 use crate::{BackendError, Result};
 
@@ -58,7 +59,7 @@ impl VolumeOwner {
             return Ok(());
         }
         let cache = PageCache::below(&root);
-        match open_for_writing(&root).and_then(|file| cache.prepare_reading(file)) {
+        match open_for_writing(&root, &found).and_then(|file| cache.prepare_reading(file)) {
             Ok(file) => self
                 .append(&file.into(), cache)
                 .map_err(|source| BackendError::Io {
@@ -122,9 +123,13 @@ fn open_marked(directory: &Path, uuid: Guid) -> Result<(OwnedFd, Marker)> {
 
 /// A marker is created read-only. It stays writable afterwards: another node may be about to open
 /// it.
-fn open_for_writing(root: &OwnedFd) -> Result<OwnedFd, Errno> {
-    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let open = |access| fs::openat(root, MARKER, flags | access, Mode::empty());
+fn open_for_writing(root: &OwnedFd, marker: &Marker) -> Result<OwnedFd, Errno> {
+    let open = |access| {
+        let file = tree::open(root, MARKER, access)?;
+        // A local user may have given the name to another file since it was read.
+        let is_same = fs::fstat(&file)?.st_ino == marker.inode;
+        is_same.then_some(file).ok_or(Errno::STALE)
+    };
     match open(OFlags::RDWR) {
         Err(Errno::ACCESS) => {
             fs::fchmod(open(OFlags::RDONLY)?, Mode::from_raw_mode(0o644))?;

@@ -18,6 +18,7 @@ use super::marker;
 use super::resolve::open_beneath;
 use super::sync_errors::SyncErrors;
 use crate::name::MARKER;
+use crate::own_file::OwnFile;
 use crate::{BackendError, Result, StorageProbe};
 
 /// Its size goes round below this.
@@ -49,7 +50,7 @@ fn name_of(node: u64) -> String {
 }
 
 pub(super) fn directory_of(node: u64) -> String {
-    format!("{MARKER}.node.{node}")
+    OwnFile::Node.named(node)
 }
 
 fn open_of_node(root: &OwnedFd, node: u64) -> Result<OwnedFd, Errno> {

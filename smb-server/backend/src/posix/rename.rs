@@ -16,11 +16,10 @@ use super::{
     node::Node,
     replace,
     resolve::{Resolved, open_straight, spell},
-    rewrite,
     stat::{STATX, key_of, kind_of},
     volumes,
 };
-use crate::{Backend as _, BackendError, FileKey, FileKind, RelPath, Result, Stability};
+use crate::{Backend as _, BackendError, FileKey, FileKind, OwnFile, RelPath, Result, Stability};
 
 /// Who has a name: the name as spelled on disk, the file, its kind.
 type Taken = (String, Statx, FileKind);
@@ -146,7 +145,7 @@ impl PosixBackend {
             }
             Some((spelled, _, FileKind::File)) => {
                 // A link cannot replace a file. A rename can, and never leaves the name missing.
-                let hidden = format!("{}link.{}", rewrite::copy_prefix(), large::random_name());
+                let hidden = OwnFile::Rewrite.named(format_args!("link.{}", large::random_name()));
                 link(hidden.as_bytes())?;
                 let renamed = self.rename_over((&new_parent, &hidden), (&new_parent, &spelled), to);
                 let undo = |_: &_| _ = fs::unlinkat(&new_parent, &hidden, AtFlags::empty());

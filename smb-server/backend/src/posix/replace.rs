@@ -12,14 +12,16 @@ use rustix::io::Errno;
 
 use super::errno::error;
 use super::give_name::NameInDirectory;
+use super::own::OwnPath;
 use super::page_cache::PageCache;
 use super::resolve::for_each_raw;
 use super::{large, tree};
 use crate::key::fnv1a;
+use crate::own_file::OwnFile;
 
 /// The start of the name of an intent: a symbolic link with the text `ID/NAME`. The two files are
 /// `INTENT.ID.new` and `INTENT.ID.old`, and the lock file is `INTENT.ID.lock`.
-const PREFIX: &str = ".holdfast-volume.rewrite.replace.";
+const PREFIX: &str = OwnFile::Intent.name();
 const OLD: &str = ".old";
 /// An intent of this age is removed. If its node is only slow, the rename still succeeds.
 const ABANDONED_AFTER: Duration = Duration::from_mins(10);
@@ -100,9 +102,12 @@ impl<'a> Replacement<'a> {
         }
     }
 
-    /// A local program can make such a link, so its text must not lead out of the directory.
+    /// The directory's owner can make such a link, so its text must not lead out of the directory.
     fn read(directory: BorrowedFd<'a>, intent: &[u8]) -> Option<Self> {
         let text = fs::readlinkat(directory, intent, Vec::new()).ok()?;
+        if OwnPath::of(intent).is_some_and(|own| own.refusal(directory).is_some()) {
+            return None;
+        }
         let [id, name] = text.as_bytes().split(|it| *it == b'/').collect::<Vec<_>>()[..] else {
             return None;
         };

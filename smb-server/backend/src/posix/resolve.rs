@@ -12,6 +12,7 @@ use rustix::io::Errno;
 use super::errno::{error, walk_error};
 use super::mapped_names::{has_stand_ins, path_on_disk, shown};
 use super::names::{KnownNames, Names, STAMP};
+use super::own::OwnPath;
 use super::{blocked_files, replace};
 use crate::{BackendError, RelPath, Result, name};
 
@@ -111,6 +112,9 @@ fn look_up(
     let path = if path.is_empty() { "." } else { path };
     #[cfg(test)]
     LOOKUPS.set(LOOKUPS.get() + path.split('/').count());
+    if let Some(own) = OwnPath::of(path.as_bytes()) {
+        return Ok(own.open(root, flags, mode)?);
+    }
     let path = path_on_disk(root, path);
     let mut tries = 0;
     loop {
@@ -248,6 +252,10 @@ pub(super) fn find_in(
     directory: &RelPath,
     wanted: &str,
 ) -> Result<Option<String>> {
+    // The server's own names have one spelling.
+    if name::is_marker(wanted) {
+        return Ok(None);
+    }
     if directory.is_exact() {
         let find = || replace::find_exact(fd, &path_on_disk(fd, wanted));
         let mount = known.mounts.as_ref().map(|all| all.of_descriptor(fd));

@@ -33,7 +33,7 @@ use super::{
     stat::{STATX, creation_of},
     tree,
 };
-use crate::{BackendError, FileKey, RelPath, Result, dosattrib::DosAttrib, name::MARKER};
+use crate::{BackendError, FileKey, RelPath, Result, dosattrib::DosAttrib, own_file::OwnFile};
 
 /// Bytes that one thread copies in one step, and the threads.
 const STEP_BYTES: usize = 4 << 20;
@@ -42,14 +42,9 @@ const THREADS: usize = 8;
 const HOLE_BYTES: usize = 64 << 10;
 static ZEROS: [u8; HOLE_BYTES] = [0; HOLE_BYTES];
 
-/// The start of the name of a copy that is being made.
-pub(super) fn copy_prefix() -> String {
-    format!("{MARKER}.rewrite.")
-}
-
 /// Tells whether this is the name of such a copy.
 pub(super) fn is_copy(name: &[u8]) -> bool {
-    name.starts_with(copy_prefix().as_bytes())
+    name.starts_with(OwnFile::Rewrite.name().as_bytes())
 }
 
 /// A file and its copy, which lies beside it under a hidden name. Dropping it removes the copy.
@@ -93,10 +88,14 @@ impl PosixBackend {
             let op = "rewriting a file with several hard links";
             return Err(BackendError::NotSupported { op, path: shown() });
         }
-        let prefix = format!("{}{:x}.", copy_prefix(), seen.stx_ino);
+        let prefix = OwnFile::Rewrite.named(format_args!("{:x}.", seen.stx_ino));
         for earlier in tree::names(&parent).map_err(failed)? {
             if earlier.as_bytes().starts_with(prefix.as_bytes()) {
-                tree::remove(&parent, &*earlier).map_err(failed)?;
+                match fs::unlinkat(&parent, &*earlier, AtFlags::empty()) {
+                    // A copy is a file. A local user has given its name to a directory.
+                    Ok(()) | Err(Errno::NOENT | Errno::ISDIR) => {}
+                    Err(errno) => return Err(failed(errno)),
+                }
             }
         }
         // An earlier attempt that still runs must not find this copy under the name of its own.
@@ -257,6 +256,13 @@ impl Rewrite {
             (old.key_of(stat), stat.stx_size, stat.stx_nlink, times)
         };
         if now.as_ref().map(state) != Some(state(&self.seen)) {
+            let path = old.path.clone();
+            return Err(BackendError::KeyMismatch { path });
+        }
+        // A local user may have given the copy's name to another file.
+        let copy = fs::statx(parent, &self.copy_name, flags, STATX);
+        let copy = copy.map_err(|errno| old.error("statx", errno))?;
+        if old.key_of(&copy) != old.key_of(&self.new.statx()?) {
             let path = old.path.clone();
             return Err(BackendError::KeyMismatch { path });
         }

@@ -17,11 +17,11 @@ use smb_types::{FileAttributes, FileTime};
 
 use super::{
     errno::error,
-    marker,
     names::KnownNames,
     node::{Home, Node},
     node_file::NodeFile,
     open_streams::OpenStreams,
+    own,
     share_mounts::ShareMount,
     stat::{STATX, cached_statx, creation_of, is_symlink, kind_of},
     update_lock::{OuterShare, UpdateLock, UpdateLocks},
@@ -129,7 +129,7 @@ pub(super) fn attribute_bytes(root: &OwnedFd, descriptors: Descriptors) -> u64 {
         let namespace = xattr
             .split_once('.')
             .map_or(xattr, |(namespace, _)| namespace);
-        let unnamed = marker::unnamed_file(root)?;
+        let unnamed = own::unnamed_file(root)?;
         let blocks =
             || fs::statx(&unnamed, "", AtFlags::EMPTY_PATH, STATX).map(|stat| stat.stx_blocks);
         let before = blocks()?;

@@ -11,7 +11,7 @@ use rustix::{
     io::Errno,
 };
 
-use super::{Attempt, PosixBackend, errno::error};
+use super::{Attempt, PosixBackend, errno::error, own};
 use crate::{
     Backend, BackendError, BackendFile, Capabilities, CreateArgs, DescriptorStore, Entry, FileKey,
     Metadata, OpenHow, Opened, RelPath, Result, Security, Stability, StreamInfo, VolumeInfo, Walk,
@@ -57,9 +57,12 @@ impl PosixBackend {
         for path in paths {
             self.shared.check_not_reserved(path)?;
         }
-        until_fresh(refresh, || {
+        let done = until_fresh(refresh, || {
             attempt(Attempt(self)).map_err(|failure| self.unless_mount_is_lost(failure))
-        })
+        });
+        let explain =
+            |failure, path: &&RelPath| own::explain(&self.shared.root, path.as_str(), failure);
+        done.map_err(|failure| paths.iter().fold(failure, explain))
     }
 
     /// A stale handle is taken for a missing file in the end, which is wrong if the root is stale.
@@ -80,10 +83,13 @@ impl Backend for PosixBackend {
     }
 
     fn snapshot(&self, location: &str, volume: u64) -> Result<Arc<dyn Backend>> {
-        Ok(match self.open_overlay(location, volume)? {
-            Some(overlay) => Arc::new(overlay),
-            None => Arc::new(self.open_snapshot(location, volume)?),
-        })
+        let explain = |failure| own::explain(&self.shared.root, location, failure);
+        Ok(
+            match self.open_overlay(location, volume).map_err(explain)? {
+                Some(overlay) => Arc::new(overlay),
+                None => Arc::new(self.open_snapshot(location, volume).map_err(explain)?),
+            },
+        )
     }
 
     fn quotas(&self) -> Option<Arc<dyn crate::Quotas>> {

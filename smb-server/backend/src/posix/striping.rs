@@ -16,7 +16,7 @@ use rustix::{
 use super::{
     CephMount, ceph::text, errno::error, file::PosixFile, large::random_name, marker, tree,
 };
-use crate::{BackendFile, Result, name::MARKER};
+use crate::{BackendFile, Result, own_file::OwnFile};
 
 const FILE_LAYOUT: &str = "ceph.file.layout";
 const DIRECTORY_LAYOUT: &str = "ceph.dir.layout";
@@ -251,7 +251,7 @@ pub fn stripe_directory(path: &Path) -> Result<DirectoryStriping> {
 
 /// Only a new file shows a layout that is inherited from above the mount.
 fn of_new_file(directory: &OwnedFd) -> Result<Striping, Errno> {
-    let name = format!("{MARKER}.layout.{}", random_name());
+    let name = OwnFile::Temporary.named(format_args!("layout.{}", random_name()));
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
     let striping = Striping::of(tree::open(directory, &name, flags)?);
     fs::unlinkat(directory, &name, AtFlags::empty())?;

@@ -1,31 +1,36 @@
 //! Directories of the server's own, and whole trees. Follows no link: users may have put one
 //! anywhere.
 
-use std::ffi::CString;
+use std::ffi::{CStr, CString};
 use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::fs::{self, AtFlags, Dir, Mode, OFlags, ResolveFlags};
 use rustix::io::{Errno, Result};
 use rustix::path::Arg;
 
+use super::own::{GateError, OwnPath};
+use crate::own_file::OwnFile;
+
 /// Deepest directory that is entered: each level holds descriptors and a frame of the stack.
 pub(super) const DEPTH_MAX: usize = 512;
 
-/// Opens something below a directory.
+/// Opens something below a directory. A name of the server's passes the gate.
 pub(super) fn open(below: impl AsFd, path: impl Arg, flags: OFlags) -> Result<OwnedFd> {
     let mode = if flags.contains(OFlags::CREATE) {
         Mode::RUSR | Mode::WUSR
     } else {
         Mode::empty()
     };
+    path.into_with_c_str(|path| match OwnPath::of(path.to_bytes()) {
+        Some(own) => Ok(own.open(below, flags, mode)?),
+        None => open_unchecked(below, path, flags, mode),
+    })
+}
+
+fn open_unchecked(below: impl AsFd, path: &CStr, flags: OFlags, mode: Mode) -> Result<OwnedFd> {
     let flags = flags | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
-    fs::openat2(
-        below,
-        path,
-        flags,
-        mode,
-        ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS,
-    )
+    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
+    fs::openat2(below, path, flags, mode, resolve)
 }
 
 pub(super) fn directory(below: impl AsFd, path: impl Arg) -> Result<OwnedFd> {
@@ -43,6 +48,14 @@ pub(super) fn own_directory(below: impl AsFd, name: &str) -> Result<OwnedFd> {
     _ = fs::fremovexattr(&made, "system.posix_acl_default");
     sync(below)?;
     Ok(made)
+}
+
+/// [`own_directory`] in the root of a share, with the cause of a refusal.
+pub(super) fn own_top(root: &OwnedFd, kind: OwnFile) -> std::result::Result<OwnedFd, GateError> {
+    own_directory(root, kind.name()).map_err(|errno| {
+        let refusal = OwnPath::from(kind).refusal(root);
+        refusal.map_or(GateError::Os(errno), GateError::Refused)
+    })
 }
 
 /// Puts the names of a directory on disk, as far as the file system does that.
@@ -77,13 +90,15 @@ pub(super) fn remove(below: &OwnedFd, name: impl Arg + Copy) -> Result<()> {
     remove_within(below, &name.as_cow_c_str()?, 2 * DEPTH_MAX)
 }
 
-fn remove_within(below: &OwnedFd, name: &std::ffi::CStr, depth: usize) -> Result<()> {
+fn remove_within(below: &OwnedFd, name: &CStr, depth: usize) -> Result<()> {
     match found(fs::unlinkat(below, name, AtFlags::empty())) {
         Err(Errno::ISDIR) => {}
         done => return done.map(drop),
     }
     let depth = depth.checked_sub(1).ok_or(Errno::LOOP)?;
-    let Some(inner) = found(directory(below, name))? else {
+    // The tree has passed the gate as a whole. A snapshot may hold a copy of a refused directory.
+    let inner = open_unchecked(below, name, OFlags::DIRECTORY, Mode::empty());
+    let Some(inner) = found(inner)? else {
         return Ok(());
     };
     // A server that is not root cannot empty a read-only directory; any error shows below.

@@ -23,8 +23,9 @@ use super::node_file::open_own;
 use super::volumes;
 use crate::Result;
 use crate::key::fnv1a;
+use crate::own_file::OwnFile;
 
-const LOCK_FILE: &str = ".holdfast-volume.lock";
+const LOCK_FILE: &str = OwnFile::Lock.name();
 /// The byte that is locked to find out whether a file system has such locks: the last but one that
 /// a lock can name.
 const TRIED_BYTE: i64 = i64::MAX - 1;

@@ -169,7 +169,7 @@ fn the_first_format_is_read() {
     sh(
         &dir,
         &format!(
-            "touch a; d=.holdfast-volume.large/files/{annex}; mkdir -p $d; cd $d; printf one >'user.DosStream.s:$DATA'; printf two >user.E"
+            "umask 77; touch a; d=.holdfast-volume.large/files/{annex}; mkdir -p $d; cd $d; printf one >'user.DosStream.s:$DATA'; printf two >user.E"
         ),
     );
     xattr::set(

@@ -8,6 +8,7 @@ mod leftovers;
 mod links;
 mod mapped_names;
 mod replacing;
+mod restored;
 mod rewrite;
 mod snapshots;
 

@@ -88,7 +88,7 @@ codes! {
     NodeNotStarted "node_not_started" Warning "A node has joined, but has never run.";
     NodeSlow "node_slow" Warning "A node is more than 10,000 log entries behind, or does not release a delegation.";
     NodeNameTaken "node_name_taken" Warning "A node's configured name belongs to another node.";
-    ShareDegraded "share_degraded" Warning "A share's file system is full or read-only, or a part of it hangs or is not served.";
+    ShareDegraded "share_degraded" Warning "A share's file system is full or read-only, a part of it hangs or is not served, or one of Holdfast's own files in it is refused.";
     ShareNearlyFull "share_nearly_full" Warning "Less than 5 % of a share's file system is free.";
     PoolOvercommitted "pool_overcommitted" Warning "The files of thick-provisioned shares are larger than their Ceph data pool.";
     FileSizeLimit "file_size_limit" Warning "A file has 90 % of the max_file_size of CephFS, or could not grow within the last ten minutes.";
@@ -252,6 +252,9 @@ pub struct MachineFacts {
     /// Up to 5 mounts inside shares to which it has denied access in the last ten minutes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused_mounts: Vec<RefusedMount>,
+    /// Up to 5 files in shares that have a name of Holdfast's, and that it does not use.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub untrusted_files: Vec<UntrustedFile>,
     /// Up to 20 shares in which a request has been waiting for the storage for 15 s.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stalled_shares: Vec<String>,
@@ -268,6 +271,17 @@ pub struct RefusedMount {
     pub mount_point: String,
     /// Why it is not served.
     pub reason: String,
+}
+
+/// A file named `.holdfast-volume…` that has the wrong type, owner or mode.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UntrustedFile {
+    /// Its absolute path.
+    pub path: String,
+    /// What is wrong with it.
+    pub cause: String,
+    /// What the operator can do.
+    pub remedy: String,
 }
 
 /// A file on CephFS that is open for writing, and that the MDS would take long to recover.

@@ -18,11 +18,11 @@ use rustix::{
 };
 
 use super::{
-    super::{errno::error, kind_of, marker, node::Node, shared::Shared, tree},
+    super::{errno::error, kind_of, marker, node::Node, own, shared::Shared, tree},
     ANNEXES, DESCRIPTORS, LargeStore, POINTER, STORE, Section, errno, owner_prefix,
     walk::{Visitor, walk, walk_below},
 };
-use crate::{FileKind, Result, StoredDescriptor, posix::PosixBackend};
+use crate::{FileKind, OwnFile, Result, StoredDescriptor, posix::PosixBackend};
 
 /// An empty file in a store with descriptors, last modified when the last repair began.
 const CHECKED: &str = "checked";
@@ -71,6 +71,12 @@ pub fn check_large_values(
 ) -> Result<LargeValues> {
     let failed = |errno| error("a call in the store of large values", STORE, errno);
     let began = SystemTime::now();
+    for share in shares {
+        // Without the references, the values of a former share's files would look unused.
+        let kinds = [OwnFile::LargeValues, OwnFile::FormerShares];
+        own::refuse_untrusted(&share.shared.root, &kinds)
+            .map_err(|it| it.in_call("open", STORE))?;
+    }
     let annexes = entries(shares, ANNEXES).map_err(failed)?;
     let descriptors = entries(shares, DESCRIPTORS).map_err(failed)?;
     let mut check = Check {

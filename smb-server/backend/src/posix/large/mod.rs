@@ -13,6 +13,7 @@ mod values;
 mod walk;
 
 use std::{
+    cell::Cell,
     io::{Read as _, Write as _},
     os::fd::OwnedFd,
     path::PathBuf,
@@ -21,11 +22,12 @@ use std::{
 
 use aws_lc_rs::digest::{SHA256, digest};
 use rustix::{
-    fs::{self, AtFlags, OFlags, Statx},
+    fs::{self, AtFlags, Mode, OFlags, Statx},
     io::{Errno, Result},
 };
 
-use super::{snapshot::Supplement, stat::key_of, tree};
+use super::{own, snapshot::Supplement, stat::key_of, tree};
+use crate::own_file::OwnFile;
 
 pub use check::{LargeValues, check_large_values, has_retired_values};
 pub(super) use gather::Gathering;
@@ -33,7 +35,7 @@ pub use stores::RemovedShares;
 pub(super) use values::is_out_of_room;
 
 /// In the root of a share.
-pub(super) const STORE: &str = ".holdfast-volume.large";
+pub(super) const STORE: &str = OwnFile::LargeValues.name();
 /// The attribute with the name of a file's annex.
 pub(super) const POINTER: &str = "user.holdfast.large";
 /// Retired ones were of no file at the last check, or are being removed.
@@ -65,7 +67,13 @@ struct Section {
 impl Section {
     /// Opens an entry in the store below a root.
     fn open(self, root: &OwnedFd, name: &str) -> Option<Result<OwnedFd>> {
-        let open = |part| tree::open(root, format!("{STORE}/{part}/{name}"), self.flags);
+        let store =
+            own::OwnPath::from(OwnFile::LargeValues).open(root, OFlags::PATH, Mode::empty());
+        let store = match tree::found(store.map_err(Errno::from)).transpose()? {
+            Ok(store) => store,
+            Err(errno) => return Some(Err(errno)),
+        };
+        let open = |part| tree::open(&store, format!("{part}/{name}"), self.flags);
         // A check may move it either way between two looks.
         [self.live, self.retired, self.live]
             .into_iter()
@@ -99,21 +107,31 @@ impl std::fmt::Debug for Condition {
 }
 
 impl LargeStore {
-    /// Opens an entry of the own store, or else of another share's.
-    fn find(&self, section: Section, name: &str, elsewhere: bool) -> Result<Option<OwnedFd>> {
+    /// Asks the own store, and then those of a snapshot or of the other shares.
+    fn ask_known(
+        &self,
+        elsewhere: bool,
+        ask: impl Fn(&OwnedFd) -> Option<Result<OwnedFd>>,
+    ) -> Option<Result<OwnedFd>> {
         let of_supplement = || match self.supplement.as_ref()?.open().transpose()? {
-            Ok(root) => section.open(&root, name),
+            Ok(root) => ask(&root),
             Err(errno) => Some(Err(errno)),
         };
-        let of_others =
-            || elsewhere.then(|| self.in_other_stores(|root| section.open(root, name)))?;
-        let own = section.open(&self.root, name);
-        let own = own.or_else(|| section.open(self.below.as_ref()?, name));
-        own.or_else(of_supplement).or_else(of_others).transpose()
+        let of_others = || elsewhere.then(|| self.in_other_stores(&ask))?;
+        let own = ask(&self.root).or_else(|| ask(self.below.as_ref()?));
+        own.or_else(of_supplement).or_else(of_others)
+    }
+
+    /// Opens an entry of the own store, or else of another share's.
+    fn find(&self, section: Section, name: &str, elsewhere: bool) -> Result<Option<OwnedFd>> {
+        (self.ask_known(elsewhere, |root| section.open(root, name))).transpose()
     }
 
     /// As [`Self::find`], then in the stores above the file that points to the entry, and last in
     /// all stores of the share.
+    ///
+    /// # Errors
+    /// [`own::REFUSED`] if it may be behind a refused directory: it must not be taken for lost.
     fn find_for(
         &self,
         section: Section,
@@ -121,10 +139,27 @@ impl LargeStore {
         elsewhere: bool,
         file: impl FnOnce() -> Option<PathBuf>,
     ) -> Result<Option<OwnedFd>> {
-        let above = || self.in_stores_above(&file()?, |root| section.open(root, name));
-        let found = self.find(section, name, elsewhere).transpose();
-        let below = || self.in_stores_below(|root| section.open(root, name));
-        found.or_else(above).or_else(below).transpose()
+        let has_refused = Cell::new(false);
+        let ask = |root: &OwnedFd| {
+            let mut found = section.open(root, name);
+            if found
+                .take_if(|it| matches!(it, Err(own::REFUSED)))
+                .is_some()
+            {
+                has_refused.set(true);
+            }
+            found
+        };
+        let above = || self.in_stores_above(&file()?, ask);
+        let found = self.ask_known(elsewhere, ask).or_else(above);
+        let found = found.or_else(|| self.in_stores_below(ask)).transpose()?;
+        if found.is_none() {
+            own::refuse_untrusted(&self.root, &[OwnFile::FormerShares])?;
+            if has_refused.get() {
+                return Err(own::REFUSED);
+            }
+        }
+        Ok(found)
     }
 
     fn annex(&self, name: &str, file: &OwnedFd) -> Result<Option<OwnedFd>> {
@@ -147,7 +182,10 @@ impl LargeStore {
     /// Frees the annex of a deleted file. It is retired first: a check removes what a crash leaves.
     pub(super) fn free(&self, name: &str) -> Result<()> {
         let free_in = |root: &OwnedFd| {
-            let store = tree::found(tree::directory(root, STORE)).transpose()?;
+            let store = match own::directory(root, OwnFile::LargeValues).map_err(Errno::from) {
+                Err(Errno::NOENT | own::REFUSED) => return None,
+                store => store,
+            };
             ANNEXES.open(root, name).map(|_| {
                 let store = store?;
                 let retired = tree::own_directory(&store, ANNEXES.retired)?;

@@ -13,13 +13,11 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{self, AtFlags, Mode, OFlags, Statx};
 use rustix::io::Result;
 
+use super::super::own::{self, GateError, OwnPath};
 use super::super::{marker, tree, volumes};
-use super::{LargeStore, STORE, read_small, replace};
+use super::{LargeStore, read_small, replace};
 use crate::key::fnv1a;
-use crate::name::MARKER;
-
-/// In the root of a share: a file with the path of each former share that files may come from.
-const REFERENCES: &str = ".holdfast-volume.former-shares";
+use crate::own_file::OwnFile;
 
 fn open_directory(below: &OwnedFd, path: &Path) -> Option<OwnedFd> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
@@ -35,44 +33,40 @@ fn real_path(fd: &OwnedFd) -> Option<PathBuf> {
     std::fs::read_link(format!("/proc/self/fd/{}", fd.as_raw_fd())).ok()
 }
 
-fn owner_of(root: &OwnedFd, name: &str) -> Option<u32> {
-    let stat = fs::statat(root, name, AtFlags::SYMLINK_NOFOLLOW);
-    stat.ok().map(|stat| stat.st_uid)
+/// Tells whether a root has this file, and the gate admits it.
+fn has_own(root: &OwnedFd, kind: OwnFile) -> bool {
+    (OwnPath::from(kind).open(root, OFlags::PATH, Mode::empty())).is_ok()
+}
+
+/// Tells whether a root has this file, even if the gate refuses it: an operator may repair it.
+fn may_have(root: &OwnedFd, kind: OwnFile) -> bool {
+    let opened = OwnPath::from(kind).open(root, OFlags::PATH, Mode::empty());
+    !matches!(opened, Err(GateError::Os(_)))
+}
+
+/// The paths in a root's references: one file for each former share that files may come from.
+fn references_in(root: &OwnedFd) -> Vec<PathBuf> {
+    let Ok(all) = own::directory(root, OwnFile::FormerShares) else {
+        return Vec::new();
+    };
+    let read = |name| tree::open(&all, name, OFlags::RDONLY).and_then(read_small);
+    let names = tree::names(&all).unwrap_or_default().into_iter();
+    let paths = names.filter_map(|name| read(name).ok());
+    paths.map(|path| OsString::from_vec(path).into()).collect()
 }
 
 /// Writes down in a root that files there may have their values below `other`.
 fn add_reference(root: &OwnedFd, other: &Path) -> Result<()> {
     let path = other.as_os_str().as_bytes();
     let name = format!("{:016x}", fnv1a(path.iter().copied()));
-    let all = tree::own_directory(root, REFERENCES)?;
-    if owner_of(&all, &name).is_some() {
+    let all = tree::own_top(root, OwnFile::FormerShares)?;
+    if fs::statat(&all, &name, AtFlags::SYMLINK_NOFOLLOW).is_ok() {
         return Ok(());
     }
     replace(&all, &name, path, None)
 }
 
 impl LargeStore {
-    /// Tells whether a root has this entry, and the server has made it: a local user can make a
-    /// directory of the same name. The marker has the server's user as the storage shows it.
-    fn has_own(&self, root: &OwnedFd, name: &str) -> bool {
-        owner_of(root, name).is_some_and(|uid| {
-            uid == 0
-                || uid == rustix::process::geteuid().as_raw()
-                || Some(uid) == owner_of(&self.root, MARKER)
-        })
-    }
-
-    fn references_in(&self, root: &OwnedFd) -> Vec<PathBuf> {
-        let all = tree::directory(root, REFERENCES).ok();
-        let Some(all) = all.filter(|_| self.has_own(root, REFERENCES)) else {
-            return Vec::new();
-        };
-        let read = |name| tree::open(&all, name, OFlags::RDONLY).and_then(read_small);
-        let names = tree::names(&all).unwrap_or_default().into_iter();
-        let paths = names.filter_map(|name| read(name).ok());
-        paths.map(|path| OsString::from_vec(path).into()).collect()
-    }
-
     /// The directories above the root on its file system, the nearest first.
     fn above(&self) -> Vec<OwnedFd> {
         let mut all: Vec<OwnedFd> = Vec::new();
@@ -91,7 +85,7 @@ impl LargeStore {
     /// The directories above the root that are or were shares, the nearest first.
     pub(in crate::posix) fn shares_above(&self) -> Vec<OwnedFd> {
         let mut roots = self.above();
-        roots.retain(|root| self.has_own(root, MARKER));
+        roots.retain(|root| has_own(root, OwnFile::Marker));
         roots
     }
 
@@ -113,7 +107,7 @@ impl LargeStore {
         let removed = removed.iter().filter_map(|path| marker::open(path).ok());
         let mut waiting: VecDeque<OwnedFd> = self.above().into_iter().chain(removed).collect();
         let referenced = |root: &OwnedFd| {
-            let paths = self.references_in(root).into_iter();
+            let paths = references_in(root).into_iter();
             paths
                 .filter_map(|path| open_directory(root, &path))
                 .collect::<Vec<_>>()
@@ -136,7 +130,7 @@ impl LargeStore {
     /// The former shares whose files may have values in the store of a present share.
     pub(super) fn former_shares_with_marker(&self) -> Vec<(PathBuf, OwnedFd)> {
         let all = self.former_shares().into_iter();
-        let marked = all.filter(|root| self.has_own(root, MARKER));
+        let marked = all.filter(|root| may_have(root, OwnFile::Marker));
         marked
             .map(|root| (real_path(&root).unwrap_or_default(), root))
             .collect()
@@ -147,12 +141,8 @@ impl LargeStore {
         &self,
         ask: impl Fn(&OwnedFd) -> Option<T>,
     ) -> Option<T> {
-        self.shares().find_map(|root| ask(&root)).or_else(|| {
-            let former = self.former_shares().into_iter();
-            former
-                .filter(|root| self.has_own(root, STORE))
-                .find_map(|root| ask(&root))
-        })
+        let former = || self.former_shares().iter().find_map(&ask);
+        self.shares().find_map(|root| ask(&root)).or_else(former)
     }
 
     /// Asks the stores between the root and a file: their shares may have been removed before this
@@ -172,7 +162,7 @@ impl LargeStore {
         ask: impl Fn(&OwnedFd) -> Option<T>,
     ) -> Option<T> {
         let root = tree::directory(&self.root, path).ok()?;
-        let answer = self.has_own(&root, STORE).then(|| ask(&root))??;
+        let answer = ask(&root)?;
         self.remember(path);
         Some(answer)
     }
@@ -187,9 +177,7 @@ impl LargeStore {
 
     /// Remembers the store in a directory below the root, if it has one.
     pub(super) fn remember_if_store(&self, directory: &OwnedFd) {
-        let place = self
-            .has_own(directory, STORE)
-            .then(|| self.place_of(directory));
+        let place = has_own(directory, OwnFile::LargeValues).then(|| self.place_of(directory));
         if let Some(place) = place.flatten().filter(|place| place.file_name().is_some()) {
             self.remember(&place);
         }
@@ -217,14 +205,12 @@ impl RemovedShares {
     /// between them keep their large values after a restart. Blocks.
     pub fn record(&self) {
         let has_values = |root: &OwnedFd| {
-            [STORE, REFERENCES]
-                .iter()
-                .any(|name| owner_of(root, name).is_some())
+            may_have(root, OwnFile::LargeValues) || may_have(root, OwnFile::FormerShares)
         };
         let open = |path: &Path| {
             marker::open(path)
                 .ok()
-                .filter(|root| owner_of(root, MARKER).is_some())
+                .filter(|root| may_have(root, OwnFile::Marker))
         };
         for (path, volume) in &self.0 {
             let Some(removed) = open(path) else { continue };

@@ -155,6 +155,10 @@ impl Copier<'_> {
     }
 
     fn entry(&mut self, level: Level<'_>, name: &CStr) -> Result<()> {
+        // The copy of a store belongs to the server, whoever owns the original.
+        if name.to_bytes() == STORE.as_bytes() {
+            tree::directory(level.from, name)?;
+        }
         match FileType::from_raw_mode(
             fs::statat(level.from, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode,
         ) {

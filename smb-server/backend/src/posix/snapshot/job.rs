@@ -8,10 +8,10 @@ use std::{
 };
 
 use super::zfs;
-use crate::posix::program;
+use crate::{own_file::OwnFile, posix::program};
 
 /// In the root of a share: its copies, or btrfs snapshots.
-pub(in crate::posix) const SNAPSHOTS: &str = ".holdfast-volume.snapshots";
+pub(in crate::posix) const SNAPSHOTS: &str = OwnFile::Snapshots.name();
 
 /// A way to make snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]

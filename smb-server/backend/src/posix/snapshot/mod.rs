@@ -23,9 +23,9 @@ use rustix::fs::{self, AtFlags};
 use self::job::PROGRAM_MAX;
 use super::{
     KnownNames, PosixBackend, UpdateLocks, errno::error, large::LargeStore, marker, node::Home,
-    program, shared::Shared, tree,
+    own, program, shared::Shared, tree,
 };
-use crate::Result;
+use crate::{OwnFile, Result};
 
 pub(super) use job::SNAPSHOTS;
 pub use job::{SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
@@ -105,13 +105,13 @@ impl PosixBackend {
         match &job.tool {
             SnapshotTool::Btrfs => btrfs::make(
                 root,
-                &tree::own_directory(root, SNAPSHOTS)?,
+                &tree::own_top(root, OwnFile::Snapshots)?,
                 name,
                 job.writable,
             )?,
             SnapshotTool::Copies => copies::make(
                 root,
-                &tree::own_directory(root, SNAPSHOTS)?,
+                &tree::own_top(root, OwnFile::Snapshots)?,
                 job,
                 progress,
                 &mut made,
@@ -119,7 +119,7 @@ impl PosixBackend {
             SnapshotTool::Zfs => {
                 made.location = zfs::make(&job.directory, name)?;
                 if job.writable {
-                    tree::own_directory(root, SNAPSHOTS)?;
+                    tree::own_top(root, OwnFile::Snapshots)?;
                     made.location = zfs::clone(&job.directory, name, &made.location)?;
                 }
             }
@@ -187,6 +187,7 @@ impl PosixBackend {
     /// For the operator.
     pub fn remove_snapshot(&self, job: &SnapshotJob) -> io::Result<()> {
         let name = job.name.as_str();
+        own::refuse_untrusted(&self.shared.root, &[OwnFile::Snapshots])?;
         supplement::remove(&self.shared.root, name)?;
         layer::lifecycle::remove(&self.shared.root, name)?;
         let below = |directory| tree::directory(&self.shared.root, directory);

@@ -6,7 +6,7 @@ use std::{
     os::unix::fs::PermissionsExt as _,
 };
 
-use admin_api::health::{MachineFacts, ShareSpace, SlowFile};
+use admin_api::health::{MachineFacts, ShareSpace, SlowFile, UntrustedFile};
 use holdfast_base::{
     config::{Config, FenceConfig},
     process::service_manager,
@@ -21,6 +21,9 @@ use super::shares::FULLEST_MAX;
 
 /// Paths can be long, and a reply between nodes is limited.
 const REFUSED_MOUNTS_MAX: usize = 5;
+const UNTRUSTED_FILES_MAX: usize = 5;
+/// Local users choose these paths. A longer one is only logged.
+const UNTRUSTED_PATH_BYTES_MAX: usize = 512;
 
 pub(crate) fn facts(
     store: &Store,
@@ -74,6 +77,7 @@ pub(crate) fn facts(
         slow_files,
         volume_id_conflicts: share_names(store, volume_id::refused_shares()),
         refused_mounts: refused_mounts::recent(REFUSED_MOUNTS_MAX),
+        untrusted_files: untrusted_files(),
         stalled_shares: server.map_or_else(Vec::new, |server| {
             share_names(
                 store,
@@ -84,6 +88,17 @@ pub(crate) fn facts(
             )
         }),
     }
+}
+
+fn untrusted_files() -> Vec<UntrustedFile> {
+    let all = smb_backend::untrusted_files().into_iter();
+    let short = all.filter(|file| file.path.as_os_str().len() <= UNTRUSTED_PATH_BYTES_MAX);
+    let reported = |file: smb_backend::UntrustedFile| UntrustedFile {
+        path: file.shown_path(),
+        cause: file.cause,
+        remedy: file.remedy,
+    };
+    short.take(UNTRUSTED_FILES_MAX).map(reported).collect()
 }
 
 fn share_names(

@@ -1,9 +1,9 @@
 //! Findings about shares and their clients.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::Path};
 
 use admin_api::{
-    health::{Code, Finding, RefusedMount, ShareSpace, SlowFile},
+    health::{Code, Finding, RefusedMount, ShareSpace, SlowFile, UntrustedFile},
     nodes::NodeCondition,
     printable::shell_word,
     size::bytes,
@@ -46,6 +46,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
                 .iter()
                 .map(|mount| refused(facts, node, mount)),
         );
+        let files = machine.untrusted_files.iter();
+        found.extend(files.map(|file| untrusted(facts, node, file)));
         found.extend(machine.stalled_shares.iter().filter_map(|share| {
             stalled(facts, node, share, machine.storage.stalled_files.get(share))
         }));
@@ -149,6 +151,18 @@ fn refused(facts: &Facts<'_>, node: u64, mount: &RefusedMount) -> Finding {
     Finding::new(Code::ShareDegraded, message, hint)
         .at(node)
         .of(share)
+}
+
+fn untrusted(facts: &Facts<'_>, node: u64, file: &UntrustedFile) -> Finding {
+    let (path, at) = (&file.path, facts.name(node));
+    let message = format!("{at} does not use {path}, because {}", file.cause);
+    let finding = Finding::new(Code::ShareDegraded, message, &file.remedy).at(node);
+    let shares = facts.records.shares();
+    let around = shares.filter(|share| Path::new(path).starts_with(&share.settings.path));
+    match around.max_by_key(|share| share.settings.path.len()) {
+        Some(share) => finding.of(&share.name),
+        None => finding,
+    }
 }
 
 /// The share monitor checks a share's root, so it misses a single file or an inner mount that hangs.

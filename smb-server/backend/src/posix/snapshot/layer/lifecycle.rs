@@ -13,6 +13,7 @@ use rustix::{
 use super::{BASE, FILES, Layer, MAPS, SUFFIX, overlay};
 use crate::{
     name::MARKER,
+    own_file::OwnFile,
     posix::{
         snapshot::{SNAPSHOTS, SnapshotJob, SnapshotMade, SnapshotProgress, copies},
         tree,
@@ -27,7 +28,7 @@ pub const LAYER_ENTRIES_MAX: usize = 5000;
 /// Creates the directory of a layer over the snapshot at `location`; returns it and its name.
 fn begin(root: &OwnedFd, job: &SnapshotJob, location: &str) -> io::Result<(OwnedFd, String)> {
     let name = format!("{}{SUFFIX}", job.name);
-    let directory = tree::own_directory(tree::own_directory(root, SNAPSHOTS)?, &name)?;
+    let directory = tree::own_directory(tree::own_top(root, OwnFile::Snapshots)?, &name)?;
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
     let mut base = std::fs::File::from(tree::open(&directory, BASE, flags)?);
     base.write_all(location.as_bytes())?;

@@ -349,11 +349,9 @@ fn a_file_is_set_aside_and_found_again() {
     let share = Share::new();
     let (fs, aside) = (share.node(), RelPath::set_aside(1));
     let key = fs.key_at(&path("a")).unwrap();
-    fs.open(
-        &RelPath::of_set_aside(),
-        &OpenHow::create_new(FileKind::Directory),
-    )
-    .unwrap();
+    let mut how = OpenHow::create_new(FileKind::Directory);
+    how.create.mode = Some(0o700);
+    fs.open(&RelPath::of_set_aside(), &how).unwrap();
     fs.rename(&path("a"), &aside, false, Cached).unwrap();
     assert_eq!(open(&fs, "").names().unwrap(), ["d", "e"]);
     share.node().unlink(&aside, Some(key), Cached).unwrap();
