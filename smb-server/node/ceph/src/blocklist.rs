@@ -6,10 +6,11 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use serde::Deserialize;
+use serde::{Deserialize, de::Error as _};
 
 use super::{
     CephError,
+    address::{self, plain},
     monitors::{AskMonitors, MonitorCommand},
 };
 
@@ -31,34 +32,53 @@ struct Entry {
 }
 
 impl Entry {
-    fn lasts(&self) -> bool {
-        let year = self.until.split('-').next();
-        let year = year.and_then(|year| year.parse::<i32>().ok());
-        year.is_some_and(|year| year >= time::OffsetDateTime::now_utc().year() + YEARS_MIN)
+    /// An error: the date is unreadable, so the entry is no fence, and must not be lifted either.
+    fn lasts(&self) -> Result<bool, CephError> {
+        let year = self
+            .until
+            .split_once('-')
+            .map(|(year, _)| year.parse::<i32>());
+        match year {
+            Some(Ok(year @ 1970..10_000)) => {
+                Ok(year >= time::OffsetDateTime::now_utc().year() + YEARS_MIN)
+            }
+            _ => Err(unreadable(serde_json::Error::custom(format!(
+                "{:?} is not a date",
+                self.until
+            )))),
+        }
     }
 }
 
-/// An address without the protocol that Ceph prints before some of them.
-pub(super) fn plain(address: &str) -> &str {
-    let typeless = ["v1:", "v2:", "any:"].map(|kind| address.strip_prefix(kind));
-    typeless.into_iter().flatten().next().unwrap_or(address)
+fn unreadable(source: serde_json::Error) -> CephError {
+    MonitorCommand::BlocklistList.unreadable(source)
 }
 
 async fn entry_of(monitors: &impl AskMonitors, address: &str) -> Result<Option<Entry>, CephError> {
-    let all: Vec<Entry> = monitors.read(MonitorCommand::BlocklistList).await?;
-    Ok(all
-        .into_iter()
-        .find(|entry| plain(&entry.addr) == plain(address)))
+    let mut all: Vec<Entry> = monitors.read(MonitorCommand::BlocklistList).await?;
+    if let Some(at) = all.iter().position(|it| plain(&it.addr) == plain(address)) {
+        return Ok(Some(all.swap_remove(at)));
+    }
+    // An entry whose address is unreadable may be the one.
+    for entry in all.iter().filter(|it| !address::is_blank(&it.addr)) {
+        address::parse(&entry.addr).map_err(unreadable)?;
+    }
+    Ok(None)
 }
 
-/// The addresses of all entries, each with whether it lasts as a fence must.
+/// The addresses of all entries, each with whether it is known to last as a fence must.
 pub(super) async fn list(
     monitors: &impl AskMonitors,
 ) -> Result<std::collections::BTreeMap<String, bool>, CephError> {
     let all: Vec<Entry> = monitors.read(MonitorCommand::BlocklistList).await?;
     Ok(all
         .iter()
-        .map(|entry| (plain(&entry.addr).to_owned(), entry.lasts()))
+        .map(|entry| {
+            (
+                plain(&entry.addr).to_owned(),
+                matches!(entry.lasts(), Ok(true)),
+            )
+        })
         .collect())
 }
 
@@ -88,12 +108,12 @@ async fn add(monitors: &impl AskMonitors, address: &str) -> Result<(), CephError
     for _ in 0..TRIES {
         monitors.ask(add).await?;
         let mut entry = entry_of(monitors, address).await?;
-        if !entry.as_ref().is_some_and(Entry::lasts) {
+        if !matches!(entry.as_ref().map(Entry::lasts), Some(Ok(true))) {
             tokio::time::sleep(READ_AGAIN_AFTER).await;
             entry = entry_of(monitors, address).await?;
         }
         match entry {
-            Some(entry) if entry.lasts() => return Ok(()),
+            Some(entry) if entry.lasts()? => return Ok(()),
             // Ceph 16 prints the new date and keeps the old one. No handle fails over between the
             // removal and the next entry, because the fence has not succeeded yet.
             Some(entry) => {

@@ -162,8 +162,11 @@ impl Ceph {
                 }
                 None => false,
             };
-            let is_sending =
-                |table| std::fs::read_to_string(table).is_ok_and(|it| has_unsent_data(&it));
+            let is_sending = |table| match std::fs::read_to_string(table) {
+                Ok(sockets) => has_unsent_data(&sockets),
+                // A kernel without IPv6 has no such table.
+                Err(error) => error.kind() != std::io::ErrorKind::NotFound,
+            };
             is_replaced
                 && !["/proc/net/tcp", "/proc/net/tcp6"]
                     .into_iter()

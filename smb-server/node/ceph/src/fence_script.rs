@@ -38,8 +38,9 @@ pub fn run_script(only_check: bool) -> Result<(), Failure> {
             .or_else(|_| address.parse().map(|at: std::net::SocketAddr| at.ip()));
         let ip: IpAddr = ip.map_err(|_| failure(format!("{address:?} is not an IP address")))?;
         let clients = mds::clients(&monitors, |_| false).await?;
-        let meant = clients.iter().filter(|client| client.ip() == Some(ip));
-        let addresses: Vec<String> = meant.map(|client| client.address().to_owned()).collect();
+        let meant = clients.iter().filter(|client| client.may_be_from(ip));
+        let addresses = meant.map(|client| client.address().map(str::to_owned));
+        let addresses = addresses.collect::<Result<Vec<_>, _>>()?;
         if addresses.is_empty() {
             return Err(failure(format!(
                 "the node has recorded no CephFS session, and none comes from {ip}"

@@ -1,10 +1,13 @@
 //! Whether the Ceph cluster answers and works, which tells a fault of Ceph from one of this node.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
+
+use serde::{Deserialize, de::IgnoredAny};
 
 use super::{
     Ceph,
-    monitors::{AskMonitors as _, MonitorCommand, Monitors, within},
+    monitors::{AskMonitors, MonitorCommand, Monitors, within},
+    osds::{self, OsdMap},
 };
 
 /// Longest wait for one answer of the monitors.
@@ -37,26 +40,25 @@ impl Ceph {
 
     /// Tells whether Ceph reports none of the problems that make I/O hang, and no OSD stands still.
     pub async fn ceph_reports_no_stall(&self) -> bool {
-        #[derive(serde::Deserialize)]
-        struct Health {
-            checks: std::collections::BTreeMap<String, serde::de::IgnoredAny>,
-        }
-        let health = self.monitors.read::<Health>(MonitorCommand::Health);
-        let stalls = |health: &Health| {
-            STALLING_CHECKS
-                .iter()
-                .any(|c| health.checks.contains_key(*c))
-        };
-        let health = within(ANSWER_MAX, health).await;
-        if !health.is_ok_and(|health| !stalls(&health)) {
-            return false;
-        }
-        let osds = self
-            .monitors
-            .read::<super::osds::OsdMap>(MonitorCommand::OsdDump);
-        match within(ANSWER_MAX, osds).await {
-            Ok(osds) => !osds.has_stalling_flag() && !osds.has_stalled_osd().await,
-            Err(_) => false,
+        match osds_of_sound_cluster(&*self.monitors).await {
+            Some(addresses) => !osds::is_any_stalled(addresses).await,
+            None => false,
         }
     }
+}
+
+/// The addresses of the OSDs that are up. None: Ceph reports a problem that makes I/O hang, or its
+/// state is unknown.
+pub(super) async fn osds_of_sound_cluster(monitors: &impl AskMonitors) -> Option<Vec<SocketAddr>> {
+    #[derive(Deserialize)]
+    struct Health {
+        checks: BTreeMap<String, IgnoredAny>,
+    }
+    let health = within(ANSWER_MAX, monitors.read(MonitorCommand::Health)).await;
+    let Health { checks } = health.ok()?;
+    if STALLING_CHECKS.iter().any(|it| checks.contains_key(*it)) {
+        return None;
+    }
+    let map = within(ANSWER_MAX, monitors.read::<OsdMap>(MonitorCommand::OsdDump)).await;
+    map.ok().filter(|map| !map.has_stalling_flag())?.addresses()
 }

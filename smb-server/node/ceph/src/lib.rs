@@ -9,6 +9,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "tests"))]
 
 mod access;
+mod address;
 mod blocklist;
 mod clients;
 mod dead_mounts;
@@ -18,6 +19,9 @@ pub mod eviction;
 mod eviction_error;
 pub mod fence_script;
 mod fstab;
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub mod fuzzing;
 mod health;
 pub mod inner_mounts;
 pub mod librados;

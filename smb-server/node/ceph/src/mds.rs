@@ -1,7 +1,7 @@
 //! The sessions of Ceph's metadata servers, through the `ceph` program: only an MDS knows the address
 //! of a mount. Changes nothing.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use serde::Deserialize;
@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::{
     CephError,
     access::{self, Access},
-    blocklist::plain,
+    address,
     monitors::{AskMonitors, MonitorCommand},
 };
 
@@ -49,7 +49,7 @@ impl FsDump {
     }
 
     /// Names a rank that has no active server, if there is one.
-    fn inactive(&self) -> Option<CephError> {
+    pub(super) fn inactive(&self) -> Option<CephError> {
         self.filesystems.iter().find_map(|FileSystem { mdsmap }| {
             let is_active = |rank: &&i64| mdsmap.active().any(|server| server.rank == **rank);
             let rank = mdsmap.ranks.iter().find(|rank| !is_active(rank))?;
@@ -76,14 +76,24 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Address and nonce, as the blocklist takes them.
-    pub(super) fn address(&self) -> &str {
-        plain(self.inst.rsplit(' ').next().unwrap_or_default())
+    fn printed_address(&self) -> &str {
+        self.inst.split_once(' ').map_or("", |(_, address)| address)
     }
 
-    pub(super) fn ip(&self) -> Option<IpAddr> {
-        let address = self.address().rsplit_once('/')?.0;
-        Some(address.parse::<SocketAddr>().ok()?.ip())
+    /// Address and nonce, as the blocklist takes them.
+    pub(super) fn address(&self) -> Result<&str, CephError> {
+        let printed = self.printed_address();
+        address::parse(printed).map_err(|source| CephError::Unreadable {
+            command: "tell mds.* client ls".to_owned(),
+            source,
+        })?;
+        Ok(address::plain(printed))
+    }
+
+    /// Tells whether the session comes from a machine, or has an unreadable address.
+    pub(super) fn may_be_from(&self, ip: IpAddr) -> bool {
+        let printed = self.printed_address();
+        address::parse(printed).map_or(!address::is_blank(printed), |own| own.ip() == ip)
     }
 }
 
@@ -113,11 +123,15 @@ pub(super) async fn clients(
 
 async fn clients_of(server: String) -> Result<Vec<Client>, CephError> {
     let words = ["tell", &server, "client", "ls", "--format", "json"];
-    serde_json::from_str(&access::run(&Access::of_fence(), &words.map(str::to_owned)).await?)
-        .map_err(|source| CephError::Unreadable {
-            command: format!("tell {server} client ls"),
-            source,
-        })
+    let output = access::run(&Access::of_fence(), &words.map(str::to_owned)).await?;
+    parse_clients(&server, &output)
+}
+
+pub(super) fn parse_clients(server: &str, output: &str) -> Result<Vec<Client>, CephError> {
+    serde_json::from_str(output).map_err(|source| CephError::Unreadable {
+        command: format!("tell {server} client ls"),
+        source,
+    })
 }
 
 /// The addresses of these mounts, in their order. None: no MDS has that session any more.
@@ -128,13 +142,13 @@ pub(super) async fn addresses_of(
     if ids.is_empty() {
         return Ok(Vec::new());
     }
-    let address_in = |clients: &[Client], id: u64| {
-        let found = clients.iter().find(|client| client.id == id);
-        found.map(|client| client.address().to_owned())
-    };
-    let has_all = |clients: &[Client]| ids.iter().all(|id| address_in(clients, *id).is_some());
+    let has_all = |clients: &[Client]| ids.iter().all(|id| clients.iter().any(|it| it.id == *id));
     let clients = clients(monitors, has_all).await?;
-    Ok(ids.iter().map(|id| address_in(&clients, *id)).collect())
+    let address_of = |id: &u64| {
+        let found = clients.iter().find(|client| client.id == *id);
+        found.map(|it| it.address().map(str::to_owned)).transpose()
+    };
+    ids.iter().map(address_of).collect()
 }
 
 #[cfg(test)]
@@ -154,8 +168,9 @@ mod tests {
                 id: 4115,
                 inst: format!("client.4115 {written}"),
             };
-            assert_eq!(client.address(), address);
-            assert_eq!(client.ip(), ip.parse().ok());
+            assert_eq!(client.address().unwrap(), address);
+            assert!(client.may_be_from(ip.parse().unwrap()));
+            assert!(!client.may_be_from([192, 0, 2, 1].into()));
         }
     }
 

@@ -8,8 +8,11 @@ use holdfast_base::{
     remote_error::RemoteError,
 };
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde::{
+    Deserialize as _,
+    de::{DeserializeOwned, Error as _},
+};
+use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
     net::unix::pipe,
@@ -42,7 +45,7 @@ pub(super) enum MonitorCommand<'a> {
 
 impl MonitorCommand<'_> {
     /// The name of the command, and its arguments in the order of the command line.
-    fn parts(self) -> (&'static str, Vec<(&'static str, serde_json::Value)>) {
+    fn parts(self) -> (&'static str, Vec<(&'static str, Value)>) {
         let change = |op, address| vec![("blocklistop", json!(op)), ("addr", json!(address))];
         match self {
             Self::Fsid => ("fsid", Vec::new()),
@@ -65,6 +68,14 @@ impl MonitorCommand<'_> {
         }
     }
 
+    /// The error for an answer to this command that cannot be read.
+    pub(super) fn unreadable(self, source: serde_json::Error) -> CephError {
+        CephError::Unreadable {
+            command: self.parts().0.to_owned(),
+            source,
+        }
+    }
+
     /// As librados takes it.
     fn json(self) -> String {
         let (prefix, arguments) = self.parts();
@@ -78,8 +89,8 @@ impl MonitorCommand<'_> {
     /// As the `ceph` program takes it.
     fn words(self) -> Vec<String> {
         let (prefix, arguments) = self.parts();
-        let word = |value: serde_json::Value| match value {
-            serde_json::Value::String(text) => text,
+        let word = |value: Value| match value {
+            Value::String(text) => text,
             number => number.to_string(),
         };
         let arguments = arguments.into_iter().map(|(_, value)| word(value));
@@ -104,13 +115,18 @@ pub(super) trait AskMonitors: Sync {
     ) -> impl Future<Output = Result<T, CephError>> + Send {
         async move {
             let output = self.ask(command).await?;
-            let mut values = serde_json::Deserializer::from_str(&output);
-            T::deserialize(&mut values).map_err(|source| CephError::Unreadable {
-                command: command.parts().0.to_owned(),
-                source,
-            })
+            decode(command, &output).map_err(|source| command.unreadable(source))
         }
     }
+}
+
+fn decode<T: DeserializeOwned>(command: MonitorCommand<'_>, output: &str) -> serde_json::Result<T> {
+    let value = Value::deserialize(&mut serde_json::Deserializer::from_str(output))?;
+    // serde would take the elements of a list for the fields of a struct.
+    if value.is_array() && command != MonitorCommand::BlocklistList {
+        return Err(serde_json::Error::custom("it is a list"));
+    }
+    T::deserialize(value)
 }
 
 /// Limits the time that Ceph may take.
@@ -228,7 +244,7 @@ mod tests {
             add.words().join(" "),
             "osd blocklist add 192.0.2.11:0/7 3600.0 --format json"
         );
-        let sent: serde_json::Value = serde_json::from_str(&add.json()).unwrap();
+        let sent: Value = serde_json::from_str(&add.json()).unwrap();
         let expected = json!({
             "prefix": "osd blocklist",
             "blocklistop": "add",

@@ -7,6 +7,8 @@ use futures::StreamExt as _;
 use serde::Deserialize;
 use tokio::{io::AsyncReadExt as _, net::TcpStream, time::timeout};
 
+use super::address;
+
 /// Longest wait for a connection, and then for the OSD's first byte.
 const STEP_MAX: Duration = Duration::from_secs(2);
 const CONNECTIONS_MAX: usize = 64;
@@ -15,7 +17,6 @@ const CONNECTIONS_MAX: usize = 64;
 #[derive(Debug, Deserialize)]
 pub(super) struct OsdMap {
     osds: Vec<Osd>,
-    #[serde(default)]
     flags: String,
 }
 
@@ -34,21 +35,25 @@ impl OsdMap {
             .any(|flag| ["pauserd", "pausewr", "nodown", "full"].contains(&flag))
     }
 
-    /// Tells whether the machine of an OSD accepts a connection, and the OSD does not send its
-    /// banner. An OSD that cannot be reached does not count: that may be this node's fault.
-    pub(super) async fn has_stalled_osd(self) -> bool {
-        let address = |osd: &Osd| osd.public_addr.split('/').next()?.parse().ok();
-        let up = self.osds.iter().filter(|osd| osd.up == 1);
-        let addresses: Vec<SocketAddr> = up.filter_map(address).collect();
-        let asked = futures::stream::iter(addresses).map(is_stalled);
-        let mut answers = asked.buffer_unordered(CONNECTIONS_MAX);
-        while let Some(is_stalled) = answers.next().await {
-            if is_stalled {
-                return true;
-            }
-        }
-        false
+    /// The addresses of the OSDs that are up. None: one of them is unreadable.
+    pub(super) fn addresses(&self) -> Option<Vec<SocketAddr>> {
+        let address = |osd: &Osd| address::parse(&osd.public_addr).ok();
+        let up = self.osds.iter().filter(|osd| osd.up != 0);
+        up.map(address).collect()
     }
+}
+
+/// Tells whether the machine of an OSD accepts a connection, and the OSD does not send its banner.
+/// An OSD that cannot be reached does not count: that may be this node's fault.
+pub(super) async fn is_any_stalled(addresses: Vec<SocketAddr>) -> bool {
+    let asked = futures::stream::iter(addresses).map(is_stalled);
+    let mut answers = asked.buffer_unordered(CONNECTIONS_MAX);
+    while let Some(is_stalled) = answers.next().await {
+        if is_stalled {
+            return true;
+        }
+    }
+    false
 }
 
 async fn is_stalled(address: SocketAddr) -> bool {
@@ -68,11 +73,11 @@ mod tests {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let map = |up: u8| {
             let address = format!("{}/4711", silent.local_addr().unwrap());
-            let dump = serde_json::json!({"osds": [{"osd": 1, "up": up, "public_addr": address}]});
+            let dump = serde_json::json!({"flags": "", "osds": [{"osd": 1, "up": up, "public_addr": address}]});
             serde_json::from_value::<OsdMap>(dump).unwrap()
         };
         let (up, down) = (map(1), map(0));
-        assert!(up.has_stalled_osd().await);
-        assert!(!down.has_stalled_osd().await);
+        assert!(is_any_stalled(up.addresses().unwrap()).await);
+        assert!(!is_any_stalled(down.addresses().unwrap()).await);
     }
 }
