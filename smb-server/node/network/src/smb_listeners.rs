@@ -12,11 +12,11 @@ use std::{
     time::Duration,
 };
 
-use holdfast_base::{config::Config, peers::PeerCall};
+use holdfast_base::{config::Config, exit::Failure, peers::PeerCall};
 use nix::sys::socket::{setsockopt, sockopt::IpTransparent};
 use parking_lot::Mutex;
-use persistence::{Scope, Store, WatchError};
-use persistence_model::{Command, Event, Outcome, Rejection};
+use persistence::{Scope, Store, StoreError, WatchError};
+use persistence_model::{Command, Event, NodeId, Outcome, Rejection};
 use serde::{Deserialize, Serialize};
 use smb_server::{Server, executor::Spawner, transport::direct::Direct};
 use tokio::{net::TcpListener, sync::watch};
@@ -34,6 +34,29 @@ const SMB_PORT: u16 = 445;
 const BIND_PAUSE: Duration = Duration::from_millis(100);
 /// Longest wait until the connections to an address that is lost have ended.
 const CLOSE_MAX: Duration = Duration::from_secs(10);
+
+/// Why a node's SMB addresses stay as they are.
+#[derive(Debug, thiserror::Error)]
+enum ListenError {
+    #[error("node {0} is out of service: try again when `holdfast status` shows it as up")]
+    OutOfService(NodeId),
+    #[error("node {0} is voter-only: remove voter_only from its configuration and restart it")]
+    VoterOnly(NodeId),
+    #[error("node {node}: {source}")]
+    Bind { node: NodeId, source: Failure },
+    #[error("another live node has one of these addresses")]
+    Taken,
+    #[error(
+        "node {0} would have no address left for its clients: add one, or drain it and stop it"
+    )]
+    LastAddress(NodeId),
+    #[error("unexpected response from the cluster: {0:?}")]
+    Unexpected(Box<Outcome>),
+    #[error("{0}")]
+    Rejected(Rejection),
+    #[error(transparent)]
+    Store(StoreError),
+}
 
 /// What one node's program asks another one's, as JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -323,11 +346,11 @@ impl SmbListeners {
     ///
     /// # Errors
     /// Says why nothing was changed, and what to do.
-    pub async fn change(
+    async fn change(
         &self,
         add: Vec<SocketAddr>,
         remove: Vec<SocketAddr>,
-    ) -> Result<Vec<SocketAddr>, String> {
+    ) -> Result<Vec<SocketAddr>, ListenError> {
         let _turn = self.turn.lock().await;
         let node = self.store.node();
         let Some(by) = self
@@ -335,14 +358,10 @@ impl SmbListeners {
             .incarnation()
             .filter(|_| self.store.lease_valid())
         else {
-            return Err(format!(
-                "node {node} is out of service: try again when `holdfast status` shows it as up"
-            ));
+            return Err(ListenError::OutOfService(node));
         };
         if self.wanted.borrow().is_empty() {
-            return Err(format!(
-                "node {node} is voter-only: remove voter_only from its configuration and restart it"
-            ));
+            return Err(ListenError::VoterOnly(node));
         }
         let mut opened = Vec::new();
         for address in &add {
@@ -356,7 +375,10 @@ impl SmbListeners {
                 }
                 Err(failure) => {
                     self.forget(&opened);
-                    return Err(format!("node {node}: {}", failure.message));
+                    return Err(ListenError::Bind {
+                        node,
+                        source: failure,
+                    });
                 }
             }
         }
@@ -371,7 +393,7 @@ impl SmbListeners {
             .await;
         let because = match outcome {
             Ok(outcome) => self.refusal(outcome),
-            Err(error) => Some(error.to_string()),
+            Err(error) => Some(ListenError::Store(error)),
         };
         if let Some(because) = because {
             self.forget(&opened);
@@ -391,18 +413,14 @@ impl SmbListeners {
     }
 
     /// Tells why the cluster has refused a change of addresses.
-    fn refusal(&self, outcome: Outcome) -> Option<String> {
+    fn refusal(&self, outcome: Outcome) -> Option<ListenError> {
         let node = self.store.node();
         match outcome {
             Outcome::Done => None,
-            Outcome::Rejected(Rejection::Exists) => {
-                Some("another live node has one of these addresses".to_owned())
-            }
-            Outcome::Rejected(Rejection::LastAddress) => Some(format!(
-                "node {node} would have no address left for its clients: add one, or drain it and stop it"
-            )),
-            Outcome::Rejected(rejection) => Some(rejection.to_string()),
-            outcome => Some(format!("unexpected response from the cluster: {outcome:?}")),
+            Outcome::Rejected(Rejection::Exists) => Some(ListenError::Taken),
+            Outcome::Rejected(Rejection::LastAddress) => Some(ListenError::LastAddress(node)),
+            Outcome::Rejected(rejection) => Some(ListenError::Rejected(rejection)),
+            outcome => Some(ListenError::Unexpected(outcome.into())),
         }
     }
 
@@ -418,7 +436,9 @@ impl SmbListeners {
         let ListenRequest::Listen { add, remove } = question;
         match self.change(add, remove).await {
             Ok(smb) => Reply::Listens { smb },
-            Err(because) => Reply::Refused { because },
+            Err(error) => Reply::Refused {
+                because: error.to_string(),
+            },
         }
     }
 }

@@ -48,6 +48,27 @@ const SEEN_MAX: Duration = Duration::from_millis(200);
 /// To change addresses, and to tell neighbours.
 const CAPABILITIES: [(u32, &str); 2] = [(12, "CAP_NET_ADMIN"), (13, "CAP_NET_RAW")];
 
+/// Why no interface of this machine can take a floating IP.
+#[derive(Debug, thiserror::Error)]
+enum PlaceError {
+    #[error("cannot list the network interfaces: {0}")]
+    List(#[source] nix::Error),
+    #[error("there is no interface {0}")]
+    NoSuchInterface(String),
+    #[error(
+        "no interface has an address in the subnet of {address}/{prefix}: specify one with --interface"
+    )]
+    NoSubnet { address: IpAddr, prefix: u8 },
+    #[error("{0} is down")]
+    Down(String),
+    #[error("{0} has no link")]
+    NoLink(String),
+    #[error("it is configured on {0} outside the cluster: remove it from that interface")]
+    InUse(String),
+    #[error("it is the network or broadcast address of {0}")]
+    Reserved(String),
+}
+
 /// The interfaces, and the SMB listeners at public addresses.
 pub struct System {
     listeners: Arc<SmbListeners>,
@@ -151,11 +172,10 @@ impl System {
     }
 
     /// The interface that gets an address; an error says why there is none.
-    fn place(&mut self, record: &PublicAddress) -> Result<String, String> {
+    fn place(&mut self, record: &PublicAddress) -> Result<String, PlaceError> {
         let is_fresh = |(at, _): &(Instant, _)| at.elapsed() < SEEN_MAX;
         if !self.seen.as_ref().is_some_and(is_fresh) {
-            let all = getifaddrs()
-                .map_err(|error| format!("cannot list the network interfaces: {error}"))?;
+            let all = getifaddrs().map_err(PlaceError::List)?;
             self.seen = Some((Instant::now(), all.collect()));
         }
         let (_, all) = self.seen.as_ref().expect("set above");
@@ -227,13 +247,17 @@ impl System {
 
 impl Interfaces for System {
     fn hindrance(&mut self, record: &PublicAddress) -> Option<String> {
-        self.lacks.clone().or_else(|| self.place(record).err())
+        self.lacks
+            .clone()
+            .or_else(|| Some(self.place(record).err()?.to_string()))
     }
 
     async fn add(&mut self, record: &PublicAddress, until: Instant) -> Result<(), Refusal> {
         let impossible = |error: io::Error| Refusal::Impossible(error.to_string());
         self.seen = None;
-        let interface = self.place(record).map_err(Refusal::Impossible)?;
+        let interface = self
+            .place(record)
+            .map_err(|error| Refusal::Impossible(error.to_string()))?;
         // Before it can be reached, so that no client is refused.
         self.listeners
             .open_public(record.address)
@@ -310,9 +334,14 @@ pub fn check(config: &Config, wanted: &AddressAdd) -> Option<Objection> {
         address: wanted.address,
         prefix: wanted.prefix,
     };
-    let placed = || interface_of(subnet, wanted.interface.as_deref(), &all).err();
-    let in_use =
-        in_use(wanted.address, &all).or_else(|| too_wide(subnet, all.iter().filter_map(subnet_of)));
+    let placed = || {
+        interface_of(subnet, wanted.interface.as_deref(), &all)
+            .err()
+            .map(|it| it.to_string())
+    };
+    let in_use = in_use(wanted.address, &all)
+        .map(|it| it.to_string())
+        .or_else(|| too_wide(subnet, all.iter().filter_map(subnet_of)));
     let in_use = in_use.map(Objection::InUse);
     in_use.or_else(|| unable(config).or_else(placed).map(Objection::Unable))
 }
@@ -328,16 +357,14 @@ fn too_wide(wanted: Network, own: impl Iterator<Item = Network>) -> Option<Strin
 }
 
 /// Why an address is not free: an interface has it, or it is the first or last of its subnet.
-fn in_use(address: IpAddr, all: &[InterfaceAddress]) -> Option<String> {
+fn in_use(address: IpAddr, all: &[InterfaceAddress]) -> Option<PlaceError> {
     all.iter().find_map(|found| {
         let (own, name) = (subnet_of(found)?, &found.interface_name);
         if own.address == address {
-            return Some(format!(
-                "it is configured on {name} outside the cluster: remove it from that interface"
-            ));
+            return Some(PlaceError::InUse(name.clone()));
         }
         (own.contains(address) && is_reserved(address, own.prefix))
-            .then(|| format!("it is the network or broadcast address of {name}"))
+            .then(|| PlaceError::Reserved(name.clone()))
     })
 }
 
@@ -399,7 +426,7 @@ fn interface_of(
     subnet: Network,
     chosen: Option<&str>,
     all: &[InterfaceAddress],
-) -> Result<String, String> {
+) -> Result<String, PlaceError> {
     let fits = |found: &&InterfaceAddress| {
         subnet_of(found).is_some_and(|own| {
             own.address != subnet.address
@@ -410,20 +437,18 @@ fn interface_of(
         Some(name) => all
             .iter()
             .find(|found| found.interface_name == name)
-            .ok_or_else(|| format!("there is no interface {name}"))?,
-        None => all.iter().find(fits).ok_or_else(|| {
-            format!(
-                "no interface has an address in the subnet of {}/{}: specify one with --interface",
-                subnet.address, subnet.prefix
-            )
+            .ok_or_else(|| PlaceError::NoSuchInterface(name.to_owned()))?,
+        None => all.iter().find(fits).ok_or_else(|| PlaceError::NoSubnet {
+            address: subnet.address,
+            prefix: subnet.prefix,
         })?,
     };
     let (name, flags) = (&found.interface_name, found.flags);
     if !flags.contains(InterfaceFlags::IFF_UP) {
-        return Err(format!("{name} is down"));
+        return Err(PlaceError::Down(name.clone()));
     }
     if !flags.contains(InterfaceFlags::IFF_RUNNING) {
-        return Err(format!("{name} has no link"));
+        return Err(PlaceError::NoLink(name.clone()));
     }
     Ok(name.clone())
 }

@@ -13,6 +13,7 @@ use rustls::{
 use smb_server::transport::quic::{ALPN, Tls};
 
 use super::{
+    QuicError,
     access::AccessLists,
     name,
     pem::{authorities, certificates, dns_names, fingerprint, parsed},
@@ -27,7 +28,7 @@ pub fn of_records(records: &Records) -> Option<&QuicKeys> {
 }
 
 /// What operators see.
-pub(crate) fn view(keys: &QuicKeys, port: u16) -> Result<QuicView, String> {
+pub(crate) fn view(keys: &QuicKeys, port: u16) -> Result<QuicView, QuicError> {
     let chain = certificates(&keys.chain, "the certificate file")?;
     let own = parsed(&chain[0])?;
     let until_unix_s = own.validity().not_after.timestamp();
@@ -41,14 +42,14 @@ pub(crate) fn view(keys: &QuicKeys, port: u16) -> Result<QuicView, String> {
         },
         names: dns_names(&own),
         port,
-        client_ca: (authorities(keys)?.iter().map(subject)).collect::<Result<_, String>>()?,
+        client_ca: (authorities(keys)?.iter().map(subject)).collect::<Result<_, QuicError>>()?,
     })
 }
 
-fn verifier(keys: &QuicKeys) -> Result<Option<Arc<dyn ClientCertVerifier>>, String> {
+fn verifier(keys: &QuicKeys) -> Result<Option<Arc<dyn ClientCertVerifier>>, QuicError> {
     let mut roots = RootCertStore::empty();
     for authority in authorities(keys)? {
-        (roots.add(authority)).map_err(|error| format!("the client CA is unusable: {error}"))?;
+        (roots.add(authority)).map_err(QuicError::ClientCa)?;
     }
     let provider = rustls::crypto::aws_lc_rs::default_provider().into();
     // It fails without authorities.
@@ -60,30 +61,30 @@ fn verifier(keys: &QuicKeys) -> Result<Option<Arc<dyn ClientCertVerifier>>, Stri
 ///
 /// # Errors
 /// What is wrong with a text, for the operator.
-pub(crate) fn tls(keys: &QuicKeys, allow: Vec<String>, deny: Vec<String>) -> Result<Tls, String> {
+pub(crate) fn tls(
+    keys: &QuicKeys,
+    allow: Vec<String>,
+    deny: Vec<String>,
+) -> Result<Tls, QuicError> {
     let chain = certificates(&keys.chain, "the certificate file")?;
-    let key = PrivateKeyDer::from_pem_slice(keys.key.as_bytes()).map_err(|_| {
-        "the key file has no private key, or an encrypted one: remove its password with `openssl pkey`"
-    })?;
+    let key = PrivateKeyDer::from_pem_slice(keys.key.as_bytes()).map_err(|_| QuicError::NoKey)?;
     let (verifier, provider) = (
         verifier(keys)?,
         rustls::crypto::aws_lc_rs::default_provider(),
     );
     let mut config = rustls::ServerConfig::builder_with_provider(provider.into())
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|error| error.to_string())?
+        .map_err(QuicError::Tls)?
         .with_client_cert_verifier(verifier.unwrap_or_else(WebPkiClientVerifier::no_client_auth))
         .with_single_cert(chain, key)
-        .map_err(|error| {
-            format!("the key does not fit the first certificate of the file: {error}")
-        })?;
+        .map_err(QuicError::OtherKey)?;
     config.alpn_protocols = vec![ALPN.to_vec()];
     // Without resumption there is no 0-RTT, and every handshake checks the client's certificate.
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     let lists = AccessLists::new(authorities(keys)?, allow, deny);
     Ok(Tls {
-        config: Arc::new(config.try_into().map_err(|_| "no cipher suite for QUIC")?),
+        config: Arc::new(config.try_into().map_err(|_| QuicError::NoCipherSuite)?),
         admits: Box::new(move |chain| lists.admits(chain)),
     })
 }
@@ -98,11 +99,11 @@ pub fn view_of_records(records: &Records) -> Option<QuicView> {
 #[derive(Debug, thiserror::Error)]
 pub enum KeysError {
     /// This node cannot use them.
-    #[error("{0}")]
-    Unusable(String),
+    #[error(transparent)]
+    Unusable(QuicError),
     /// Clients would refuse the certificate.
-    #[error("{0}")]
-    RefusedByClients(String),
+    #[error(transparent)]
+    RefusedByClients(QuicError),
 }
 
 /// Checks new keys as this node and its clients will use them.

@@ -2,6 +2,7 @@
 
 pub mod access;
 mod ecdsa;
+mod error;
 pub mod keys;
 mod name;
 mod pem;
@@ -38,6 +39,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::problems::Attempts;
 
+pub use error::QuicError;
+
 /// A burst of datagrams that does not fit is lost.
 const SOCKET_BUFFER_BYTES: usize = 8 << 20;
 
@@ -71,7 +74,7 @@ impl Quic {
             return;
         }
         let new = now.and_then(|(keys, port, allow, deny)| {
-            let unusable = |error: &String| tracing::error!(%error, "SMB over QUIC is off: install a certificate with `holdfast quic set`");
+            let unusable = |error: &QuicError| tracing::error!(%error, "SMB over QUIC is off: install a certificate with `holdfast quic set`");
             let tls = keys::tls(&keys, allow, deny).inspect_err(unusable).ok()?;
             Some((port, keys.reset_secret, Arc::new(tls)))
         });

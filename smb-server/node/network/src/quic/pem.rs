@@ -5,16 +5,21 @@ use persistence_model::QuicKeys;
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use x509_parser::prelude::{GeneralName, X509Certificate};
 
-pub(super) fn certificates(pem: &str, what: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+use super::QuicError;
+
+pub(super) fn certificates(
+    pem: &str,
+    what: &'static str,
+) -> Result<Vec<CertificateDer<'static>>, QuicError> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     all.ok()
         .filter(|all| !all.is_empty())
-        .ok_or_else(|| format!("{what} has no valid BEGIN CERTIFICATE block"))
+        .ok_or_else(|| QuicError::NoCertificate(what))
 }
 
-pub(super) fn parsed<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, String> {
-    let (_, certificate) = x509_parser::parse_x509_certificate(der)
-        .map_err(|error| format!("a certificate is malformed: {error}"))?;
+pub(super) fn parsed<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, QuicError> {
+    let (_, certificate) =
+        x509_parser::parse_x509_certificate(der).map_err(QuicError::Malformed)?;
     Ok(certificate)
 }
 
@@ -33,7 +38,7 @@ pub(super) fn fingerprint(der: &CertificateDer<'_>) -> String {
     hex::encode(digest(&SHA256, der))
 }
 
-pub(super) fn authorities(keys: &QuicKeys) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(super) fn authorities(keys: &QuicKeys) -> Result<Vec<CertificateDer<'static>>, QuicError> {
     match keys.client_authorities.as_str() {
         "" => Ok(Vec::new()),
         pem => certificates(pem, "the client CA file"),

@@ -8,6 +8,7 @@ use x509_parser::{
 };
 
 use super::{
+    QuicError,
     name::display,
     pem::{certificates, parsed},
 };
@@ -16,7 +17,7 @@ const ECDSA_WITH_SHA1: &str = "1.2.840.10045.4.1";
 
 /// # Errors
 /// Why clients would refuse the chain, and what to do.
-pub(super) fn verify(pem: &str, now: UnixTime) -> Result<(), String> {
+pub(super) fn verify(pem: &str, now: UnixTime) -> Result<(), QuicError> {
     let chain = certificates(pem, "the certificate file")?;
     let all = chain.iter().map(parsed).collect::<Result<Vec<_>, _>>()?;
     all.iter().try_for_each(|it| check_dates(it, now))?;
@@ -42,19 +43,14 @@ pub(super) fn verify(pem: &str, now: UnixTime) -> Result<(), String> {
         Err(Error::UnknownIssuer) if chain.len() == 1 => Ok(()),
         Err(
             Error::UnknownIssuer | Error::CaUsedAsEndEntity | Error::InvalidSignatureForPublicKey,
-        ) => Err(format!(
-            "the other certificates in the file have not issued the first one: append that of {}",
-            display(all[0].issuer())
-        )),
-        Err(error) => Err(format!(
-            "clients would refuse the certificate ({error}): get a new one"
-        )),
+        ) => Err(QuicError::OtherIssuer(display(all[0].issuer()))),
+        Err(error) => Err(QuicError::Invalid(error)),
     }
 }
 
 /// Checks the server's certificate and its issuers for what webpki leaves out: key usages, weak
 /// hashes, and all properties of the topmost certificate in the file.
-fn check_purposes(all: &[X509Certificate<'_>]) -> Result<(), String> {
+fn check_purposes(all: &[X509Certificate<'_>]) -> Result<(), QuicError> {
     let path = std::iter::successors(all.first(), |below| {
         let above = all.iter().find(|it| it.subject() == below.issuer());
         above.filter(|_| below.issuer() != below.subject())
@@ -62,9 +58,7 @@ fn check_purposes(all: &[X509Certificate<'_>]) -> Result<(), String> {
     for (depth, certificate) in path.take(all.len()).enumerate() {
         if let Some(lack) = lack(certificate, depth > 0) {
             let name = display(certificate.subject());
-            return Err(format!(
-                "clients would refuse the certificate of {name}: have one issued with {lack}"
-            ));
+            return Err(QuicError::Purpose { name, lack });
         }
     }
     Ok(())
@@ -106,19 +100,17 @@ fn has_signed(issuer: &CertificateDer<'_>, below: &X509Certificate<'_>) -> bool 
     })
 }
 
-fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), String> {
+fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), QuicError> {
     let (name, valid) = (display(certificate.subject()), certificate.validity());
     let now = now.as_secs().cast_signed();
     if now < valid.not_before.timestamp() {
-        return Err(format!(
-            "the certificate of {name} is not valid before {}: install it then, or correct this node's clock",
-            valid.not_before
-        ));
+        return Err(QuicError::NotYetValid {
+            name,
+            from: valid.not_before,
+        });
     }
     if now > valid.not_after.timestamp() {
-        return Err(format!(
-            "the certificate of {name} has expired: get a new one"
-        ));
+        return Err(QuicError::Expired(name));
     }
     Ok(())
 }

@@ -3,7 +3,10 @@
 use rustls::pki_types::ServerName;
 use webpki::EndEntityCert;
 
-use super::pem::{certificates, dns_names, parsed};
+use super::{
+    QuicError,
+    pem::{certificates, dns_names, parsed},
+};
 
 /// What a node knows about the name that clients use.
 pub struct KnownNames<'a> {
@@ -21,8 +24,11 @@ pub struct KnownNames<'a> {
 #[derive(Debug, thiserror::Error)]
 pub enum NameError {
     /// The certificate cannot be decoded.
-    #[error("{0}")]
-    Unreadable(String),
+    #[error(transparent)]
+    Unreadable(QuicError),
+    /// It is not the certificate of a server.
+    #[error(transparent)]
+    NotOfServer(webpki::Error),
     #[error(
         "the certificate is for {found}, but clients connect to {wanted}: have one issued for that name, or state the DNS name that clients use with --name"
     )]
@@ -41,7 +47,7 @@ impl KnownNames<'_> {
         let chain = certificates(pem, "the certificate file").map_err(NameError::Unreadable)?;
         let found = dns_names(&parsed(&chain[0]).map_err(NameError::Unreadable)?);
         let own = EndEntityCert::try_from(&chain[0]);
-        let own = own.map_err(|error| NameError::Unreadable(error.to_string()))?;
+        let own = own.map_err(NameError::NotOfServer)?;
         let is_valid = |name: &String| {
             let name = ServerName::try_from(name.as_str());
             name.is_ok_and(|name| own.verify_is_valid_for_subject_name(&name).is_ok())

@@ -135,7 +135,7 @@ fn entries_that_may_deny_nobody_are_recognized() {
 fn a_server_chain_that_clients_would_refuse_is_refused() {
     let verify = |chain: &[&Issued]| {
         let pem: String = chain.iter().map(|it| it.0.pem()).collect();
-        server_chain::verify(&pem, UnixTime::now())
+        server_chain::verify(&pem, UnixTime::now()).map_err(|error| error.to_string())
     };
     let root = authority("Root", None);
     let [middle, renewed] = [(); 2].map(|()| authority("Servers", Some(&root)));
