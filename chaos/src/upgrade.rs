@@ -154,9 +154,6 @@ pub async fn upgrade(
             )
             .await?;
         }
-        if node == last {
-            check_negotiate_is_kept(&cluster).await?;
-        }
         let program = if is_new { &options.to } else { &old };
         let begun = Instant::now();
         replace(&mut cluster, node, program).await?;
@@ -233,22 +230,6 @@ async fn side_by_side(
     pace(Duration::ZERO);
     // Pauses that have begun must not count as a stall.
     go_on(writer, visitors).await
-}
-
-/// An old node would give the connected clients another NEGOTIATE response.
-async fn check_negotiate_is_kept(cluster: &Cluster) -> anyhow::Result<()> {
-    if level(cluster, 0).await? >= u64::from(persistence_model::level::KEPT_OFFERS) {
-        return Ok(());
-    }
-    let settings = cluster.admin_get(0, "/api/v1/settings").await?;
-    let is_required = settings["signing"] == "required";
-    let change = json!({"signing": if is_required { "offered" } else { "required" }});
-    let (status, answer) = cluster.order(0, "/api/v1/settings", &change).await?;
-    ensure!(
-        status == 409,
-        "{change} was not refused during the upgrade: {status} {answer}"
-    );
-    Ok(())
 }
 
 /// As docs/operations/upgrades.md says it.

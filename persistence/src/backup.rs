@@ -12,6 +12,7 @@ use persistence_model::{LeftBehind, LogTime, NodeId, RestoreOptions, State};
 use raftstore::backup::{BackupError, BackupHead, BackupReader, BackupSize};
 use raftstore::{Origin, RaftStore};
 
+use crate::cluster::config_record::{CLUSTER_CONFIG_KEY, ClusterConfig};
 use crate::config::StoreConfig;
 use crate::error::OpenError;
 use crate::replica::state_machine::{StateMachine, is_own_key};
@@ -98,7 +99,7 @@ pub async fn restore(
         ))
     };
     let now = LogTime(backup.head.time_ms);
-    let (state, left) = backup.state.restored(now, options).map_err(refused)?;
+    let (mut state, left) = backup.state.restored(now, options).map_err(refused)?;
     let mut raft = raftstore::Config::new(config.identity.clone(), records, config.listen);
     // The directory gets its name when it is complete: the first start there leaves the mark.
     raft.member_mark = None;
@@ -116,7 +117,15 @@ pub async fn restore(
         index: backup.head.index,
         time_ms: backup.head.time_ms,
     };
-    let begun = store.begin_from(origin, state.all_records()).await;
+    // No other member has to be heard, so the new cluster begins at the newest level.
+    let cluster_config = ClusterConfig {
+        level: config.versions.newest,
+        ..ClusterConfig::default()
+    };
+    state.set_level(cluster_config.level);
+    let mut records = state.all_records();
+    records.push((CLUSTER_CONFIG_KEY.to_vec(), cluster_config.encode()));
+    let begun = store.begin_from(origin, records).await;
     store.shutdown().await;
     begun.map_err(|error| refused(error.to_string()))?;
     assert!(

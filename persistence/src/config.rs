@@ -6,8 +6,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use persistence_model::upgrade;
 use raftstore::pki::{ClusterCa, NodeIdentity};
 use raftstore::{Environment, Faults, Limits, Timing, Versions};
+
+/// The format levels that this version speaks. A node of an older release is refused.
+pub const VERSIONS: Versions = Versions {
+    oldest: upgrade::LAST_RELEASE,
+    newest: upgrade::NEWEST,
+};
 
 /// How long a node may answer clients after it last heard that it may.
 const LEASE_DEFAULT: Duration = Duration::from_millis(2000);
@@ -131,7 +138,7 @@ impl StoreConfig {
             delegated_for: Duration::from_secs(60),
             timing: Timing::default(),
             limits: Limits::default(),
-            versions: Versions::default(),
+            versions: VERSIONS,
             faults: Faults::default(),
             environment: Environment::default(),
         }

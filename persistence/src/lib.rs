@@ -49,7 +49,7 @@ pub use backup::{Backup, restore};
 pub use barrier::inflight_io::{InflightIo, IoGuard};
 pub use cluster::authority_renewal::Renewal;
 pub use cluster::newcomer::{Newcomer, join, join_over};
-pub use config::{Fence, Keeper, StoreConfig};
+pub use config::{Fence, Keeper, StoreConfig, VERSIONS};
 pub use error::{OpenError, StoreError};
 pub use events::history::{EventPosition, NoPosition, PlacedEvent, Scope};
 pub use events::watch::{EventStream, WatchError};

@@ -148,6 +148,10 @@ async fn a_new_cluster_begins_with_it_and_is_another_one() {
             ..config.clone()
         })
         .await;
+        assert!(
+            store.with_state(State::is_upgrade_finished),
+            "before any entry is applied"
+        );
         store.serve(no_addresses());
         let incarnation = store.wait_serving(SOON).await.unwrap();
         assert!(incarnation > a.incarnation, "{incarnation:?}");

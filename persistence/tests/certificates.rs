@@ -10,7 +10,7 @@ use crate::common::Cluster;
 use crate::common::*;
 use parking_lot::Mutex;
 use persistence::{
-    CertificateReport, ClusterCa, Keeper, Newcomer, NodeIdentity, Store, StoreError, Versions,
+    CertificateReport, ClusterCa, Keeper, Newcomer, NodeIdentity, Store, StoreError,
 };
 use persistence_model::*;
 use tokio::time::timeout;
@@ -84,7 +84,7 @@ async fn kept_cluster() -> (Cluster, Vec<Arc<Kept>>) {
         cluster
             .nodes
             .values()
-            .all(|store| store.status().level == Versions::default().newest)
+            .all(|store| store.status().level == persistence::VERSIONS.newest)
     })
     .await;
     until("every member has the key", async || {

@@ -3,7 +3,7 @@
 
 use crate::common::Cluster;
 use crate::common::*;
-use persistence::{Newcomer, Role, Scope, Versions};
+use persistence::{Newcomer, Role, Scope};
 use persistence_model::*;
 use smb_types::NtStatus;
 use std::sync::Arc;
@@ -215,27 +215,6 @@ async fn a_node_that_is_set_to_a_longer_lease_gets_what_the_others_give() {
         cut.elapsed() > given && !too_late.load(Ordering::SeqCst),
         "it still served when its death was declared"
     );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn during_an_upgrade_a_new_leader_waits_for_the_lease_of_a_released_version() {
-    let released = Versions {
-        oldest: 1,
-        newest: 6,
-    };
-    let mut cluster = Cluster::with_versions(3, ClusterOptions::default(), released).await;
-    cluster.options.lease = Duration::from_secs(1);
-    for upgraded in [2, 3] {
-        cluster.kill(upgraded).await;
-        cluster.start(upgraded).await;
-        cluster.store(upgraded).wait_serving(SOON).await.unwrap();
-    }
-    let began = Instant::now();
-    let leader = cluster.authority().await;
-    let mut events = cluster.store(leader % 3 + 1).watch_new(Scope::All);
-    cluster.faults.isolate(leader, &cluster.ids());
-    death(&mut events, NodeId(leader)).await;
-    assert!(began.elapsed() > Duration::from_secs(2));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -22,7 +22,7 @@ const NEXT: Versions = Versions {
     newest: THIS + 1,
 };
 /// The level that this program knows.
-const THIS: u16 = 8;
+const THIS: u16 = persistence::VERSIONS.newest;
 
 async fn until(what: &str, mut is_true: impl FnMut() -> bool) {
     let waited = timeout(SOON, async {

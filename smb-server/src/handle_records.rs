@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use persistence_model::{Command, HandleState, level};
+use persistence_model::{Command, HandleState};
 
 use crate::{
     error::{Refusal, check_outcome},
@@ -40,13 +40,12 @@ fn is_unrecorded(server: &Server, open: &Open) -> bool {
         return false;
     }
     let state = open.kept_state();
-    server.store.with_state(|records| {
-        records.level() >= level::HANDLE_STATE
-            && match records.handle_state(open.open_id) {
-                Some(recorded) => !is_same(recorded, state),
-                None => !open.is_initial(&state),
-            }
-    })
+    server
+        .store
+        .with_state(|records| match records.handle_state(open.open_id) {
+            Some(recorded) => !is_same(recorded, state),
+            None => !open.is_initial(&state),
+        })
 }
 
 fn is_same(recorded: &HandleState, mut state: HandleState) -> bool {

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use persistence_model::{Command, KernelHandle, OpenId, level};
+use persistence_model::{Command, KernelHandle, OpenId};
 use tokio::time::Instant;
 
 use crate::{
@@ -71,12 +71,10 @@ fn take_due(server: &Server) -> Option<Vec<OpenId>> {
     Some(queue.due.drain(..count).map(|(_, open)| open).collect())
 }
 
-/// Tells whether an open is still on this node, and the records can take its handle.
+/// Tells whether an open is still on this node, and the records lack its handle.
 fn lacks(server: &Server, open: OpenId) -> bool {
     server.open(open).is_some()
-        && (server.store).with_state(|state| {
-            state.level() >= level::KERNEL_HANDLE && state.lacks_kernel_handle(open)
-        })
+        && (server.store).with_state(|state| state.lacks_kernel_handle(open))
 }
 
 async fn record(server: &Arc<Server>, opens: &[OpenId]) {

@@ -303,7 +303,7 @@ async fn another_open_waits_for_the_merge_and_the_handle_continues() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_released_journal_is_continued_and_then_merged_without_its_client() {
     let (storage, rig, client, file) = journaled().await;
-    let is_released = |state: &State| state.journals().all[0].holder.is_none();
+    let is_released = |state: &State| state.journals().next().unwrap().holder.is_none();
     disconnect(client).await;
     until(&rig, is_released).await;
     let (mut client, file) = reclaim(&rig, file, 10).await;
@@ -311,7 +311,7 @@ async fn a_released_journal_is_continued_and_then_merged_without_its_client() {
     disconnect(client).await;
     until(&rig, is_released).await;
     storage.recover();
-    until(&rig, |state| state.journals().all.is_empty()).await;
+    until(&rig, |state| state.journals().len() == 0).await;
     assert_eq!(storage.contents(), b"new writes");
 }
 
@@ -332,7 +332,10 @@ async fn a_journal_is_released_while_the_close_of_another_file_hangs() {
     disconnect(other).await;
     until(&rig, |_| gate.waiting() == 1).await;
     disconnect(client).await;
-    until(&rig, |state| state.journals().all[0].holder.is_none()).await;
+    until(&rig, |state| {
+        state.journals().next().unwrap().holder.is_none()
+    })
+    .await;
     gate.open();
 }
 
@@ -343,7 +346,10 @@ async fn a_failed_merge_is_reported_and_repeated() {
     storage.disk.inject(Fault::no_space(Op::Write).on("vm"));
     storage.disk.inject(Fault::hang(Op::Write, &gate).on("vm"));
     storage.recover();
-    until(&rig, |state| state.journals().all[0].problem.is_some()).await;
+    until(&rig, |state| {
+        state.journals().next().unwrap().problem.is_some()
+    })
+    .await;
     assert_eq!(read(&mut client, file).await, b"old writes");
     gate.open();
     // Beyond the size that the journal takes.
@@ -359,7 +365,10 @@ async fn a_restored_cluster_merges_a_journal_unless_it_is_damaged() {
     for is_damaged in [false, true] {
         let (storage, old, ..) = journaled().await;
         old.stop.cancel();
-        until(&old, |state| state.journals().all[0].holder.is_none()).await;
+        until(&old, |state| {
+            state.journals().next().unwrap().holder.is_none()
+        })
+        .await;
         if is_damaged {
             let journal = JournalName::all(&storage.disk).unwrap()[0]
                 .open(&storage.disk)
@@ -554,7 +563,9 @@ async fn a_snapshot_waits_for_the_merge() {
         rig.stop.clone(),
     ));
     write(&mut client, file, 0, b"now").await;
-    let share = rig.store.with_state(|state| state.journals().all[0].share);
+    let share = rig
+        .store
+        .with_state(|state| state.journals().next().unwrap().share);
     let begun = snapshots::begin(&rig.server, share, SnapshotOrigin::Operator, Duration::ZERO);
     let (_, task) = begun.await.unwrap();
     write(&mut client, file, 0, b"new").await;

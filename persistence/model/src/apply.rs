@@ -49,7 +49,7 @@ impl State {
         let offer = self.offer_before(command);
         let (Ok(outcome) | Err(outcome)) = self.dispatch(&mut fx, command);
         if let Some(before) = offer {
-            self.keep_offers(&mut fx, before);
+            self.keep_offers(before);
         }
         #[cfg(debug_assertions)]
         if let Err(broken) = self.check_changed() {
@@ -79,7 +79,7 @@ impl State {
                 at_most,
             } => command::node::end(self, fx, *node, *incarnation, *at_most),
             Command::NodeDrain { node, on } => command::node::drain(self, fx, *node, *on),
-            Command::NodeRemove { node } => command::node::remove(self, fx, *node),
+            Command::NodeRemove { node } => command::node::remove(self, *node),
             Command::SessionOpen {
                 session,
                 node,
@@ -296,6 +296,10 @@ impl State {
             Command::Volume(share, change) => command::volume::apply(self, fx, *share, change),
             Command::ShareDefine(share) => command::share_definition::apply(self, fx, share),
             Command::Configure(change) => command::configure::apply(self, fx, change),
+            Command::Keytab(node, has_one) => Ok(self.report_keytab(*node, *has_one)),
+            Command::Incident(change) => command::incident::apply(self, fx, *change),
+            Command::Storage(change) => command::storage::apply(self, fx, change),
+            Command::Journal(change) => command::storage::journal::apply(self, fx, change),
             // One consent goes with one command.
             Command::Consented { .. } => reject(Rejection::Changed),
             Command::LogonFailed { name } => command::user::logon_failed(self, fx, name),

@@ -15,14 +15,16 @@ pub mod command;
 mod cost;
 pub mod delegation;
 mod effects;
+mod envelope;
 pub mod event;
 pub mod id;
 mod invariant;
-pub mod level;
+mod numbered;
 pub mod outcome;
 pub mod record;
 mod restore;
 pub mod state;
+pub mod upgrade;
 
 pub use class::Class;
 pub use command::cached_writes::WritesReport;
@@ -48,11 +50,11 @@ pub use id::{
 pub use outcome::{Applied, DurableGrant, Grant, LeaseGrant, Outcome, Rejection};
 pub use record::block::client_ip;
 pub use record::cached_writes::{CachedWrites, WriteCache, WriteState};
-pub use record::cluster_options::{NegotiateOffer, RemovedShare};
 pub use record::handle_state::{HandleState, Listing, ListingPosition};
 pub use record::incidents::{Crashes, Incidents, OutOfService};
-pub use record::journal::{JournalHolder, JournalRecord, Journals};
+pub use record::journal::{JournalHolder, JournalRecord};
 pub use record::kernel_handle::KernelHandle;
+pub use record::negotiate_offer::NegotiateOffer;
 pub use record::share_volume::{ShareVolume, VolumeOwnership, VolumeRefusal};
 pub use record::storage::{CephKey, Eviction, ManagedStorage, StorageHistory};
 pub use record::{

@@ -12,7 +12,9 @@ use crate::arbiter::close;
 use crate::command::{Command, node::end_part};
 use crate::effects::Effects;
 use crate::id::{LogTime, OpenId};
-use crate::record::{Cluster, Node, Open, OpenState, ShareVolume, SmallList, VolumeOwnership};
+use crate::record::{
+    Cluster, ClusterOption, Node, Open, OpenState, ShareVolume, SmallList, VolumeOwnership,
+};
 use crate::state::State;
 
 /// Incarnations, shares and accounts that the old cluster may have begun after the backup. What a
@@ -44,6 +46,8 @@ pub struct LeftBehind {
     pub opens_kept: usize,
     /// Files that the old cluster was about to remove, and that stay.
     pub deletes: usize,
+    /// Managed storages, with their keys: a copy has none.
+    pub storages: usize,
 }
 
 impl State {
@@ -61,6 +65,7 @@ impl State {
             sessions: self.sessions.len(),
             opens: self.opens.len(),
             opens_kept: 0,
+            storages: (options.renamed.as_ref()).map_or(0, |_| self.storages().len()),
             deletes: self.pending_deletes.len()
                 + self
                     .files
@@ -75,11 +80,14 @@ impl State {
         let kept = self.close_opens(&mut fx, options.keep_handles);
         (left.opens_kept, left.opens) = (kept, left.opens - kept);
         self.nodes.clear();
-        crate::command::incident::edit(&mut self, &mut fx, |all| *all = Default::default());
-        crate::command::storage::edit(&mut self, &mut fx, |all| *all = Default::default());
-        // A kept handle must not get its file without the writes in the file's journal.
+        self.keytabs.clear();
+        self.incidents = Default::default();
+        self.storage_history = Default::default();
+        // A kept handle must not get its file without the writes in the file's journal. Otherwise
+        // the new cluster finds the journals on the storage.
         if !options.keep_handles {
-            crate::command::storage::journal::forget_all(&mut self, &mut fx);
+            self.journals.clear();
+            self.journals_begun.clear();
         }
         self.node_fences.clear();
         self.node_mounts.clear();
@@ -108,6 +116,9 @@ impl State {
             (cluster.net_name, cluster.server_guid) = (net_name.clone(), *server_guid);
             // The account in the domain is the old cluster's, which goes on to renew its password.
             self.domain = None;
+            // The storage and its keys are the old cluster's too, and so are its offload tokens.
+            (self.cluster_options).retain(|it| !matches!(it, ClusterOption::Storages(_)));
+            self.cluster_key = None;
         }
         move_ahead(cluster).ok_or("a counter is at its end")?;
         let restored = Self::load(self.all_records()).map_err(|error| error.to_string())?;

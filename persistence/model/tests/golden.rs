@@ -273,6 +273,27 @@ pub(crate) fn compare(name: &str, text: &str) -> String {
     std::fs::read_to_string(&path).unwrap()
 }
 
+/// The bytes in a line of a golden file.
+pub(crate) fn line_of(name: &str, line: usize) -> Vec<u8> {
+    let path = format!("{}/tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
+    let text = std::fs::read_to_string(path).unwrap();
+    hex::decode(text.lines().nth(line).unwrap()).unwrap()
+}
+
+/// Compares commands with these lines of a golden file of level 8, in both directions. `upgrade.rs`
+/// reads the other lines.
+pub(crate) fn compare_with_level_8(name: &str, lines: impl IntoIterator<Item = (usize, Command)>) {
+    for (line, command) in lines {
+        let golden = line_of(name, line);
+        assert_eq!(
+            upgrade::encode_at(8, &command).unwrap(),
+            golden,
+            "{command:?}"
+        );
+        assert_eq!(codec::decode_command(&golden).unwrap(), command);
+    }
+}
+
 #[test]
 fn commands_and_records_are_read_and_written() {
     let mut w = World {
@@ -349,6 +370,8 @@ fn commands_and_records_are_read_and_written() {
     kinds.extend([codec::Kind::Lease as u8, codec::Kind::HandleState as u8]);
     // And `volumes.rs`.
     kinds.insert(codec::Kind::ShareVolume as u8);
+    // And `upgrade.rs`.
+    kinds.extend(codec::Kind::KeptOffers as u8..=codec::Kind::JournalsBegun as u8);
     // And `fence.rs`.
     kinds.extend(
         [

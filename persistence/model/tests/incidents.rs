@@ -5,12 +5,12 @@ use persistence_model::IncidentCommand::{Acknowledge, Crashed, EndQuarantine, Ke
 use persistence_model::*;
 
 use crate::common::*;
-use crate::golden::compare;
+use crate::golden::compare_with_level_8;
 
 const NODE: NodeId = NodeId(1);
 
 fn command(incident: IncidentCommand) -> Command {
-    Command::Configure(ConfigCommand::Incident(incident))
+    Command::Incident(incident)
 }
 
 fn state(w: &World) -> NodeState {
@@ -111,11 +111,6 @@ fn every_lost_handle_is_an_event_and_a_persistent_one_is_an_incident() {
 
 #[test]
 fn the_bytes_stay() {
-    let mut w = World::new();
-    (0..3).for_each(|unix_s| _ = crash(&mut w, unix_s));
-    w.run(command(KeepOutOfService(NodeId(2))));
-    let mut incidents = w.state.incidents().clone();
-    (incidents.lost_handles, incidents.lost_files) = (1, vec!["vms\\a".to_owned()]);
     let crashed = Crashed {
         node: NODE,
         incarnation: Incarnation(2),
@@ -129,17 +124,7 @@ fn the_bytes_stay() {
         EndQuarantine(NODE),
     ]
     .map(command);
-    let options = [
-        ClusterOption::Incidents(incidents.into()),
-        ClusterOption::ReadinessIgnored(vec!["fence".to_owned()]),
-    ];
-    let all = commands
-        .into_iter()
-        .chain(options.map(|option| Command::ClusterOptionSet(option, true)));
-    let line = |command: Command| {
-        assert_eq!(command.format(), 8);
-        hex::encode(codec::encode_command(&command)) + "\n"
-    };
-    let lines: String = all.map(line).collect();
-    assert_eq!(compare("incidents.hex", &lines), lines);
+    let ignored = ClusterOption::ReadinessIgnored(vec!["fence".to_owned()]);
+    let option = (5, Command::ClusterOptionSet(ignored, true));
+    compare_with_level_8("incidents.hex", (0..).zip(commands).chain([option]));
 }

@@ -6,7 +6,7 @@ use persistence_model::*;
 use smb_types::NtStatus;
 
 use crate::common::*;
-use crate::golden::compare;
+use crate::golden::compare_with_level_8;
 
 fn holder(w: &World, node: u64, token: u64) -> JournalHolder {
     let node = NodeId(node);
@@ -86,7 +86,7 @@ fn a_journal_has_one_holder_and_outlasts_its_handle() {
     assert_eq!(w.refused(request(other)), NtStatus::FILE_NOT_AVAILABLE);
     assert!(is_done(&mut w, Finish(file, next)));
     w.opened(request(other));
-    assert_eq!(w.state.journals().begun[&share], 1);
+    assert_eq!(w.state.journals_begun(share), 1);
 }
 
 #[test]
@@ -112,28 +112,15 @@ fn the_bytes_stay() {
     let by = holder(&w, 2, 7);
     w.kill(1);
     assert!(is_done(&mut w, Begin(file, by)));
-    let all = w.state.journals().clone();
     let commands = [
         Begin(file, by),
-        Found(all.all[0].clone()),
+        Found(w.state.journal_of(file).unwrap().clone()),
         Claim(file, by),
         Failed(file, by, "x".into()),
         Release(file, by, vec![OpenId(3)]),
         Finish(file, by),
     ];
-    let options = [
-        Command::ClusterOptionSet(ClusterOption::Journals(all.into()), true),
-        Command::ShareOptionSet(share, ShareOption::NoFailoverJournal, true),
-    ];
-    let line = |command: Command| {
-        assert_eq!(command.format(), 8);
-        hex::encode(codec::encode_command(&command)) + "\n"
-    };
-    let lines: String = commands
-        .into_iter()
-        .map(Command::from)
-        .chain(options)
-        .map(line)
-        .collect();
-    assert_eq!(compare("journals.hex", &lines), lines);
+    let option = Command::ShareOptionSet(share, ShareOption::NoFailoverJournal, true);
+    let lines = (0..).zip(commands.map(Command::from)).chain([(7, option)]);
+    compare_with_level_8("journals.hex", lines);
 }

@@ -44,5 +44,6 @@ mod share_placement;
 mod snapshots;
 mod storage;
 mod troubles;
+mod upgrade;
 mod volume_ids;
 mod volumes;

@@ -106,10 +106,7 @@ fn thick_provisioning_needs_level_7() {
         .map(|it| hex::encode(codec::encode_command(&it)) + "\n")
         .concat();
     assert_eq!(compare("thick.hex", &lines), lines);
-    let mut state = State::default();
-    state.set_level(6);
-    assert_eq!(state.options_of_new_share(), []);
-    state.set_level(7);
+    let state = State::default();
     assert_eq!(
         state.options_of_new_share(),
         [ShareOption::ThickProvisioning]
@@ -157,6 +154,7 @@ fn a_connected_client_keeps_its_negotiate_response() {
         w.state.negotiate_offer(),
     );
     w.run(Command::ShareOptionSet(share, ShareOption::DfsRoot, true));
+    w.state.set_level(8);
     let records = w.state.all_records();
     let kind = [codec::Kind::ClusterOptions as u8];
     let (_, value) = records.iter().find(|(key, _)| key[..] == kind).unwrap();
@@ -166,28 +164,12 @@ fn a_connected_client_keeps_its_negotiate_response() {
     assert!(stored.negotiate_offer().has_dfs);
     assert_eq!(stored.kept_offer(client), Some(before));
     w.run(Command::ShareOptionSet(share, ShareOption::DfsRoot, false));
-    assert_eq!(w.state.cluster_options().count(), 0);
-}
-
-#[test]
-fn the_negotiate_response_is_fixed_while_clients_are_connected_during_an_upgrade() {
-    let mut w = World::new();
-    let ids: Vec<_> = w.state.shares().map(|share| share.id).collect();
-    w.run(Command::ShareOptionSet(ids[0], ShareOption::DfsRoot, true));
-    let refused = |w: &World| {
-        [ids[0], ids[1]].map(|share| w.state.changes_fixed_offer(&Command::ShareRemove { share }))
-    };
-    w.state.set_level(6);
-    assert_eq!(refused(&w), [false, false]);
-    w.session(1, 1);
-    assert_eq!(refused(&w), [true, false]);
-    w.state.set_level(7);
-    assert_eq!(refused(&w), [false, false]);
+    assert_eq!(w.state.kept_offer(client), None);
 }
 
 #[test]
 fn a_keytab_changes_the_negotiate_response_of_new_clients_only() {
-    let report = |node, has_one| Command::Configure(ConfigCommand::Keytab(NodeId(node), has_one));
+    let report = |node, has_one| Command::Keytab(NodeId(node), has_one);
     for at_first in [true, false] {
         let mut w = World::new();
         let before = w.state.settings();
@@ -216,12 +198,13 @@ fn a_keytab_changes_the_negotiate_response_of_new_clients_only() {
         assert_eq!(w.state.configuration_version(), version);
     }
     let mut w = World::new();
+    w.state.set_level(8);
     w.run(report(2, true));
     let (records, kind) = (w.state.all_records(), [codec::Kind::ClusterOptions as u8]);
     let (_, value) = records.iter().find(|(key, _)| key[..] == kind).unwrap();
     let lines = format!(
         "{}\n{}\n",
-        hex::encode(codec::encode_command(&report(2, true))),
+        hex::encode(upgrade::encode_at(8, &report(2, true)).unwrap()),
         hex::encode(value)
     );
     assert_eq!(compare("keytabs.hex", &lines), lines);

@@ -66,6 +66,7 @@ fn accounts_and_shares_go_on_and_the_rest_is_over() {
     assert_eq!(
         left,
         LeftBehind {
+            storages: 0,
             nodes: 3,
             sessions: 2,
             opens: 2,

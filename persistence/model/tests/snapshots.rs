@@ -261,6 +261,7 @@ fn the_next_share_of_a_directory_gets_its_snapshots() {
         ],
     );
     assert_eq!(w.state.all_snapshots().count(), 0);
+    w.state.set_level(8);
     let (records, kind) = (w.state.all_records(), [codec::Kind::ClusterOptions as u8]);
     let (_, value) = records.iter().find(|(key, _)| key[..] == kind).unwrap();
     let lines = hex::encode(value) + "\n";
@@ -290,7 +291,7 @@ fn the_next_share_of_a_directory_gets_its_snapshots() {
             .collect();
         assert_eq!((&found[..], list.keep.total()), (ready, 0));
     }
-    assert_eq!(w.state.cluster_options().count(), 0);
+    assert!(w.state.all_records().iter().all(|(key, _)| key[..] != kind));
 }
 
 proptest! {

@@ -7,7 +7,7 @@ use persistence_model::StorageCommand::{
 use persistence_model::*;
 
 use crate::common::*;
-use crate::golden::compare;
+use crate::golden::compare_with_level_8;
 
 const ADDRESS: &str = "192.0.2.11:0/7";
 
@@ -78,6 +78,14 @@ fn a_storage_changes_only_its_keys_and_stays_while_it_has_shares() {
             "{command:?}"
         );
     }
+    let copy = RestoreOptions {
+        renamed: Some(("COPY".into(), guid(9))),
+        ..RestoreOptions::default()
+    };
+    let (copy, left) = w.state.clone().restored(LogTime(0), &copy).unwrap();
+    assert_eq!((copy.storages().len(), left.storages), (0, 1));
+    let has_key = |(_, value): &(_, Vec<u8>)| value.windows(8).any(|it| it == b"c2VjcmV0");
+    assert!(w.state.all_records().iter().any(has_key) && !copy.all_records().iter().any(has_key));
     let (restored, _) = w
         .state
         .restored(LogTime(0), &RestoreOptions::default())
@@ -158,20 +166,10 @@ fn the_bytes_stay() {
     commands
         .iter()
         .for_each(|command| _ = w.run(command.clone()));
-    let mut history = w.state.storage_history().clone();
-    history.served_again.insert(ShareId(1), LogTime(9));
-    let options = [
-        ClusterOption::Storages(w.state.storages().clone()),
-        ClusterOption::StorageHistory(history.into()),
-    ];
-    let line = |command: Command| {
-        assert_eq!(command.format(), 8);
-        hex::encode(codec::encode_command(&command)) + "\n"
-    };
-    let lines: String = commands
-        .into_iter()
-        .chain(options.map(|option| Command::ClusterOptionSet(option, true)))
-        .map(line)
-        .collect();
-    assert_eq!(compare("storage.hex", &lines), lines);
+    let option =
+        Command::ClusterOptionSet(ClusterOption::Storages(w.state.storages().clone()), true);
+    compare_with_level_8(
+        "storage.hex",
+        (0..).zip(commands.into_iter().chain([option])),
+    );
 }

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use crate::common::*;
-use crate::golden::compare;
+use crate::golden::compare_with_level_8;
 use persistence_model::*;
 use smb_types::{NtStatus, ShareAccess};
 
@@ -178,9 +178,9 @@ fn a_local_open_does_not_make_a_replica_differ() {
 #[test]
 fn a_file_system_within_a_share_keeps_the_id_of_its_last_share() {
     let mut w = world();
-    w.state.set_level(level::VOLUME_IDS - 1);
+    w.state.set_level(7);
     w.run(Command::ShareRemove { share: A });
-    w.state.set_level(level::VOLUME_IDS);
+    w.state.set_level(8);
     w.run(Command::ShareRemove { share: B });
     assert_eq!(w.state.former_volumes().count(), 0);
     add(&mut w, "/mnt", 9);
@@ -199,18 +199,13 @@ fn a_file_system_within_a_share_keeps_the_id_of_its_last_share() {
 
 #[test]
 fn the_bytes_of_level_eight_stay() {
-    let former = ClusterOption::FormerVolumes(vec![("/mnt/b".to_owned(), 2)]);
-    let mut lines = String::new();
-    for command in [
+    let commands = [
         unify(),
         refusal(1, B, Some(TWO_IDS)),
         refusal(1, B, Some(VolumeRefusal::IdNotChecked)),
-        Command::ClusterOptionSet(former, true),
-    ] {
-        assert_eq!(command.format(), 8);
-        lines += &format!("{}\n", hex::encode(codec::encode_command(&command)));
-    }
-    assert_eq!(compare("volume_ids.hex", &lines), lines);
+    ];
+    let lines = (0..).zip(commands);
+    compare_with_level_8("volume_ids.hex", lines);
 }
 
 fn world() -> World {

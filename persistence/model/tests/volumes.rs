@@ -74,7 +74,7 @@ fn a_restore_takes_over_once_and_a_copy_waits_for_the_operator() {
 #[test]
 fn a_copy_needs_no_adoption_for_a_directory_with_another_marker() {
     let mut copy = restored(&World::new().state, true);
-    copy.set_level(level::VOLUME_OWNER);
+    copy.set_level(7);
     change(&mut copy, |settings| settings.path = "/link".to_owned());
     assert_eq!(copy.share_volume(CA).ownership, VolumeOwnership::NotAdopted);
     change(&mut copy, |settings| settings.volume.marker = Guid([5; 16]));
@@ -130,7 +130,7 @@ fn the_bytes_of_volumes_stay() {
     commands.extend(refusals.map(|refusal| report(2, Some(refusal), None)));
     let mut lines = String::new();
     for command in commands {
-        assert_eq!(command.format(), level::VOLUME_OWNER);
+        assert_eq!(command.format(), 7);
         lines += &format!("{}\n", hex::encode(codec::encode_command(&command)));
         assert_eq!(w.run(command), Outcome::Done);
     }

@@ -76,7 +76,7 @@ impl Proposer {
         entry: &Entry,
         timeout: Duration,
     ) -> Result<Outcome, StoreError> {
-        self.check_level(entry)?;
+        let bytes = encode_checked(entry, self.node.replica.level())?;
         let deadline = Instant::now() + timeout;
         let class = match entry {
             Entry::Plain(command) | Entry::Guarded { command, .. } => {
@@ -92,7 +92,7 @@ impl Proposer {
         let applied = self
             .node
             .raft
-            .propose(encode_checked(entry)?, raft_class(class), left)
+            .propose(bytes, raft_class(class), left)
             .await?;
         self.commit_times.record(begun.elapsed());
         match EntryOutcome::decode(&applied.outcome) {
@@ -125,17 +125,6 @@ impl Proposer {
         }
     }
 
-    /// Refuses what a member of the cluster would not understand in its log.
-    fn check_level(&self, entry: &Entry) -> Result<(), StoreError> {
-        let (Entry::Plain(command) | Entry::Guarded { command, .. }) = entry else {
-            return Ok(());
-        };
-        let cluster_config = self.node.replica.cluster_config();
-        cluster_config
-            .allows(command)
-            .map_err(|needed| too_low(cluster_config.level, needed))
-    }
-
     async fn made_stable(&self, deadline: Instant) -> Result<(), StoreError> {
         self.synced_afterwards.fetch_add(1, Ordering::Relaxed);
         let left = deadline.saturating_duration_since(Instant::now());
@@ -157,7 +146,7 @@ impl Proposer {
             .node
             .raft
             .propose(
-                encode_checked(&entry)?,
+                encode_checked(&entry, self.node.replica.level())?,
                 raftstore::Class::Persistent,
                 timeout,
             )
@@ -254,9 +243,10 @@ impl Proposer {
     }
 }
 
-/// An entry that cannot be decoded would stop every node.
-fn encode_checked(entry: &Entry) -> Result<Vec<u8>, StoreError> {
-    let bytes = entry.encode();
+/// An entry that a member cannot decode would stop that node.
+fn encode_checked(entry: &Entry, level: u16) -> Result<Vec<u8>, StoreError> {
+    let bytes = entry.encode_at(level);
+    let bytes = bytes.map_err(|error| StoreError::Refused(error.to_string()))?;
     match Entry::decode(&bytes) {
         // The Raft log refuses a longer entry with its limit.
         Err(error) if bytes.len() <= PAYLOAD_BYTES_MAX => Err(StoreError::Refused(format!(
@@ -264,12 +254,6 @@ fn encode_checked(entry: &Entry) -> Result<Vec<u8>, StoreError> {
         ))),
         _ => Ok(bytes),
     }
-}
-
-fn too_low(level: u16, needed: u16) -> StoreError {
-    StoreError::Refused(format!(
-        "this needs format level {needed}, and the cluster is at format level {level} until every member is upgraded; `holdfast status` shows which are not"
-    ))
 }
 
 fn raft_class(class: Class) -> raftstore::Class {

@@ -12,15 +12,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use persistence_model::{Command, NodeId};
+use persistence_model::{NodeId, upgrade};
 use raftstore::pki::fingerprint_of_pem;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::member_rules::Seat;
 use crate::peer::codec;
 
-/// The level of a cluster that has agreed on nothing yet.
-pub(crate) const LEVEL_FIRST: u16 = 1;
 /// Key of the cluster configuration; the model's keys begin with lower bytes.
 pub(crate) const CLUSTER_CONFIG_KEY: &[u8] = &[0xF2];
 const VERSION: u8 = 1;
@@ -58,7 +56,7 @@ pub(crate) struct ClusterConfig {
 impl Default for ClusterConfig {
     fn default() -> Self {
         Self {
-            level: LEVEL_FIRST,
+            level: upgrade::FIRST,
             authorities: Vec::new(),
             active: None,
             removed: BTreeSet::new(),
@@ -87,20 +85,6 @@ pub(crate) enum ConfigChange {
 }
 
 impl ClusterConfig {
-    /// Whether a command may be written: every member reads it. Otherwise the level that it needs.
-    pub(crate) fn allows(&self, command: &Command) -> Result<(), u16> {
-        self.allows_format(command.format())
-    }
-
-    /// Writing a format needs the level of the same number.
-    fn allows_format(&self, format: u16) -> Result<(), u16> {
-        if format <= self.level {
-            Ok(())
-        } else {
-            Err(format)
-        }
-    }
-
     /// Makes a change, or says why it makes no sense.
     pub(crate) fn apply(&mut self, change: &ConfigChange) -> Result<(), &'static str> {
         match change {
@@ -302,18 +286,6 @@ mod tests {
             because.contains("level 5") && because.contains("newer version"),
             "{because}"
         );
-    }
-
-    #[test]
-    fn what_older_programs_do_not_read_waits_for_its_level() {
-        let mut cluster_config = ClusterConfig::default();
-        assert_eq!(
-            cluster_config.allows(&Command::Expire { at_most: 1 }),
-            Ok(())
-        );
-        assert_eq!(cluster_config.allows_format(2), Err(2));
-        assert_eq!(cluster_config.apply(&ConfigChange::Level(2)), Ok(()));
-        assert_eq!(cluster_config.allows_format(2), Ok(()));
     }
 
     #[test]

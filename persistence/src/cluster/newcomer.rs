@@ -45,7 +45,7 @@ impl Newcomer {
     /// A node with this program and clock, of which nothing is known but where it will be reached.
     #[must_use]
     pub fn at(raft: impl Into<String>) -> Self {
-        let Versions { oldest, newest } = Versions::default();
+        let Versions { oldest, newest } = crate::config::VERSIONS;
         let (levels, unix_s) = ((oldest, newest), unix_s());
         Self {
             node_id: None,

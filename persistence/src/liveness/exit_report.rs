@@ -74,8 +74,6 @@ impl ExitReporter {
         loop {
             match self.call(member, &Call::Exited { incarnation }).await {
                 Ok(Answer::Over) => return true,
-                // An older version goes by the node's port.
-                Ok(Answer::Nonsense) => return false,
                 _ if self.report.has_fence => {}
                 Err(CallError::Refused { .. }) => return false,
                 _ if began.elapsed() > UNFENCED_MAX => return false,

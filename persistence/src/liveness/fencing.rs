@@ -255,10 +255,6 @@ impl Fencing {
             };
             let is_late = Instant::now() >= deadline;
             match answer {
-                Some(Answer::Nonsense) => {
-                    let because = "the leader runs an older version: upgrade it first";
-                    return Err(StoreError::Refused(because.to_owned()));
-                }
                 Some(Answer::Refused(because)) if is_late => {
                     return Err(StoreError::Refused(because));
                 }

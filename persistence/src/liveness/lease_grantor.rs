@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use persistence_model::{Incarnation, NodeId, level};
+use persistence_model::{Incarnation, NodeId};
 use raftstore::{Leader, Passed, Point};
 
 use crate::barrier::propose::Proposer;
@@ -20,8 +20,6 @@ use crate::peer::rpc::Answer;
 
 /// Longest wait for the entry that takes authority.
 const TAKE_MAX: Duration = Duration::from_secs(2);
-/// The default lease of those releases.
-const EARLIER_LEASE_MS: u64 = 2000;
 
 fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
@@ -86,13 +84,7 @@ impl LeaseGrantor {
                     "this node now grants the node leases"
                 );
                 let (lease_ms, margin_ms) = (ms(node.config.lease), ms(node.config.margin));
-                let mut table = LeaseTable::new(index, lease_ms, margin_ms, node.now_ms());
-                let may_have_old_nodes = node.with_state(|state| {
-                    state.cluster().is_some() && state.level() < level::SHORT_LEASE
-                });
-                if may_have_old_nodes {
-                    table.respect_earlier_leases(node.now_ms().saturating_add(EARLIER_LEASE_MS));
-                }
+                let table = LeaseTable::new(index, lease_ms, margin_ms, node.now_ms());
                 *self.table.lock() = Some(table);
                 *self.leadership.lock() = leadership;
                 self.own_authority().is_some()
@@ -177,7 +169,7 @@ impl LeaseGrantor {
     }
 
     /// Answers a node that asks for its lease, and says up to where it has applied the log; `None`
-    /// from the node that has authority, and from one of an older version.
+    /// from the node that has authority.
     pub(crate) async fn renew(
         &self,
         from: NodeId,

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use persistence_model::{Command, Incarnation, NodeAddresses, NodeId, Outcome, Rejection};
+use persistence_model::{Command, Incarnation, NodeAddresses, NodeId, Outcome, Rejection, State};
 use raftstore::{Passed, Point};
 use tokio::sync::watch;
 
@@ -96,7 +96,8 @@ impl LeaseRenewal {
 
     /// Why this node does not serve yet, if an operator has to do something about it.
     pub(crate) fn hindrance(&self) -> Option<String> {
-        self.hindrance.lock().clone()
+        let too_old = self.proposer.node.with_state(State::check_level).err();
+        (too_old.map(|error| error.to_string())).or_else(|| self.hindrance.lock().clone())
     }
 
     /// Tells the log when it is news: it is found again and again.
@@ -220,7 +221,7 @@ impl LeaseRenewal {
         self.exclusive_ended().await;
         let catch_up = async {
             self.wait_known().await;
-            self.has_caught_up().await
+            self.has_caught_up().await && self.passes_gate().await
         };
         if !self.while_announcing(|| self.idle_former(), catch_up).await {
             return None;
@@ -231,6 +232,19 @@ impl LeaseRenewal {
         let former = self.idle_former();
         self.while_announcing(|| former, self.register(addresses, evidence))
             .await
+    }
+
+    /// A cluster that is older than the last release serves no client. Waits until its level has
+    /// risen, and returns false then, because this node may have fallen behind meanwhile.
+    async fn passes_gate(&self) -> bool {
+        let node = &self.proposer.node;
+        let mut changes = node.replica.watch_cluster_config();
+        let Err(error) = node.with_state(State::check_level) else {
+            return true;
+        };
+        tracing::warn!(node = node.id.0, %error, "node not in service yet");
+        while node.with_state(State::check_level).is_err() && changes.changed().await.is_ok() {}
+        false
     }
 
     /// Keeps telling the leader of an incarnation that has stopped. Otherwise this machine would be
@@ -379,11 +393,8 @@ impl LeaseRenewal {
         };
         if leader.node_id != node.id.0 {
             let (leader, call) = (NodeId(leader.node_id), Call::Stopped { incarnation });
-            let answer = node.call(leader, &call, node.config.lease / 4).await;
-            // An older version needs the log.
-            if !matches!(answer, Ok(Answer::Nonsense)) {
-                return;
-            }
+            _ = node.call(leader, &call, node.config.lease / 4).await;
+            return;
         }
         // This node may not apply it, and then hears of no outcome.
         let end = Entry::Plain(first_part(node.id, incarnation, evidence));
@@ -556,16 +567,6 @@ impl LeaseRenewal {
             incarnation,
             applied: node.raft.applied(),
         };
-        match node.call(leader, &call, wait).await.ok()? {
-            // It runs an older version.
-            Answer::Nonsense => {
-                let call = Call::Renew {
-                    node: own,
-                    incarnation,
-                };
-                node.call(leader, &call, wait).await.ok()
-            }
-            answer => Some(answer),
-        }
+        node.call(leader, &call, wait).await.ok()
     }
 }

@@ -25,8 +25,6 @@ pub(crate) struct LeaseTable {
     margin_ms: u64,
     /// When a quorum last confirmed this authority.
     confirmed_ms: u64,
-    /// Until then a lease of an earlier authority may last, if that was longer than these.
-    earlier_lease_end_ms: u64,
     /// How many verdicts were made.
     verdicts: u64,
     nodes: BTreeMap<NodeId, Given>,
@@ -113,21 +111,15 @@ impl LeaseTable {
             lease_ms,
             margin_ms,
             confirmed_ms: now_ms,
-            earlier_lease_end_ms: 0,
             verdicts: 0,
             nodes: BTreeMap::new(),
         }
     }
 
-    /// A node may hold a lease of an earlier authority until this time.
-    pub(crate) fn respect_earlier_leases(&mut self, until_ms: u64) {
-        self.earlier_lease_end_ms = until_ms;
-    }
-
     /// When a node's lease has certainly ended, unless it renews it.
     fn silent_after_ms(&self, given: &Given) -> u64 {
         let end_ms = given.renewed_ms.saturating_add(self.lease_ms);
-        (end_ms.max(self.earlier_lease_end_ms)).saturating_add(self.margin_ms)
+        end_ms.saturating_add(self.margin_ms)
     }
 
     pub(crate) fn authority(&self) -> u64 {
@@ -347,18 +339,6 @@ mod tests {
         let mut table = table();
         assert_eq!(look_until(&mut table, 1000, 3200), []);
         assert_eq!(look_until(&mut table, 3200, 3201), [A, B]);
-    }
-
-    #[test]
-    fn a_longer_lease_of_an_earlier_authority_is_waited_for_once() {
-        let mut table = table();
-        table.respect_earlier_leases(5000);
-        assert_eq!(look_until(&mut table, 1000, 4000), []);
-        assert_eq!(table.renew(A.0, A.1, None, 4000), Renewal::Granted);
-        assert_eq!(look_until(&mut table, 4000, 5200), []);
-        assert_eq!(look_until(&mut table, 5200, 5201), [B]);
-        assert_eq!(look_until(&mut table, 5201, 6200), []);
-        assert_eq!(look_until(&mut table, 6200, 6201), [A]);
     }
 
     #[test]

@@ -107,16 +107,7 @@ impl OwnEnd {
         let (node, period) = (&self.node, self.node.config.lease / 4);
         let report = |member: u64| async move {
             let (member, call) = (NodeId(member), Call::MayWrite { incarnation });
-            let answer = node.call(member, &call, period).await;
-            if answer == Ok(Answer::Nonsense) {
-                // An older leader keeps the handles here only while the lease is renewed.
-                let renewal = Call::Renew {
-                    node: node.id,
-                    incarnation,
-                };
-                return node.call(member, &renewal, period).await;
-            }
-            answer
+            node.call(member, &call, period).await
         };
         loop {
             let reports = join_all(node.other_members().into_keys().map(report));

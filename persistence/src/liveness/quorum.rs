@@ -235,7 +235,7 @@ impl QuorumProbe {
         let leader = NodeId(leader.node_id);
         match self.node.call(leader, &Call::Stalled, REST_MAX).await {
             Ok(Answer::StalledNodes(nodes)) => nodes.into_iter().collect(),
-            // Another one leads by now, or it runs an older version.
+            // Another one leads by now.
             Ok(_) | Err(_) => BTreeMap::new(),
         }
     }

@@ -48,7 +48,6 @@ async fn voter_if_unreachable(node: &LocalNode) -> Option<NodeId> {
     while let Some((id, answer)) = answers.next().await {
         match answer {
             Ok(Answer::Refused(_)) => voter = voter.or(Some(id)),
-            // Also an older version, which cannot tell.
             Ok(_) => return None,
             Err(_) => {}
         }

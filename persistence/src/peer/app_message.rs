@@ -2,7 +2,7 @@
 //! anyway: both ends have shown certificates.
 //!
 //! The bytes are the program's own: this room looks only at their length. Nothing of it is in the
-//! log, and no leader is needed. A node of an older version answers that it does not understand.
+//! log, and no leader is needed.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -8,11 +8,8 @@ use serde::{Deserialize, Serialize};
 /// A question to another node. New ones are added at the end: the position is part of the format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Call {
-    /// A node asks for its lease.
-    Renew {
-        node: NodeId,
-        incarnation: Incarnation,
-    },
+    /// No node sends it. It keeps the positions of the others.
+    Unused,
     /// Another node believes that a node is dead: look at its port now.
     Suspect { node: NodeId },
     /// Answered after a while, and cut off when the process dies.
@@ -165,7 +162,7 @@ mod tests {
     #[test]
     fn calls_read_back_and_nonsense_is_refused() {
         for call in [
-            Call::Renew {
+            Call::ConfirmDead {
                 node: NodeId(3),
                 incarnation: Incarnation(70_000),
             },
@@ -216,7 +213,7 @@ mod tests {
         for answer in [Answer::Over, Answer::Renewed { lease_ms: 70_000 }] {
             assert_eq!(decode::<Answer>(&encode(&answer)), Some(answer));
         }
-        for bad in [&[][..], &[11], &[99], &[0], &[2, 0], &[255; 40]] {
+        for bad in [&[][..], &[11], &[99], &[1], &[2, 0], &[255; 40]] {
             assert_eq!(decode::<Call>(bad), None, "{bad:?}");
         }
     }

@@ -14,6 +14,7 @@
 use std::time::Duration;
 
 use persistence_model::codec::{self, DecodeError, Kind};
+use persistence_model::upgrade::{self, UpgradeError};
 use persistence_model::{Applied, Class, Command, Grip, NodeId};
 
 use crate::cluster::config_record::ConfigChange;
@@ -44,18 +45,22 @@ pub(crate) enum Entry {
 }
 
 impl Entry {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        match self {
-            Self::Plain(command) => [&[PLAIN][..], &codec::encode_command(command)].concat(),
-            Self::Guarded { authority, command } => [
-                &[GUARDED][..],
-                &authority.to_le_bytes(),
-                &codec::encode_command(command),
-            ]
-            .concat(),
+    /// Encodes it for the log of a cluster at this format level.
+    pub(crate) fn encode_at(&self, level: u16) -> Result<Vec<u8>, UpgradeError> {
+        let encode = |command| upgrade::encode_at(level, command);
+        Ok(match self {
+            Self::Plain(command) => [&[PLAIN][..], &encode(command)?].concat(),
+            Self::Guarded { authority, command } => {
+                [&[GUARDED][..], &authority.to_le_bytes(), &encode(command)?].concat()
+            }
             Self::TakeAuthority { node } => [&[TAKE][..], &node.0.to_le_bytes()].concat(),
             Self::ClusterConfig(change) => [&[CLUSTER_CONFIG][..], &change.encode()].concat(),
-        }
+        })
+    }
+
+    #[cfg(test)]
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        self.encode_at(upgrade::NEWEST).unwrap()
     }
 
     /// A client's command with the consent of the node whose delegation is in its way.

@@ -167,8 +167,6 @@ fn files(old: &State, new: &State, events: &mut Vec<Event>) {
         .filter(|key| old.file(key) != new.file(key) || opens_differ(old, new, old.file(key)));
     let journals = old
         .journals()
-        .all
-        .iter()
         .filter(|it| new.journal_of(it.file) != Some(it));
     events.extend(
         changed
@@ -186,8 +184,7 @@ fn opens_differ(old: &State, new: &State, file: Option<&FileState>) -> bool {
 }
 
 fn names(old: &State, new: &State, events: &mut Vec<Event>) {
-    let [before, after] =
-        [old, new].map(|state| state.cluster_options().filter(|it| it.is_setting()));
+    let [before, after] = [old, new].map(|state| state.cluster_options());
     if old.settings() != new.settings() || !before.eq(after) {
         events.push(Event::SettingsChanged);
     }

@@ -9,7 +9,7 @@ use parking_lot::{Mutex, RwLock};
 use persistence_model::codec::DecodeError;
 use persistence_model::{
     Applied, Barrier, Class, Command, Event, FileKey, LogTime, Node, NodeAddresses, NodeId,
-    Outcome, Rejection, State, Subject, level,
+    Outcome, Rejection, State, Subject,
 };
 use raftstore::environment::Clock;
 use raftstore::{KeyChange, Machine};
@@ -127,6 +127,11 @@ impl StateMachine {
 
     pub(crate) fn cluster_config(&self) -> ClusterConfig {
         self.cluster_config.borrow().clone()
+    }
+
+    /// The format level that the cluster has agreed on.
+    pub(crate) fn level(&self) -> u16 {
+        self.cluster_config.borrow().level
     }
 
     pub(crate) fn watch_cluster_config(&self) -> watch::Receiver<ClusterConfig> {
@@ -451,10 +456,10 @@ impl Machine for StateMachine {
                 "the log entry {index} has format version {version}: this program is too old"
             ),
             // Its proposer could decode it, so the other replicas may have applied it.
-            Err(error) if self.with_state(|state| state.level()) >= level::CHECKED_ENTRIES => {
+            Err(error) if !self.with_state(State::skips_invalid_entries) => {
                 panic!("the log entry {index} cannot be decoded: {error}")
             }
-            // Older versions propose such entries, and skip them too.
+            // The release that wrote it skipped it too.
             Err(error) => {
                 tracing::error!(index, %error, "Raft log entry cannot be decoded and is skipped on \
                     every node: report this bug");
@@ -626,7 +631,7 @@ mod tests {
             .placed
             .write()
             .state
-            .set_level(level::CHECKED_ENTRIES);
+            .set_level(persistence_model::upgrade::NEWEST);
         machine.apply(1, 5, &[1, 2, 3]);
     }
 

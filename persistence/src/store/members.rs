@@ -32,23 +32,26 @@ impl Store {
         Box::pin(async move {
             let node = &self.parts.node;
             node.raft.bootstrap().await?;
+            node.raft.read_barrier(INIT_MAX).await?;
+            // A new cluster has no other member, and begins at the newest level.
+            let newest = node.config.versions.newest;
+            let is_due =
+                || node.replica.level() < newest && node.with_state(|it| it.cluster().is_none());
+            if is_due()
+                && let Err(error) =
+                    propose_change(&self.parts.proposer, ConfigChange::Level(newest)).await
+                && is_due()
+            {
+                return Err(error);
+            }
             let init = Command::ClusterInit {
                 net_name: net_name.to_owned(),
                 server_guid,
             };
             match self.propose_within(init, INIT_MAX).await? {
-                Outcome::Done | Outcome::Rejected(Rejection::AlreadyInitialised) => {}
-                outcome => return Err(StoreError::rejected(&outcome)),
+                Outcome::Done | Outcome::Rejected(Rejection::AlreadyInitialised) => Ok(()),
+                outcome => Err(StoreError::rejected(&outcome)),
             }
-            // No other member has to be heard: the next node that joins meets a cluster that can say
-            // all there is to say.
-            let newest = node.config.versions.newest;
-            let is_agreed = || node.replica.cluster_config().level >= newest;
-            if is_agreed() {
-                return Ok(());
-            }
-            let raised = propose_change(&self.parts.proposer, ConfigChange::Level(newest)).await;
-            if is_agreed() { Ok(()) } else { raised }
         })
     }
 
@@ -202,8 +205,7 @@ impl Store {
     /// owner.
     ///
     /// # Errors
-    /// There is no such share or node, the share is not asymmetric, the node does not serve, or the
-    /// cluster is at a format level without owners.
+    /// There is no such share or node, the share is not asymmetric, or the node does not serve.
     pub fn move_share(&self, share: ShareId, to: NodeId) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async move { share_placement::move_share(&self.parts.proposer, share, to).await })
     }

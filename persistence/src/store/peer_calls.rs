@@ -93,10 +93,8 @@ impl Store {
 impl Parts {
     async fn answer(&self, from: NodeId, call: Call) -> Answer {
         match call {
-            Call::Renew { node, .. } | Call::RenewAt { node, .. } if node != from => {
-                Answer::Nonsense
-            }
-            Call::Renew { node, incarnation } => self.grantor.renew(node, incarnation, None).await,
+            Call::RenewAt { node, .. } if node != from => Answer::Nonsense,
+            Call::Unused => Answer::Nonsense,
             Call::RenewAt {
                 node,
                 incarnation,

@@ -76,7 +76,7 @@ impl Cluster {
     /// Nodes 1..=size: the first makes the cluster, the others join with tokens. All serve; share 1
     /// is continuously available.
     pub async fn new(size: u64, options: ClusterOptions) -> Self {
-        Self::with_versions(size, options, Versions::default()).await
+        Self::with_versions(size, options, persistence::VERSIONS).await
     }
 
     /// Of programs that know these versions.
@@ -159,7 +159,11 @@ impl Cluster {
         );
         config.ca = (id == 1).then(|| self.ca.clone());
         config.keeper = self.keepers.get(&id).cloned();
-        config.versions = self.versions.get(&id).copied().unwrap_or_default();
+        config.versions = self
+            .versions
+            .get(&id)
+            .copied()
+            .unwrap_or(persistence::VERSIONS);
         config.faults = self.faults.clone();
         config.moved.clone_from(&self.moved);
         config.lease = self.options.lease;

@@ -12,7 +12,7 @@ use std::{
 /// The most files in one cycle.
 const FILES_MAX: usize = 10;
 /// Crates that are held at their largest cycle. Lower a bound when its cycle shrinks.
-const BOUNDS: [(&str, usize); 2] = [("..", 8), ("../../persistence/model", 45)];
+const BOUNDS: [(&str, usize); 2] = [("..", 8), ("../../persistence/model", 26)];
 
 /// The code of each file, by its module: `crate::a::b`.
 type Sources = BTreeMap<String, String>;

@@ -96,10 +96,11 @@ async fn sync_at(server: &Server, node: NodeId, file: FileKey) -> Result<(), NtS
     let answer = async {
         loop {
             match peers::ask(&**peers, node, &Request::Flush(file), ANSWER_MAX).await {
-                // A node older than 0.5.0 cannot be asked. The caller's own sync has to do.
-                Some(Reply::Done | Reply::Unknown) => return Ok(()),
+                Some(Reply::Done) => return Ok(()),
                 Some(Reply::Failed(status)) => return Err(status),
-                Some(Reply::Changes(_) | Reply::Unwritten(_)) | None => sleep(PAUSE).await,
+                Some(Reply::Changes(_) | Reply::Unwritten(_) | Reply::Unknown) | None => {
+                    sleep(PAUSE).await
+                }
             }
         }
     };

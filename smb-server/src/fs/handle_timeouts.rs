@@ -59,8 +59,7 @@ pub(crate) async fn extend(
                 .iter()
                 .filter_map(|id| state.open(*id)?.away.as_ref());
             // A short timeout is about to end right after it was restarted.
-            state.level() >= command.format()
-                && away.any(|away| away.since.plus(FIRST_PAUSE.as_millis() as u64) < began)
+            away.any(|away| away.since.plus(FIRST_PAUSE.as_millis() as u64) < began)
         });
         // The next round tries again.
         if !is_needed || server.store.propose(command.clone()).await != Ok(Outcome::Done) {

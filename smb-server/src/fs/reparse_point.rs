@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use persistence_model::level;
 use smb_proto::fsctl::reparse_point::{ReparseBuffer, ReparseData, TAG_MOUNT_POINT, TAG_SYMLINK};
 use smb_types::NtStatus;
 
@@ -20,7 +19,6 @@ use crate::{
     blocking::blocking,
     error::Refusal,
     state::{Open, junction::junction_target},
-    store::StoreExt as _,
 };
 
 pub(crate) const NONE: Refusal = Refusal::new(NtStatus::NOT_A_REPARSE_POINT, "no reparse point");
@@ -70,9 +68,6 @@ fn check_new(
     new: &ReparseBuffer<'_>,
     input: &[u8],
 ) -> Result<(), Refusal> {
-    if caller.server().store.with_state(|state| state.level()) < level::REPARSE_POINTS {
-        return Err(NOT_OFFERED);
-    }
     let is_valid = match new.tag {
         TAG_MOUNT_POINT if !open.is_directory => {
             return Err(Refusal::new(

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use dcerpc_rs::interface::srvsvc::{
     NotChanged, SHARE_FLAG_ACCESS_BASED_ENUMERATION, SHARE_FLAG_ENCRYPT_DATA, ShareChange,
 };
-use persistence_model::{
-    ClusterSettings, Command, NegotiateOffer, Outcome, Rejection, ShareSettings,
-};
+use persistence_model::{ClusterSettings, Command, Outcome, Rejection, ShareSettings};
 use smb_backend::RelPath;
 
 use crate::{
@@ -195,13 +193,6 @@ async fn set(
 }
 
 async fn proposed(store: &Arc<dyn Store>, command: Command) -> Result<(), NotChanged> {
-    if store.with_state(|state| state.changes_fixed_offer(&command)) {
-        tracing::warn!(
-            because = NegotiateOffer::FIXED,
-            "a request over RPC to change a share was refused"
-        );
-        return Err(NotChanged::Unavailable);
-    }
     match store.propose(command).await {
         Ok(Outcome::Rejected(_)) => Err(NotChanged::Unknown),
         Ok(_) => Ok(()),

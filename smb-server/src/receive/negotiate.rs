@@ -307,7 +307,7 @@ fn security_mode(server: &Server) -> SecurityMode {
 
 fn mode_of(server: &Server, offer: NegotiateOffer) -> SecurityMode {
     let has_keytab = || (server.config.kerberos.as_ref()).is_some_and(|it| it.has_own_keys());
-    // Below format level 7 the offer does not include the keytab.
+    // The offer lacks the keytab until this node has reported it.
     let node = server.store.node();
     let is_in_offer = || {
         server

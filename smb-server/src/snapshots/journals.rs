@@ -35,18 +35,15 @@ pub(super) async fn merged(server: &Server, share: &Share, wait: Duration) -> Re
 }
 
 fn begun(state: &State, share: ShareId) -> Result<u64, String> {
-    let (journals, shares) = (
-        state.journals(),
-        Vec::from_iter(state.nested_with(share).chain([share])),
-    );
-    match journals.all.iter().find(|it| shares.contains(&it.share)) {
+    let shares = Vec::from_iter(state.nested_with(share).chain([share]));
+    match state.journals().find(|it| shares.contains(&it.share)) {
         Some(journal) => Err(format!(
             "the failover journal of {:.300} is not merged yet: try again later",
             journal.path
         )),
         None => Ok(shares
             .iter()
-            .filter_map(|share| journals.begun.get(share))
+            .map(|share| state.journals_begun(*share))
             .sum()),
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use persistence_model::{
     Rejection, Share, ShareId, Snapshot, SnapshotCommand, SnapshotContent, SnapshotMethod,
-    SnapshotOrigin, SnapshotState, State, level,
+    SnapshotOrigin, SnapshotState, State,
 };
 use smb_backend::SnapshotProgress;
 use tokio::task::JoinHandle;
@@ -69,14 +69,6 @@ pub(crate) async fn check_backup(
     is_written: bool,
 ) -> Result<(), SnapshotError> {
     let method = method_of(server, share).await?;
-    let is_new_format =
-        is_written && matches!(method, SnapshotMethod::Cephfs | SnapshotMethod::Zfs);
-    if is_new_format && server.store.with_state(State::level) < level::WRITABLE {
-        return Err(SnapshotError::Unavailable(
-            "auto-recovery on CephFS and ZFS needs this version at every node: finish the upgrade"
-                .to_owned(),
-        ));
-    }
     let maker = server.snapshots.means()?.maker;
     let order = SnapshotOrder {
         writable: is_written,

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use persistence_model::{Rejection, Share, ShareId, SnapshotContent, SnapshotMethod, level};
+use persistence_model::{Rejection, Share, ShareId, SnapshotContent, SnapshotMethod};
 use smb_backend::SnapshotProgress;
 use tokio::sync::Notify;
 
@@ -28,8 +28,6 @@ pub(crate) use token::time_of_token;
 pub use token::{token, typed_time};
 pub use upkeep::{is_caretaker, run};
 
-/// The format level that has their records.
-pub const LEVEL: u16 = level::SNAPSHOTS;
 /// For walks of deep trees.
 const STACK_BYTES: usize = 32 << 20;
 

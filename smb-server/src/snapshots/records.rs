@@ -2,7 +2,7 @@
 
 use persistence_model::{Command, Outcome, ShareId, SnapshotCommand};
 
-use super::{LEVEL, SnapshotError};
+use super::SnapshotError;
 use crate::Server;
 
 /// Changes the records of a share's snapshots.
@@ -18,11 +18,6 @@ pub async fn change(
 }
 
 pub(crate) async fn propose(server: &Server, command: Command) -> Result<(), SnapshotError> {
-    if crate::StoreExt::with_state(&*server.store, |state| state.level()) < LEVEL {
-        return Err(SnapshotError::Unavailable(
-            "snapshots need this version at every node: finish the upgrade".to_owned(),
-        ));
-    }
     match server.propose(command).await {
         Ok(Outcome::Rejected(rejection)) => Err(rejection.into()),
         Ok(_) => {

@@ -276,7 +276,7 @@ impl Node {
         let sizes = [
             ("opens", state.open_count()),
             ("files", state.file_count()),
-            ("failover journals", state.journals().all.len()),
+            ("failover journals", state.journals().len()),
             ("deletions", state.pending_deletes().count()),
             ("local locks", usize::from(state.has_local_records())),
             // That of all files stays.

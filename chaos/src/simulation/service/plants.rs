@@ -1,7 +1,7 @@
 //! Planted bugs that spoil a command on its way to the records.
 
 use persistence_model::{
-    Command, ConfigCommand, JournalCommand, Open, OpenState, Outcome, RequestedDurability, State,
+    Command, JournalCommand, Open, OpenState, Outcome, RequestedDurability, State,
 };
 use smb_types::{AccessMask, CreateOptions, NtStatus, ShareAccess};
 
@@ -16,7 +16,7 @@ pub(super) fn spoil(bug: Bug, command: &mut Command) {
         (Bug::SharedLock, Command::Lock { elements, .. }) => {
             elements.iter_mut().for_each(|lock| lock.exclusive = true);
         }
-        (Bug::JournalRelease, Command::Configure(ConfigCommand::Journal(journal))) => {
+        (Bug::JournalRelease, Command::Journal(journal)) => {
             if let JournalCommand::Release(file, by, _) = **journal {
                 **journal = JournalCommand::Finish(file, by);
             }

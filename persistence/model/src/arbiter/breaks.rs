@@ -10,9 +10,9 @@ use crate::command::IoKind;
 use crate::effects::Effects;
 use crate::event::{BreakFailure, Event};
 use crate::id::{FileKey, LeaseId, LogTime, NodeId, OpenId};
-use crate::level;
 use crate::record::{Durability, Lease, Open, Oplock};
 use crate::state::{LeaseProfile, OpenProfile, State};
+use crate::upgrade::level;
 
 /// An acknowledgement may take this long, unless the cluster's settings give less.
 pub(crate) const BREAK_TIMEOUT_MS: u64 = 35_000;

@@ -8,10 +8,10 @@ use crate::arbiter::{close, disconnected, share_mode};
 use crate::command::{OpenRequest, RequestedOplock, stream_rename};
 use crate::effects::Effects;
 use crate::id::{FileKey, LeaseId, OpenId};
-use crate::level;
 use crate::record::open::{LEASE_STAT_ACCESS, OPLOCK_STAT_ACCESS};
 use crate::record::{Durability, Open, OpenState};
 use crate::state::{LeaseProfile, OpenProfile, State};
+use crate::upgrade::level;
 
 /// The answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

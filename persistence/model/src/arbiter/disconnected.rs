@@ -8,9 +8,9 @@ use crate::arbiter::share_mode;
 use crate::command::OpenRequest;
 use crate::effects::Effects;
 use crate::id::{FileKey, LeaseId, OpenId};
-use crate::level;
 use crate::record::{Lease, Open, OpenState, Oplock};
 use crate::state::{OpenProfile, State};
+use crate::upgrade::level;
 
 const CHANGES: AccessMask = AccessMask::WRITE_DATA
     .union(AccessMask::APPEND_DATA)

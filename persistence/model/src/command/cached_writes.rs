@@ -9,10 +9,10 @@ use crate::class::Class;
 use crate::effects::{CommandResult, Effects, refuse};
 use crate::event::Event;
 use crate::id::{OpenId, SessionId};
-use crate::level;
 use crate::outcome::Outcome;
 use crate::record::{CachedWrites, Open, Owner, WriteCache, WriteState};
 use crate::state::{RecordKey, State};
+use crate::upgrade::level;
 
 /// A statement about the writes that one session has made through an open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -64,6 +64,9 @@ impl Command {
             Self::Address(change) => change.class(),
             Self::Fence(change) => change.class(),
             Self::ShareDefine(_) | Self::Configure(_) => Class::Persistent,
+            Self::Keytab(..) | Self::Incident(_) | Self::Storage(_) | Self::Journal(_) => {
+                Class::Persistent
+            }
             Self::ShareOptionSet(..) | Self::ClusterOptionSet(..) | Self::ClusterKeyCreate(_) => {
                 Class::Persistent
             }

@@ -6,7 +6,6 @@ use smb_types::Sid;
 use super::share_definition::ShareDefinition;
 use super::{Command, FenceCommand, SnapshotCommand, group, share};
 use crate::effects::{CommandResult, Effects, reject};
-use crate::id::NodeId;
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 
@@ -32,14 +31,6 @@ pub enum ConfigCommand {
         /// Its Unix group.
         gid: Option<u32>,
     },
-    /// A node reports whether it has a Kerberos keytab of its own.
-    Keytab(NodeId, bool),
-    /// Changes the record of incidents. From level 8.
-    Incident(crate::IncidentCommand),
-    /// Changes the managed storage or its history. From level 8.
-    Storage(Box<crate::StorageCommand>),
-    /// Changes a failover journal. From level 8.
-    Journal(Box<crate::JournalCommand>),
 }
 
 pub(crate) fn apply(state: &mut State, fx: &mut Effects, command: &ConfigCommand) -> CommandResult {
@@ -52,12 +43,6 @@ pub(crate) fn apply(state: &mut State, fx: &mut Effects, command: &ConfigCommand
         } => {
             return group::add(state, fx, (name, Some(sid)), comment, *gid);
         }
-        ConfigCommand::Incident(command) => return super::incident::apply(state, fx, *command),
-        ConfigCommand::Storage(command) => return super::storage::apply(state, fx, command),
-        ConfigCommand::Journal(command) => {
-            return super::storage::journal::apply(state, fx, command);
-        }
-        ConfigCommand::Keytab(node, has_one) => return Ok(state.report_keytab(fx, *node, *has_one)),
         ConfigCommand::Transaction { version, commands } => (*version, commands),
     };
     if version != state.configuration_version()

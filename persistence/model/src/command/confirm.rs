@@ -10,10 +10,10 @@ use crate::command::{OpenRequest, claim, open};
 use crate::effects::{CommandResult, Effects, owned, refuse};
 use crate::event::Event;
 use crate::id::{FileKey, Incarnation, OpenId};
-use crate::level;
 use crate::outcome::Outcome;
 use crate::record::{Link, Open, OpenState};
 use crate::state::State;
+use crate::upgrade::level;
 
 /// The reservation, if this incarnation made it (its session may have ended since).
 fn reservation(

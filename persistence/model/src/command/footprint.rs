@@ -193,25 +193,22 @@ impl Command {
             | Self::NodeEnd { .. }
             | Self::Expire { .. }
             | Self::ReclaimWaits(..) => plain(Subject::AllOpens),
-            Self::Configure(crate::ConfigCommand::Incident(_)) => {
-                everywhere(Subject::Configuration)
-            }
+            Self::Incident(_) => everywhere(Subject::Configuration),
             // Writes in progress may wait for the merge whose failure it reports.
-            Self::Configure(crate::ConfigCommand::Journal(command))
-                if matches!(**command, crate::JournalCommand::Failed(..)) =>
-            {
+            Self::Journal(command) if matches!(**command, crate::JournalCommand::Failed(..)) => {
                 plain(Subject::File(command.file()))
             }
-            Self::Configure(crate::ConfigCommand::Journal(command)) => Footprint {
+            Self::Journal(command) => Footprint {
                 releases: Releases::Opens(command.released()),
                 ..grants(Subject::File(command.file()))
             },
             // A fence proposes it, and must not wait for the node that it fences.
-            Self::Configure(crate::ConfigCommand::Storage(_)) => plain(Subject::Configuration),
+            Self::Storage(_) => plain(Subject::Configuration),
             // They end sessions, and close what is open.
             Self::ShareRemove { .. }
             | Self::ShareDefine(_)
             | Self::Configure(_)
+            | Self::Keytab(..)
             | Self::Snapshot(..)
             | Self::Shadow(..)
             | Self::Volume(_, VolumeCommand::Unify { .. })

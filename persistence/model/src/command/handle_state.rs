@@ -3,8 +3,8 @@
 use smb_types::NtStatus;
 
 use crate::class::Class;
-use crate::codec::{self, Kind};
 use crate::effects::{CommandResult, refuse};
+use crate::envelope::{self, Kind};
 use crate::id::OpenId;
 use crate::outcome::Outcome;
 use crate::record::handle_state::HandleState;
@@ -51,7 +51,10 @@ impl State {
     }
 
     pub(crate) fn encode_handle_state(&self, open: OpenId) -> Option<Vec<u8>> {
-        Some(codec::encode(Kind::HandleState, self.handle_state(open)?))
+        Some(envelope::encode(
+            Kind::HandleState,
+            self.handle_state(open)?,
+        ))
     }
 
     pub(crate) fn forget_handle_state(&mut self, open: OpenId) {

@@ -1,17 +1,18 @@
 //! Records crashes and lost handles, and keeps nodes out of service.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use smb_types::AccessMask;
 
-use super::{node, share_option};
+use super::node;
 use crate::{
-    ClusterOption, Event, Incarnation, Incidents, LossCause, LostHandle, Node, NodeId, NodeState,
-    Open, OpenState, OutOfService, Outcome, Rejection, State,
+    Event, Incarnation, Incidents, LossCause, LostHandle, Node, NodeId, NodeState, Open, OpenState,
+    OutOfService, Outcome, Rejection, State,
     arbiter::close::client_of,
     effects::{CommandResult, Effects, reject},
-    level,
+    state::RecordKey,
+    upgrade::level,
 };
 
 /// This many crashes within the length of a quarantine start one.
@@ -57,7 +58,7 @@ pub(crate) fn apply(
             reject(Rejection::Changed)
         }
         IncidentCommand::Acknowledge(_) => {
-            edit(state, fx, |all| {
+            edit(state, |all| {
                 (all.lost_handles, all.lost_files) = (0, Vec::new());
                 all.restored_fences.clear();
                 all.crashes
@@ -103,7 +104,7 @@ fn crashed(
     crashes.recent_unix_s.insert(0, unix_s);
     crashes.recent_unix_s.truncate(QUARANTINE_CRASHES);
     let keeps_failing = crashes.recent_unix_s.len() == QUARANTINE_CRASHES;
-    edit(state, fx, |all| {
+    edit(state, |all| {
         all.total += 1;
         all.crashes.insert(id, crashes);
     });
@@ -125,18 +126,19 @@ fn take_out(
         Some(true) => drop(node::drain(state, fx, id, true)?),
         Some(false) => {}
     }
-    edit(state, fx, |all| _ = all.out_of_service.insert(id, reason));
+    edit(state, |all| _ = all.out_of_service.insert(id, reason));
     Ok(Outcome::Done)
 }
 
 /// Changes the record, and drops its entries of removed nodes.
-pub(crate) fn edit(state: &mut State, fx: &mut Effects, change: impl FnOnce(&mut Incidents)) {
+pub(crate) fn edit(state: &mut State, change: impl FnOnce(&mut Incidents)) {
     let mut all = state.incidents().clone();
     change(&mut all);
     all.crashes.retain(|id, _| state.node(*id).is_some());
     all.out_of_service.retain(|id, _| state.node(*id).is_some());
     if all != *state.incidents() {
-        share_option::set_of_cluster(state, fx, &ClusterOption::Incidents(Box::new(all)), true);
+        state.incidents = all;
+        state.touch(RecordKey::Incidents);
     }
 }
 
@@ -155,7 +157,7 @@ pub(crate) fn closed(state: &mut State, fx: &mut Effects, open: &Open) {
             state.name_of_share(open.share).unwrap_or_default(),
             open.path
         );
-        edit(state, fx, |all| {
+        edit(state, |all| {
             all.total += 1;
             all.lost_handles += 1;
             if all.lost_files.len() < LOST_FILES_MAX && !all.lost_files.contains(&file) {
@@ -179,12 +181,7 @@ impl State {
     /// The crashes, lost handles and nodes out of service.
     #[must_use]
     pub fn incidents(&self) -> &Incidents {
-        static NONE: LazyLock<Incidents> = LazyLock::new(Incidents::default);
-        let recorded = self.cluster_options().find_map(|option| match option {
-            ClusterOption::Incidents(incidents) => Some(&**incidents),
-            _ => None,
-        });
-        recorded.unwrap_or(&NONE)
+        &self.incidents
     }
 
     /// The end of a node's quarantine, in seconds since 1970.

@@ -4,9 +4,9 @@
 use crate::arbiter::close::goes_with_its_node;
 use crate::effects::Effects;
 use crate::event::Event;
-use crate::level;
 use crate::record::{Open, OpenState, Owner};
 use crate::state::State;
+use crate::upgrade::level;
 
 /// Passes the announcement of a removed open on, with its claim of the new name.
 pub(crate) fn pass_on(state: &mut State, fx: &mut Effects, ended: &Open) {

@@ -15,10 +15,10 @@ use crate::{
     effects::{CommandResult, Effects, live, reject},
     event::Event,
     id::{Incarnation, NodeId, OpenId, SessionId},
-    level,
     outcome::{Outcome, Rejection},
     record::{DeleteId, Node, NodeAddresses, NodeState, PendingDelete},
     state::{RecordKey, State},
+    upgrade::level,
 };
 
 /// More nodes than any Raft group should have.
@@ -191,7 +191,7 @@ pub(crate) fn drain(state: &mut State, fx: &mut Effects, id: NodeId, on: bool) -
         false => state.incidents().out_of_service.contains_key(&id),
     };
     if is_released {
-        incident::edit(state, fx, |all| _ = all.out_of_service.remove(&id));
+        incident::edit(state, |all| _ = all.out_of_service.remove(&id));
     }
     let now = fx.now;
     match state.nodes.get_mut(&id) {
@@ -256,15 +256,15 @@ pub(crate) fn listen(
     Ok(Outcome::Done)
 }
 
-pub(crate) fn remove(state: &mut State, fx: &mut Effects, id: NodeId) -> CommandResult {
+pub(crate) fn remove(state: &mut State, id: NodeId) -> CommandResult {
     match state.node(id) {
         None => return reject(Rejection::NoSuchNode),
         Some(n) if n.is_live() || state.is_ending(id) => return reject(Rejection::NodeIsLive),
         Some(_) => {}
     }
     state.nodes.remove(&id);
-    incident::edit(state, fx, |_| {});
-    super::storage::edit(state, fx, |_| {});
+    incident::edit(state, |_| {});
+    super::storage::edit(state, |_| {});
     state.touch(RecordKey::Node(id));
     if state.node_mounts.remove(&id).is_some() {
         state.touch(RecordKey::NodeMounts(id));

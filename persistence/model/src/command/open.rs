@@ -7,10 +7,10 @@ use crate::arbiter::{close, grant};
 use crate::command::{OpenRequest, claim, rename, replay};
 use crate::effects::{CommandResult, Effects, live, refuse};
 use crate::id::{FileKey, OpenId, fold_path};
-use crate::level;
 use crate::outcome::Outcome;
 use crate::record::{AppInstance, Open, OpenState};
 use crate::state::{RecordKey, State};
+use crate::upgrade::level;
 
 /// No cluster has more opens and reservations.
 pub(crate) const OPENS_MAX: usize = 1 << 20;

@@ -6,10 +6,10 @@ use crate::arbiter::{close, grant};
 use crate::command::{ReclaimKind, ReclaimRequest, cached_writes};
 use crate::effects::{CommandResult, Effects, file_of, live, refuse};
 use crate::id::fold_path;
-use crate::level;
 use crate::outcome::Outcome;
 use crate::record::{Durability, Lease, Open, OpenState, Owner};
 use crate::state::State;
+use crate::upgrade::level;
 
 pub(crate) fn reclaim(state: &mut State, fx: &mut Effects, r: &ReclaimRequest) -> CommandResult {
     live(state, fx, r.node, r.incarnation)?;

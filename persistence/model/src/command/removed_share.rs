@@ -3,13 +3,11 @@
 
 use smb_types::{Guid, upcase::eq_ignore_case};
 
-use super::share_option::set_of_cluster;
-use crate::effects::Effects;
 use crate::id::ShareId;
-use crate::level;
-use crate::record::cluster_options::RemovedShare;
-use crate::record::{ClusterOption, Share, ShareSnapshots, SnapshotState};
+use crate::record::removed_share::RemovedShare;
+use crate::record::{Share, ShareSnapshots, SnapshotState};
 use crate::state::{RecordKey, State};
+use crate::upgrade::level;
 
 /// The lists of earlier shares are dropped.
 const REMOVED_MAX: usize = 1000;
@@ -20,14 +18,6 @@ fn directory(share: &Share) -> (Guid, u32) {
         share.settings.volume.marker,
         crc32fast::hash(path.as_bytes()),
     )
-}
-
-fn removed(state: &State) -> Vec<RemovedShare> {
-    let all = state.cluster_options().find_map(|option| match option {
-        ClusterOption::RemovedShares(all) => Some(all.clone()),
-        _ => None,
-    });
-    all.unwrap_or_default()
 }
 
 fn take_list(state: &mut State, share: ShareId) -> Option<ShareSnapshots> {
@@ -48,7 +38,7 @@ fn put_list(state: &mut State, share: ShareId, list: ShareSnapshots) {
 }
 
 /// After the removal of a share.
-pub(super) fn keep_snapshots(state: &mut State, fx: &mut Effects, share: &Share) {
+pub(super) fn keep_snapshots(state: &mut State, share: &Share) {
     let list = take_list(state, share.id).filter(|list| !list.snapshots.is_empty());
     let Some(mut list) = list.filter(|_| state.level() >= level::REMOVED_SHARES) else {
         return;
@@ -61,22 +51,22 @@ pub(super) fn keep_snapshots(state: &mut State, fx: &mut Effects, share: &Share)
         unfinished.state = SnapshotState::Removing;
     }
     put_list(state, share.id, list);
-    let mut all = removed(state);
-    all.push(RemovedShare {
+    state.removed_shares.push(RemovedShare {
         id: share.id,
         name: share.name.clone(),
         directory: directory(share),
     });
-    if all.len() > REMOVED_MAX {
-        take_list(state, all.remove(0).id);
+    if state.removed_shares.len() > REMOVED_MAX {
+        let oldest = state.removed_shares.remove(0);
+        take_list(state, oldest.id);
     }
-    set_of_cluster(state, fx, &ClusterOption::RemovedShares(all), true);
+    state.touch(RecordKey::RemovedShares);
 }
 
 /// Gives a new share the list of its directory. Among several, that of the same name is preferred,
 /// and then the latest.
-pub(super) fn inherit_snapshots(state: &mut State, fx: &mut Effects, id: ShareId) {
-    let (mut all, Some(share)) = (removed(state), state.share(id)) else {
+pub(super) fn inherit_snapshots(state: &mut State, id: ShareId) {
+    let (all, Some(share)) = (&state.removed_shares, state.share(id)) else {
         return;
     };
     let wanted = directory(share);
@@ -84,11 +74,9 @@ pub(super) fn inherit_snapshots(state: &mut State, fx: &mut Effects, id: ShareId
     let Some(at) = same.max_by_key(|at| eq_ignore_case(&all[*at].name, &share.name)) else {
         return;
     };
-    set_of_cluster(state, fx, &ClusterOption::RemovedShares(all.clone()), false);
-    if let Some(list) = take_list(state, all.remove(at).id) {
+    let removed = state.removed_shares.remove(at);
+    state.touch(RecordKey::RemovedShares);
+    if let Some(list) = take_list(state, removed.id) {
         put_list(state, id, list);
-    }
-    if !all.is_empty() {
-        set_of_cluster(state, fx, &ClusterOption::RemovedShares(all), true);
     }
 }

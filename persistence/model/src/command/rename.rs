@@ -11,11 +11,11 @@ use crate::command::{IoKind, claim, open::PATH_BYTES_MAX};
 use crate::effects::{CommandResult, Effects, file_of, owned, refuse};
 use crate::event::Event;
 use crate::id::{FileKey, Incarnation, LeaseId, NameClaim, OpenId, ShareId, path_below};
-use crate::level;
 use crate::outcome::Outcome;
 use crate::record::file::without_stream;
 use crate::record::{Link, Open, OpenState, PendingDelete};
 use crate::state::{OpenProfile, State};
+use crate::upgrade::level;
 
 /// PATH_MAX without its terminator.
 const OPENABLE_PATH_BYTES_MAX: usize = 4095;

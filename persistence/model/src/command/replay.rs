@@ -7,10 +7,10 @@ use crate::arbiter::{close, grant};
 use crate::command::{OpenRequest, RequestedDurability};
 use crate::effects::{CommandResult, Effects, refuse};
 use crate::id::OpenId;
-use crate::level;
 use crate::outcome::Outcome;
 use crate::record::{Node, Open, OpenState, Owner};
 use crate::state::State;
+use crate::upgrade::level;
 
 /// The outcome if the CREATE is known; None if it is new.
 pub(crate) fn answer(

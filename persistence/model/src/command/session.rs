@@ -5,10 +5,10 @@ use crate::command::disconnect::end_session;
 use crate::effects::{CommandResult, Effects, live, reject};
 use crate::event::Event;
 use crate::id::{FileKey, SessionId};
-use crate::level;
 use crate::outcome::{Outcome, Rejection};
 use crate::record::Session;
 use crate::state::State;
+use crate::upgrade::level;
 
 /// No cluster has more sessions.
 const SESSIONS_MAX: usize = 1 << 20;

@@ -5,13 +5,13 @@ use crate::arbiter::close;
 use crate::effects::{CommandResult, Effects, live, reject};
 use crate::event::Event;
 use crate::id::{Incarnation, NodeId, ShareId};
-use crate::level;
 use crate::outcome::{Outcome, Rejection};
 use crate::record::{
     DeleteId, NodeState, PendingDelete, Share, SharePlacement, ShareSettings, ShareTrouble,
     ShareVolume,
 };
 use crate::state::{RecordKey, State};
+use crate::upgrade::level;
 
 /// MS-SRVS allows names of 80 characters.
 const NAME_CHARS_MAX: usize = 80;
@@ -164,7 +164,7 @@ pub(crate) fn change(
     share.settings = settings.clone();
     super::volume::follow_change(state, id, instead_of, settings);
     if instead_of.path != settings.path {
-        super::volume::former::remember(state, fx, instead_of);
+        super::volume::former::remember(state, instead_of);
     }
     state.touch(RecordKey::Share(id));
     fx.event(Event::ShareChanged { share: id });
@@ -261,8 +261,8 @@ pub(crate) fn remove(state: &mut State, fx: &mut Effects, id: ShareId) -> Comman
     super::storage::journal::check_none_in(state, id)?;
     discard(state, fx, id);
     super::shadow::forget_share(state, fx, id);
-    super::removed_share::keep_snapshots(state, fx, &share);
-    super::volume::former::remember(state, fx, &share.settings);
+    super::removed_share::keep_snapshots(state, &share);
+    super::volume::former::remember(state, &share.settings);
     super::share_option::forget_share(state, id);
     Ok(Outcome::Done)
 }

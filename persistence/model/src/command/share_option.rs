@@ -6,7 +6,6 @@ use std::mem::discriminant;
 use crate::effects::{CommandResult, Effects, reject};
 use crate::event::Event;
 use crate::id::ShareId;
-use crate::level;
 use crate::outcome::{Outcome, Rejection};
 use crate::record::{ClusterOption, ShareOption, ShareOptions};
 use crate::state::{RecordKey, State};
@@ -64,13 +63,9 @@ pub(crate) fn set_of_cluster(
     on: bool,
 ) -> Outcome {
     if state.cluster_has(option) != on {
-        let mut options = state.cluster_options.take().unwrap_or_default();
-        switch(&mut options.on, option, on);
-        state.cluster_options = Some(options).filter(|options| !options.on.is_empty());
+        switch(&mut state.cluster_options, option, on);
         state.touch(RecordKey::ClusterOptions);
-        if option.is_setting() {
-            fx.event(Event::SettingsChanged);
-        }
+        fx.event(Event::SettingsChanged);
     }
     Outcome::Done
 }
@@ -98,8 +93,7 @@ impl State {
     /// The options that a new share gets unless its operator chooses otherwise.
     #[must_use]
     pub fn options_of_new_share(&self) -> Vec<ShareOption> {
-        let is_known = self.level() >= level::THICK_PROVISIONING;
-        Vec::from_iter(is_known.then_some(ShareOption::ThickProvisioning))
+        vec![ShareOption::ThickProvisioning]
     }
 
     /// Tells whether an option of a share is on.
@@ -118,13 +112,13 @@ impl State {
 
     /// The options of the cluster that are on.
     pub fn cluster_options(&self) -> impl Iterator<Item = &ClusterOption> {
-        self.cluster_options.iter().flat_map(|options| &options.on)
+        self.cluster_options.iter()
     }
 
     /// Tells whether an option of the cluster is on.
     #[must_use]
     pub fn cluster_has(&self, option: &ClusterOption) -> bool {
-        self.cluster_options().any(|on| on == option)
+        self.cluster_options.contains(option)
     }
 }
 

@@ -5,13 +5,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::effects::{CommandResult, Effects, live, reject};
 use crate::id::ShareId;
-use crate::level;
 use crate::outcome::{Outcome, Rejection};
 use crate::record::{
     Retention, ShadowStatus, ShareSnapshots, Snapshot, SnapshotContent, SnapshotMethod,
     SnapshotOrigin, SnapshotState,
 };
 use crate::state::{RecordKey, State};
+use crate::upgrade::level;
 
 /// Most snapshots of a share, as on Windows.
 pub const SNAPSHOTS_MAX: usize = 512;

@@ -2,7 +2,7 @@
 
 pub(crate) mod journal;
 
-use std::{collections::BTreeMap, sync::LazyLock};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,8 @@ use crate::{
     ClusterOption, Eviction, LogTime, ManagedStorage, Open, Outcome, Rejection, ShareId, State,
     StorageHistory,
     effects::{CommandResult, Effects, reject},
-    level,
+    state::RecordKey,
+    upgrade::level,
 };
 
 const STORAGES_MAX: usize = 16;
@@ -40,7 +41,7 @@ pub enum StorageCommand {
 
 impl From<StorageCommand> for crate::Command {
     fn from(command: StorageCommand) -> Self {
-        Self::Configure(crate::ConfigCommand::Storage(Box::new(command)))
+        Self::Storage(Box::new(command))
     }
 }
 
@@ -53,7 +54,7 @@ pub(crate) fn apply(
     match command {
         StorageCommand::Add(name, storage) => return add(state, fx, name, storage),
         StorageCommand::Remove(name) => return remove(state, fx, name),
-        StorageCommand::Evicted(mounts) => edit(state, fx, |history| {
+        StorageCommand::Evicted(mounts) => edit(state, |history| {
             let all = &mut history.evictions;
             for mount in mounts {
                 if all.iter().all(|known| known.address != mount.address) {
@@ -62,7 +63,7 @@ pub(crate) fn apply(
             }
             all.drain(..all.len().saturating_sub(EVICTIONS_MAX));
         }),
-        StorageCommand::MountGone(address) => edit(state, fx, |history| {
+        StorageCommand::MountGone(address) => edit(state, |history| {
             for mount in history
                 .evictions
                 .iter_mut()
@@ -71,12 +72,12 @@ pub(crate) fn apply(
                 mount.gone_at.get_or_insert(now);
             }
         }),
-        StorageCommand::EntryRemoved(address) => edit(state, fx, |history| {
+        StorageCommand::EntryRemoved(address) => edit(state, |history| {
             history
                 .evictions
                 .retain(|it| it.address != *address || it.gone_at.is_none());
         }),
-        StorageCommand::EntryRestored(address) => incident::edit(state, fx, |all| {
+        StorageCommand::EntryRestored(address) => incident::edit(state, |all| {
             if all.restored_fences.len() < RESTORED_MAX && !all.restored_fences.contains(address) {
                 all.total += 1;
                 all.restored_fences.push(address.clone());
@@ -119,7 +120,7 @@ fn remove(state: &mut State, fx: &mut Effects, name: &str) -> CommandResult {
 }
 
 /// Changes the history, and drops its references to removed nodes and shares.
-pub(crate) fn edit(state: &mut State, fx: &mut Effects, change: impl FnOnce(&mut StorageHistory)) {
+pub(crate) fn edit(state: &mut State, change: impl FnOnce(&mut StorageHistory)) {
     let mut history = state.storage_history().clone();
     change(&mut history);
     history
@@ -129,12 +130,8 @@ pub(crate) fn edit(state: &mut State, fx: &mut Effects, change: impl FnOnce(&mut
         mount.node.take_if(|node| state.node(*node).is_none());
     }
     if history != *state.storage_history() {
-        share_option::set_of_cluster(
-            state,
-            fx,
-            &ClusterOption::StorageHistory(Box::new(history)),
-            true,
-        );
+        state.storage_history = history;
+        state.touch(RecordKey::StorageHistory);
     }
 }
 
@@ -152,7 +149,7 @@ pub(crate) fn before_serving(state: &mut State, fx: &mut Effects, only: Option<S
     });
     let now = fx.now;
     if !shares.is_empty() {
-        edit(state, fx, |history| {
+        edit(state, |history| {
             history
                 .served_again
                 .extend(shares.iter().map(|share| (*share, now)))
@@ -215,12 +212,7 @@ impl State {
     /// The evicted mounts, and the times of share outages.
     #[must_use]
     pub fn storage_history(&self) -> &StorageHistory {
-        static NONE: LazyLock<StorageHistory> = LazyLock::new(StorageHistory::default);
-        let recorded = self.cluster_options().find_map(|option| match option {
-            ClusterOption::StorageHistory(history) => Some(&**history),
-            _ => None,
-        });
-        recorded.unwrap_or(&NONE)
+        &self.storage_history
     }
 
     /// Tells whether nodes run, and none of them serves a share.

@@ -1,10 +1,10 @@
 //! TokenAdd and TokenUse.
 
 use crate::effects::{CommandResult, Effects, reject};
-use crate::level;
 use crate::outcome::{Outcome, Rejection};
 use crate::record::JoinToken;
 use crate::state::{RecordKey, State};
+use crate::upgrade::level;
 
 /// No more tokens at a time.
 const TOKENS_MAX: usize = 1000;

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use crate::effects::{CommandResult, Effects, live, reject};
 use crate::event::Event;
 use crate::id::{Incarnation, NodeId, ShareId};
-use crate::level;
 use crate::outcome::{Outcome, Rejection};
 use crate::record::{ShareSettings, ShareTrouble, ShareVolume, VolumeOwnership, VolumeRefusal};
 use crate::state::{RecordKey, State};
@@ -50,21 +49,6 @@ pub enum VolumeCommand {
         /// The present id of one of them.
         id: u64,
     },
-}
-
-impl VolumeCommand {
-    pub(super) const fn format(&self) -> u16 {
-        match self {
-            Self::Report {
-                refusal: Some(refusal),
-                ..
-            } if refusal.is_about_id() => level::VOLUME_IDS,
-            Self::Unify { .. } => level::VOLUME_IDS,
-            Self::TakeOver | Self::TakenOver | Self::Confirm { .. } | Self::Report { .. } => {
-                level::VOLUME_OWNER
-            }
-        }
-    }
 }
 
 pub(crate) fn apply(

@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
-use crate::codec::{self, Kind};
 use crate::command::{Command, Flush};
+use crate::envelope::{self, Kind};
 use crate::id::{FileKey, Incarnation, NodeId};
 use crate::state::State;
 
@@ -28,7 +28,7 @@ impl Budget {
     /// The first part always fits.
     fn takes(&mut self, part: &impl Serialize) -> bool {
         let is_first = self.0 == 0;
-        self.0 += codec::encode(Kind::Command, part).len();
+        self.0 += envelope::encode(Kind::Command, part).len();
         is_first || self.0 <= FLUSH_BYTES
     }
 }

@@ -141,7 +141,7 @@ impl Command {
             Self::RenameDone { .. } | Self::SetDeletePending { .. } => local(LocalRule::Name),
             Self::StreamRenamed { file, by, .. } => on_file(FileConsent::Enters(*file, *by)),
             Self::ClaimName { claim, by, .. } => naming(claim, by, LOG),
-            Self::Configure(crate::ConfigCommand::Journal(command)) => match **command {
+            Self::Journal(command) => match **command {
                 crate::JournalCommand::Begin(file, by) => {
                     on_file(FileConsent::Enters(file, by.incarnation))
                 }
@@ -175,6 +175,9 @@ impl Command {
             | Self::ShareChange { .. }
             | Self::ShareDefine(_)
             | Self::Configure(_)
+            | Self::Keytab(..)
+            | Self::Incident(_)
+            | Self::Storage(_)
             | Self::ShareRemove { .. }
             | Self::UserAdd { .. }
             | Self::UserMap { .. }

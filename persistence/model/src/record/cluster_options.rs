@@ -1,107 +1,57 @@
-//! Options of the cluster that came after the format of its own record was released.
+//! The options of the cluster that an operator sets, beside the settings in its own record.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use smb_types::{ClientGuid, Guid};
 
 use super::Network;
-use crate::id::{NodeId, ShareId};
+use crate::numbered::numbered_enum;
 
-/// An option that is on. New ones are added at the end: the position is part of the format.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum ClusterOption {
-    /// The oldest dialect that is accepted, by its number on the wire.
-    MinDialect(u16),
-    /// The ciphers that are accepted, by their numbers on the wire, the preferred one first.
-    Ciphers(Vec<u16>),
-    /// NTLM logons are refused.
-    NtlmOff,
-    /// These users may log on with NTLM all the same.
-    NtlmUsers(Vec<String>),
-    /// Clients in these networks may log on with NTLM all the same.
-    NtlmNetworks(Vec<Network>),
-    /// A logon with an unknown user name becomes a guest session.
-    MapToGuest,
-    /// Domain accounts have the uidNumber and gidNumber of the directory (RFC 2307).
-    DirectoryIds,
-    /// Audited access is refused while the audit log cannot be written.
-    AuditRequired,
-    /// File audit events go to syslog, too.
-    AuditSyslog,
-    /// Disk space of the file audit log on each node, in bytes.
-    AuditSize(u64),
-    /// Macs may read and change Unix permission bits through NFS entries in ACLs.
-    AppleNfsAces,
-    /// SMB compression is not negotiated.
-    CompressionOff,
-    /// SMB over QUIC is served with these keys.
-    Quic(Box<QuicKeys>),
-    /// The UDP port of QUIC, if it is not 443; 0: the number of each node's TCP port.
-    QuicPort(u16),
-    /// Only client certificates that match one of these entries are accepted.
-    QuicAllow(Vec<String>),
-    /// Client certificates that match one of these entries are refused.
-    QuicDeny(Vec<String>),
-    /// Whether QUIC clients may open named pipes. Without this option they may. From level 7.
-    QuicPipes(bool),
-    /// The clients that were connected when the NEGOTIATE response changed, with the response that
-    /// they keep. No command sets it. From level 7.
-    KeptOffers(BTreeMap<ClientGuid, NegotiateOffer>),
-    /// Whether each node has a Kerberos keytab of its own, as it has last reported. From level 7.
-    Keytabs(BTreeMap<NodeId, bool>),
-    /// Removed shares whose lists of snapshots are kept, the oldest first. From level 7.
-    RemovedShares(Vec<RemovedShare>),
-    /// The path and volume id of each removed share that was the last one with its id, the latest
-    /// first. From level 8.
-    FormerVolumes(Vec<(String, u64)>),
-    /// Sessions that can use AES-GCM are encrypted. From level 8.
-    EncryptionDesired,
-    /// Crashes, lost handles and nodes out of service. From level 8.
-    Incidents(Box<crate::Incidents>),
-    /// The failover readiness checks that this cluster need not pass. From level 8.
-    ReadinessIgnored(Vec<String>),
-    /// The file systems that the nodes mount themselves, by name. From level 8.
-    Storages(BTreeMap<String, crate::ManagedStorage>),
-    /// Evicted mounts, and the times of share outages. From level 8.
-    StorageHistory(Box<crate::StorageHistory>),
-    /// The failover journals. From level 8.
-    Journals(Box<crate::Journals>),
-}
-
-/// A removed share that had snapshots.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct RemovedShare {
-    pub(crate) id: ShareId,
-    pub(crate) name: String,
-    /// The marker of its directory, and the CRC-32 of the path.
-    pub(crate) directory: (Guid, u32),
-}
-
-impl ClusterOption {
-    /// False for what the cluster records by itself.
-    #[must_use]
-    pub const fn is_setting(&self) -> bool {
-        !matches!(
-            self,
-            Self::KeptOffers(_)
-                | Self::Keytabs(_)
-                | Self::RemovedShares(_)
-                | Self::FormerVolumes(_)
-                | Self::Incidents(_)
-                | Self::StorageHistory(_)
-                | Self::Journals(_)
-        )
+numbered_enum! {
+    /// An option that is on. Its number is part of the format. The next free number is 27.
+    #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    pub enum ClusterOption {
+        /// The oldest dialect that is accepted, by its number on the wire.
+        MinDialect(u16) = 0,
+        /// The ciphers that are accepted, by their numbers on the wire, the preferred one first.
+        Ciphers(Vec<u16>) = 1,
+        /// NTLM logons are refused.
+        NtlmOff = 2,
+        /// These users may log on with NTLM all the same.
+        NtlmUsers(Vec<String>) = 3,
+        /// Clients in these networks may log on with NTLM all the same.
+        NtlmNetworks(Vec<Network>) = 4,
+        /// A logon with an unknown user name becomes a guest session.
+        MapToGuest = 5,
+        /// Domain accounts have the uidNumber and gidNumber of the directory (RFC 2307).
+        DirectoryIds = 6,
+        /// Audited access is refused while the audit log cannot be written.
+        AuditRequired = 7,
+        /// File audit events go to syslog, too.
+        AuditSyslog = 8,
+        /// Disk space of the file audit log on each node, in bytes.
+        AuditSize(u64) = 9,
+        /// Macs may read and change Unix permission bits through NFS entries in ACLs.
+        AppleNfsAces = 10,
+        /// SMB compression is not negotiated.
+        CompressionOff = 11,
+        /// SMB over QUIC is served with these keys.
+        Quic(Box<QuicKeys>) = 12,
+        /// The UDP port of QUIC, if it is not 443; 0: the number of each node's TCP port.
+        QuicPort(u16) = 13,
+        /// Only client certificates that match one of these entries are accepted.
+        QuicAllow(Vec<String>) = 14,
+        /// Client certificates that match one of these entries are refused.
+        QuicDeny(Vec<String>) = 15,
+        /// Whether QUIC clients may open named pipes. Without this option they may.
+        QuicPipes(bool) = 16,
+        /// Sessions that can use AES-GCM are encrypted.
+        EncryptionDesired = 21,
+        /// The failover readiness checks that this cluster need not pass.
+        ReadinessIgnored(Vec<String>) = 23,
+        /// The file systems that the nodes mount themselves, by name.
+        Storages(BTreeMap<String, crate::ManagedStorage>) = 24,
     }
-}
-
-/// The part of a NEGOTIATE response that depends on the configuration, and that clients remember.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct NegotiateOffer {
-    /// SMB2_GLOBAL_CAP_DFS.
-    pub has_dfs: bool,
-    /// SMB2_NEGOTIATE_SIGNING_REQUIRED.
-    pub requires_signing: bool,
 }
 
 /// The certificates and secrets of SMB over QUIC.
@@ -121,11 +71,4 @@ impl std::fmt::Debug for QuicKeys {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("QuicKeys").finish_non_exhaustive()
     }
-}
-
-/// The options of the cluster; there is no record without any.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct ClusterOptions {
-    /// The options that are on.
-    pub on: BTreeSet<ClusterOption>,
 }

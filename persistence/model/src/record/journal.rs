@@ -1,20 +1,8 @@
 //! The files that have a failover journal, and the nodes that may use those journals.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use crate::{FileKey, Incarnation, NodeId, ShareId};
-
-/// All failover journals.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Journals {
-    /// In the order of their files.
-    pub all: Vec<JournalRecord>,
-    /// How many each share has had. A snapshot is complete only if this has not changed meanwhile.
-    pub begun: BTreeMap<ShareId, u64>,
-}
 
 /// A journal. It is recorded before its file is created, and until that file is empty.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

@@ -21,6 +21,13 @@ impl State {
             share_volumes: self.share_volumes.clone(),
             snapshots: self.snapshots.clone(),
             shadow_sets: self.shadow_sets.clone(),
+            keytabs: self.keytabs.clone(),
+            removed_shares: self.removed_shares.clone(),
+            former_volumes: self.former_volumes.clone(),
+            incidents: self.incidents.clone(),
+            storage_history: self.storage_history.clone(),
+            journals_begun: self.journals_begun.clone(),
+            journals: self.journals.clone(),
             level: self.level,
             ..Self::default()
         };
@@ -45,13 +52,9 @@ impl State {
         let shares: Vec<_> = (self.shares.iter())
             .map(|(id, it)| (id, &it.name, &it.settings, schedule(id)))
             .collect();
-        let options: Vec<_> = self
-            .cluster_options()
-            .filter(|it| it.is_setting())
-            .collect();
         let settings = (
             cluster,
-            Some(options).filter(|all| !all.is_empty()),
+            Some(&self.cluster_options).filter(|all| !all.is_empty()),
             &self.fence_settings,
             self.domain.is_some(),
         );

@@ -2,8 +2,8 @@
 
 use super::{RecordKey, State};
 use crate::id::{FileKey, Incarnation, LogTime, NodeId};
-use crate::level;
 use crate::record::{Delegation, FlushMark, Grip, Holder, Node};
+use crate::upgrade::level;
 
 /// No cluster has more of them.
 const DELEGATIONS_MAX: usize = 1 << 16;

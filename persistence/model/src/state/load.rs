@@ -2,23 +2,26 @@
 //! state makes of it (tables, indexes). Each record is looked at once, while it is at hand. A
 //! caller that has many of them can let the two steps go on at the same time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use smb_types::{Sid, upcase::upcase};
+use smb_types::{ClientGuid, Sid, upcase::upcase};
 
 use super::index::Builder;
-use super::{RecordKey, State};
-use crate::codec::{self, DecodeError, Kind};
-use crate::id::FileKey;
+use super::{RecordKey, State, load_once};
+use crate::envelope::{self, DecodeError, Kind};
+use crate::id::{FileKey, NodeId, ShareId};
 use crate::record::cached_writes::CachedWrites;
 use crate::record::handle_state::HandleState;
 use crate::record::{
-    AdminToken, ClientBlock, Cluster, ClusterKey, ClusterOptions, Dates, Delegation, Domain,
-    FenceSettings, FileState, FlushMark, Group, JoinToken, KernelHandle, Lease, LockPage, Node,
-    NodeFence, NodeMounts, Open, PendingDelete, PublicAddress, Session, ShadowSet, Share,
-    ShareOptions, ShareSnapshots, User,
+    AdminToken, ClientBlock, Cluster, ClusterKey, Dates, Delegation, Domain, FenceSettings,
+    FileState, FlushMark, Group, JoinToken, KernelHandle, Lease, LockPage, Node, NodeFence,
+    NodeMounts, Open, PendingDelete, PublicAddress, Session, ShadowSet, Share, ShareOptions,
+    ShareSnapshots, User,
 };
+use crate::record::{incidents::Incidents, journal::JournalRecord, storage::StorageHistory};
+use crate::record::{negotiate_offer::NegotiateOffer, removed_share::RemovedShare};
+use crate::upgrade::options::StoredOption;
 
 /// A stored record that is decoded, and not yet part of a state.
 #[derive(Debug)]
@@ -53,11 +56,19 @@ enum Record {
     FlushMark(FlushMark),
     CachedWrites(CachedWrites),
     ClusterKey(ClusterKey),
-    ClusterOptions(ClusterOptions),
+    ClusterOptions(Vec<StoredOption>),
     ShareVolume(crate::record::ShareVolume),
     KernelHandle(KernelHandle),
     Lease((FileKey, Lease)),
     HandleState(HandleState),
+    KeptOffers(BTreeMap<ClientGuid, NegotiateOffer>),
+    Keytabs(BTreeMap<NodeId, bool>),
+    RemovedShares(Vec<RemovedShare>),
+    FormerVolumes(Vec<(String, u64)>),
+    Incidents(Incidents),
+    StorageHistory(StorageHistory),
+    Journal(JournalRecord),
+    JournalsBegun(BTreeMap<ShareId, u64>),
 }
 
 /// A state in the making.
@@ -91,72 +102,50 @@ impl Record {
     }
 
     fn of_kind(kind: u8, value: &[u8]) -> Result<Self, DecodeError> {
-        let record = if kind == Kind::Cluster as u8 {
-            Self::Cluster(codec::decode(Kind::Cluster, value)?)
-        } else if kind == Kind::Node as u8 {
-            Self::Node(codec::decode(Kind::Node, value)?)
-        } else if kind == Kind::Session as u8 {
-            Self::Session(codec::decode(Kind::Session, value)?)
-        } else if kind == Kind::Open as u8 {
-            Self::Open(codec::decode(Kind::Open, value)?)
-        } else if kind == Kind::File as u8 {
-            Self::File(codec::decode(Kind::File, value)?)
-        } else if kind == Kind::Share as u8 {
-            Self::Share(codec::decode(Kind::Share, value)?)
-        } else if kind == Kind::User as u8 {
-            Self::User(codec::decode(Kind::User, value)?)
-        } else if kind == Kind::Group as u8 {
-            Self::Group(codec::decode(Kind::Group, value)?)
-        } else if kind == Kind::Token as u8 {
-            Self::Token(codec::decode(Kind::Token, value)?)
-        } else if kind == Kind::PendingDelete as u8 {
-            Self::PendingDelete(codec::decode(Kind::PendingDelete, value)?)
-        } else if kind == Kind::AdminToken as u8 {
-            Self::AdminToken(codec::decode(Kind::AdminToken, value)?)
-        } else if kind == Kind::Block as u8 {
-            Self::Block(codec::decode(Kind::Block, value)?)
-        } else if kind == Kind::Domain as u8 {
-            Self::Domain(codec::decode(Kind::Domain, value)?)
-        } else if kind == Kind::Dates as u8 {
-            Self::Dates(codec::decode(Kind::Dates, value)?)
-        } else if kind == Kind::LockPage as u8 {
-            Self::LockPage(decode_lock_page(value)?)
-        } else if kind == Kind::Delegation as u8 {
-            Self::Delegation(codec::decode(Kind::Delegation, value)?)
-        } else if kind == Kind::PublicAddress as u8 {
-            Self::PublicAddress(codec::decode(Kind::PublicAddress, value)?)
-        } else if kind == Kind::Snapshots as u8 {
-            Self::Snapshots(codec::decode(Kind::Snapshots, value)?)
-        } else if kind == Kind::ShadowSet as u8 {
-            Self::ShadowSet(codec::decode(Kind::ShadowSet, value)?)
-        } else if kind == Kind::FenceSettings as u8 {
-            Self::FenceSettings(codec::decode(Kind::FenceSettings, value)?)
-        } else if kind == Kind::NodeMounts as u8 {
-            Self::NodeMounts(codec::decode(Kind::NodeMounts, value)?)
-        } else if kind == Kind::NodeFence as u8 {
-            Self::NodeFence(codec::decode(Kind::NodeFence, value)?)
-        } else if kind == Kind::ShareOptions as u8 {
-            Self::ShareOptions(codec::decode(Kind::ShareOptions, value)?)
-        } else if kind == Kind::FlushMark as u8 {
-            Self::FlushMark(codec::decode(Kind::FlushMark, value)?)
-        } else if kind == Kind::CachedWrites as u8 {
-            Self::CachedWrites(codec::decode(Kind::CachedWrites, value)?)
-        } else if kind == Kind::KernelHandle as u8 {
-            Self::KernelHandle(codec::decode(Kind::KernelHandle, value)?)
-        } else if kind == Kind::Lease as u8 {
-            Self::Lease(codec::decode(Kind::Lease, value)?)
-        } else if kind == Kind::HandleState as u8 {
-            Self::HandleState(codec::decode(Kind::HandleState, value)?)
-        } else if kind == Kind::ClusterKey as u8 {
-            Self::ClusterKey(codec::decode(Kind::ClusterKey, value)?)
-        } else if kind == Kind::ClusterOptions as u8 {
-            Self::ClusterOptions(codec::decode(Kind::ClusterOptions, value)?)
-        } else if kind == Kind::ShareVolume as u8 {
-            Self::ShareVolume(codec::decode(Kind::ShareVolume, value)?)
-        } else {
-            return Err(DecodeError::Key);
-        };
-        Ok(record)
+        let known = Kind::RECORDS.into_iter().find(|it| *it as u8 == kind);
+        let kind = known.ok_or(DecodeError::Key)?;
+        Ok(match kind {
+            Kind::Cluster => Self::Cluster(envelope::decode(kind, value)?),
+            Kind::Node => Self::Node(envelope::decode(kind, value)?),
+            Kind::Session => Self::Session(envelope::decode(kind, value)?),
+            Kind::Open => Self::Open(envelope::decode(kind, value)?),
+            Kind::File => Self::File(envelope::decode(kind, value)?),
+            Kind::Share => Self::Share(envelope::decode(kind, value)?),
+            Kind::User => Self::User(envelope::decode(kind, value)?),
+            Kind::Token => Self::Token(envelope::decode(kind, value)?),
+            Kind::PendingDelete => Self::PendingDelete(envelope::decode(kind, value)?),
+            Kind::Group => Self::Group(envelope::decode(kind, value)?),
+            Kind::AdminToken => Self::AdminToken(envelope::decode(kind, value)?),
+            Kind::Block => Self::Block(envelope::decode(kind, value)?),
+            Kind::Domain => Self::Domain(envelope::decode(kind, value)?),
+            Kind::Dates => Self::Dates(envelope::decode(kind, value)?),
+            Kind::LockPage => Self::LockPage(decode_lock_page(value)?),
+            Kind::Delegation => Self::Delegation(envelope::decode(kind, value)?),
+            Kind::PublicAddress => Self::PublicAddress(envelope::decode(kind, value)?),
+            Kind::Snapshots => Self::Snapshots(envelope::decode(kind, value)?),
+            Kind::ShadowSet => Self::ShadowSet(envelope::decode(kind, value)?),
+            Kind::FenceSettings => Self::FenceSettings(envelope::decode(kind, value)?),
+            Kind::NodeFence => Self::NodeFence(envelope::decode(kind, value)?),
+            Kind::ShareOptions => Self::ShareOptions(envelope::decode(kind, value)?),
+            Kind::FlushMark => Self::FlushMark(envelope::decode(kind, value)?),
+            Kind::ClusterKey => Self::ClusterKey(envelope::decode(kind, value)?),
+            Kind::ClusterOptions => Self::ClusterOptions(envelope::decode(kind, value)?),
+            Kind::NodeMounts => Self::NodeMounts(envelope::decode(kind, value)?),
+            Kind::CachedWrites => Self::CachedWrites(envelope::decode(kind, value)?),
+            Kind::ShareVolume => Self::ShareVolume(envelope::decode(kind, value)?),
+            Kind::KernelHandle => Self::KernelHandle(envelope::decode(kind, value)?),
+            Kind::Lease => Self::Lease(envelope::decode(kind, value)?),
+            Kind::HandleState => Self::HandleState(envelope::decode(kind, value)?),
+            Kind::KeptOffers => Self::KeptOffers(envelope::decode(kind, value)?),
+            Kind::Keytabs => Self::Keytabs(envelope::decode(kind, value)?),
+            Kind::RemovedShares => Self::RemovedShares(envelope::decode(kind, value)?),
+            Kind::FormerVolumes => Self::FormerVolumes(envelope::decode(kind, value)?),
+            Kind::Incidents => Self::Incidents(envelope::decode(kind, value)?),
+            Kind::StorageHistory => Self::StorageHistory(envelope::decode(kind, value)?),
+            Kind::Journal => Self::Journal(envelope::decode(kind, value)?),
+            Kind::JournalsBegun => Self::JournalsBegun(envelope::decode(kind, value)?),
+            Kind::Command | Kind::Applied => return Err(DecodeError::Key),
+        })
     }
 
     fn key(&self) -> RecordKey {
@@ -192,6 +181,14 @@ impl Record {
             Self::KernelHandle(r) => RecordKey::KernelHandle(r.open),
             Self::Lease((file, lease)) => RecordKey::Lease(*file, lease.id),
             Self::HandleState(r) => RecordKey::HandleState(r.open),
+            Self::KeptOffers(_) => RecordKey::KeptOffers,
+            Self::Keytabs(_) => RecordKey::Keytabs,
+            Self::RemovedShares(_) => RecordKey::RemovedShares,
+            Self::FormerVolumes(_) => RecordKey::FormerVolumes,
+            Self::Incidents(_) => RecordKey::Incidents,
+            Self::StorageHistory(_) => RecordKey::StorageHistory,
+            Self::JournalsBegun(_) => RecordKey::JournalsBegun,
+            Self::Journal(r) => RecordKey::Journal(r.file),
         }
     }
 }
@@ -248,7 +245,7 @@ impl Loader {
             Record::Snapshots(r) => state.snapshots.insert(r.share, r).is_none(),
             Record::ShadowSet(r) => state.shadow_sets.insert(r.id, r).is_none(),
             Record::ClusterKey(r) => state.cluster_key.replace(r).is_none(),
-            Record::ClusterOptions(r) => state.cluster_options.replace(r).is_none(),
+            Record::ClusterOptions(r) => state.load_options(r),
             Record::FenceSettings(r) => state.fence_settings.replace(r).is_none(),
             Record::NodeMounts(r) => state.node_mounts.insert(r.node, r).is_none(),
             Record::NodeFence(r) => state.node_fences.insert(r.node, r).is_none(),
@@ -258,16 +255,20 @@ impl Loader {
             Record::CachedWrites(r) => state.cached_writes.insert(r.open, r).is_none(),
             Record::KernelHandle(r) => state.kernel_handles.insert(r.open, r).is_none(),
             Record::HandleState(r) => state.handle_states.insert(r.open, r).is_none(),
+            Record::KeptOffers(r) => load_once(&mut state.kept_offers, r),
+            Record::Keytabs(r) => load_once(&mut state.keytabs, r),
+            Record::RemovedShares(r) => load_once(&mut state.removed_shares, r),
+            Record::FormerVolumes(r) => load_once(&mut state.former_volumes, r),
+            Record::Incidents(r) => load_once(&mut state.incidents, r),
+            Record::StorageHistory(r) => load_once(&mut state.storage_history, r),
+            Record::JournalsBegun(r) => load_once(&mut state.journals_begun, r),
+            Record::Journal(r) => state.journals.insert(r.file, r).is_none(),
             Record::Lease(r) => {
                 self.leases.push(r);
                 true
             }
         };
-        if is_new {
-            Ok(())
-        } else {
-            Err(DecodeError::Key)
-        }
+        is_new.then_some(()).ok_or(DecodeError::Key)
     }
 
     /// Builds the indexes.
@@ -305,7 +306,7 @@ fn share_paths(state: &State, file: &mut FileState) {
 }
 
 fn decode_lock_page(value: &[u8]) -> Result<LockPage, DecodeError> {
-    let page: LockPage = codec::decode(Kind::LockPage, value)?;
+    let page: LockPage = envelope::decode(Kind::LockPage, value)?;
     if !page.is_in_order() {
         return Err(DecodeError::Payload("locks are not in their place".into()));
     }

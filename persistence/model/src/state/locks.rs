@@ -3,9 +3,9 @@
 
 use super::{RecordKey, State};
 use crate::id::OpenId;
-use crate::level;
 use crate::record::lock_page::{LockPages, Which};
 use crate::record::{ByteRangeLock, LockPage};
+use crate::upgrade::level;
 
 /// Locks in the record of an open. Most programs hold fewer.
 const IN_RECORD_MAX: usize = 8;

@@ -4,8 +4,8 @@ use smb_types::upcase::eq_ignore_case;
 
 use super::State;
 use crate::id::{FileKey, fold_path};
-use crate::level;
 use crate::record::{Link, ShareOption};
+use crate::upgrade::level;
 
 impl State {
     /// Tells whether two names of one file may be the same name.

@@ -26,19 +26,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::OnceLock;
 
-use smb_types::Guid;
+use serde::Serialize;
+use smb_types::{ClientGuid, Guid};
 
-use crate::codec::{self, DecodeError, Kind};
+use crate::envelope::{self, DecodeError, Kind};
 use crate::id::{FileKey, LeaseId, NodeId, OpenId, SessionId, ShareId};
-use crate::level;
 use crate::record::cached_writes::CachedWrites;
 use crate::record::handle_state::HandleState;
 use crate::record::{
-    AdminToken, ClientBlock, Cluster, ClusterKey, ClusterOptions, Dates, Delegation, DeleteId,
+    AdminToken, ClientBlock, Cluster, ClusterKey, ClusterOption, Dates, Delegation, DeleteId,
     Domain, FenceSettings, FileState, FlushMark, Group, JoinToken, KernelHandle, Network, Node,
     NodeFence, NodeMounts, Open, PendingDelete, PublicAddress, Session, ShadowSet, Share,
     ShareOptions, ShareSnapshots, User, lock_page::LockPages,
 };
+use crate::record::{incidents::Incidents, journal::JournalRecord, storage::StorageHistory};
+use crate::record::{negotiate_offer::NegotiateOffer, removed_share::RemovedShare};
+use crate::upgrade::level;
 pub use accounts::Account;
 use hash::Table;
 use index::Indexes;
@@ -83,6 +86,14 @@ pub(crate) enum RecordKey {
     KernelHandle(OpenId),
     Lease(FileKey, LeaseId),
     HandleState(OpenId),
+    KeptOffers,
+    Keytabs,
+    RemovedShares,
+    FormerVolumes,
+    Incidents,
+    StorageHistory,
+    Journal(FileKey),
+    JournalsBegun,
 }
 
 /// The replicated state. Changed by `apply` only.
@@ -111,7 +122,7 @@ pub struct State {
     pub(crate) snapshots: BTreeMap<ShareId, ShareSnapshots>,
     pub(crate) shadow_sets: BTreeMap<Guid, ShadowSet>,
     pub(crate) cluster_key: Option<ClusterKey>,
-    pub(crate) cluster_options: Option<ClusterOptions>,
+    pub(crate) cluster_options: BTreeSet<ClusterOption>,
     pub(crate) fence_settings: Option<FenceSettings>,
     pub(crate) node_fences: BTreeMap<NodeId, NodeFence>,
     pub(crate) node_mounts: BTreeMap<NodeId, NodeMounts>,
@@ -121,6 +132,20 @@ pub struct State {
     pub(crate) cached_writes: BTreeMap<OpenId, CachedWrites>,
     pub(crate) kernel_handles: BTreeMap<OpenId, KernelHandle>,
     pub(crate) handle_states: BTreeMap<OpenId, HandleState>,
+    /// The clients that were connected when the NEGOTIATE response changed, with the response that
+    /// they keep.
+    pub(crate) kept_offers: BTreeMap<ClientGuid, NegotiateOffer>,
+    /// Whether each node has a Kerberos keytab of its own, as it has last reported.
+    pub(crate) keytabs: BTreeMap<NodeId, bool>,
+    /// Removed shares whose lists of snapshots are kept, the oldest first.
+    pub(crate) removed_shares: Vec<RemovedShare>,
+    /// The path and volume id of each removed share that was the last with its id, latest first.
+    pub(crate) former_volumes: Vec<(String, u64)>,
+    pub(crate) incidents: Incidents,
+    pub(crate) storage_history: StorageHistory,
+    pub(crate) journals: BTreeMap<FileKey, JournalRecord>,
+    /// How many failover journals each share has had.
+    pub(crate) journals_begun: BTreeMap<ShareId, u64>,
     /// The files that were last stored with their leases apart: see `split_files.rs`.
     stored_split: BTreeSet<FileKey>,
     /// Locks that do not fit into the records of their opens: see `locks.rs`.
@@ -151,7 +176,7 @@ struct Level(u16);
 
 impl Default for Level {
     fn default() -> Self {
-        Self(codec::COMMAND_VERSION_NEWEST)
+        Self(level::NEWEST)
     }
 }
 
@@ -187,6 +212,14 @@ impl PartialEq for State {
             && self.cached_writes == o.cached_writes
             && self.kernel_handles == o.kernel_handles
             && self.handle_states == o.handle_states
+            && self.kept_offers == o.kept_offers
+            && self.keytabs == o.keytabs
+            && self.removed_shares == o.removed_shares
+            && self.former_volumes == o.former_volumes
+            && self.incidents == o.incidents
+            && self.storage_history == o.storage_history
+            && self.journals_begun == o.journals_begun
+            && self.journals == o.journals
             && self.lock_pages == o.lock_pages
     }
 }
@@ -201,21 +234,20 @@ impl State {
     /// Format level that the cluster has agreed on. A command that every released program knows is
     /// decided differently from a level on, never at once: during a rolling upgrade programs of
     /// both versions apply the same log.
-    #[must_use]
-    pub fn level(&self) -> u16 {
+    pub(crate) fn level(&self) -> u16 {
         self.level.0
     }
 
     /// Whether opens wait for names that are being changed, share modes span the streams of a file,
     /// and renames follow into nested shares.
-    #[must_use]
-    pub fn holds_names(&self) -> bool {
+    pub(crate) fn holds_names(&self) -> bool {
         self.level() >= level::HELD_NAMES
     }
 
     /// The cluster has agreed on a format level. It is no record: it comes from the cluster
     /// configuration beside them.
     pub fn set_level(&mut self, level: u16) {
+        self.dirty.extend(self.migrated_by(level));
         self.level = Level(level);
     }
 
@@ -224,6 +256,7 @@ impl State {
     pub fn take_changes(&mut self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
         let mut changes = std::mem::take(&mut self.dirty);
         self.with_lease_records(&mut changes);
+        self.with_options_record(&mut changes);
         changes
             .iter()
             .map(|k| (k.to_bytes(), self.encode_record(k)))
@@ -286,9 +319,25 @@ impl State {
             )
             .chain(keys(&self.kernel_handles, RecordKey::KernelHandle))
             .chain(self.lease_keys())
-            .chain(keys(&self.handle_states, RecordKey::HandleState));
-        keys.filter_map(|k| self.encode_record(&k).map(|v| (k.to_bytes(), v)))
+            .chain(keys(&self.handle_states, RecordKey::HandleState))
+            .chain(self.record_keys_of_run_time_state());
+        keys.filter(|k| !self.is_stored_in_options(k))
+            .filter_map(|k| self.encode_record(&k).map(|v| (k.to_bytes(), v)))
             .collect()
+    }
+
+    /// The keys of the kinds from `KeptOffers` to `JournalsBegun`, ascending.
+    pub(crate) fn record_keys_of_run_time_state(&self) -> impl Iterator<Item = RecordKey> {
+        let single = [
+            RecordKey::KeptOffers,
+            RecordKey::Keytabs,
+            RecordKey::RemovedShares,
+            RecordKey::FormerVolumes,
+            RecordKey::Incidents,
+            RecordKey::StorageHistory,
+        ];
+        let journals = keys(&self.journals, RecordKey::Journal);
+        (single.into_iter().chain(journals)).chain([RecordKey::JournalsBegun])
     }
 
     /// Rebuilds the state from the records that `take_changes` or `all_records` gave, each once, in
@@ -326,97 +375,62 @@ impl State {
     }
 
     fn encode_record(&self, key: &RecordKey) -> Option<Vec<u8>> {
+        use RecordKey as K;
         match key {
-            RecordKey::Cluster => self
-                .cluster
-                .as_ref()
-                .map(|r| codec::encode(Kind::Cluster, r)),
-            RecordKey::Node(k) => self.nodes.get(k).map(|r| codec::encode(Kind::Node, r)),
-            RecordKey::Session(k) => self
-                .sessions
-                .get(k)
-                .map(|r| codec::encode(Kind::Session, r)),
-            RecordKey::Open(k) => self.opens.get(k).map(|r| codec::encode(Kind::Open, r)),
-            RecordKey::File(k) => self.encode_file(k),
-            RecordKey::Lease(file, id) => self.encode_lease(file, id),
-            RecordKey::HandleState(k) => self.encode_handle_state(*k),
-            RecordKey::Share(k) => self.shares.get(k).map(|r| codec::encode(Kind::Share, r)),
-            RecordKey::User(k) => self.users.get(k).map(|r| codec::encode(Kind::User, r)),
-            RecordKey::Token(k) => self.tokens.get(k).map(|r| codec::encode(Kind::Token, r)),
-            RecordKey::Group(k) => self.groups.get(k).map(|r| codec::encode(Kind::Group, r)),
-            RecordKey::PendingDelete(k) => self
-                .pending_deletes
-                .get(k)
-                .map(|r| codec::encode(Kind::PendingDelete, r)),
-            RecordKey::AdminToken(k) => self
-                .admin_tokens
-                .get(k)
-                .map(|r| codec::encode(Kind::AdminToken, r)),
-            RecordKey::Block(k) => self.blocks.get(k).map(|r| codec::encode(Kind::Block, r)),
-            RecordKey::Domain => self.domain.as_ref().map(|r| codec::encode(Kind::Domain, r)),
-            RecordKey::Dates => {
-                (!self.dates.is_empty()).then(|| codec::encode(Kind::Dates, &self.dates))
-            }
-            RecordKey::LockPage(open, number) => self
-                .lock_page(*open, *number)
-                .map(|r| codec::encode(Kind::LockPage, r)),
-            RecordKey::Delegation(k) => self
-                .delegations
-                .get(k)
-                .map(|r| codec::encode(Kind::Delegation, r)),
-            RecordKey::PublicAddress(k) => self
-                .public_addresses
-                .get(k)
-                .map(|r| codec::encode(Kind::PublicAddress, r)),
-            RecordKey::Snapshots(k) => self
-                .snapshots
-                .get(k)
-                .map(|r| codec::encode(Kind::Snapshots, r)),
-            RecordKey::ShadowSet(k) => self
-                .shadow_sets
-                .get(k)
-                .map(|r| codec::encode(Kind::ShadowSet, r)),
-            RecordKey::ShareVolume(k) => self
-                .share_volumes
-                .get(k)
-                .map(|r| codec::encode(Kind::ShareVolume, r)),
-            RecordKey::ClusterKey => self
-                .cluster_key
-                .map(|r| codec::encode(Kind::ClusterKey, &r)),
-            RecordKey::ClusterOptions => self
-                .cluster_options
-                .as_ref()
-                .map(|r| codec::encode(Kind::ClusterOptions, r)),
-            RecordKey::FenceSettings => self
-                .fence_settings
-                .as_ref()
-                .map(|r| codec::encode(Kind::FenceSettings, r)),
-            RecordKey::NodeMounts(k) => self
-                .node_mounts
-                .get(k)
-                .map(|r| codec::encode(Kind::NodeMounts, r)),
-            RecordKey::NodeFence(k) => self
-                .node_fences
-                .get(k)
-                .map(|r| codec::encode(Kind::NodeFence, r)),
-            RecordKey::ShareOptions(k) => self
-                .share_options
-                .get(k)
-                .map(|r| codec::encode(Kind::ShareOptions, r)),
-            RecordKey::FlushMark(k) => self
-                .flush_marks
-                .get(k)
-                .map(|r| codec::encode(Kind::FlushMark, r)),
-            RecordKey::CachedWrites(k) => self
-                .cached_writes
-                .get(k)
-                .map(|r| codec::encode(Kind::CachedWrites, r)),
-            RecordKey::KernelHandle(k) => self
-                .kernel_handles
-                .get(k)
-                .map(|r| codec::encode(Kind::KernelHandle, r)),
+            K::Cluster => encode(Kind::Cluster, self.cluster.as_ref()),
+            K::Node(k) => encode(Kind::Node, self.nodes.get(k)),
+            K::Session(k) => encode(Kind::Session, self.sessions.get(k)),
+            K::Open(k) => encode(Kind::Open, self.opens.get(k)),
+            K::File(k) => self.encode_file(k),
+            K::Lease(file, id) => self.encode_lease(file, id),
+            K::HandleState(k) => self.encode_handle_state(*k),
+            K::Share(k) => encode(Kind::Share, self.shares.get(k)),
+            K::User(k) => encode(Kind::User, self.users.get(k)),
+            K::Token(k) => encode(Kind::Token, self.tokens.get(k)),
+            K::Group(k) => encode(Kind::Group, self.groups.get(k)),
+            K::PendingDelete(k) => encode(Kind::PendingDelete, self.pending_deletes.get(k)),
+            K::AdminToken(k) => encode(Kind::AdminToken, self.admin_tokens.get(k)),
+            K::Block(k) => encode(Kind::Block, self.blocks.get(k)),
+            K::Domain => encode(Kind::Domain, self.domain.as_ref()),
+            K::Dates => encode(Kind::Dates, Some(&self.dates).filter(|it| !it.is_empty())),
+            K::LockPage(open, number) => encode(Kind::LockPage, self.lock_page(*open, *number)),
+            K::Delegation(k) => encode(Kind::Delegation, self.delegations.get(k)),
+            K::PublicAddress(k) => encode(Kind::PublicAddress, self.public_addresses.get(k)),
+            K::Snapshots(k) => encode(Kind::Snapshots, self.snapshots.get(k)),
+            K::ShadowSet(k) => encode(Kind::ShadowSet, self.shadow_sets.get(k)),
+            K::ShareVolume(k) => encode(Kind::ShareVolume, self.share_volumes.get(k)),
+            K::ClusterKey => encode(Kind::ClusterKey, self.cluster_key.as_ref()),
+            K::ClusterOptions => self.encode_options(),
+            K::FenceSettings => encode(Kind::FenceSettings, self.fence_settings.as_ref()),
+            K::NodeMounts(k) => encode(Kind::NodeMounts, self.node_mounts.get(k)),
+            K::NodeFence(k) => encode(Kind::NodeFence, self.node_fences.get(k)),
+            K::ShareOptions(k) => encode(Kind::ShareOptions, self.share_options.get(k)),
+            K::FlushMark(k) => encode(Kind::FlushMark, self.flush_marks.get(k)),
+            K::CachedWrites(k) => encode(Kind::CachedWrites, self.cached_writes.get(k)),
+            K::KernelHandle(k) => encode(Kind::KernelHandle, self.kernel_handles.get(k)),
+            K::KeptOffers => encode_unless_empty(Kind::KeptOffers, &self.kept_offers),
+            K::Keytabs => encode_unless_empty(Kind::Keytabs, &self.keytabs),
+            K::RemovedShares => encode_unless_empty(Kind::RemovedShares, &self.removed_shares),
+            K::FormerVolumes => encode_unless_empty(Kind::FormerVolumes, &self.former_volumes),
+            K::Incidents => encode_unless_empty(Kind::Incidents, &self.incidents),
+            K::StorageHistory => encode_unless_empty(Kind::StorageHistory, &self.storage_history),
+            K::JournalsBegun => encode_unless_empty(Kind::JournalsBegun, &self.journals_begun),
+            K::Journal(k) => encode(Kind::Journal, self.journals.get(k)),
         }
     }
+}
+
+fn encode<T: Serialize>(kind: Kind, record: Option<&T>) -> Option<Vec<u8>> {
+    record.map(|record| envelope::encode(kind, record))
+}
+
+fn encode_unless_empty<T: Serialize + Default + PartialEq>(kind: Kind, all: &T) -> Option<Vec<u8>> {
+    encode(kind, Some(all).filter(|all| **all != T::default()))
+}
+
+/// Loads a record that is not stored while it is empty. False: it was loaded before.
+pub(crate) fn load_once<T: Default + PartialEq>(place: &mut T, record: T) -> bool {
+    std::mem::replace(place, record) == T::default()
 }
 
 fn keys<K: Copy, V>(
@@ -467,6 +481,14 @@ impl RecordKey {
             ),
             Self::Snapshots(k) => with(Kind::Snapshots, &k.0.to_be_bytes()),
             Self::ShadowSet(k) => with(Kind::ShadowSet, &k.0),
+            Self::KeptOffers => vec![Kind::KeptOffers as u8],
+            Self::Keytabs => vec![Kind::Keytabs as u8],
+            Self::RemovedShares => vec![Kind::RemovedShares as u8],
+            Self::FormerVolumes => vec![Kind::FormerVolumes as u8],
+            Self::Incidents => vec![Kind::Incidents as u8],
+            Self::StorageHistory => vec![Kind::StorageHistory as u8],
+            Self::JournalsBegun => vec![Kind::JournalsBegun as u8],
+            Self::Journal(k) => file(Kind::Journal, k),
             Self::ClusterKey => vec![Kind::ClusterKey as u8],
             Self::ClusterOptions => vec![Kind::ClusterOptions as u8],
             Self::FenceSettings => vec![Kind::FenceSettings as u8],

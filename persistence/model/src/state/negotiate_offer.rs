@@ -6,24 +6,16 @@ use std::collections::BTreeMap;
 
 use smb_types::{ClientGuid, Guid};
 
-use super::State;
-use crate::command::{Command, configure::ConfigCommand, share_option};
-use crate::effects::Effects;
+use super::{RecordKey, State};
+use crate::command::Command;
 use crate::id::NodeId;
-use crate::level;
 use crate::outcome::Outcome;
-use crate::record::cluster_options::NegotiateOffer;
-use crate::record::{ClusterOption, ShareOption};
+use crate::record::ShareOption;
+use crate::record::negotiate_offer::NegotiateOffer;
+use crate::upgrade::level;
 
 /// So many clients take less than a quarter of the largest record.
 const KEPT_MAX: usize = 50_000;
-
-impl NegotiateOffer {
-    /// Why a change is refused while [`State::is_offer_fixed`].
-    pub const FIXED: &str = "a change of signing, domain membership or DFS support would make \
-        connected Windows clients lose their handles at their next failover: finish the rolling \
-        upgrade first, or disconnect all clients";
-}
 
 impl State {
     /// What a new client is told.
@@ -38,35 +30,9 @@ impl State {
         }
     }
 
-    /// Tells whether the offer must not change: clients remember it, and nodes of an earlier
-    /// version cannot keep it for them.
-    #[must_use]
-    pub fn is_offer_fixed(&self) -> bool {
-        self.level() < level::KEPT_OFFERS
-            && (self.sessions().next().is_some() || !self.index.detached.is_empty())
-    }
-
-    /// Tells whether a command would change an offer that is fixed. The proposer must check this,
-    /// because earlier versions apply such a command.
-    #[must_use]
-    pub fn changes_fixed_offer(&self, command: &Command) -> bool {
-        self.is_offer_fixed() && {
-            let mut after = self.configuration();
-            _ = after.apply(crate::LogTime::default(), command);
-            after.negotiate_offer() != self.negotiate_offer()
-        }
-    }
-
     /// The reports of the cluster's nodes.
     fn keytabs(&self) -> impl Iterator<Item = (NodeId, bool)> {
-        let reports = self.cluster_options().find_map(|option| match option {
-            ClusterOption::Keytabs(reports) => Some(reports),
-            _ => None,
-        });
-        let reports = reports
-            .into_iter()
-            .flatten()
-            .map(|(node, has_one)| (*node, *has_one));
+        let reports = self.keytabs.iter().map(|(node, has_one)| (*node, *has_one));
         reports.filter(|(node, _)| self.node(*node).is_some())
     }
 
@@ -77,30 +43,22 @@ impl State {
             .find_map(|(id, has_one)| (id == node).then_some(has_one))
     }
 
-    pub(crate) fn report_keytab(
-        &mut self,
-        fx: &mut Effects,
-        node: NodeId,
-        has_one: bool,
-    ) -> Outcome {
-        let mut reports: BTreeMap<_, _> = self.keytabs().collect();
-        reports.insert(node, has_one);
-        share_option::set_of_cluster(self, fx, &ClusterOption::Keytabs(reports), true)
+    pub(crate) fn report_keytab(&mut self, node: NodeId, has_one: bool) -> Outcome {
+        self.keytabs = self.keytabs().chain([(node, has_one)]).collect();
+        self.touch(RecordKey::Keytabs);
+        Outcome::Done
     }
 
     /// What a client was told, if that differs from [`Self::negotiate_offer`].
     #[must_use]
     pub fn kept_offer(&self, client: ClientGuid) -> Option<NegotiateOffer> {
-        self.cluster_options().find_map(|option| match option {
-            ClusterOption::KeptOffers(kept) => kept.get(&client).copied(),
-            _ => None,
-        })
+        self.kept_offers.get(&client).copied()
     }
 
     /// The offer, if a command may change it.
     pub(crate) fn offer_before(&self, command: &Command) -> Option<NegotiateOffer> {
         // The first report after an upgrade states what clients have been told all along.
-        if matches!(command, Command::Configure(ConfigCommand::Keytab(..))) {
+        if matches!(command, Command::Keytab(..)) {
             self.keytabs().next()?;
         }
         let may_change = matches!(
@@ -109,6 +67,7 @@ impl State {
                 | Command::ShareDefine(_)
                 | Command::ShareRemove { .. }
                 | Command::Configure(_)
+                | Command::Keytab(..)
                 | Command::Shadow(..)
                 | Command::ClusterSet { .. }
                 | Command::DomainSet { .. }
@@ -119,7 +78,7 @@ impl State {
 
     /// After a change of the offer: records the clients that have a session or a disconnected
     /// handle, and forgets all others.
-    pub(crate) fn keep_offers(&mut self, fx: &mut Effects, before: NegotiateOffer) {
+    pub(crate) fn keep_offers(&mut self, before: NegotiateOffer) {
         let now = self.negotiate_offer();
         if now == before {
             return;
@@ -133,12 +92,7 @@ impl State {
         while kept.len() > KEPT_MAX {
             kept.pop_last();
         }
-        let is_kept = |option: &&ClusterOption| matches!(option, ClusterOption::KeptOffers(_));
-        let old = self.cluster_options().find(is_kept).cloned();
-        if !kept.is_empty() {
-            share_option::set_of_cluster(self, fx, &ClusterOption::KeptOffers(kept), true);
-        } else if let Some(old) = old {
-            share_option::set_of_cluster(self, fx, &old, false);
-        }
+        self.kept_offers = kept;
+        self.touch(RecordKey::KeptOffers);
     }
 }

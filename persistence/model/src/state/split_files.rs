@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use super::{RecordKey, State};
-use crate::codec::{self, Kind};
+use crate::envelope::{self, Kind};
 use crate::id::{FileKey, LeaseId};
-use crate::level;
 use crate::record::{FileState, Lease};
+use crate::upgrade::level;
 
 /// A file with more opens is split.
 const WHOLE_OPENS_MAX: usize = 16;
@@ -24,12 +24,12 @@ impl State {
             ..FileState::new(file.key, file.share, file.is_directory)
         });
         let file = head.as_ref().or(self.files.get(key).map(|it| &**it))?;
-        Some(codec::encode(Kind::File, file))
+        Some(envelope::encode(Kind::File, file))
     }
 
     pub(super) fn encode_lease(&self, key: &FileKey, id: &LeaseId) -> Option<Vec<u8>> {
         let lease = self.split_file(key)?.leases.get(id)?;
-        Some(codec::encode(Kind::Lease, &(key, lease)))
+        Some(envelope::encode(Kind::Lease, &(key, lease)))
     }
 
     /// The keys of all leases that are records of their own.

@@ -17,7 +17,7 @@ use axum::{
     extract::{Query, State},
     http::StatusCode,
 };
-use persistence_model::{Command, NodeId, OpenId, Outcome, level};
+use persistence_model::{Command, NodeId, OpenId, Outcome};
 use smb_auth::NtHash;
 use smb_types::Sid;
 use tokio::time::Instant;
@@ -33,14 +33,8 @@ const OPENS_AT_ONCE: usize = 1000;
 /// Longest validity of a join token, s.
 const TOKEN_SECONDS_MAX: u64 = 7 * 24 * 3600;
 
-/// With check digits as soon as every program that may join reads them.
-fn written(admin: &Admin, token: &persistence::JoinToken) -> Token {
-    let is_read = admin.store.status().level >= level::CHECKED_TOKENS;
-    let token = if is_read {
-        token.checked()
-    } else {
-        token.to_string()
-    };
+fn written(token: &persistence::JoinToken) -> Token {
+    let token = token.checked();
     Token { token }
 }
 
@@ -141,7 +135,7 @@ pub(super) async fn token_create(
         .store
         .create_token(Duration::from_secs(body.seconds))
         .await?;
-    Ok(Json(written(&admin, &token)))
+    Ok(Json(written(&token)))
 }
 
 pub(super) async fn node_drain(
@@ -258,7 +252,7 @@ pub(super) async fn node_replace(
             Duration::from_secs(body.seconds),
         )
         .await?;
-    Ok(Json(written(&admin, &token)))
+    Ok(Json(written(&token)))
 }
 
 pub(super) async fn node_address(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use admin_api::{answer::Done, nodes::NodeWord, settings::SettingsChange, shares::Added};
 use axum::{Json, extract::State};
 use holdfast_storage::fence::check::find_programs;
-use persistence_model::{Command, FenceCommand, FenceSettings, NodeId};
+use persistence_model::{Command, FenceCommand, NodeId};
 
 use super::{
     Admin, Problem,
@@ -39,14 +39,11 @@ pub(super) fn command_for(
     let mut settings = instead_of.clone().unwrap_or_default();
     settings.levels = change.fence.clone().unwrap_or(settings.levels);
     settings.timeout_ms = change.fence_timeout_ms.unwrap_or(settings.timeout_ms);
-    let is_default = settings == FenceSettings::default();
     settings.check().map_err(bad)?;
     find_programs(&settings).map_err(bad)?;
     let command = Command::Fence(FenceCommand::Set {
         settings,
         instead_of,
     });
-    // The output of `cluster show` may be set again, also while the cluster is being upgraded.
-    let is_early = records.level() < command.format();
-    Ok((!(is_default && is_early)).then_some(command))
+    Ok(Some(command))
 }

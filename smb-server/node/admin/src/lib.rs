@@ -51,6 +51,7 @@ mod state;
 mod storage;
 mod support;
 pub mod token;
+mod upgrade_gate;
 pub mod view;
 pub mod witness;
 

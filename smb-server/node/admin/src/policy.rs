@@ -83,14 +83,7 @@ pub(super) fn commands(change: &PolicyChange, records: &Records) -> Result<Vec<C
         .quic_pipes
         .filter(|it| records.quic_pipes() != Some(*it));
     let pipes = pipes.map(|it| Command::ClusterOptionSet(ClusterOption::QuicPipes(it), true));
-    let is_changed = before.quic_pipes != wanted.quic_pipes;
-    commands.extend(pipes.filter(|it| is_changed || records.level() >= it.format()));
-    if commands
-        .iter()
-        .any(|command| records.level() < command.format())
-    {
-        return Err("these settings can be changed when all nodes run this version".to_owned());
-    }
+    commands.extend(pipes);
     Ok(commands)
 }
 

@@ -28,9 +28,9 @@ pub(super) async fn set(
     Json(new): Json<QuicSet>,
 ) -> Answer<QuicView> {
     let bad = |because: String| Problem::new(StatusCode::BAD_REQUEST, because);
-    let (old, port, level) = admin.store.with_state(|records| {
+    let (old, port) = admin.store.with_state(|records| {
         let port = policy::of_records(records).quic_port;
-        (keys::of_records(records).cloned(), port, records.level())
+        (keys::of_records(records).cloned(), port)
     });
     let previous = admin.store.with_state(view_of_records).map(|old| old.names);
     let mut reset_secret = [0; 32];
@@ -66,16 +66,11 @@ pub(super) async fn set(
         .verify(&keys.chain)
         .map_err(|error| bad(error.to_string()))?;
     let command = Command::ClusterOptionSet(ClusterOption::Quic(Box::new(keys)), true);
-    if level < command.format() {
-        return Err(bad(
-            "QUIC can be turned on when all nodes run this version".into()
-        ));
-    }
-    // Without a stored choice, the pipes would be open as in version 0.3.0.
+    // Without a stored choice, the pipes would be open.
     let close = Command::ClusterOptionSet(ClusterOption::QuicPipes(false), true);
     let is_first =
         |records: &Records| records.quic_pipes().is_none() && keys::of_records(records).is_none();
-    if level >= close.format() && admin.store.with_state(is_first) {
+    if admin.store.with_state(is_first) {
         _ = carry_out(&admin, close).await?;
     }
     _ = carry_out(&admin, command).await?;

@@ -18,7 +18,7 @@ use persistence_model::AdminRole;
 use super::{
     Admin,
     caller::{self, CHANGE_BYTES_MAX, Guard},
-    majority,
+    majority, upgrade_gate,
 };
 
 /// The handlers that have been added so far.
@@ -44,7 +44,7 @@ impl Routes {
         // The router itself refuses a second handler for a route.
         assert_eq!(self.0.len(), ROUTES.len(), "every route has a handler");
         let add = |router: Router<_>, (route, handler): (Route, _)| {
-            router.route(route.path, guarded(handler, route.access, admin))
+            router.route(route.path, guarded(handler, &route, admin))
         };
         self.0
             .into_iter()
@@ -56,13 +56,14 @@ impl Routes {
 
 fn guarded(
     handler: MethodRouter<Arc<Admin>>,
-    access: Access,
+    route: &Route,
     admin: &Arc<Admin>,
 ) -> MethodRouter<Arc<Admin>> {
     let large_body = DefaultBodyLimit::max(CHANGE_BYTES_MAX);
     let dated = from_fn_with_state(Arc::clone(admin), majority::dated);
     let quorum = from_fn_with_state(Arc::clone(admin), majority::required);
-    let (handler, role, is_audited) = match access {
+    let handler = upgrade_gate::around(handler, route, admin);
+    let (handler, role, is_audited) = match route.access {
         Access::Anyone => return handler,
         Access::Viewer => (handler.route_layer(dated), AdminRole::Viewer, false),
         Access::Operator => (handler.route_layer(large_body), AdminRole::Operator, false),

@@ -10,7 +10,7 @@ use axum::{Json, extract::State, http::StatusCode};
 use holdfast_base::peers;
 use holdfast_ceph::managed::{MountStates, mount_of};
 use persistence_model::{
-    CephKey, ManagedStorage, Node, ShareTrouble, State as Records, StorageCommand, level,
+    CephKey, ManagedStorage, Node, ShareTrouble, State as Records, StorageCommand,
 };
 
 use super::{
@@ -73,9 +73,7 @@ pub(super) async fn add(
     State(admin): State<Arc<Admin>>,
     Json(new): Json<StorageAdd>,
 ) -> Answer<Done> {
-    if admin.store.with_state(Records::level) < level::STORAGE {
-        return Err(bad("storage can be added when all nodes run this version"));
-    } else if admin.config.voter_only {
+    if admin.config.voter_only {
         return Err(bad(
             "this node is voter-only and mounts nothing: use a node that serves clients",
         ));

@@ -40,15 +40,7 @@ pub fn of_records(records: &Records) -> Policy {
             // The keys are secret, and have routes of their own.
             ClusterOption::Quic(_) => all.quic_pipes = records.quic_pipes().unwrap_or(true),
             ClusterOption::QuicPipes(are_open) => all.quic_pipes = *are_open,
-            ClusterOption::EncryptionDesired
-            | ClusterOption::Incidents(_)
-            | ClusterOption::Storages(_)
-            | ClusterOption::StorageHistory(_)
-            | ClusterOption::Journals(_)
-            | ClusterOption::KeptOffers(_)
-            | ClusterOption::Keytabs(_)
-            | ClusterOption::FormerVolumes(_)
-            | ClusterOption::RemovedShares(_) => {}
+            ClusterOption::EncryptionDesired | ClusterOption::Storages(_) => {}
         }
     }
     all

@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use holdfast_base::may_hang;
-use persistence_model::{Command, Eviction, NodeId, Outcome, State, StorageCommand};
+use persistence_model::{Command, Eviction, NodeId, Outcome, StorageCommand};
 use smb_backend::{CephClient, CephDaemon};
 
 use super::{
@@ -51,9 +51,6 @@ impl Ceph {
 
     async fn record(&self, command: StorageCommand) -> Result<(), EvictionError> {
         let command = Command::from(command);
-        if self.store.with_state(State::level) < command.format() {
-            return Ok(());
-        }
         match self.store.propose_within(command, RECORD_MAX).await {
             Ok(Outcome::Done) => Ok(()),
             other => Err(EvictionError::NotRecorded(other.into())),

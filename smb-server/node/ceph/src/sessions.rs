@@ -25,7 +25,7 @@ use super::{
 
 /// Longest wait for the record.
 const RECORD_MAX: Duration = Duration::from_secs(10);
-/// Pause between two comparisons with the records: shares change, and so does the format level.
+/// Pause between two comparisons with the records: shares change.
 const PAUSE: Duration = Duration::from_secs(5);
 /// Longest wait for an address, unless the fence's timeout is raised, and for the blocklist.
 const LOOKUP_MAX: Duration = Duration::from_secs(15);
@@ -251,12 +251,8 @@ impl StorageSessions {
         );
     }
 
-    /// Leaves out what the cluster's format level does not have yet.
     async fn record(&self, command: FenceCommand) -> Result<(), RecordError> {
         let command = Command::Fence(command);
-        if self.store.with_state(State::level) < command.format() {
-            return Ok(());
-        }
         match self.store.propose_within(command, RECORD_MAX).await {
             Ok(Outcome::Done) => Ok(()),
             Ok(Outcome::Rejected(why)) => Err(RecordError::Rejected(why)),

@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use kerberos::Keytab;
 use persistence::{Store, StoreError};
-use persistence_model::{Command, Domain, NegotiateOffer, Outcome, Rejection, State};
+use persistence_model::{Command, Domain, Outcome, Rejection};
 use smb_types::Sid;
 
 use super::{
@@ -67,7 +67,6 @@ pub struct JoinPlan {
 pub async fn join(store: &Store, plan: &JoinPlan, login: &Login) -> Result<Domain, DomainError> {
     let domain = plan.domain.to_lowercase();
     let account = account_name(store, plan)?;
-    check_offer(store, would_require_signing)?;
     let before = present(store);
     check_free(before.as_ref(), &domain)?;
     let administrator = Administrator {
@@ -126,7 +125,6 @@ pub async fn join_with_keys(
     keytab: Vec<u8>,
 ) -> Result<Domain, DomainError> {
     let account = account_name(store, plan)?;
-    check_offer(store, would_require_signing)?;
     let before = present(store);
     check_free(before.as_ref(), &plan.domain)?;
     Keytab::of_content(&keytab)
@@ -151,11 +149,6 @@ pub async fn join_with_keys(
 /// The cluster is in no domain, the domain refuses, or the records cannot be changed.
 pub async fn leave(store: &Store, login: Option<&Login>) -> Result<(), DomainError> {
     let before = present(store).ok_or_else(not_a_member)?;
-    let command = Command::DomainSet {
-        domain: None,
-        instead_of: Some(Box::new(before.clone())),
-    };
-    check_offer(store, |state| state.changes_fixed_offer(&command))?;
     if let Some(login) = login {
         let domain = before.realm.to_lowercase();
         let administrator = Administrator {
@@ -231,18 +224,6 @@ fn account_name(store: &Store, plan: &JoinPlan) -> Result<String, DomainError> {
         )));
     }
     Ok(name)
-}
-
-fn would_require_signing(state: &State) -> bool {
-    state.is_offer_fixed() && !state.negotiate_offer().requires_signing
-}
-
-/// Refuses before anything is changed in the domain.
-fn check_offer(store: &Store, changes: impl FnOnce(&State) -> bool) -> Result<(), DomainError> {
-    if store.with_state(changes) {
-        return Err(DomainError::Refused(NegotiateOffer::FIXED.to_owned()));
-    }
-    Ok(())
 }
 
 /// The old domain's account would stay there, with a password that is never renewed.

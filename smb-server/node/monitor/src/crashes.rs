@@ -14,7 +14,7 @@ use std::{
 
 use holdfast_base::{clock::unix_s, config::Config, may_hang};
 use persistence::{Store, StoreError};
-use persistence_model::{Command, ConfigCommand, Incarnation, IncidentCommand, Outcome, level};
+use persistence_model::{Command, Incarnation, IncidentCommand, Outcome};
 use tokio_util::sync::CancellationToken;
 
 const PREFIX: &str = "running-";
@@ -40,16 +40,9 @@ pub fn unreported(data_dir: &Path) -> BTreeSet<Incarnation> {
 /// Proposes a change of the incidents.
 ///
 /// # Errors
-/// There is no quorum, or a node runs an earlier version.
+/// There is no quorum.
 pub async fn propose(store: &Store, command: IncidentCommand) -> Result<Outcome, StoreError> {
-    if store.with_state(|records| records.level()) < level::INCIDENTS {
-        return Err(StoreError::Refused(
-            "this is possible when all nodes run this version: finish the upgrade first".to_owned(),
-        ));
-    }
-    store
-        .propose(Command::Configure(ConfigCommand::Incident(command)))
-        .await
+    store.propose(Command::Incident(command)).await
 }
 
 /// Runs until `stop` fires. If `orderly` has not fired by then, this run counts as a crash.

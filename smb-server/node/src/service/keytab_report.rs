@@ -4,17 +4,17 @@
 use std::time::Duration;
 
 use persistence::Store;
-use persistence_model::{Command, ConfigCommand, level};
+use persistence_model::Command;
 
-/// Pause between two tries during a rolling upgrade, or without quorum.
+/// Pause between two tries without quorum.
 const RETRY: Duration = Duration::from_secs(2);
 
 /// Tries once. True: the records are right.
 pub(super) async fn try_once(store: &Store, has_keytab: bool) -> bool {
     let node = store.node();
-    let (level, known) = store.with_state(|state| (state.level(), state.has_keytab(node)));
-    let report = Command::Configure(ConfigCommand::Keytab(node, has_keytab));
-    known == Some(has_keytab) || (level >= level::CONFIGURE && store.propose(report).await.is_ok())
+    let known = store.with_state(|state| state.has_keytab(node));
+    let report = Command::Keytab(node, has_keytab);
+    known == Some(has_keytab) || store.propose(report).await.is_ok()
 }
 
 /// Tries until the records are right.

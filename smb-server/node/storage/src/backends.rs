@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use holdfast_base::config::Programs;
 use holdfast_ceph::sessions::StorageSessions;
 use persistence_model::{
-    Share, ShareId, ShareSettings, SnapshotContent, SnapshotMethod, WriteCache, level,
+    Share, ShareId, ShareSettings, SnapshotContent, SnapshotMethod, WriteCache,
 };
 use smb_backend::{
     Backend, BackendError, PosixBackend, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool,
@@ -69,8 +69,6 @@ impl BackendFactory for Storage {
             source: std::io::Error::other(error),
         })?;
         self.guard_inner_mounts(share, &backend);
-        backend
-            .keep_large_values_if(move || store.with_state(|state| state.level()) >= level::LARGE);
         Ok(Arc::new(match &self.programs.quota {
             Some(program) => backend.with_quota_program(program, &share.settings.path),
             None => backend,
@@ -107,10 +105,6 @@ impl Storage {
             refused_mounts::record(&name, mount.mount_point(), admitted.as_ref().err());
             admitted.map_err(|refusal| refusal.for_client(mount))
         });
-    }
-
-    fn has_lazy_layers(&self) -> bool {
-        self.store.with_state(|state| state.level()) >= level::LAZY_LAYER
     }
 
     /// Opens a share's directory if this node may serve it. Nothing is written there before.
@@ -182,11 +176,7 @@ impl SnapshotMaker for Storage {
         progress: &SnapshotProgress,
     ) -> Result<SnapshotContent, String> {
         let (backend, job) = (self.open(&order.share).map_err(text)?, self.job(order)?);
-        let made = if self.has_lazy_layers() {
-            backend.make_snapshot_lazily(&job, progress)
-        } else {
-            backend.make_snapshot(&job, progress)
-        };
+        let made = backend.make_snapshot_lazily(&job, progress);
         let SnapshotMade {
             location,
             bytes,
@@ -218,12 +208,6 @@ impl SnapshotMaker for Storage {
 
     fn check_complete(&self, order: &SnapshotOrder) -> Result<(), String> {
         let (backend, job) = (self.open(&order.share).map_err(text)?, self.job(order)?);
-        if !self.has_lazy_layers() && !backend.is_small_enough(&job).map_err(text)? {
-            return Err(format!(
-                "the backup asks for auto-recovery, which on CephFS is limited to {} files and directories until every node runs this version: finish the upgrade",
-                smb_backend::LAYER_ENTRIES_MAX
-            ));
-        }
         backend.left_out(&job).map_err(text)?.first().map_or(Ok(()), |path| {
             Err(format!(
                 "{path:?} is a nested subvolume, dataset or mount, which a snapshot leaves out: move it out of the share and give it a share of its own"

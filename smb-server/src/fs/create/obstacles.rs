@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use persistence_model::{FileKey, Link, PendingDelete, ShareId, State};
 use smb_backend::BackendError;
-use smb_types::{NtStatus, ShareAccess};
+use smb_types::NtStatus;
 
 use super::target_file::TargetFile;
 use crate::{
@@ -63,30 +63,6 @@ pub(super) async fn open_when_free(
     overwrites: bool,
 ) -> Result<Option<Unproven>, Refusal> {
     when_free(caller, || target.open(found, overwrites)).await
-}
-
-/// Who may delete a file may delete its streams: every open of one must share that. From format
-/// level 6 on the records check this.
-// MS-FSA 2.1.5.1.2.2
-pub(super) fn check_streams_share_delete(
-    caller: &dyn Caller,
-    file: FileKey,
-) -> Result<(), Refusal> {
-    let in_the_way = caller.server().store.with_state(|state| {
-        let mut opens = state
-            .named_streams(&file)
-            .flat_map(|stream| stream.opens.iter())
-            .filter_map(|id| state.open(*id));
-        opens.any(|open| !open.is_stat() && !open.share_access.contains(ShareAccess::DELETE))
-    });
-    if in_the_way {
-        Err(Refusal::new(
-            NtStatus::SHARING_VIOLATION,
-            "an open of a stream does not share deleting",
-        ))
-    } else {
-        Ok(())
-    }
 }
 
 /// A file and the name by which it was to be opened.

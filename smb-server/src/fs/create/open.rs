@@ -16,7 +16,7 @@ use std::sync::{Arc, OnceLock};
 
 use persistence_model::{
     Command, FileKey, LeaseId, NameClaim, OpenId, OpenRequest, Outcome, RequestedDurability,
-    RequestedOplock, State,
+    RequestedOplock,
 };
 use smb_backend::{BackendError, FileKind};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
@@ -28,9 +28,7 @@ use self::create_guid::{caching_of_first_try, is_known_replay, refuse_second};
 use super::{
     Opened,
     backend_handle::BackendHandle,
-    obstacles::{
-        Named, check_streams_share_delete, is_finished_soon, is_removed_soon, open_when_free,
-    },
+    obstacles::{Named, is_finished_soon, is_removed_soon, open_when_free},
     params::CreateParams,
     plan::{self, Plan},
     target_file::TargetFile,
@@ -387,16 +385,11 @@ impl OpenAttempt<'_> {
         target.convert_stream(self.caller, found).await?;
         let share = &target.tree.share;
         let key = share.file_key(found.metadata.key);
-        let holds_names = self.caller.server().store.with_state(State::holds_names);
-        if !holds_names && handle.stream.is_none() && handle.granted.contains(AccessMask::DELETE) {
-            check_streams_share_delete(self.caller, key)?;
-        }
         let request = self.request(Wanted {
             file: Some(key),
             path: Some(record_path(&found.path, handle.stream.as_deref())),
             // A reservation with a claim and a file is that of a new stream, or overwrites.
-            claim: (target.claim_of(found))
-                .filter(|_| holds_names && (overwrites || !self.is_known)),
+            claim: (target.claim_of(found)).filter(|_| overwrites || !self.is_known),
             is_directory: found.metadata.is_directory(),
             granted: handle.granted,
             maximal: handle.maximal,

@@ -124,10 +124,7 @@ async fn until_reachable(
 ) -> Result<(), Refusal> {
     let mut began = None;
     loop {
-        until_none(caller, |state| {
-            state.journals().all.iter().find(|it| has_journal(it))
-        })
-        .await?;
+        until_none(caller, |state| state.journals().find(|it| has_journal(it))).await?;
         let server = caller.server();
         if !server.backends().blocks_files(share) {
             return Ok(());

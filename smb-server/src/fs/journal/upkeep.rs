@@ -31,7 +31,7 @@ pub async fn run(server: Arc<Server>, stop: CancellationToken) {
                 let enabled = state
                     .shares()
                     .filter(|it| it.settings.ca && state.share_uses_journals(it.id));
-                let stored = state.journals().all.iter().map(|it| it.share);
+                let stored = state.journals().map(|it| it.share);
                 (enabled.map(|it| it.id).collect(), stored.collect())
             });
         shares.retain(|share| server.backends().takes_journals(*share));
@@ -87,13 +87,7 @@ async fn check(server: Arc<Server>, id: ShareId) {
                     .journal_node(it)
                     .is_none_or(|node| node == server.store.node())
         };
-        state
-            .journals()
-            .all
-            .iter()
-            .filter(is_free)
-            .map(|it| it.file)
-            .collect()
+        state.journals().filter(is_free).map(|it| it.file).collect()
     });
     for file in unheld {
         if !server.journals.by_file.lock().contains_key(&file)

@@ -7,7 +7,7 @@
 
 use persistence_model::{
     Command, FileKey, Link, OpenId, OpenRequest, Outcome, PendingDelete, RequestedDurability,
-    RequestedOplock, State, level,
+    RequestedOplock, State,
 };
 use smb_backend::{FileKind, RelPath};
 use smb_proto::info::NotifyAction;
@@ -156,8 +156,7 @@ pub(super) async fn make_way(
 ) -> Result<Way, Refusal> {
     let (node, store) = (caller.server().store.node(), &caller.server().store);
     let may_be_open = |state: &State| {
-        state.level() >= level::SET_ASIDE
-            && (state.has_record_of(occupant) || state.may_be_open_elsewhere(occupant, node))
+        state.has_record_of(occupant) || state.may_be_open_elsewhere(occupant, node)
     };
     if !store.with_state(may_be_open) {
         return Ok(Way::NotOpen);
@@ -297,10 +296,8 @@ pub(super) fn is_shared(caller: &dyn Caller, open: &Open) -> bool {
             is_directory: open.is_directory,
             node: caller.server().store.node(),
         };
-        state.level() >= level::SET_ASIDE
-            && (others
-                .any(|other| state.is_same_link(open.file, &link, &Link::of(open.file, other)))
-                || !state.is_due(&removal))
+        others.any(|other| state.is_same_link(open.file, &link, &Link::of(open.file, other)))
+            || !state.is_due(&removal)
     })
 }
 

@@ -224,10 +224,9 @@ impl Rename {
         deletion::wait_for_streams(caller.server(), [open.file.unnamed()]).await?;
         let is_taken = self.key != open.file && is_open(caller, open, self.key).await?;
         let is_alone = |state: &State| {
-            state.holds_names()
-                && state
-                    .file(&open.file)
-                    .is_some_and(|file| file.opens.len() == 1)
+            state
+                .file(&open.file)
+                .is_some_and(|file| file.opens.len() == 1)
         };
         let moves =
             self.key != open.file && !is_taken && caller.server().store.with_state(is_alone);

@@ -95,12 +95,12 @@ async fn make_token(
 async fn cluster_key(caller: &dyn Caller) -> Result<ClusterKey, Refusal> {
     let store = &caller.server().store;
     let create = Command::ClusterKeyCreate(ClusterKey(random()));
-    if store.with_state(|state| state.cluster_key().is_none() && state.level() >= create.format()) {
+    if store.with_state(|state| state.cluster_key().is_none()) {
         check_outcome(&caller.server().propose(create).await?)?;
     }
     store.with_state(State::cluster_key).ok_or(Refusal::new(
         NtStatus::OFFLOAD_READ_FILE_NOT_SUPPORTED,
-        "offload tokens need this version at every node",
+        "the cluster has no key for offload tokens",
     ))
 }
 

@@ -83,7 +83,7 @@ pub(super) async fn supported_share(
 ) -> Result<ShareId, u32> {
     let share = share_of(server, unc)?;
     let (is_possible, is_chosen) = server.store.with_state(|state| {
-        let is_possible = state.level() >= snapshots::LEVEL && state.exposed_by(share).is_none();
+        let is_possible = state.exposed_by(share).is_none();
         (
             is_possible,
             state

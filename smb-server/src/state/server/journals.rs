@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use persistence_model::{JournalCommand, JournalRecord, State, level};
+use persistence_model::{JournalCommand, JournalRecord};
 use smb_backend::{FileKey, journal::JournalName};
 use smb_types::NtStatus;
 
@@ -85,20 +85,18 @@ impl Server {
             else {
                 continue;
             };
-            if self.store.with_state(State::level) >= level::JOURNALS {
-                let record = JournalRecord {
-                    file,
-                    id: name.id,
-                    share: share.share_id,
-                    path,
-                    holder: None,
-                    problem: None,
-                };
-                if self.propose(JournalCommand::Found(record).into()).await
-                    == Ok(persistence_model::Outcome::Done)
-                {
-                    continue;
-                }
+            let record = JournalRecord {
+                file,
+                id: name.id,
+                share: share.share_id,
+                path,
+                holder: None,
+                problem: None,
+            };
+            if self.propose(JournalCommand::Found(record).into()).await
+                == Ok(persistence_model::Outcome::Done)
+            {
+                continue;
             }
             if !is_recorded() {
                 return Err(format!("{} is not in the records", name.path()));

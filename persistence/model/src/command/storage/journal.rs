@@ -1,15 +1,12 @@
 //! Decides when a file gets a failover journal, which node holds it, and who waits for it.
 
-use std::sync::LazyLock;
-
 use serde::{Deserialize, Serialize};
 use smb_types::{AccessMask, NtStatus};
 
-use crate::command::share_option;
 use crate::effects::{CommandResult, Effects, live, refuse, reject};
 use crate::{
-    ClusterOption, FileKey, JournalHolder, JournalRecord, Journals, Open, OpenId, OpenState,
-    Outcome, Rejection, ShareId, ShareOption, State, level,
+    FileKey, JournalHolder, JournalRecord, Open, OpenId, OpenState, Outcome, Rejection, ShareId,
+    ShareOption, State, state::RecordKey, upgrade::level,
 };
 
 /// Further files wait for their storage.
@@ -36,7 +33,7 @@ pub enum JournalCommand {
 
 impl From<JournalCommand> for crate::Command {
     fn from(command: JournalCommand) -> Self {
-        Self::Configure(crate::ConfigCommand::Journal(Box::new(command)))
+        Self::Journal(Box::new(command))
     }
 }
 
@@ -108,30 +105,19 @@ pub(crate) fn apply(
         (Finish(_, by), Some(old)) if old.holder == Some(*by) => None,
         _ => return reject(Rejection::Changed),
     };
-    let mut journals = state.journals().clone();
-    journals.all.retain(|it| it.file != file);
-    journals
-        .begun
-        .retain(|share, _| state.share(*share).is_some());
-    if let Some(new) = new {
-        *journals.begun.entry(new.share).or_default() +=
-            u64::from(state.journal_of(file).is_none());
-        let at = journals.all.partition_point(|it| it.file < file);
-        journals.all.insert(at, new);
+    let shares = &state.shares;
+    (state.journals_begun).retain(|share, _| shares.contains_key(share));
+    match new {
+        Some(new) => {
+            let begun = state.journals_begun.entry(new.share).or_default();
+            *begun += u64::from(state.journals.insert(file, new).is_none());
+        }
+        None => _ = state.journals.remove(&file),
     }
+    state.touch(RecordKey::Journal(file));
+    state.touch(RecordKey::JournalsBegun);
     fx.changed(file);
-    Ok(share_option::set_of_cluster(
-        state,
-        fx,
-        &ClusterOption::Journals(Box::new(journals)),
-        true,
-    ))
-}
-
-/// A restored cluster finds its journals on the storage.
-pub(crate) fn forget_all(state: &mut State, fx: &mut Effects) {
-    let option = ClusterOption::Journals(Box::new(state.journals().clone()));
-    share_option::set_of_cluster(state, fx, &option, false);
+    Ok(Outcome::Done)
 }
 
 /// A file is neither opened nor replaced before its journal is merged.
@@ -145,32 +131,29 @@ pub(crate) fn check_merged(state: &State, file: FileKey) -> CommandResult<()> {
 
 /// A share that stores a journal is neither removed nor moved.
 pub(crate) fn check_none_in(state: &State, share: ShareId) -> CommandResult<()> {
-    if state.journals().all.iter().any(|it| it.share == share) {
+    if state.journals().any(|it| it.share == share) {
         return reject(Rejection::Changed);
     }
     Ok(())
 }
 
 impl State {
-    /// The failover journals.
+    /// The failover journals, in the order of their files.
+    pub fn journals(&self) -> impl ExactSizeIterator<Item = &JournalRecord> + Clone {
+        self.journals.values()
+    }
+
+    /// How many journals a share has had. A snapshot is complete only if this has not changed
+    /// while it was taken.
     #[must_use]
-    pub fn journals(&self) -> &Journals {
-        static NONE: LazyLock<Journals> = LazyLock::new(Journals::default);
-        let recorded = self.cluster_options().find_map(|option| match option {
-            ClusterOption::Journals(all) => Some(&**all),
-            _ => None,
-        });
-        recorded.unwrap_or(&NONE)
+    pub fn journals_begun(&self, share: ShareId) -> u64 {
+        self.journals_begun.get(&share).copied().unwrap_or(0)
     }
 
     /// The journal of a file, or of a stream's file.
     #[must_use]
     pub fn journal_of(&self, file: FileKey) -> Option<&JournalRecord> {
-        let all = &self.journals().all;
-        all.get(
-            all.binary_search_by_key(&file.unnamed(), |it| it.file)
-                .ok()?,
-        )
+        self.journals.get(&file.unnamed())
     }
 
     /// The live node that holds a journal.
@@ -222,7 +205,7 @@ impl State {
             .all_opens_of(file)
             .find(|it| it.granted_access.contains(AccessMask::WRITE_DATA))?;
         let is_away = |open: &Open| open.owner.is_none_or(|owner| self.is_over(&owner));
-        (self.journals().all.len() < JOURNALS_MAX
+        (self.journals.len() < JOURNALS_MAX
             && self.suits_journal(writer)
             && self.all_opens_of(file).all(is_away))
         .then_some(writer)

@@ -4,17 +4,15 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::command::share_option::set_of_cluster;
-use crate::effects::Effects;
-use crate::level;
-use crate::record::{ClusterOption, ShareSettings};
-use crate::state::State;
+use crate::record::ShareSettings;
+use crate::state::{RecordKey, State};
+use crate::upgrade::level;
 
 /// Earlier directories are forgotten.
 const FORMER_MAX: usize = 256;
 
 /// Remembers the volume id of a directory that is no longer shared, unless a share has that id.
-pub(crate) fn remember(state: &mut State, fx: &mut Effects, old: &ShareSettings) {
+pub(crate) fn remember(state: &mut State, old: &ShareSettings) {
     let id = old.volume.id;
     // 0 is no id.
     if state.level() < level::VOLUME_IDS
@@ -23,24 +21,17 @@ pub(crate) fn remember(state: &mut State, fx: &mut Effects, old: &ShareSettings)
     {
         return;
     }
-    let earlier = recorded(state).iter().filter(|(path, _)| *path != old.path);
-    let all = std::iter::once((old.path.clone(), id)).chain(earlier.cloned());
-    let option = ClusterOption::FormerVolumes(all.take(FORMER_MAX).collect());
-    set_of_cluster(state, fx, &option, true);
-}
-
-fn recorded(state: &State) -> &[(String, u64)] {
-    let all = state.cluster_options().find_map(|option| match option {
-        ClusterOption::FormerVolumes(all) => Some(&all[..]),
-        _ => None,
-    });
-    all.unwrap_or_default()
+    let all = &mut state.former_volumes;
+    all.retain(|(path, _)| *path != old.path);
+    all.insert(0, (old.path.clone(), id));
+    all.truncate(FORMER_MAX);
+    state.touch(RecordKey::FormerVolumes);
 }
 
 impl State {
     /// The paths and volume ids of former shares that lie within a share, the latest first.
     pub fn former_volumes(&self) -> impl Iterator<Item = (&Path, u64)> {
-        let former = recorded(self);
+        let former = &self.former_volumes;
         let shares = self.shares().take_while(|_| !former.is_empty());
         let roots: BTreeSet<&Path> = shares.map(|it| Path::new(&it.settings.path)).collect();
         let former = former.iter().map(|(path, id)| (Path::new(path), *id));

@@ -2,7 +2,7 @@
 
 use holdfast_monitor::health::{self, Facts};
 use persistence::Quorum;
-use persistence_model::{Share, SnapshotOrigin, State as Records, level};
+use persistence_model::{Share, SnapshotOrigin, State as Records};
 
 use super::{Draft, lost_access};
 use crate::Admin;
@@ -87,14 +87,9 @@ fn of_share(before: &Records, after: &Records, share: &Share) -> Vec<String> {
             let is_listed = after
                 .all_snapshots()
                 .any(|it| it.snapshots == old.snapshots);
-            let until = if before.level() < level::CONFIGURE {
-                "even if the share is added again"
-            } else {
-                "until the directory is shared again"
-            };
             let count = old.snapshots.len();
             lines.extend((!is_listed).then(|| {
-                format!("the snapshots of {name} ({count}) are no longer listed, {until}")
+                format!("the snapshots of {name} ({count}) are no longer listed, until the directory is shared again")
             }));
         } else if keeps_fewer && is_scheduled && is.total() > 0 {
             lines.push(format!(

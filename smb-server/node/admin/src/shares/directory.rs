@@ -9,9 +9,7 @@ use holdfast_storage::{
     coherence::{self, verify},
     directories::{self, DirectoryView},
 };
-use persistence_model::{
-    Coherence, NodeId, Share, ShareId, ShareSettings, State as Records, level,
-};
+use persistence_model::{Coherence, NodeId, Share, ShareId, ShareSettings, State as Records};
 use smb_backend::{Backend as _, CephClient, OpenHow, PosixBackend, RelPath, Want};
 use smb_server::access::share_acl;
 use smb_types::Guid;
@@ -103,13 +101,6 @@ pub(super) async fn create(admin: &Admin, share: &ShareView) -> Result<(), Probl
 /// Handles, and files that are to be deleted, are of one directory.
 pub(super) fn check_unused(records: &Records, share: &Share) -> Result<(), String> {
     let name = &share.name;
-    if records.level() < level::MOVED_SHARES {
-        return Err(
-            "the directory of a share can only be changed when all nodes run this version: \
-            `holdfast status` shows which do not"
-                .to_owned(),
-        );
-    }
     match records.opens_of_share(share.id).len() {
         0 => {}
         open => {

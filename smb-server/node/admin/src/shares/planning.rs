@@ -1,7 +1,4 @@
 //! The steps that add and change shares: their commands, and their work on the storage.
-//!
-//! A share's settings and options are set by one command, or in a safe order while the cluster is
-//! below the format level of that command.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,8 +13,8 @@ use axum::http::StatusCode;
 use holdfast_base::may_hang;
 use holdfast_storage::{directories, layout};
 use persistence_model::{
-    Coherence, Command, NodeId, Outcome, Rejection, ShareConfig, ShareDefinition, ShareId,
-    SharePlacement, ShareSettings, State as Records, Volume, level,
+    Coherence, Command, NodeId, ShareConfig, ShareDefinition, ShareId, SharePlacement,
+    ShareSettings, State as Records, Volume,
 };
 
 use super::{
@@ -94,34 +91,14 @@ pub(crate) fn add(
     draft
         .warnings
         .extend(warnings.iter().map(|text| format!("{name}: {text}")));
-    if draft.records.level() >= level::SHARE_DEFINITION {
-        let definition = ShareDefinition::Add {
-            name,
-            config,
-            placement,
-        };
-        return draft
-            .run(Command::ShareDefine(Box::new(definition)))
-            .map(drop);
-    }
-    let settings = if config.options.is_empty() {
-        config.settings.clone()
-    } else {
-        config.closed_settings()
-    };
-    let first = ShareConfig::new(settings.clone(), []);
-    let with_options = ShareConfig::new(settings.clone(), config.options.clone());
-    let Outcome::ShareAdded { share } = draft.run(Command::ShareAdd {
+    let definition = ShareDefinition::Add {
         name,
-        settings,
+        config,
         placement,
-    })?
-    else {
-        return Err(Rejection::Changed.into());
     };
-    let mut steps = with_options.steps_from(share, &first);
-    steps.extend(config.steps_from(share, &with_options));
-    (steps.into_iter()).try_for_each(|command| draft.run(command).map(drop))
+    draft
+        .run(Command::ShareDefine(Box::new(definition)))
+        .map(drop)
 }
 
 pub(crate) fn set(
@@ -179,36 +156,14 @@ fn change(
     draft
         .warnings
         .extend(warnings.iter().map(|text| format!("{name}: {text}")));
-    replace(draft, share.id, &before, &config)
-}
-
-fn replace(
-    draft: &mut Draft,
-    share: ShareId,
-    before: &ShareConfig,
-    config: &ShareConfig,
-) -> Result<(), Problem> {
-    let commands = if draft.records.level() >= level::SHARE_DEFINITION {
-        let (config, instead_of) = (config.clone(), Box::new(before.clone()));
-        vec![Command::ShareDefine(Box::new(ShareDefinition::Change {
-            share,
-            config,
-            instead_of,
-        }))]
-    } else if config == before {
-        // The Raft log confirms that this node's records are current.
-        let (settings, instead_of) = (config.settings.clone(), Box::new(before.settings.clone()));
-        vec![Command::ShareChange {
-            share,
-            settings,
-            instead_of,
-        }]
-    } else {
-        config.steps_from(share, before)
+    let definition = ShareDefinition::Change {
+        share: share.id,
+        config,
+        instead_of: Box::new(before),
     };
-    commands
-        .into_iter()
-        .try_for_each(|command| draft.run(command).map(drop))
+    draft
+        .run(Command::ShareDefine(Box::new(definition)))
+        .map(drop)
 }
 
 /// The share that a step adds or moves, as far as its directory is concerned.

@@ -5,7 +5,7 @@ use admin_api::changes::ShareRename;
 use axum::http::StatusCode;
 use persistence_model::{
     Command, Outcome, Share, ShareConfig, ShareDefinition, SharePlacement, SnapshotCommand,
-    State as Records, VolumeOwnership, level,
+    State as Records, VolumeOwnership,
 };
 
 use super::lookup::no_such_share;
@@ -41,9 +41,7 @@ pub(crate) fn plan(admin: &Admin, draft: &mut Draft, request: &ShareRename) -> R
 /// What the share would lose with its id.
 fn obstacle(records: &Records, share: &Share) -> Option<&'static str> {
     let (id, mut copies) = (share.id, records.shadow_sets().flat_map(|set| &set.copies));
-    Some(if records.level() < level::CONFIGURE {
-        "finish the rolling upgrade first"
-    } else if !records.opens_of_share(id).is_empty() {
+    Some(if !records.opens_of_share(id).is_empty() {
         "its open handles would be lost; `holdfast handles` shows them"
     } else if records.pending_deletes().any(|delete| delete.share == id) {
         "some of its files are being deleted; try again"

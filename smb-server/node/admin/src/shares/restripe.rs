@@ -29,8 +29,6 @@ pub(crate) async fn restripe(
             Some("the share has shared-use=on, so local programs may have the file open: stop them, and set shared-use=off first")
         } else if state.origin_of(share.id).is_some() {
             Some("the share is a shadow copy: name the original share")
-        } else if !state.holds_names() {
-            Some("a file can only be rewritten when all nodes run this version: finish the upgrade")
         } else {
             None
         }

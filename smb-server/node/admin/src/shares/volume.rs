@@ -6,9 +6,7 @@ use std::{path::PathBuf, time::Duration};
 use axum::http::StatusCode;
 use holdfast_base::may_hang;
 use holdfast_storage::admission::ownership::{other_owner, takeover_wait};
-use persistence_model::{
-    Command, Node, Share, VolumeCommand, VolumeOwnership, VolumeRefusal, level,
-};
+use persistence_model::{Command, Node, Share, VolumeCommand, VolumeOwnership, VolumeRefusal};
 use smb_backend::Marker;
 use tokio::time::Instant;
 
@@ -60,8 +58,7 @@ pub(super) async fn adopt(admin: &Admin, share: &Share) -> Result<Vec<String>, P
     let marker = marker_at(path).await;
     let marker = marker.ok_or_else(|| conflict(format!("the marker in {path} cannot be read")))?;
     let previous = other_owner(store, &marker);
-    let (ownership, level) =
-        store.with_state(|state| (state.share_volume(share.id).ownership, state.level()));
+    let ownership = store.with_state(|state| state.share_volume(share.id).ownership);
     let command = if previous.is_some() || ownership != VolumeOwnership::ByMarker {
         VolumeCommand::TakeOver
     } else {
@@ -70,13 +67,7 @@ pub(super) async fn adopt(admin: &Admin, share: &Share) -> Result<Vec<String>, P
             marker_inode: marker.inode,
         }
     };
-    if level >= level::VOLUME_OWNER {
-        _ = carry_out(admin, Command::Volume(share.id, command)).await?;
-    } else if command == VolumeCommand::TakeOver {
-        return Err(conflict(
-            "a volume can only be taken over when all nodes run this version: `holdfast status` shows which do not".to_owned(),
-        ));
-    }
+    _ = carry_out(admin, Command::Volume(share.id, command)).await?;
     wait_until_served(admin, share).await?;
     let stopped = previous.map(|owner| format!("cluster {owner} no longer serves {path}"));
     Ok(stopped.into_iter().collect())

@@ -259,7 +259,7 @@ impl CephRecovery {
 impl StorageRecovery for CephRecovery {
     fn blocked_for(&self, inode: u64, writer: Option<NodeId>) -> BoxFuture<'_, Option<Duration>> {
         let is_quiet = |state: &State| {
-            state.storage_history().evictions.is_empty() && state.journals().all.is_empty()
+            state.storage_history().evictions.is_empty() && state.journals().len() == 0
         };
         Box::pin(async move {
             let connection = self.connection.as_ref()?;

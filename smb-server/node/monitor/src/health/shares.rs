@@ -74,7 +74,7 @@ fn trouble(facts: &Facts<'_>, node: &Node, id: ShareId, trouble: ShareTrouble) -
     } else {
         (Code::ShareUnavailable, "is not served")
     };
-    // Below format level 8, a node cannot record this refusal.
+    // A node records this refusal only when it has no local opens in the share.
     let unrecorded = facts
         .machines()
         .any(|(at, machine)| at == node.id.0 && machine.volume_id_conflicts.contains(share))

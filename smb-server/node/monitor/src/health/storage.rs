@@ -49,7 +49,7 @@ fn journals(facts: &Facts<'_>) -> Vec<Finding> {
     const FAILED_HINT: &str =
         "fix the cause; the nodes keep trying. See docs/operations/cephfs.md, Failover journal";
     const ACTIVE_HINT: &str = "wait until Ceph has recovered these files; do not read or back them up outside SMB meanwhile";
-    let all = &facts.records.journals().all;
+    let all = Vec::from_iter(facts.records.journals().cloned());
     let share = |it: &JournalRecord| facts.records.name_of_share(it.share).unwrap_or_default();
     let failed = all.iter().filter_map(|it| {
         let (id, path, share, cause) = (it.id, &it.path, share(it), it.problem.as_ref()?);

@@ -17,7 +17,7 @@ use holdfast_base::{
 };
 use parking_lot::Mutex;
 use persistence::{Death, EventPosition, PlacedEvent, Scope, Store, WatchError};
-use persistence_model::{BreakFailure, Event, Incarnation, LogTime, NodeId, level};
+use persistence_model::{BreakFailure, Event, Incarnation, LogTime, NodeId};
 use smb_server::rate_limit::PerMinute;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -271,11 +271,10 @@ impl FailoverHistory {
     }
 
     fn node_down(&self, store: &Store, node: NodeId, incarnation: Incarnation) {
-        let (name, ended, level) = store.with_state(|records| {
+        let (name, ended) = store.with_state(|records| {
             (
                 records.node(node).map(|node| node.name.clone()),
                 records.end_of(incarnation),
-                records.level(),
             )
         });
         let (now, mut kept) = (Instant::now(), self.kept.lock());
@@ -296,7 +295,7 @@ impl FailoverHistory {
         view.outage_ms = outage.map(|began| -ms(began.elapsed().unwrap_or_default()));
         view.name = name.unwrap_or_default();
         view.log_time_ms = ended.map(|time| time.0);
-        view.is_complete = level >= level::INCIDENTS;
+        view.is_complete = true;
         if self.crashed.contains(&incarnation) {
             "process_gone".clone_into(&mut view.cause);
         }

@@ -67,7 +67,7 @@ pub fn add_waiting(all: &mut Vec<FailoverView>, records: &Records, now: LogTime)
 }
 
 fn add_journal(file: &mut FailoverFile, records: &Records) {
-    let mut all = records.journals().all.iter();
+    let mut all = records.journals();
     if all.any(|it| it.path == file.path && records.name_of_share(it.share) == Some(&file.share)) {
         file.reason += "; the file's failover journal is not merged yet";
     }

@@ -22,7 +22,7 @@ use std::{
 use parking_lot::Mutex;
 use persistence::Store;
 use persistence_model::{
-    Command, Incarnation, Share, ShareId, ShareTrouble, VolumeCommand, VolumeRefusal, level,
+    Command, Incarnation, Share, ShareId, ShareTrouble, VolumeCommand, VolumeRefusal,
 };
 use smb_backend::{FileSystem, RootId, VolumeStatus};
 use smb_server::Server;
@@ -344,9 +344,7 @@ impl Admission {
     /// What the records lack of this node's decision.
     fn report(&self, share: ShareId) -> Option<VolumeCommand> {
         let (node, by) = (self.store.node(), self.incarnation);
-        let mut volume = self.store.with_state(|state| {
-            (state.level() >= level::VOLUME_OWNER).then(|| state.share_volume(share))
-        })?;
+        let mut volume = self.store.with_state(|state| state.share_volume(share));
         let recorded = volume.refusals.remove(&node);
         let entry = self.entry(share);
         let id_refusal = entry.state.lock().id_refusal.clone();
@@ -354,7 +352,7 @@ impl Admission {
         let id_refusal = id_refusal.filter(|_| {
             self.store.with_state(|state| {
                 let mut opens = state.opens_of_share(share).into_iter();
-                state.level() >= level::VOLUME_IDS && !opens.any(|open| state.is_local(open))
+                !opens.any(|open| state.is_local(open))
             })
         });
         let mut state = entry.state.lock();

@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use holdfast_base::may_hang;
 use persistence::Store;
-use persistence_model::{Command, Share, VolumeCommand, VolumeOwnership, VolumeRefusal, level};
+use persistence_model::{Command, Share, VolumeCommand, VolumeOwnership, VolumeRefusal};
 use smb_backend::{Marker, VolumeOwner, VolumeStatus};
 
 use super::{Admission, Entry, RECORD_MAX};
@@ -25,13 +25,9 @@ pub fn takeover_wait(store: &Store) -> Duration {
 }
 
 /// The owner that a marker names, unless that is this cluster.
-///
-/// During a rolling upgrade, only a takeover counts: `share adopt` cannot be recorded yet, and the
-/// nodes of the older version ignore the owner.
 pub fn other_owner<'a>(store: &Store, marker: &'a Marker) -> Option<&'a VolumeOwner> {
     let owner = marker.owner.as_ref()?;
-    let counts = marker.is_taken_over || store.with_state(|s| s.level()) >= level::VOLUME_OWNER;
-    (counts && owner.id != store.cluster_id()).then_some(owner)
+    (owner.id != store.cluster_id()).then_some(owner)
 }
 
 impl Admission {
@@ -43,15 +39,12 @@ impl Admission {
         volume: &VolumeStatus,
         marker: &Marker,
     ) -> Option<VolumeRefusal> {
-        let (ownership, level) = self
+        let ownership = self
             .store
-            .with_state(|state| (state.share_volume(share.id).ownership, state.level()));
+            .with_state(|state| state.share_volume(share.id).ownership);
         match ownership {
             VolumeOwnership::ByMarker => {
-                if marker.owner.is_none()
-                    && level >= level::VOLUME_OWNER
-                    && !volume.root.is_read_only
-                {
+                if marker.owner.is_none() && !volume.root.is_read_only {
                     self.mark(share, entry);
                 }
                 let owner = other_owner(&self.store, marker)?;

@@ -11,7 +11,7 @@ use std::{
 };
 
 use holdfast_base::may_hang;
-use persistence_model::{Command, Outcome, ShareId, State, VolumeCommand, VolumeRefusal, level};
+use persistence_model::{Command, Outcome, ShareId, State, VolumeCommand, VolumeRefusal};
 use smb_backend::FileSystem;
 use tokio::time::Instant;
 
@@ -205,9 +205,7 @@ impl Admission {
     /// Gives the shares this id in the Raft log. False: not yet; the next check retries.
     async fn unify(&self, share: ShareId, ids: &BTreeMap<ShareId, u64>, id: u64) -> bool {
         let shares: BTreeSet<ShareId> = ids.keys().copied().collect();
-        let is_possible = |state: &State| {
-            state.level() >= level::VOLUME_IDS && state.can_unify_volume(&shares, id)
-        };
+        let is_possible = |state: &State| state.can_unify_volume(&shares, id);
         if !self.store.with_state(is_possible) {
             return false;
         }

@@ -21,11 +21,9 @@ enum Purpose {
 }
 
 impl Purpose {
-    fn of(reservation: &Open, holds_names: bool) -> Self {
+    fn of(reservation: &Open) -> Self {
         match (reservation.file, reservation.request.as_deref()) {
-            (None, Some(request)) if holds_names && request.replay && request.claim.is_none() => {
-                Self::Inquiry
-            }
+            (None, Some(request)) if request.replay && request.claim.is_none() => Self::Inquiry,
             (None, _) => Self::Create,
             (Some(_), Some(request)) if request.overwrites => Self::Overwrite,
             (Some(file), Some(request)) if file != file.unnamed() && request.claim.is_some() => {
@@ -48,7 +46,7 @@ impl OpenAttempt<'_> {
         let Some(record) = store.with_state(|state| state.open(reservation).cloned()) else {
             return Ok(FileChange::NameChanged);
         };
-        let purpose = Purpose::of(&record, store.with_state(State::holds_names));
+        let purpose = Purpose::of(&record);
         if purpose == Purpose::Inquiry {
             return Ok(FileChange::NameChanged);
         }
@@ -93,6 +91,6 @@ impl OpenAttempt<'_> {
             |state: &State| metadata.size > 0 || metadata.links > 1 || state.has_record_of(key);
         let is_file = !metadata.is_directory() && found.stream.is_none();
         (found.stream.is_none() && metadata.is_directory() != self.params.is_directory())
-            || (is_file && store.with_state(|state| state.holds_names() && is_used(state)))
+            || (is_file && store.with_state(is_used))
     }
 }
