@@ -6,7 +6,6 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use persistence_model::NodeId;
-use raftstore::Versions;
 use raftstore::environment::Clock;
 pub use raftstore::offline::{
     FileKind, FileReport, LogEntry, OfflineError, Plan, RepairStep, Replayed, Report, check,
@@ -61,7 +60,7 @@ pub fn compare_with_log(records: &Path) -> Result<Comparison, OfflineError> {
 
 /// The replica of no node: 0 is never a member's id.
 fn machine() -> StateMachine {
-    StateMachine::new(NodeId(0), Versions::default().newest, Clock::default())
+    StateMachine::new(NodeId(0), crate::config::VERSIONS.newest, Clock::default())
 }
 
 fn values(machine: &StateMachine) -> BTreeMap<Vec<u8>, Vec<u8>> {

@@ -22,8 +22,7 @@ pub(crate) use self::raft::{AppendResponse, VoteRequest};
 use crate::layout;
 use crate::types::{Blob, Command, LeaderId, LogId, SnapshotMeta, TypeConfig, Vote};
 
-/// The newest version of the conversation, and of what nodes write; two nodes speak the lower one
-/// of their newest.
+/// The newest version that a node announces, unless its application sets `Config::versions`.
 pub(crate) const PROTOCOL_NEWEST: u16 = 8;
 /// The oldest version that is still understood.
 pub(crate) const PROTOCOL_OLDEST: u16 = 1;

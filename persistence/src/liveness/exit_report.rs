@@ -43,7 +43,11 @@ pub struct ExitReporter {
 impl ExitReporter {
     /// Prepares the report. Sends nothing yet.
     pub fn new(report: ExitReport) -> Result<Self, PkiError> {
-        let messenger = Messenger::new(report.identity.clone(), &report.members)?;
+        let messenger = Messenger::with_versions(
+            report.identity.clone(),
+            &report.members,
+            crate::config::VERSIONS,
+        )?;
         Ok(Self { report, messenger })
     }
 

@@ -22,8 +22,17 @@ pub struct Messenger(Arc<Peers>);
 impl Messenger {
     /// Prepares calls to the members at these addresses. Opens no connection yet.
     pub fn new(identity: NodeIdentity, members: &BTreeMap<u64, String>) -> Result<Self, PkiError> {
+        Self::with_versions(identity, members, Versions::default())
+    }
+
+    /// As [`Self::new`], for members that have set [`crate::Config::versions`].
+    pub fn with_versions(
+        identity: NodeIdentity,
+        members: &BTreeMap<u64, String>,
+        versions: Versions,
+    ) -> Result<Self, PkiError> {
         tls::seed_random();
-        let admission = Arc::new(PeerAdmission::new(Versions::default()));
+        let admission = Arc::new(PeerAdmission::new(versions));
         let peers = Peers::new(
             (identity.node_id, identity.cluster),
             Arc::new(SystemNetwork),
