@@ -80,15 +80,7 @@ impl State {
         let kept = self.close_opens(&mut fx, options.keep_handles);
         (left.opens_kept, left.opens) = (kept, left.opens - kept);
         self.nodes.clear();
-        self.keytabs.clear();
-        self.incidents = Default::default();
-        self.storage_history = Default::default();
-        // A kept handle must not get its file without the writes in the file's journal. Otherwise
-        // the new cluster finds the journals on the storage.
-        if !options.keep_handles {
-            self.journals.clear();
-            self.journals_begun.clear();
-        }
+        self.forget_run_time_state(options.keep_handles);
         self.node_fences.clear();
         self.node_mounts.clear();
         self.sessions.clear();
@@ -130,6 +122,18 @@ impl State {
             "the old incarnation has ended"
         );
         Ok((restored, left))
+    }
+
+    fn forget_run_time_state(&mut self, keep_handles: bool) {
+        self.keytabs.clear();
+        self.incidents = Default::default();
+        self.storage_history = Default::default();
+        // A kept handle must not get its file without the writes in the file's journal. Otherwise
+        // the new cluster finds the journals on the storage.
+        if !keep_handles {
+            self.journals.clear();
+            self.journals_begun.clear();
+        }
     }
 
     fn end_nodes(&mut self, fx: &mut Effects) {

@@ -199,8 +199,13 @@ impl Loader {
     /// # Errors
     /// It has been taken before: the entries gathered for the indexes could not be taken back.
     pub fn take(&mut self, record: StoredRecord) -> Result<(), DecodeError> {
+        self.insert(record.0).then_some(()).ok_or(DecodeError::Key)
+    }
+
+    /// False: it is there already.
+    fn insert(&mut self, record: Record) -> bool {
         let state = &mut self.state;
-        let is_new = match record.0 {
+        match record {
             Record::Cluster(r) => state.cluster.replace(r).is_none(),
             Record::Node(r) => state.nodes.insert(r.id, r).is_none(),
             Record::Session(mut r) => {
@@ -267,8 +272,7 @@ impl Loader {
                 self.leases.push(r);
                 true
             }
-        };
-        is_new.then_some(()).ok_or(DecodeError::Key)
+        }
     }
 
     /// Builds the indexes.

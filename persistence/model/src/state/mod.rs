@@ -440,25 +440,24 @@ fn keys<K: Copy, V>(
     table.keys().copied().map(key)
 }
 
+fn file_key(kind: Kind, key: &FileKey) -> Vec<u8> {
+    let numbers = [key.volume, key.inode, key.generation, key.stream];
+    let bytes = numbers.into_iter().flat_map(u64::to_be_bytes);
+    std::iter::once(kind as u8).chain(bytes).collect()
+}
+
 impl RecordKey {
     /// Kind, then the id big-endian, so that keys sort as ids do.
     fn to_bytes(&self) -> Vec<u8> {
-        let file = |kind: Kind, k: &FileKey| {
-            let mut b = vec![kind as u8];
-            [k.volume, k.inode, k.generation, k.stream]
-                .iter()
-                .for_each(|v| b.extend_from_slice(&v.to_be_bytes()));
-            b
-        };
         let with = |kind: Kind, rest: &[u8]| [&[kind as u8], rest].concat();
         match self {
             Self::Cluster => vec![Kind::Cluster as u8],
             Self::Node(k) => with(Kind::Node, &k.0.to_be_bytes()),
             Self::Session(k) => with(Kind::Session, &k.0.to_be_bytes()),
             Self::Open(k) => with(Kind::Open, &k.0.to_be_bytes()),
-            Self::File(k) => file(Kind::File, k),
+            Self::File(k) => file_key(Kind::File, k),
             Self::Lease(k, id) => {
-                [&file(Kind::Lease, k)[..], &id.client_guid.0, &id.key.0].concat()
+                [&file_key(Kind::Lease, k)[..], &id.client_guid.0, &id.key.0].concat()
             }
             Self::HandleState(k) => with(Kind::HandleState, &k.0.to_be_bytes()),
             Self::Share(k) => with(Kind::Share, &k.0.to_be_bytes()),
@@ -466,7 +465,7 @@ impl RecordKey {
             Self::Group(k) => with(Kind::Group, k.as_bytes()),
             Self::Token(k) => with(Kind::Token, k),
             Self::PendingDelete(k) => [
-                file(Kind::PendingDelete, &k.file),
+                file_key(Kind::PendingDelete, &k.file),
                 k.link.to_be_bytes().to_vec(),
             ]
             .concat(),
@@ -474,7 +473,7 @@ impl RecordKey {
             Self::Domain => vec![Kind::Domain as u8],
             Self::Dates => vec![Kind::Dates as u8],
             Self::Delegation(None) => vec![Kind::Delegation as u8],
-            Self::Delegation(Some(k)) => file(Kind::Delegation, k),
+            Self::Delegation(Some(k)) => file_key(Kind::Delegation, k),
             Self::LockPage(open, number) => with(
                 Kind::LockPage,
                 &[&open.0.to_be_bytes()[..], &number.to_be_bytes()].concat(),
@@ -488,7 +487,7 @@ impl RecordKey {
             Self::Incidents => vec![Kind::Incidents as u8],
             Self::StorageHistory => vec![Kind::StorageHistory as u8],
             Self::JournalsBegun => vec![Kind::JournalsBegun as u8],
-            Self::Journal(k) => file(Kind::Journal, k),
+            Self::Journal(k) => file_key(Kind::Journal, k),
             Self::ClusterKey => vec![Kind::ClusterKey as u8],
             Self::ClusterOptions => vec![Kind::ClusterOptions as u8],
             Self::FenceSettings => vec![Kind::FenceSettings as u8],
