@@ -105,6 +105,7 @@ pub async fn restore(
     raft.member_mark = None;
     raft.advertise.clone_from(&config.advertise);
     raft.limits = config.limits;
+    raft.versions = config.versions;
     raft.environment = config.environment.clone();
     let clock = config.environment.clock.clone();
     let replica = Arc::new(StateMachine::new(

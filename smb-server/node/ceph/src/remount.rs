@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use persistence_model::{Incarnation, ManagedStorage, State};
+use persistence_model::{Incarnation, ManagedStorage, Share, State, VolumeOwnership::NotAdopted};
 use smb_backend::{CephClient, CephDaemon};
 use tokio::{
     sync::oneshot::Receiver,
@@ -173,10 +173,10 @@ impl Mounts {
                 Some((name.clone(), storage.clone()));
         }
         for point in &self.failed_at_boot {
-            let (name, mut shares) = (
-                point.display().to_string(),
-                state.shares().map(|it| Path::new(&it.settings.path)),
-            );
+            // A restored copy mounts nothing for the shares of the original.
+            let is_own = |it: &&Share| state.share_volume(it.id).ownership != NotAdopted;
+            let name = point.display().to_string();
+            let mut shares = (state.shares().filter(is_own)).map(|it| Path::new(&it.settings.path));
             if all.contains_key(&name)
                 || shares.any(|path| path.starts_with(point) || point.starts_with(path))
             {

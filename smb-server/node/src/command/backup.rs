@@ -336,6 +336,7 @@ struct Restored {
     sessions_dropped: usize,
     nodes_dropped: usize,
     deletes_dropped: usize,
+    storages_dropped: usize,
     missing_directories: Vec<String>,
 }
 
@@ -419,6 +420,7 @@ async fn restore_into(config: &Config, args: &RestoreArgs) -> Result<Restored, F
         sessions_dropped: left.sessions,
         nodes_dropped: left.nodes,
         deletes_dropped: left.deletes,
+        storages_dropped: left.storages,
         missing_directories: missing,
     })
 }
@@ -442,6 +444,11 @@ fn tell_restored(restored: &Restored, is_copy: bool) {
             "  {} files that were pending deletion were not deleted",
             restored.deletes_dropped
         ));
+    }
+    if restored.storages_dropped > 0 {
+        say(
+            "  this copy has neither the managed storage of the old cluster nor its keys: give it storage with `holdfast storage add`",
+        );
     }
     for path in &restored.missing_directories {
         say(&format!(
