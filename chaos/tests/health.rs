@@ -228,7 +228,7 @@ async fn faults_of_nodes_and_clients_are_found() {
 }
 
 /// All views at the node of this configuration. The dashboard is opened with a new token.
-pub(crate) async fn seen_without_users(program: &Path, config: &Path, code: &str) {
+pub(crate) async fn seen_without_users(program: &Path, config: &Path, token: &Path, code: &str) {
     let ask = async |command| {
         shell(&format!(
             "{program:?} {command} --json --config {config:?} || true"
@@ -243,7 +243,7 @@ pub(crate) async fn seen_without_users(program: &Path, config: &Path, code: &str
     let node = Config::read(config).unwrap();
     let (admin, jar) = (node.listen.admin, config.with_file_name("cookies"));
     let page = shell(&format!(
-        "token=$({program:?} admin token add health --role viewer --config {config:?})
+        "token=$(cat {token:?})
         curl -fsSkL --noproxy '*' -c {jar:?} -H 'Sec-Fetch-Site: same-origin' \
             --data-urlencode \"token=$token\" https://{admin}/login"
     ))

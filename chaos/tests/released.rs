@@ -7,7 +7,9 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod files;
+mod format_8;
 mod handles;
+mod quick;
 
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
@@ -89,9 +91,22 @@ const FOURTH: Release = Release {
     loopback: "127.0.67",
     servers: [11, 13],
 };
+/// Its first and third node are drained. It comes with its disk too.
+const FIFTH: Release = Release {
+    level: 8,
+    place: "/srv/released/5",
+    loopback: "127.0.78",
+    servers: [12, 12],
+};
+const ALL: [Release; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
 const MOUNT_DISK: &str = "mount -o loop shares.ext4 cluster/shares";
 /// Share ceph had a file system of its own, and so has another volume id.
 const MOUNT_CEPH: &str = "mkdir ceph && mount -t tmpfs ceph ceph && cp -a cluster/shares/ceph/. ceph && mount --bind ceph cluster/shares/ceph";
+
+fn archive_of(release: Release) -> PathBuf {
+    let name = format!("tests/released/format-{}.tar.gz", release.level);
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(name)
+}
 
 /// The unpacked cluster.
 struct Released(tempfile::TempDir, Release);
@@ -99,11 +114,9 @@ struct Released(tempfile::TempDir, Release);
 impl Released {
     fn unpack(release: Release) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let packed = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join(format!("tests/released/format-{}.tar.gz", release.level));
         let unpacked = Command::new("tar")
             .args(["--xattrs", "--xattrs-include=*", "-xzf"])
-            .arg(packed)
+            .arg(archive_of(release))
             .arg("-C")
             .arg(dir.path())
             .status();
@@ -138,14 +151,21 @@ impl Released {
         serde_json::from_slice(&said.stdout).unwrap()
     }
 
-    /// Has the first node begin anew with the backup.
-    fn restore(&self) -> Running {
+    /// Has the first node begin a new cluster with a backup.
+    fn restore(&self, backup: &str, options: &[&str]) -> Running {
+        self.restore_data_dir(backup, options);
+        self.serve_first(Command::new(program_beside_us().unwrap()))
+    }
+
+    fn restore_data_dir(&self, backup: &str, options: &[&str]) {
         let text = std::fs::read_to_string(self.config(1)).unwrap();
         let anew = text.replace("cluster/node-1/data", "restored");
         std::fs::write(self.config(1), anew).unwrap();
-        let backup = self.0.path().join("records.backup");
-        self.ask(&["restore", "--from", backup.to_str().unwrap()]);
-        let mut serve = Command::new(program_beside_us().unwrap());
+        let backup = self.0.path().join(backup);
+        self.ask(&[&["restore", "--from", backup.to_str().unwrap()], options].concat());
+    }
+
+    fn serve_first(&self, mut serve: Command) -> Running {
         serve.args(["serve", "--config"]).arg(self.config(1));
         let running = Running::start(serve, false);
         let end = Instant::now() + LONG;
@@ -158,8 +178,11 @@ impl Released {
 
     /// What the program of that day said.
     fn expected(&self, name: &str) -> Value {
-        let file = self.0.path().join(format!("expected.{name}.json"));
-        serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap()
+        self.json(&format!("expected.{name}.json"))
+    }
+
+    fn json(&self, file: &str) -> Value {
+        serde_json::from_slice(&std::fs::read(self.0.path().join(file)).unwrap()).unwrap()
     }
 
     /// Compares all lists with what was said when they were stored.
@@ -206,6 +229,10 @@ impl Released {
                 assert!(now.contains(&entry), "{name}: {entry}");
             }
         }
+        self.compare_export();
+    }
+
+    fn compare_export(&self) {
         let export = self.0.path().join("expected.export.toml");
         let plan = self.ask(&["apply", "--dry-run", export.to_str().unwrap()]);
         assert_eq!(plan["changes"], json!([]), "{plan}");
@@ -229,8 +256,7 @@ impl Released {
 
     /// The handles were opened at the first node.
     async fn reclaim_handles(&self) {
-        let ids = std::fs::read(self.0.path().join("handles.ids.json")).unwrap();
-        handles::reclaim(self.second_node(), &serde_json::from_slice(&ids).unwrap()).await;
+        handles::reclaim(self.second_node(), &self.json("handles.ids.json")).await;
     }
 
     /// The stored admin token is listed, and opens the admin port for a viewer.
@@ -349,23 +375,45 @@ async fn start_and_compare(released: &Released, demo: Command) -> Running {
     running
 }
 
-async fn an_absent_node_holds_the_format_back(released: &Released) {
+/// Two of three nodes are upgraded, and the third does not return.
+async fn an_old_cluster_only_removes_its_absent_node(released: &Released) {
     let program = program_beside_us().unwrap();
     let _running = [1, 2].map(|node| {
         let mut serve = Command::new(&program);
         serve.args(["serve", "--config"]).arg(released.config(node));
         Running::start(serve, false)
     });
-    crate::health::seen_without_users(&program, &released.config(1), "upgrade_incomplete").await;
+    let says = |command: &[&str], text: &str| {
+        let end = Instant::now() + LONG;
+        loop {
+            let said = released.run(command);
+            if String::from_utf8_lossy(&[&said.stdout[..], &said.stderr].concat()).contains(text) {
+                return said.status.success();
+            }
+            assert!(Instant::now() < end, "{command:?}: {said:?}");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    };
+    let (remedy, add) = ("install this version on all", ["group", "add", "early"]);
+    let (config, token) = (released.config(1), released.0.path().join("token.viewer"));
+    crate::health::seen_without_users(&program, &config, &token, "upgrade_incomplete").await;
+    says(&["status"], remedy);
+    assert!(!says(&add, remedy));
+    assert!(!says(&["status"], "node 1 is out of service"));
+    released.compare_list("group", &["group", "list"], &[]);
+    assert!(says(&["node", "remove", "3"], "\"done\""));
+    let status = released.ask(&["status", "--wait", "60"]);
+    assert_eq!(status["level"], status["newest_level"]);
+    released.ask(&add);
 }
 
 #[tokio::test]
 async fn a_cluster_of_format_1_opens_whole() {
-    an_absent_node_holds_the_format_back(&Released::unpack(FIRST)).await;
+    an_old_cluster_only_removes_its_absent_node(&Released::unpack(FIRST)).await;
     let released = Released::unpack(FIRST);
     let demo = Command::new(program_beside_us().unwrap());
     drop(start_and_compare(&released, demo).await);
-    let _restored = released.restore();
+    let _restored = released.restore("records.backup", &[]);
     released.compare(&["handles"]);
 }
 
@@ -464,6 +512,6 @@ async fn opens_whole_with_files(
     files::compare(released.second_node(), &released.expected("files")).await;
     compare_more(&released).await;
     drop(running);
-    let _restored = released.restore();
+    let _restored = released.restore("records.backup", &[]);
     released.compare(&["handles", "share"]);
 }

@@ -5,24 +5,17 @@ use std::net::SocketAddr;
 use chaos::client::{ClientIdentity, OpenPlan, Session, Tree, Try};
 use serde_json::Value;
 use smb_proto::context::CreateContextRequest;
-use smb_proto::message::create::CreateRequest;
+use smb_proto::info::FileClass;
+use smb_proto::message::create::{CreateRequest, OPLOCK_LEVEL_LEASE};
 use smb_proto::message::negotiate::Capabilities;
+use smb_proto::message::query_info::InfoType;
 use smb_types::{FileId, Guid, LeaseState, NtStatus};
 
 use crate::volume_ids::connect;
 
 /// Reclaims each handle of `handles.ids.json` at this node, reads through it, and closes it.
 pub(super) async fn reclaim(node: SocketAddr, handles: &Value) {
-    let other = ClientIdentity::new("ann", "Passw0rd!");
-    let holder = ClientIdentity {
-        client_guid: Guid::from_fields(
-            0x1111_1111,
-            0x2222,
-            0x3333,
-            0x4444_5555_5555_5555_u64.to_be_bytes(),
-        ),
-        ..other.clone()
-    };
+    let (other, holder) = (ClientIdentity::new("ann", "Passw0rd!"), holder());
     // The first DFS root was added while the holder was connected.
     for (client, has_dfs) in [(&holder, false), (&other, true)] {
         let (session, _breaks) = Session::connect(node, client, 0).await.unwrap();
@@ -53,6 +46,32 @@ pub(super) async fn reclaim(node: SocketAddr, handles: &Value) {
     }
 }
 
+/// Reclaims each handle, and checks its lease and what requests had set on it.
+pub(super) async fn reclaim_with_state(node: SocketAddr, handles: &Value) {
+    let tree = connect(node, &holder(), "vm").await;
+    for handle in handles.as_array().unwrap() {
+        let reclaimed = tree.create(&request(handle), Try::default()).await;
+        let reclaimed = reclaimed.unwrap_or_else(|error| panic!("{handle}: {error}"));
+        let file = reclaimed.file_id;
+        let has_lease = reclaimed.oplock_level == OPLOCK_LEVEL_LEASE;
+        assert_eq!(has_lease, handle["lease"] != 0, "{handle}");
+        if handle["path"] == "frozen.vhdx" {
+            let class = FileClass::Position as u8;
+            let position = tree.query_info(file, InfoType::File, class, 8, Try::default());
+            assert_eq!(position.await.unwrap(), 1234_u64.to_le_bytes());
+        }
+        tree.close(file, Try::default()).await.unwrap();
+    }
+}
+
+fn holder() -> ClientIdentity {
+    let last = 0x4444_5555_5555_5555_u64.to_be_bytes();
+    ClientIdentity {
+        client_guid: Guid::from_fields(0x1111_1111, 0x2222, 0x3333, last),
+        ..ClientIdentity::new("ann", "Passw0rd!")
+    }
+}
+
 async fn assert_excluded(tree: &Tree) {
     let request = OpenPlan::read_write("disk2.vhdx").request();
     let refused = tree.create(&request, Try::default()).await.unwrap_err();
@@ -72,7 +91,9 @@ fn request(handle: &Value) -> CreateRequest {
     let is_durable = handle["persistent"] == false;
     let plan = OpenPlan {
         create_guid,
-        lease: is_durable.then_some((create_guid, LeaseState::RWH)),
+        lease: (is_durable.then_some(LeaseState::RWH))
+            .or((handle["lease"] == 1).then_some(LeaseState::READ))
+            .map(|state| (create_guid, state)),
         ..OpenPlan::read_write(handle["path"].as_str().unwrap())
     };
     let mut request = plan.reclaim_request(file_id, None);
