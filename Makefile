@@ -3,8 +3,8 @@
 #   ARGS                 passed to the program behind the target, e.g. make demo ARGS="--nodes 5"
 SHELL := /bin/bash
 ARGS ?=
-# The commits of the released versions: 0.1.0, 0.2.0, 0.3.0 and 0.4.0.
-RELEASES := fd6b848 7e56df6a 3f7b26d8 555b86ae
+# The commits of the released versions: 0.1.0, 0.2.0, 0.3.0, 0.4.0 and 0.5.0.
+RELEASES := fd6b848 7e56df6a 3f7b26d8 555b86ae 9f6e59b9
 ENV := chaos/scripts/setup.sh && . chaos/scripts/env.sh
 SYSTEM := --config .cargo/system-tests.toml --features holdfast/jemalloc -p holdfast -p chaos
 BUILD := $(ENV) && cargo build $(SYSTEM) && exec $$CARGO_TARGET_DIR/debug

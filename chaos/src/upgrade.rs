@@ -4,6 +4,8 @@
 //! Meanwhile a writer holds a persistent handle, and a visitor at each node adds one to a number in
 //! a file that it opens for itself alone. Two nodes that let two of them in lose an addition.
 
+mod with_outage;
+
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
+use persistence_model::upgrade::{LAST_RELEASE, NEWEST};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use smb_types::{NtStatus, ShareAccess};
@@ -119,15 +122,27 @@ impl fmt::Display for UpgradeReport {
     }
 }
 
-/// Carries it out; `say` gets each replaced node, and each minute side by side.
+/// Upgrades a cluster by the procedure for its version. `say` gets each replaced node, and each
+/// minute side by side.
 ///
 /// # Errors
 /// A node does not start, or a client does not go on.
 pub async fn upgrade(
     options: &UpgradeOptions,
+    say: impl FnMut(&dyn fmt::Display),
+) -> anyhow::Result<UpgradeReport> {
+    let cluster = Cluster::start(&options.cluster).await?;
+    if level(&cluster, 0).await? < LAST_RELEASE.into() {
+        return with_outage::upgrade(cluster, options, say).await;
+    }
+    rolling(cluster, options, say).await
+}
+
+async fn rolling(
+    mut cluster: Cluster,
+    options: &UpgradeOptions,
     mut say: impl FnMut(&dyn fmt::Display),
 ) -> anyhow::Result<UpgradeReport> {
-    let mut cluster = Cluster::start(&options.cluster).await?;
     let old = cluster.program().to_owned();
     let path = format!("upgrade-{:016x}.bin", options.seed);
     let mount = Mount::connect(mount_options(&cluster), 0, Timeline::default()).await?;
@@ -181,6 +196,9 @@ pub async fn upgrade(
     let lost = check_blocks(&cluster, last, &path, std::slice::from_ref(&writer)).await?;
     mount.unmount().await?;
     let number = read_number(&cluster).await?;
+    if level(&cluster, 0).await? != u64::from(NEWEST) {
+        errors.push("the format level has not risen".to_owned());
+    }
     cluster.stop().await?;
     Ok(UpgradeReport {
         acknowledged: writer.count(),
