@@ -31,7 +31,7 @@ impl Wall {
             Some(unix_ms) if at <= self.now => {
                 UNIX_EPOCH.checked_add(Duration::from_millis(unix_ms))
             }
-            // A cluster whose members do not all run this version notes no dates.
+            // The leader has not noted a date yet.
             None if at <= self.now => self
                 .clock
                 .checked_sub(Duration::from_millis(self.now.0 - at.0)),

@@ -127,7 +127,7 @@ fn ca_key(facts: &Facts<'_>) -> Option<Finding> {
 }
 
 fn upgrade(facts: &Facts<'_>) -> Option<Finding> {
-    let hint = "finish the rolling upgrade: docs/operations/upgrades.md";
+    let hint = "finish the upgrade: docs/operations/upgrades.md";
     let versions = facts.nodes.iter().map(|node| (node.node, &node.program));
     if let Some(differences) = differences(facts, versions) {
         let message = format!("the nodes run different versions: {differences}");

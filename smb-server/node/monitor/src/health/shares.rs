@@ -126,7 +126,7 @@ fn remedy(refusal: &VolumeRefusal, share: &str) -> String {
             "check that the file system responds and is writable on both nodes".to_owned()
         }
         VolumeRefusal::TwoIds { .. } => {
-            "finish the upgrade of all nodes, and fix any other problem of these shares: the cluster then repairs the ids by itself, and keeps the handles".to_owned()
+            "fix any other problem of these shares: the cluster then repairs the ids by itself, and keeps the handles".to_owned()
         }
         VolumeRefusal::IdNotChecked => {
             "wait a few seconds; if this lasts, check the other shares on that file system".to_owned()

@@ -1,4 +1,4 @@
-//! `failovers.json` in the data directory: the failovers that this node has seen. From level 8.
+//! `failovers.json` in the data directory: the failovers that this node has seen.
 
 use std::{
     fs::{self, File},
