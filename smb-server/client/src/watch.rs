@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use dcerpc_rs::{AuthLevel, Client, ClientSecurity, epm};
+use dcerpc_rs::{AuthLevel, ClientSecurity};
 use witness::client::Registration;
 use witness::{Notification, NtlmInitiator, ResourceState, WitnessClient, WitnessError};
 
@@ -71,21 +71,10 @@ impl Watch {
         }
     }
 
-    async fn connect(&self, mapper: std::net::SocketAddr) -> Result<WitnessClient, WitnessError> {
-        match WitnessClient::connect_as_windows(mapper, |name| self.security(name)).await {
-            // An upgrade test also meets released versions, which have no management interface.
-            Err(WitnessError::Rpc(dcerpc_rs::ClientError::InterfaceRefused(_))) => {
-                let address = epm::resolve(mapper, witness::WITNESS).await?;
-                let bound = Client::connect(address, witness::WITNESS, Some(self.security("")));
-                Ok(WitnessClient::of(bound.await?))
-            }
-            result => result,
-        }
-    }
-
     async fn client(&self, node: usize) -> Option<WitnessClient> {
         let mapper = self.options.nodes.get(node)?.mapper?;
-        match tokio::time::timeout(CALL_LIMIT, self.connect(mapper)).await {
+        let connect = WitnessClient::connect_as_windows(mapper, |name| self.security(name));
+        match tokio::time::timeout(CALL_LIMIT, connect).await {
             Ok(Ok(client)) => Some(client),
             Ok(Err(error)) => {
                 tracing::debug!(%error, node, "no witness there");

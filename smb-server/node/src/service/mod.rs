@@ -9,6 +9,3 @@ pub mod smb_service;
 pub(crate) mod startup;
 pub mod store_adapter;
 pub(crate) mod voter;
-
-pub use holdfast_domain::rpc_logons;
-pub use holdfast_network::registrations;
