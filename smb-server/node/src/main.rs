@@ -111,7 +111,6 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::SupportBundle(args) => command::support_bundle::run(args),
         Command::Completions(args) => command::manual::completions(args),
         Command::KeepAddresses(args) => addresses::keep::run(args),
-        Command::EvictCeph { check } => holdfast_ceph::fence_script::run_script(*check),
         Command::CephConnection => holdfast_ceph::librados::run(),
         Command::CephProbe => holdfast_ceph::librados::probe(),
         Command::CephRecovery => holdfast_ceph::recovery::process::run(),

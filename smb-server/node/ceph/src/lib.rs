@@ -17,7 +17,6 @@ mod error;
 mod evicted_mounts;
 pub mod eviction;
 mod eviction_error;
-pub mod fence_script;
 mod fstab;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]

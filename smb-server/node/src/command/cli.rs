@@ -192,13 +192,6 @@ pub enum Command {
     /// Remove a node's floating IPs when the node fails: started by the node
     #[command(hide = true)]
     KeepAddresses(holdfast_network::addresses::keep::KeepArgs),
-    /// Evict the CephFS sessions of an unresponsive node: run by the fence script `ceph`
-    #[command(hide = true)]
-    EvictCeph {
-        /// Only check that eviction works
-        #[arg(long)]
-        check: bool,
-    },
     /// Keep a connection to Ceph's monitors open: started by the node
     #[command(hide = true)]
     CephConnection,
