@@ -17,6 +17,31 @@ const SHARE_CALLS_MIN: usize = 4;
 /// For so many descriptors of the SMB service, one call may be under way in each share.
 const DESCRIPTORS_PER_CALL: usize = 32;
 
+/// Why a set of limits is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum LimitError {
+    /// A limit is too low or too high.
+    #[error("smb.limits.{name} must be {min} to {max}, but is {value}")]
+    OutOfRange {
+        /// The setting.
+        name: &'static str,
+        /// Its lowest value.
+        min: usize,
+        /// Its highest value.
+        max: usize,
+        /// The value that it has.
+        value: usize,
+    },
+    /// A total is below the limit of one of its parts.
+    #[error("smb.limits.{whole} must not be below smb.limits.{part}")]
+    BelowPart {
+        /// The setting for all together.
+        whole: &'static str,
+        /// The setting for one of them.
+        part: &'static str,
+    },
+}
+
 macro_rules! limits {
     ($($(#[doc = $doc:literal])* $field:ident $variant:ident: $default:expr, $min:expr, $max:expr;)*) => {
         /// Values of the limits, as in `[smb.limits]` of a node's configuration file.
@@ -52,13 +77,12 @@ macro_rules! limits {
             ///
             /// # Errors
             /// Names the limit and its bounds.
-            pub fn check(&self) -> Result<(), String> {
+            pub fn check(&self) -> Result<(), LimitError> {
                 $({
                     let (min, max): (usize, usize) = ($min, $max);
                     if !(min..=max).contains(&self.$field) {
                         let name = stringify!($field);
-                        return Err(format!("smb.limits.{name} must be {min} to {max}, but is \
-                            {}", self.$field));
+                        return Err(LimitError::OutOfRange { name, min, max, value: self.$field });
                     }
                 })*
                 self.check_pairs()
@@ -125,7 +149,7 @@ limits! {
 }
 
 impl Limits {
-    fn check_pairs(&self) -> Result<(), String> {
+    fn check_pairs(&self) -> Result<(), LimitError> {
         let pairs = [
             (Limit::BytesBeforeLogon, Limit::MessageBytesBeforeLogon),
             (Limit::LogonsUnderWay, Limit::LogonsUnderWayPerConnection),
@@ -133,11 +157,10 @@ impl Limits {
         ];
         for (whole, part) in pairs {
             if self.get(whole) < self.get(part) {
-                return Err(format!(
-                    "smb.limits.{} must not be below smb.limits.{}",
-                    whole.name(),
-                    part.name()
-                ));
+                return Err(LimitError::BelowPart {
+                    whole: whole.name(),
+                    part: part.name(),
+                });
             }
         }
         Ok(())
@@ -253,7 +276,8 @@ mod tests {
             ..Limits::default()
         }
         .check()
-        .unwrap_err();
+        .unwrap_err()
+        .to_string();
         assert!(
             error.contains("smb.limits.connections") && error.contains("16 to"),
             "{error}"
@@ -263,7 +287,8 @@ mod tests {
             ..Limits::default()
         }
         .check()
-        .unwrap_err();
+        .unwrap_err()
+        .to_string();
         assert!(error.contains("logons_under_way_per_connection"), "{error}");
     }
 

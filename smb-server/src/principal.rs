@@ -2,7 +2,7 @@
 //! knows.
 
 use persistence_model::{Account, State};
-use smb_types::Sid;
+use smb_types::{InvalidSid, Sid};
 
 /// The domain of accounts that are the same on every machine.
 const BUILTIN: &str = "BUILTIN";
@@ -157,23 +157,34 @@ pub fn by_name(state: &State, text: &str) -> Option<Principal> {
     }
 }
 
+/// Why a text names no user or group.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PrincipalError {
+    /// No account has this name.
+    #[error(
+        "there is no user or group {0:?}; `holdfast user list` and `holdfast group list` show them"
+    )]
+    Unknown(String),
+    /// It begins like a SID.
+    #[error(transparent)]
+    Sid(#[from] InvalidSid),
+}
+
 /// The SID that an operator means by a name or by the text of a SID.
 ///
 /// # Errors
 /// No account is called that.
-pub fn sid_of(state: &State, text: &str) -> Result<Sid, String> {
+pub fn sid_of(state: &State, text: &str) -> Result<Sid, PrincipalError> {
     let text = text.trim();
     if text
         .get(..2)
         .is_some_and(|start| start.eq_ignore_ascii_case("S-"))
     {
-        return text.parse();
+        return Ok(text.parse()?);
     }
-    by_name(state, text).map(|principal| principal.sid).ok_or_else(|| {
-        format!(
-            "there is no user or group {text:?}; `holdfast user list` and `holdfast group list` show them"
-        )
-    })
+    by_name(state, text)
+        .map(|principal| principal.sid)
+        .ok_or_else(|| PrincipalError::Unknown(text.to_owned()))
 }
 
 /// How a SID is shown to operators: by name where it has one.

@@ -63,17 +63,26 @@ impl fmt::Display for ShareRights {
     }
 }
 
-impl FromStr for ShareRights {
-    type Err = String;
+/// A text that is neither a word for share permissions nor an access mask.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{text:?} is not one of full, change, read, write")]
+pub struct UnknownRights {
+    text: String,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for ShareRights {
+    type Err = UnknownRights;
+
+    fn from_str(text: &str) -> Result<Self, UnknownRights> {
         let known = WORDS
             .iter()
             .find(|(word, _, _)| text.eq_ignore_ascii_case(word))
             .map(|(_, rights, _)| *rights);
         let mask = || u32::from_str_radix(text.strip_prefix("0x")?, 16).ok();
         let rights = known.or_else(|| Some(Self::of(AccessMask(mask()?))));
-        rights.ok_or_else(|| format!("{text:?} is not one of full, change, read, write"))
+        rights.ok_or_else(|| UnknownRights {
+            text: text.to_owned(),
+        })
     }
 }
 

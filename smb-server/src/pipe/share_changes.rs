@@ -79,20 +79,15 @@ async fn add(
         refused(r"clients share directories below a share that is there, named as they see it: C:\SHARE\folder; any other one is shared with `holdfast share add` at a node")
     })?;
     let maker = server.share_maker.get().ok_or(NotChanged::Unavailable)?;
-    if let Some(security) = acl.encode() {
-        let (name, path, remark) = (name.to_owned(), directory.clone(), remark.clone());
-        let is_unsupported =
-            |error: &std::io::Error| error.kind() == std::io::ErrorKind::Unsupported;
-        match maker
-            .add_with_permissions(name, path, remark, security)
-            .await
-        {
-            Err(error) if error.downcast_ref().is_some_and(is_unsupported) => {}
-            added => return added.map_err(|error| refused(&error.to_string())),
-        }
+    let security = acl.encode();
+    let has_own_acl = security.is_some();
+    let added = maker
+        .add(name.to_owned(), directory, remark, security)
+        .await;
+    added.map_err(|error| refused(&error.to_string()))?;
+    if has_own_acl {
+        return Ok(());
     }
-    let added = maker.add(name.to_owned(), directory, remark).await;
-    added.map_err(|because| refused(&because))?;
     set(&server.store, name, None, None, descriptor).await
 }
 

@@ -23,6 +23,6 @@ pub use bitflags::bitflags;
 pub use dialect::Dialect;
 pub use id::{ClientGuid, CreateGuid, FileId, Guid, LeaseKey};
 pub use lease::{LeaseState, OplockLevel};
-pub use sid::Sid;
+pub use sid::{InvalidSid, Sid};
 pub use status::NtStatus;
 pub use time::FileTime;

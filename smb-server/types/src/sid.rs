@@ -161,11 +161,20 @@ impl fmt::Display for Sid {
     }
 }
 
-impl FromStr for Sid {
-    type Err = String;
+/// A text that is not the written form of a SID.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{text:?} is no SID: write S-1-AUTHORITY-NUMBER-NUMBER...")]
+pub struct InvalidSid {
+    text: String,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let bad = || format!("{text:?} is no SID: write S-1-AUTHORITY-NUMBER-NUMBER...");
+impl FromStr for Sid {
+    type Err = InvalidSid;
+
+    fn from_str(text: &str) -> Result<Self, InvalidSid> {
+        let bad = || InvalidSid {
+            text: text.to_owned(),
+        };
         let mut parts = text
             .strip_prefix("S-1-")
             .or_else(|| text.strip_prefix("s-1-"))

@@ -1,16 +1,16 @@
 //! Declares a group of options once: its values, a change of them, and their names and texts.
 
-use crate::options::{OptionValue, Syntax};
+use crate::options::{OptionValue, Syntax, ValueError};
 
 /// The type of an option: how help shows its values, and how their text is read.
 pub(crate) struct Kind<T> {
     pub(crate) syntax: Syntax,
-    pub(crate) read: fn(&str) -> Result<T, String>,
+    pub(crate) read: fn(&str) -> Result<T, ValueError>,
 }
 
 impl<T> Kind<T> {
     /// Values that help shows by a placeholder.
-    pub(crate) const fn form(form: &'static str, read: fn(&str) -> Result<T, String>) -> Self {
+    pub(crate) const fn form(form: &'static str, read: fn(&str) -> Result<T, ValueError>) -> Self {
         let syntax = Syntax::Form(form);
         Self { syntax, read }
     }
@@ -18,7 +18,7 @@ impl<T> Kind<T> {
     /// One of a few words.
     pub(crate) const fn words(
         words: &'static [&'static str],
-        read: fn(&str) -> Result<T, String>,
+        read: fn(&str) -> Result<T, ValueError>,
     ) -> Self {
         let syntax = Syntax::Words(words);
         Self { syntax, read }
@@ -137,8 +137,8 @@ macro_rules! option_table {
             ///
             /// # Errors
             /// The text is no value of the option.
-            pub fn set(&mut self, name: &str, text: &str) -> Result<bool, String> {
-                let wrong = |because: String| format!("{name}={text}: {because}");
+            pub fn set(&mut self, name: &str, text: &str) -> Result<bool, $crate::options::OptionError> {
+                let wrong = |because| $crate::options::OptionError::Value { name: name.to_owned(), value: text.to_owned(), source: because };
                 match name {
                     $($name => self.$field = Some(($read.read)(text.trim()).map_err(wrong)?),)*
                     _ => return Ok(false),
@@ -151,7 +151,7 @@ macro_rules! option_table {
             ///
             /// # Errors
             /// As [`Self::set`].
-            pub fn checked(&self) -> Result<Self, String> {
+            pub fn checked(&self) -> Result<Self, $crate::options::OptionError> {
                 let mut checked = Self::default();
                 $(if let Some(value) = &self.$field {
                     checked.set($name, &$crate::option_table::Shown::shown(value).text_for($name))?;
@@ -176,40 +176,41 @@ pub(crate) const fn joined<const N: usize>(
     all
 }
 
-fn switch(text: &str) -> Result<bool, String> {
+fn switch(text: &str) -> Result<bool, ValueError> {
     match text.trim().to_ascii_lowercase().as_str() {
         "on" | "yes" | "true" => Ok(true),
         "off" | "no" | "false" => Ok(false),
-        _ => Err("write on or off".to_owned()),
+        _ => Err(ValueError::Switch),
     }
 }
 
-fn number(text: &str) -> Result<u32, String> {
+fn number(text: &str) -> Result<u32, ValueError> {
     let text = if text.is_empty() { "0" } else { text };
-    text.parse()
-        .map_err(|_| "write a whole number, or 0 for none".to_owned())
+    text.parse().map_err(|_| ValueError::Number)
 }
 
-pub(crate) fn size(text: &str) -> Result<u64, String> {
+pub(crate) fn size(text: &str) -> Result<u64, ValueError> {
     let text = text.strip_suffix("/s").unwrap_or(text);
-    crate::size::parse(if text.is_empty() { "0" } else { text })
-        .ok_or_else(|| "write a size like 500M or 2T, or 0 for none".to_owned())
+    crate::size::parse(if text.is_empty() { "0" } else { text }).ok_or(ValueError::Size)
 }
 
 /// One of some words, in any case.
-pub(crate) fn word(text: &str, words: &[&str]) -> Result<String, String> {
+pub(crate) fn word(text: &str, words: &[&str]) -> Result<String, ValueError> {
     let known = words.iter().find(|word| word.eq_ignore_ascii_case(text));
     known
         .map(|word| (*word).to_owned())
-        .ok_or_else(|| format!("{text:?} is none of {}", words.join(", ")))
+        .ok_or_else(|| ValueError::Word {
+            text: text.to_owned(),
+            words: words.join(", "),
+        })
 }
 
 /// A list with commas, without repetitions. Every node keeps it in memory, so its length is limited.
 pub(crate) fn list(
     text: &str,
     most: usize,
-    item: impl Fn(&str) -> Result<String, String>,
-) -> Result<Vec<String>, String> {
+    item: impl Fn(&str) -> Result<String, ValueError>,
+) -> Result<Vec<String>, ValueError> {
     const ITEM_BYTES_MAX: usize = 1024;
     let mut all = Vec::new();
     for part in text
@@ -218,9 +219,10 @@ pub(crate) fn list(
         .filter(|part| !part.is_empty())
     {
         if all.len() == most || part.len() > ITEM_BYTES_MAX || part.contains(char::is_control) {
-            return Err(format!(
-                "write at most {most} entries of up to {ITEM_BYTES_MAX} bytes, without control characters"
-            ));
+            return Err(ValueError::List {
+                most,
+                entry_bytes: ITEM_BYTES_MAX,
+            });
         }
         let item = item(part)?;
         if !all.contains(&item) {

@@ -1,11 +1,15 @@
 //! The options of shares and of the cluster by their names, for forms and configuration files.
 
+mod error;
+
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::SettingsView;
+
+pub use error::{OptionError, ValueError};
 
 /// The width of help texts.
 const COLUMNS: usize = 100;

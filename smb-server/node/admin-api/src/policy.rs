@@ -1,6 +1,9 @@
 //! The settings of a cluster for hardening, guests, Unix ids, the file audit log and transports.
 
-use crate::option_table::{Kind, SWITCH, list, option_table, size, word};
+use crate::{
+    option_table::{Kind, SWITCH, list, option_table, size, word},
+    options::ValueError,
+};
 
 /// The values of `min-dialect`.
 pub const DIALECTS: &[&str] = &["2.0.2", "2.1", "3.0", "3.0.2", "3.1.1"];
@@ -29,10 +32,7 @@ const EXCEPTIONS: Kind<Vec<String>> = Kind::form("NAME|ADDRESS/BITS,...", |text|
 const ID_MAPPING: Kind<String> = Kind::words(ID_MAPPINGS, |text| word(text, ID_MAPPINGS));
 const OVERFLOW: Kind<String> = Kind::words(OVERFLOWS, |text| word(text, OVERFLOWS));
 const AUDIT_SIZE: Kind<u64> = Kind::form("SIZE", audit_size);
-const PORT: Kind<u16> = Kind::form("NUMBER", |text| {
-    text.parse()
-        .map_err(|_| "write a port from 0 to 65535".to_owned())
-});
+const PORT: Kind<u16> = Kind::form("NUMBER", |text| text.parse().map_err(|_| ValueError::Port));
 const CERTIFICATES: Kind<Vec<String>> = Kind::form("ENTRY,...", certificates);
 
 option_table! {
@@ -81,7 +81,7 @@ option_table! {
 }
 
 /// Also as smb.conf and mount.cifs write it.
-fn dialect(text: &str) -> Result<String, String> {
+fn dialect(text: &str) -> Result<String, ValueError> {
     let digits: String = text.chars().filter(char::is_ascii_digit).collect();
     let known = match digits.as_str() {
         "202" | "20" => "2.0.2",
@@ -96,11 +96,11 @@ fn dialect(text: &str) -> Result<String, String> {
     word(known, DIALECTS)
 }
 
-fn audit_size(text: &str) -> Result<u64, String> {
+fn audit_size(text: &str) -> Result<u64, ValueError> {
     let bytes = size(text)
         .ok()
         .filter(|bytes| (32 << 20..=64 << 30).contains(bytes));
-    bytes.ok_or_else(|| "write a size from 32M to 64G".to_owned())
+    bytes.ok_or(ValueError::AuditSize)
 }
 
 /// The attribute and the value in a part of a distinguished name, such as `O=Example`.
@@ -134,7 +134,7 @@ fn issuer_of(entry: &str) -> Option<&str> {
 }
 
 /// The commas of a distinguished name do not end an entry.
-fn certificates(text: &str) -> Result<Vec<String>, String> {
+fn certificates(text: &str) -> Result<Vec<String>, ValueError> {
     let mut entries: Vec<String> = Vec::new();
     for part in text.split(',').filter(|part| !part.trim().is_empty()) {
         let continues =
@@ -149,21 +149,21 @@ fn certificates(text: &str) -> Result<Vec<String>, String> {
 }
 
 /// `issuer:NAME`, or a SHA-256 fingerprint as OpenSSL or Windows prints it.
-fn certificate(text: &str) -> Result<String, String> {
+fn certificate(text: &str) -> Result<String, ValueError> {
     if let Some(issuer) = issuer_of(text) {
         let attributes = issuer.split([',', '/']).filter_map(attribute);
         let names = attributes
             .filter(|(name, _)| name.eq_ignore_ascii_case("CN"))
             .count();
         let name = common_name(issuer).filter(|_| names <= 1);
-        let name = name.ok_or("write issuer: and one common name (CN) for each authority")?;
+        let name = name.ok_or(ValueError::Issuer)?;
         return Ok(format!("{ISSUER}{name}"));
     }
     let digits = text.replace([':', ' ', '-'], "").to_ascii_lowercase();
     if digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Ok(digits);
     }
-    Err("write SHA-256 fingerprints of 64 hex digits, or issuer:COMMON NAME".to_owned())
+    Err(ValueError::Certificate)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     option_table::{NUMBER, SWITCH, joined},
-    options::{OptionGroup, OptionInfo, Syntax, by_group},
+    options::{OptionError, OptionGroup, OptionInfo, Syntax, by_group},
     policy::{Policy, PolicyChange},
 };
 
@@ -64,11 +64,10 @@ impl Encryption {
         }
     }
 
-    fn parse(word: &str) -> Result<Self, String> {
+    fn parse(word: &str) -> Result<Self, OptionError> {
         let mut all = [Self::Required, Self::Desired, Self::Offered].into_iter();
-        all.find(|known| known.word() == word).ok_or_else(|| {
-            format!("encryption={word}: write encryption=required, desired or offered")
-        })
+        all.find(|known| known.word() == word)
+            .ok_or_else(|| OptionError::Encryption(word.to_owned()))
     }
 }
 
@@ -190,21 +189,23 @@ impl SettingsChange {
     ///
     /// # Errors
     /// There is no such option, or it is not said like that.
-    pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
         let text = value.trim();
         let value = text.to_ascii_lowercase();
         let demand = || match value.as_str() {
             "required" => Ok(Some(Demand::Required)),
             "offered" => Ok(Some(Demand::Offered)),
-            _ => Err(format!(
-                "{name}={value}: write {name}=required or {name}=offered"
-            )),
+            _ => Err(OptionError::Demand {
+                name: name.to_owned(),
+                value: value.clone(),
+            }),
         };
-        let number = |unit: &str| {
-            value
-                .parse()
-                .map(Some)
-                .map_err(|_| format!("{name}={value}: write {name}=NUMBER ({unit})"))
+        let number = |unit: &'static str| {
+            value.parse().map(Some).map_err(|_| OptionError::Number {
+                name: name.to_owned(),
+                value: value.clone(),
+                unit,
+            })
         };
         match name {
             "signing" => self.signing = demand()?,
@@ -222,15 +223,20 @@ impl SettingsChange {
                 self.list_anonymously = match value.as_str() {
                     "on" | "yes" | "true" => Some(true),
                     "off" | "no" | "false" => Some(false),
-                    _ => return Err(format!("{name}={value}: write {name}=on or {name}=off")),
+                    _ => {
+                        return Err(OptionError::Switch {
+                            name: name.to_owned(),
+                            value: value.clone(),
+                        });
+                    }
                 }
             }
             _ if self.policy.set(name, text)? => {}
             _ => {
-                return Err(format!(
-                    "unknown option {name:?}; valid options: {}",
-                    OPTION_NAMES.join(", ")
-                ));
+                return Err(OptionError::Unknown {
+                    name: name.to_owned(),
+                    valid: OPTION_NAMES.join(", "),
+                });
             }
         }
         Ok(())

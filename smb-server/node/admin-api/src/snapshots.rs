@@ -32,20 +32,13 @@ impl ShareSnapshotsView {
     ///
     /// # Errors
     /// Why it was not made.
-    pub fn outcome_of(self, name: &str) -> Result<SnapshotView, String> {
+    pub fn outcome_of(self, name: &str) -> Result<SnapshotView, NotCreated> {
         let failure = self.failure.filter(|failure| failure.starts_with(name));
         let found = self
             .snapshots
             .into_iter()
             .find(|one| one.name == name && one.state != "removing");
-        found.ok_or_else(|| {
-            format!(
-                "not created: {}",
-                failure
-                    .as_deref()
-                    .unwrap_or("it was removed, or its node has failed")
-            )
-        })
+        found.ok_or_else(|| failure.map_or(NotCreated::Gone, NotCreated::Failed))
     }
 }
 
@@ -132,4 +125,15 @@ pub struct SnapshotSchedule {
     /// Weeks.
     #[serde(default)]
     pub weekly: Option<u16>,
+}
+
+/// Why a snapshot that was ordered does not exist.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NotCreated {
+    /// Its node has recorded this failure.
+    #[error("not created: {0}")]
+    Failed(String),
+    /// No failure is recorded.
+    #[error("not created: it was removed, or its node has failed")]
+    Gone,
 }

@@ -54,19 +54,28 @@ pub fn is_plain_name(name: &str) -> bool {
             .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
+/// Why a [`StorageMount`] is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidMount {
+    /// This name of a storage, file system or pool is invalid.
+    #[error("{0:?} is not a valid name: use up to 128 letters, digits, and - _ .")]
+    Name(String),
+    /// This path is invalid.
+    #[error("{0:?} is not a valid directory: use an absolute path of letters, digits, and - _ .")]
+    Directory(String),
+}
+
 impl StorageMount {
     /// Checks the spelling of all names.
     ///
     /// # Errors
     /// A message for the operator.
-    pub fn check(&self, name: &str) -> Result<(), String> {
+    pub fn check(&self, name: &str) -> Result<(), InvalidMount> {
         let names = [name, &self.cephfs]
             .into_iter()
             .chain(self.data_pool.as_deref());
         if let Some(wrong) = names.into_iter().find(|it| !is_plain_name(it)) {
-            return Err(format!(
-                "{wrong:?} is not a valid name: use up to 128 letters, digits, and - _ ."
-            ));
+            return Err(InvalidMount::Name(wrong.to_owned()));
         }
         let is_plain = |path: &str| {
             path.len() <= 1024
@@ -77,9 +86,9 @@ impl StorageMount {
         let mut paths = [&self.mount_point]
             .into_iter()
             .chain((self.path != "/").then_some(&self.path));
-        paths.find(|path| !is_plain(path)).map_or(Ok(()), |wrong| {
-            Err(format!("{wrong:?} is not a valid directory: use an absolute path of letters, digits, and - _ ."))
-        })
+        paths
+            .find(|path| !is_plain(path))
+            .map_or(Ok(()), |wrong| Err(InvalidMount::Directory(wrong.clone())))
     }
 
     /// The directory that is mounted, and the name of the directory in it that takes the shares.

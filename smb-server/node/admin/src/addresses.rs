@@ -1,7 +1,7 @@
 //! Where clients reach a node, changed while it serves. Whichever node is asked, the one concerned
 //! does it.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use admin_api::nodes::{Addresses, AddressesChange};
 use axum::{Json, extract::State, http::StatusCode};
@@ -63,26 +63,31 @@ async fn ask(admin: &Admin, node: NodeId, question: ListenRequest) -> Result<Rep
     })
 }
 
-fn check(body: &AddressesChange) -> Result<(), String> {
+/// Why a change of SMB addresses is refused before its node is asked.
+#[derive(Debug, thiserror::Error)]
+enum InvalidChange {
+    #[error("specify 1 to {ADDRESSES_MAX} addresses to add or to remove, like 192.0.2.11:445")]
+    Count,
+    #[error("clients cannot connect to {0}; specify a concrete address with its port")]
+    Unspecified(SocketAddr),
+    #[error("{0} cannot be both added and removed: choose one")]
+    AddedAndRemoved(SocketAddr),
+}
+
+fn check(body: &AddressesChange) -> Result<(), InvalidChange> {
     let all = || body.add.iter().chain(&body.remove);
     if !(1..=ADDRESSES_MAX).contains(&all().count()) {
-        return Err(format!(
-            "specify 1 to {ADDRESSES_MAX} addresses to add or to remove, like 192.0.2.11:445"
-        ));
+        return Err(InvalidChange::Count);
     }
     if let Some(bad) = all().find(|address| address.ip().is_unspecified() || address.port() == 0) {
-        return Err(format!(
-            "clients cannot connect to {bad}; specify a concrete address with its port"
-        ));
+        return Err(InvalidChange::Unspecified(*bad));
     }
     match body
         .add
         .iter()
         .find(|address| body.remove.contains(address))
     {
-        Some(both) => Err(format!(
-            "{both} cannot be both added and removed: choose one"
-        )),
+        Some(both) => Err(InvalidChange::AddedAndRemoved(*both)),
         None => Ok(()),
     }
 }
@@ -101,14 +106,14 @@ mod tests {
                 remove: list(remove),
             })
         };
-        assert_eq!(body(&["192.0.2.1:445"], &["192.0.2.2:445"]), Ok(()));
+        body(&["192.0.2.1:445"], &["192.0.2.2:445"]).unwrap();
         for (add, remove, word) in [
             (&[][..], &[][..], "1 to 64"),
             (&["0.0.0.0:445"], &[], "connect to 0.0.0.0:445"),
             (&[], &["192.0.2.1:0"], "connect to 192.0.2.1:0"),
             (&["192.0.2.1:445"], &["192.0.2.1:445"], "added and removed"),
         ] {
-            let because = body(add, remove).unwrap_err();
+            let because = body(add, remove).unwrap_err().to_string();
             assert!(because.contains(word), "{because}");
         }
         let many: Vec<String> = (1..=65).map(|port| format!("192.0.2.1:{port}")).collect();

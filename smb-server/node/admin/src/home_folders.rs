@@ -84,7 +84,7 @@ async fn account_for(admin: &Admin, user: &str, folder: &str) -> Result<Sid, Pro
             let is_of_domain = sid.is_of_domain() && Token::may_come_from_a_domain(state, &sid);
             Ok((sid, local, is_of_domain))
         })
-        .map_err(bad)?;
+        .map_err(|error: principal::PrincipalError| bad(error.to_string()))?;
     if local.is_none() && !is_of_domain {
         return Err(bad(format!(
             "{user} is not a user: name a local user or a user of the domain"

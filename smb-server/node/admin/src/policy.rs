@@ -1,14 +1,34 @@
 //! The further settings of the cluster, between their form in the admin API and in the records.
 
-use std::mem::discriminant;
+use std::{mem::discriminant, str::FromStr};
 
-use admin_api::policy::{CIPHERS, Policy, PolicyChange};
+use admin_api::{
+    options::OptionError,
+    policy::{CIPHERS, Policy, PolicyChange},
+};
 use holdfast_base::policy::{dialect_word, of_records};
 use holdfast_network::quic::{access::Unmatched, keys};
 use persistence_model::{ClusterOption, Command, Network, State as Records};
 use smb_types::Dialect;
 
-fn to_records(all: &Policy) -> Result<Vec<ClusterOption>, String> {
+/// Why a change of the settings is refused.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PolicyError {
+    #[error(transparent)]
+    Option(#[from] OptionError),
+    #[error("{0}")]
+    Network(<Network as FromStr>::Err),
+    #[error("ntlm-exceptions: write {0} without its domain")]
+    UserWithDomain(String),
+    #[error("quic-deny={entry} {cause}: {remedy}")]
+    DeniesNothing {
+        entry: String,
+        cause: &'static str,
+        remedy: &'static str,
+    },
+}
+
+fn to_records(all: &Policy) -> Result<Vec<ClusterOption>, PolicyError> {
     let default = Policy::default();
     let mut newer = Dialect::ALL.into_iter().skip(1);
     let dialect = newer.find(|dialect| dialect_word(*dialect) == all.min_dialect);
@@ -22,9 +42,9 @@ fn to_records(all: &Policy) -> Result<Vec<ClusterOption>, String> {
     for who in &all.ntlm_exceptions {
         match who.parse::<Network>() {
             Ok(network) => networks.push(network),
-            Err(because) if who.contains(['/', ':']) => return Err(because),
+            Err(because) if who.contains(['/', ':']) => return Err(PolicyError::Network(because)),
             Err(_) if who.contains(['\\', '@']) => {
-                return Err(format!("ntlm-exceptions: write {who} without its domain"));
+                return Err(PolicyError::UserWithDomain(who.clone()));
             }
             Err(_) => users.push(who.clone()),
         }
@@ -70,7 +90,10 @@ pub(super) fn switches<T: Clone + PartialEq>(before: &[T], wanted: &[T]) -> Vec<
 ///
 /// # Errors
 /// A value is wrong, or not all nodes know these settings yet.
-pub(super) fn commands(change: &PolicyChange, records: &Records) -> Result<Vec<Command>, String> {
+pub(super) fn commands(
+    change: &PolicyChange,
+    records: &Records,
+) -> Result<Vec<Command>, PolicyError> {
     let before = of_records(records);
     let wanted = before.clone().with(change.checked()?);
     let switches = switches(&to_records(&before)?, &to_records(&wanted)?).into_iter();
@@ -88,7 +111,11 @@ pub(super) fn commands(change: &PolicyChange, records: &Records) -> Result<Vec<C
 }
 
 /// Refuses a new entry of `quic-deny` that no client can match.
-fn check_new_denials(before: &Policy, wanted: &Policy, records: &Records) -> Result<(), String> {
+fn check_new_denials(
+    before: &Policy,
+    wanted: &Policy,
+    records: &Records,
+) -> Result<(), PolicyError> {
     let Some(keys) = keys::of_records(records) else {
         return Ok(());
     };
@@ -101,7 +128,11 @@ fn check_new_denials(before: &Policy, wanted: &Policy, records: &Records) -> Res
             Unmatched::of(entry, keys)
         {
             let (cause, remedy) = certain.explained();
-            return Err(format!("quic-deny={entry} {cause}: {remedy}"));
+            return Err(PolicyError::DeniesNothing {
+                entry: entry.clone(),
+                cause,
+                remedy,
+            });
         }
     }
     Ok(())

@@ -1,5 +1,7 @@
 //! Error answers.
 
+use std::fmt;
+
 use admin_api::answer;
 use axum::{
     Json,
@@ -19,9 +21,9 @@ pub(super) struct ErrorText(pub(super) String);
 
 impl Problem {
     /// Makes one.
-    pub fn new(status: StatusCode, error: impl Into<String>) -> Self {
+    pub fn new(status: StatusCode, error: impl fmt::Display) -> Self {
         Self(answer::Problem {
-            error: error.into(),
+            error: error.to_string(),
             no_majority: false,
             status,
         })
@@ -36,6 +38,14 @@ impl Problem {
         &self.0.error
     }
 }
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.text())
+    }
+}
+
+impl std::error::Error for Problem {}
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
@@ -79,6 +89,6 @@ impl From<Rejection> for Problem {
 
 pub(super) type Answer<T> = Result<Json<T>, Problem>;
 
-pub(super) fn bad(error: impl std::fmt::Display) -> Problem {
-    Problem::new(StatusCode::BAD_REQUEST, error.to_string())
+pub(super) fn bad(error: impl fmt::Display) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, error)
 }

@@ -155,7 +155,7 @@ mod tests {
             ("list-anonymously", "2", "=on"),
             ("x", "1", "signing, "),
         ] {
-            let error = change.set(name, value).unwrap_err();
+            let error = change.set(name, value).unwrap_err().to_string();
             assert!(error.contains(hint), "{error}");
         }
         // Every option has a field and every field an option.

@@ -18,7 +18,7 @@ const NAME_CHARACTERS_MAX: usize = 255;
 /// Addresses of one request.
 const ADDRESSES_MAX: usize = 64;
 
-fn bad(error: impl Into<String>) -> Problem {
+fn bad(error: impl std::fmt::Display) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, error)
 }
 

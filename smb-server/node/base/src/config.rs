@@ -2,6 +2,7 @@
 //! the cluster.
 
 pub mod addresses;
+mod error;
 mod forms;
 mod machine;
 mod settings;
@@ -17,6 +18,7 @@ use persistence::Fence;
 use serde::{Deserialize, Serialize};
 use smb_server::{Limits, state::MemoryBudget, transport::direct::MEMORY_BYTES_MIN};
 
+use self::error::ConfigError;
 use crate::{
     exit::{CONFIG, Failure},
     text_file,
@@ -234,22 +236,19 @@ impl Default for Silence {
 }
 
 impl Silence {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ConfigError> {
         let Self {
             connection_ms,
             break_ms,
         } = self;
         if !(SILENCE_MS_MIN..=SILENCE_MS_MAX).contains(connection_ms) {
-            return Err(format!(
-                "silence.connection_ms must be {SILENCE_MS_MIN} to {SILENCE_MS_MAX}, but is \
-                 {connection_ms}"
-            ));
+            return Err(ConfigError::Silence(*connection_ms));
         }
         if !(BREAK_MS_MIN..=*connection_ms).contains(break_ms) {
-            return Err(format!(
-                "silence.break_ms must be {BREAK_MS_MIN} to silence.connection_ms \
-                 ({connection_ms}), but is {break_ms}"
-            ));
+            return Err(ConfigError::BreakSilence {
+                connection_ms: *connection_ms,
+                break_ms: *break_ms,
+            });
         }
         Ok(())
     }
@@ -343,7 +342,7 @@ impl Config {
         text_file::read(file, &path.display().to_string())
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<Self, ConfigError> {
         let config: Self = toml::from_str(text).map_err(|e| {
             let hint = if let Some(hint) = text_file::no_break_hint(text) {
  hint
@@ -355,20 +354,18 @@ impl Config {
             let error = e.to_string();
             let meant = settings::meant(&error)
                 .map_or_else(String::new, |key| format!("did you mean {key}?"));
-            format!("{error}{hint}{meant}").trim_end().to_owned()
+            ConfigError::Syntax { source: e.into(), hint: format!("{hint}{meant}") }
         })?;
         config.check()?;
         Ok(config)
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ConfigError> {
         if self.name.is_empty() || self.name.len() > 63 {
-            return Err("name must have 1 to 63 characters".to_owned());
+            return Err(ConfigError::Name);
         }
         if self.listen.smb.is_empty() {
-            return Err(
-                "listen.smb must name at least one address, like \"192.0.2.1:445\"".to_owned(),
-            );
+            return Err(ConfigError::NoSmbAddress);
         }
         let all = self.listen.smb.iter().chain([
             &self.listen.mapper,
@@ -379,45 +376,35 @@ impl Config {
         let mut seen = Vec::new();
         for address in all {
             if address.port() == 0 {
-                return Err(format!(
-                    "{address} under [listen] has port 0; specify a fixed port, so that other \
-                     nodes and clients can connect"
-                ));
+                return Err(ConfigError::NoPort(*address));
             }
             if seen.contains(&address) {
-                return Err(format!(
-                    "{address} appears twice under [listen]; give each service its own port"
-                ));
+                return Err(ConfigError::AddressTwice(*address));
             }
             seen.push(address);
         }
         for address in self.listen.smb.iter().chain([&self.listen.raft]) {
             if address.ip().is_unspecified() {
-                return Err(format!(
-                    "{address} under [listen] is not an address that others can connect to; \
-                     specify a concrete address"
-                ));
+                return Err(ConfigError::UnspecifiedAddress(*address));
             }
         }
         if self.hooks.timeout_ms == 0 || self.hooks.timeout_ms > HOOK_MS_MAX {
-            return Err(format!("hooks.timeout_ms must be 1 to {HOOK_MS_MAX}"));
+            return Err(ConfigError::HookTimeout);
         }
         if self.takeover.quarantine_s > 86_400 {
-            return Err("takeover.quarantine_s must be 0 to 86400".to_owned());
+            return Err(ConfigError::Quarantine);
         }
         if !(LEASE_MS_MIN..=LEASE_MS_MAX).contains(&self.takeover.lease_ms) {
-            return Err(format!(
-                "takeover.lease_ms must be {LEASE_MS_MIN} to {LEASE_MS_MAX}"
-            ));
+            return Err(ConfigError::Lease);
         }
         if usize::from(self.smb.direct_memory_mib) << 20 < MEMORY_BYTES_MIN {
-            return Err("smb.direct_memory_mib must be at least 16".to_owned());
+            return Err(ConfigError::DirectMemory);
         }
         if self.smb.buffer_memory_mib < MemoryBudget::MIN_MIB {
-            return Err("smb.buffer_memory_mib must be at least 128".to_owned());
+            return Err(ConfigError::BufferMemory);
         }
         self.silence.check()?;
-        self.smb.limits.check()
+        self.smb.limits.check().map_err(ConfigError::Limits)
     }
 
     /// Writes the file, for the demo.
@@ -544,7 +531,7 @@ mod tests {
     #[test]
     fn what_is_written_is_read_again() {
         let text = toml::to_string_pretty(&good()).unwrap();
-        assert_eq!(Config::parse(&text), Ok(good()));
+        assert_eq!(Config::parse(&text).unwrap(), good());
     }
 
     #[test]
@@ -561,7 +548,9 @@ mod tests {
                 key: "/k".into()
             })
         );
-        let error = Config::parse(&format!("{text}\n[admin]\ncertificate = \"/c\"\n")).unwrap_err();
+        let error = Config::parse(&format!("{text}\n[admin]\ncertificate = \"/c\"\n"))
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("key"), "{error}");
     }
 
@@ -579,16 +568,19 @@ mod tests {
             }
         );
         assert_eq!(
-            Config::parse(&toml::to_string_pretty(&config).unwrap()),
-            Ok(config)
+            Config::parse(&toml::to_string_pretty(&config).unwrap()).unwrap(),
+            config
         );
-        let error = Config::parse(&format!("{text}\n[smb.limits]\nconnections = 3\n")).unwrap_err();
+        let error = Config::parse(&format!("{text}\n[smb.limits]\nconnections = 3\n"))
+            .unwrap_err()
+            .to_string();
         assert!(
             error.contains("smb.limits.connections must be 16 to"),
             "{error}"
         );
-        let error =
-            Config::parse(&format!("{text}\n[smb.limits]\nconections = 300\n")).unwrap_err();
+        let error = Config::parse(&format!("{text}\n[smb.limits]\nconections = 300\n"))
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("conections"), "{error}");
     }
 
@@ -604,12 +596,16 @@ mod tests {
                 break_ms: 3000
             }
         );
-        let error = Config::parse(&text.replace("= 5000", "= 2999")).unwrap_err();
+        let error = Config::parse(&text.replace("= 5000", "= 2999"))
+            .unwrap_err()
+            .to_string();
         assert!(
             error.contains("silence.connection_ms must be 3000 to 600000, but is 2999"),
             "{error}"
         );
-        let error = Config::parse(&text.replace("break_ms = 3000", "break_ms = 5001")).unwrap_err();
+        let error = Config::parse(&text.replace("break_ms = 3000", "break_ms = 5001"))
+            .unwrap_err()
+            .to_string();
         assert!(
             error.contains("silence.break_ms must be 500 to silence.connection_ms (5000)"),
             "{error}"
@@ -621,7 +617,7 @@ mod tests {
         let text = toml::to_string_pretty(&good())
             .unwrap()
             .replace("lease_ms", "lease_msec");
-        let error = Config::parse(&text).unwrap_err();
+        let error = Config::parse(&text).unwrap_err().to_string();
         assert!(
             error.contains("lease_msec") && error.contains("line"),
             "{error}"
@@ -632,18 +628,53 @@ mod tests {
     fn nonsense_is_refused() {
         let mut config = good();
         config.listen.witness = config.listen.mapper;
-        assert!(config.check().unwrap_err().contains("twice"));
+        assert!(
+            config
+                .check()
+                .unwrap_err()
+                .to_string()
+                .to_string()
+                .contains("twice")
+        );
         let mut config = good();
         config.takeover.lease_ms = 5;
-        assert!(config.check().unwrap_err().contains("lease_ms"));
+        assert!(
+            config
+                .check()
+                .unwrap_err()
+                .to_string()
+                .to_string()
+                .contains("lease_ms")
+        );
         let mut config = good();
         config.smb.buffer_memory_mib = 127;
-        assert!(config.check().unwrap_err().contains("at least 128"));
+        assert!(
+            config
+                .check()
+                .unwrap_err()
+                .to_string()
+                .to_string()
+                .contains("at least 128")
+        );
         let mut config = good();
         config.listen.smb.clear();
-        assert!(config.check().unwrap_err().contains("listen.smb"));
+        assert!(
+            config
+                .check()
+                .unwrap_err()
+                .to_string()
+                .to_string()
+                .contains("listen.smb")
+        );
         let mut config = good();
         config.listen.raft.set_ip([0, 0, 0, 0].into());
-        assert!(config.check().unwrap_err().contains("concrete"));
+        assert!(
+            config
+                .check()
+                .unwrap_err()
+                .to_string()
+                .to_string()
+                .contains("concrete")
+        );
     }
 }

@@ -39,10 +39,10 @@ pub struct Failure {
 
 impl Failure {
     /// Makes one.
-    pub fn new(code: u8, message: impl Into<String>) -> Self {
+    pub fn new(code: u8, message: impl fmt::Display) -> Self {
         Self {
             code,
-            message: message.into(),
+            message: message.to_string(),
         }
     }
 

@@ -4,6 +4,9 @@
 //! A decoder must not panic. Where it says "no" or "OK", a second reading of the reply, as plain
 //! JSON, must find the reason.
 
+#[path = "../../cli/src/command/storage/ceph_output.rs"]
+mod ceph_output;
+
 use std::{
     net::SocketAddr,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -88,6 +91,11 @@ pub fn replies(data: &[u8]) {
     if MdsMap::parse(&text).is_ok() {
         assert!(text.lines().any(|line| line == "inline_data\tdisabled"));
     }
+    if ceph_output::check_file_system(&text, "vms", Some("data")).is_ok() {
+        let mut all = json.as_array().expect("file systems").iter();
+        assert!(all.any(|it| it["name"] == "vms"));
+    }
+    drop(ceph_output::value_in(&text, "global", "fsid"));
     inode(data);
 }
 

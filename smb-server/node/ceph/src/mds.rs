@@ -1,8 +1,6 @@
 //! The sessions of Ceph's metadata servers, through the `ceph` program: only an MDS knows the address
 //! of a mount. Changes nothing.
 
-use std::net::IpAddr;
-
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use serde::Deserialize;
 
@@ -89,12 +87,6 @@ impl Client {
         })?;
         Ok(address::plain(printed))
     }
-
-    /// Tells whether the session comes from a machine, or has an unreadable address.
-    pub(super) fn may_be_from(&self, ip: IpAddr) -> bool {
-        let printed = self.printed_address();
-        address::parse(printed).map_or(!address::is_blank(printed), |own| own.ip() == ip)
-    }
 }
 
 /// Lists sessions at all active servers at once, until they are enough: a server that hangs may
@@ -159,18 +151,16 @@ mod tests {
 
     #[test]
     fn the_address_of_a_session_keeps_its_nonce() {
-        for (written, address, ip) in [
-            ("192.0.2.11:0/41823", "192.0.2.11:0/41823", "192.0.2.11"),
-            ("v1:192.0.2.11:0/7", "192.0.2.11:0/7", "192.0.2.11"),
-            ("[2001:db8::b]:0/7", "[2001:db8::b]:0/7", "2001:db8::b"),
+        for (written, address) in [
+            ("192.0.2.11:0/41823", "192.0.2.11:0/41823"),
+            ("v1:192.0.2.11:0/7", "192.0.2.11:0/7"),
+            ("[2001:db8::b]:0/7", "[2001:db8::b]:0/7"),
         ] {
             let client = Client {
                 id: 4115,
                 inst: format!("client.4115 {written}"),
             };
             assert_eq!(client.address().unwrap(), address);
-            assert!(client.may_be_from(ip.parse().unwrap()));
-            assert!(!client.may_be_from([192, 0, 2, 1].into()));
         }
     }
 

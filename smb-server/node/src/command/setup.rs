@@ -283,7 +283,9 @@ fn goal(args: &SetupArgs) -> Result<Goal, Failure> {
             if text.is_empty() {
                 return Ok(None);
             }
-            let share = text.parse::<ShareArg>()?;
+            let share = text
+                .parse::<ShareArg>()
+                .map_err(|error| error.to_string())?;
             settings(&share).map_err(|failure| failure.message)?;
             Ok(Some(share))
         })?;

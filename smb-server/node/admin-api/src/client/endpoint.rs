@@ -66,27 +66,44 @@ impl fmt::Display for Endpoint {
     }
 }
 
+/// Why no [`Tls`] can be made.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    /// The authorities are not PEM.
+    #[error(transparent)]
+    Pem(rustls::pki_types::pem::Error),
+    /// The library refuses an authority, or the protocol versions.
+    #[error(transparent)]
+    Refused(rustls::Error),
+    /// No authority is given.
+    #[error("it contains no PEM certificate")]
+    NoCertificate,
+    /// No certificate can be for this name.
+    #[error("{0:?} is not a valid host name")]
+    HostName(String),
+}
+
 impl Tls {
     /// The node at `address` (`HOST:PORT`), whose certificate must have this name and come from one
     /// of these authorities (PEM).
     ///
     /// # Errors
     /// No usable authority, or an invalid name.
-    pub fn new(authorities: &[u8], address: String, name: String) -> Result<Self, String> {
+    pub fn new(authorities: &[u8], address: String, name: String) -> Result<Self, TlsError> {
         let mut roots = RootCertStore::empty();
         for authority in CertificateDer::pem_slice_iter(authorities).take(AUTHORITIES_MAX) {
             roots
-                .add(authority.map_err(|e| e.to_string())?)
-                .map_err(|e| e.to_string())?;
+                .add(authority.map_err(TlsError::Pem)?)
+                .map_err(TlsError::Refused)?;
         }
         if roots.is_empty() {
-            return Err("it contains no PEM certificate".to_owned());
+            return Err(TlsError::NoCertificate);
         }
-        let bad = format!("{name:?} is not a valid host name");
+        let bad = TlsError::HostName(name.clone());
         let name = ServerName::try_from(name).map_err(|_| bad)?;
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
-            .map_err(|e| e.to_string())?;
+            .map_err(TlsError::Refused)?;
         let config = Arc::new(builder.with_root_certificates(roots).with_no_client_auth());
         Ok(Self {
             address,

@@ -8,6 +8,6 @@ mod socket;
 pub use hyper::Method;
 
 pub use connection::{ANSWER_BYTES_MAX, Answer, Connection, encode};
-pub use endpoint::{Endpoint, Tls, provider};
+pub use endpoint::{Endpoint, Tls, TlsError, provider};
 pub use error::{ClientError, ErrorKind};
 pub use socket::SocketPath;

@@ -122,12 +122,12 @@ macro_rules! basic_options {
             ///
             /// # Errors
             /// There is no such option, or the text is no value of it.
-            pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
-                let wrong = |because: String| format!("{name}={value}: {because}");
+            pub fn set(&mut self, name: &str, value: &str) -> Result<(), $crate::options::OptionError> {
+                let wrong = |because| $crate::options::OptionError::Value { name: name.to_owned(), value: value.to_owned(), source: because };
                 match name {
                     $($name => self.$field = Some(($read.read)(value).map_err(wrong)?),)*
                     _ if self.features.set(name, value)? => {}
-                    _ => return Err(format!("unknown option {name:?}; valid options: {}", OPTION_NAMES.join(", "))),
+                    _ => return Err($crate::options::OptionError::Unknown { name: name.to_owned(), valid: OPTION_NAMES.join(", ") }),
                 }
                 Ok(())
             }

@@ -1,6 +1,9 @@
 //! The options of a share for offices, audits, Macs, Linux clients and local programs.
 
-use crate::option_table::{Kind, NUMBER, SIZE, SWITCH, list, option_table, word};
+use crate::{
+    option_table::{Kind, NUMBER, SIZE, SWITCH, list, option_table, word},
+    options::ValueError,
+};
 
 /// The values of `offline-caching`.
 pub const OFFLINE_CACHING: &[&str] = &["manual", "documents", "programs", "off"];
@@ -84,20 +87,17 @@ option_table! {
 }
 
 /// A comma within a pattern is written `\,`.
-fn patterns(text: &str) -> Result<Vec<String>, String> {
+fn patterns(text: &str) -> Result<Vec<String>, ValueError> {
     let marked = text.replace("\\,", "/");
     if text.contains('/') || marked.contains('\\') {
-        return Err(
-            "write patterns of names without slashes, separated by commas, like *.tmp,.DS_Store"
-                .to_owned(),
-        );
+        return Err(ValueError::Pattern);
     }
     list(&marked, PATTERNS_MAX, |pattern| {
         Ok(pattern.replace('/', ","))
     })
 }
 
-fn audited(text: &str) -> Result<Vec<String>, String> {
+fn audited(text: &str) -> Result<Vec<String>, ValueError> {
     let words = [AUDITED, &["all", "off"]].concat();
     let chosen = list(text, words.len(), |kind| word(kind, &words))?;
     let is_chosen = |kind: &&&str| {
@@ -113,7 +113,7 @@ fn audited(text: &str) -> Result<Vec<String>, String> {
 }
 
 /// A link with either kind of slash, in its one spelling.
-fn link(text: &str) -> Result<String, String> {
+fn link(text: &str) -> Result<String, ValueError> {
     let names = |path: &str, least: usize| {
         let names: Vec<&str> = path
             .trim()
@@ -128,8 +128,7 @@ fn link(text: &str) -> Result<String, String> {
     let parts = text
         .split_once('=')
         .and_then(|(path, target)| names(path, 1).zip(names(target, 2)));
-    let (path, target) =
-        parts.ok_or_else(|| format!("{text:?} is no link: write PATH=//SERVER/SHARE"))?;
+    let (path, target) = parts.ok_or_else(|| ValueError::Link(text.to_owned()))?;
     Ok(format!(r"{path}=\\{target}"))
 }
 
@@ -137,7 +136,7 @@ fn link(text: &str) -> Result<String, String> {
 mod tests {
     use super::*;
 
-    fn read(name: &str, text: &str) -> Result<String, String> {
+    fn read(name: &str, text: &str) -> Result<String, crate::options::OptionError> {
         let mut change = FeatureChange::default();
         assert!(change.set(name, text)?);
         assert_eq!(change.checked().as_ref(), Ok(&change));
@@ -185,7 +184,10 @@ mod tests {
             ("audit", "everything", "denied"),
             ("max-iops", "-1", "whole number"),
         ] {
-            assert!(read(name, typed).unwrap_err().contains(hint), "{name}");
+            assert!(
+                read(name, typed).unwrap_err().to_string().contains(hint),
+                "{name}"
+            );
         }
     }
 }

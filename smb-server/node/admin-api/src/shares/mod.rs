@@ -11,7 +11,7 @@ pub use options::{
     AclChange, AclStep, BreakTimeoutChoice, CA_TIMEOUT_S_MAX, EntryView, ShareSet, ShareUpdate,
     directory_mode_of, mode_of,
 };
-pub use preset::Preset;
+pub use preset::{Preset, UnknownPreset};
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};

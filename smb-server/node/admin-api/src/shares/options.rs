@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::ShareOptions;
 use crate::{
     option_table::{Kind, Shown},
-    options::OptionValue,
+    options::{OptionValue, ValueError},
 };
 
 /// What becomes of handles whose client does not answer a break in time.
@@ -68,7 +68,7 @@ impl EntryView {
 ///
 /// # Errors
 /// It is no octal number up to 0777.
-pub fn mode_of(text: &str) -> Result<Option<u16>, String> {
+pub fn mode_of(text: &str) -> Result<Option<u16>, ValueError> {
     bits_of(text, |mode| mode <= 0o777, "up to 0777, like 0660")
 }
 
@@ -76,7 +76,7 @@ pub fn mode_of(text: &str) -> Result<Option<u16>, String> {
 ///
 /// # Errors
 /// It is no octal number up to 3777, or it is sticky and closed to its owner.
-pub fn directory_mode_of(text: &str) -> Result<Option<u16>, String> {
+pub fn directory_mode_of(text: &str) -> Result<Option<u16>, ValueError> {
     // On disk, 1600 marks a directory that is being created.
     let is_valid = |mode| mode <= 0o3777 && mode & 0o1777 != 0o1600;
     bits_of(
@@ -86,14 +86,21 @@ pub fn directory_mode_of(text: &str) -> Result<Option<u16>, String> {
     )
 }
 
-fn bits_of(text: &str, is_valid: fn(u16) -> bool, hint: &str) -> Result<Option<u16>, String> {
+fn bits_of(
+    text: &str,
+    is_valid: fn(u16) -> bool,
+    hint: &'static str,
+) -> Result<Option<u16>, ValueError> {
     if text.is_empty() {
         return Ok(None);
     }
     let mode = u16::from_str_radix(text, 8)
         .ok()
         .filter(|mode| is_valid(*mode));
-    let bad = || format!("{text:?} is not a valid mode: write octal digits {hint}");
+    let bad = || ValueError::Mode {
+        text: text.to_owned(),
+        hint,
+    };
     mode.map(Some).ok_or_else(bad)
 }
 
@@ -112,7 +119,7 @@ pub(super) const DIRECTORY_MODE: Kind<String> = Kind::form("OCTAL", |text| {
 pub(super) const CA_TIMEOUT: Kind<u32> = Kind::form("SECONDS", |text| {
     let seconds = text.trim().trim_end_matches('s').trim_end().parse();
     let seconds = seconds.ok().filter(|s| *s <= CA_TIMEOUT_S_MAX);
-    seconds.ok_or_else(|| format!("write seconds, up to {CA_TIMEOUT_S_MAX}; 0 is the default"))
+    seconds.ok_or_else(|| ValueError::Seconds(CA_TIMEOUT_S_MAX))
 });
 pub(super) const BREAK_TIMEOUT: Kind<BreakTimeoutChoice> =
     Kind::words(&["default", "downgrade", "revoke"], |text| {
@@ -120,7 +127,7 @@ pub(super) const BREAK_TIMEOUT: Kind<BreakTimeoutChoice> =
             "default" => Ok(BreakTimeoutChoice::Default),
             "downgrade" => Ok(BreakTimeoutChoice::Downgrade),
             "revoke" => Ok(BreakTimeoutChoice::Revoke),
-            _ => Err("write downgrade, revoke or default".to_owned()),
+            _ => Err(ValueError::BreakTimeout),
         }
     });
 
@@ -230,7 +237,7 @@ mod tests {
             ("colour", "red", "read-only"),
             ("ca-timeout", "301", "up to 300"),
         ] {
-            let error = options.set(name, value).unwrap_err();
+            let error = options.set(name, value).unwrap_err().to_string();
             assert!(error.contains(hint), "{error}");
         }
         // Every option has a field and every field an option.

@@ -111,16 +111,24 @@ impl super::ShareView {
     }
 }
 
-impl std::str::FromStr for Preset {
-    type Err = String;
+/// A text that names no [`Preset`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{text:?} is not a use of a share: write one of {}", Preset::ALL.map(|it| it.names().0).join(", "))]
+pub struct UnknownPreset {
+    text: String,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl std::str::FromStr for Preset {
+    type Err = UnknownPreset;
+
+    fn from_str(text: &str) -> Result<Self, UnknownPreset> {
         let letters = |name: &str| name.replace(['-', '_', ' '], "").to_lowercase();
         let found = Self::ALL
             .into_iter()
             .find(|it| letters(it.names().0) == letters(text));
-        let names = Self::ALL.map(|it| it.names().0).join(", ");
-        found.ok_or_else(|| format!("{text:?} is not a use of a share: write one of {names}"))
+        found.ok_or_else(|| UnknownPreset {
+            text: text.to_owned(),
+        })
     }
 }
 

@@ -7,6 +7,8 @@ use admin_api::shares::{AUDITED, OFFLINE_CACHING, ShareView, directory_mode_of, 
 use persistence_model::{Audited, OfflineCaching, ShareConfig, ShareOption};
 use smb_backend::RelPath;
 
+use super::error::ShareError;
+
 /// In the order of [`AUDITED`].
 const KINDS: [Audited; 8] = [
     Audited::Open,
@@ -55,7 +57,7 @@ macro_rules! stored_options {
         ///
         /// # Errors
         /// A mode is not valid, or a DFS link cannot be served.
-        pub(super) fn to_records(share: &ShareView) -> Result<Vec<ShareOption>, String> {
+        pub(super) fn to_records(share: &ShareView) -> Result<Vec<ShareOption>, ShareError> {
             let default = ShareView::default();
             let options = [
                 (share.features.provisioning == "thick").then_some(ShareOption::ThickProvisioning),
@@ -97,9 +99,9 @@ stored_options! {
     converted {
         FileMode: file_mode, |mode| Some(format!("{mode:04o}")), |text| mode_of(or_empty(text));
         DirectoryMode: directory_mode, |mode| Some(format!("{mode:04o}")), |text| directory_mode_of(or_empty(text));
-        OfflineCaching: features.offline_caching, |mode: &_| caching_word(*mode), |word| Ok::<_, String>(caching_mode(word));
+        OfflineCaching: features.offline_caching, |mode: &_| caching_word(*mode), |word| Ok::<_, ShareError>(caching_mode(word));
         DfsLinks: features.dfs_links, link_texts, |texts| links(texts).map(|all| (!all.is_empty()).then_some(all));
-        Audit: features.audit, audit_words, |words| Ok::<_, String>(audit_kinds(words));
+        Audit: features.audit, audit_words, |words| Ok::<_, ShareError>(audit_kinds(words));
     }
 }
 
@@ -137,26 +139,30 @@ fn link_texts(links: &BTreeMap<String, Vec<String>>) -> Vec<String> {
     texts.collect()
 }
 
-fn links(texts: &[String]) -> Result<BTreeMap<String, Vec<String>>, String> {
+fn links(texts: &[String]) -> Result<BTreeMap<String, Vec<String>>, ShareError> {
     /// A referral has 16-bit offsets.
     const TARGETS_MAX: usize = 16;
     let mut all: Vec<(RelPath, Vec<String>)> = Vec::new();
     for (path, target) in texts.iter().filter_map(|text| text.split_once(r"=\\")) {
-        let link = RelPath::parse_smb(path).map_err(|error| format!("DFS link {path}: {error}"))?;
+        let link = RelPath::parse_smb(path).map_err(|error| ShareError::LinkPath {
+            path: path.to_owned(),
+            source: error,
+        })?;
         let nested =
             |(other, _): &&mut (RelPath, _)| other.starts_with(&link) || link.starts_with(other);
         match all.iter_mut().find(nested) {
             None => all.push((link, vec![target.to_owned()])),
             Some((other, _)) if !other.eq_ignore_case(&link) => {
-                return Err(format!(
-                    "the DFS links {path} and {} lie within each other: remove one",
-                    other.to_smb()
-                ));
+                return Err(ShareError::NestedLinks {
+                    path: path.to_owned(),
+                    other: other.to_smb(),
+                });
             }
             Some((_, targets)) if targets.len() == TARGETS_MAX => {
-                return Err(format!(
-                    "DFS link {path}: write at most {TARGETS_MAX} targets"
-                ));
+                return Err(ShareError::TooManyTargets {
+                    path: path.to_owned(),
+                    most: TARGETS_MAX,
+                });
             }
             Some((_, targets)) => targets.push(target.to_owned()),
         }
@@ -245,12 +251,17 @@ mod tests {
         let all = ShareView::default().with(change);
         let records = to_records(&all).unwrap();
         assert_eq!(of_records(ShareView::default(), &records), all);
-        assert_eq!(to_records(&ShareView::default()), Ok(Vec::new()));
+        assert_eq!(to_records(&ShareView::default()).unwrap(), []);
     }
 
     #[test]
     fn a_link_below_another_is_refused() {
         let nested = [r"a=\\b\c", r"A\d=\\e\f"].map(str::to_owned);
-        assert!(links(&nested).unwrap_err().contains("within each other"));
+        assert!(
+            links(&nested)
+                .unwrap_err()
+                .to_string()
+                .contains("within each other")
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! Shares: what they are, and what they allow.
 
 mod directory;
+mod error;
 mod features;
 pub(super) mod lookup;
 mod options;

@@ -11,7 +11,7 @@ use smb_server::{
     principal::sid_of,
 };
 
-use super::features;
+use super::{error::ShareError, features};
 
 const fn record_of(choice: BreakTimeoutChoice) -> OnBreakTimeout {
     match choice {
@@ -36,7 +36,7 @@ pub(super) fn applied(
     acl: Option<&[EntryView]>,
     records: &Records,
     before: &ShareConfig,
-) -> Result<ShareConfig, String> {
+) -> Result<ShareConfig, ShareError> {
     let mut settings = settings_with(options, records, &before.settings)?;
     if let Some(entries) = acl {
         settings = acl_applied(&AclStep::Replace(entries.to_vec()), records, &settings)?;
@@ -48,7 +48,7 @@ pub(super) fn applied(
         ..options.clone()
     });
     if share.force_identity && settings.force_user.is_none() {
-        return Err("force-identity needs force-user".to_owned());
+        return Err(ShareError::NoForcedUser);
     }
     Ok(ShareConfig::new(settings, features::to_records(&share)?))
 }
@@ -58,7 +58,7 @@ fn settings_with(
     options: &ShareOptions,
     records: &Records,
     before: &ShareSettings,
-) -> Result<ShareSettings, String> {
+) -> Result<ShareSettings, ShareError> {
     let mut settings = before.clone();
     let switches = [
         (options.ca, &mut settings.ca),
@@ -94,7 +94,8 @@ fn settings_with(
         settings.hosts_allow = networks
             .iter()
             .map(|network| network.parse())
-            .collect::<Result<Vec<Network>, _>>()?;
+            .collect::<Result<Vec<Network>, _>>()
+            .map_err(ShareError::Network)?;
     }
     if let Some(user) = &options.force_user {
         settings.force_user = if user.is_empty() {
@@ -107,13 +108,11 @@ fn settings_with(
 }
 
 /// A user on disk: UID, UID:GID, or a user of the cluster that has a UID.
-pub(crate) fn on_disk(records: &Records, text: &str) -> Result<UnixUser, String> {
+pub(crate) fn on_disk(records: &Records, text: &str) -> Result<UnixUser, ShareError> {
     if let Some(user) = records.user_by_name(text) {
-        return user.unix.ok_or_else(|| {
-            format!("{text} has no Unix uid: set one with `holdfast user map {text} --uid UID`")
-        });
+        return user.unix.ok_or_else(|| ShareError::NoUid(text.to_owned()));
     }
-    let bad = || format!("{text:?} is neither UID, UID:GID, nor a user of the cluster");
+    let bad = || ShareError::UnknownUser(text.to_owned());
     let (uid, gid) = text
         .split_once(':')
         .map_or((text, None), |(uid, gid)| (uid, Some(gid)));
@@ -129,19 +128,17 @@ pub(super) fn acl_applied(
     step: &AclStep,
     records: &Records,
     before: &ShareSettings,
-) -> Result<ShareSettings, String> {
+) -> Result<ShareSettings, ShareError> {
     let stored = ShareAcl::decode(before.security.as_deref());
     let mut acl = match (stored, step) {
         (_, AclStep::Reset | AclStep::Replace(_)) => ShareAcl::default(),
         (Ok(acl), _) => acl,
         (Err(error), _) => {
-            return Err(format!(
-                "the share's permissions are corrupt ({error}): restore the default with `share acl reset`"
-            ));
+            return Err(ShareError::CorruptAcl(error.into()));
         }
     };
     let entry_of = |entry: &EntryView| {
-        Ok::<_, String>(ShareEntry {
+        Ok::<_, ShareError>(ShareEntry {
             rights: entry.rights.parse::<ShareRights>()?,
             sid: sid_of(records, &entry.who)?,
             denies: entry.denies,
@@ -159,7 +156,7 @@ pub(super) fn acl_applied(
         }
         AclStep::Remove { who } => {
             if !acl.take(&sid_of(records, who)?) {
-                return Err(format!("the share permissions have no entry for {who}"));
+                return Err(ShareError::NoEntry(who.clone()));
             }
         }
         AclStep::Reset => {}

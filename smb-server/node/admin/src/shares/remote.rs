@@ -6,11 +6,12 @@ use std::{
 };
 
 use admin_api::{changes::Step, shares::ShareView};
+use axum::http::StatusCode;
 use futures::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use smb_server::ShareMaker;
 
 use crate::{
-    Admin,
+    Admin, Problem,
     planned::{self, Item},
 };
 
@@ -31,9 +32,14 @@ impl RemoteShares {
         path: String,
         comment: String,
         security: Option<Vec<u8>>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Problem> {
         let admin = self.0.get().and_then(Weak::upgrade);
-        let admin: Arc<Admin> = admin.ok_or("the node is starting or stopping")?;
+        let admin: Arc<Admin> = admin.ok_or_else(|| {
+            Problem::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the node is starting or stopping",
+            )
+        })?;
         let share = ShareView {
             name,
             path,
@@ -44,10 +50,7 @@ impl RemoteShares {
             security,
             ..Step::ShareAdd(Box::new(share)).into()
         };
-        planned::commit(&admin, vec![item], None)
-            .await
-            .map(drop)
-            .map_err(|problem| problem.text().to_owned())
+        planned::commit(&admin, vec![item], None).await.map(drop)
     }
 }
 
@@ -57,18 +60,9 @@ impl ShareMaker for RemoteShares {
         name: String,
         path: String,
         comment: String,
-    ) -> BoxFuture<'static, Result<(), String>> {
-        self.clone().add_share(name, path, comment, None).boxed()
-    }
-
-    fn add_with_permissions(
-        &self,
-        name: String,
-        path: String,
-        comment: String,
-        security: Vec<u8>,
+        security: Option<Vec<u8>>,
     ) -> BoxFuture<'static, Result<(), Box<dyn Error + Send + Sync>>> {
-        let added = self.clone().add_share(name, path, comment, Some(security));
+        let added = self.clone().add_share(name, path, comment, security);
         added.err_into().boxed()
     }
 }

@@ -76,14 +76,14 @@ pub(crate) fn path_in_share(
 }
 
 /// Takes a path in the share with either separator, or the file's path on a node.
-fn path_in(root: &str, typed: &str) -> Result<RelPath, String> {
+fn path_in(root: &str, typed: &str) -> Result<RelPath, Problem> {
     let below = typed.strip_prefix(root.trim_end_matches('/'));
     let below = below.filter(|rest| rest.starts_with('/')).unwrap_or(typed);
     let components = below
         .split(['/', '\\'])
         .filter(|name| !["", "."].contains(name));
     RelPath::from_components(components)
-        .map_err(|error| format!("{typed:?} is not a path in the share: {error}"))
+        .map_err(|error| bad(format!("{typed:?} is not a path in the share: {error}")))
 }
 
 #[cfg(test)]

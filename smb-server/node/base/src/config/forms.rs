@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 use super::{
     Config, FenceConfig,
     addresses::{service_address, smb_address},
+    error::{ConfigError, PathError},
 };
 
 /// An address; the port is the one of the example when it is none.
@@ -41,13 +42,15 @@ pub(super) fn addresses<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Socket
 
 impl Config {
     /// Paths begin at the folder of the configuration file: a service is started anywhere.
-    pub(super) fn complete_paths(&mut self, file: &Path) -> Result<(), String> {
-        let file = std::path::absolute(file).map_err(|e| e.to_string())?;
+    pub(super) fn complete_paths(&mut self, file: &Path) -> Result<(), ConfigError> {
+        let file = std::path::absolute(file).map_err(ConfigError::WorkingDirectory)?;
         let folder = file.parent().unwrap_or(Path::new("/"));
-        let complete = |setting: &str, path: &mut PathBuf| {
-            *path =
-                complete_path(folder, path).map_err(|because| format!("{setting}: {because}"))?;
-            Ok::<_, String>(())
+        let complete = |setting: &'static str, path: &mut PathBuf| {
+            *path = complete_path(folder, path).map_err(|because| ConfigError::Path {
+                setting,
+                source: because,
+            })?;
+            Ok::<_, ConfigError>(())
         };
         complete("data_dir", &mut self.data_dir)?;
         if let Some(directory) = &mut self.hooks.directory {
@@ -78,20 +81,17 @@ impl Config {
 }
 
 /// A path as a service can use it.
-fn complete_path(folder: &Path, path: &Path) -> Result<PathBuf, String> {
+fn complete_path(folder: &Path, path: &Path) -> Result<PathBuf, PathError> {
     if path.as_os_str().is_empty() {
-        return Err("the path is empty: write one like /var/lib/holdfast".to_owned());
+        return Err(PathError::Empty);
     }
     if path.starts_with("~") || path.to_string_lossy().starts_with(['~', '$']) {
-        return Err(format!(
-            "{:?} needs a shell: the service expands neither ~ nor variables; write the absolute path, like /var/lib/holdfast",
-            path.display()
-        ));
+        return Err(PathError::NeedsShell(path.to_owned()));
     }
     let beside = folder.join(path);
     // Before, it began where the program was started: who relies on that goes on.
     if path.is_relative() && !beside.exists() && path.exists() {
-        return std::path::absolute(path).map_err(|e| e.to_string());
+        return std::path::absolute(path).map_err(PathError::WorkingDirectory);
     }
     Ok(beside)
 }
@@ -110,12 +110,12 @@ mod tests {
             Config::parse(&text.replace(from, to))
         };
         assert_eq!(
-            changed("\"127.0.0.11:7450\"", "\" 127.0.0.11:7450 \""),
-            Ok(good())
+            changed("\"127.0.0.11:7450\"", "\" 127.0.0.11:7450 \"").unwrap(),
+            good()
         );
         assert_eq!(
-            changed("smb = [\"127.0.0.11:4450\"]", "smb = \"127.0.0.11:4450\""),
-            Ok(good())
+            changed("smb = [\"127.0.0.11:4450\"]", "smb = \"127.0.0.11:4450\"").unwrap(),
+            good()
         );
         for (from, to, words) in [
             ("\"127.0.0.11:7450\"", "\"127.0.0.11\"", "127.0.0.11:7450"),
@@ -129,7 +129,7 @@ mod tests {
             ("\"node-1\"", "“node-1”", "straight quotes"),
             ("[\"127.0.0.11:4450\"]", "445", "[\"192.0.2.11:445\"]"),
         ] {
-            let because = changed(from, to).unwrap_err();
+            let because = changed(from, to).unwrap_err().to_string();
             assert!(because.contains(words), "{to}: {because}");
         }
     }

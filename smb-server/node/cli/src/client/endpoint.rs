@@ -1,6 +1,6 @@
 //! The endpoint that arguments name.
 
-use admin_api::client::{Endpoint, Tls};
+use admin_api::client::{Endpoint, Tls, TlsError};
 use holdfast_base::{
     config::Config,
     exit::{CONFIG, Failure, USAGE},
@@ -9,13 +9,24 @@ use persistence::{any_node_name, cluster_of_authority, node_name};
 
 use crate::command::{arg_types::NodeAddress, args::At};
 
+/// Why a file of certificate authorities cannot be used for a node.
+#[derive(Debug, thiserror::Error)]
+pub enum AuthorityError {
+    /// The file or the node's name is invalid.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// A node id needs the cluster's own authority.
+    #[error("it is not a cluster's CA certificate: omit the node id")]
+    NotOfCluster,
+}
+
 /// Verifies the node's certificate with these authorities (PEM). With a cluster's authority the
 /// certificate must be that of the given node id, or of any node of the cluster; otherwise it
 /// must name the host.
 ///
 /// # Errors
 /// No usable authority, or an invalid host.
-pub fn tls_to(authorities: &[u8], node: &NodeAddress) -> Result<Tls, String> {
+pub fn tls_to(authorities: &[u8], node: &NodeAddress) -> Result<Tls, AuthorityError> {
     let cluster = std::str::from_utf8(authorities)
         .ok()
         .and_then(|pem| cluster_of_authority(pem).ok());
@@ -26,7 +37,7 @@ pub fn tls_to(authorities: &[u8], node: &NodeAddress) -> Result<Tls, String> {
     };
     let tls = Tls::new(authorities, node.address(), name)?;
     if cluster.is_none() && node.id.is_some() {
-        return Err("it is not a cluster's CA certificate: omit the node id".to_owned());
+        return Err(AuthorityError::NotOfCluster);
     }
     Ok(tls)
 }
@@ -56,7 +67,9 @@ mod tests {
     use super::*;
 
     fn name(pem: &str, node: &str) -> Result<String, String> {
-        tls_to(pem.as_bytes(), &node.parse().unwrap()).map(|tls| tls.name())
+        tls_to(pem.as_bytes(), &node.parse().unwrap())
+            .map(|tls| tls.name())
+            .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -2,7 +2,45 @@
 
 use std::{net::SocketAddrV4, path::PathBuf};
 
+use admin_api::shares::UnknownPreset;
 use serde::{Deserialize, Serialize};
+
+/// Why an argument on the command line is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidArgument {
+    /// It is not the address of an admin API.
+    #[error(
+        "write [ID@]HOST:PORT, like 192.0.2.11:8450, 2@files.example.com:8450 or [2001:db8::11]:8450"
+    )]
+    NodeAddress,
+    /// A share has this unknown option.
+    #[error(
+        "{0:?} is not a share option: valid options are ca, scaleout, \
+                         encrypt and for=USE"
+    )]
+    ShareOption(String),
+    /// A share's directory is empty.
+    #[error("the directory after = is empty")]
+    NoDirectory,
+    /// A share's name is empty.
+    #[error("the share has no name: write NAME[=DIR][,ca][,scaleout][,encrypt]")]
+    NoShareName,
+    /// A scale-out share is not continuously available.
+    #[error("scaleout needs ca: write NAME,ca,scaleout")]
+    ScaleoutWithoutCa,
+    /// A share has an unknown use.
+    #[error(transparent)]
+    Preset(#[from] UnknownPreset),
+    /// It is not an address to listen on.
+    #[error("write one IPv4 address of this machine, as `ip address` lists it")]
+    ListenAddress,
+    /// It is not an address with a prefix length.
+    #[error("write ADDRESS/PREFIX, like 192.0.2.100/24 or 2001:db8::100/64")]
+    FloatingIp,
+    /// It is none of these names of nodes.
+    #[error("no node has that name; the nodes are {0}")]
+    NodeName(String),
+}
 
 /// `--node [ID@]HOST:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,12 +66,10 @@ impl NodeAddress {
 }
 
 impl std::str::FromStr for NodeAddress {
-    type Err = String;
+    type Err = InvalidArgument;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let bad = || {
-            "write [ID@]HOST:PORT, like 192.0.2.11:8450, 2@files.example.com:8450 or [2001:db8::11]:8450".to_owned()
-        };
+    fn from_str(text: &str) -> Result<Self, InvalidArgument> {
+        let bad = || InvalidArgument::NodeAddress;
         let (id, rest) = match text.split_once('@') {
             Some((id, rest)) => (Some(id.parse().map_err(|_| bad())?), rest),
             None => (None, text),
@@ -73,11 +109,11 @@ pub struct ShareArg {
 }
 
 impl std::str::FromStr for ShareArg {
-    type Err = String;
+    type Err = InvalidArgument;
 
     /// A directory's name may have commas in it: what follows it and is an option belongs to the
     /// share, the rest to the name. One that ends like an option gets a slash behind it.
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, InvalidArgument> {
         let (name, rest) = match text.split_once('=') {
             Some((name, rest)) if !name.contains(',') => (name, Some(rest)),
             Some(_) | None => (text, None),
@@ -101,45 +137,38 @@ impl std::str::FromStr for ShareArg {
                 }
                 _ if rest.is_some() => break,
                 other => {
-                    return Err(format!(
-                        "{other:?} is not a share option: valid options are ca, scaleout, \
-                         encrypt and for=USE"
-                    ));
+                    return Err(InvalidArgument::ShareOption(other.to_owned()));
                 }
             }
             kept = before;
         }
         match rest {
-            Some(_) if kept.is_empty() => return Err("the directory after = is empty".to_owned()),
+            Some(_) if kept.is_empty() => return Err(InvalidArgument::NoDirectory),
             Some(_) => (share.name, share.dir) = (name.to_owned(), Some(PathBuf::from(kept))),
             None => kept.clone_into(&mut share.name),
         }
         if share.name.is_empty() {
-            return Err(
-                "the share has no name: write NAME[=DIR][,ca][,scaleout][,encrypt]".to_owned(),
-            );
+            return Err(InvalidArgument::NoShareName);
         }
         if let Some(options) = share.preset.map(admin_api::shares::Preset::options) {
             share.ca |= options.ca == Some(true);
             share.scaleout |= options.scaleout == Some(true);
         }
         if share.scaleout && !share.ca {
-            return Err("scaleout needs ca: write NAME,ca,scaleout".to_owned());
+            return Err(InvalidArgument::ScaleoutWithoutCa);
         }
         Ok(share)
     }
 }
 
 /// Parses the value of `--listen`.
-pub(crate) fn listen_address(text: &str) -> Result<SocketAddrV4, String> {
+pub(crate) fn listen_address(text: &str) -> Result<SocketAddrV4, InvalidArgument> {
     let address = (text.parse()).or_else(|_| text.parse().map(|ip| SocketAddrV4::new(ip, 445)));
     (address.ok())
         .filter(|it| {
             !(it.ip().is_unspecified() || it.ip().is_multicast() || it.ip().is_broadcast())
         })
-        .ok_or_else(|| {
-            "write one IPv4 address of this machine, as `ip address` lists it".to_owned()
-        })
+        .ok_or(InvalidArgument::ListenAddress)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use admin_api::{
 use clap::{Args, Subcommand};
 use holdfast_base::exit::Failure;
 
-use super::{output::say_heading, say, say_json};
+use super::{arg_types::InvalidArgument, output::say_heading, say, say_json};
 use crate::{
     client::AdminClient,
     command::{
@@ -40,9 +40,9 @@ pub struct Subnet {
 }
 
 impl std::str::FromStr for Subnet {
-    type Err = String;
+    type Err = InvalidArgument;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, InvalidArgument> {
         let read = || {
             let (address, prefix) = text.split_once('/')?;
             Some(Self {
@@ -50,9 +50,7 @@ impl std::str::FromStr for Subnet {
                 prefix: prefix.parse().ok()?,
             })
         };
-        read().ok_or_else(|| {
-            "write ADDRESS/PREFIX, like 192.0.2.100/24 or 2001:db8::100/64".to_owned()
-        })
+        read().ok_or(InvalidArgument::FloatingIp)
     }
 }
 

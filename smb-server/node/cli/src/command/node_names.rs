@@ -6,7 +6,7 @@ use admin_api::routes::GetStatus;
 use clap::{ArgMatches, Command, FromArgMatches as _};
 use holdfast_base::exit::Failure;
 
-use super::args::At;
+use super::{arg_types::InvalidArgument, args::At};
 use crate::client::AdminClient;
 
 /// Stands for a name until the cluster has been asked.
@@ -67,15 +67,12 @@ fn accepting(command: Command, names: Option<&Names>) -> Command {
     })
 }
 
-fn id_of(text: &str, names: Option<&Names>) -> Result<u64, String> {
+fn id_of(text: &str, names: Option<&Names>) -> Result<u64, InvalidArgument> {
     match (text.parse(), names) {
         (Ok(id), _) => Ok(id),
         (Err(_), None) => Ok(UNRESOLVED),
         (Err(_), Some(names)) => names.get(&text.to_lowercase()).copied().ok_or_else(|| {
-            format!(
-                "no node has that name; the nodes are {}",
-                Vec::from_iter(names.keys().cloned()).join(", ")
-            )
+            InvalidArgument::NodeName(Vec::from_iter(names.keys().cloned()).join(", "))
         }),
     }
 }

@@ -5,6 +5,7 @@
 //! refuses its share, unless the operator has named it.
 
 mod equivalents;
+mod error;
 mod features;
 mod hosts;
 pub(crate) mod sharesec;
@@ -20,6 +21,8 @@ use self::{
     equivalents::{Effect, effect},
     syntax::{Section, Sections, Settings, canonical, is_demanded, is_yes, unquoted, words},
 };
+
+pub use error::{SambaError, SyntaxError};
 
 /// A share that can be made.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -94,7 +97,7 @@ impl SambaConf {
     ///
     /// # Errors
     /// A line is neither a section nor a setting: its number, and what it should be.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, SambaError> {
         Self::parse_ignoring(text, &[])
     }
 
@@ -102,7 +105,7 @@ impl SambaConf {
     ///
     /// # Errors
     /// As [`Self::parse`].
-    pub fn parse_ignoring(text: &str, ignored: &[String]) -> Result<Self, String> {
+    pub fn parse_ignoring(text: &str, ignored: &[String]) -> Result<Self, SambaError> {
         let Sections { global, shares } = Sections::parse(text)?;
         let ignored: &[String] = &ignored
             .iter()

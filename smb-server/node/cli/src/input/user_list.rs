@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use admin_api::Secret;
+use admin_api::{InvalidSecret, Secret};
 use holdfast_base::exit::{DATA, Failure};
 use smb_auth::NtHash;
 use smb_types::upcase::upcase;
@@ -33,6 +33,44 @@ enum Line {
     LeftOut(String),
 }
 
+/// Why a list of users is refused.
+#[derive(Debug, thiserror::Error)]
+enum ListError {
+    #[error(
+        "this is the output of `pdbedit -L`, which contains no passwords; use the output \
+                 of `pdbedit -L -w`, or `holdfast user add` if these are passwords"
+    )]
+    NoPasswords,
+    #[error("line {number} {source}")]
+    Line { number: usize, source: LineError },
+    #[error(
+        "line {number} repeats the user {name:?} of line {first}: remove one \
+                             of them"
+    )]
+    Repeated {
+        number: usize,
+        name: String,
+        first: usize,
+    },
+}
+
+/// What is wrong with a line. The message follows its number.
+#[derive(Debug, thiserror::Error)]
+enum LineError {
+    #[error("is not NAME:PASSWORD")]
+    Form,
+    #[error("has the invalid user name {0:?}: write NAME:PASSWORD")]
+    Name(String),
+    #[error("is from /etc/passwd or /etc/shadow, which contain no NT hashes: write NAME:PASSWORD")]
+    OfUnix,
+    #[error("has no password for {0:?}: write NAME:PASSWORD")]
+    NoPassword(String),
+    #[error("is invalid: {0}")]
+    Password(#[source] InvalidSecret),
+    #[error("has an incomplete NT hash for {0:?}: the line is truncated; export the list again")]
+    Truncated(String),
+}
+
 impl UserList {
     /// Reads a file; `-` is standard input.
     ///
@@ -47,18 +85,14 @@ impl UserList {
         Self::of_lines(&lines).map_err(|because| Failure::new(DATA, format!("{what}: {because}")))
     }
 
-    fn of_lines(lines: &[String]) -> Result<Self, String> {
+    fn of_lines(lines: &[String]) -> Result<Self, ListError> {
         let numbered = || {
             (1..)
                 .zip(lines)
                 .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
         };
         if numbered().next().is_some() && numbered().all(|(_, line)| is_listing(line)) {
-            return Err(
-                "this is the output of `pdbedit -L`, which contains no passwords; use the output \
-                 of `pdbedit -L -w`, or `holdfast user add` if these are passwords"
-                    .to_owned(),
-            );
+            return Err(ListError::NoPasswords);
         }
         let mut list = Self::default();
         let mut seen = BTreeMap::new();
@@ -66,15 +100,19 @@ impl UserList {
             if number == 1 && HEADINGS.contains(&line.to_lowercase().as_str()) {
                 continue;
             }
-            match read_line(line).map_err(|because| format!("line {number} {because}"))? {
+            match read_line(line).map_err(|because| ListError::Line {
+                number,
+                source: because,
+            })? {
                 Line::LeftOut(name) => list.left_out.push(name),
                 Line::Account(account) => {
                     if let Some(first) = seen.insert(upcase(&account.name), number) {
                         let name = &account.name;
-                        return Err(format!(
-                            "line {number} repeats the user {name:?} of line {first}: remove one \
-                             of them"
-                        ));
+                        return Err(ListError::Repeated {
+                            number,
+                            name: name.clone(),
+                            first,
+                        });
                     }
                     list.accounts.push(account);
                 }
@@ -111,22 +149,17 @@ impl UserList {
 }
 
 /// Reads a line without blanks at its ends.
-fn read_line(line: &str) -> Result<Line, String> {
+fn read_line(line: &str) -> Result<Line, LineError> {
     let fields: Vec<&str> = line.split(':').collect();
     let name = fields[0].trim();
     if fields.len() < 2 || name.is_empty() {
-        return Err("is not NAME:PASSWORD".to_owned());
+        return Err(LineError::Form);
     }
     if !persistence_model::is_account_name(name) {
-        return Err(format!(
-            "has the invalid user name {name:?}: write NAME:PASSWORD"
-        ));
+        return Err(LineError::Name(name.to_owned()));
     }
     if is_of_unix(&fields) {
-        return Err(
-            "is from /etc/passwd or /etc/shadow, which contain no NT hashes: write NAME:PASSWORD"
-                .to_owned(),
-        );
+        return Err(LineError::OfUnix);
     }
     // smbpasswd(5): name, uid, LM hash, NT hash, flags, time of the last change.
     if let [id, lm, rest @ ..] = &fields[1..]
@@ -138,19 +171,17 @@ fn read_line(line: &str) -> Result<Line, String> {
     }
     let password = line.split_once(':').map_or("", |(_, rest)| rest).trim();
     if password.is_empty() {
-        return Err(format!("has no password for {name:?}: write NAME:PASSWORD"));
+        return Err(LineError::NoPassword(name.to_owned()));
     }
-    let password = Secret::new(password).map_err(|failure| format!("is invalid: {failure}"))?;
+    let password = Secret::new(password).map_err(LineError::Password)?;
     Ok(Line::Account(Account::new(name, &password)))
 }
 
 /// Reads what follows the LM hash.
-fn read_hashes(name: &str, rest: &[&str]) -> Result<Line, String> {
+fn read_hashes(name: &str, rest: &[&str]) -> Result<Line, LineError> {
     let nt = rest.first().copied().unwrap_or_default();
     if !is_hash_field(nt) {
-        return Err(format!(
-            "has an incomplete NT hash for {name:?}: the line is truncated; export the list again"
-        ));
+        return Err(LineError::Truncated(name.to_owned()));
     }
     let flags = rest
         .get(1)
@@ -202,7 +233,7 @@ mod tests {
 
     fn list(text: &str) -> Result<UserList, String> {
         let lines: Vec<String> = text.lines().map(|line| line.trim().to_owned()).collect();
-        UserList::of_lines(&lines)
+        UserList::of_lines(&lines).map_err(|error| error.to_string())
     }
 
     fn account(name: &str, password: &str) -> Account {

@@ -11,7 +11,7 @@ use admin_api::{
 };
 use smb_auth::NtHash;
 
-use super::{Form, Input, Kind, Values};
+use super::{Form, FormError, Input, Kind, Values};
 use crate::api::{Api, Failed};
 
 /// A field for a user or a group.
@@ -40,7 +40,7 @@ pub(super) async fn form(
 }
 
 /// A request that names the user or group in this field.
-fn named(field: &'static str) -> impl Fn(&Values<'_>) -> Result<Named, String> {
+fn named(field: &'static str) -> impl Fn(&Values<'_>) -> Result<Named, FormError> {
     move |values| {
         Ok(Named {
             name: values.raw(field),
@@ -150,10 +150,10 @@ async fn of_group(api: &Api, name: &str, group: &str) -> Result<Option<Form>, Fa
     }))
 }
 
-fn with_password(values: &Values<'_>) -> Result<UserChange, String> {
+fn with_password(values: &Values<'_>) -> Result<UserChange, FormError> {
     let password = values.raw("password");
     if password.is_empty() || password != values.raw("again") {
-        return Err("the password is empty, or the two passwords differ".to_owned());
+        return Err(FormError::Password);
     }
     Ok(UserChange {
         name: values.text("user"),
@@ -164,7 +164,7 @@ fn with_password(values: &Values<'_>) -> Result<UserChange, String> {
     })
 }
 
-fn new_group(values: &Values<'_>) -> Result<GroupRequest, String> {
+fn new_group(values: &Values<'_>) -> Result<GroupRequest, FormError> {
     Ok(GroupRequest {
         name: values.text("group"),
         comment: values.optional("comment"),

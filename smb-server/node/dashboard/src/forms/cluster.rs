@@ -13,7 +13,7 @@ use admin_api::{
     status::{NodeState, Status},
 };
 
-use super::{Form, Input, Kind, Values};
+use super::{Form, FormError, Input, Kind, Values};
 use crate::api::{Api, Failed};
 
 pub(super) async fn form(
@@ -120,18 +120,17 @@ async fn of_settings(api: &Api, name: &str) -> Result<Option<Form>, Failed> {
     }))
 }
 
-fn address(text: &str) -> Result<IpAddr, String> {
+fn address(text: &str) -> Result<IpAddr, FormError> {
     text.parse()
-        .map_err(|_| format!("{text:?} is not an IP address"))
+        .map_err(|_| FormError::Address(text.to_owned()))
 }
 
-fn new_address(values: &Values<'_>) -> Result<AddressAdd, String> {
+fn new_address(values: &Values<'_>) -> Result<AddressAdd, FormError> {
     let text = values.text("address");
     let parts = text
         .split_once('/')
         .and_then(|(address, prefix)| Some((address, prefix.parse().ok()?)));
-    let (ip, prefix) =
-        parts.ok_or("write the address with its prefix length, like 192.0.2.20/24")?;
+    let (ip, prefix) = parts.ok_or(FormError::NoPrefix)?;
     Ok(AddressAdd {
         address: address(ip)?,
         prefix,

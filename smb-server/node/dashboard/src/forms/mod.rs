@@ -3,12 +3,13 @@
 
 mod accounts;
 mod cluster;
+mod error;
 mod review;
 mod shares;
 
 use std::sync::Arc;
 
-use admin_api::options::{OptionGroup, OptionInfo, OptionValue, Syntax};
+use admin_api::options::{OptionError, OptionGroup, OptionInfo, OptionValue, Syntax};
 use axum::{
     extract::{Path, Query, Request, State},
     http::StatusCode,
@@ -18,6 +19,7 @@ use maud::{Markup, html};
 use serde::Serialize;
 use serde_json::Value;
 
+use self::error::FormError;
 use crate::{
     Dashboard, Fields, Last,
     api::{Api, Failed},
@@ -101,7 +103,7 @@ impl Kind {
 }
 
 /// Makes the body of the request from the submitted values.
-type Body = Box<dyn Fn(&Values<'_>) -> Result<Value, String> + Send + Sync>;
+type Body = Box<dyn Fn(&Values<'_>) -> Result<Value, FormError> + Send + Sync>;
 
 struct Form {
     title: String,
@@ -123,7 +125,7 @@ impl Form {
     fn new<T: Serialize>(
         title: impl Into<String>,
         (button, route): (&'static str, &'static str),
-        body: impl Fn(&Values<'_>) -> Result<T, String> + Send + Sync + 'static,
+        body: impl Fn(&Values<'_>) -> Result<T, FormError> + Send + Sync + 'static,
     ) -> Self {
         Self {
             title: title.into(),
@@ -173,10 +175,12 @@ impl Values<'_> {
         Some(self.text(name)).filter(|text| !text.is_empty())
     }
 
-    fn parsed<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, String> {
+    fn parsed<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, FormError> {
         let parse = |text: String| {
-            text.parse()
-                .map_err(|_| format!("{text:?} is not a valid {name}"))
+            text.parse().map_err(|_| FormError::Field {
+                text,
+                name: name.to_owned(),
+            })
         };
         self.optional(name).map(parse).transpose()
     }
@@ -185,8 +189,8 @@ impl Values<'_> {
     fn changed(
         &self,
         names: &[&str],
-        mut set: impl FnMut(&str, &str) -> Result<(), String>,
-    ) -> Result<(), String> {
+        mut set: impl FnMut(&str, &str) -> Result<(), OptionError>,
+    ) -> Result<(), FormError> {
         for name in names {
             // A checkbox that is off is not sent.
             let value = self.0.get(*name).map_or("off", String::as_str);

@@ -25,9 +25,9 @@ pub(super) async fn send(api: &Api, form: &Form, fields: &mut Fields) -> Result<
     if let Some(text) = take_current_values(form, fields) {
         return Err(conflict(text));
     }
-    let body = (form.body)(&Values(fields)).map_err(|text| Failed {
+    let body = (form.body)(&Values(fields)).map_err(|error| Failed {
         status: StatusCode::BAD_REQUEST,
-        text,
+        text: error.to_string(),
     })?;
     let plan = match Change::of(form.route, &body) {
         // The request itself reports a refusal, and the audit log has it.

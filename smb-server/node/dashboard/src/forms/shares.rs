@@ -18,7 +18,7 @@ use admin_api::{
     snapshots::{METHODS, SnapshotCreate, SnapshotRemove, SnapshotSchedule},
 };
 
-use super::{Form, Input, Kind, Values, accounts};
+use super::{Form, FormError, Input, Kind, Values, accounts};
 use crate::{
     api::{Api, Failed},
     view::shares::{address, named, snapshots_of},
@@ -276,11 +276,8 @@ async fn quota(api: &Api, share: &str, user: &str) -> Result<Form, Failed> {
         .find(|quota| quota.user.as_deref() == Some(user) || quota.uid.to_string() == user);
     let body = |values: &Values<'_>| {
         let limit = |name| {
-            let parse = |text: String| {
-                size::parse(&text).ok_or_else(|| {
-                    format!("{text:?} is not a valid size: write it like 500M or 20G")
-                })
-            };
+            let parse =
+                |text: String| size::parse(&text).ok_or_else(|| FormError::Size(text.clone()));
             values.optional(name).map(parse).transpose()
         };
         Ok(QuotaSet {

@@ -1,5 +1,6 @@
 //! `holdfast apply` and `holdfast export`: the cluster's configuration as one TOML file.
 
+mod error;
 mod file;
 mod older_node;
 mod plan;
@@ -221,7 +222,8 @@ fn check(
                 "it names no share, so --prune would remove all of them; add --force if you mean that",
             ));
         }
-        let plan = Plan::new(file, &present, args.prune).map_err(|because| wrong(&because))?;
+        let plan =
+            Plan::new(file, &present, args.prune).map_err(|because| wrong(&because.to_string()))?;
         let Some(before) = before else {
             return older_node::check(client, &plan).map(|planned| (plan, planned, false));
         };

@@ -20,6 +20,7 @@ use smb_types::{Sid, upcase::upcase};
 
 use super::{
     Present,
+    error::PlanError,
     file::{ClusterFile, Group, Schedule, Share},
 };
 
@@ -51,10 +52,14 @@ fn by_name<T>(all: &[T], name: fn(&T) -> &String) -> BTreeMap<String, &T> {
 }
 
 impl Plan {
-    pub(super) fn new(file: &ClusterFile, present: &Present, prunes: bool) -> Result<Self, String> {
+    pub(super) fn new(
+        file: &ClusterFile,
+        present: &Present,
+        prunes: bool,
+    ) -> Result<Self, PlanError> {
         let (named_groups, named_shares) = (folded(file.groups.keys()), folded(file.shares.keys()));
         if named_groups.len() < file.groups.len() || named_shares.len() < file.shares.len() {
-            return Err("two groups or two shares differ only in letter case".to_owned());
+            return Err(PlanError::SameName);
         }
         let groups = by_name(&present.groups, |group| &group.name);
         let shares = by_name(&present.shares, |share| &share.name);
@@ -76,7 +81,10 @@ impl Plan {
         }
         for (name, share) in &file.shares {
             let planned = plan.share(name, share, shares.get(&upcase(name)).copied(), present);
-            planned.map_err(|because| format!("share {name}: {because}"))?;
+            planned.map_err(|because| PlanError::Share {
+                name: name.clone(),
+                source: because.into(),
+            })?;
         }
         let shares = shares
             .iter()
@@ -91,9 +99,10 @@ impl Plan {
                 .clone()
                 .find_map(|(key, group)| Some((&group.name, used.get(key)?)))
             {
-                return Err(format!(
-                    "{place} names the group {group}, which --prune would remove; add that group to the file"
-                ));
+                return Err(PlanError::GroupInUse {
+                    place: place.clone(),
+                    group: group.clone(),
+                });
             }
         }
         let groups = groups.map(|(_, group)| ("group", PostGroupsRemove::PATH, &group.name));
@@ -122,7 +131,7 @@ impl Plan {
         self.requests.push(Request { texts, route, body });
     }
 
-    fn settings(&mut self, file: &ClusterFile, present: &Present) -> Result<(), String> {
+    fn settings(&mut self, file: &ClusterFile, present: &Present) -> Result<(), PlanError> {
         let of = |name: &str, value: &OptionValue| {
             let mut change = SettingsChange::default();
             change.set(name, &value.to_string()).map(|()| change)
@@ -133,7 +142,7 @@ impl Plan {
             Vec::new(),
         );
         for (name, value) in &file.settings {
-            let wanted = of(name, value).map_err(|because| format!("settings: {because}"))?;
+            let wanted = of(name, value).map_err(PlanError::Setting)?;
             if let Some((_, old)) = before.iter().find(|(known, _)| known == name)
                 && of(name, old) != Ok(wanted)
             {
@@ -182,7 +191,7 @@ impl Plan {
         wanted: &[String],
         before: &[String],
         accounts: &BTreeSet<String>,
-    ) -> Result<(), String> {
+    ) -> Result<(), PlanError> {
         // Removals come first: a member may be named in another way than before.
         for (these, others, on) in [
             (before, folded(wanted), false),
@@ -194,9 +203,10 @@ impl Plan {
             {
                 let is_foreign = member.contains(['\\', '@']) || member.parse::<Sid>().is_ok();
                 if on && !is_foreign && !accounts.contains(&upcase(member)) {
-                    return Err(format!(
-                        "group {group}: there is no user or group {member}; add users with `holdfast user add`"
-                    ));
+                    return Err(PlanError::NoSuchMember {
+                        group: group.to_owned(),
+                        member: member.clone(),
+                    });
                 }
                 let text = if on {
                     format!("add {member} to group {group}")
@@ -220,7 +230,7 @@ impl Plan {
         share: &Share,
         before: Option<&ShareView>,
         present: &Present,
-    ) -> Result<(), String> {
+    ) -> Result<(), PlanError> {
         let (wanted, planned) = (view_of(name, share, present)?, self.requests.len());
         match before {
             None => self.add(
@@ -229,9 +239,7 @@ impl Plan {
                 &wanted,
             ),
             Some(before) if before.asymmetric != wanted.asymmetric => {
-                return Err(
-                    "asymmetric cannot be changed: remove the share, and add it again".to_owned(),
-                );
+                return Err(PlanError::Asymmetric);
             }
             Some(before) => self.change_share(before, &wanted, share.acl())?,
         }
@@ -245,10 +253,7 @@ impl Plan {
             weekly,
         } = &share.snapshots;
         if !METHODS.contains(&method.as_str()) {
-            return Err(format!(
-                "the snapshot method is one of {}",
-                METHODS.join(", ")
-            ));
+            return Err(PlanError::SnapshotMethod);
         }
         if share.snapshots != Schedule::of(present, before.map_or(name, |before| &before.name)) {
             let schedule = SnapshotSchedule {
@@ -272,7 +277,7 @@ impl Plan {
         before: &ShareView,
         wanted: &ShareView,
         acl: Vec<EntryView>,
-    ) -> Result<(), String> {
+    ) -> Result<(), PlanError> {
         let (name, of_acl) = (before.name.clone(), permissions_text(before, &acl));
         let Some((text, options)) = changed_options(before, wanted)? else {
             if let Some(text) = of_acl {
@@ -295,7 +300,7 @@ impl Plan {
 fn used_accounts(
     file: &ClusterFile,
     present: &Present,
-) -> Result<BTreeMap<String, String>, String> {
+) -> Result<BTreeMap<String, String>, PlanError> {
     let mut used = BTreeMap::new();
     for (name, group) in &file.groups {
         let members = group.members.iter();
@@ -330,7 +335,7 @@ fn permissions_text(before: &ShareView, wanted: &[EntryView]) -> Option<String> 
 fn changed_options(
     before: &ShareView,
     wanted: &ShareView,
-) -> Result<Option<(String, ShareOptions)>, String> {
+) -> Result<Option<(String, ShareOptions)>, PlanError> {
     let (mut options, mut texts) = (ShareOptions::default(), Vec::new());
     for ((name, old), (_, new)) in before.options().into_iter().zip(wanted.options()) {
         let is_same = match (&old, &new) {
@@ -351,22 +356,23 @@ fn changed_options(
 }
 
 /// A share of the file, with its values written as the cluster shows them.
-fn view_of(name: &str, share: &Share, present: &Present) -> Result<ShareView, String> {
+fn view_of(name: &str, share: &Share, present: &Present) -> Result<ShareView, PlanError> {
     let mut options = ShareOptions::default();
     for (option, value) in &share.options {
         if option.ends_with("-mode") && matches!(value, OptionValue::Number(_)) {
-            return Err(format!(
-                "write the mode in quotes, like {option} = \"0660\""
-            ));
+            return Err(PlanError::UnquotedMode(option.clone()));
         }
         options.set(option, &value.text_for(option))?;
     }
     if options.path.is_none() {
-        return Err("it has no path".to_owned());
+        return Err(PlanError::NoPath);
     }
     let mut view = ShareView::new(name, options);
     for network in &mut view.hosts_allow {
-        *network = network.parse::<Network>()?.to_string();
+        *network = network
+            .parse::<Network>()
+            .map_err(PlanError::Network)?
+            .to_string();
     }
     let forced = view.force_user.as_deref().map(upcase);
     if let Some(user) = present

@@ -15,7 +15,8 @@ use holdfast_base::{
     exit::{DATA, Failure, UNAVAILABLE},
     text_file,
 };
-use serde::Deserialize;
+
+use super::ceph_output::{check_file_system, value_in};
 
 /// The reasons are in docs/operations/cephfs.md.
 const TUNING: [[&str; 3]; 3] = [
@@ -172,7 +173,8 @@ impl CephArgs {
             .map(|_| self.key(&of_fence))
             .transpose()?;
         let logon = logon.as_ref().map(|key| key.user.as_str());
-        check_file_system(&self.run(logon, &["fs", "ls", "--format", "json"])?, &mount)
+        let listed = self.run(logon, &["fs", "ls", "--format", "json"])?;
+        check_file_system(&listed, &mount.cephfs, mount.data_pool.as_deref())
             .map_err(|wrong| Failure::new(DATA, wrong))?;
         let conf = self.run(logon, &["config", "generate-minimal-conf"])?;
         let setting = |key| {
@@ -225,63 +227,5 @@ impl CephArgs {
             user: user.name.clone(),
             secret,
         })
-    }
-}
-
-/// `listed`: the output of `ceph fs ls`.
-fn check_file_system(listed: &str, mount: &StorageMount) -> Result<(), String> {
-    #[derive(Deserialize)]
-    struct FileSystem {
-        name: String,
-        data_pools: Vec<String>,
-    }
-    let all: Vec<FileSystem> = serde_json::from_str(listed)
-        .map_err(|error| format!("unexpected output of `ceph fs ls`: {error}"))?;
-    let (name, names) = (
-        &mount.cephfs,
-        Vec::from_iter(all.iter().map(|it| it.name.as_str())).join(", "),
-    );
-    let found = all
-        .iter()
-        .find(|it| it.name == *name)
-        .ok_or_else(|| format!("Ceph has no file system {name}; it has: {names}"))?;
-    match &mount.data_pool {
-        Some(pool) if !found.data_pools.contains(pool) => Err(format!(
-            "{pool} is no data pool of {name}: add it with `ceph fs add_data_pool {name} {pool}`"
-        )),
-        _ => Ok(()),
-    }
-}
-
-/// A value in a configuration or keyring that Ceph has printed.
-fn value_in(text: &str, section: &str, key: &str) -> Option<String> {
-    let lines = text
-        .lines()
-        .map(str::trim)
-        .skip_while(|line| *line != format!("[{section}]"))
-        .skip(1);
-    let mut pairs = lines
-        .take_while(|line| !line.starts_with('['))
-        .filter_map(|line| line.split_once('='));
-    Some(
-        pairs
-            .find(|(name, _)| name.trim() == key)?
-            .1
-            .trim()
-            .to_owned(),
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_key_is_read_only_from_its_own_section() {
-        let keyring = "[client.a]\r\n\tcaps mon = \"allow r\"\r\n[client.b]\r\n\tkey = QQ==\r\n";
-        assert_eq!(
-            ["client.a", "client.b"].map(|user| value_in(keyring, user, "key")),
-            [None, Some("QQ==".to_owned())]
-        );
     }
 }

@@ -1,6 +1,7 @@
 //! `holdfast storage`.
 
 mod ceph;
+mod ceph_output;
 
 use std::{
     path::{Path, PathBuf},

@@ -106,7 +106,7 @@ impl Of<'_> {
         ] {
             change
                 .set(option, text)
-                .map_err(|because| self.left_out(setting, because))?;
+                .map_err(|because| self.left_out(setting, because.to_string()))?;
         }
         Ok(ShareFeatures::default().with(change))
     }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use admin_api::shares::EntryView;
 use smb_types::upcase::upcase;
 
+use super::SambaError;
+
 /// sharesec(1): the letters of a mask.
 const LETTERS: [(char, u32); 6] = [
     ('R', 0x0012_0089),
@@ -18,7 +20,7 @@ const LETTERS: [(char, u32); 6] = [
 /// The entries of each share, by its name in upper case. Accounts are SIDs.
 pub(crate) type Permissions = BTreeMap<String, Vec<EntryView>>;
 
-pub(crate) fn parse(text: &str) -> Result<Permissions, String> {
+pub(crate) fn parse(text: &str) -> Result<Permissions, SambaError> {
     let (mut all, mut share) = (Permissions::new(), String::new());
     for line in text.lines().map(str::trim) {
         if let Some(name) = line
@@ -28,7 +30,7 @@ pub(crate) fn parse(text: &str) -> Result<Permissions, String> {
             share = upcase(name);
             all.entry(share.clone()).or_default();
         } else if let Some(text) = line.strip_prefix("ACL:") {
-            let entry = entry(text).ok_or_else(|| format!("{line:?} is not a sharesec entry"))?;
+            let entry = entry(text).ok_or_else(|| SambaError::Permission(line.to_owned()))?;
             all.entry(share.clone()).or_default().push(entry);
         }
     }

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use super::{SambaError, SyntaxError};
+
 /// Names that mean the same, with the one that is used here. Written without blanks.
 const SYNONYMS: [(&str, &str); 18] = [
     ("directory", "path"),
@@ -54,12 +56,15 @@ pub(super) struct Sections {
 }
 
 impl Sections {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, SambaError> {
         let mut all = Self::default();
         // None: the global section, with which a file begins.
         let mut current = None;
         for (number, line) in lines(text) {
-            let bad = |because: String| format!("line {number}: {because}");
+            let bad = |because| SambaError::Line {
+                number,
+                source: because,
+            };
             if let Some(name) = section_name(&line) {
                 current = all.enter(name.map_err(bad)?);
                 continue;
@@ -122,10 +127,10 @@ fn lines(text: &str) -> Vec<(usize, String)> {
 }
 
 /// None: the line begins no section. Text behind the bracket is a comment.
-fn section_name(line: &str) -> Option<Result<String, String>> {
+fn section_name(line: &str) -> Option<Result<String, SyntaxError>> {
     Some(match line.strip_prefix('[')?.split_once(']') {
         Some((name, _)) => Ok(name.split_whitespace().collect::<Vec<_>>().join(" ")),
-        None => Err("a section header must end with ]".to_owned()),
+        None => Err(SyntaxError::Header),
     })
 }
 
@@ -133,13 +138,14 @@ fn is_global(name: &str) -> bool {
     name.eq_ignore_ascii_case("global") || name.eq_ignore_ascii_case("globals")
 }
 
-fn setting(line: &str) -> Result<(String, String), String> {
-    let (name, value) = line
-        .split_once('=')
-        .ok_or("write a setting as NAME = VALUE")?;
+fn setting(line: &str) -> Result<(String, String), SyntaxError> {
+    let (name, value) = line.split_once('=').ok_or(SyntaxError::NoValue)?;
     let (key, value) = (canonical(name), value.trim());
     if SWITCHES.contains(&key.as_str()) && !is_yes(value) && !is_no(value) {
-        return Err(format!("{} must be yes or no, not {value:?}", name.trim()));
+        return Err(SyntaxError::Switch {
+            name: name.trim().to_owned(),
+            value: value.to_owned(),
+        });
     }
     // One setting with two names of opposite sense: the last line counts.
     if key == "writeable" {

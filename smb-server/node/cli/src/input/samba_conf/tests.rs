@@ -109,7 +109,7 @@ fn a_line_that_says_nothing_is_named() {
         ),
         ("[a", "end with ]"),
     ] {
-        let because = SambaConf::parse(text).unwrap_err();
+        let because = SambaConf::parse(text).unwrap_err().to_string();
         assert!(because.contains(words), "{because}");
     }
 }
