@@ -278,13 +278,7 @@ pub struct Takeover {
     pub fence: FenceConfig,
     /// A node that fails three times within this many seconds takes no clients for as long, unless
     /// it is the last file server. 0: never.
-    #[serde(skip_serializing_if = "is_default_quarantine")]
     pub quarantine_s: u64,
-}
-
-/// Earlier versions refuse the key, so a file has it only if it was changed.
-fn is_default_quarantine(seconds: &u64) -> bool {
-    *seconds == Takeover::default().quarantine_s
 }
 
 impl Default for Takeover {

@@ -125,34 +125,6 @@ impl AdminClient {
             .decode(&self.whole(Method::POST, path, &body)?)?)
     }
 
-    /// POST to a route that a node of an earlier version does not have: it answers None.
-    pub(crate) fn post_if_known<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        body: &impl Serialize,
-    ) -> Result<Option<T>, Failure> {
-        let body = encode(body)?;
-        let answer = self.limited(async {
-            let answer = self.connection.ask(Method::POST, path, &body).await?;
-            if answer.status == axum::http::StatusCode::NOT_FOUND {
-                return Ok(None);
-            }
-            let body = answer.accepted().await?.whole().await?;
-            self.connection.decode(&body).map(Some)
-        });
-        // Version 0.3 gives unknown routes to its dashboard, which answers a POST with 403.
-        let is_unknown = || {
-            let description = self.get::<serde_json::Value>(admin_api::routes::GetOpenapi::PATH);
-            description.is_ok_and(|it| it["paths"].get(path).is_none())
-        };
-        match answer {
-            Err(failure) if failure.code == holdfast_base::exit::NO_PERMISSION && is_unknown() => {
-                Ok(None)
-            }
-            answer => answer,
-        }
-    }
-
     /// GET of a streamed answer. Fails only after a longer silence.
     ///
     /// # Errors

@@ -128,7 +128,7 @@ pub fn run(command: &ImportCommand) -> Result<(), Failure> {
         sids: tools::user_sids(&file),
     };
     let mut client = AdminClient::patient(&at)?;
-    let mut batch = Batch::new(&client, args.dry_run)?;
+    let mut batch = Batch::new(args.dry_run);
     loop {
         let taken = translate(&client, &source, &mut batch, args.dry_run)?;
         if batch.finish(&mut client)? {
@@ -161,7 +161,7 @@ fn translate(
     if let Some(list) = users {
         let add = |user: &&Account| {
             let mut steps = user_import::steps(user, sids.get(&user.name)).into_iter();
-            steps.try_for_each(|step| batch.add(client, (Kind::User, &user.name), step))
+            steps.try_for_each(|step| batch.add((Kind::User, &user.name), step))
         };
         taken.users = Some(user_import::import(client, list, dry_run, |new| {
             Ok(new.iter().map(add).collect())
@@ -219,11 +219,7 @@ fn settings(
         }
     }
     if !texts.is_empty() {
-        batch.add(
-            client,
-            (Kind::Settings, ""),
-            Step::Settings(Box::new(change)),
-        )?;
+        batch.add((Kind::Settings, ""), Step::Settings(Box::new(change)))?;
     }
     Ok(texts)
 }

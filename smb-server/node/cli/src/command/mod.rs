@@ -15,7 +15,6 @@ pub mod group;
 pub mod import;
 pub mod in_use;
 pub mod ip;
-mod new_share;
 pub mod node;
 pub mod node_names;
 pub mod output;

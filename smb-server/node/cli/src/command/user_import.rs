@@ -138,15 +138,15 @@ pub(super) fn import(
     Ok(imported)
 }
 
-/// The dry run. A node of version 0.3 checks nothing.
+/// The dry run.
 fn check(client: &AdminClient, new: &[&Account]) -> Result<Vec<Result<(), Failure>>, Failure> {
     let steps = new
         .iter()
         .flat_map(|account| steps(account, None).into_iter().take(1))
         .collect();
-    let refused: Option<Vec<RefusedStep>> = client.post_if_known(REFUSALS, &Change { steps })?;
+    let refused: Vec<RefusedStep> = client.post(REFUSALS, &Change { steps })?;
     let mut results: Vec<_> = new.iter().map(|_| Ok(())).collect();
-    for RefusedStep { step, because } in refused.into_iter().flatten() {
+    for RefusedStep { step, because } in refused {
         if let Some(result) = results.get_mut(step) {
             *result = Err(Failure::new(DATA, because));
         }

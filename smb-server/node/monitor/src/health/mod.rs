@@ -106,7 +106,6 @@ fn floating_ips(facts: &Facts<'_>) -> Vec<Finding> {
 fn ca_key(facts: &Facts<'_>) -> Option<Finding> {
     let holders = facts.machines().filter(|(_, machine)| machine.holds_ca_key);
     let holders: Vec<u64> = holders.map(|(node, _)| node).collect();
-    // An older version does not report it.
     let count = facts.machines().count();
     if count < facts.nodes.len() || holders.len() >= count.min(2) || !facts.quorum.is_confirmed {
         return None;

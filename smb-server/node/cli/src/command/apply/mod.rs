@@ -2,7 +2,6 @@
 
 mod error;
 mod file;
-mod older_node;
 mod plan;
 mod storage;
 
@@ -148,7 +147,7 @@ pub fn run(args: &ApplyArgs) -> Result<(), Failure> {
             warn(&format!(
                 "the other changes cannot be checked before the storage is added: {failure}"
             ));
-            Ok((Plan::default(), ChangePlan::default(), true))
+            Ok((Plan::default(), ChangePlan::default()))
         }
         checked => checked,
     };
@@ -168,7 +167,7 @@ fn commit(
     client: &mut AdminClient,
     args: &ApplyArgs,
     storage: &[String],
-    (plan, mut planned, can_plan): (Plan, ChangePlan, bool),
+    (plan, mut planned): (Plan, ChangePlan),
 ) -> Result<(), Failure> {
     let changes = plan.requests.iter().flat_map(|request| &request.texts);
     let changes: Vec<&str> = storage.iter().chain(changes).map(String::as_str).collect();
@@ -178,8 +177,6 @@ fn commit(
         .for_each(|text| say(text));
     if args.dry_run {
         planned.consequences.iter().for_each(|line| warn(line));
-    } else if !can_plan {
-        older_node::commit(client, &plan)?;
     } else if changes.len() > storage.len() {
         confirm(&planned)?;
         planned = client.commit(&plan.change(), &planned, changes.len())?;
@@ -206,16 +203,15 @@ fn commit(
     Ok(())
 }
 
-/// Compares the file with the cluster, and has the node check the differences. False: the node is
-/// too old to plan.
+/// Compares the file with the cluster, and has the node check the differences.
 fn check(
     client: &AdminClient,
     file: &ClusterFile,
     args: &ApplyArgs,
-) -> Result<(Plan, ChangePlan, bool), Failure> {
+) -> Result<(Plan, ChangePlan), Failure> {
     let wrong = |because: &str| Failure::new(DATA, because);
     for _ in 0..READ_TRIES {
-        let before: Option<ChangePlan> = client.post_if_known(PLAN, &Plan::default().change())?;
+        let before: ChangePlan = client.post(PLAN, &Plan::default().change())?;
         let present = Present::read(client)?;
         if args.prune && !args.force && file.shares.is_empty() && !present.shares.is_empty() {
             return Err(wrong(
@@ -224,12 +220,9 @@ fn check(
         }
         let plan =
             Plan::new(file, &present, args.prune).map_err(|because| wrong(&because.to_string()))?;
-        let Some(before) = before else {
-            return older_node::check(client, &plan).map(|planned| (plan, planned, false));
-        };
         let planned: ChangePlan = client.post(PLAN, &plan.change())?;
         if planned.version == before.version {
-            return Ok((plan, planned, true));
+            return Ok((plan, planned));
         }
     }
     Err(wrong(

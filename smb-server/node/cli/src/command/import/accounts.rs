@@ -19,7 +19,6 @@ use super::batch::{Batch, Kind};
 use crate::client::AdminClient;
 
 pub(super) struct Accounts<'a> {
-    client: &'a AdminClient,
     batch: &'a mut Batch,
     is_in_domain: bool,
     /// The cluster's users with their Unix groups.
@@ -42,7 +41,7 @@ fn groups_of(name: &str) -> Option<Vec<Gid>> {
 impl<'a> Accounts<'a> {
     /// Gives the users that were just added their uids and their Unix groups.
     pub(super) fn new(
-        client: &'a AdminClient,
+        client: &AdminClient,
         added: &[String],
         sids: BTreeMap<String, String>,
         batch: &'a mut Batch,
@@ -55,7 +54,6 @@ impl<'a> Accounts<'a> {
             .copied()
             .chain(groups.iter().map(|group| &group.name));
         let mut accounts = Self {
-            client,
             batch,
             is_in_domain: client.call(GetDomain)?.is_some(),
             names: names.map(|name| upcase(name)).collect(),
@@ -85,7 +83,7 @@ impl<'a> Accounts<'a> {
     }
 
     pub(super) fn add(&mut self, subject: (Kind, &str), step: Step) -> Result<(), Failure> {
-        self.batch.add(self.client, subject, step)
+        self.batch.add(subject, step)
     }
 
     fn map(&mut self, name: &str) -> Result<(), Failure> {

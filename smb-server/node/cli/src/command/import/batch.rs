@@ -3,18 +3,17 @@
 //! An import leaves out what the cluster refuses. It is therefore translated again with the known
 //! refusals, until the cluster accepts all steps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use admin_api::{
-    changes::{Change, ChangePlan, REFUSALS, RefusedStep, Step},
+    changes::{Change, ChangePlan, RefusedStep, Step},
     routes::{PostChangesPlan, PostChangesRefusals},
 };
 use holdfast_base::exit::{DATA, Failure};
-use smb_types::upcase::upcase;
 
 use crate::{
     client::{AdminClient, confirm},
-    command::{new_share, warn},
+    command::warn,
 };
 
 /// What a step imports. Each kind can depend on the kinds before it.
@@ -32,53 +31,27 @@ type Subject = (Kind, String);
 
 pub(super) struct Batch {
     is_dry_run: bool,
-    /// False for a node of version 0.3, which gets each step at once.
-    can_plan: bool,
     steps: Vec<(Subject, Step)>,
     refused: BTreeMap<Subject, String>,
-    /// The accounts that a dry run has not added to such a node.
-    pending: BTreeSet<String>,
 }
 
 impl Batch {
-    pub(super) fn new(client: &AdminClient, is_dry_run: bool) -> Result<Self, Failure> {
-        let answer: Option<Vec<RefusedStep>> =
-            client.post_if_known(REFUSALS, &Change { steps: Vec::new() })?;
-        Ok(Self {
+    pub(super) const fn new(is_dry_run: bool) -> Self {
+        Self {
             is_dry_run,
-            can_plan: answer.is_some(),
             steps: Vec::new(),
             refused: BTreeMap::new(),
-            pending: BTreeSet::new(),
-        })
+        }
     }
 
     /// Fails with exit code 65 if the cluster refuses this subject.
-    pub(super) fn add(
-        &mut self,
-        client: &AdminClient,
-        (kind, name): (Kind, &str),
-        step: Step,
-    ) -> Result<(), Failure> {
+    pub(super) fn add(&mut self, (kind, name): (Kind, &str), step: Step) -> Result<(), Failure> {
         let subject = (kind, name.to_owned());
         if let Some(because) = self.refused.get(&subject) {
             return Err(Failure::new(DATA, because.clone()));
         }
-        if self.can_plan {
-            self.steps.push((subject, step));
-            return Ok(());
-        }
-        // Also in the real run: a node that would ignore the permissions has no such route.
-        if let Step::ShareAdd(share) = &step {
-            new_share::validate(client, share, &self.pending)?;
-        }
-        if self.is_dry_run {
-            self.pending
-                .extend(matches!(kind, Kind::User | Kind::Group).then(|| upcase(name)));
-            return Ok(());
-        }
-        let (route, body) = step.request();
-        client.change_at(&route, &body)
+        self.steps.push((subject, step));
+        Ok(())
     }
 
     /// Plans the steps, and commits them unless this is a dry run. False: some were refused, and
