@@ -50,7 +50,9 @@ impl Backup {
             ))
         };
         let state = State::load(records).map_err(|error| senseless(error.to_string()))?;
-        state.check_invariants().map_err(senseless)?;
+        state
+            .check_invariants()
+            .map_err(|error| senseless(error.to_string()))?;
         Ok(Self {
             head: reader.head().clone(),
             size: reader.size(),
@@ -99,7 +101,10 @@ pub async fn restore(
         ))
     };
     let now = LogTime(backup.head.time_ms);
-    let (mut state, left) = backup.state.restored(now, options).map_err(refused)?;
+    let (mut state, left) = backup
+        .state
+        .restored(now, options)
+        .map_err(|error| refused(error.to_string()))?;
     let mut raft = raftstore::Config::new(config.identity.clone(), records, config.listen);
     // The directory gets its name when it is complete: the first start there leaves the mark.
     raft.member_mark = None;

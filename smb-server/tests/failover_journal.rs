@@ -36,7 +36,7 @@ use smb_proto::{
 use smb_server::{
     BackendFactory, ServerConfig, StorageRecovery, StoreExt as _,
     peers::Peers,
-    snapshots::{self, SnapshotMaker, SnapshotOrder},
+    snapshots::{self, MakerError, SnapshotMaker, SnapshotOrder},
     store::BoxFuture,
 };
 use smb_types::{AccessMask, CreateDisposition, Dialect, FileId, Guid, NtStatus, ShareAccess};
@@ -532,16 +532,16 @@ async fn a_lookup_waits_for_a_file_that_was_closed_after_its_node_had_announced_
 struct Snapshots(Storage, Mutex<Vec<Vec<u8>>>);
 
 impl SnapshotMaker for Snapshots {
-    fn best_method(&self, _: &Share) -> Result<SnapshotMethod, String> {
+    fn best_method(&self, _: &Share) -> Result<SnapshotMethod, MakerError> {
         Ok(SnapshotMethod::Cephfs)
     }
 
-    fn make(&self, _: &SnapshotOrder, _: &SnapshotProgress) -> Result<SnapshotContent, String> {
+    fn make(&self, _: &SnapshotOrder, _: &SnapshotProgress) -> Result<SnapshotContent, MakerError> {
         self.1.lock().push(self.0.contents());
         Ok(SnapshotContent::default())
     }
 
-    fn remove(&self, _: &SnapshotOrder) -> Result<(), String> {
+    fn remove(&self, _: &SnapshotOrder) -> Result<(), MakerError> {
         Ok(())
     }
 }

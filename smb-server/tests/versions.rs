@@ -13,7 +13,7 @@ use smb_proto::{
     fsctl::{Snapshots, code},
     message::create::CreateRequest,
 };
-use smb_server::snapshots::{self, SnapshotMaker, SnapshotOrder, token};
+use smb_server::snapshots::{self, MakerError, SnapshotMaker, SnapshotOrder, token};
 use smb_server::{Peers, StoreExt as _, store::BoxFuture};
 use smb_types::{AccessMask, CreateDisposition, FileTime, Guid, NtStatus};
 
@@ -40,7 +40,7 @@ fn job(order: &SnapshotOrder) -> SnapshotJob {
 }
 
 impl SnapshotMaker for Alone {
-    fn best_method(&self, _: &Share) -> Result<SnapshotMethod, String> {
+    fn best_method(&self, _: &Share) -> Result<SnapshotMethod, MakerError> {
         Ok(SnapshotMethod::Copies)
     }
 
@@ -48,7 +48,7 @@ impl SnapshotMaker for Alone {
         &self,
         order: &SnapshotOrder,
         progress: &SnapshotProgress,
-    ) -> Result<SnapshotContent, String> {
+    ) -> Result<SnapshotContent, MakerError> {
         Ok(SnapshotContent {
             location: self
                 .0
@@ -59,17 +59,17 @@ impl SnapshotMaker for Alone {
         })
     }
 
-    fn check_complete(&self, _: &SnapshotOrder) -> Result<(), String> {
+    fn check_complete(&self, _: &SnapshotOrder) -> Result<(), MakerError> {
         let nested = self
             .0
             .lookup(&smb_backend::RelPath::parse_smb("subvolume").unwrap());
-        nested.map_or(Ok(()), |_| Err("nested".to_owned()))
+        nested.map_or(Ok(()), |_| Err(MakerError::LeftOut("nested".to_owned())))
     }
 
-    fn remove(&self, order: &SnapshotOrder) -> Result<(), String> {
+    fn remove(&self, order: &SnapshotOrder) -> Result<(), MakerError> {
         self.0
             .remove_snapshot(&job(order))
-            .map_err(|error| error.to_string())
+            .map_err(MakerError::Work)
     }
 }
 

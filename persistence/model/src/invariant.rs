@@ -14,10 +14,19 @@ use crate::state::State;
 #[cfg(debug_assertions)]
 const OPENS_CHECKED_MAX: usize = 16;
 
+/// A state that no commands can have made. The text names the record and the promise.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct BrokenInvariant(String);
+
 impl State {
     /// Checks the whole state; says what is broken. Costs time in proportion to it: for tests,
     /// checkers and operators.
-    pub fn check_invariants(&self) -> Result<(), String> {
+    pub fn check_invariants(&self) -> Result<(), BrokenInvariant> {
+        self.check_all().map_err(BrokenInvariant)
+    }
+
+    fn check_all(&self) -> Result<(), String> {
         for open in self.opens() {
             check_open(self, open).map_err(|e| format!("{:?}: {e}", open.id))?;
         }

@@ -47,6 +47,7 @@ pub use id::{
     FileKey, Incarnation, LeaseId, LogTime, NameClaim, NodeId, OpenId, SessionId, ShareId,
     fold_path,
 };
+pub use invariant::BrokenInvariant;
 pub use outcome::{Applied, DurableGrant, Grant, LeaseGrant, Outcome, Rejection};
 pub use record::block::client_ip;
 pub use record::cached_writes::{CachedWrites, WriteCache, WriteState};
@@ -70,6 +71,7 @@ pub use record::{
     SmallList, Snapshot, SnapshotContent, SnapshotMethod, SnapshotOrigin, SnapshotState,
     StackedLock, UnixUser, User, Volume,
 };
-pub use restore::{LeftBehind, RestoreOptions};
+pub use record::{fence::InvalidFence, share::InvalidNetwork};
+pub use restore::{LeftBehind, RestoreError, RestoreOptions};
 pub use state::{Account, Loader, LocalRecords, State, StoredRecord};
 pub use state::{LeaseProfile, OpenProfile, Party};

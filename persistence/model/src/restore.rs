@@ -11,7 +11,9 @@ use smb_types::Guid;
 use crate::arbiter::close;
 use crate::command::{Command, node::end_part};
 use crate::effects::Effects;
+use crate::envelope::DecodeError;
 use crate::id::{LogTime, OpenId};
+use crate::invariant::BrokenInvariant;
 use crate::record::{
     Cluster, ClusterOption, Node, Open, OpenState, ShareVolume, SmallList, VolumeOwnership,
 };
@@ -50,6 +52,23 @@ pub struct LeftBehind {
     pub storages: usize,
 }
 
+/// Why no cluster can begin with a backup.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RestoreError {
+    /// The backup is of a cluster that never began.
+    #[error("it holds no cluster record: that cluster was never initialised")]
+    NotInitialised,
+    /// No ids are left for the new cluster.
+    #[error("a counter is at its end")]
+    CounterExhausted,
+    /// The restored records cannot be read again.
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    /// The restored records contradict each other.
+    #[error(transparent)]
+    Invariant(#[from] BrokenInvariant),
+}
+
 impl State {
     /// The state with which a new cluster begins; `now` is the log time of the backup.
     ///
@@ -59,7 +78,7 @@ impl State {
         mut self,
         now: LogTime,
         options: &RestoreOptions,
-    ) -> Result<(Self, LeftBehind), String> {
+    ) -> Result<(Self, LeftBehind), RestoreError> {
         let mut left = LeftBehind {
             nodes: self.nodes.len(),
             sessions: self.sessions.len(),
@@ -100,10 +119,7 @@ impl State {
         self.inherit_volumes(options.renamed.is_some());
         self.pending_deletes.clear();
         self.blocks.values_mut().for_each(|block| block.since = now);
-        let cluster = self
-            .cluster
-            .as_mut()
-            .ok_or("it holds no cluster record: that cluster was never initialised")?;
+        let cluster = self.cluster.as_mut().ok_or(RestoreError::NotInitialised)?;
         if let Some((net_name, server_guid)) = &options.renamed {
             (cluster.net_name, cluster.server_guid) = (net_name.clone(), *server_guid);
             // The account in the domain is the old cluster's, which goes on to renew its password.
@@ -112,8 +128,8 @@ impl State {
             (self.cluster_options).retain(|it| !matches!(it, ClusterOption::Storages(_)));
             self.cluster_key = None;
         }
-        move_ahead(cluster).ok_or("a counter is at its end")?;
-        let restored = Self::load(self.all_records()).map_err(|error| error.to_string())?;
+        move_ahead(cluster).ok_or(RestoreError::CounterExhausted)?;
+        let restored = Self::load(self.all_records())?;
         restored.check_invariants()?;
         assert!(
             restored.nodes.is_empty()

@@ -635,3 +635,79 @@ fn a_node_starts_programs_only_through_its_helper() {
         }
     }
 }
+
+/// Public functions and trait methods whose error is a `String`. Programs implement or call them as
+/// the last release of `raftstore` and `persistence` has them.
+const RELEASED_STRING_ERRORS: &[&str] = &[
+    "persistence/src/config.rs authority",
+    "persistence/src/config.rs next_authority",
+    "persistence/src/config.rs promote_next_authority",
+    "persistence/src/config.rs save_identity",
+    "persistence/src/config.rs save_next_authority",
+    "persistence/src/liveness/fence.rs fence",
+    "persistence/src/liveness/fence_program.rs run_fence_program",
+    "persistence/src/store/members.rs certificates",
+    "raftstore/src/config.rs admit",
+    "raftstore/src/config.rs try_out",
+    "raftstore/src/machine.rs load",
+    "raftstore/src/store/reach.rs finds",
+    "smb-server/src/recovery.rs inspect",
+];
+
+#[test]
+fn errors_that_leave_a_crate_are_types() {
+    let mut files = Vec::new();
+    for dir in ["raftstore", "persistence", "smb-server", "witness"] {
+        sources(&root().join(dir), &mut files);
+    }
+    let mut found = BTreeSet::new();
+    for file in files
+        .iter()
+        .filter(|it| it.components().any(|part| part.as_os_str() == "src"))
+    {
+        let text = read(file);
+        let code = text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
+        let (lines, mut is_in_trait) = (Vec::from_iter(code.lines()), false);
+        for (at, line) in lines.iter().enumerate() {
+            is_in_trait = line.starts_with("pub trait ") || (is_in_trait && *line != "}");
+            let Some((before, name)) = line.trim_start().split_once("fn ") else {
+                continue;
+            };
+            let is_method = is_in_trait && ["", "async "].contains(&before);
+            let end = lines[at..].iter().position(|it| it.ends_with([';', '{']));
+            let signature = lines[at..=at + end.unwrap_or(0)].concat();
+            let result = signature
+                .rsplit_once(") -> ")
+                .map_or("", |(_, result)| result);
+            let mut results = result.split("Result<").skip(1);
+            let has_text_error = results.any(|it| error_type(it) == "String");
+            if (before.starts_with("pub ") || is_method) && has_text_error {
+                let name = name.split(['(', '<']).next().unwrap_or_default();
+                found.insert(format!(
+                    "{} {name}",
+                    file.strip_prefix(root()).unwrap().display()
+                ));
+            }
+        }
+    }
+    assert_eq!(
+        Vec::from_iter(found),
+        RELEASED_STRING_ERRORS,
+        "give each new one an error type"
+    );
+}
+
+/// The second argument of `Result<`, from the text that follows it.
+fn error_type(arguments: &str) -> &str {
+    let (mut depth, mut start) = (0, None);
+    for (at, character) in arguments.char_indices() {
+        match character {
+            '<' | '(' => depth += 1,
+            '>' | ')' if depth > 0 => depth -= 1,
+            '>' => return start.map_or("", |start| arguments[start..at].trim()),
+            ',' if depth == 0 => start = Some(at + 1),
+            _ => {}
+        }
+    }
+    ""
+}

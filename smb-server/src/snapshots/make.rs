@@ -10,7 +10,9 @@ use persistence_model::{
 use smb_backend::SnapshotProgress;
 use tokio::task::JoinHandle;
 
-use super::{Means, SnapshotError, SnapshotOrder, caches, change, now_s, on_thread, token};
+use super::{
+    MakerError, Means, SnapshotError, SnapshotOrder, caches, call_maker, change, now_s, token,
+};
 use crate::{Server, StoreExt as _, clock::random};
 
 /// Time that clients have for writing what they cache, unless an operator says otherwise.
@@ -33,9 +35,9 @@ fn served_share(server: &Server, share: ShareId) -> Result<Share, SnapshotError>
 }
 
 async fn ask_disk<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+    work: impl FnOnce() -> Result<T, MakerError> + Send + 'static,
 ) -> Result<T, SnapshotError> {
-    let answer = tokio::time::timeout(ANSWER_MAX, on_thread(work)).await;
+    let answer = tokio::time::timeout(ANSWER_MAX, call_maker(work)).await;
     answer
         .unwrap_or_else(|_| Err("the file system does not answer".to_owned()))
         .map_err(SnapshotError::Unavailable)
@@ -92,12 +94,7 @@ pub async fn adopt(
         served.map_err(|refusal| SnapshotError::Unavailable(refusal.because.to_owned()))?;
     let names = Arc::clone(served.names().ok_or(Rejection::NoSuchShare)?);
     let (volume, place) = (u64::from_le_bytes(random()), location.clone());
-    ask_disk(move || {
-        names
-            .check_snapshot(&place, volume)
-            .map_err(|error| error.to_string())
-    })
-    .await?;
+    ask_disk(move || Ok(names.check_snapshot(&place, volume)?)).await?;
     let state = SnapshotState::Ready(SnapshotContent {
         location,
         ..SnapshotContent::default()
@@ -234,7 +231,7 @@ impl Work {
         }
         // Its record may have been forgotten before all of it was on disk.
         if let Err(SnapshotError::Rejected(_)) = recorded
-            && let Err(because) = on_thread(move || means.maker.remove(&order)).await
+            && let Err(because) = call_maker(move || means.maker.remove(&order)).await
         {
             tracing::warn!(
                 share,
@@ -284,7 +281,7 @@ impl Work {
             super::journals::WAIT_MAX
         })
         .await?;
-        let content = on_thread(move || maker.make(&job, &progress)).await?;
+        let content = call_maker(move || maker.make(&job, &progress)).await?;
         if merged(Duration::ZERO).await? != before {
             return Err("a file had a failover journal meanwhile: try again".to_owned());
         }

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use persistence_model::{Rejection, Share, ShareId, SnapshotContent, SnapshotMethod};
-use smb_backend::SnapshotProgress;
+use persistence_model::{NodeId, Rejection, Share, ShareId, SnapshotContent, SnapshotMethod};
+use smb_backend::{BackendError, SnapshotProgress};
 use tokio::sync::Notify;
 
 use crate::Peers;
@@ -63,25 +63,52 @@ impl SnapshotOrder {
     }
 }
 
-/// The work on disk. Each call has a thread of its own; errors are for the operator.
+/// The work on disk. Each call has a thread of its own.
 pub trait SnapshotMaker: Send + Sync + 'static {
     /// The best method for a share's file system.
-    fn best_method(&self, share: &Share) -> Result<SnapshotMethod, String>;
+    fn best_method(&self, share: &Share) -> Result<SnapshotMethod, MakerError>;
 
     /// Makes one.
     fn make(
         &self,
         order: &SnapshotOrder,
         progress: &SnapshotProgress,
-    ) -> Result<SnapshotContent, String>;
+    ) -> Result<SnapshotContent, MakerError>;
 
     /// Checks that a snapshot would hold all data of the share.
-    fn check_complete(&self, _order: &SnapshotOrder) -> Result<(), String> {
+    fn check_complete(&self, _order: &SnapshotOrder) -> Result<(), MakerError> {
         Ok(())
     }
 
     /// Removes as much of one as there is.
-    fn remove(&self, order: &SnapshotOrder) -> Result<(), String>;
+    fn remove(&self, order: &SnapshotOrder) -> Result<(), MakerError>;
+}
+
+/// Why the work on disk has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum MakerError {
+    /// The share or the snapshot cannot be opened.
+    #[error(transparent)]
+    Open(#[from] BackendError),
+    /// The file system or the snapshot program has failed at the work.
+    #[error(transparent)]
+    Work(std::io::Error),
+    /// The method needs a program, and this node has none.
+    #[error("the method `program` needs programs.snapshot in the configuration of every node")]
+    NoProgram,
+    /// The snapshot was made, and is not there.
+    #[error("the new snapshot cannot be opened")]
+    NotFound,
+    /// A node's later writes could still change the snapshot.
+    #[error(
+        "node {0} has not seen the snapshot, so its later writes could change it: check that node's connection to the MDS"
+    )]
+    NotSeen(NodeId),
+    /// A snapshot would lack this part of the share.
+    #[error(
+        "{0:?} is a nested subvolume, dataset or mount, which a snapshot leaves out: move it out of the share and give it a share of its own"
+    )]
+    LeftOut(String),
 }
 
 /// Why a request about snapshots was not carried out.
@@ -128,7 +155,7 @@ impl Snapshots {
 ///
 /// # Errors
 /// That of the work; no thread can be had.
-pub async fn on_thread<T: Send + 'static>(
+pub(crate) async fn on_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
     let (sender, result) = tokio::sync::oneshot::channel();
@@ -139,4 +166,11 @@ pub async fn on_thread<T: Send + 'static>(
         .spawn(move || drop(sender.send(work())))
         .map_err(|error| format!("no thread can be started: {error}"))?;
     result.await.map_err(|error| error.to_string())?
+}
+
+/// [`on_thread`] for a call of the [`SnapshotMaker`], whose error is recorded as text.
+async fn call_maker<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, MakerError> + Send + 'static,
+) -> Result<T, String> {
+    on_thread(|| work().map_err(|error| error.to_string())).await
 }

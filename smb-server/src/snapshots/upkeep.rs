@@ -14,8 +14,8 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CACHE_WAIT, Means, SnapshotError, SnapshotMaker, SnapshotOrder, begin, change, now_s,
-    on_thread, propose,
+    CACHE_WAIT, Means, SnapshotError, SnapshotMaker, SnapshotOrder, begin, call_maker, change,
+    now_s, propose,
 };
 use crate::{Peers, Server, StoreExt as _};
 
@@ -181,7 +181,7 @@ async fn remove(
     });
     if let Some(order) = order {
         let maker = server.snapshots.means()?.maker;
-        on_thread(move || maker.remove(&order))
+        call_maker(move || maker.remove(&order))
             .await
             .map_err(SnapshotError::Unavailable)?;
     }

@@ -37,14 +37,30 @@ impl Default for FenceSettings {
     }
 }
 
+/// Why [`FenceSettings`] are invalid.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum InvalidFence {
+    /// There are too many levels.
+    #[error("a fence has at most {LEVELS_MAX} levels")]
+    Levels,
+    /// A level has this invalid name.
+    #[error(
+        "{0:?} is not the name of a fence: write ceph, or the file name of a fence program without its directory"
+    )]
+    Name(String),
+    /// The timeout is out of range.
+    #[error("fence-timeout-ms must be {} to {}", TIMEOUT_MS.start(), TIMEOUT_MS.end())]
+    Timeout,
+}
+
 impl FenceSettings {
     /// Checks names and limits.
     ///
     /// # Errors
-    /// A message for the operator.
-    pub fn check(&self) -> Result<(), String> {
+    /// The first setting that is invalid.
+    pub fn check(&self) -> Result<(), InvalidFence> {
         if self.levels.len() > LEVELS_MAX {
-            return Err(format!("a fence has at most {LEVELS_MAX} levels"));
+            return Err(InvalidFence::Levels);
         }
         // A name is looked up in the fence directories of each node, and must not lead out of them.
         let is_name = |name: &str| {
@@ -54,13 +70,10 @@ impl FenceSettings {
                 && name.chars().all(is_allowed)
         };
         if let Some(name) = self.levels.iter().find(|name| !is_name(name)) {
-            return Err(format!(
-                "{name:?} is not the name of a fence: write ceph, or the file name of a fence program without its directory"
-            ));
+            return Err(InvalidFence::Name(name.clone()));
         }
         if !TIMEOUT_MS.contains(&self.timeout_ms) {
-            let (least, most) = TIMEOUT_MS.into_inner();
-            return Err(format!("fence-timeout-ms must be {least} to {most}"));
+            return Err(InvalidFence::Timeout);
         }
         Ok(())
     }

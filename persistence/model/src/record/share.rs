@@ -252,16 +252,27 @@ impl fmt::Display for Network {
     }
 }
 
-impl FromStr for Network {
-    type Err = String;
+/// Why a text is not a [`Network`].
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum InvalidNetwork {
+    /// This is not an IP address.
+    #[error("{0:?} is no IP address: write ADDRESS or ADDRESS/BITS")]
+    Address(String),
+    /// This is not the length of a prefix of an address with so many bits.
+    #[error("{0:?} is not 0 to {1} bits")]
+    Prefix(String, u8),
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for Network {
+    type Err = InvalidNetwork;
+
+    fn from_str(text: &str) -> Result<Self, InvalidNetwork> {
         let (address, prefix) = text
             .split_once('/')
             .map_or((text, None), |(address, prefix)| (address, Some(prefix)));
         let address: IpAddr = address
             .parse()
-            .map_err(|_| format!("{address:?} is no IP address: write ADDRESS or ADDRESS/BITS"))?;
+            .map_err(|_| InvalidNetwork::Address(address.to_owned()))?;
         let width = if address.is_ipv4() { 32 } else { 128 };
         let prefix = match prefix {
             None => width,
@@ -269,7 +280,7 @@ impl FromStr for Network {
                 .parse()
                 .ok()
                 .filter(|bits| *bits <= width)
-                .ok_or_else(|| format!("{bits:?} is not 0 to {width} bits"))?,
+                .ok_or_else(|| InvalidNetwork::Prefix(bits.to_owned(), width))?,
         };
         Ok(Self { address, prefix })
     }

@@ -363,7 +363,7 @@ pub(super) fn schedule_command(
             .ok_or_else(|| bad(format!("{wanted:?} is not one of {}", METHODS.join(", "))))?];
     }
     if method == Some(Program) && admin.config.programs.snapshot.is_none() {
-        return Err(bad(holdfast_storage::NO_PROGRAM));
+        return Err(bad(smb_server::snapshots::MakerError::NoProgram));
     }
     let keep = Retention {
         hourly: body.hourly.unwrap_or(keep.hourly),

@@ -31,7 +31,7 @@ use serde::Serialize;
 use smb_types::Guid;
 
 use super::{init, local_audit};
-use crate::service::daemon;
+use crate::service::store_config;
 
 /// The key of the note that says why a backup may lack acknowledged changes.
 pub(super) const INCOMPLETE: &str = "incomplete";
@@ -359,7 +359,7 @@ pub async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
 
 async fn restore_into(config: &Config, args: &RestoreArgs) -> Result<Restored, Failure> {
     init::check_new(config)?;
-    let records = daemon::records_dir(config);
+    let records = store_config::records_dir(config);
     if records.exists() && !Draft::is_left_in(&config.data_dir) {
         let message = format!(
             "{} exists: move it away, or configure another data_dir; a restore never overwrites data",

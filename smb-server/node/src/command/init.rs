@@ -24,7 +24,7 @@ use persistence_model::{
 use smb_types::{Guid, Sid};
 
 use super::local_audit;
-use crate::service::daemon;
+use crate::service::store_config;
 
 /// Longest wait for an outcome.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -109,7 +109,7 @@ async fn create(config: &Config, beginning: &Beginning<'_>) -> Result<Membership
         data_dir: draft.path().to_owned(),
         ..config.clone()
     };
-    let store = Store::open(daemon::store_config(&drafted)?).await?;
+    let store = Store::open(store_config::store_config(&drafted)?).await?;
     let filled = fill(&store, beginning, shares).await;
     store.shutdown().await;
     filled?;

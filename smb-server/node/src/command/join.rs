@@ -15,7 +15,7 @@ use super::{
     init::{self, Membership},
     local_audit,
 };
-use crate::service::daemon;
+use crate::service::store_config;
 
 /// Makes this node a member.
 ///
@@ -64,7 +64,7 @@ async fn join(
     drop(bind("the other nodes (listen.raft)", config.listen.raft, silence).await?);
     let newcomer = Newcomer {
         name: config.name.clone(),
-        serves: Some(daemon::addresses(config)),
+        serves: Some(store_config::addresses(config)),
         instead_of: instead_of.map(NodeId),
         ..Newcomer::at(config.listen.raft.to_string())
     };

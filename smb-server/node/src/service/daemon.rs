@@ -11,7 +11,7 @@ use holdfast_admin::{
 use holdfast_base::{
     config::Config,
     current::Current,
-    data::{data_dir, disk_space, identity, moved, server_certificates::ServerCertificates},
+    data::{data_dir, disk_space, moved, server_certificates::ServerCertificates},
     exit::{DATA, Failure, UNAVAILABLE},
     hooks::{Hooks, NodeName},
     process::{
@@ -48,8 +48,8 @@ use holdfast_storage::{
 };
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::RwLock;
-use persistence::{Faults, Store, StoreConfig};
-use persistence_model::{Event, NodeAddresses, State};
+use persistence::{Faults, Store};
+use persistence_model::{Event, State};
 use smb_auth::{
     AcceptorConfig, Account, NtHash, ServerNames, domain::DomainControllers,
     kerberos::KerberosProvider,
@@ -63,6 +63,7 @@ use crate::service::{
     cluster_view::{Carrier, Records},
     peer_dispatch, smb_service,
     startup::{self, Ports, Prepared},
+    store_config::{self, store_config_of},
     voter,
 };
 
@@ -146,7 +147,7 @@ async fn run(
     let orderly = CancellationToken::new();
     let (ended, in_order) = (stop.clone(), orderly.clone());
     tasks.spawn(crashes::run(store.clone(), config.clone(), ended, in_order));
-    store.serve(addresses(&config));
+    store.serve(store_config::addresses(&config));
     tracing::info!(node = store.node().0, data_dir = %config.data_dir.display(), "node started");
     let why = wait_for_end(&store, &config, ending, args.exit_with_stdin).await;
     ending.cancel();
@@ -410,53 +411,6 @@ impl Services {
             stop.clone(),
         ));
         rpc
-    }
-}
-
-/// What `Store::open` wants, for this node.
-///
-/// # Errors
-/// The node has no identity, or its files are damaged.
-pub fn store_config(config: &Config) -> Result<StoreConfig, Failure> {
-    store_config_of(config, identity::load(&config.data_dir)?, None)
-}
-
-fn store_config_of(
-    config: &Config,
-    identity: persistence::NodeIdentity,
-    shown: Option<Arc<ServerCertificates>>,
-) -> Result<StoreConfig, Failure> {
-    let mut options = StoreConfig::new(identity, records_dir(config), config.listen.raft);
-    // Looked at once, so that a damaged file is told now; its key is read when it is needed.
-    identity::load_authority(&config.data_dir)?;
-    options.keeper = Some(Arc::new(identity::Files {
-        data_dir: config.data_dir.clone(),
-        shown,
-    }));
-    options.name.clone_from(&config.name);
-    options.lease = config.lease();
-    options.margin = config.lease() / 10;
-    options.fence = config.fence();
-    options.environment.refusal_proves_exit = false;
-    Ok(options)
-}
-
-/// Where the replication keeps its files.
-#[must_use]
-pub fn records_dir(config: &Config) -> std::path::PathBuf {
-    config.data_dir.join(identity::RECORDS)
-}
-
-/// Where this node is reached.
-#[must_use]
-pub fn addresses(config: &Config) -> NodeAddresses {
-    let listen = &config.listen;
-    NodeAddresses {
-        smb: config.smb_addresses().to_vec(),
-        witness: listen.witness,
-        mapper: listen.mapper,
-        admin: listen.admin,
-        raft: listen.raft,
     }
 }
 

@@ -8,4 +8,5 @@ mod peer_dispatch;
 pub mod smb_service;
 pub(crate) mod startup;
 pub mod store_adapter;
+pub(crate) mod store_config;
 pub(crate) mod voter;

@@ -13,7 +13,7 @@ use smb_backend::{
 };
 use smb_server::{
     BackendFactory,
-    snapshots::{SnapshotMaker, SnapshotOrder},
+    snapshots::{MakerError, SnapshotMaker, SnapshotOrder},
 };
 
 use super::{name_peers, refused_mounts};
@@ -21,9 +21,6 @@ use crate::admission::Admission;
 
 /// Longer than a write takes on a file system that does not hang.
 const QUIET_AFTER: Duration = Duration::from_secs(30);
-/// The message for a node that has no snapshot program.
-pub const NO_PROGRAM: &str =
-    "the method `program` needs programs.snapshot in the configuration of every node";
 
 /// Opens the backends of shares, and makes their snapshots.
 pub struct Storage {
@@ -131,7 +128,7 @@ impl Storage {
         Ok(backend)
     }
 
-    fn job(&self, order: &SnapshotOrder) -> Result<SnapshotJob, String> {
+    fn job(&self, order: &SnapshotOrder) -> Result<SnapshotJob, MakerError> {
         let SnapshotOrder {
             share,
             name,
@@ -144,9 +141,12 @@ impl Storage {
             SnapshotMethod::Zfs => SnapshotTool::Zfs,
             SnapshotMethod::Cephfs => SnapshotTool::Ceph,
             SnapshotMethod::Copies => SnapshotTool::Copies,
-            SnapshotMethod::Program => {
-                SnapshotTool::Program(self.programs.snapshot.clone().ok_or(NO_PROGRAM)?)
-            }
+            SnapshotMethod::Program => SnapshotTool::Program(
+                self.programs
+                    .snapshot
+                    .clone()
+                    .ok_or(MakerError::NoProgram)?,
+            ),
         };
         Ok(SnapshotJob {
             tool,
@@ -160,8 +160,8 @@ impl Storage {
 }
 
 impl SnapshotMaker for Storage {
-    fn best_method(&self, share: &Share) -> Result<SnapshotMethod, String> {
-        Ok(match self.open(share).map_err(text)?.snapshot_tool() {
+    fn best_method(&self, share: &Share) -> Result<SnapshotMethod, MakerError> {
+        Ok(match self.open(share)?.snapshot_tool() {
             SnapshotTool::Btrfs => SnapshotMethod::Btrfs,
             SnapshotTool::Zfs => SnapshotMethod::Zfs,
             SnapshotTool::Ceph => SnapshotMethod::Cephfs,
@@ -174,19 +174,19 @@ impl SnapshotMaker for Storage {
         &self,
         order: &SnapshotOrder,
         progress: &SnapshotProgress,
-    ) -> Result<SnapshotContent, String> {
-        let (backend, job) = (self.open(&order.share).map_err(text)?, self.job(order)?);
+    ) -> Result<SnapshotContent, MakerError> {
+        let (backend, job) = (self.open(&order.share)?, self.job(order)?);
         let made = backend.make_snapshot_lazily(&job, progress);
         let SnapshotMade {
             location,
             bytes,
             flaws,
-        } = made.map_err(text)?;
+        } = made.map_err(MakerError::Work)?;
         let root = Path::new(&job.directory);
         let on_ceph = match job.tool {
             SnapshotTool::Ceph => Some(
                 smb_backend::ceph_snapshot_directory(root, &job.name)
-                    .ok_or("the new snapshot cannot be opened")?,
+                    .ok_or(MakerError::NotFound)?,
             ),
             SnapshotTool::Program(_) => backend.ceph_mount().map(|_| root.join(&location)),
             SnapshotTool::Btrfs | SnapshotTool::Zfs | SnapshotTool::Copies => None,
@@ -206,19 +206,18 @@ impl SnapshotMaker for Storage {
         })
     }
 
-    fn check_complete(&self, order: &SnapshotOrder) -> Result<(), String> {
-        let (backend, job) = (self.open(&order.share).map_err(text)?, self.job(order)?);
-        backend.left_out(&job).map_err(text)?.first().map_or(Ok(()), |path| {
-            Err(format!(
-                "{path:?} is a nested subvolume, dataset or mount, which a snapshot leaves out: move it out of the share and give it a share of its own"
-            ))
-        })
+    fn check_complete(&self, order: &SnapshotOrder) -> Result<(), MakerError> {
+        let (backend, job) = (self.open(&order.share)?, self.job(order)?);
+        backend
+            .left_out(&job)
+            .map_err(MakerError::Work)?
+            .first()
+            .map_or(Ok(()), |path| Err(MakerError::LeftOut(path.clone())))
     }
 
-    fn remove(&self, order: &SnapshotOrder) -> Result<(), String> {
-        self.open(&order.share)
-            .map_err(text)?
+    fn remove(&self, order: &SnapshotOrder) -> Result<(), MakerError> {
+        self.open(&order.share)?
             .remove_snapshot(&self.job(order)?)
-            .map_err(text)
+            .map_err(MakerError::Work)
     }
 }

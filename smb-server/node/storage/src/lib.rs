@@ -17,4 +17,4 @@ pub mod restripe;
 pub mod share_monitor;
 mod snapshot_barrier;
 
-pub use backends::{NO_PROGRAM, Storage};
+pub use backends::Storage;

@@ -10,6 +10,7 @@ use futures::future::try_join_all;
 use holdfast_base::peers;
 use persistence::Store;
 use persistence_model::{NodeId, Share, State};
+use smb_server::snapshots::MakerError;
 use tokio::time::{sleep, timeout};
 
 use super::directories::InspectDirectory;
@@ -19,7 +20,7 @@ const WAIT_MAX: Duration = Duration::from_secs(8);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// `directory`: where the share shows the snapshot.
-pub(super) async fn wait(store: &Store, share: &Share, directory: &Path) -> Result<(), String> {
+pub(super) async fn wait(store: &Store, share: &Share, directory: &Path) -> Result<(), MakerError> {
     let call = &InspectDirectory {
         path: directory.display().to_string(),
     };
@@ -32,9 +33,9 @@ pub(super) async fn wait(store: &Store, share: &Share, directory: &Path) -> Resu
                 }
             }
         };
-        timeout(WAIT_MAX, seen).await.map_err(|_| {
-            format!("node {node} has not seen the snapshot, so its later writes could change it: check that node's connection to the MDS")
-        })
+        timeout(WAIT_MAX, seen)
+            .await
+            .map_err(|_| MakerError::NotSeen(node))
     };
     try_join_all(peers::live_others(store).into_iter().map(wait_for))
         .await

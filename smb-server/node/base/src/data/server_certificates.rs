@@ -91,7 +91,7 @@ impl ServerCertificates {
     ///
     /// # Errors
     /// The certificate is not usable.
-    pub fn replace(&self, identity: &NodeIdentity) -> Result<(), String> {
+    pub(crate) fn replace(&self, identity: &NodeIdentity) -> Result<(), String> {
         let key = key_of(identity)?;
         *self.node.write() = Node {
             identity: identity.clone(),
