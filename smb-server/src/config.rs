@@ -109,9 +109,15 @@ pub trait BackendFactory: Send + Sync + 'static {
         Box::pin(async { Some(false) })
     }
 
-    /// None: the share's storage has no failover journals. Does not block.
+    /// None: the share's storage blocks no files. Does not block.
     fn recovery(&self, _share: ShareId) -> Option<Arc<dyn crate::recovery::StorageRecovery>> {
         None
+    }
+
+    /// Tells whether a share is searched for failover journals, which a restore can bring to any
+    /// file system.
+    fn may_have_journals(&self, share: ShareId) -> bool {
+        self.recovery(share).is_some()
     }
 
     /// Tells whether new failover journals can begin on a share's storage. Costs no system call.

@@ -1,6 +1,8 @@
 //! Handles whose file the storage still recovers.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod restored;
+
 use std::{
     io,
     sync::{
@@ -62,8 +64,11 @@ struct Storage {
 }
 
 impl BackendFactory for Storage {
-    fn backend(&self, _: &Share) -> Result<Arc<dyn Backend>, BackendError> {
-        Ok(Arc::new(self.disk.clone()))
+    fn backend(&self, share: &Share) -> Result<Arc<dyn Backend>, BackendError> {
+        Ok(match share.name.as_str() {
+            "data" => Arc::new(self.disk.clone()),
+            _ => Arc::new(MemoryBackend::new()),
+        })
     }
 
     fn recovery(&self, _: ShareId) -> Option<Arc<dyn StorageRecovery>> {
@@ -237,27 +242,23 @@ async fn disconnect(mut client: Client) {
     client.served.await.unwrap();
 }
 
-async fn reclaim(rig: &Rig, file_id: FileId, size: u64) -> (Client, FileId) {
-    let mut client = rig.ready("data").await;
-    let context = DurableReconnectV2 {
+fn reconnect(file_id: FileId) -> CreateContextRequest {
+    CreateContextRequest::DurableReconnectV2(DurableReconnectV2 {
         file_id,
         create_guid: Guid([1; 16]),
         flags: dh2q::FLAG_PERSISTENT,
-    };
-    let first = create(
-        &mut client,
-        Some(CreateContextRequest::DurableReconnectV2(context)),
-    )
-    .await;
+    })
+}
+
+async fn reclaim(rig: &Rig, file_id: FileId, size: u64) -> (Client, FileId) {
+    let mut client = rig.ready("data").await;
+    let first = create(&mut client, Some(reconnect(file_id))).await;
     let response = opened(&mut client, first).await;
     assert_eq!(response.end_of_file, size);
     (client, response.file_id)
 }
 
-/// The file has "old data" and is blocked. Its client has not come back yet.
-async fn blocked() -> (Storage, Rig, FileId) {
-    let storage = Storage::new();
-    let rig = storage.cluster();
+async fn open_persistently(rig: &Rig) -> (Client, FileId) {
     let mut client = rig.ready("data").await;
     let context = DurableRequestV2 {
         timeout_ms: 0,
@@ -270,6 +271,14 @@ async fn blocked() -> (Storage, Rig, FileId) {
     )
     .await;
     let file = opened(&mut client, first).await.file_id;
+    (client, file)
+}
+
+/// The file has "old data" and is blocked. Its client has not come back yet.
+async fn blocked() -> (Storage, Rig, FileId) {
+    let storage = Storage::new();
+    let rig = storage.cluster();
+    let (mut client, file) = open_persistently(&rig).await;
     write(&mut client, file, 0, b"old data").await;
     disconnect(client).await;
     storage.is_blocked.store(true, SeqCst);

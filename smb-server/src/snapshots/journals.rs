@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use persistence_model::{Share, ShareId, State};
+use persistence_model::{JournalRecord, Share, ShareId, State};
 use tokio::time::{Instant, sleep};
 
 use crate::{state::Server, store::StoreExt as _};
@@ -36,7 +36,9 @@ pub(super) async fn merged(server: &Server, share: &Share, wait: Duration) -> Re
 
 fn begun(state: &State, share: ShareId) -> Result<u64, String> {
     let shares = Vec::from_iter(state.nested_with(share).chain([share]));
-    match state.journals().find(|it| shares.contains(&it.share)) {
+    // A block that waits for an operator must not stop the backups of the other files.
+    let ends = |it: &&JournalRecord| !it.is_block() || it.problem.is_none();
+    match (state.journals().filter(ends)).find(|it| shares.contains(&it.share)) {
         Some(journal) => Err(format!(
             "the failover journal of {:.300} is not merged yet: try again later",
             journal.path

@@ -6,8 +6,12 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use persistence_model::{FileKey, OpenId};
-use smb_backend::{BackendFile, journal::Journal};
+use persistence_model::{FileKey, JournalRecord, OpenId, State};
+use smb_backend::{
+    BackendFile,
+    journal::{FoundJournal, Journal},
+    name::eq_ignore_case,
+};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -60,4 +64,36 @@ pub(crate) struct LocalJournal {
     pub(crate) users: Arc<()>,
     /// Notified when it is loaded, after each step of the merge, and at its end.
     pub(crate) changed: Notify,
+    /// An operator waits for the end of its holder.
+    pub(crate) wanted: Notify,
+}
+
+/// The record of a journal that this cluster has begun. A block does not concern the handles that
+/// its file had before.
+pub(crate) fn begun_journal(state: &State, file: FileKey) -> Option<&JournalRecord> {
+    state.journal_of(file).filter(|it| !it.is_block())
+}
+
+/// Tells whether a record of a share is the block for one of that share's journals.
+pub(crate) fn is_behind(record: &JournalRecord, found: &FoundJournal) -> bool {
+    let has_its_key =
+        (record.file.inode, record.file.generation) == (found.name.inode, found.name.generation);
+    record.is_block()
+        && eq_ignore_case(&record.path, &found.path)
+        && (has_its_key || !found.path.is_empty())
+}
+
+/// The key for the block of a journal whose file is missing. No file has the inode number 0.
+pub(crate) const fn no_file(volume: u64, id: u64) -> FileKey {
+    FileKey {
+        volume,
+        inode: 0,
+        generation: id,
+        stream: 0,
+    }
+}
+
+/// False for a block with the key of [`no_file`].
+pub(crate) const fn has_file(record: &JournalRecord) -> bool {
+    record.file.inode != 0
 }

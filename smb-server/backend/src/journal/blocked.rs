@@ -2,6 +2,9 @@
 
 use std::{fmt::Debug, io, sync::Arc};
 
+use smb_types::FileTime;
+
+use super::proof::CLOCK_SLACK;
 use crate::{
     Metadata,
     dosattrib::{self, DosAttrib},
@@ -18,8 +21,11 @@ pub trait BlockedData: Send + Sync + Debug {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct BlockedFile {
-    /// Its size includes all growth that has reached the storage.
+    /// Its size includes all growth that has reached the storage, and its change time is the file
+    /// system's own.
     pub metadata: Metadata,
+    /// The latest change time that its recovery can give it.
+    pub change_max: FileTime,
     /// The size up to which it can grow.
     pub size_max: u64,
     /// Its data.
@@ -34,10 +40,18 @@ impl BlockedFile {
     #[must_use]
     pub fn new(metadata: Metadata, size_max: u64, data: Arc<dyn BlockedData>) -> Self {
         Self {
+            change_max: metadata.change,
             metadata,
             size_max,
             data,
         }
+    }
+
+    /// For storage whose recovery gives a file the time of its last write, which was before `now`.
+    #[must_use]
+    pub fn written_before(mut self, now: FileTime) -> Self {
+        self.change_max = FileTime(now.max(self.metadata.change).0.saturating_add(CLOCK_SLACK));
+        self
     }
 
     /// Takes the attributes and the creation time from their stored form, which may be empty.

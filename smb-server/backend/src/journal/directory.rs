@@ -4,6 +4,11 @@ use std::{fmt, sync::Arc};
 
 use smb_types::CreateDisposition;
 
+use super::{
+    file::{Provenance, place_of},
+    reader::Reader,
+    state::State,
+};
 use crate::{
     Backend, BackendError, BackendFile, FileKind, OpenHow, RelPath, Result, Stability, Want,
 };
@@ -19,6 +24,17 @@ pub struct JournalName {
     pub generation: u64,
     /// Unique, so that no name is used twice.
     pub id: u64,
+}
+
+/// What the start of a journal shows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FoundJournal {
+    /// Its name.
+    pub name: JournalName,
+    /// The path of its target. It is empty if the first frame is unreadable.
+    pub path: String,
+    /// Whether it is a copy.
+    pub provenance: Provenance,
 }
 
 impl fmt::Display for JournalName {
@@ -89,21 +105,27 @@ impl JournalName {
         }
     }
 
-    /// For a journal that no node may be using: the path of its target, which is empty if the
-    /// journal's start is unreadable. None: the journal is gone, or was empty and is removed.
-    pub fn unrecorded_target(self, backend: &dyn Backend) -> Result<Option<String>> {
-        let file = self.open(backend)?;
-        if file.metadata()?.size == 0 {
-            return self.remove(backend).map(|()| None);
+    /// Reads the journal's first frame, and changes nothing. None: the journal is gone, or is empty.
+    pub fn inspect(self, backend: &dyn Backend) -> Result<Option<FoundJournal>> {
+        let file = match backend.open(&self.path(), &OpenHow::existing(Want::READ)) {
+            // An evicted mount reports every name as missing.
+            Err(BackendError::NotFound { .. } | BackendError::ParentNotFound { .. }) => {
+                return backend.lookup(&RelPath::root()).map(|_| None);
+            }
+            opened => opened?.file,
+        };
+        let ((place, metadata), mut state) = (place_of(&*file)?, State::new());
+        if let Some(frame) = Reader::new(&*file, metadata.size).frame(self.id, 0)? {
+            _ = state.replay(frame);
         }
-        Ok(Some(
-            super::file::Journal::target_of(&*file, self.id)?
-                .map(|it| it.path)
-                .unwrap_or_default(),
-        ))
+        Ok((metadata.size > 0).then(|| FoundJournal {
+            name: self,
+            path: state.target.map(|it| it.path).unwrap_or_default(),
+            provenance: Provenance::of(state.origin, place),
+        }))
     }
 
-    /// Removes a journal that is empty.
+    /// Removes a journal that is empty, or that an operator has discarded.
     pub fn remove(self, backend: &dyn Backend) -> Result<()> {
         match backend.unlink(&self.path(), None, Stability::Stable) {
             Err(BackendError::NotFound { .. }) => Ok(()),

@@ -1,18 +1,26 @@
 //! An open journal: does the I/O that its state machine asks for. Calls block for the storage, but
 //! never for the merge.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use smb_types::FileAttributes;
+use smb_types::{FileAttributes, FileTime};
 
 use super::{
     blocked::BlockedFile,
     extents::Extent,
-    format::{self, ALIGNMENT, Change, HEADER_BYTES, Target},
+    format::{self, ALIGNMENT, Change, Entry, Origin, Place, Target},
+    proof::{Claims, Unproven, Warrant},
+    reader::{Reader, invalid, read_exact},
     state::{Progress, State, Step},
 };
-use crate::{BackendError, BackendFile, Metadata, Range, Result, Stability, meta};
+use crate::{BackendError, BackendFile, FileKey, Metadata, Range, Result, Stability, meta};
 
 /// The journal of one file.
 #[derive(Debug)]
@@ -20,12 +28,62 @@ pub struct Journal {
     /// None once it is closed: an open file would need a recovery at the next failover.
     file: Mutex<Option<Arc<dyn BackendFile>>>,
     id: u64,
+    /// The identity and the write time of its file, when it was loaded.
+    found: (Place, FileTime),
     /// The position of the last frame that was loaded, and its length.
     last_frame: (u64, usize),
     /// None: it is only merged.
     served: Option<(Target, BlockedFile)>,
+    /// What its first frame gets.
+    origin: Option<Origin>,
+    /// The only file that it can be merged into.
+    admitted: OnceLock<FileKey>,
+    is_prepared: AtomicBool,
     pub(super) state: Mutex<State>,
     changed: Condvar,
+}
+
+/// Whether a journal is the file that its writer created.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Provenance {
+    /// It is, so its inode numbers are those of this file system.
+    Original,
+    /// It is a copy. Its inode numbers may be those of unrelated files.
+    Copy,
+    /// It has no origin.
+    Unknown,
+}
+
+impl Provenance {
+    pub(super) fn of(origin: Option<Origin>, found_at: Place) -> Self {
+        match origin {
+            Some(origin) if origin.place.is(found_at) => Self::Original,
+            Some(_) => Self::Copy,
+            None => Self::Unknown,
+        }
+    }
+}
+
+/// Why a file was not admitted as the target of a journal.
+#[derive(Debug, thiserror::Error)]
+pub enum AdmitError {
+    /// The journal may not continue this file.
+    #[error(transparent)]
+    Unproven(Unproven),
+    /// The file or the journal cannot be read.
+    #[error(transparent)]
+    Storage(BackendError),
+}
+
+/// The identity of a journal's file, and its metadata.
+pub(super) fn place_of(file: &dyn BackendFile) -> Result<(Place, Metadata)> {
+    let metadata = file.metadata()?;
+    let place = Place {
+        file_system: file.file_system_id()?,
+        inode: metadata.key.inode,
+        generation: metadata.key.generation,
+    };
+    Ok((place, metadata))
 }
 
 impl Journal {
@@ -34,13 +92,14 @@ impl Journal {
     /// # Errors
     /// An earlier frame is damaged, or the file cannot be read.
     pub fn load(file: Arc<dyn BackendFile>, id: u64) -> Result<Self> {
-        let (mut state, size, mut last_frame) = (State::new(), file.metadata()?.size, (0, 0));
-        let mut reader = Reader {
-            file: &*file,
-            size,
-            start: 0,
-            buffer: Vec::new(),
-        };
+        let (
+            place,
+            Metadata {
+                size, last_write, ..
+            },
+        ) = place_of(&*file)?;
+        let (mut state, mut reader, mut last_frame) =
+            (State::new(), Reader::new(&*file, size), (0, 0));
         while let Some(frame) = reader.frame(id, state.end)? {
             last_frame = (state.end, frame.len());
             state
@@ -49,56 +108,100 @@ impl Journal {
         }
         for position in (state.end..size).step_by(ALIGNMENT).skip(1) {
             if reader.length(id, position)?.is_some() {
-                return Err(invalid(format!("it is damaged at byte {}", state.end)));
+                return Err(damaged(state.end));
             }
+        }
+        if state.end > 0 && state.target.is_none() {
+            return Err(damaged(0));
         }
         Ok(Self {
             file: Mutex::new(Some(file)),
             id,
+            found: (place, last_write),
             last_frame,
             served: None,
+            origin: None,
+            admitted: OnceLock::new(),
+            is_prepared: AtomicBool::new(false),
             state: state.into(),
             changed: Condvar::new(),
         })
     }
 
-    /// The target that the first frame of a journal names, if that frame is intact.
-    pub(super) fn target_of(file: &dyn BackendFile, id: u64) -> Result<Option<Target>> {
-        let mut reader = Reader {
-            file,
-            size: file.metadata()?.size,
-            start: 0,
-            buffer: Vec::new(),
-        };
-        let mut state = State::new();
-        Ok(reader
-            .frame(id, 0)?
-            .and_then(|frame| state.replay(frame))
-            .and(state.target))
+    /// Tells whether it is a copy.
+    #[must_use]
+    pub fn provenance(&self) -> Provenance {
+        Provenance::of(self.state.lock().origin, self.found.0)
     }
 
-    /// Lets it take reads and changes. `path`: that of the target in its share.
-    pub fn serving(mut self, path: String, mut blocked: BlockedFile) -> Result<Self> {
-        if let (position, length @ 1..) = self.last_frame {
-            // Its append may have failed, and left it in a cache alone.
-            let mut frame = vec![0; length];
-            read_exact(&*self.file()?, position, &mut frame)?;
-            if !format::is_intact(&frame) {
-                return Err(invalid("its last frame has vanished".to_owned()));
-            }
-            self.file()?.write_at(position, &frame, Stability::Stable)?;
+    /// Allows the merge into a file, if the journal continues that file in its present state. A
+    /// file that was admitted before stays so.
+    pub fn admit(&self, target: &dyn BackendFile, warrant: Warrant) -> Result<(), AdmitError> {
+        if self.admitted.get() == Some(&target.key()) {
+            return Ok(());
         }
-        let state = self.state.get_mut();
-        state.size = state.size.max(blocked.metadata.size);
+        let mut metadata = target.metadata().map_err(AdmitError::Storage)?;
+        metadata.change = target.last_change().map_err(AdmitError::Storage)?;
+        self.prove(&metadata, warrant)
+    }
+
+    fn prove(&self, file: &Metadata, warrant: Warrant) -> Result<(), AdmitError> {
+        let state = self.state.lock();
+        if let Some(target) = &state.target {
+            let claims = Claims {
+                inode: target.inode,
+                origin: state.origin,
+                sizes: (state.first_size.unwrap_or(0), state.size),
+                has_begun_merge: state.has_begun_merge,
+                found_at: self.found.0,
+                written: self.found.1,
+            };
+            claims.prove(file, warrant).map_err(AdmitError::Unproven)?;
+        }
+        if *self.admitted.get_or_init(|| file.key) != file.key {
+            return Err(AdmitError::Unproven(Unproven::OtherFile));
+        }
+        Ok(())
+    }
+
+    /// Lets a recorded journal take reads and changes, and admits its target. `path`: that of the
+    /// target in its share.
+    pub fn serving(mut self, path: String, mut blocked: BlockedFile) -> Result<Self, AdmitError> {
+        self.prove(&blocked.metadata, Warrant::Recorded)?;
+        self.sync_last_frame().map_err(AdmitError::Storage)?;
+        let (state, metadata) = (self.state.get_mut(), &blocked.metadata);
+        state.size = state.size.max(metadata.size);
         blocked.size_max = blocked.size_max.max(state.size);
-        self.served = Some((
-            Target {
-                inode: blocked.metadata.key.inode,
-                path,
-            },
-            blocked,
-        ));
+        self.origin = Some(Origin {
+            place: self.found.0,
+            generation: metadata.key.generation,
+            last_write: metadata.last_write,
+            change: (metadata.change, blocked.change_max),
+        });
+        let inode = metadata.key.inode;
+        self.served = Some((Target { inode, path }, blocked));
         Ok(self)
+    }
+
+    /// Keeps a new journal readable for the nodes of the last release. Call it after
+    /// [`Self::serving`].
+    #[must_use]
+    pub fn without_origin(mut self) -> Self {
+        self.origin = None;
+        self
+    }
+
+    /// Its append may have failed, and left it in a cache alone.
+    fn sync_last_frame(&self) -> Result<()> {
+        let (position, length @ 1..) = self.last_frame else {
+            return Ok(());
+        };
+        let mut frame = vec![0; length];
+        read_exact(&*self.file()?, position, &mut frame)?;
+        if !format::is_intact(&frame) {
+            return Err(invalid("its last frame has vanished".to_owned()));
+        }
+        self.file()?.write_at(position, &frame, Stability::Stable)
     }
 
     fn file(&self) -> Result<Arc<dyn BackendFile>> {
@@ -185,7 +288,7 @@ impl Journal {
 
     pub(super) fn enqueue(&self, change: Change<'_>) -> Option<u64> {
         let (target, blocked) = self.served.as_ref()?;
-        self.state.lock().enqueue(change, target, blocked.size_max)
+        (self.state.lock()).enqueue(change, (target, self.origin), blocked.size_max)
     }
 
     pub(super) fn commit(&self, append: u64) -> bool {
@@ -222,12 +325,24 @@ impl Journal {
     /// storage. Only then may the target be changed directly.
     ///
     /// # Errors
-    /// The next call starts over.
+    /// The target was not [admitted](Self::admit), or a call has failed. The next call starts over.
     pub fn merge_step(&self, target: &dyn BackendFile) -> Result<bool> {
-        let step = self.state.lock().next_step();
+        if self.admitted.get() != Some(&target.key()) {
+            return Err(invalid("it is not proved to continue this file".to_owned()));
+        }
+        if !self.is_prepared.load(Relaxed) {
+            self.prepare_merge()?;
+            self.is_prepared.store(true, Relaxed);
+        }
+        let mut state = self.state.lock();
+        let (step, has_changes) = (state.next_step(), state.target.is_some());
+        drop(state);
         self.changed.notify_all();
         let done = match step {
-            Step::Apply(size, extents) => self.apply(target, size, &extents).map(|()| false),
+            Step::Announce => self.announce_merge().map(|()| false),
+            Step::Apply(size, extents) => self
+                .apply(target, (size, has_changes), &extents)
+                .map(|()| false),
             Step::Wait => {
                 self.wait(APPEND_WAIT);
                 Ok(false)
@@ -238,7 +353,49 @@ impl Journal {
         done.inspect_err(|_| self.state.lock().step_failed())
     }
 
-    fn apply(&self, target: &dyn BackendFile, size: u64, extents: &[Extent]) -> Result<()> {
+    /// The merge takes data from the journal without their checksums. While the journal was served,
+    /// a restore may have overwritten it.
+    fn prepare_merge(&self) -> Result<()> {
+        if self.served.is_none() {
+            return self.sync_last_frame();
+        }
+        let (file, end, mut position) = (self.file()?, self.state.lock().end, 0);
+        let mut reader = Reader::new(&*file, file.metadata()?.size.min(end));
+        while position < end {
+            let frame = reader.frame(self.id, position)?;
+            let length = frame.ok_or_else(|| damaged(position))?.len();
+            position += length.next_multiple_of(ALIGNMENT) as u64;
+        }
+        Ok(())
+    }
+
+    /// Explains the changes of the target to the next holder.
+    fn announce_merge(&self) -> Result<()> {
+        let append = self.state.lock().enqueue_announcement();
+        if append.is_some_and(|append| self.commit(append)) {
+            return Ok(());
+        }
+        // No append follows a failed one, so this frame can take its place.
+        let (mut frame, position) = (Vec::new(), self.state.lock().end);
+        format::push(&mut frame, &Entry::Merge);
+        format::finish(&mut frame, self.id, position);
+        match self.file()?.write_at(position, &frame, Stability::Stable) {
+            Ok(()) => _ = self.state.lock().replay(&frame),
+            // Only the merge frees that space. If it is interrupted, an operator must decide.
+            Err(BackendError::NoSpace { .. } | BackendError::OverQuota { .. }) => {
+                self.state.lock().merges_unannounced = true;
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn apply(
+        &self,
+        target: &dyn BackendFile,
+        (size, has_changes): (u64, bool),
+        extents: &[Extent],
+    ) -> Result<()> {
         let (file, failures) = (self.file()?, target.sync_failures());
         if target.metadata()?.size < size {
             target.set_len(size)?;
@@ -259,9 +416,7 @@ impl Journal {
                 })?,
             }
         }
-        if self.target().is_some()
-            && let Err(error) = target.mark_for_backup()
-        {
+        if has_changes && let Err(error) = target.mark_for_backup() {
             tracing::debug!(%error, "a changed file is not marked for the next backup");
         }
         target.flush()?;
@@ -291,62 +446,11 @@ impl Journal {
 }
 
 const APPEND_WAIT: Duration = Duration::from_micros(500);
-const READ_AHEAD_BYTES: usize = 4 << 20;
 
-/// Reads a journal forwards, in large pieces.
-struct Reader<'a> {
-    file: &'a dyn BackendFile,
-    size: u64,
-    start: u64,
-    buffer: Vec<u8>,
-}
-
-impl Reader<'_> {
-    /// None: the journal ends earlier.
-    fn bytes(&mut self, position: u64, length: usize) -> Result<Option<&[u8]>> {
-        let left = usize::try_from(self.size.saturating_sub(position)).unwrap_or(usize::MAX);
-        if length > left {
-            return Ok(None);
-        }
-        if position + length as u64 > self.start + self.buffer.len() as u64 {
-            (self.start, self.buffer) = (position, vec![0; length.max(READ_AHEAD_BYTES).min(left)]);
-            read_exact(self.file, position, &mut self.buffer)?;
-        }
-        let at = usize::try_from(position - self.start).expect("within the buffer");
-        Ok(Some(&self.buffer[at..at + length]))
-    }
-
-    fn length(&mut self, id: u64, position: u64) -> Result<Option<usize>> {
-        Ok(self
-            .bytes(position, HEADER_BYTES)?
-            .and_then(|header| format::length(header, id, position)))
-    }
-
-    fn frame(&mut self, id: u64, position: u64) -> Result<Option<&[u8]>> {
-        let Some(length) = self.length(id, position)? else {
-            return Ok(None);
-        };
-        Ok(self
-            .bytes(position, length)?
-            .filter(|frame| format::is_intact(frame)))
-    }
-}
-
-fn read_exact(file: &dyn BackendFile, position: u64, buffer: &mut [u8]) -> Result<()> {
-    let is_whole = file.read_at(position, buffer)? == buffer.len();
-    is_whole
-        .then_some(())
-        .ok_or_else(|| invalid("it was truncated".to_owned()))
+fn damaged(position: u64) -> BackendError {
+    invalid(format!("it is damaged at byte {position}"))
 }
 
 fn closed() -> BackendError {
     invalid("it is closed".to_owned())
-}
-
-fn invalid(because: String) -> BackendError {
-    BackendError::Io {
-        op: "reading",
-        path: "the failover journal".to_owned(),
-        source: io::Error::new(io::ErrorKind::InvalidData, because),
-    }
 }

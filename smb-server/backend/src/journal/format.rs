@@ -1,5 +1,7 @@
 //! The bytes of a journal (docs/formats/failover-journal.md).
 
+use smb_types::FileTime;
+
 use crate::Range;
 
 /// Frames start at multiples of this, so that no append rewrites an acknowledged sector.
@@ -14,6 +16,8 @@ const TARGET: u8 = 0;
 const WRITE: u8 = 1;
 const ZERO: u8 = 2;
 const GROW: u8 = 3;
+const ORIGIN: u8 = 4;
+const MERGE: u8 = 5;
 
 /// A change of the target. Applying all changes again gives the same file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,15 +40,72 @@ pub struct Target {
     pub path: String,
 }
 
+/// The identity of a journal's own file. No copy has it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Place {
+    pub(super) file_system: u64,
+    pub(super) inode: u64,
+    pub(super) generation: u64,
+}
+
+/// Where a journal began, and the state of its target at that moment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Origin {
+    pub(super) place: Place,
+    /// The generation in the target's key.
+    pub(super) generation: u64,
+    pub(super) last_write: FileTime,
+    /// The target's change time, and the latest one that its recovery can give it.
+    pub(super) change: (FileTime, FileTime),
+}
+
+impl Origin {
+    fn encode(&self) -> Vec<u8> {
+        let fields = [
+            self.place.file_system,
+            self.place.inode,
+            self.place.generation,
+            self.generation,
+            self.last_write.0,
+            self.change.0.0,
+            self.change.1.0,
+        ];
+        fields.map(u64::to_le_bytes).concat()
+    }
+
+    fn decode(data: &[u8]) -> Option<Self> {
+        let field = |index: usize| number(data, 8 * index);
+        Some(Self {
+            place: Place {
+                file_system: field(0)?,
+                inode: field(1)?,
+                generation: field(2)?,
+            },
+            generation: field(3)?,
+            last_write: FileTime(field(4)?),
+            change: (FileTime(field(5)?), FileTime(field(6)?)),
+        })
+    }
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Entry<'a> {
     Target(Target),
+    Origin(Origin),
+    /// From here on, a merge may have changed the target.
+    Merge,
     Change(Change<'a>),
 }
 
 /// Adds an entry to a frame, which starts empty.
 pub(super) fn push(frame: &mut Vec<u8>, entry: &Entry<'_>) {
+    let encoded;
     let (kind, offset, length, data) = match *entry {
+        Entry::Origin(origin) => {
+            encoded = origin.encode();
+            (ORIGIN, 0, encoded.len() as u64, &encoded[..])
+        }
+        Entry::Merge => (MERGE, 0, 0, &[][..]),
         Entry::Target(Target { inode, ref path }) => {
             (TARGET, inode, path.len() as u64, path.as_bytes())
         }
@@ -98,7 +159,7 @@ pub(super) fn entries(frame: &[u8]) -> Option<Vec<(Entry<'_>, u64)>> {
         let (offset, length) = (number(frame, at + 1)?, number(frame, at + 9)?);
         offset.checked_add(length)?;
         at += ENTRY_BYTES;
-        let bytes = if matches!(kind, TARGET | WRITE) {
+        let bytes = if matches!(kind, TARGET | WRITE | ORIGIN) {
             usize::try_from(length).ok()?
         } else {
             0
@@ -112,6 +173,8 @@ pub(super) fn entries(frame: &[u8]) -> Option<Vec<(Entry<'_>, u64)>> {
             WRITE => Entry::Change(Change::Write(offset, data)),
             ZERO => Entry::Change(Change::Zero(Range { offset, length })),
             GROW => Entry::Change(Change::Grow(offset)),
+            ORIGIN => Entry::Origin(Origin::decode(data)?),
+            MERGE => Entry::Merge,
             _ => return None,
         };
         all.push((entry, at as u64));
@@ -128,6 +191,24 @@ mod tests {
     const GOLDEN: &str = "48464a31b16babd1070000000000000000000000000000006900000000000000000900\
         0000000000000300000000000000615c6203bc02000000000000000000000000000001\
         0500000000000000020000000000000078790203000000000000000400000000000000";
+    const GOLDEN_ORIGIN: &str = "48464a3155878713070000000000000000000000000000007a00000000000000\
+        040000000000000000380000000000000001000000000000000200000000000000030000000000000004000000\
+        000000000500000000000000060000000000000007000000000000000500000000000000000000000000000000";
+
+    #[test]
+    fn the_bytes_of_the_origin_and_the_merge_stay() {
+        let origin = Origin {
+            place: Place {
+                file_system: 1,
+                inode: 2,
+                generation: 3,
+            },
+            generation: 4,
+            last_write: FileTime(5),
+            change: (FileTime(6), FileTime(7)),
+        };
+        compare([Entry::Origin(origin), Entry::Merge], GOLDEN_ORIGIN);
+    }
 
     #[test]
     fn the_bytes_stay() {
@@ -143,7 +224,11 @@ mod tests {
                 length: 4,
             })),
         ];
-        let (mut frame, golden) = (Vec::new(), hex::decode(GOLDEN).unwrap());
+        compare(all, GOLDEN);
+    }
+
+    fn compare<const N: usize>(all: [Entry<'_>; N], golden: &str) {
+        let (mut frame, golden) = (Vec::new(), hex::decode(golden).unwrap());
         all.iter().for_each(|entry| push(&mut frame, entry));
         finish(&mut frame, 7, 0);
         assert_eq!((&frame[..golden.len()], frame.len()), (&golden[..], 4096));

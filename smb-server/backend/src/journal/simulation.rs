@@ -8,7 +8,13 @@ use std::{ops, sync::Arc};
 use parking_lot::Mutex;
 
 use self::storage::{Contents, File, Schedule, get, put};
-use super::{blocked::BlockedFile, file::Journal, format::Change, state::Limits};
+use super::{
+    blocked::BlockedFile,
+    file::{AdmitError, Journal},
+    format::Change,
+    proof::Warrant,
+    state::Limits,
+};
 use crate::{
     Backend as _, BackendFile, FileKind, MemoryBackend, OpenHow, Range, RelPath, Stability,
 };
@@ -140,6 +146,12 @@ impl World {
     }
 
     fn merge(&self, journal: &Journal, target: &File) -> bool {
+        // The announcement is an append, and one thread cannot wait for another append.
+        let appends = journal.state.lock().needs_announcement();
+        let turn = appends.then(|| self.threads[0].try_lock());
+        if matches!(turn, Some(None)) {
+            return false;
+        }
         self.node.lock().has_begun_merge |= journal.target().is_some();
         journal.merge_step(target).unwrap_or(false)
     }
@@ -235,17 +247,29 @@ impl World {
         if journal.target().is_none() {
             journal.discard().ok()?;
             *id += 1;
+            // A journal begins after an eviction, which has dropped the cache.
+            self.target.lock().lose_power(|| false);
             journal = Journal::load(open(&self.journal), *id).ok()?;
         }
         if serves {
             let size = self.target.lock().stable.len() as u64;
             let blocked = BlockedFile::new(
-                crate::Metadata { size, ..metadata },
+                crate::Metadata {
+                    size,
+                    ..target.metadata().unwrap()
+                },
                 SIZE_MAX as u64,
                 target.clone(),
             );
-            journal = journal.serving("disk".to_owned(), blocked).ok()?;
+            journal = match journal.serving("disk".to_owned(), blocked) {
+                Err(AdmitError::Storage(_)) => return None,
+                served => served.unwrap(),
+            };
+            if self.below(4) == 0 {
+                journal = journal.without_origin();
+            }
         }
+        journal.admit(&*target, Warrant::Recorded).unwrap();
         journal.state.get_mut().limits = Limits {
             journal_bytes: 40_000 << self.below(5),
             extents: 8 << self.below(5),
@@ -279,7 +303,7 @@ impl World {
 }
 
 fn memory_file() -> Arc<dyn BackendFile> {
-    MemoryBackend::new()
+    MemoryBackend::with(1 << 30, Default::default)
         .open(
             &RelPath::parse_smb("disk").unwrap(),
             &OpenHow::create_new(FileKind::File),
@@ -351,7 +375,7 @@ impl super::blocked::BlockedData for Holes {
 }
 
 fn serving(file: &Arc<dyn BackendFile>) -> Journal {
-    let blocked = BlockedFile::new(file.metadata().unwrap(), u64::MAX, Arc::new(Holes));
+    let blocked = BlockedFile::new(memory_file().metadata().unwrap(), u64::MAX, Arc::new(Holes));
     Journal::load(Arc::clone(file), 1)
         .unwrap()
         .serving("disk".to_owned(), blocked)
@@ -380,6 +404,7 @@ fn the_merge_overtakes_a_client_that_writes_all_the_time() {
     let mut write = || journal.record(Change::Write(offsets.next().unwrap(), b"x"));
     assert!((0..640).all(|_| write()));
     let mut writes = Vec::new();
+    assert!(!journal.merge_step(&*target).unwrap(), "the announcement");
     while !journal.merge_step(&*target).unwrap() {
         writes.push((0..1000).take_while(|_| write()).count());
         assert!(writes.len() <= 20);
@@ -389,6 +414,30 @@ fn the_merge_overtakes_a_client_that_writes_all_the_time() {
         1,
         "{writes:?}"
     );
+}
+
+#[test]
+fn a_journal_is_merged_only_into_the_file_that_was_admitted() {
+    let (file, target) = (memory_file(), memory_file());
+    assert!(serving(&file).record(Change::Write(0, b"data")));
+    let journal = Journal::load(file, 1).unwrap();
+    assert!(journal.merge_step(&*target).is_err());
+    target.set_len(9).unwrap();
+    assert!(journal.admit(&*target, Warrant::Recorded).is_err());
+    assert!(journal.merge_step(&*target).is_err());
+    journal.admit(&*target, Warrant::Forced).unwrap();
+    assert!(journal.merge_step(&*target).is_ok());
+}
+
+#[test]
+fn a_journal_that_a_stale_copy_has_overwritten_while_it_was_served_is_not_merged() {
+    let (file, target) = (memory_file(), memory_file());
+    let journal = serving(&file);
+    assert!((0..2).all(|at| journal.record(Change::Write(at, b"x"))));
+    file.set_len(4096).unwrap();
+    assert!(journal.record(Change::Write(2, b"x")));
+    assert!((0..3).all(|_| journal.merge_step(&*target).is_err()));
+    assert_eq!(target.metadata().unwrap().size, 0);
 }
 
 #[test]

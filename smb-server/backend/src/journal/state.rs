@@ -2,7 +2,7 @@
 
 use super::{
     extents::{Extent, Extents},
-    format::{self, BATCH_BYTES, Change, Entry, Target},
+    format::{self, BATCH_BYTES, Change, Entry, Origin, Target},
 };
 
 #[derive(Debug, Clone, Copy)]
@@ -53,6 +53,8 @@ enum Phase {
 pub(super) enum Step {
     /// Gives the target this size and these extents, and syncs it.
     Apply(u64, Vec<Extent>),
+    /// Appends the entry that announces the merge.
+    Announce,
     /// Waits for an append.
     Wait,
     /// Empties the journal.
@@ -78,7 +80,14 @@ pub(super) struct State {
     phase: Phase,
     /// None: the journal is empty.
     pub(super) target: Option<Target>,
+    pub(super) origin: Option<Origin>,
+    /// The size of the target before the journal's changes.
+    pub(super) first_size: Option<u64>,
     pub(super) size: u64,
+    /// The journal announces a merge.
+    pub(super) has_begun_merge: bool,
+    /// There was no disk space for that announcement.
+    pub(super) merges_unannounced: bool,
     /// The position of the next frame.
     pub(super) end: u64,
     /// All stable changes.
@@ -88,6 +97,8 @@ pub(super) struct State {
     merged_size: Option<u64>,
     /// The next frame.
     queue: Vec<u8>,
+    /// This holder has queued the entries with which its first change begins.
+    is_introduced: bool,
     /// Appends that have begun, and those that have succeeded.
     begun: u64,
     stable: u64,
@@ -101,12 +112,17 @@ impl State {
             limits: Limits::DEFAULT,
             phase: Phase::Recording,
             target: None,
+            origin: None,
+            first_size: None,
             size: 0,
+            has_begun_merge: false,
+            merges_unannounced: false,
             end: 0,
             index: Extents::default(),
             unmerged: Extents::default(),
             merged_size: None,
             queue: Vec::new(),
+            is_introduced: false,
             begun: 0,
             stable: 0,
             has_failed: false,
@@ -118,7 +134,12 @@ impl State {
         for (entry, at) in format::entries(frame)? {
             match entry {
                 Entry::Target(target) => self.target = Some(target),
-                Entry::Change(Change::Grow(size)) => self.size = self.size.max(size),
+                Entry::Origin(origin) => self.origin = self.origin.or(Some(origin)),
+                Entry::Merge => self.has_begun_merge = true,
+                Entry::Change(Change::Grow(size)) => {
+                    self.first_size.get_or_insert(size);
+                    self.size = self.size.max(size);
+                }
                 Entry::Change(Change::Write(start, data)) => {
                     let (end, position) = (start + data.len() as u64, Some(self.end + at));
                     self.size = self.size.max(end);
@@ -172,10 +193,12 @@ impl State {
     }
 
     /// Queues a change, and returns the number of its append. None: the change has to wait.
+    ///
+    /// Only the first frame of a journal gets `origin`.
     pub(super) fn enqueue(
         &mut self,
         change: Change<'_>,
-        target: &Target,
+        (target, origin): (&Target, Option<Origin>),
         size_max: u64,
     ) -> Option<u64> {
         let (fits, work) = match change {
@@ -199,12 +222,28 @@ impl State {
             // One large change must not stop its client for many steps.
             *credit -= work.min(2 * self.limits.step).cast_signed();
         }
-        if self.begun == 0 && self.queue.is_empty() {
+        if !std::mem::replace(&mut self.is_introduced, true) {
             format::push(&mut self.queue, &Entry::Target(target.clone()));
+            if let Some(origin) = origin.filter(|_| self.target.is_none()) {
+                format::push(&mut self.queue, &Entry::Origin(origin));
+            }
             format::push(&mut self.queue, &Entry::Change(Change::Grow(self.size)));
         }
         format::push(&mut self.queue, &Entry::Change(change));
         Some(self.begun + 1)
+    }
+
+    /// Tells whether the merge must be announced before it changes the target.
+    pub(super) const fn needs_announcement(&self) -> bool {
+        self.origin.is_some() && !self.has_begun_merge && !self.merges_unannounced
+    }
+
+    /// Queues that announcement, and returns the number of its append. None: an append has failed.
+    pub(super) fn enqueue_announcement(&mut self) -> Option<u64> {
+        (!self.has_failed).then(|| {
+            format::push(&mut self.queue, &Entry::Merge);
+            self.begun + 1
+        })
     }
 
     /// Whether an append has succeeded. None: that is still open.
@@ -246,6 +285,7 @@ impl State {
         let credit = match self.phase {
             Phase::Closed => return Step::Stop,
             Phase::Applied => return Step::Discard,
+            _ if self.needs_announcement() => return Step::Announce,
             Phase::Recording => {
                 (self.unmerged, self.merged_size) = (self.index.clone(), None);
                 0

@@ -93,7 +93,7 @@ codes! {
     PoolOvercommitted "pool_overcommitted" Warning "The files of thick-provisioned shares are larger than their Ceph data pool.";
     FileSizeLimit "file_size_limit" Warning "A file has 90 % of the max_file_size of CephFS, or could not grow within the last ten minutes.";
     JournalActive "journal_active" Warning "Files are served from failover journals. Programs outside SMB see their old data.";
-    JournalFailed "journal_failed" Critical "A failover journal cannot be merged, so its file cannot be opened.";
+    JournalFailed "journal_failed" Critical "A failover journal cannot be merged, or waits for an operator. Its file cannot be opened.";
     JournalNotWorking "journal_not_working" Warning "A node could not use failover journals, so a failover to it would wait for Ceph.";
     SlowFailover "slow_failover" Warning "The CephFS layout of an open file would delay its failover by 5 s or more.";
     SnapshotsFailing "snapshots_failing" Warning "A snapshot schedule fails.";

@@ -24,6 +24,7 @@ pub mod health;
 pub mod home_folders;
 pub mod hooks;
 pub mod in_use;
+pub mod journals;
 pub mod large_values;
 pub mod load;
 pub mod nodes;

@@ -23,6 +23,7 @@ use crate::{
     in_use::{
         Activity, BlockRequest, BlockView, Ended, Ending, Filter, HandleView, LockView, SessionView,
     },
+    journals::{EndedJournal, JournalOfShare},
     large_values::{CheckRequest, CheckView},
     load::{LoadView, OfLoad},
     nodes::{
@@ -153,6 +154,8 @@ routes! {
     PostSharesSnapshotsAdd: Decision post "/api/v1/shares/snapshots/add" "Registers a snapshot that another tool has created" [body SnapshotAdd] => (Json SnapshotView);
     PostSharesSnapshotsRemove: Decision post "/api/v1/shares/snapshots/remove" "Removes a snapshot" [body SnapshotRemove] => (Json Done);
     PostSharesSnapshotsSchedule: Decision post "/api/v1/shares/snapshots/schedule" "Sets the snapshot method and schedule" [query Planned] [body SnapshotSchedule] => (Json ShareSnapshotsView);
+    PostJournalsApply: Decision post "/api/v1/journals/apply" "Merges a failover journal that blocks its file" [body JournalOfShare] => (Json EndedJournal);
+    PostJournalsDiscard: Decision post "/api/v1/journals/discard" "Deletes a failover journal that blocks its file" [body JournalOfShare] => (Json EndedJournal);
     PostSessionsClose: Decision post "/api/v1/sessions/close" "Ends sessions" [body Ending] => (Json Ended);
     PostHandlesClose: Decision post "/api/v1/handles/close" "Closes handles" [body Ending] => (Json Ended);
     PostAddresses: Decision post "/api/v1/addresses" "Adds a public address" [body AddressAdd] => (Json PublicAddressView);

@@ -30,6 +30,7 @@ mod groups;
 mod health;
 mod home_folders;
 pub mod in_use;
+mod journals;
 mod large_values;
 pub mod listen;
 mod logon;
@@ -199,6 +200,8 @@ fn decisions() -> Routes {
         .on::<routes::PostSharesRename, _>(planned::post(Step::ShareRename))
         .on::<routes::PostSharesRemove, _>(planned::post(Step::ShareRemove))
         .on::<routes::PostSharesCheck, _>(large_values::check)
+        .on::<routes::PostJournalsApply, _>(journals::apply)
+        .on::<routes::PostJournalsDiscard, _>(journals::discard)
         .on::<routes::PostSharesRestripe, _>(shares::restripe)
         .on::<routes::PostSharesConvertAppleDouble, _>(apple_double::convert)
         .on::<routes::PostSharesAssignHome, _>(home_folders::assign)

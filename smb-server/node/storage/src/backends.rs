@@ -76,6 +76,11 @@ impl BackendFactory for Storage {
         self.recoveries.of(&self.store, share, &self.runtime)
     }
 
+    fn may_have_journals(&self, _: ShareId) -> bool {
+        let own = self.store.node();
+        (self.store).with_state(|state| state.node(own).is_some_and(|it| !it.is_voter_only()))
+    }
+
     fn takes_journals(&self, share: ShareId) -> bool {
         self.recoveries.takes_journals(&self.store, share)
     }

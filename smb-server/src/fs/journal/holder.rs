@@ -8,19 +8,25 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use persistence_model::{FileKey, JournalCommand, JournalHolder, JournalRecord, OpenId, Outcome};
+use persistence_model::{
+    FileKey, JournalCommand, JournalHolder, JournalRecord, OpenId, Outcome, State,
+};
 use smb_backend::{
-    BackendError, BackendFile, OpenHow, RelPath, Want,
-    journal::{Journal, JournalName},
+    BackendFile,
+    journal::{Journal, JournalName, Warrant},
 };
 use tokio::{
     task::JoinHandle,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
+use super::order::Order;
 use crate::{
     access::Names,
-    state::{Server, Share, journals::LocalJournal},
+    state::{
+        Server, Share,
+        journals::{LocalJournal, has_file},
+    },
     store::{StoreError, StoreExt as _},
 };
 
@@ -40,6 +46,22 @@ pub(super) fn start(
     file: FileKey,
     command: fn(FileKey, JournalHolder) -> JournalCommand,
 ) -> Option<Arc<LocalJournal>> {
+    start_with(server, share, file, (command, None))
+}
+
+/// Claims a file's record for an operator's order, unless the record is here already.
+pub(super) fn start_for(server: &Arc<Server>, share: &Share, file: FileKey, order: Order) {
+    if let Some(local) = start_with(server, share, file, (JournalCommand::Claim, Some(order))) {
+        local.wanted.notify_one();
+    }
+}
+
+fn start_with(
+    server: &Arc<Server>,
+    share: &Share,
+    file: FileKey,
+    (command, order): (fn(FileKey, JournalHolder) -> JournalCommand, Option<Order>),
+) -> Option<Arc<LocalJournal>> {
     let (names, mut all) = (Arc::clone(share.names()?), server.journals.by_file.lock());
     let local = all.entry(file).or_insert_with(|| {
         let by = JournalHolder {
@@ -57,7 +79,7 @@ pub(super) fn start(
             by,
             target: Mutex::default(),
         };
-        tokio::spawn(holder.run(command(file, by)));
+        tokio::spawn(holder.run(command(file, by), order));
         local
     });
     Some(Arc::clone(local))
@@ -74,40 +96,59 @@ fn new_token(server: &Server) -> u64 {
         number,
     )
         .hash(&mut hasher);
-    hasher.finish()
+    hasher.finish().max(JournalRecord::BLOCK + 1)
 }
 
-struct Holder {
-    server: Arc<Server>,
-    share: Share,
-    names: Arc<Names>,
-    local: Arc<LocalJournal>,
-    file: FileKey,
-    by: JournalHolder,
+pub(super) struct Holder {
+    pub(super) server: Arc<Server>,
+    pub(super) share: Share,
+    pub(super) names: Arc<Names>,
+    pub(super) local: Arc<LocalJournal>,
+    pub(super) file: FileKey,
+    pub(super) by: JournalHolder,
     /// The real file of the last attempt to merge.
     target: Mutex<Option<Arc<dyn BackendFile>>>,
 }
 
 /// Why a journal stays.
 #[derive(Debug)]
-enum Stop {
+pub(super) enum Stop {
     Released,
     Failed(String),
+    /// Its file has handles.
+    Open,
+    /// The journal does not belong to the record's file. This file is to be blocked instead.
+    Elsewhere(FileKey),
 }
 
 impl Holder {
-    async fn run(self, claim: JournalCommand) {
+    async fn run(self, claim: JournalCommand, order: Option<Order>) {
         let is_claimed = self.server.propose(claim.into()).await == Ok(Outcome::Done);
-        if let Some(record) = self.record().filter(|_| is_claimed) {
+        let pause = if let Some(record) = self.record().filter(|_| is_claimed) {
+            let work = async {
+                match &order {
+                    Some(order) => self.carry_out(&record, order).await,
+                    None if record.is_block() => self.examine(&record).await,
+                    None => self.hold(&record).await,
+                }
+            };
             let result = tokio::select! {
                 biased;
-                result = self.hold(&record) => result,
+                result = work => result,
                 () = self.lost() => Err(Stop::Released),
             };
             self.close();
-            self.report(&record, result).await;
+            let has_failed = matches!(result, Err(Stop::Failed(_) | Stop::Elsewhere(_)));
+            let stays = self.report(&record, result).await;
+            (has_failed && stays && !record.is_block()).then_some(5 * RETRY_PAUSE)
         } else {
-            sleep(POLL_PAUSE).await;
+            Some(POLL_PAUSE)
+        };
+        if let Some(order) = order {
+            order.reply();
+        }
+        if let Some(pause) = pause {
+            _ = timeout(pause, self.local.wanted.notified()).await;
         }
         self.server.journals.by_file.lock().remove(&self.file);
         self.local.changed.notify_waiters();
@@ -129,23 +170,31 @@ impl Holder {
         OpenId(self.by.token | (1 << 63))
     }
 
-    async fn hold(&self, record: &JournalRecord) -> Result<(), Stop> {
-        let name = JournalName {
+    pub(super) const fn name_of(&self, record: &JournalRecord) -> JournalName {
+        JournalName {
             inode: self.file.inode,
             generation: self.file.generation,
             id: record.id,
-        };
+        }
+    }
+
+    async fn hold(&self, record: &JournalRecord) -> Result<(), Stop> {
+        let name = self.name_of(record);
         if let Some(journal) = self.load(record, name).await? {
             let journal = self.local.journal.get_or_init(|| Arc::new(journal));
             self.local.changed.notify_waiters();
             let announcement = Once::new();
             loop {
                 let attempt = async {
-                    let target = self.recovered(record).await?;
+                    self.until_recovered(record).await?;
+                    let target = self.target(record, journal, Warrant::Recorded).await?;
+                    self.keep(&target);
                     let (share, path) = (&self.share.name, &record.path);
                     announcement
                         .call_once(|| tracing::info!(share, path, "merging a failover journal"));
-                    self.merge(journal, target).await
+                    self.merge(journal, &target).await?;
+                    _ = self.local.merged.set(target);
+                    Ok(())
                 };
                 match attempt.await {
                     Err(Stop::Failed(problem)) if self.is_used() => {
@@ -206,10 +255,14 @@ impl Holder {
                     path,
                     "a file is served from a failover journal while its storage recovers it"
                 );
-                return self
-                    .change(move || journal.serving(path, blocked))
-                    .await
-                    .map(Some);
+                let serve = self.change(move || Ok(journal.serving(path, blocked)));
+                let journal = serve.await?.map_err(|it| Stop::Failed(it.to_string()))?;
+                return Ok(Some(
+                    match self.server.store.with_state(State::is_upgrade_finished) {
+                        true => journal,
+                        false => journal.without_origin(),
+                    },
+                ));
             }
             Err(because) if is_new => {
                 tracing::info!(share, path, because, "no failover journal is used")
@@ -223,15 +276,11 @@ impl Holder {
         self.change(move || journal.discard()).await.map(|()| None)
     }
 
-    const fn key(&self) -> smb_backend::FileKey {
-        smb_backend::FileKey::new(self.file.volume, self.file.inode, self.file.generation)
-    }
-
-    /// Opens the real file. An early open would lock its directory, and would put the file ahead of
-    /// those that have no journal.
-    async fn recovered(&self, record: &JournalRecord) -> Result<Arc<dyn BackendFile>, Stop> {
+    /// Waits until the real file may be opened. An early open would lock its directory, and would
+    /// put the file ahead of those that have no journal.
+    pub(super) async fn until_recovered(&self, record: &JournalRecord) -> Result<(), Stop> {
         let (storage, mut used) = (
-            self.server.backends().recovery(record.share),
+            (self.server.backends().recovery(record.share)).filter(|_| has_file(record)),
             Instant::now(),
         );
         let is_full = || {
@@ -258,31 +307,30 @@ impl Holder {
                 break;
             }
         }
-        let (path, key) = (record.path.clone(), self.key());
-        self.call(move |names| open_target(names, &path, key)).await
+        Ok(())
     }
 
-    async fn merge(
+    /// Keeps the real file open, so that no task closes it.
+    pub(super) fn keep(&self, target: &Arc<dyn BackendFile>) {
+        drop_elsewhere(&self.server, self.target.lock().replace(Arc::clone(target)));
+    }
+
+    pub(super) async fn merge(
         &self,
         journal: &Arc<Journal>,
-        target: Arc<dyn BackendFile>,
+        target: &Arc<dyn BackendFile>,
     ) -> Result<(), Stop> {
-        drop_elsewhere(
-            &self.server,
-            self.target.lock().replace(Arc::clone(&target)),
-        );
         let _turn = self.server.journals.merges.acquire().await;
         loop {
-            let (journal, file) = (Arc::clone(journal), Arc::clone(&target));
+            let (journal, file) = (Arc::clone(journal), Arc::clone(target));
             if self.change(move || journal.merge_step(&*file)).await? {
-                _ = self.local.merged.set(target);
                 return Ok(());
             }
             self.local.changed.notify_waiters();
         }
     }
 
-    async fn call<R: Send + 'static>(
+    pub(super) async fn call<R: Send + 'static>(
         &self,
         call: impl FnOnce(&Names) -> smb_backend::Result<R> + Send + 'static,
     ) -> Result<R, Stop> {
@@ -295,7 +343,7 @@ impl Holder {
 
     /// Changes files that are open already. The next holder comes only after this call has returned,
     /// or after a fence has invalidated their descriptors.
-    async fn change<R: Send + 'static>(
+    pub(super) async fn change<R: Send + 'static>(
         &self,
         call: impl FnOnce() -> smb_backend::Result<R> + Send + 'static,
     ) -> Result<R, Stop> {
@@ -342,11 +390,13 @@ impl Holder {
         self.local.changed.notify_waiters();
     }
 
-    async fn report(&self, record: &JournalRecord, result: Result<(), Stop>) {
+    /// Ends or releases the record. True: it stays.
+    async fn report(&self, record: &JournalRecord, result: Result<(), Stop>) -> bool {
         let (file, by) = (self.file, self.by);
         // An empty journal that could not be removed is harmless.
         if result.is_ok() || self.local.merged.get().is_some() {
-            return self.propose(JournalCommand::Finish(file, by)).await;
+            self.propose(JournalCommand::Finish(file, by)).await;
+            return false;
         }
         if record.id == by.token && self.local.journal.get().is_none() {
             // It has taken no change, so the file can be opened in the usual way.
@@ -356,13 +406,23 @@ impl Holder {
                 ?result,
                 "a failover journal was not created"
             );
-            return self.propose(JournalCommand::Finish(file, by)).await;
+            self.propose(JournalCommand::Finish(file, by)).await;
+            return false;
         }
-        if let Err(Stop::Failed(problem)) = &result {
-            // Before the release, which would make the records refuse it.
-            if let Some(report) = self.report_problem(record, problem.clone()) {
-                _ = report.await;
-            }
+        let problem = match &result {
+            Err(Stop::Failed(problem)) => Some(problem.clone()),
+            Err(Stop::Elsewhere(_)) => Some("the journal is not that of this file".to_owned()),
+            Ok(()) | Err(Stop::Released | Stop::Open) => None,
+        };
+        // Before the release, which would make the records refuse it.
+        if let Some(report) = problem.and_then(|problem| self.report_problem(record, problem)) {
+            _ = report.await;
+        }
+        if let Err(Stop::Elsewhere(other)) = result
+            && self.server.block(&self.share, other, &record.path).await
+        {
+            self.propose(JournalCommand::Finish(file, by)).await;
+            return false;
         }
         let opens = self
             .local
@@ -373,9 +433,7 @@ impl Holder {
             .chain([self.io_id()])
             .collect();
         self.propose(JournalCommand::Release(file, by, opens)).await;
-        if matches!(result, Err(Stop::Failed(_))) {
-            sleep(5 * RETRY_PAUSE).await;
-        }
+        true
     }
 
     /// A merge must not wait for the report, because the records may wait for writes that wait for
@@ -415,33 +473,4 @@ fn drop_elsewhere(server: &Server, files: impl Send + 'static) {
         drop(files);
         Ok(())
     }));
-}
-
-/// Opens a journal's file, also after its directory was renamed.
-fn open_target(
-    names: &Names,
-    path: &str,
-    key: smb_backend::FileKey,
-) -> smb_backend::Result<Arc<dyn BackendFile>> {
-    let open = |path: &RelPath| {
-        let file = names
-            .backend
-            .open(path, &OpenHow::existing(Want::READ_WRITE))?
-            .file;
-        (file.key() == key)
-            .then_some(file)
-            .ok_or_else(|| BackendError::KeyMismatch {
-                path: path.to_string(),
-            })
-    };
-    let path =
-        RelPath::parse_recorded(path).map_err(|error| BackendError::from_path(error, path))?;
-    open(&path).or_else(|error| match error.is_failure_of_storage() {
-        true => Err(error),
-        false => open(
-            &names
-                .search(&RelPath::root(), &path, |found| found == key)?
-                .ok_or(error)?,
-        ),
-    })
 }

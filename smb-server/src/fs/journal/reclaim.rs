@@ -15,7 +15,7 @@ use crate::{
         Caller,
         wait::{Holder, wait_for_holder},
     },
-    state::{Server, Share},
+    state::{Server, Share, journals::begun_journal},
     store::StoreExt as _,
 };
 
@@ -45,7 +45,7 @@ pub(in crate::fs) async fn for_reclaim(
         let suits = may_get_one && state.suits_journal(record);
         let may_block =
             blocks_files && (writes || unjournaled::former_writer(state, record).is_some());
-        (suits || may_block || state.journal_of(file).is_some())
+        (suits || may_block || begun_journal(state, file).is_some())
             .then(|| (record.clone(), file, suits))
     };
     let Some((record, file, mut may_begin)) = store.with_state(find) else {
@@ -56,11 +56,11 @@ pub(in crate::fs) async fn for_reclaim(
     }
     let mut may_be_blocked = blocks_files;
     loop {
-        let known = server.journals.by_file.lock().get(&file).cloned();
+        let has_block = store.with_state(|it| it.journal_of(file).is_some_and(|it| it.is_block()));
+        may_begin &= !has_block;
+        let known = (server.journals.by_file.lock().get(&file).cloned()).filter(|_| !has_block);
         let recorded = store.with_state(|state| {
-            state
-                .journal_of(file)
-                .map(|it| (state.journal_node(it), it.problem.is_some()))
+            begun_journal(state, file).map(|it| (state.journal_node(it), it.problem.is_some()))
         });
         let local = match recorded {
             _ if known.is_some() => known,

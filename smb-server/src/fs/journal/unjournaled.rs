@@ -13,7 +13,7 @@ use crate::{
     error::Refusal,
     failed_writers::last_node,
     fs::Caller,
-    state::{Server, Share},
+    state::{Server, Share, journals::begun_journal},
     store::StoreExt as _,
 };
 
@@ -50,7 +50,9 @@ pub(super) async fn until_recovered(
     let is_blocked = async || {
         storage.blocked_for(file.inode, writer).await.is_some()
             && server.is_in_use(share)
-            && server.store.with_state(|it| it.journal_of(file).is_none())
+            && server
+                .store
+                .with_state(|it| begun_journal(it, file).is_none())
     };
     if !wait::pending_if_slow(caller, is_blocked()).await? {
         return Ok(());

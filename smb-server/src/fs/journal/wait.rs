@@ -11,13 +11,13 @@ use super::file::JournaledFile;
 use crate::{
     error::Refusal,
     fs::{Caller, op::FileOp},
-    state::Open,
+    state::{Open, journals::begun_journal},
     store::StoreExt as _,
 };
 
 pub(super) const NOT_MERGED: Refusal = Refusal::new(
     NtStatus::FILE_NOT_AVAILABLE,
-    "the file's failover journal cannot be merged",
+    "the file has a failover journal that cannot be merged: see `holdfast status`",
 );
 /// A step of the merge lets writes in when it begins, and announces only its end.
 const POLL_PAUSE: Duration = Duration::from_millis(100);
@@ -121,7 +121,7 @@ pub(in crate::fs) async fn for_handle(
     file: &Arc<dyn BackendFile>,
 ) -> Result<(), Refusal> {
     until_none(caller, |state| {
-        state.journal_of(key).filter(|_| !is_journaled(&**file))
+        begun_journal(state, key).filter(|_| !is_journaled(&**file))
     })
     .await
 }

@@ -3,6 +3,7 @@
 use std::{any::Any, collections::BTreeSet, fmt::Debug, io, sync::Arc};
 
 use parking_lot::Mutex;
+use smb_types::FileTime;
 
 use crate::{
     BackendError, BackendFile, DirEntry, Ea, FileKey, FileKind, Metadata, Overwrite, Range, Result,
@@ -25,6 +26,8 @@ pub(super) struct Contents {
     pub(super) visible: Vec<u8>,
     pub(super) stable: Vec<u8>,
     dirty: BTreeSet<usize>,
+    /// The change time, which counts the changes.
+    pub(super) changes: u64,
 }
 
 impl Contents {
@@ -75,8 +78,10 @@ impl File {
             result
         });
         let fails = self.schedule.interrupt() || fails;
-        result.filter(|_| !fails).ok_or(BackendError::NoSpace {
+        result.filter(|_| !fails).ok_or_else(|| BackendError::Io {
+            op: "a call",
             path: String::new(),
+            source: io::ErrorKind::Other.into(),
         })
     }
 }
@@ -103,6 +108,7 @@ impl BackendFile for File {
     fn write_at(&self, offset: u64, data: &[u8], stability: Stability) -> Result<()> {
         let offset = offset as usize;
         self.call(stability, |it| {
+            it.changes += 1;
             put(&mut it.visible, offset, data);
             it.dirty
                 .extend(offset / SECTOR..(offset + data.len()).div_ceil(SECTOR));
@@ -118,7 +124,10 @@ impl BackendFile for File {
     }
 
     fn set_len(&self, size: u64) -> Result<()> {
-        self.call(Stability::Cached, |it| it.visible.resize(size as usize, 0))
+        self.call(Stability::Cached, |it| {
+            it.changes += 1;
+            it.visible.resize(size as usize, 0);
+        })
     }
 
     fn flush(&self) -> Result<()> {
@@ -126,14 +135,19 @@ impl BackendFile for File {
     }
 
     fn metadata(&self) -> Result<Metadata> {
+        let contents = self.contents.lock();
         Ok(Metadata {
-            size: self.contents.lock().visible.len() as u64,
+            size: contents.visible.len() as u64,
+            change: FileTime(contents.changes),
             ..self.metadata
         })
     }
 
+    fn key(&self) -> FileKey {
+        self.metadata.key
+    }
+
     unused! {
-        key() -> FileKey;
         kind() -> FileKind;
         append(&[u8], Stability) -> Result<u64>;
         allocate(u64) -> Result<()>;

@@ -21,12 +21,12 @@ use std::{
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use persistence::Store;
-use persistence_model::{NodeId, ShareId, ShareSettings, State};
+use persistence_model::{JournalRecord, NodeId, ShareId, ShareSettings, State};
 use smb_backend::{
     CephClient, FileKey,
     journal::{BlockedData, BlockedFile},
 };
-use smb_server::StorageRecovery;
+use smb_server::{Clock as _, StorageRecovery, SystemClock};
 use tokio::{
     runtime::Handle,
     sync::Semaphore,
@@ -252,14 +252,16 @@ impl CephRecovery {
                 warning: Once::new(),
             }),
         )
-        .with_dos_attributes(&inode.dos_attributes()))
+        .with_dos_attributes(&inode.dos_attributes())
+        .written_before(SystemClock.now()))
     }
 }
 
 impl StorageRecovery for CephRecovery {
     fn blocked_for(&self, inode: u64, writer: Option<NodeId>) -> BoxFuture<'_, Option<Duration>> {
         let is_quiet = |state: &State| {
-            state.storage_history().evictions.is_empty() && state.journals().len() == 0
+            state.storage_history().evictions.is_empty()
+                && state.journals().all(JournalRecord::is_block)
         };
         Box::pin(async move {
             let connection = self.connection.as_ref()?;

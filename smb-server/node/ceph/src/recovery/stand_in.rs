@@ -56,6 +56,7 @@ impl StorageRecovery for StandIn {
 fn describe(key: FileKey, file: File) -> io::Result<BlockedFile> {
     let stat = file.metadata()?;
     let time = FileTime::from_unix(stat.mtime(), 0);
+    let change = FileTime::from_unix(stat.ctime(), u32::try_from(stat.ctime_nsec()).unwrap_or(0));
     let metadata = Metadata {
         key,
         kind: FileKind::File,
@@ -65,7 +66,7 @@ fn describe(key: FileKey, file: File) -> io::Result<BlockedFile> {
         creation: time,
         last_access: time,
         last_write: time,
-        change: time,
+        change,
         links: 1,
         uid: stat.uid(),
         gid: stat.gid(),

@@ -46,18 +46,12 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
 
 fn journals(facts: &Facts<'_>) -> Vec<Finding> {
     const FAILURES_MAX: usize = 10;
-    const FAILED_HINT: &str =
-        "fix the cause; the nodes keep trying. See docs/operations/cephfs.md, Failover journal";
     const ACTIVE_HINT: &str = "wait until Ceph has recovered these files; do not read or back them up outside SMB meanwhile";
-    let all = Vec::from_iter(facts.records.journals().cloned());
+    let recorded = || facts.records.journals();
     let share = |it: &JournalRecord| facts.records.name_of_share(it.share).unwrap_or_default();
-    let failed = all.iter().filter_map(|it| {
-        let (id, path, share, cause) = (it.id, &it.path, share(it), it.problem.as_ref()?);
-        let message = format!(
-            "the failover journal {id:016x} of {path} on share {share} cannot be merged: {cause}"
-        );
-        Some(Finding::new(Code::JournalFailed, message, FAILED_HINT).of(share))
-    });
+    let failed =
+        recorded().filter_map(|it| Some(failed_journal(it, share(it), it.problem.as_ref()?)));
+    let all = Vec::from_iter(recorded().filter(|it| !it.is_block()));
     let active = all.first().map(|first| {
         let nodes = || facts.machines().map(|(_, machine)| &machine.storage);
         let message = format!(
@@ -72,6 +66,33 @@ fn journals(facts: &Facts<'_>) -> Vec<Finding> {
         Finding::new(Code::JournalActive, message, ACTIVE_HINT)
     });
     failed.take(FAILURES_MAX).chain(active).collect()
+}
+
+fn failed_journal(record: &JournalRecord, share: &str, cause: &str) -> Finding {
+    const PAGE: &str = "See docs/operations/cephfs.md, A journal blocks a file";
+    let path = Some(record.path.as_str()).filter(|it| !it.is_empty());
+    let (id, path) = (record.id, path.unwrap_or("a file"));
+    let (message, hint) = if record.is_block() {
+        (
+            format!("{path} on share {share} is blocked by an unknown failover journal ({cause})"),
+            format!(
+                "if the file was restored with the journal and has not been used since, run \
+                `holdfast journal apply --share {share} --id ID`; otherwise run \
+                `holdfast journal discard --share {share} --id ID`. {PAGE}"
+            ),
+        )
+    } else {
+        (
+            format!(
+                "the failover journal {id:016x} of {path} on share {share} cannot be merged: {cause}"
+            ),
+            format!(
+                "fix the cause; the nodes keep trying. After a restore, run `holdfast journal apply \
+                --share {share} --id {id:016x}`, or `discard`. {PAGE}"
+            ),
+        )
+    };
+    Finding::new(Code::JournalFailed, message, hint).of(share)
 }
 
 fn overcommitted(name: &str, pool: &PoolUse) -> Finding {
