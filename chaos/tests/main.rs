@@ -24,6 +24,7 @@ mod hung_writes;
 mod import_samba;
 mod in_use;
 mod inner_mounts;
+mod journals;
 mod lease_at_two_nodes;
 mod linux;
 mod logons;
