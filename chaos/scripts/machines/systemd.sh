@@ -35,7 +35,7 @@ install() { # MACHINE [PACKAGE]
 }
 # The voter mounts no share.
 start() { if (($2 == 3)); then SHARED='' "$@"; else SHARED=$LAB/shared "$@"; fi; }
-# The crashes are deliberate, and so frequent that they start quarantines. Version 0.4.0 has no `failovers`.
+# The crashes are deliberate, and so frequent that they start quarantines.
 healthy() {
   local forgive='holdfast failovers --acknowledge; holdfast status | grep -A1 node_quarantined | grep -o "holdfast node undrain [0-9]*" | sh'
   await "healthy cluster" at "$1" "{ $forgive; } >/dev/null 2>&1 || true; holdfast status --check" && cat "$LAB/await.out"

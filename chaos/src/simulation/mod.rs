@@ -46,7 +46,6 @@ pub enum Program {
     #[default]
     Store,
     /// The file service, with clients that reclaim, rename, link, lock and delete
-    #[value(alias = "service")]
     Workload,
     /// The file service, on storage that blocks files after a failover, so that they get journals
     Journal,
