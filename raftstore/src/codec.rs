@@ -51,6 +51,8 @@ pub(crate) enum Kind {
     Batch = 13,
     /// The leader that wrote each range of entries.
     Leaderships = 14,
+    /// The cluster of a snapshot or of a state database.
+    Cluster = 15,
     /// The head of a backup.
     BackupHead = 40,
     /// A piece of a backup.

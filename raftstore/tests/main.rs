@@ -3,6 +3,7 @@
 
 mod cluster;
 mod common;
+mod corrupt_snapshot;
 mod full;
 mod half_changed;
 mod kill;

@@ -11,7 +11,7 @@ use crate::storage::log::scan::{Contents, ScanError};
 use crate::storage::records::{Records, RecordsError, Table};
 use crate::storage::shutdown_marker::{self, Doubt, Mark};
 use crate::storage::state::{Fit, Progress, explained, fit};
-use crate::storage::{DATABASE, IDENTITY, key, log, snapshot};
+use crate::storage::{DATABASE, IDENTITY, key, log, snapshot, state_of_other_cluster};
 use crate::types::LogId;
 
 use super::{
@@ -296,6 +296,9 @@ fn examine_snapshots(
             while let Some(piece) = reader.piece()? {
                 records += piece.len() as u64;
             }
+            if let Some(owner) = place.owner() {
+                reader.check_cluster(owner.cluster)?;
+            }
             Ok(head.meta.last_log_id)
         };
         let problems = match read() {
@@ -331,7 +334,7 @@ fn examine_state(
     }
     let (mut records, mut problems) = (0, Vec::new());
     let progress = match Records::open_to_read(&path) {
-        Ok(database) => read_state(&database, &mut records, &mut problems),
+        Ok(database) => read_state(place, &database, &mut records, &mut problems),
         Err(err) => {
             problems.push(format!("the database cannot be opened: {}", words(&err)));
             None
@@ -358,10 +361,18 @@ fn examine_state(
 const PROBLEMS_MAX: usize = 20;
 
 pub(super) fn read_state(
+    place: &DataDirectory,
     database: &Records,
     records: &mut u64,
     problems: &mut Vec<String>,
 ) -> Option<Progress> {
+    if let (Some(owner), Ok(Some(named))) = (place.owner(), database.get(Table::Meta, key::CLUSTER))
+    {
+        problems.extend(match codec::decode(Kind::Cluster, &named) {
+            Ok(found) => state_of_other_cluster(found, owner.cluster),
+            Err(err) => Some(format!("the state's cluster is {err}")),
+        });
+    }
     for item in database.scan(Table::State) {
         *records += 1;
         let bad = match item {

@@ -163,10 +163,11 @@ pub(super) fn caches(place: &DataDirectory) -> Result<Vec<Cache>, OfflineError> 
         source: Source::Empty,
         progress: Progress::default(),
     }];
+    let cluster = place.known_owner()?.cluster;
     let folder = place.dir.join(snapshot::FOLDER);
     for path in place.disk.list(&folder).map_err(failed("list", &folder))? {
         if path.extension().is_none()
-            && let Ok(head) = snapshot::verify(place.disk.as_ref(), &path)
+            && let Ok(head) = snapshot::verify(place.disk.as_ref(), &path, cluster)
         {
             caches.push(Cache {
                 source: Source::Snapshot(path),
@@ -177,7 +178,7 @@ pub(super) fn caches(place: &DataDirectory) -> Result<Vec<Cache>, OfflineError> 
     let mut problems = Vec::new();
     let progress = Records::open_to_read(&place.dir.join(DATABASE))
         .ok()
-        .and_then(|database| read_state(&database, &mut 0, &mut problems));
+        .and_then(|database| read_state(place, &database, &mut 0, &mut problems));
     // Without an applied mark, a snapshot was being installed.
     caches.extend(
         progress

@@ -55,6 +55,7 @@ pub(crate) mod key {
     pub(crate) const APPLIED: &[u8] = b"applied";
     pub(crate) const LEADERSHIPS: &[u8] = b"leaderships";
     pub(crate) const INSTALLING: &[u8] = b"installing";
+    pub(crate) const CLUSTER: &[u8] = b"cluster";
 }
 
 /// Folder of the database.
@@ -318,12 +319,7 @@ impl Database {
             Err(ScanError::Damage(damage)) => (damage.before.vote, false),
             Err(ScanError::Io(err)) => return Err(start(err)),
         };
-        let mut batch = records::Batch::default();
-        batch.clear(Table::State);
-        for key in [key::APPLIED, key::INSTALLING, key::LEADERSHIPS] {
-            batch.delete(Table::Meta, key);
-        }
-        self.write(batch, true).map_err(start)?;
+        self.clear_state().map_err(start)?;
         let disk = &self.environment.disk;
         for path in disk.list(&self.dir.join(snapshot::FOLDER)).map_err(start)? {
             disk.remove(&path).map_err(start)?;
@@ -375,6 +371,35 @@ impl Database {
         Ok(())
     }
 
+    /// Empties the state database.
+    pub(crate) fn clear_state(&self) -> io::Result<()> {
+        let mut batch = self.naming_cluster()?;
+        batch.clear(Table::State);
+        for key in [key::APPLIED, key::INSTALLING, key::LEADERSHIPS] {
+            batch.delete(Table::Meta, key);
+        }
+        self.write(batch, true)
+    }
+
+    /// Refuses the state database of another cluster, whose entries can have the same terms and
+    /// indexes as ours. One that names no cluster is ours from now on.
+    pub(crate) fn check_state_cluster(&self) -> io::Result<()> {
+        match self.read(Kind::Cluster, key::CLUSTER, "the state's cluster")? {
+            None => self.write(self.naming_cluster()?, false),
+            Some(found) => match state_of_other_cluster(found, self.cluster()) {
+                Some(text) => Err(io::Error::new(io::ErrorKind::InvalidData, text)),
+                None => Ok(()),
+            },
+        }
+    }
+
+    fn naming_cluster(&self) -> io::Result<records::Batch> {
+        let cluster = codec::encode(Kind::Cluster, &self.cluster()).map_err(io::Error::other)?;
+        let mut batch = records::Batch::default();
+        batch.put(Table::Meta, key::CLUSTER, cluster);
+        Ok(batch)
+    }
+
     /// Leaves the mark of this run. Not before the log goes on in a place of its own: a start that
     /// is cut short must not make the next one believe that the power was never lost, for what a
     /// loss of power has left of the log still stands there.
@@ -424,6 +449,11 @@ impl Database {
     /// This node.
     pub(crate) fn node_id(&self) -> u64 {
         self.identity.node_id
+    }
+
+    /// This node's cluster.
+    pub(crate) fn cluster(&self) -> u128 {
+        self.identity.cluster
     }
 
     fn owner(&self) -> (u128, u64) {
@@ -567,6 +597,12 @@ fn prepare_directories(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         disk.sync_dir(&folder)?;
     }
     disk.sync_dir(dir)
+}
+
+/// The problem of a state database that names the cluster `found`, if that is not `own`.
+pub(crate) fn state_of_other_cluster(found: u128, own: u128) -> Option<String> {
+    let id = Uuid::from_u128(found);
+    (found != own).then(|| format!("the state database belongs to another cluster ({id})"))
 }
 
 fn incomplete(dir: &Path, node: u64, missing: &[Part]) -> StartError {

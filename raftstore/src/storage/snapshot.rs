@@ -3,17 +3,20 @@
 //!
 //! ```text
 //! file:   frame*                      frame:  length u32le | envelope
-//! frames: SnapshotHead { meta, time, stable, leaderships } , SnapshotPiece { (key, value)* } ... , SnapshotEnd { entries }
+//! frames: SnapshotHead { meta, time, stable, leaderships } , SnapshotPiece { (key, value)* } ... , SnapshotEnd { entries } , Cluster?
 //! ```
+//! Readers that do not know the last frame stop before it.
 //! A file gets its final name only when it is complete and synced; one that does not get so far is
 //! removed. Values are the raw bytes of the machine.
 
-use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use super::Database;
 use super::leaderships::Leaderships;
@@ -62,6 +65,27 @@ pub(crate) struct SnapshotFile {
     pub(crate) bytes: u64,
     /// Received from a peer and not yet installed.
     pub(crate) received: bool,
+    /// Shared by the clones: the one that is sent finds out, and the node's own is replaced.
+    unusable: Arc<AtomicBool>,
+}
+
+impl SnapshotFile {
+    fn new(path: PathBuf, bytes: u64) -> Self {
+        Self {
+            path,
+            bytes,
+            ..Self::default()
+        }
+    }
+
+    /// Notes that the file is corrupt or cannot be read. Tells whether that is news.
+    pub(crate) fn mark_unusable(&self) -> bool {
+        !self.unusable.swap(true, Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_unusable(&self) -> bool {
+        self.unusable.load(Ordering::Relaxed)
+    }
 }
 
 /// A file from its beginning to its end.
@@ -75,7 +99,10 @@ pub(crate) struct Stream {
 impl Stream {
     /// Reads a file.
     pub(crate) fn open(disk: &dyn Disk, path: &Path) -> io::Result<Self> {
-        let file = disk.open(path, OpenFile::Read)?;
+        Self::of(disk.open(path, OpenFile::Read)?)
+    }
+
+    fn of(file: Arc<dyn DiskFile>) -> io::Result<Self> {
         let len = file.len()?;
         Ok(Self { file, at: 0, len })
     }
@@ -158,6 +185,7 @@ pub(crate) struct SnapshotWriter {
     piece: Vec<(Blob, Blob)>,
     piece_bytes: usize,
     entries: u64,
+    cluster: u128,
     has_name: bool,
 }
 
@@ -187,6 +215,7 @@ impl SnapshotWriter {
             piece: Vec::new(),
             piece_bytes: 0,
             entries: 0,
+            cluster: database.cluster(),
             has_name: false,
         };
         writer.frame(Kind::SnapshotHead, head)?;
@@ -230,17 +259,14 @@ impl SnapshotWriter {
                 entries: self.entries,
             },
         )?;
+        self.frame(Kind::Cluster, &{ self.cluster })?;
         self.out.flush()?;
         self.out.get_ref().file.sync()?;
         let (path, bytes) = (self.path.with_extension(""), self.out.get_ref().at);
         self.disk.rename(&self.path, &path)?;
         self.has_name = true;
         sync_folder(self.disk.as_ref(), &path)?;
-        Ok(SnapshotFile {
-            path,
-            bytes,
-            received: false,
-        })
+        Ok(SnapshotFile::new(path, bytes))
     }
 }
 
@@ -272,8 +298,12 @@ pub(crate) struct SnapshotReader {
 
 impl SnapshotReader {
     pub(crate) fn open(disk: &dyn Disk, path: &Path) -> io::Result<(Self, Head)> {
+        Self::of(disk.open(path, OpenFile::Read)?, path)
+    }
+
+    fn of(file: Arc<dyn DiskFile>, path: &Path) -> io::Result<(Self, Head)> {
         let mut reader = Self {
-            input: BufReader::new(Stream::open(disk, path)?),
+            input: BufReader::new(Stream::of(file)?),
             path: path.to_owned(),
             entries: 0,
         };
@@ -318,6 +348,21 @@ impl SnapshotReader {
         Ok(())
     }
 
+    /// Checks what follows the end: the snapshot's cluster, if it names one.
+    pub(crate) fn check_cluster(&mut self, cluster: u128) -> io::Result<()> {
+        if self.input.fill_buf()?.is_empty() {
+            return Ok(());
+        }
+        let bytes = self.frame()?;
+        let found: u128 = codec::decode(Kind::Cluster, &bytes).map_err(|err| self.damaged(&err))?;
+        if found == cluster {
+            return Ok(());
+        }
+        let (path, found) = (self.path.display(), Uuid::from_u128(found));
+        let text = format!("the snapshot {path} belongs to another cluster ({found})");
+        Err(io::Error::new(io::ErrorKind::InvalidData, text))
+    }
+
     fn frame(&mut self) -> io::Result<Vec<u8>> {
         let mut length = [0; 4];
         self.input
@@ -345,9 +390,15 @@ impl SnapshotReader {
 }
 
 /// Reads a whole file only to check it, and returns its head.
-pub(crate) fn verify(disk: &dyn Disk, path: &Path) -> io::Result<Head> {
-    let (mut reader, head) = SnapshotReader::open(disk, path)?;
+pub(crate) fn verify(disk: &dyn Disk, path: &Path, cluster: u128) -> io::Result<Head> {
+    verify_open(disk.open(path, OpenFile::Read)?, path, cluster)
+}
+
+/// As [`verify`], for a file that is open and may have lost its name.
+pub(crate) fn verify_open(file: Arc<dyn DiskFile>, path: &Path, cluster: u128) -> io::Result<Head> {
+    let (mut reader, head) = SnapshotReader::of(file, path)?;
     while reader.skip_piece()? {}
+    reader.check_cluster(cluster)?;
     Ok(head)
 }
 
@@ -358,6 +409,7 @@ pub(crate) struct Incoming {
     room: Arc<Room>,
     file: Stream,
     path: PathBuf,
+    cluster: u128,
 }
 
 impl Incoming {
@@ -374,6 +426,7 @@ impl Incoming {
             room,
             file,
             path,
+            cluster: database.cluster(),
         })
     }
 
@@ -400,12 +453,14 @@ impl Incoming {
         }
     }
 
-    /// The whole file, if the database has room for what is in it as well.
-    pub(crate) fn finish(self, bytes: u64) -> io::Result<SnapshotFile> {
+    /// The whole file, if it is intact and the database has room for what is in it as well. Raft
+    /// must never get another one: an installation that fails stops the node.
+    pub(crate) fn finish(self, bytes: u64, meta: &SnapshotMeta) -> io::Result<SnapshotFile> {
         let synced = if bytes == self.file.at {
             self.room
                 .check(bytes, bytes)
                 .and_then(|()| self.file.file.sync())
+                .and_then(|()| self.verify(meta))
         } else {
             Err(io::Error::other(format!(
                 "{} of {bytes} bytes arrived",
@@ -419,10 +474,18 @@ impl Incoming {
         }
         self.room.is_back();
         Ok(SnapshotFile {
-            path: self.path,
-            bytes,
             received: true,
+            ..SnapshotFile::new(self.path, bytes)
         })
+    }
+
+    fn verify(&self, meta: &SnapshotMeta) -> io::Result<()> {
+        let head = verify_open(self.file.file.clone(), &self.path, self.cluster)?;
+        if head.meta.last_log_id == meta.last_log_id {
+            return Ok(());
+        }
+        let text = "the snapshot ends at a different entry than announced";
+        Err(io::Error::new(io::ErrorKind::InvalidData, text))
     }
 
     /// Forgets what arrived.
@@ -455,11 +518,7 @@ pub(crate) fn adopt(
         copy.get_ref().file.sync()?;
         rename_synced(disk, &part, &path)?;
     }
-    Ok(SnapshotFile {
-        path,
-        bytes: file.bytes,
-        received: false,
-    })
+    Ok(SnapshotFile::new(path, file.bytes))
 }
 
 /// Finds the newest usable snapshot, and removes what is not complete.
@@ -477,22 +536,13 @@ pub(crate) fn newest(database: &Database) -> io::Result<Option<(SnapshotFile, He
     while let Some(path) = paths.pop() {
         let read = || {
             Ok((
-                verify(disk, &path)?,
+                verify(disk, &path, database.cluster())?,
                 disk.open(&path, OpenFile::Read)?.len()?,
             ))
         };
         // One failed read proves no damage, and the state may have to be rebuilt from this file.
         match read().or_else(|_: io::Error| read()) {
-            Ok((head, bytes)) => {
-                return Ok(Some((
-                    SnapshotFile {
-                        path,
-                        bytes,
-                        received: false,
-                    },
-                    head,
-                )));
-            }
+            Ok((head, bytes)) => return Ok(Some((SnapshotFile::new(path, bytes), head))),
             // Nothing is lost: the state itself is in the database, and the next snapshot is made
             // from it.
             Err(err) => {

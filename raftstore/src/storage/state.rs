@@ -21,7 +21,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, watch};
 
-use self::loading::{LoadError, fill, load, name_of};
+use self::loading::{LoadError, fill, load, name_of, resume_installation};
 use super::completeness::Part;
 use super::leaderships::Leaderships;
 use super::log::scan::Contents;
@@ -102,14 +102,8 @@ impl StateStore {
         log: &Contents,
     ) -> Result<Self, StartError> {
         let start = |err: io::Error| database.start_error("the state", &err);
-        if let Some(name) = database.read_start::<String>(
-            Kind::Installing,
-            key::INSTALLING,
-            "the installation mark",
-        )? {
-            let path = database.dir().join(snapshot::FOLDER).join(name);
-            fill(&database, &path).map_err(start)?;
-        }
+        database.check_state_cluster().map_err(start)?;
+        resume_installation(&database).map_err(start)?;
         let mut progress: Progress = database
             .read_start(Kind::Applied, key::APPLIED, "the applied mark")?
             .unwrap_or_default();
@@ -137,11 +131,7 @@ impl StateStore {
                     fill(&database, &file.path).map_err(start)?
                 }
                 None if log.purged.is_none() => {
-                    let mut batch = Batch::default();
-                    batch.clear(Table::State);
-                    batch.delete(Table::Meta, key::APPLIED);
-                    batch.delete(Table::Meta, key::LEADERSHIPS);
-                    database.write(batch, true).map_err(start)?;
+                    database.clear_state().map_err(start)?;
                     Progress::default()
                 }
                 None => {
@@ -227,6 +217,12 @@ impl StateStore {
             .map_or(0, |(file, _)| file.bytes)
     }
 
+    /// Whether the newest snapshot has turned out to be corrupt or unreadable.
+    pub(crate) fn is_snapshot_unusable(&self) -> bool {
+        let current = self.inner.current.lock();
+        current.as_ref().is_some_and(|(file, _)| file.is_unusable())
+    }
+
     /// Whether applying will soon have to wait for the database.
     pub(crate) fn is_far_ahead_of_database(&self) -> bool {
         self.inner.behind.is_half_full()
@@ -310,13 +306,8 @@ impl StateCore {
     }
 
     fn install(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> io::Result<()> {
-        let head = snapshot::verify(self.database.disk(), &file.path)?;
-        if head.meta.last_log_id != meta.last_log_id {
-            return Err(self.database.damaged(
-                "a received snapshot",
-                &"it ends at a different entry than announced",
-            ));
-        }
+        // Checked when it was received or read at the start, and again while it fills the state.
+        let (_, head) = snapshot::SnapshotReader::open(self.database.disk(), &file.path)?;
         let file = snapshot::adopt(&self.database, file, meta)?;
         let name = file
             .path

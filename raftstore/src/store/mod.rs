@@ -109,6 +109,7 @@ impl RaftStore {
         let commit_notices = Arc::new(CommitNotices::default());
         let network = Network {
             own_id: node_id,
+            cluster: config.identity.cluster.as_u128(),
             peers: peers.clone(),
             dead_leader: dead_leader.clone(),
             commit_notices: commit_notices.clone(),

@@ -24,7 +24,10 @@ const INCOMING_MAX: usize = 4;
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 /// How long a joined node may take to start and catch up before it stays a learner.
 const PROMOTE_MAX: Duration = Duration::from_secs(600);
+/// Pause before a corrupt snapshot is refused.
+const CORRUPT_PAUSE: Duration = Duration::from_secs(1);
 
+const SNAPSHOT_CORRUPT: &str = "the snapshot arrived corrupt";
 const DISK_STALLED: &str = "the disk of this node's data directory is stalled";
 
 /// When a wait for another node ends at the latest.
@@ -272,11 +275,14 @@ impl Core {
                 self.refuse_leader(vote, holds_stable_part).await,
             ));
         }
-        let file = self
-            .config
-            .environment
-            .block(move || file.finish(bytes))
-            .await?;
+        let announced = meta.clone();
+        let finish = move || file.finish(bytes, &announced);
+        let file = match self.config.environment.block(finish).await {
+            Err(err) if err.kind() == io::ErrorKind::InvalidData => {
+                return Ok(self.refuse_corrupt_snapshot(from, &err).await);
+            }
+            finished => finished?,
+        };
         let snapshot = openraft::Snapshot {
             meta,
             snapshot: file,
@@ -286,6 +292,16 @@ impl Core {
             .await
             .map(Response::Snapshot)
             .map_err(io::Error::other)
+    }
+
+    async fn refuse_corrupt_snapshot(&self, from: u64, err: &io::Error) -> Response {
+        if self.peer_admission.has_refused(from, SNAPSHOT_CORRUPT) {
+            tracing::warn!(from, %err, "corrupt Raft snapshot received and discarded: if this node \
+                does not catch up, restart the sender, and check the disks of both nodes");
+        }
+        // The sender tries again as soon as it is answered.
+        tokio::time::sleep(CORRUPT_PAUSE).await;
+        Response::Refused(SNAPSHOT_CORRUPT.to_owned())
     }
 
     async fn or_fail(&self, point: Point) -> io::Result<()> {

@@ -4,7 +4,8 @@
 //! A snapshot writes the whole state, however little of it has changed. So a store never writes
 //! more for its snapshots than for its log, and a start never has more of the log to apply than the
 //! state is long. Nodes differ a little in how many entries they wait for, so that they do not all
-//! write at the same moment. One that does not fit on the disk is tried again later.
+//! write at the same moment. One that does not fit on the disk is tried again later, and one that
+//! has turned out to be corrupt is replaced at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,6 +86,11 @@ impl Core {
                 bytes: now.saturating_sub(then),
                 last_snapshot: self.state.snapshot_bytes(),
             };
+            if self.state.is_snapshot_unusable() {
+                // Raft ignores this while it builds one, and needs no new entry for it.
+                _ = self.raft.trigger().snapshot().await;
+                continue;
+            }
             if !growth.asks_for_one(entries_min) {
                 continue;
             }

@@ -1,5 +1,6 @@
 //! Raft's messages over the transport.
 
+use std::fmt::Display;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ use crate::environment::{DiskFile, Environment, OpenFile};
 use crate::error::CallError;
 use crate::faults::{Passed, Point};
 use crate::storage::log::backlog::STALL_MAX;
-use crate::storage::snapshot::SnapshotFile;
+use crate::storage::snapshot::{self, SnapshotFile};
 use crate::types::{Blob, LeaderId, Node, Snapshot, TypeConfig, Vote};
 use crate::wire::{self, Request, Response};
 
@@ -71,6 +72,7 @@ impl DeadLeader {
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) own_id: u64,
+    pub(crate) cluster: u128,
     pub(crate) peers: Arc<Peers>,
     pub(crate) dead_leader: Arc<DeadLeader>,
     pub(crate) commit_notices: Arc<CommitNotices>,
@@ -227,59 +229,65 @@ impl PeerNetwork {
         }
     }
 
+    /// Sends a snapshot's file, and returns its length if it is intact.
+    async fn send_file(
+        &self,
+        id: u64,
+        snapshot: &SnapshotFile,
+    ) -> Result<u64, StreamingError<TypeConfig>> {
+        let environment = &self.network.environment;
+        let unusable = |err: io::Error| {
+            // A file that was replaced is missing as a matter of course.
+            if snapshot.mark_unusable() && err.kind() != io::ErrorKind::NotFound {
+                tracing::warn!(%err, "this node's Raft snapshot is unusable, and is made again: \
+                    check the disk of the data directory");
+            }
+            not_sent(err)
+        };
+        // Opened first: a newer snapshot may remove the file while it is being sent.
+        let (disk, path) = (environment.disk.clone(), snapshot.path.clone());
+        let open = move || disk.open(&path, OpenFile::Read);
+        let file = environment.block(open).await.map_err(unusable)?;
+        self.bulk(Request::SnapshotBegin { id }, CHUNK_MAX).await?;
+        let mut offset = 0;
+        loop {
+            let file = file.clone();
+            let read = move || read_chunk(file.as_ref(), offset);
+            let chunk = environment.block(read).await.map_err(unusable)?;
+            if chunk.is_empty() {
+                break;
+            }
+            let (sent, chunk) = (chunk.len() as u64, Blob::from(chunk));
+            self.bulk(Request::SnapshotChunk { id, offset, chunk }, CHUNK_MAX)
+                .await?;
+            offset += sent;
+        }
+        // Last, so that it also covers what changed during the transfer. It closes the file, which
+        // waits for the disk if the file was removed meanwhile.
+        let (path, cluster) = (snapshot.path.clone(), self.network.cluster);
+        let verify = move || snapshot::verify_open(file, &path, cluster);
+        environment.block(verify).await.map_err(unusable)?;
+        Ok(offset)
+    }
+
     async fn send_snapshot(
         &self,
         vote: Vote,
         snapshot: Snapshot<SnapshotFile>,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let broken = |err: io::Error| {
-            StreamingError::Network(NetworkError::from_string(format!(
-                "the snapshot cannot be read: {err}"
-            )))
-        };
         let id = self.network.snapshot_ids.fetch_add(1, Ordering::Relaxed);
         if self.network.environment.reach(Point::SnapshotBegin).await == Passed::Failed {
-            return Err(broken(io::Error::other("a fault on purpose")));
+            return Err(not_sent("a fault on purpose"));
         }
-        // Opened first: a newer snapshot may remove the file while it is being sent.
-        let (disk, path) = (
-            self.network.environment.disk.clone(),
-            snapshot.snapshot.path,
-        );
-        let open = move || disk.open(&path, OpenFile::Read);
-        let file = self.network.environment.block(open).await.map_err(broken)?;
-        self.bulk(Request::SnapshotBegin { id }, CHUNK_MAX).await?;
-        let mut offset = 0;
-        loop {
-            let file = file.clone();
-            let chunk = self
-                .network
-                .environment
-                .block(move || read_chunk(file.as_ref(), offset))
-                .await
-                .map_err(broken)?;
-            if chunk.is_empty() {
-                break;
-            }
-            let sent = chunk.len() as u64;
-            self.bulk(
-                Request::SnapshotChunk {
-                    id,
-                    offset,
-                    chunk: Blob::from(chunk),
-                },
-                CHUNK_MAX,
-            )
-            .await?;
-            offset += sent;
+        if snapshot.snapshot.is_unusable() {
+            return Err(not_sent("it is being made again"));
         }
-        // Closing a file that was removed meanwhile waits for the disk.
-        self.network.environment.block(move || drop(file)).await;
+        let bytes = self.send_file(id, &snapshot.snapshot).await?;
         match self
             .bulk(
                 Request::SnapshotEnd {
                     id,
-                    bytes: offset,
+                    bytes,
                     vote,
                     meta: snapshot.meta,
                 },
@@ -294,6 +302,11 @@ impl PeerNetwork {
             )))),
         }
     }
+}
+
+fn not_sent(because: impl Display) -> StreamingError<TypeConfig> {
+    let text = format!("the snapshot cannot be read: {because}");
+    StreamingError::Network(NetworkError::from_string(text))
 }
 
 fn read_chunk(file: &dyn DiskFile, offset: u64) -> io::Result<Vec<u8>> {

@@ -2,12 +2,12 @@
 //! machine with it.
 
 use std::any::Any;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use super::super::log::scan::Contents;
 use super::super::records::{Batch, Table};
-use super::super::snapshot::SnapshotReader;
+use super::super::snapshot::{self, SnapshotReader};
 use super::super::{Database, key};
 use super::{Progress, READ_AHEAD_CHUNKS, READ_AHEAD_ENTRIES, codec};
 use crate::codec::Kind;
@@ -59,6 +59,24 @@ pub(crate) fn explained(applied: Option<LogId>, log: &Contents) -> Result<(), St
             }
         }
         None => Ok(()),
+    }
+}
+
+/// Repeats an installation that was cut short. If its file is corrupt or gone, the half-filled
+/// state is emptied, and is then rebuilt like any other that is lost.
+pub(super) fn resume_installation(database: &Database) -> io::Result<()> {
+    let what = "the installation mark";
+    let Some(name) = database.read::<String>(Kind::Installing, key::INSTALLING, what)? else {
+        return Ok(());
+    };
+    let path = database.dir().join(snapshot::FOLDER).join(name);
+    match snapshot::verify(database.disk(), &path, database.cluster()) {
+        Ok(_) => fill(database, &path).map(drop),
+        Err(err) if matches!(err.kind(), ErrorKind::InvalidData | ErrorKind::NotFound) => {
+            tracing::warn!(%err, "the Raft snapshot that was being installed is unusable");
+            database.clear_state()
+        }
+        Err(err) => Err(err),
     }
 }
 

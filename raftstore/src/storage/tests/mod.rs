@@ -274,7 +274,7 @@ async fn a_log_changes_in_memory_while_its_disk_is_stalled() {
 fn a_cut_off_snapshot_is_noticed() {
     let dir = TempDir::new().unwrap();
     let (database, _) = Database::open(opening(dir.path(), Environment::default())).unwrap();
-    let disk = SystemDisk;
+    let verify = |path| snapshot::verify(&SystemDisk, path, CLUSTER.as_u128());
     let head = snapshot::Head {
         time_ms: 5,
         ..Default::default()
@@ -284,17 +284,30 @@ fn a_cut_off_snapshot_is_noticed() {
         writer.put(&n.to_be_bytes(), &[7; 200]).unwrap();
     }
     let file = writer.finish().unwrap();
-    assert_eq!(snapshot::verify(&disk, &file.path).unwrap().time_ms, 5);
+    assert_eq!(verify(&file.path).unwrap().time_ms, 5);
     let good = std::fs::read(&file.path).unwrap();
     for cut in [0, 3, 10, 1000, good.len() / 2, good.len() - 1] {
         std::fs::write(&file.path, &good[..cut]).unwrap();
-        let because = snapshot::verify(&disk, &file.path).unwrap_err().to_string();
+        let because = verify(&file.path).unwrap_err().to_string();
         assert!(because.contains("snapshot-"), "{because}");
+    }
+    // Without its last frame, it is a snapshot that names no cluster.
+    let unnamed = good.len()
+        - 4
+        - codec::encode(Kind::Cluster, &CLUSTER.as_u128())
+            .unwrap()
+            .len();
+    assert_eq!(hex::encode(&good[unnamed..]), "070000000f01485d6501c1");
+    for (length, is_foreign) in [(unnamed, false), (good.len(), true)] {
+        std::fs::write(&file.path, &good[..length]).unwrap();
+        verify(&file.path).unwrap();
+        let by_another = snapshot::verify(&SystemDisk, &file.path, 7);
+        assert_eq!(by_another.is_err(), is_foreign);
     }
     let mut flipped = good.clone();
     flipped[good.len() / 2] ^= 0x10;
     std::fs::write(&file.path, &flipped).unwrap();
-    assert!(snapshot::verify(&disk, &file.path).is_err());
+    assert!(verify(&file.path).is_err());
 }
 
 /// The power goes after a snapshot of another node was installed, and before the log says that it
