@@ -53,6 +53,8 @@ pub(crate) enum Kind {
     Leaderships = 14,
     /// The cluster of a snapshot or of a state database.
     Cluster = 15,
+    /// The identity of the file that holds it.
+    CopyCheck = 16,
     /// The head of a backup.
     BackupHead = 40,
     /// A piece of a backup.

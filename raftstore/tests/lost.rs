@@ -256,3 +256,81 @@ async fn the_only_node_that_holds_what_was_acknowledged_throws_nothing_away() {
         .collect();
     assert!(!kept.is_empty(), "what it held is kept");
 }
+
+/// Replaces a directory by a copy of another one, as a restore from a file backup does.
+fn copy(from: &Path, to: &Path) {
+    _ = std::fs::remove_dir_all(to);
+    let mut command = std::process::Command::new("cp");
+    assert!(
+        command
+            .arg("-a")
+            .args([from, to])
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
+/// Nodes 1 and 3 acknowledge a user. Then node 3 is restored from a backup that is older.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stale_copy_does_not_elect_a_leader_without_what_the_original_acknowledged() {
+    let mut cluster = Cluster::new(3).await;
+    let (dir, backup) = (cluster.data_dir(3), cluster.dir.path().join("backup"));
+    cluster.set(1, "before", "all").await.unwrap();
+    cluster.wait_equal().await;
+    cluster.status(3, "no doubt", |now| !now.in_doubt).await;
+    let third = cluster.stop(3).await;
+    free(&dir).await;
+    copy(&dir, &backup);
+    cluster.start(3, Some(third)).await;
+    assert!(!cluster.store(3).status().in_doubt, "the original");
+    let second = cluster.stop(2).await;
+    cluster.set(1, "user", "alice").await.unwrap();
+    let first = cluster.stop(1).await;
+    cluster.stop(3).await;
+    free(&dir).await;
+    copy(&backup, &dir);
+
+    cluster.start(3, Some(third)).await;
+    cluster.stop(3).await;
+    free(&dir).await;
+    let doubt = offline::check(&dir, |_| {}).unwrap().doubt;
+    assert_eq!(
+        doubt.as_deref(),
+        Some("Copied"),
+        "a start alone ends no doubt"
+    );
+    cluster.start(3, Some(third)).await;
+    cluster.start(2, Some(second)).await;
+    let store = cluster.store(2);
+    let alone = store.propose(b"user=mallory".to_vec(), Class::Persistent, NO_LEADER_WAIT);
+    assert!(alone.await.is_err(), "neither node holds the user");
+
+    cluster.start(1, Some(first)).await;
+    cluster.set(2, "after", "all").await.unwrap();
+    cluster.wait_equal().await;
+    assert_eq!(cluster.nodes[&3].map.get("user").unwrap().1, "alice");
+    cluster.status(3, "no doubt", |now| !now.in_doubt).await;
+    kill(&mut cluster, 3).await;
+    assert_eq!(offline::check(&dir, |_| {}).unwrap().doubt, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copies_of_all_nodes_continue_with_the_longest_log() {
+    let mut cluster = Cluster::new(3).await;
+    let mut addresses = vec![(2, cluster.stop(2).await)];
+    cluster.set(1, "user", "alice").await.unwrap();
+    addresses.extend([(1, cluster.stop(1).await), (3, cluster.stop(3).await)]);
+    let moved = cluster.dir.path().join("moved");
+    for (id, address) in addresses {
+        let dir = cluster.data_dir(id);
+        free(&dir).await;
+        copy(&dir, &moved);
+        copy(&moved, &dir);
+        cluster.start(id, Some(address)).await;
+        assert!(cluster.store(id).status().in_doubt);
+    }
+    cluster.set(2, "after", "all").await.unwrap();
+    cluster.wait_equal().await;
+    assert_eq!(cluster.nodes[&2].map.get("user").unwrap().1, "alice");
+}

@@ -8,10 +8,12 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
 
 /// How a file is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,6 +26,15 @@ pub enum OpenFile {
     CreateNew,
     /// It is made, or emptied.
     CreateEmpty,
+}
+
+/// What a file keeps when it is renamed, and what no copy of it has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileIdentity {
+    /// Its inode number.
+    pub inode: u64,
+    /// Its birth time in nanoseconds since 1970; 0 if the file system does not record it.
+    pub born_ns: u128,
 }
 
 /// A place for files.
@@ -45,6 +56,10 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn claim(&self, dir: &Path) -> io::Result<Box<dyn Any + Send + Sync>>;
     /// Bytes that are free for the files of a directory; `None` where that is not known.
     fn free_bytes(&self, _dir: &Path) -> io::Result<Option<u64>> {
+        Ok(None)
+    }
+    /// The identity of a file or directory; `None` on a disk that cannot tell.
+    fn identity(&self, _path: &Path) -> io::Result<Option<FileIdentity>> {
         Ok(None)
     }
     /// Simulated time that work on this disk took since the last call. Real disks take real time.
@@ -142,6 +157,16 @@ impl Disk for SystemDisk {
     fn free_bytes(&self, dir: &Path) -> io::Result<Option<u64>> {
         let disk = rustix::fs::statvfs(dir)?;
         Ok(Some(disk.f_bavail.saturating_mul(disk.f_frsize)))
+    }
+
+    fn identity(&self, path: &Path) -> io::Result<Option<FileIdentity>> {
+        let file = std::fs::metadata(path)?;
+        let born = file.created().ok();
+        let born = born.and_then(|born| born.duration_since(UNIX_EPOCH).ok());
+        Ok(Some(FileIdentity {
+            inode: file.ino(),
+            born_ns: born.map_or(0, |born| born.as_nanos()),
+        }))
     }
 }
 

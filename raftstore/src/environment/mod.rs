@@ -19,7 +19,7 @@ use std::sync::{Arc, LazyLock};
 use parking_lot::Mutex;
 
 pub use clock::Clock;
-pub use disk::{Disk, DiskFile, OpenFile, SystemDisk};
+pub use disk::{Disk, DiskFile, FileIdentity, OpenFile, SystemDisk};
 pub use net::{Network, SystemNetwork};
 pub use random::Random;
 pub use simulated_disk::SimulatedDisk;

@@ -11,7 +11,8 @@ use crate::storage::log::scan::{Contents, ScanError};
 use crate::storage::records::{Records, RecordsError, Table};
 use crate::storage::shutdown_marker::{self, Doubt, Mark};
 use crate::storage::state::{Fit, Progress, explained, fit};
-use crate::storage::{DATABASE, IDENTITY, key, log, snapshot, state_of_other_cluster};
+use crate::storage::state_owner::state_of_other_cluster;
+use crate::storage::{DATABASE, IDENTITY, copy_check, key, log, snapshot};
 use crate::types::LogId;
 
 use super::{
@@ -80,9 +81,7 @@ pub(super) fn examine(
     match &mark {
         Ok(Some(mark)) => {
             report.clean_stop = matches!(mark, Mark::Clean { .. });
-            report.doubt = shutdown_marker::judge(Some(mark), &place.boot_id)
-                .doubt
-                .map(|doubt| format!("{doubt:?}"));
+            report.doubt = doubt(place, mark).map(|doubt| format!("{doubt:?}"));
             add(
                 &mut report,
                 FileReport {
@@ -138,6 +137,14 @@ pub(super) fn examine(
         );
     }
     Ok((report, contents))
+}
+
+fn doubt(place: &DataDirectory, mark: &Mark) -> Option<Doubt> {
+    let last_run = shutdown_marker::judge(Some(mark), &place.boot_id);
+    match copy_check::is_copy(place.disk.as_ref(), &place.dir) {
+        Ok(false) => last_run.doubt,
+        Ok(true) | Err(_) => Some(last_run.doubt_of_copy()),
+    }
 }
 
 /// Looks whether everything is there that a member has.

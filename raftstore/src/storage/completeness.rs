@@ -107,11 +107,20 @@ pub(crate) fn leave_mark(disk: &dyn Disk, mark: &Path, node: DirectoryIdentity) 
 
 /// Writes a file whole or not at all; it is on stable storage when this returns.
 pub(crate) fn write_synced(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    write_synced_with(disk, path, |_| Ok(bytes.to_vec()))
+}
+
+/// As [`write_synced`], with bytes that depend on the new file. `bytes` gets its temporary name.
+pub(crate) fn write_synced_with(
+    disk: &dyn Disk,
+    path: &Path,
+    bytes: impl FnOnce(&Path) -> io::Result<Vec<u8>>,
+) -> io::Result<()> {
     let mut part = path.as_os_str().to_owned();
     part.push(".part");
     let part = PathBuf::from(part);
     let file = disk.open(&part, OpenFile::CreateEmpty)?;
-    file.write_all_at(bytes, 0)?;
+    file.write_all_at(&bytes(&part)?, 0)?;
     file.sync()?;
     disk.rename(&part, path)?;
     match path.parent() {

@@ -5,6 +5,7 @@
 //! claim              locked while a process works here
 //! identity           cluster and node
 //! last-run           whether the last run may have lost something
+//! copy-check         whether the directory is a copy
 //! log/*.log          the log: entries, vote, marks
 //! db/                the state, with the applied mark
 //! snapshots/         the whole state at one log entry
@@ -14,6 +15,7 @@
 //! the disk.
 
 pub(crate) mod completeness;
+pub(crate) mod copy_check;
 mod disk_thread;
 pub(crate) mod leaderships;
 pub(crate) mod log;
@@ -22,7 +24,9 @@ pub(crate) mod refill;
 pub(crate) mod room;
 pub(crate) mod shutdown_marker;
 pub(crate) mod snapshot;
+mod start_over;
 pub(crate) mod state;
+pub(crate) mod state_owner;
 #[cfg(test)]
 mod tests;
 pub(crate) mod view;
@@ -48,7 +52,6 @@ use self::state::Progress;
 use crate::codec::{self, Kind};
 use crate::environment::{Disk, Environment, OpenFile};
 use crate::error::StartError;
-use crate::layout;
 
 /// Keys of [`Table::Meta`].
 pub(crate) mod key {
@@ -83,6 +86,7 @@ pub(crate) struct Database {
     backlog: Arc<Backlog>,
     boot_id: String,
     last_run: LastRun,
+    is_copy: bool,
     _claim: Box<dyn Any + Send + Sync>,
 }
 
@@ -176,6 +180,7 @@ impl Database {
                 because,
             },
         })?;
+        let is_copy = copy_check::is_copy(disk.as_ref(), dir).map_err(data_dir)?;
         let dir = dir.to_owned();
         let room = Room::new(environment.disk.clone(), dir.clone(), segment_bytes);
         let mut database = Self {
@@ -189,6 +194,7 @@ impl Database {
             segment_bytes,
             boot_id,
             last_run,
+            is_copy,
             _claim: claim,
         };
         database.check_identity()?;
@@ -214,7 +220,22 @@ impl Database {
         if mark.is_none() {
             database.check_new(&contents)?;
         }
-        match database.last_run.doubt {
+        database.last_run = database.last_run.with_log_end(contents.end);
+        database.log_doubt();
+        Ok((Arc::new(database), contents))
+    }
+
+    fn log_doubt(&self) {
+        match self.doubt() {
+            Some(Doubt::Copied) => {
+                let file = copy_check::path(&self.dir);
+                tracing::warn!(
+                    "the data directory is a copy, and may be stale: this node does not vote until \
+                     it has caught up, or all voters answer. If they cannot, and no node has run \
+                     on the original since it was copied, stop this node, delete {} and start it",
+                    file.display()
+                );
+            }
             Some(Doubt::New) => {
                 tracing::info!("this node has no data yet: it votes once it has caught up")
             }
@@ -227,7 +248,12 @@ impl Database {
             }
             None => {}
         }
-        Ok((Arc::new(database), contents))
+    }
+
+    /// Why this node starts in doubt.
+    pub(crate) fn doubt(&self) -> Option<Doubt> {
+        let of_copy = self.is_copy.then(|| self.last_run.doubt_of_copy());
+        of_copy.or(self.last_run.doubt)
     }
 
     /// A node that never ran has acknowledged nothing: neither its log nor its state can hold
@@ -291,115 +317,6 @@ impl Database {
         completeness::write_synced(self.disk(), &self.dir.join(IDENTITY), &bytes)
     }
 
-    /// Forgets log, state and snapshots; the vote stays. The node then gets everything from its
-    /// peers.
-    fn start_over(&mut self) -> Result<(), StartError> {
-        tracing::warn!(dir = %self.dir.display(), "this node's database is obsolete: \
-            resynchronizing from the other nodes");
-        let dir = self.dir.clone();
-        let start = |source: io::Error| StartError::DataDir {
-            path: dir.clone(),
-            source,
-        };
-        let folder = self.dir.join(log::FOLDER);
-        // Whatever is missing in front of something else may have been a vote.
-        let strict = LastRun {
-            pages_kept: true,
-            end: None,
-            doubt: self.last_run.doubt,
-        };
-        let (vote, is_last) = match scan::scan(
-            self.environment.disk.as_ref(),
-            &folder,
-            self.owner(),
-            strict,
-        ) {
-            Ok(contents) => (contents.vote, contents.vote.is_some()),
-            // A later vote may stand in the part that cannot be read.
-            Err(ScanError::Damage(damage)) => (damage.before.vote, false),
-            Err(ScanError::Io(err)) => return Err(start(err)),
-        };
-        self.clear_state().map_err(start)?;
-        let disk = &self.environment.disk;
-        for path in disk.list(&self.dir.join(snapshot::FOLDER)).map_err(start)? {
-            disk.remove(&path).map_err(start)?;
-        }
-        // The vote stands in the new log before the old one goes, whatever happens in between.
-        let mut highest = 0;
-        let old = disk.list(&folder).map_err(start)?;
-        for path in &old {
-            let number = path
-                .file_stem()
-                .and_then(|stem| stem.to_str())
-                .and_then(|stem| u32::from_str_radix(stem, 16).ok());
-            highest = highest.max(number.unwrap_or(0));
-        }
-        let contents = Contents {
-            end: log::record::LogPosition::new(highest + 1, log::record::HEAD_BYTES),
-            ..Contents::default()
-        };
-        let mut checkpoint = Checkpoint::new();
-        if let Some(vote) = vote {
-            checkpoint.push((
-                log::record::Kind::Vote,
-                layout::encode(Kind::Vote, &vote)
-                    .map_err(io::Error::other)
-                    .map_err(start)?,
-            ));
-        }
-        drop(
-            self.open_segments(&contents, false, &checkpoint)
-                .map_err(start)?,
-        );
-        for path in &old {
-            disk.remove(path).map_err(start)?;
-        }
-        disk.sync_dir(&folder).map_err(start)?;
-        // A node that lost what survives a loss of power must not count as one that only lost
-        // power.
-        let because = if is_last && self.last_run.doubt == Some(Doubt::Superseded) {
-            Doubt::PowerLost
-        } else {
-            Doubt::Repaired
-        };
-        self.mark(&Mark::InDoubt {
-            boot_id: self.boot_id.clone(),
-            because,
-        })
-        .map_err(start)?;
-        self.last_run.doubt = Some(because);
-        Ok(())
-    }
-
-    /// Empties the state database.
-    pub(crate) fn clear_state(&self) -> io::Result<()> {
-        let mut batch = self.naming_cluster()?;
-        batch.clear(Table::State);
-        for key in [key::APPLIED, key::INSTALLING, key::LEADERSHIPS] {
-            batch.delete(Table::Meta, key);
-        }
-        self.write(batch, true)
-    }
-
-    /// Refuses the state database of another cluster, whose entries can have the same terms and
-    /// indexes as ours. One that names no cluster is ours from now on.
-    pub(crate) fn check_state_cluster(&self) -> io::Result<()> {
-        match self.read(Kind::Cluster, key::CLUSTER, "the state's cluster")? {
-            None => self.write(self.naming_cluster()?, false),
-            Some(found) => match state_of_other_cluster(found, self.cluster()) {
-                Some(text) => Err(io::Error::new(io::ErrorKind::InvalidData, text)),
-                None => Ok(()),
-            },
-        }
-    }
-
-    fn naming_cluster(&self) -> io::Result<records::Batch> {
-        let cluster = codec::encode(Kind::Cluster, &self.cluster()).map_err(io::Error::other)?;
-        let mut batch = records::Batch::default();
-        batch.put(Table::Meta, key::CLUSTER, cluster);
-        Ok(batch)
-    }
-
     /// Leaves the mark of this run. Not before the log goes on in a place of its own: a start that
     /// is cut short must not make the next one believe that the power was never lost, for what a
     /// loss of power has left of the log still stands there.
@@ -409,6 +326,9 @@ impl Database {
             Some(because) => Mark::InDoubt { boot_id, because },
             None => Mark::Running { boot_id },
         })?;
+        if !self.is_copy {
+            self.become_original()?;
+        }
         // Last, so that a first start that is cut short misses nothing; and before anything is
         // acknowledged.
         match &self.member_mark {
@@ -420,6 +340,11 @@ impl Database {
     /// Replaces the mark of the last run.
     pub(crate) fn mark(&self, mark: &Mark) -> io::Result<()> {
         shutdown_marker::write(self.disk(), &self.dir, mark)
+    }
+
+    /// Makes every earlier copy of this directory recognizable, and ends its own doubt as a copy.
+    pub(crate) fn become_original(&self) -> io::Result<()> {
+        copy_check::renew(self.disk(), &self.dir)
     }
 
     /// Of this boot of the machine.
@@ -597,12 +522,6 @@ fn prepare_directories(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         disk.sync_dir(&folder)?;
     }
     disk.sync_dir(dir)
-}
-
-/// The problem of a state database that names the cluster `found`, if that is not `own`.
-pub(crate) fn state_of_other_cluster(found: u128, own: u128) -> Option<String> {
-    let id = Uuid::from_u128(found);
-    (found != own).then(|| format!("the state database belongs to another cluster ({id})"))
 }
 
 fn incomplete(dir: &Path, node: u64, missing: &[Part]) -> StartError {

@@ -38,6 +38,10 @@ pub(crate) enum Doubt {
     /// A leader lacks entries that a majority had on its disks and that this node holds: nothing of
     /// it may be thrown away.
     HoldsMore,
+    /// The directory is a copy, and the original may have voted and acknowledged more. Never in a
+    /// mark: the file `copy-check` keeps this doubt.
+    #[serde(skip)]
+    Copied,
 }
 
 impl Doubt {
@@ -67,6 +71,29 @@ pub(crate) struct LastRun {
     pub(crate) end: Option<LogPosition>,
     /// Why the node is in doubt.
     pub(crate) doubt: Option<Doubt>,
+}
+
+impl LastRun {
+    /// Why the node is in doubt if its directory is a copy.
+    pub(crate) fn doubt_of_copy(self) -> Doubt {
+        match self.doubt {
+            None | Some(Doubt::PowerLost) => Doubt::Copied,
+            Some(stricter) => stricter,
+        }
+    }
+
+    /// What is known once the log was read. A log that continues after the clean stop has had a
+    /// later run, so the mark is stale and the end of that run is unknown.
+    pub(crate) fn with_log_end(self, end: LogPosition) -> Self {
+        match self.end {
+            Some(clean) if clean < end => Self {
+                pages_kept: false,
+                end: None,
+                doubt: Some(Doubt::PowerLost),
+            },
+            _ => self,
+        }
+    }
 }
 
 /// Where the mark is.

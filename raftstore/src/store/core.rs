@@ -220,13 +220,18 @@ impl Core {
         self.halted.cancel();
     }
 
-    /// Replaces the run marker. The caller holds `marker_turn`.
+    /// Replaces the run marker. One without a doubt also makes the directory the original. The
+    /// caller holds `marker_turn`.
     pub(super) async fn write_marker(&self, mark: Mark) -> io::Result<()> {
         let database = self.state.database().clone();
-        self.config
-            .environment
-            .block(move || database.mark(&mark))
-            .await
+        let write = move || {
+            database.mark(&mark)?;
+            match mark {
+                Mark::InDoubt { .. } => Ok(()),
+                Mark::Running { .. } | Mark::Clean { .. } => database.become_original(),
+            }
+        };
+        self.config.environment.block(write).await
     }
 
     /// Leaves a mark that nothing of this run can be missing, if that is so.

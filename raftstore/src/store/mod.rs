@@ -88,7 +88,7 @@ impl RaftStore {
         let pending_proposals = Arc::new(pending_proposals::PendingProposals::default());
         let (log, log_ended, state) =
             open(&config, machine, clock.clone(), pending_proposals.clone()).await?;
-        let standing = Standing::after(state.database().last_run().doubt);
+        let standing = Standing::after(state.database().doubt());
         raft_config.enable_elect = standing == Standing::Sound;
         let stop = CancellationToken::new();
         let environment = config.environment.clone();

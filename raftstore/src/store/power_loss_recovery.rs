@@ -83,7 +83,7 @@ impl Standing {
 
     /// Whether it may have voted and does not know for whom.
     pub(crate) fn has_forgotten_votes(self) -> bool {
-        self.doubt() == Some(Doubt::Repaired)
+        matches!(self.doubt(), Some(Doubt::Repaired | Doubt::Copied))
     }
 
     /// Whether it may vote for a log that ends here.
@@ -128,13 +128,24 @@ fn may_take_part(
     reports: &BTreeMap<u64, Report>,
     leaderless: Duration,
 ) -> bool {
-    let complete = configs
-        .iter()
-        .flatten()
-        .all(|voter| reports.contains_key(voter));
+    let complete = have_all_answered(configs, reports);
     let majority =
         majority_in_doubt(configs, reports) && (complete || leaderless >= TOGETHER_PATIENCE);
-    majority || (complete && leaderless >= STUCK_PATIENCE)
+    majority || is_stuck(configs, reports, leaderless)
+}
+
+/// Whether every voter has answered, and there is still no leader.
+fn is_stuck(
+    configs: &[BTreeSet<u64>],
+    reports: &BTreeMap<u64, Report>,
+    leaderless: Duration,
+) -> bool {
+    have_all_answered(configs, reports) && leaderless >= STUCK_PATIENCE
+}
+
+fn have_all_answered(configs: &[BTreeSet<u64>], reports: &BTreeMap<u64, Report>) -> bool {
+    let mut voters = configs.iter().flatten();
+    voters.all(|voter| reports.contains_key(voter))
 }
 
 /// How far what a leader says of its commits counts here: up to the last entry that its request
@@ -283,8 +294,8 @@ impl Core {
     /// Asks the other voters whether they are in doubt too.
     async fn look_for_company(&self, because: Doubt, since: Instant) {
         // A node that has forgotten its vote could give it twice: it waits for a leader, however
-        // long.
-        if because != Doubt::PowerLost {
+        // long. A copy cannot, because all nodes may be copies.
+        if !matches!(because, Doubt::PowerLost | Doubt::Copied) {
             return;
         }
         let own = self.report();
@@ -315,12 +326,17 @@ impl Core {
         }));
         let mut reports: BTreeMap<u64, Report> = asked.await.into_iter().flatten().collect();
         reports.insert(self.node_id, own);
-        if !may_take_part(&configs, &reports, since.elapsed()) {
+        let may = match because {
+            // A silent voter may be the only one with what the original acknowledged.
+            Doubt::Copied => is_stuck(&configs, &reports, since.elapsed()),
+            _ => may_take_part(&configs, &reports, since.elapsed()),
+        };
+        if !may {
             return;
         }
         let longest = reports.values().map(|report| report.last).max().flatten();
         if !matches!(*self.standing.borrow(), Standing::Together { .. }) {
-            tracing::warn!(node = self.node_id, voters = ?reports.keys(), ?longest, "no leader can be elected without the nodes that lost power: continuing with the longest Raft log");
+            tracing::warn!(node = self.node_id, voters = ?reports.keys(), ?longest, "no leader can be elected without the nodes in doubt: continuing with the longest Raft log");
         }
         self.standing
             .send_replace(Standing::Together { because, longest });
