@@ -100,6 +100,12 @@ pub(super) fn read_entry(log: &Contents, place: &EntryPlace) -> Result<Entry, Of
         .file
         .read_exact_at(&mut bytes, u64::from(place.at.offset()))
         .map_err(failed("read", &segment.path))?;
+    for (byte, right) in &log.corrections {
+        let at = byte.0.checked_sub(place.at.0).map(usize::try_from);
+        if let Some(wrong) = at.and_then(|at| bytes.get_mut(at.ok()?)) {
+            *wrong = *right;
+        }
+    }
     let (_, _, envelope) = record::read(&bytes, place.at)
         .and_then(|record| record::split_entry(record.payload))
         .ok_or_else(|| corrupt(&"corrupt"))?;

@@ -12,6 +12,7 @@
 //! written: a hole before that place is damage, a hole after it may be the end that a loss of power
 //! left.
 
+use crate::codec;
 use crate::types::{LeaderId, LogId};
 
 /// Bytes of a segment's head.
@@ -206,6 +207,47 @@ pub(crate) fn read(bytes: &[u8], place: LogPosition) -> Option<Record<'_>> {
         payload: &record[RECORD_BYTES..],
         bytes,
     })
+}
+
+/// The one bit that keeps the bytes at `place` from being a record: the offset of its byte in
+/// `bytes`, and that byte's right value.
+pub(crate) fn find_flipped_bit(bytes: &[u8], place: LogPosition) -> Option<(usize, u8)> {
+    /// The polynomial of CRC-32, reflected.
+    const POLYNOMIAL: u32 = 0xedb8_8320;
+    let head = (0..RECORD_BYTES * 8).map(|bit| (bit / 8, 1 << (bit % 8)));
+    // A checksum is linear: its error tells how many bits follow the wrong one.
+    let end = RECORD_BYTES.checked_add(u32_at(bytes, 0) as usize)?;
+    let is_of_this_file = LogPosition(u64_at(bytes, 16)).segment() == place.segment();
+    let in_payload = bytes
+        .get(..end)
+        .filter(|_| is_of_this_file)
+        .and_then(|record| {
+            let error = checksum(place, record) ^ u32_at(record, 4);
+            let next = |error: &u32| Some((error >> 1) ^ ((error & 1) * POLYNOMIAL));
+            let errors = std::iter::successors(Some(POLYNOMIAL), next);
+            let behind = errors
+                .take((end - RECORD_BYTES) * 8)
+                .position(|it| it == error)?;
+            Some((end - 1 - behind / 8, 0x80 >> (behind % 8)))
+        });
+    let mut tried = bytes.to_vec();
+    head.chain(in_payload).find_map(|(at, mask): (usize, u8)| {
+        *tried.get_mut(at)? ^= mask;
+        let is_right = read(&tried, place).is_some_and(|record| record.is_plausible_at(place));
+        let byte = tried[at];
+        tried[at] ^= mask;
+        is_right.then_some((at, byte))
+    })
+}
+
+impl Record<'_> {
+    /// Rules out a checksum that matches by chance: the record was written in this use of its
+    /// file, and an entry's own checksum matches too.
+    fn is_plausible_at(&self, place: LogPosition) -> bool {
+        let is_whole = |(_, _, envelope)| codec::unwrap(codec::Kind::Entry, envelope).is_ok();
+        self.stable.segment() == place.segment()
+            && (self.kind != Kind::Entry || split_entry(self.payload).is_some_and(is_whole))
+    }
 }
 
 /// Looks whether a record stands anywhere at or after `from` in this segment.

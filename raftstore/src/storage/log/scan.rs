@@ -3,7 +3,8 @@
 //!
 //! Changes nothing. A hole is the log's end only where a lost write may be: behind everything that
 //! was ever synced. Anywhere else it is damage, named by file and offset, and the node does not
-//! start on it.
+//! start on it. A record that is one bit from whole does not end the log: it may have been synced
+//! and acknowledged, so it is read with that bit corrected.
 
 use std::collections::VecDeque;
 use std::io;
@@ -64,6 +65,8 @@ pub(crate) struct Contents {
     pub(crate) stable: LogPosition,
     /// Entries up to this index stood in files that are not there. They must have been purged.
     pub(crate) missing_upto: Option<(u64, PathBuf)>,
+    /// Bytes with a flipped bit, and their right values. The files still have the wrong ones.
+    pub(crate) corrections: Vec<(LogPosition, u8)>,
 }
 
 impl Contents {
@@ -250,7 +253,7 @@ impl Reader {
         }
         (self.started, self.ended) = (true, false);
         self.contents.end = LogPosition::new(number, HEAD_BYTES);
-        self.records(number, &bytes)
+        self.records(number, &mut bytes)
     }
 
     /// The head of a file; None if nothing in the file is needed.
@@ -302,7 +305,7 @@ impl Reader {
         self.damage(&before, offset, because)
     }
 
-    fn records(&mut self, number: u32, bytes: &[u8]) -> Result<(), ScanError> {
+    fn records(&mut self, number: u32, bytes: &mut [u8]) -> Result<(), ScanError> {
         let mut offset = HEAD_BYTES as usize;
         loop {
             let place = LogPosition::new(number, u32::try_from(offset).unwrap_or(u32::MAX));
@@ -311,7 +314,15 @@ impl Reader {
                 .get(offset..)
                 .and_then(|rest| record::read(rest, place))
             else {
-                return self.hole(number, bytes, place);
+                self.hole(number, bytes, place)?;
+                let rest = bytes.get_mut(offset..).unwrap_or_default();
+                let Some((at, right)) = record::find_flipped_bit(rest, place) else {
+                    return Ok(());
+                };
+                rest[at] = right;
+                let byte = LogPosition(place.0 + at as u64);
+                self.contents.corrections.push((byte, right));
+                continue;
             };
             offset += record.bytes;
             self.contents.stable = self.contents.stable.max(record.stable);

@@ -158,6 +158,7 @@ impl Segments {
     ) -> io::Result<Self> {
         let disk = environment.disk.clone();
         disk.create_dir_all(dir)?;
+        correct(contents)?;
         let mut next = Next {
             spare: contents.spare.iter().cloned().collect(),
             ..Next::default()
@@ -430,6 +431,21 @@ impl Segments {
             None => while self.shared.remove_one() {},
         }
     }
+}
+
+/// Writes the bytes that the scan has corrected.
+fn correct(contents: &Contents) -> io::Result<()> {
+    for (place, byte) in &contents.corrections {
+        let mut segments = contents.segments.iter();
+        if let Some(segment) = segments.find(|segment| segment.number == place.segment()) {
+            let (path, offset) = (segment.path.display(), place.offset());
+            tracing::warn!(%path, offset, "a wrong bit at the end of the Raft log was corrected: \
+                check the disk of the data directory");
+            segment.file.write_all_at(&[*byte], offset.into())?;
+            segment.file.sync()?;
+        }
+    }
+    Ok(())
 }
 
 impl Shared {

@@ -292,3 +292,55 @@ fn clean(dir: &Path) -> shutdown_marker::LastRun {
         "boot",
     )
 }
+
+/// No later record shows that the last one was synced, so it could pass for a torn write.
+#[tokio::test(start_paused = true)]
+async fn a_flipped_bit_in_the_last_record_loses_no_vote_and_no_entry() {
+    let vote = crate::types::Vote {
+        leader_id: LeaderId {
+            term: 2,
+            node_id: 3,
+        },
+        committed: false,
+    };
+    let (dir, owner) = (Path::new("/node"), (CLUSTER.as_u128(), 1));
+    let on = |disk: &SimulatedDisk, boot: &str| Opening {
+        boot_id: boot.to_owned(),
+        segment_bytes: 4 << 10,
+        ..opening(dir, simulated(disk))
+    };
+    let end = |disk: &SimulatedDisk| {
+        let run = shutdown_marker::judge(None, "boot");
+        let log = scan::scan(&*disk.boot(), &dir.join(log::FOLDER), owner, run);
+        u64::from(log.unwrap().end.offset())
+    };
+    for (is_vote_last, boot) in [(true, "boot"), (false, "boot"), (false, "another")] {
+        for byte in 0.. {
+            let disk = SimulatedDisk::new(byte);
+            let (mut log, state) = open_with(on(&disk, "boot")).unwrap();
+            let mut last = 0;
+            for is_vote in [!is_vote_last, is_vote_last] {
+                last = end(&disk);
+                if is_vote {
+                    log.save_vote(&vote).await.unwrap();
+                } else {
+                    log.blocking_append([entry(0)]).await.unwrap();
+                }
+            }
+            if last + byte == end(&disk) {
+                break;
+            }
+            drop((log, state));
+            disk.power_loss();
+            let file = dir.join(log::FOLDER).join(scan::file_name(1));
+            assert!(disk.flip(&file, last + byte, u8::try_from(byte % 7).unwrap()));
+            for start in 1..=2 {
+                let (mut log, _state) = open_with(on(&disk, boot)).unwrap();
+                let entries = log.try_get_log_entries(..).await.unwrap();
+                let found = (log.read_vote().await.unwrap(), entries);
+                assert_eq!(found, (Some(vote), vec![entry(0)]), "{byte}, {start}");
+                disk.kill();
+            }
+        }
+    }
+}
