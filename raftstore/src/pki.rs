@@ -7,6 +7,8 @@
 //! verify any node of the cluster. While an authority is being replaced, nodes trust two. Knows
 //! nothing of sockets.
 
+mod verify;
+
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
