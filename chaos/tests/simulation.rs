@@ -79,7 +79,12 @@ fn assert_good(totals: &Totals) {
 
 #[test]
 fn forty_seeds_keep_every_promise() {
-    assert_good(&series(Program::Store, None));
+    let totals = series(Program::Store, None);
+    assert_good(&totals);
+    for part in ["the log", "the vote", "the state", "a snapshot", "a marker"] {
+        let fault = format!("bit rot in {part}");
+        assert!(totals.faults.contains_key(&fault), "no {fault}");
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod faults;
 mod healing;
+mod rotting;
 mod starved;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,6 +12,7 @@ use std::time::Duration;
 use raftstore::environment::Random;
 use turmoil::Sim;
 
+use self::rotting::Rotting;
 use super::network::host_name;
 use super::order::Order;
 use super::plan::{Fault, Plan, Scenario};
@@ -52,6 +54,7 @@ pub(super) struct Driver {
     service: Option<Service>,
     watch: Arc<Watch>,
     plan: Plan,
+    rotting: Rotting,
     /// When which machine is switched on again.
     restarts: BTreeMap<u64, Duration>,
     /// Faults to mend, by time.
@@ -115,6 +118,7 @@ impl Driver {
             service,
             watch,
             plan,
+            rotting: Rotting::new(run),
             restarts: BTreeMap::new(),
             mends: Vec::new(),
             leaving: None,
@@ -183,6 +187,7 @@ impl Driver {
             (std::mem::take(&mut world.ends), world.broken.len())
         });
         self.note_impaired();
+        self.rot_new_snapshots();
         // What comes after a broken promise proves nothing.
         if broken > 0 {
             return Err("the run ends here".to_owned());
@@ -357,7 +362,7 @@ impl Driver {
             if !self.mends.is_empty() {
                 last_fault = Some(now);
             }
-            let ready = self.is_ready_for_the_next_fault(last_fault.map(|then| now - then));
+            let ready = self.is_ready_for_the_next_fault(made, last_fault.map(|then| now - then));
             if now >= next && lively && ready {
                 let leader = self.leader();
                 let drawn = match self.run.scenario {
@@ -369,6 +374,7 @@ impl Driver {
                     return Ok(());
                 };
                 self.make(fault, time);
+                self.draw_rot(time);
                 made += 1;
                 last = now;
                 next = now + self.plan.pause();
@@ -396,14 +402,17 @@ impl Driver {
     }
 
     /// `calm`: the time since the last fault has ended.
-    fn is_ready_for_the_next_fault(&self, calm: Option<Duration>) -> bool {
+    fn is_ready_for_the_next_fault(&self, made: u64, calm: Option<Duration>) -> bool {
         match self.run.scenario {
+            // Its first two faults overlap.
+            Some(Scenario::BitRot) if made == 1 => true,
             Some(Scenario::OneAfterTheOther) => self.everybody_is_well(),
             Some(
                 Scenario::Narrow
                 | Scenario::StuckDisk
                 | Scenario::StuckMachine
                 | Scenario::DiskStalls
+                | Scenario::BitRot
                 | Scenario::SwitchOutage,
             ) => calm.is_none_or(|it| it >= RECOVERY) && self.everybody_is_well(),
             _ => true,

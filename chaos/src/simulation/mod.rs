@@ -20,6 +20,7 @@ mod plan;
 mod process;
 mod processor;
 mod record;
+mod rot;
 mod service;
 pub mod table;
 mod threads;

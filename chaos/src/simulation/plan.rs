@@ -7,6 +7,7 @@ use raftstore::Point;
 use raftstore::environment::Random;
 use raftstore::environment::simulated_disk::Operation;
 
+use super::rot::Part;
 use super::watch::{Deed, Trap};
 
 /// What becomes of messages on a link that is cut.
@@ -65,6 +66,8 @@ pub(super) enum Fault {
     },
     /// Syncs of a disk take up to this long.
     SlowDisk { node: u64, longest: Duration },
+    /// A bit flips on the disk of a node.
+    BitRot { node: u64, part: Part },
     /// Something at a named point.
     Trap(Trap),
 }
@@ -98,6 +101,7 @@ impl Fault {
             Self::DiskFull(_) => "full disk",
             Self::DiskError { .. } => "disk error",
             Self::SlowDisk { .. } => "slow disk",
+            Self::BitRot { part, .. } => part.kind(),
             Self::Trap(_) => "at a point",
         }
     }
@@ -116,6 +120,7 @@ impl Fault {
             | Self::DiskFull(node)
             | Self::Slow { node, .. }
             | Self::SlowDisk { node, .. }
+            | Self::BitRot { node, .. }
             | Self::DiskError { node, .. } => [*node].into(),
             Self::Outage(_)
             | Self::DiskStall(_)
@@ -163,6 +168,8 @@ pub enum Scenario {
     SwitchOutage,
     /// Disks stall for longer than any lease: of one follower, all followers, the leader, all.
     DiskStalls,
+    /// The leader's snapshots rot while a follower falls behind; then each other part of a leader.
+    BitRot,
 }
 
 impl Scenario {
@@ -183,6 +190,7 @@ impl Scenario {
         Self::Starved,
         Self::SwitchOutage,
         Self::DiskStalls,
+        Self::BitRot,
     ];
 
     /// Whether one node alone is in trouble: then the others must go on while it is.
@@ -202,6 +210,7 @@ impl Scenario {
             | Self::FalseFlush
             | Self::SwitchOutage
             | Self::DiskStalls
+            | Self::BitRot
             | Self::Starved => false,
         }
     }
@@ -279,6 +288,7 @@ impl Scenario {
             (Self::DiskStalls, 3) => Fault::DiskStall(all),
             (Self::StuckMachine, 0) => Fault::StuckMachine(leader),
             (Self::StuckMachine, 1) => Fault::StuckMachine(next),
+            (Self::BitRot, _) => return bit_rot(number, leader, next),
             _ => return None,
         };
         Some((fault, self.fault_duration()))
@@ -290,6 +300,18 @@ impl Scenario {
             _ => Duration::from_secs(4),
         }
     }
+}
+
+/// The faults of [`Scenario::BitRot`].
+fn bit_rot(number: u64, leader: u64, next: u64) -> Option<(Fault, Duration)> {
+    let rot = |part| Fault::BitRot { node: leader, part };
+    let (side, how) = ([next].into(), Cut::Dropped);
+    Some(match usize::try_from(number).ok()? {
+        0 => (rot(Part::Snapshot), Duration::from_secs(8)),
+        1 => (Fault::Partition { side, how }, Duration::from_secs(4)),
+        // The snapshot is the first of all parts.
+        number => (rot(*Part::ALL.get(number - 1)?), Duration::ZERO),
+    })
 }
 
 /// Draws faults.

@@ -118,7 +118,8 @@ impl Process {
             .with(|world| world.say(format!("node {} {text}", self.node)));
     }
 
-    /// The store did not start. Only damage that no fault made is a broken promise.
+    /// The store did not start. Only damage that no fault made is a broken promise. After bit rot,
+    /// the operator follows the message and refills the node.
     pub(super) async fn does_not_start(&self, error: &StartError) -> turmoil::Result {
         let text = format!("node {} does not start: {error}", self.node);
         let is_damage = matches!(
@@ -130,7 +131,16 @@ impl Process {
         );
         self.shared.with(|world| {
             world.say(text.clone());
-            if is_damage && !is_on_purpose(error) {
+            if !is_damage || is_on_purpose(&error.to_string()) {
+                return;
+            }
+            let is_named = matches!(
+                error,
+                StartError::Incomplete { .. } | StartError::Damaged { .. }
+            );
+            let host = world.host(self.node);
+            host.needs_refill = host.has_rot && is_named;
+            if !host.needs_refill {
                 world.broke(text);
             }
         });
@@ -152,11 +162,22 @@ impl Process {
                 }
                 () = tokio::time::sleep(SHOW_PAUSE) => self.show(store.status()),
                 because = store.stopped() => {
-                    self.say(&format!("stops: {because}"));
+                    self.stops(&because);
                     return self.end().await;
                 }
             }
         }
+    }
+
+    /// A node whose own disk is intact must never stop for corrupt data.
+    fn stops(&self, because: &str) {
+        self.say(&format!("stops: {because}"));
+        self.shared.with(|world| {
+            let is_corrupt = because.contains("corrupt") && !is_on_purpose(because);
+            if is_corrupt && !world.host(self.node).has_rot {
+                world.broke(format!("healthy node {} stops: {because}", self.node));
+            }
+        });
     }
 
     /// The process ends by itself. Its host clears it away at the end of the tick.
@@ -197,7 +218,10 @@ pub(super) async fn run(shared: Shared, node: u64) -> turmoil::Result {
         Ok(store) => store,
         Err(error) => return process.does_not_start(&error).await,
     };
-    shared.with(|world| world.host(node).ledger = Some(ledger.clone()));
+    shared.with(|world| {
+        let host = world.host(node);
+        (host.ledger, host.needs_refill) = (Some(ledger.clone()), false);
+    });
     for number in 0..CLIENTS {
         let client = Client::new(
             shared.clone(),
@@ -214,8 +238,7 @@ pub(super) async fn run(shared: Shared, node: u64) -> turmoil::Result {
 }
 
 /// An error that a fault made at this moment is no damage.
-fn is_on_purpose(error: &StartError) -> bool {
-    let text = error.to_string();
+fn is_on_purpose(text: &str) -> bool {
     [
         "(simulated)",
         "on purpose",
@@ -251,6 +274,15 @@ fn configure(process: &Process) -> Config {
     config.advertise = Some(address(process.node));
     config.limits = small_limits();
     config.boot_id = Some(format!("boot-{}", process.boot));
+    config.refill = process.shared.with(|world| {
+        let (needs_refill, at) = (world.host(process.node).needs_refill, world.history.now());
+        if needs_refill {
+            // The node no longer counts as one that remembers, until it has caught up.
+            let node = [process.node].into();
+            world.happened.note(at, Happened::LostPower(node));
+        }
+        needs_refill
+    });
     config.faults = process.shared.faults.clone();
     config.environment = process.environment.clone();
     config

@@ -68,6 +68,10 @@ pub(super) struct Host {
     pub(super) ledger: Option<Arc<Ledger>>,
     /// The last moment at which it had trouble that the other nodes did not have.
     pub(super) impaired_until: Duration,
+    /// A bit has flipped on its disk.
+    pub(super) has_rot: bool,
+    /// Its operator starts it with `--refill`.
+    pub(super) needs_refill: bool,
 }
 
 /// What an entry of the log was when the first node applied it.
@@ -182,6 +186,8 @@ impl World {
                     orders: None,
                     ledger: None,
                     impaired_until: Duration::ZERO,
+                    has_rot: false,
+                    needs_refill: false,
                 },
             )
         };

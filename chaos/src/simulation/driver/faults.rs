@@ -56,8 +56,11 @@ impl Driver {
                 self.order(*node, Order::Snapshot);
                 return;
             }
-            // The members of a file service stay.
-            Fault::Leave(_) if self.service.is_some() => return,
+            // The members of a file service stay, and so does the quorum for a refill.
+            Fault::Leave(_) if self.service.is_some() || self.rotting.is_drawn => return,
+            // No operator refills the nodes of a file service.
+            Fault::BitRot { .. } if self.service.is_some() => return,
+            Fault::BitRot { node, part } => self.rot(*node, *part),
             Fault::Leave(node) => {
                 if self.leaving.is_none() && self.leader() != Some(*node) {
                     self.leaving = Some(Leaving {
