@@ -485,10 +485,8 @@ impl fmt::Debug for JoinToken {
     }
 }
 
-/// A token without check digits begins with this.
-const TOKEN_PREFIX: &str = "join1-";
-/// One that ends with them: the CRC-32 of what stands before, big endian.
-const CHECKED_PREFIX: &str = "join2-";
+/// A token begins with this, and ends with the CRC-32 of its bytes, big endian.
+const TOKEN_PREFIX: &str = "join2-";
 /// Longest address in a token.
 const TOKEN_ADDRESS_MAX: usize = 255;
 
@@ -512,39 +510,20 @@ impl JoinToken {
         out
     }
 
-    /// The token as text with check digits, which programs of format level 2 read.
-    #[must_use]
-    pub fn checked(&self) -> String {
-        let bytes = [&self.fingerprint[..], &self.secret, self.address.as_bytes()].concat();
-        let check = crc32fast::hash(&bytes).to_be_bytes();
-        format!(
-            "{CHECKED_PREFIX}{}{}",
-            hex::encode(bytes),
-            hex::encode(check)
-        )
-    }
-
-    /// Reads a token, with or without check digits. Terminals and mail break long lines.
+    /// Reads a token. Terminals and mail break long lines.
     pub fn parse(text: &str) -> Result<Self, PkiError> {
         let text: String = text.split_whitespace().collect();
-        let read = |digits| {
-            hex::decode(digits).map_err(|_| PkiError::Token("it is truncated or not hexadecimal"))
-        };
-        let bytes = if let Some(digits) = text.strip_prefix(CHECKED_PREFIX) {
-            let mut bytes = read(digits)?;
-            let split = bytes.split_last_chunk::<4>();
-            let (said, check) = split.ok_or(PkiError::Token("it is truncated"))?;
-            if crc32fast::hash(said).to_be_bytes() != *check {
-                return Err(PkiError::Token("a character is wrong or missing"));
-            }
-            bytes.truncate(bytes.len() - 4);
-            bytes
-        } else {
-            read(
-                text.strip_prefix(TOKEN_PREFIX)
-                    .ok_or(PkiError::Token("it does not begin with join1- or join2-"))?,
-            )?
-        };
+        let digits = text
+            .strip_prefix(TOKEN_PREFIX)
+            .ok_or(PkiError::Token("it does not begin with join2-"))?;
+        let bytes = hex::decode(digits)
+            .map_err(|_| PkiError::Token("it is truncated or not hexadecimal"))?;
+        let (bytes, check) = bytes
+            .split_last_chunk::<4>()
+            .ok_or(PkiError::Token("it is truncated"))?;
+        if crc32fast::hash(bytes).to_be_bytes() != *check {
+            return Err(PkiError::Token("a character is wrong or missing"));
+        }
         let (fingerprint, rest) = bytes
             .split_first_chunk::<32>()
             .ok_or(PkiError::Token("it is truncated"))?;
@@ -566,11 +545,9 @@ impl JoinToken {
 
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(TOKEN_PREFIX)?;
-        for part in [&self.fingerprint[..], &self.secret, self.address.as_bytes()] {
-            f.write_str(&hex::encode(part))?;
-        }
-        Ok(())
+        let bytes = [&self.fingerprint[..], &self.secret, self.address.as_bytes()].concat();
+        let check = crc32fast::hash(&bytes);
+        write!(f, "{TOKEN_PREFIX}{}{check:08x}", hex::encode(bytes))
     }
 }
 
@@ -602,10 +579,10 @@ mod tests {
         assert_eq!(JoinToken::parse(&token.to_string()).unwrap(), token);
         for bad in [
             "",
-            "join1-",
-            "join1-zz",
+            "join2-",
+            "join2-zz",
             "hello",
-            "join1-é",
+            "join2-é",
             &token.to_string()[..80],
         ] {
             assert!(JoinToken::parse(bad).is_err(), "{bad}");
@@ -620,7 +597,7 @@ mod tests {
             fingerprint: [1; 32],
             secret: [2; 32],
         };
-        let text = token.checked();
+        let text = token.to_string();
         assert_eq!(JoinToken::parse(&text), Ok(token.clone()));
         let wrapped = format!(" {}\r\n{}\n", &text[..80], &text[80..]);
         assert_eq!(JoinToken::parse(&wrapped), Ok(token));

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::common::{Cluster, Map, Node, SOON, start_patiently};
+use crate::common::{Cluster, Map, SOON, start_patiently};
 use futures::future::{BoxFuture, join_all};
 use raftstore::environment::SystemNetwork;
 use raftstore::pki::{ClusterCa, JoinToken};
@@ -75,42 +75,6 @@ async fn a_node_confirms_the_entry_that_it_applied_and_no_other_at_its_place() {
             .await
             .is_err()
     );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_an_older_program_confirms_by_the_index() {
-    let mut cluster = Cluster::new(1).await;
-    let mut old = cluster.config(2, None);
-    old.versions.newest = 3;
-    let map = Arc::new(Map::default());
-    let store = start_patiently(old, map.clone()).await;
-    let address = store.local_addr();
-    cluster
-        .store(1)
-        .add_learner(2, address.to_string())
-        .await
-        .unwrap();
-    cluster.nodes.insert(
-        2,
-        Node {
-            store,
-            map,
-            address,
-        },
-    );
-    let applied = cluster.set(1, "a", "1").await.unwrap();
-    cluster
-        .store(1)
-        .wait_applied_on(2, &applied, SOON)
-        .await
-        .unwrap();
-    assert_eq!(cluster.nodes[&2].map.get("a").unwrap(), (1, "1".to_owned()));
-    let applied = cluster.set(2, "a", "2").await.unwrap();
-    cluster
-        .store(2)
-        .wait_applied_on(1, &applied, SOON)
-        .await
-        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

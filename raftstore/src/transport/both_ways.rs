@@ -74,11 +74,11 @@ pub(crate) async fn listen(network: &dyn Network, address: &str) -> Option<Box<d
     network.listen(address).await.ok()
 }
 
-/// Connects to every member once. The error names those that cannot be reached.
-pub(crate) async fn reach_all(
+/// Connects to every member once. Names those that cannot be reached, each with the reason.
+pub(crate) async fn unreached(
     network: &dyn Network,
     members: BTreeMap<u64, String>,
-) -> Result<(), String> {
+) -> Vec<String> {
     let tried = members.into_iter().map(|(id, address)| async move {
         let connected = tokio::time::timeout(CONNECT_MAX, network.connect(address.clone())).await;
         let because = match connected {
@@ -88,10 +88,5 @@ pub(crate) async fn reach_all(
         };
         Some(format!("node {id} at {address}: {because}"))
     });
-    let missing: Vec<String> = join_all(tried).await.into_iter().flatten().collect();
-    if missing.is_empty() {
-        Ok(())
-    } else {
-        Err(missing.join("; "))
-    }
+    join_all(tried).await.into_iter().flatten().collect()
 }

@@ -129,8 +129,7 @@ async fn ask_member(stream: &mut Stream, opening: &Opening) -> io::Result<Openin
 }
 
 /// Has the members look whether they reach this machine at its address, and looks whether it
-/// reaches them. The token stays good. A member of a former version does not know the question: it
-/// closes the connection.
+/// reaches them. The token stays good.
 async fn try_out(network: &dyn Network, token: &JoinToken, address: &str) -> Result<(), JoinError> {
     let unreachable = |because: String| JoinError::Unreachable {
         address: token.address.clone(),
@@ -146,20 +145,24 @@ async fn try_out(network: &dyn Network, token: &JoinToken, address: &str) -> Res
         mark,
     });
     let asked = async {
-        let mut stream = connect(network, token)
-            .await
-            .map_err(|err| unreachable(err.to_string()))?;
-        Ok::<_, JoinError>(ask_member(&mut stream, &question).await.ok())
+        let mut stream = connect(network, token).await?;
+        ask_member(&mut stream, &question).await
     };
     let reply = tokio::select! {
-        reply = tokio::time::timeout(JOIN_MAX, asked) => reply.map_err(|_| unreachable("no answer".to_owned()))??,
+        reply = tokio::time::timeout(JOIN_MAX, asked) => reply.map_err(|_| unreachable("no answer".to_owned()))?,
         never = both_ways::show(listener, mark) => match never {},
     };
-    match reply {
-        Some(OpeningReply::TriedOut { members }) => both_ways::reach_all(network, members)
-            .await
-            .map_err(JoinError::NoWay),
-        Some(OpeningReply::Refused(because)) => Err(JoinError::Refused(because)),
-        _ => Ok(()),
+    match reply.map_err(|err| unreachable(err.to_string()))? {
+        OpeningReply::TriedOut { members } => {
+            let missing = both_ways::unreached(network, members).await;
+            if missing.is_empty() {
+                return Ok(());
+            }
+            Err(JoinError::NoWay(missing.join("; ")))
+        }
+        OpeningReply::Refused(because) => Err(JoinError::Refused(because)),
+        OpeningReply::Welcome { .. } | OpeningReply::Removed | OpeningReply::Admitted { .. } => {
+            Err(unreachable("unexpected response".to_owned()))
+        }
     }
 }

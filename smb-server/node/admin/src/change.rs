@@ -33,11 +33,6 @@ const OPENS_AT_ONCE: usize = 1000;
 /// Longest validity of a join token, s.
 const TOKEN_SECONDS_MAX: u64 = 7 * 24 * 3600;
 
-fn written(token: &persistence::JoinToken) -> Token {
-    let token = token.checked();
-    Token { token }
-}
-
 fn check_seconds(seconds: u64) -> Result<(), Problem> {
     if seconds == 0 || seconds > TOKEN_SECONDS_MAX {
         return Err(Problem::new(
@@ -135,7 +130,9 @@ pub(super) async fn token_create(
         .store
         .create_token(Duration::from_secs(body.seconds))
         .await?;
-    Ok(Json(written(&token)))
+    Ok(Json(Token {
+        token: token.to_string(),
+    }))
 }
 
 pub(super) async fn node_drain(
@@ -252,7 +249,9 @@ pub(super) async fn node_replace(
             Duration::from_secs(body.seconds),
         )
         .await?;
-    Ok(Json(written(&token)))
+    Ok(Json(Token {
+        token: token.to_string(),
+    }))
 }
 
 pub(super) async fn node_address(
