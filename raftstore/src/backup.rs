@@ -221,7 +221,8 @@ impl<W: Write> BackupWriter<W> {
     }
 
     fn frame<T: Serialize>(&mut self, kind: Kind, value: &T) -> Result<(), BackupError> {
-        let envelope = codec::encode(kind, value).map_err(BackupError::Store)?;
+        let envelope =
+            codec::encode(kind, value).map_err(|err| BackupError::Store(err.to_string()))?;
         let length = u32::try_from(envelope.len())
             .map_err(|_| BackupError::Store("an entry is longer than 4 GiB".to_owned()))?;
         self.write(&length.to_le_bytes())?;

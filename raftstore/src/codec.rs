@@ -78,8 +78,13 @@ pub(crate) enum DecodeError {
     Content(String),
 }
 
+/// Why a value has no bytes.
+#[derive(Debug, thiserror::Error)]
+#[error("a value cannot be encoded: {0}")]
+pub(crate) struct EncodeError(bincode::error::EncodeError);
+
 /// Encodes a value in an envelope.
-pub(crate) fn encode<T: Serialize>(kind: Kind, value: &T) -> Result<Vec<u8>, String> {
+pub(crate) fn encode<T: Serialize>(kind: Kind, value: &T) -> Result<Vec<u8>, EncodeError> {
     encode_behind(0, kind, value)
 }
 
@@ -89,12 +94,12 @@ pub(crate) fn encode_behind<T: Serialize>(
     room: usize,
     kind: Kind,
     value: &T,
-) -> Result<Vec<u8>, String> {
+) -> Result<Vec<u8>, EncodeError> {
     // Grown by single fields it would be moved half a dozen times.
     let mut out = Vec::with_capacity(USUAL_BYTES);
     out.resize(room + HEADER_BYTES, 0);
     bincode::serde::encode_into_std_write(value, &mut out, bincode::config::standard())
-        .map_err(|err| err.to_string())?;
+        .map_err(EncodeError)?;
     seal(kind, &mut out[room..]);
     Ok(out)
 }

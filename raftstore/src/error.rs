@@ -269,6 +269,21 @@ pub enum CallError {
     },
 }
 
+/// Why a node that wants to join was not found at its address.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FindError {
+    /// The peer does not show the node's mark.
+    #[error("another process answers at that address")]
+    AnotherProcess,
+    /// The connection failed.
+    #[error(transparent)]
+    Connection(io::Error),
+    /// The address did not answer in time.
+    #[error("no answer")]
+    NoAnswer,
+}
+
 /// Why a change of the membership did not happen.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

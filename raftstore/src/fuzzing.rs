@@ -17,7 +17,7 @@ fn payload_of<T: Serialize + DeserializeOwned>(payload: &[u8]) {
     };
     let written = codec::encode(Kind::Frame, &value).expect("what was read can be written");
     let again: T = framing::decode(&written).expect("what was written can be read");
-    assert_eq!(codec::encode(Kind::Frame, &again), Ok(written));
+    assert_eq!(codec::encode(Kind::Frame, &again).ok(), Some(written));
 }
 
 /// The first byte chooses what the others are.

@@ -10,7 +10,7 @@ use openraft::EntryPayload;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::codec::{self, DecodeError, Kind};
+use crate::codec::{self, DecodeError, EncodeError, Kind};
 use crate::types::{self, Command, Node};
 
 /// A value of openraft that is stored or sent.
@@ -24,7 +24,7 @@ pub(crate) trait Layout: Sized {
 }
 
 /// Encodes a value in an envelope.
-pub(crate) fn encode<T: Layout>(kind: Kind, value: &T) -> Result<Vec<u8>, String> {
+pub(crate) fn encode<T: Layout>(kind: Kind, value: &T) -> Result<Vec<u8>, EncodeError> {
     codec::encode(kind, &value.to_fields())
 }
 

@@ -48,7 +48,7 @@ pub use config::{
     Admission, Admitted, CallHandler, Config, JoinRequest, JoinTrial, Limits, Timing, Versions,
 };
 pub use environment::Environment;
-pub use error::{CallError, MembershipError, ProposeError, ReadError, StartError};
+pub use error::{CallError, FindError, MembershipError, ProposeError, ReadError, StartError};
 pub use faults::{Faults, Passed, Point, Reaction, Watcher};
 pub use machine::{Applied, Class, KeyChange, Machine};
 pub use status::{Leader, Member, Probe, Reach, Role, Status};

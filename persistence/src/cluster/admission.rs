@@ -140,7 +140,7 @@ impl Admissions {
                 let answer = if id == node.id.0 {
                     match node.raft.finds(&trial.address, trial.mark).await {
                         Ok(()) => Answer::Done,
-                        Err(because) => Answer::Refused(because),
+                        Err(error) => Answer::Refused(error.to_string()),
                     }
                 } else {
                     // One that does not answer is in no node's way.

@@ -156,7 +156,10 @@ impl Parts {
             Call::Consent { grip } => self.proposer.consent(grip).await,
             Call::BringOpens => self.proposer.bring_all().await,
             Call::FindNewcomer { address, mark } => (self.node.raft.finds(&address, mark).await)
-                .map_or_else(Answer::Refused, |()| Answer::Done),
+                .map_or_else(
+                    |error| Answer::Refused(error.to_string()),
+                    |()| Answer::Done,
+                ),
         }
     }
 }

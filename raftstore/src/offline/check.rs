@@ -63,7 +63,7 @@ pub(super) fn examine(
         }
         Ok(None) => {}
         Err(because) => {
-            let (bytes, problems) = (length(&path), vec![because.clone()]);
+            let (bytes, problems) = (length(&path), vec![because.to_string()]);
             add(
                 &mut report,
                 FileReport {

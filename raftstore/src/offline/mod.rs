@@ -243,16 +243,16 @@ impl DataDirectory {
             .or(marked)
     }
 
-    fn identity(&self) -> Result<Option<(DirectoryIdentity, u64)>, String> {
+    fn identity(&self) -> io::Result<Option<(DirectoryIdentity, u64)>> {
         let path = self.dir.join(IDENTITY);
         let bytes = match read_all(self.disk.as_ref(), &path) {
             Ok(bytes) => bytes,
             Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(err) => return Err(err.to_string()),
+            Err(err) => return Err(err),
         };
         codec::decode(Kind::Identity, &bytes)
             .map(|identity| Some((identity, bytes.len() as u64)))
-            .map_err(|err| err.to_string())
+            .map_err(|err| io::Error::new(io::ErrorKind::InvalidData, err))
     }
 
     /// The run marker, if it can be read.

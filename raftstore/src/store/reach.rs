@@ -8,7 +8,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 
 use super::{Core, RaftStore};
-use crate::error::CallError;
+use crate::error::{CallError, FindError};
 use crate::status::Reach;
 use crate::transport::both_ways;
 use crate::transport::peers::Lane;
@@ -26,7 +26,7 @@ impl RaftStore {
 
     /// Connects to where a node that wants to join says that it listens, and looks whether it is
     /// there: it shows this mark. Five seconds at most.
-    pub async fn finds(&self, address: &str, mark: [u8; 16]) -> Result<(), String> {
+    pub async fn finds(&self, address: &str, mark: [u8; 16]) -> Result<(), FindError> {
         both_ways::finds(&*self.core.config.environment.network, address, mark).await
     }
 }

@@ -20,6 +20,7 @@ use futures::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::environment::net::{Listener, Network};
+use crate::error::FindError;
 
 /// Longest wait for a connection: kernels send what was lost again after one and three seconds.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
@@ -30,7 +31,11 @@ const GREETINGS_MAX: usize = 256;
 pub(crate) type Mark = [u8; 16];
 
 /// Connects to where a newcomer says that it is, and looks whether it is there.
-pub(crate) async fn finds(network: &dyn Network, address: &str, mark: Mark) -> Result<(), String> {
+pub(crate) async fn finds(
+    network: &dyn Network,
+    address: &str,
+    mark: Mark,
+) -> Result<(), FindError> {
     let look = async {
         let mut stream = network.connect(address.to_owned()).await?;
         let mut shown = Mark::default();
@@ -39,12 +44,12 @@ pub(crate) async fn finds(network: &dyn Network, address: &str, mark: Mark) -> R
     };
     match tokio::time::timeout(CONNECT_MAX, look).await {
         Ok(Ok(shown)) if shown == mark => Ok(()),
-        Ok(Ok(_)) => Err("another process answers at that address".to_owned()),
+        Ok(Ok(_)) => Err(FindError::AnotherProcess),
         Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
-            Err("another process answers at that address".to_owned())
+            Err(FindError::AnotherProcess)
         }
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("no answer".to_owned()),
+        Ok(Err(error)) => Err(FindError::Connection(error)),
+        Err(_) => Err(FindError::NoAnswer),
     }
 }
 

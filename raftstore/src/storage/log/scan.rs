@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::record::{self, BadHead, HEAD_BYTES, Head, Kind, LogPosition};
-use crate::codec;
+use crate::codec::{self, DecodeError};
 use crate::environment::{Disk, DiskFile, OpenFile};
 use crate::layout;
 use crate::storage::shutdown_marker::LastRun;
@@ -333,7 +333,7 @@ impl Reader {
                     .last()
                     .map(|segment| segment.path.clone())
                     .unwrap_or_default();
-                return Err(self.damage(&path, u64::from(place.offset()), because));
+                return Err(self.damage(&path, u64::from(place.offset()), because.to_string()));
             }
             if let Some(segment) = self.contents.segments.last_mut() {
                 segment.records += 1;
@@ -399,25 +399,38 @@ impl Reader {
     }
 }
 
+/// Why a record with a right checksum cannot be part of the log.
+#[derive(Debug, thiserror::Error)]
+enum BadRecord {
+    #[error("{0} is {1}")]
+    Undecodable(&'static str, DecodeError),
+    #[error("{0} has the wrong length")]
+    Length(&'static str),
+    #[error("entry {0} follows entry {1}")]
+    OutOfOrder(LogId, u64),
+    #[error("it follows entry {0}, and the file before it ends with {1}")]
+    OtherPredecessor(LogId, LogId),
+}
+
 impl Contents {
     /// Adds what a record says.
-    fn take(&mut self, place: LogPosition, record: &record::Record<'_>) -> Result<(), String> {
+    fn take(&mut self, place: LogPosition, record: &record::Record<'_>) -> Result<(), BadRecord> {
         let mark = || {
             layout::decode::<LogId>(codec::Kind::LogId, record.payload)
-                .map_err(|err| format!("a mark is {err}"))
+                .map_err(|err| BadRecord::Undecodable("a mark", err))
         };
         match record.kind {
             Kind::Entry => self.take_entry(place, record.payload)?,
             Kind::Truncate => {
                 let next = <[u8; 8]>::try_from(record.payload)
                     .map(u64::from_le_bytes)
-                    .map_err(|_| "a truncation record is incomplete")?;
+                    .map_err(|_| BadRecord::Length("a truncation record"))?;
                 self.truncate(next);
             }
             Kind::Vote => {
                 self.vote = Some(
                     layout::decode(codec::Kind::Vote, record.payload)
-                        .map_err(|err| format!("the vote is {err}"))?,
+                        .map_err(|err| BadRecord::Undecodable("the vote", err))?,
                 );
             }
             Kind::Purge => self.purge(mark()?),
@@ -428,12 +441,13 @@ impl Contents {
         Ok(())
     }
 
-    fn take_entry(&mut self, at: LogPosition, payload: &[u8]) -> Result<(), String> {
-        let (log_id, time_ms, _) = record::split_entry(payload).ok_or("an entry is truncated")?;
+    fn take_entry(&mut self, at: LogPosition, payload: &[u8]) -> Result<(), BadRecord> {
+        let (log_id, time_ms, _) =
+            record::split_entry(payload).ok_or(BadRecord::Length("an entry"))?;
         if let Some(last) = self.entries.back()
             && (log_id.index != last.log_id.index + 1 || log_id <= last.log_id)
         {
-            return Err(format!("entry {log_id} follows entry {}", last.log_id));
+            return Err(BadRecord::OutOfOrder(log_id, last.log_id.index));
         }
         let before = self
             .missing_upto
@@ -444,9 +458,9 @@ impl Contents {
             && self.entries.is_empty()
             && log_id.index != before + 1
         {
-            return Err(format!("entry {log_id} follows entry {before}"));
+            return Err(BadRecord::OutOfOrder(log_id, before));
         }
-        let bytes = u32::try_from(payload.len()).map_err(|err| err.to_string())?;
+        let bytes = u32::try_from(payload.len()).map_err(|_| BadRecord::Length("an entry"))?;
         self.entries.push_back(EntryPlace { log_id, at, bytes });
         self.time_ms = self.time_ms.max(time_ms);
         if let Some(segment) = self.segments.last_mut() {
@@ -483,14 +497,11 @@ impl Contents {
     }
 
     /// The file goes on after this entry.
-    fn follow(&mut self, follows: LogId) -> Result<(), String> {
+    fn follow(&mut self, follows: LogId) -> Result<(), BadRecord> {
         match self.entries.back() {
             Some(last) if last.log_id == follows => {}
             Some(last) => {
-                return Err(format!(
-                    "it follows entry {follows}, and the file before it ends with {}",
-                    last.log_id
-                ));
+                return Err(BadRecord::OtherPredecessor(follows, last.log_id));
             }
             None if self.purged >= Some(follows) => {}
             None => {

@@ -39,23 +39,27 @@ pub(crate) fn fit(applied: Option<LogId>, snapshot: Option<Option<LogId>>, log: 
     }
 }
 
+/// Why the log does not go on from a state.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Mismatch {
+    #[error("it lacks entries that the log no longer has (up to {purged:?})")]
+    Behind { purged: Option<LogId> },
+    #[error("it holds entry {applied}, which the log (up to {last:?}) does not")]
+    Ahead { applied: LogId, last: Option<LogId> },
+}
+
 /// Whether the log goes on from a state that was applied up to here.
-pub(crate) fn explained(applied: Option<LogId>, log: &Contents) -> Result<(), String> {
+pub(crate) fn explained(applied: Option<LogId>, log: &Contents) -> Result<(), Mismatch> {
     let last = log.last();
     match applied {
-        _ if applied < log.purged => Err(format!(
-            "it lacks entries that the log no longer has (up to {:?})",
-            log.purged
-        )),
+        _ if applied < log.purged => Err(Mismatch::Behind { purged: log.purged }),
         Some(applied) if Some(applied) == log.purged => Ok(()),
         Some(applied) => {
             let first = log.entries.front().map_or(0, |first| first.log_id.index);
             let at = usize::try_from(applied.index.saturating_sub(first)).unwrap_or(usize::MAX);
             match log.entries.get(at) {
                 Some(place) if place.log_id == applied => Ok(()),
-                _ => Err(format!(
-                    "it holds entry {applied}, which the log (up to {last:?}) does not"
-                )),
+                _ => Err(Mismatch::Ahead { applied, last }),
             }
         }
         None => Ok(()),
