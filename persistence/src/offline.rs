@@ -12,7 +12,7 @@ pub use raftstore::offline::{
     dump_log, export, plan, repair,
 };
 
-use crate::cluster::config_record::CLUSTER_CONFIG_KEY;
+use crate::cluster::config_record::{CLUSTER_CONFIG_KEY, ClusterConfig};
 use crate::replica::authority::AUTHORITY_KEY;
 use crate::replica::log_entry::describe_key;
 use crate::replica::state_machine::StateMachine;
@@ -24,6 +24,15 @@ use crate::replica::state_machine::StateMachine;
 /// The directory is missing or in use, or none of its files yields a state.
 pub fn read(records: &Path) -> Result<Replayed, OfflineError> {
     raftstore::offline::replay(records, &machine())
+}
+
+/// The certificates of the CAs that the cluster trusts. It lists none before its first CA is
+/// replaced.
+#[must_use]
+pub fn trusted_authorities(state: &Replayed) -> Vec<String> {
+    let stored = state.values.get(CLUSTER_CONFIG_KEY);
+    let config = stored.and_then(|it| ClusterConfig::decode(it, crate::VERSIONS.newest).ok());
+    config.map(|config| config.authorities).unwrap_or_default()
 }
 
 /// The result of [`compare_with_log`].

@@ -51,7 +51,8 @@ pub enum StartError {
     },
     /// The directory belongs to another cluster.
     #[error(
-        "the data directory {path} belongs to cluster {found}, not to {expected}; choose the right directory"
+        "the data directory {path} belongs to cluster {found}, not to {expected}; choose the \
+         right directory, or restore this node's own identity and database"
     )]
     WrongCluster {
         /// The directory.
@@ -63,7 +64,8 @@ pub enum StartError {
     },
     /// The directory belongs to another node.
     #[error(
-        "the data directory {path} belongs to node {found}, not to node {expected}; choose the right directory"
+        "the data directory {path} belongs to node {found}, not to node {expected}; choose the \
+         right directory, or restore this node's own identity and database"
     )]
     WrongNode {
         /// The directory.

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use persistence_model::NodeId;
+use raftstore::pki::ClusterCa;
 use raftstore::pki::fingerprint_of_pem;
 use tokio::time::Instant;
 
@@ -63,7 +64,14 @@ pub(crate) async fn renew_authority(
             "this node does not hold the CA key; {where_to}"
         )));
     };
-    let next = match keeper.next_authority().map_err(StoreError::Refused)? {
+    // Only an interrupted renewal is resumed: a restored file may hold a CA that was retired.
+    let newest = proposer.node.replica.cluster_config().authorities.pop();
+    let is_pending = |next: &ClusterCa| {
+        let pem = next.certificate_pem.trim();
+        pem != held.certificate_pem.trim() && newest.as_deref().map(str::trim) == Some(pem)
+    };
+    let saved = keeper.next_authority().map_err(StoreError::Refused)?;
+    let next = match saved.filter(is_pending) {
         Some(next) => next,
         None => {
             let next = held.successor().map_err(unusable)?;

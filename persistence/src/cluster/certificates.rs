@@ -329,12 +329,12 @@ impl Certificates {
             wanted.sort_unstable();
             trusted.sort_unstable();
             if wanted != trusted {
-                self.use_identity(
-                    identity
-                        .trusting(&cluster_config.authorities)
-                        .map_err(unusable)?,
-                )
-                .await?;
+                let all = &cluster_config.authorities;
+                let updated = match identity.trusting(all) {
+                    Ok(updated) => updated,
+                    Err(_) => self.issue_own().await?.trusting(all).map_err(unusable)?,
+                };
+                self.use_identity(updated).await?;
                 tracing::info!(
                     authorities = wanted.len(),
                     "trusted certificate authorities updated"
@@ -365,6 +365,17 @@ impl Certificates {
         let renewed = self.node.raft.identity();
         let issuer = renewed.issuer_fingerprint().map_err(unusable)?;
         Ok(cluster_config.active.is_none_or(|active| active == issuer))
+    }
+
+    /// A new identity in place of a stale one whose CA is retired. No member answers this node, so
+    /// only its own copy of the CA key can issue it.
+    async fn issue_own(&self) -> Result<NodeIdentity, StoreError> {
+        let held = self.held_authority().await.map_err(StoreError::Refused)?;
+        let stale = "the cluster does not trust the CA of this node's certificate: if that lasts, \
+            stop the node, and run `holdfast store certificate --authority FILE` with an export of \
+            the current CA key";
+        let held = held.ok_or_else(|| StoreError::Refused(stale.to_owned()))?;
+        held.issue(self.node.id.0).map_err(unusable)
     }
 
     /// A renewal that was interrupted between the agreement and the file.

@@ -416,6 +416,6 @@ pub(super) fn words(err: &RecordsError) -> String {
     match err {
         RecordsError::InUse => "another process is using it".to_owned(),
         RecordsError::Full => "no space is left on its disk".to_owned(),
-        RecordsError::Failed(text) => text.clone(),
+        RecordsError::Denied(text) | RecordsError::Failed(text) => text.clone(),
     }
 }

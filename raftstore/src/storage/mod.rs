@@ -175,6 +175,7 @@ impl Database {
         let records = records.map_err(|err| match err {
             RecordsError::InUse => StartError::DataDirInUse { path: path() },
             RecordsError::Full => StartError::DiskFull { path: path() },
+            RecordsError::Denied(text) => data_dir(io::Error::other(text)),
             RecordsError::Failed(because) => StartError::Database {
                 path: path(),
                 because,
@@ -499,7 +500,7 @@ impl Database {
             RecordsError::InUse => io::Error::other(format!(
                 "{doing} the database in {dir} failed: it is in use"
             )),
-            RecordsError::Failed(text) => {
+            RecordsError::Denied(text) | RecordsError::Failed(text) => {
                 let kind = if text.contains("Corruption") {
                     io::ErrorKind::InvalidData
                 } else {

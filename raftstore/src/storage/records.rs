@@ -124,6 +124,8 @@ pub(crate) enum RecordsError {
     InUse,
     /// No space is left.
     Full,
+    /// This user may not use one of its files.
+    Denied(String),
     /// Anything else.
     Failed(String),
 }
@@ -135,6 +137,8 @@ impl From<rocksdb::Error> for RecordsError {
             Self::InUse
         } else if text.contains("No space left") {
             Self::Full
+        } else if text.contains("Permission denied") {
+            Self::Denied(text)
         } else {
             Self::Failed(text)
         }

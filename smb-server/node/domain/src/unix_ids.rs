@@ -17,6 +17,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use futures::future::BoxFuture;
 use holdfast_base::{
     current::Current,
+    data::sealed,
     programs::{self, ProgramError},
 };
 use kerberos::MemoryFile;
@@ -145,7 +146,7 @@ pub fn follow(
         answers: Mutex::default(),
         changed: Arc::clone(&changed),
     });
-    directory.update(|answers| answers.all = std::fs::read_to_string(&file).unwrap_or_default());
+    directory.update(|answers| answers.all = kept(&file));
     ids.use_directory(Arc::new(Lookups(Arc::downgrade(&directory))));
     let waker = Arc::clone(&changed);
     store.observe(move |event| {
@@ -185,10 +186,18 @@ fn check_not_empty(answer: &str, known: &str) -> Result<(), String> {
 }
 
 async fn keep(file: &Path, text: &str) -> io::Result<()> {
-    let new = file.with_extension("new");
-    tokio::fs::write(&new, text).await?;
-    tokio::fs::File::open(&new).await?.sync_all().await?;
-    tokio::fs::rename(new, file).await
+    let (file, text) = (file.to_owned(), text.to_owned());
+    tokio::task::spawn_blocking(move || sealed::write(&file, &text)).await?
+}
+
+/// The last reading. A wrong id would give files to another user, so a doubtful file is not used.
+fn kept(file: &Path) -> String {
+    sealed::read(file).unwrap_or_else(|error| {
+        if error.kind() != io::ErrorKind::NotFound {
+            tracing::warn!(%error, "{FILE} is not used: the ids are read from the directory again");
+        }
+        String::new()
+    })
 }
 
 /// The first answer of a controller that passes `check`.

@@ -1,7 +1,8 @@
 //! A node reports its own crashes, and ends its own quarantine.
 //!
-//! Only the node can tell a crash from an orderly stop without quorum. It keeps an empty file for
-//! each incarnation, which it removes when it stops in order or has reported the crash.
+//! Only the node can tell a crash from an orderly stop without quorum. It keeps a file for each
+//! incarnation, which it removes when it stops in order or has reported the crash. A restored copy
+//! of such a file is no crash.
 
 use std::{
     collections::BTreeSet,
@@ -12,7 +13,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_base::{clock::unix_s, config::Config, may_hang};
+use holdfast_base::{clock::unix_s, config::Config, data::sealed, may_hang};
 use persistence::{Store, StoreError};
 use persistence_model::{Command, Incarnation, IncidentCommand, Outcome};
 use tokio_util::sync::CancellationToken;
@@ -27,11 +28,15 @@ pub fn unreported(data_dir: &Path) -> BTreeSet<Incarnation> {
     let files = fs::read_dir(data_dir).into_iter().flatten().flatten();
     files
         .filter_map(|file| {
-            file.file_name()
+            let number = file
+                .file_name()
                 .to_str()?
                 .strip_prefix(PREFIX)?
                 .parse()
-                .ok()
+                .ok()?;
+            let read = sealed::read(&file.path());
+            let is_copy = read.is_err_and(|error| error.kind() == io::ErrorKind::InvalidData);
+            (!is_copy).then_some(number)
         })
         .map(Incarnation)
         .collect()
@@ -125,10 +130,9 @@ async fn mark(data_dir: &Path, incarnation: Incarnation, is_running: bool) {
     let write = move || -> io::Result<()> {
         let file = directory.join(format!("{PREFIX}{}", incarnation.0));
         if is_running {
-            File::create(file)?;
-        } else {
-            fs::remove_file(file)?;
+            return sealed::write(&file, "");
         }
+        fs::remove_file(file)?;
         File::open(directory)?.sync_all()
     };
     if let Ok(Err(error)) = may_hang::start(write).await {

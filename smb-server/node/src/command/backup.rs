@@ -3,7 +3,6 @@
 use std::{
     fs::File,
     io::{self, BufReader, IsTerminal as _, Read, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     time::Instant,
 };
@@ -193,13 +192,7 @@ fn staged(to: &Path) -> PathBuf {
 /// Writes what comes to a file and checks it on the way.
 fn copy(stream: impl Read, staged: &Path, is_json: bool) -> Result<Backup, Failure> {
     let write = |e: &io::Error| Failure::file("write", staged, e);
-    let file = std::fs::OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(staged)
-        .map_err(|e| write(&e))?;
+    let file = data_dir::create_private(staged).map_err(|e| write(&e))?;
     let mut tee = Tee {
         input: stream,
         out: io::BufWriter::with_capacity(1 << 20, file),

@@ -302,6 +302,8 @@ fn export(args: &ExportArgs, config: &Config) -> Result<(), Failure> {
             format!("{dir} holds no CA key: `holdfast authority show` lists the nodes that do"),
         )
     })?;
+    let file = config.data_dir.join("authority.toml");
+    check_is_trusted(&identity::load(&config.data_dir)?, &held, &file)?;
     identity::export_authority(&args.to, &held)?;
     tell_copied(
         args.json,
@@ -325,7 +327,7 @@ fn import(args: &ImportArgs, config: &Config) -> Result<(), Failure> {
 }
 
 /// Refuses a copy of an authority that a node does not trust.
-pub(super) fn check_is_trusted(
+fn check_is_trusted(
     own: &persistence::NodeIdentity,
     copy: &persistence::ClusterCa,
     from: &std::path::Path,

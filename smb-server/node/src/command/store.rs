@@ -1,12 +1,12 @@
 //! `holdfast store`: the records of a node that does not run.
 
+mod certificate;
 mod contents;
 
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
     path::{Path, PathBuf},
-    time::SystemTime,
 };
 
 use clap::{Args, Subcommand};
@@ -23,7 +23,10 @@ use indicatif::ProgressBar;
 use persistence::offline::{self, FileKind, FileReport, OfflineError, Plan, RepairStep, Report};
 use serde::Serialize;
 
-use self::contents::{LogEnd, backup, dump};
+use self::{
+    certificate::certificate,
+    contents::{LogEnd, backup, dump},
+};
 use super::local_audit;
 
 /// `store`.
@@ -37,7 +40,7 @@ pub enum StoreCommand {
     Repair(RepairArgs),
     /// Set the other nodes' addresses after all of them changed offline. Run it on each node
     Address(StoreAddressArgs),
-    /// Issue a new certificate offline. Run it on each stopped node whose certificate has expired
+    /// Issue a new certificate offline. Run it on each stopped node whose certificate is expired or corrupt
     Certificate(StoreCertificateArgs),
     /// Write a backup from a stopped node, for a cluster that has lost its quorum
     Backup(StoreBackupArgs),
@@ -205,47 +208,6 @@ fn address(args: &StoreAddressArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What `store certificate --json` prints.
-#[derive(Debug, Serialize)]
-struct NewCertificate {
-    node: u64,
-    days: i64,
-}
-
-fn certificate(args: &StoreCertificateArgs) -> Result<(), Failure> {
-    let unusable = |e: persistence::PkiError| Failure::new(DATA, e.to_string());
-    let dir = data_dir(&args.dir);
-    let own = identity::load(&dir)?;
-    let authority = match &args.authority {
-        Some(file) => {
-            let copy = identity::import_authority(file)?;
-            super::certificate::check_is_trusted(&own, &copy, file)?;
-            copy
-        }
-        None => identity::load_authority(&dir)?.ok_or_else(|| {
-            let message = format!(
-                "{} does not hold the CA key: export it on another node with `holdfast authority \
-                 export --to FILE`, and pass --authority FILE",
-                dir.display()
-            );
-            Failure::new(NO_INPUT, message)
-        })?,
-    };
-    let issued = authority.issue(own.node_id).map_err(unusable)?;
-    let renewed = issued.trusting(&own.authorities_pem()).map_err(unusable)?;
-    let left_s = renewed.facts().map_err(unusable)?.left_s(SystemTime::now());
-    identity::save(&dir, &renewed)?;
-    let (node, days) = (own.node_id, left_s.div_euclid(24 * 3600));
-    if args.json {
-        return say_json(&NewCertificate { node, days });
-    }
-    say(&format!(
-        "node {node} has a certificate that is valid for {days} days, and uses it after its next \
-         start"
-    ));
-    Ok(())
-}
-
 /// The records below a node's data directory, also when they are gone; or the directory itself.
 fn records(dir: &Path) -> PathBuf {
     if is_data_dir(dir) {
@@ -316,7 +278,9 @@ fn check(args: &StoreDir) -> Result<(), Failure> {
         bar.tick();
     });
     bar.finish_and_clear();
-    let report = report.map_err(failure)?;
+    let mut report = report.map_err(failure)?;
+    let (is_sound, keys) = (report.is_sound(), check_keys(&data_dir(&args.dir), &report));
+    report.problems.extend(keys.iter().map(Failure::to_string));
     let state = offline::read(&dir);
     let log_end = state.as_ref().ok().map(LogEnd::of);
     if args.json {
@@ -327,9 +291,10 @@ fn check(args: &StoreDir) -> Result<(), Failure> {
         log_end.iter().for_each(LogEnd::print);
     }
     match state {
-        _ if !report.is_sound() => {}
+        _ if !is_sound => {}
         // A node that is about to resynchronize has no state.
         Ok(_) | Err(OfflineError::NoState { .. }) => {
+            keys.map_or(Ok(()), Err)?;
             if !args.json {
                 say(NO_CORRUPTION);
             }
@@ -345,6 +310,27 @@ fn check(args: &StoreDir) -> Result<(), Failure> {
             args.dir.display()
         ),
     ))
+}
+
+/// The problem of the node's identity or CA key, if the directory has them.
+fn check_keys(data_dir: &Path, report: &Report) -> Option<Failure> {
+    if !identity::exists(data_dir) {
+        return None;
+    }
+    let own = match identity::load(data_dir) {
+        Ok(own) => own,
+        Err(failure) => return Some(failure),
+    };
+    let owner = report.cluster.zip(report.node);
+    if owner.is_some_and(|owner| owner != (own.cluster, own.node_id)) {
+        let message = format!(
+            "identity.toml is that of node {} of cluster {}, but the database is another node's; \
+             restore the files of one node",
+            own.node_id, own.cluster
+        );
+        return Some(Failure::new(DATA, message));
+    }
+    identity::load_authority(data_dir).err()
 }
 
 fn print_report(report: &Report) {

@@ -11,7 +11,7 @@ use holdfast_admin::{
 use holdfast_base::{
     config::Config,
     current::Current,
-    data::{data_dir, disk_space, moved, server_certificates::ServerCertificates},
+    data::{data_dir, disk_space, identity, moved, server_certificates::ServerCertificates},
     exit::{DATA, Failure, UNAVAILABLE},
     hooks::{Hooks, NodeName},
     process::{
@@ -110,7 +110,7 @@ async fn run(
         acceptor: shown.acceptor()?,
         socket: Socket::open(&config.data_dir)?,
     };
-    let audit = open_audit(&config, identity.node_id)?;
+    let (audit, cluster) = (open_audit(&config, identity.node_id)?, identity.cluster);
     let replication = Replication::start()?;
     let mut options = store_config_of(&config, identity, Some(Arc::clone(&shown)))?;
     let faults = admin::faults::offered();
@@ -121,6 +121,11 @@ async fn run(
         return Ok(());
     };
     let store = store?;
+    // Only now is the cluster certain: the database has confirmed the identity.
+    if let Err(failure) = identity::check_authorities(&config.data_dir, cluster) {
+        store.shutdown().await;
+        return Err(failure);
+    }
     let smb_runtime = SmbRuntime::start()?;
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
     let ceph = Ceph::new(&store, &config.data_dir);

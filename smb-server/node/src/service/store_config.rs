@@ -24,8 +24,6 @@ pub(super) fn store_config_of(
     shown: Option<Arc<ServerCertificates>>,
 ) -> Result<StoreConfig, Failure> {
     let mut options = StoreConfig::new(identity, records_dir(config), config.listen.raft);
-    // Looked at once, so that a damaged file is told now; its key is read when it is needed.
-    identity::load_authority(&config.data_dir)?;
     options.keeper = Some(Arc::new(identity::Files {
         data_dir: config.data_dir.clone(),
         shown,

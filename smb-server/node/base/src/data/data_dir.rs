@@ -10,7 +10,7 @@ use std::{
     io,
     os::{
         fd::{AsFd, BorrowedFd},
-        unix::fs::{DirBuilderExt as _, MetadataExt as _, fchown},
+        unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown},
     },
     path::{Path, PathBuf},
 };
@@ -26,12 +26,20 @@ use crate::{
 const DRAFT: &str = "init.part";
 /// What the names of the product's own files and folders begin with. What operators put beside
 /// them, such as hooks and keys, stays theirs.
-const OWN_NAMES: [&str; 6] = [
+pub const OWN_NAMES: [&str; 14] = [
     "records",
     "audit",
     "identity.",
     "authority.",
     "moved.",
+    "failovers.",
+    "running-",
+    "last-served",
+    "public-addresses",
+    "domain-ids.",
+    "ceph",
+    "changing",
+    "setup.part",
     DRAFT,
 ];
 /// Folders in folders: deeper than any of ours.
@@ -72,6 +80,18 @@ pub fn make(data_dir: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Creates a file that only its owner can read, in place of what an interrupted command has left
+/// under that name. Writing into such a leftover would keep its owner and mode.
+///
+/// # Errors
+/// The disk, or the leftover cannot be removed.
+pub fn create_private(path: &Path) -> io::Result<File> {
+    match std::fs::remove_file(path) {
+        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
+        _ => (File::options().write(true).create_new(true).mode(0o600)).open(path),
+    }
+}
+
 /// Gives a file that root has just made to the owner of a directory.
 pub fn give_to_owner_of(directory: &Path, made: &File) -> io::Result<()> {
     let owner = std::fs::metadata(directory)?;
@@ -94,13 +114,18 @@ pub fn hand_over(data_dir: &Path) -> io::Result<()> {
     hand_over_entries(File::open(data_dir)?.as_fd(), to, DEPTH_MAX)
 }
 
+/// An operator's `ceph.conf` or `ceph-keys` is not the folder `ceph`.
+fn is_own_name(name: &[u8]) -> bool {
+    let is_ours = |own: &&str| name.starts_with(own.as_bytes());
+    OWN_NAMES.iter().any(is_ours) && (name == b"ceph" || !name.starts_with(b"ceph"))
+}
+
 /// `depth`: folders below this one that are entered.
 fn hand_over_entries(folder: BorrowedFd<'_>, to: (Uid, Gid), depth: usize) -> io::Result<()> {
     for entry in Dir::read_from(folder)? {
         let entry = entry?;
         let name = entry.file_name().to_bytes();
-        let is_own =
-            depth < DEPTH_MAX || OWN_NAMES.iter().any(|own| name.starts_with(own.as_bytes()));
+        let is_own = depth < DEPTH_MAX || is_own_name(name);
         if matches!(name, b"." | b"..") || !is_own {
             continue;
         }

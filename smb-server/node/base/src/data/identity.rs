@@ -2,14 +2,14 @@
 
 use std::{
     io::Write as _,
-    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use parking_lot::Mutex;
-use persistence::{ClusterCa, Keeper, NodeIdentity};
+use persistence::{ClusterCa, Keeper, NodeIdentity, PkiError};
 use serde::{Serialize, de::DeserializeOwned};
+use uuid::Uuid;
 
 use super::server_certificates::ServerCertificates;
 use crate::{
@@ -25,6 +25,32 @@ pub(crate) const IDENTITY: &str = "identity.toml";
 pub(crate) const AUTHORITY: &str = "authority.toml";
 const NEXT_AUTHORITY: &str = "authority.next.toml";
 const OLD_AUTHORITY: &str = "authority.old.toml";
+
+/// A file of keys, which its own signatures prove intact.
+trait Keys: Serialize + DeserializeOwned {
+    /// What to do if the file is corrupt.
+    const REMEDY: &str;
+
+    fn verify(&self) -> Result<(), PkiError>;
+}
+
+impl Keys for NodeIdentity {
+    const REMEDY: &str =
+        "run `holdfast store certificate` on the data directory to issue a new one";
+
+    fn verify(&self) -> Result<(), PkiError> {
+        self.verify()
+    }
+}
+
+impl Keys for ClusterCa {
+    const REMEDY: &str = "move it away: a node copies the CA key from another member, or gets it \
+        from an intact export with `holdfast authority import`";
+
+    fn verify(&self) -> Result<(), PkiError> {
+        self.verify()
+    }
+}
 
 /// The node's identity.
 ///
@@ -78,6 +104,23 @@ pub fn load_authority(data_dir: &Path) -> Result<Option<ClusterCa>, Failure> {
     } else {
         Ok(None)
     }
+}
+
+/// Checks the CA keys of a node that starts. One of another cluster is set aside, so that the node
+/// fetches its own from another member.
+///
+/// # Errors
+/// A file is corrupt, or cannot be read or renamed.
+pub fn check_authorities(data_dir: &Path, cluster: Uuid) -> Result<(), Failure> {
+    for path in [AUTHORITY, NEXT_AUTHORITY].map(|name| data_dir.join(name)) {
+        if path.exists() && read::<ClusterCa>(&path)?.cluster != cluster {
+            let aside = path.with_extension("foreign");
+            std::fs::rename(&path, &aside).map_err(|e| Failure::file("set aside", &path, &e))?;
+            tracing::warn!(file = %aside.display(), "the CA key of another cluster was set aside: \
+                this node copies its own from another member");
+        }
+    }
+    Ok(())
 }
 
 /// Keeps the identity.
@@ -193,10 +236,17 @@ pub fn room(data_dir: &Path) -> Result<(u64, u64), Failure> {
     ))
 }
 
-fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {
-    let text = std::fs::read_to_string(path).map_err(|e| Failure::file("read", path, &e))?;
-    toml::from_str(&text)
-        .map_err(|e| Failure::new(DATA, format!("{} is corrupt: {e}", path.display())))
+fn read<T: Keys>(path: &Path) -> Result<T, Failure> {
+    let corrupt = |because: &str| {
+        let message = format!("{} is corrupt: {because}; {}", path.display(), T::REMEDY);
+        Failure::new(DATA, message)
+    };
+    let bytes = std::fs::read(path).map_err(|e| Failure::file("read", path, &e))?;
+    let text = String::from_utf8(bytes).map_err(|_| corrupt("it is not UTF-8"))?;
+    // Without the line that the parser would quote: it may be part of a private key.
+    let keys: T = toml::from_str(&text).map_err(|e| corrupt(e.message()))?;
+    keys.verify().map_err(|e| corrupt(&e.to_string()))?;
+    Ok(keys)
 }
 
 /// To whom a new file belongs.
@@ -208,7 +258,10 @@ enum Owner {
     OfTheDirectory,
 }
 
-fn write<T: Serialize>(path: &Path, value: &T, owner: Owner) -> Result<(), Failure> {
+fn write<T: Keys>(path: &Path, value: &T, owner: Owner) -> Result<(), Failure> {
+    // A peer's corrupt copy must not keep this node from starting.
+    let refused = |e| Failure::new(DATA, format!("{} was not written: {e}", path.display()));
+    value.verify().map_err(refused)?;
     let text = toml::to_string(value).map_err(|e| Failure::new(DATA, e.to_string()))?;
     write_private(path, text.as_bytes(), owner)
 }
@@ -217,13 +270,7 @@ fn write<T: Serialize>(path: &Path, value: &T, owner: Owner) -> Result<(), Failu
 fn write_private(path: &Path, bytes: &[u8], owner: Owner) -> Result<(), Failure> {
     let staged = path.with_extension("new");
     let io = |e: std::io::Error| Failure::file("write", path, &e);
-    let mut file = std::fs::OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&staged)
-        .map_err(io)?;
+    let mut file = data_dir::create_private(&staged).map_err(io)?;
     let directory = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
@@ -255,15 +302,31 @@ mod tests {
         save_authority(dir.path(), &authority).unwrap();
         let loaded = load(dir.path()).unwrap();
         assert_eq!(
-            (loaded.node_id, loaded.cluster, loaded.key_pem),
-            (3, identity.cluster, identity.key_pem)
+            (loaded.node_id, loaded.cluster, &loaded.key_pem),
+            (3, identity.cluster, &identity.key_pem)
         );
         assert_eq!(
             load_authority(dir.path()).unwrap().unwrap().key_pem,
             authority.key_pem
         );
-        std::fs::write(dir.path().join(IDENTITY), "node_id = ").unwrap();
-        assert_eq!(load(dir.path()).unwrap_err().code, DATA);
+        let text = std::fs::read_to_string(dir.path().join(IDENTITY)).unwrap();
+        let other_node = text.replace("node_id = 3", "node_id = 2");
+        let broken_line = text.replace("PRIVATE KEY-----\n", "PRIVATE KEY-----\n\u{7}");
+        for corrupt in [
+            &b"node_id = "[..],
+            b"\xff",
+            other_node.as_bytes(),
+            broken_line.as_bytes(),
+        ] {
+            std::fs::write(dir.path().join(IDENTITY), corrupt).unwrap();
+            let Failure { code, message } = load(dir.path()).unwrap_err();
+            assert!(
+                code == DATA && message.contains("store certificate"),
+                "{message}"
+            );
+            let mut key = loaded.key_pem.lines();
+            assert!(!key.any(|line| message.contains(line)), "{message}");
+        }
     }
 
     /// Root imports an authority, and the node runs as a user of its own.

@@ -11,7 +11,7 @@ use std::{
 use persistence::Store;
 
 use crate::{
-    data::data_dir,
+    data::sealed,
     exit::{DATA, Failure},
 };
 
@@ -25,20 +25,21 @@ fn file(data_dir: &Path) -> PathBuf {
 /// The nodes that were said to have moved.
 ///
 /// # Errors
-/// The file is damaged.
+/// The file is corrupt, or a restored copy.
 pub fn read(data_dir: &Path) -> Result<BTreeMap<u64, String>, Failure> {
     let file = file(data_dir);
-    let text = match fs::read_to_string(&file) {
-        Ok(text) => text,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
-        Err(e) => return Err(Failure::file("read", &file, &e)),
-    };
     let damaged = |because: String| {
-        let again = "rewrite it with `holdfast store address`";
+        let again = "delete it, or rewrite it with `holdfast store address`";
         Failure::new(
             DATA,
-            format!("{} is corrupt: {because}; {again}", file.display()),
+            format!("{} cannot be used: {because}; {again}", file.display()),
         )
+    };
+    let text = match sealed::read(&file) {
+        Ok(text) => text,
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
+        Err(e) if e.kind() == io::ErrorKind::InvalidData => return Err(damaged(e.to_string())),
+        Err(e) => return Err(Failure::file("read", &file, &e)),
     };
     let nodes: BTreeMap<String, String> =
         toml::from_str(&text).map_err(|e| damaged(e.to_string()))?;
@@ -56,9 +57,7 @@ pub fn write(data_dir: &Path, nodes: &BTreeMap<u64, SocketAddr>) -> Result<(), F
         .map(|(id, at)| format!("{id} = \"{at}\"\n"))
         .collect();
     let file = file(data_dir);
-    let written = fs::write(&file, text)
-        .and_then(|()| data_dir::give_to_owner_of(data_dir, &fs::File::open(&file)?));
-    written.map_err(|e| Failure::file("write", &file, &e))
+    sealed::write(&file, &text).map_err(|e| Failure::file("write", &file, &e))
 }
 
 /// Forgets them when this node serves: the nodes have found each other, and have told each other
