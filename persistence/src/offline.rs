@@ -7,10 +7,7 @@ use std::path::Path;
 
 use persistence_model::NodeId;
 use raftstore::environment::Clock;
-pub use raftstore::offline::{
-    FileKind, FileReport, LogEntry, OfflineError, Plan, RepairStep, Replayed, Report, check,
-    dump_log, export, plan, repair,
-};
+pub use raftstore::offline::*;
 
 use crate::cluster::config_record::{CLUSTER_CONFIG_KEY, ClusterConfig};
 use crate::replica::authority::AUTHORITY_KEY;
@@ -23,7 +20,7 @@ use crate::replica::state_machine::StateMachine;
 /// # Errors
 /// The directory is missing or in use, or none of its files yields a state.
 pub fn read(records: &Path) -> Result<Replayed, OfflineError> {
-    raftstore::offline::replay(records, &machine())
+    replay(records, &machine())
 }
 
 /// The certificates of the CAs that the cluster trusts. It lists none before its first CA is
@@ -53,7 +50,7 @@ pub struct Comparison {
 /// As [`read`]; or the state database or the Raft log is corrupt.
 pub fn compare_with_log(records: &Path) -> Result<Comparison, OfflineError> {
     let (stored, replayed) = (machine(), machine());
-    let entries = raftstore::offline::replay_from_start(records, &stored, &replayed)?;
+    let entries = replay_from_start(records, &stored, &replayed)?;
     let (stored, replayed) = (values(&stored), values(&replayed));
     let keys: BTreeSet<&Vec<u8>> = stored.keys().chain(replayed.keys()).collect();
     let differences = keys

@@ -286,6 +286,13 @@ pub enum FindError {
     NoAnswer,
 }
 
+/// [`crate::Admission`] gives its refusals as text.
+impl From<FindError> for String {
+    fn from(error: FindError) -> Self {
+        error.to_string()
+    }
+}
+
 /// Why a change of the membership did not happen.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

@@ -510,6 +510,12 @@ impl JoinToken {
         out
     }
 
+    /// The token as text, with its check digits.
+    #[must_use]
+    pub fn checked(&self) -> String {
+        self.to_string()
+    }
+
     /// Reads a token. Terminals and mail break long lines.
     pub fn parse(text: &str) -> Result<Self, PkiError> {
         let text: String = text.split_whitespace().collect();

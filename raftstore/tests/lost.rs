@@ -224,12 +224,8 @@ async fn the_only_node_that_holds_what_was_acknowledged_throws_nothing_away() {
         offline::repair(&dir, false),
         Err(OfflineError::Refused(_))
     ));
-    let (backup, ..) = offline::export(
-        &offline::replay(&dir, &Map::default()).unwrap(),
-        Default::default(),
-        Vec::new(),
-    )
-    .unwrap();
+    let state = offline::replay(&dir, &Map::default()).unwrap();
+    let (backup, ..) = state.export(Default::default(), Vec::new()).unwrap();
     assert!(
         backup.windows(5).any(|bytes| bytes == b"alice"),
         "what only this node holds can be saved"

@@ -135,7 +135,12 @@ async fn a_sound_directory_is_told_so_and_shown() {
     assert!(entries.iter().any(|(_, command)| command.starts_with(b"k")));
     let state = offline::replay(&dir, &Map::default()).unwrap();
     assert!(state.commit_unknown.is_empty() && state.incomplete.is_none());
-    let keys = state.values.len();
+    let mut keys = 0;
+    offline::dump(&dir, offline::What::State, |_| {
+        keys += 1;
+        Ok(())
+    })
+    .unwrap();
     let (stored, replayed) = (Map::default(), Map::default());
     let applied = offline::replay_from_start(&dir, &stored, &replayed).unwrap();
     assert_eq!(applied, report.snapshot.unwrap() + 1..=state.index);
@@ -145,7 +150,7 @@ async fn a_sound_directory_is_told_so_and_shown() {
         offline::repair(&dir, true).unwrap().steps.is_empty(),
         "nothing to do, nothing done"
     );
-    let (backup, head, size) = offline::export(&state, BTreeMap::new(), Vec::new()).unwrap();
+    let (backup, head, size) = offline::export(&dir, BTreeMap::new(), Vec::new()).unwrap();
     assert_eq!(
         (Some(head.index), size.entries),
         (report.applied, keys as u64)
@@ -369,6 +374,8 @@ async fn the_state_holds_what_was_acknowledged_though_its_database_does_not() {
     assert_eq!((state.index, map.all()), (last, acknowledged));
     assert!(state.values.keys().eq(map.all().keys()));
     assert_eq!(state.incomplete, None);
+    let stale = offline::export(&dir, BTreeMap::new(), Vec::new());
+    assert!(matches!(stale, Err(OfflineError::Refused(_))));
     let unknown = state.commit_unknown.last().unwrap();
     assert_eq!((unknown.index, &unknown.command[..]), (last, &b"k4=v"[..]));
     let is_unknown = |key: &[u8]| state.keys_of_unknown_commit.contains(key);

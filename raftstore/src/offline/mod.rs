@@ -11,12 +11,13 @@ mod dump;
 mod export;
 mod repair;
 mod replay;
+mod without_machine;
 
 pub use check::check;
 pub use dump::{LogEntry, dump_log};
-pub use export::export;
 pub use repair::{Plan, RepairStep, plan, repair};
 pub use replay::{Replayed, replay, replay_from_start};
+pub use without_machine::{Line, What, dump, export};
 
 use std::io;
 use std::path::{Path, PathBuf};

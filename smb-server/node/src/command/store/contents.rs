@@ -20,7 +20,7 @@ pub(super) struct LogEnd {
     /// The last entry in the state.
     replayed: u64,
     replayed_term: u64,
-    commit_unknown: Vec<EntryLine>,
+    commit_unknown: Vec<DumpLine>,
     incomplete: Option<String>,
 }
 
@@ -29,7 +29,7 @@ impl LogEnd {
         Self {
             replayed: state.index,
             replayed_term: state.term,
-            commit_unknown: state.commit_unknown.iter().map(EntryLine::of).collect(),
+            commit_unknown: state.commit_unknown.iter().map(DumpLine::of).collect(),
             incomplete: state.incomplete.clone(),
         }
     }
@@ -51,10 +51,10 @@ impl LogEnd {
     }
 
     fn unknown_commits(&self) -> Option<String> {
-        let (first, last) = (self.commit_unknown.first()?, self.commit_unknown.last()?);
-        let entries = match (first.index, last.index) {
-            (first, last) if first == last => format!("entry {last} is included, but its"),
-            (first, last) => format!("entries {first} to {last} are included, but their"),
+        let (count, last) = (self.commit_unknown.len() as u64, self.replayed);
+        let entries = match count.checked_sub(1)? {
+            0 => format!("entry {last} is included, but its"),
+            more => format!("entries {} to {last} are included, but their", last - more),
         };
         Some(format!("{entries} commit is unknown to this node"))
     }
@@ -73,22 +73,31 @@ impl LogEnd {
     }
 }
 
-/// An entry of the Raft log, without its secrets.
+/// An entry of the Raft log or a record of the state, without its secrets.
 #[derive(Debug, Serialize)]
-struct EntryLine {
-    index: u64,
-    term: u64,
-    leader: u64,
-    time_ms: u64,
-    what: String,
-    command: String,
-    bytes: usize,
-    commit_unknown: bool,
+#[serde(untagged)]
+enum DumpLine {
+    Entry {
+        index: u64,
+        term: u64,
+        leader: u64,
+        time_ms: u64,
+        what: String,
+        command: String,
+        bytes: usize,
+        commit_unknown: bool,
+    },
+    Value {
+        key: String,
+        record: String,
+        bytes: usize,
+        commit_unknown: bool,
+    },
 }
 
-impl EntryLine {
+impl DumpLine {
     fn of(entry: &LogEntry) -> Self {
-        Self {
+        Self::Entry {
             index: entry.index,
             term: entry.term,
             leader: entry.leader,
@@ -100,35 +109,43 @@ impl EntryLine {
         }
     }
 
-    fn text(&self) -> String {
-        format!(
-            "{:>10}  term {:<4} by {:<3} at {:>10} ms  {:<11} {} ({} bytes){}",
-            self.index,
-            self.term,
-            self.leader,
-            self.time_ms,
-            self.what,
-            self.command,
-            self.bytes,
-            unknown_mark(self.commit_unknown)
-        )
+    fn print(&self, is_json: bool) -> Result<(), Failure> {
+        if is_json {
+            return say_json(self);
+        }
+        say(&self.text());
+        Ok(())
     }
-}
 
-/// A record of the state, without its value.
-#[derive(Debug, Serialize)]
-struct ValueLine {
-    key: String,
-    record: String,
-    bytes: usize,
-    commit_unknown: bool,
-}
-
-fn unknown_mark(commit_unknown: bool) -> &'static str {
-    if commit_unknown {
-        ", commit unknown"
-    } else {
-        ""
+    fn text(&self) -> String {
+        let (start, bytes, commit_unknown) = match self {
+            Self::Entry {
+                index,
+                term,
+                leader,
+                time_ms,
+                what,
+                command,
+                bytes,
+                commit_unknown,
+            } => {
+                let place = format!("{index:>10}  term {term:<4} by {leader:<3}");
+                let start = format!("{place} at {time_ms:>10} ms  {what:<11} {command}");
+                (start, bytes, commit_unknown)
+            }
+            Self::Value {
+                key,
+                record,
+                bytes,
+                commit_unknown,
+            } => (format!("{record:<14} {key}"), bytes, commit_unknown),
+        };
+        let mark = if *commit_unknown {
+            ", commit unknown"
+        } else {
+            ""
+        };
+        format!("{start} ({bytes} bytes){mark}")
     }
 }
 
@@ -142,12 +159,8 @@ pub(super) fn dump(args: &DumpArgs) -> Result<(), Failure> {
 
 fn dump_log(dir: &Path, is_json: bool) -> Result<(), Failure> {
     let shown = offline::dump_log(dir, |entry| {
-        let line = EntryLine::of(&entry);
-        if is_json {
-            return say_json(&line).map_err(|failure| io::Error::other(failure.message));
-        }
-        say(&line.text());
-        Ok(())
+        let printed = DumpLine::of(&entry).print(is_json);
+        printed.map_err(|failure| io::Error::other(failure.message))
     });
     shown.map_err(failure)
 }
@@ -155,19 +168,13 @@ fn dump_log(dir: &Path, is_json: bool) -> Result<(), Failure> {
 fn dump_state(dir: &Path, is_json: bool) -> Result<(), Failure> {
     let state = offline::read(dir).map_err(failure)?;
     for (key, value) in &state.values {
-        let line = ValueLine {
+        let line = DumpLine::Value {
             key: hex::encode(key),
             record: persistence::describe_key(key),
             bytes: value.len(),
             commit_unknown: state.keys_of_unknown_commit.contains(key),
         };
-        if is_json {
-            say_json(&line)?;
-        } else {
-            let mark = unknown_mark(line.commit_unknown);
-            let (record, key, bytes) = (line.record, line.key, line.bytes);
-            say(&format!("{record:<14} {key} ({bytes} bytes){mark}"));
-        }
+        line.print(is_json)?;
     }
     let log_end = LogEnd::of(&state);
     log_end.unknown_commits().iter().for_each(|it| warn(it));
@@ -227,7 +234,8 @@ fn write_backup(state: &Replayed, to: &Path) -> Result<(), Failure> {
         .into_iter()
         .filter_map(|(key, note)| Some((key.to_owned(), note?)))
         .collect();
-    let written = offline::export(state, notes, io::BufWriter::new(file))
+    let written = state
+        .export(notes, io::BufWriter::new(file))
         .map_err(|error| Failure::new(IO, format!("{}: {error}", to.display())))
         .and_then(|(out, _, _)| {
             let file = out.into_inner().map_err(|e| io(e.into_error()))?;
