@@ -53,6 +53,7 @@ mod silence;
 mod simulation;
 mod stalled_disk;
 mod storage;
+mod stored;
 mod time_machine;
 mod volume_ids;
 mod volumes;
