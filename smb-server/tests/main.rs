@@ -39,6 +39,7 @@ mod same_handle;
 mod sealing;
 mod session;
 mod session_keys;
+mod share_formats;
 mod share_health;
 mod share_options;
 mod shared_storage;

@@ -269,6 +269,81 @@ async fn a_prepared_directory_is_not_taken_for_a_private_bin() {
     );
 }
 
+/// Lets a local program change alice's bin between two deletions, and returns what is kept.
+async fn kept_after(change: impl FnOnce(&Path)) -> Vec<String> {
+    let directory = tempfile::tempdir().unwrap();
+    let rig = share(directory.path(), &["a", "b", "c"]);
+    let bins = directory.path().join(".recycle");
+    delete(&rig, &["a"]).await;
+    let mut bob = connect(&rig, "bob", "hidden").await;
+    mark(&mut bob, "c", DELETE).await.unwrap();
+    change(&bins);
+    delete(&rig, &["b"]).await;
+    let mut found = kept(&bins);
+    found.retain(|path| !path.ends_with("/c"));
+    found
+}
+
+#[tokio::test]
+async fn a_restored_bin_takes_files_only_if_it_is_private_and_the_deleters() {
+    for (script, expected) in [
+        (
+            "cp -a alice x; rm -r alice; mv x alice",
+            ["alice/a", "alice/b"],
+        ),
+        // As from a cluster in which the name is another account's.
+        ("mv alice x; mv bob alice", ["alice (2)/b", "x/a"]),
+        ("chmod 777 alice", ["alice (2)/b", "alice/a"]),
+    ] {
+        let kept = kept_after(|bins| run(script, bins)).await;
+        assert_eq!(kept, expected, "{script}");
+    }
+    let damage = |bins: &Path| replace_attribute(&bins.join("alice"), "NTACL", "damaged");
+    assert_eq!(kept_after(damage).await, ["alice (2)/b", "alice/a"]);
+}
+
+/// In the namespace that the server uses.
+fn replace_attribute(path: &Path, name: &str, value: &str) {
+    let flags = rustix::fs::XattrFlags::REPLACE;
+    let set =
+        |space| rustix::fs::setxattr(path, format!("{space}.{name}"), value.as_bytes(), flags);
+    set("security").or_else(|_| set("user")).unwrap();
+}
+
+#[tokio::test]
+async fn a_bin_of_another_owner_takes_no_files() {
+    lab::require!(lab::Need::Root);
+    let kept = kept_after(|bins| run("chown -R 4321 alice", bins)).await;
+    assert_eq!(kept, ["alice (2)/b", "alice/a"]);
+}
+
+#[tokio::test]
+async fn a_file_with_any_label_is_kept_in_the_bin_of_its_share() {
+    for (label, bin) in [
+        // Stale, or from another cluster: the account is unknown, and the directory is gone.
+        (
+            "S-1-5-21-1-2-3-4\ncarl\nS-1-5-21-1-2-3-4\n\ngone/f",
+            "carl/gone/f",
+        ),
+        ("damaged", "SYSTEM/"),
+        // A local user wants a bin in a directory of his choice.
+        ("S-1-5-18\nSYSTEM\nS-1-5-18\nd\nd/f", "SYSTEM/"),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let rig = share(directory.path(), &["d/f"]);
+        let mut bob = connect(&rig, "bob", "hidden").await;
+        let reading = read_open(&mut bob, r"d\f").await.unwrap();
+        let mut alice = Machine::new(&rig, 1, "plain").await;
+        mark(&mut alice, r"d\f", POSIX_DELETE).await.unwrap();
+        let aside = &files_in(&directory.path().join(smb_backend::name::SET_ASIDE))[0];
+        replace_attribute(aside, "holdfast.deletion", label);
+        bob.close(reading).await;
+        let kept = kept(&directory.path().join(".recycle"));
+        assert!(kept.len() == 1 && kept[0].starts_with(bin), "{kept:?}");
+        assert_eq!(directory.path().join("d").read_dir().unwrap().count(), 0);
+    }
+}
+
 #[tokio::test]
 async fn a_file_that_another_user_closes_last_goes_to_its_deleter() {
     for flags in [DELETE, POSIX_DELETE] {

@@ -1,5 +1,6 @@
-//! What tests need from their machine, and the namespaces in which they run.
+//! What tests need from their machine, the namespaces in which they run, and their fuzz corpora.
 
+pub mod fuzz;
 mod namespaces;
 mod needs;
 

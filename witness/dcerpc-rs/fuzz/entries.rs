@@ -3,17 +3,22 @@
 //! interface of the crate.
 #![allow(dead_code, reason = "each target calls one of them")]
 
+#[path = "parameters.rs"]
+mod parameters;
+#[path = "round_trip.rs"]
+mod round_trip;
+#[path = "services.rs"]
+mod services;
+
 use std::sync::Arc;
 
 use dcerpc_rs::connection::{Action, Connection, ConnectionConfig, run};
 use dcerpc_rs::epm::{Endpoint, EndpointMapper, ServedAt, Tower};
-use dcerpc_rs::interface::mgmt::{InterfaceIdsAnswer, MGMT, StatisticsAnswer, managed};
+use dcerpc_rs::interface::mgmt::{MGMT, managed};
 use dcerpc_rs::interface::srvsvc::declaration::{
-    ServerInfoAnswer, ShareEnumAnswer, ShareEnumRequest, ShareInfoAnswer, ShareInfoRequest,
-    TimeOfDayAnswer,
+    ShareEnumRequest, ShareInfoAnswer, ShareInfoRequest,
 };
-use dcerpc_rs::interface::srvsvc::{self, SRVSVC, ServerIdentity, ShareInfo, ShareProvider};
-use dcerpc_rs::interface::wkssvc::WorkstationInfoAnswer;
+use dcerpc_rs::interface::srvsvc::{self, SRVSVC};
 use dcerpc_rs::ndr::Parameters;
 use dcerpc_rs::pdu::{
     Bind, BindAck, BindNak, ContextElement, FaultBody, Frame, PacketType, Request, Response,
@@ -21,7 +26,7 @@ use dcerpc_rs::pdu::{
 };
 use dcerpc_rs::syntax::{NDR20, NDR64};
 use dcerpc_rs::{
-    AssociationGroups, Client, ClientConfig, EndpointMap, Identity, Interrupter, Limits, SyntaxId,
+    AssociationGroups, Client, ClientConfig, EndpointMap, Interrupter, Limits, SyntaxId,
     TransferSyntax,
 };
 use futures::FutureExt;
@@ -111,36 +116,14 @@ fn act(connection: &mut Connection, action: Action, config: &ConnectionConfig) -
     }
 }
 
-/// A stub of one of the declared interfaces: a decoded value survives a round trip unchanged.
+/// A choice of parameters and transfer syntax, and a stub.
 pub(crate) fn stubs(data: &[u8]) {
-    let Some((choice, stub)) = data.split_first() else {
-        return;
-    };
-    let syntax = TransferSyntax::ALL[usize::from(choice & 1)];
-    match choice >> 1 {
-        0 => again::<ShareEnumRequest>(stub, syntax),
-        1 => again::<ShareEnumAnswer>(stub, syntax),
-        2 => again::<ShareInfoRequest>(stub, syntax),
-        3 => again::<ShareInfoAnswer>(stub, syntax),
-        4 => again::<ServerInfoAnswer>(stub, syntax),
-        5 => again::<TimeOfDayAnswer>(stub, syntax),
-        6 => again::<WorkstationInfoAnswer>(stub, syntax),
-        7 => again::<InterfaceIdsAnswer>(stub, syntax),
-        _ => again::<StatisticsAnswer>(stub, syntax),
-    }
+    round_trip::one_of(parameters::CHECKS, data);
 }
 
-fn again<P: Parameters + PartialEq + std::fmt::Debug>(stub: &[u8], syntax: TransferSyntax) {
-    let Ok(parameters) = P::from_stub(stub, syntax) else {
-        return;
-    };
-    let written = parameters.to_stub(syntax);
-    assert_eq!(P::from_stub(&written, syntax).as_ref(), Ok(&parameters));
-    let other = TransferSyntax::ALL[usize::from(syntax == TransferSyntax::Ndr20)];
-    assert_eq!(
-        P::from_stub(&parameters.to_stub(other), other),
-        Ok(parameters)
-    );
+/// A choice of service and transfer syntax, and calls.
+pub(crate) fn services(data: &[u8]) {
+    services::call_all(data);
 }
 
 /// The endpoint mapper, and with it a tower: an operation's number and its stub.
@@ -250,30 +233,6 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-struct OneShare;
-
-impl ShareProvider for OneShare {
-    fn is_administrator(&self, _caller: Option<&Identity>) -> bool {
-        true
-    }
-
-    fn server(&self) -> ServerIdentity {
-        ServerIdentity {
-            name: "FS1".into(),
-            domain: "D".into(),
-            comment: String::new(),
-            version: (10, 0),
-        }
-    }
-
-    fn shares(&self, _caller: Option<&Identity>) -> Vec<ShareInfo> {
-        vec![ShareInfo {
-            name: "share".into(),
-            ..ShareInfo::default()
-        }]
-    }
-}
-
 fn config(limits: Limits) -> ConnectionConfig {
     let map = EndpointMap::new();
     map.insert(Endpoint {
@@ -282,7 +241,7 @@ fn config(limits: Limits) -> ConnectionConfig {
         annotation: "shares".into(),
     });
     let interfaces = dcerpc_rs::InterfaceSet::from(EndpointMapper::new(map))
-        .with(Arc::new(srvsvc::interface(Arc::new(OneShare))));
+        .with(Arc::new(srvsvc::interface(Arc::new(services::Provider))));
     ConnectionConfig {
         interfaces: managed(interfaces),
         security: None,

@@ -27,6 +27,7 @@ fn every_entry(data: &[u8]) {
     entries::frames(data);
     entries::connection(data);
     entries::stubs(data);
+    entries::services(data);
     entries::mapper(data);
     entries::client(data);
 }
@@ -42,6 +43,13 @@ fn the_corpus_of_the_tree_is_taken() {
     }
     assert!(count >= 10, "{count} inputs");
     entries::seeds().iter().for_each(|seed| every_entry(seed));
+}
+
+#[test]
+fn changed_parameters_and_calls_do_no_harm() {
+    let corpus = |target| format!("{}/fuzz/corpus/{target}", env!("CARGO_MANIFEST_DIR"));
+    lab::fuzz::replay(corpus("stubs"), 5000, entries::stubs);
+    lab::fuzz::replay(corpus("services"), 500, entries::services);
 }
 
 /// Changes some bytes, and says how much of the end is left.

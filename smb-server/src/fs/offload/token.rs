@@ -72,8 +72,18 @@ impl Token {
 }
 
 #[cfg(test)]
+#[path = "../../../fuzz/entries/offload_token.rs"]
+mod fuzz_entry;
+
+#[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_fuzz_corpus_passes() {
+        let corpus = concat!(env!("CARGO_MANIFEST_DIR"), "/fuzz/corpus/offload_token");
+        lab::fuzz::replay(corpus, 2000, fuzz_entry::offload_token);
+    }
 
     #[test]
     fn the_bytes_are_those_that_other_versions_read() {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use smb_backend::{
-    Backend, BackendError, CreateArgs, DescriptorStore, FileKind, OpenHow, RelPath, Stability,
-    StoredDescriptor,
+    Backend, BackendError, CreateArgs, DescriptorStore, FileKind, Label, OpenHow, RelPath,
+    Stability, StoredDescriptor, Want,
 };
 use smb_proto::info::NotifyAction;
 use smb_types::CreateDisposition;
@@ -159,6 +159,20 @@ impl<'a> Bins<'a> {
             home: self.backend.resolve_links(&home)?,
             path: real,
         }))
+    }
+
+    /// The place that the label of a set-aside file names. On NFS a local user can write the label,
+    /// and must not choose the directory in which the server creates a bin.
+    pub(super) fn checked(&self, place: Place, set_aside: &RelPath) -> Place {
+        let is_home = |home: &RelPath| {
+            let opened = self.backend.open(home, &OpenHow::existing(Want::PATH_ONLY));
+            let owner = opened.map(|it| it.file.extras()?.label(Label::HomeOwner).ok()?);
+            home.components().count() == 1 || matches!(owner, Ok(Some(_)))
+        };
+        if place.home.is_root() || (self.features.home_folders && is_home(&place.home)) {
+            return place;
+        }
+        Place::unknown(set_aside)
     }
 
     /// The directories whose `.recycle` may take the file that is now at `from`, outermost first.

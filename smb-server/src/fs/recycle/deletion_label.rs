@@ -1,9 +1,9 @@
 //! The label of a file that is marked for deletion (docs/formats/records.md).
 
-use smb_backend::{BackendError, BackendFile, Label, RelPath};
+use smb_backend::{BackendError, BackendFile, Label};
 use smb_types::Sid;
 
-use super::bins::Place;
+use super::{bins::Place, label_text::LabelText};
 use crate::access::{Asker, Identity};
 
 /// Who deletes a file.
@@ -62,31 +62,23 @@ impl DeletionLabel {
     }
 
     fn encode(&self) -> String {
-        let Deleter {
-            identity,
-            acting_as,
-        } = &self.deleter;
-        let mut text = format!("{}\n{}\n{acting_as}", identity.sid, identity.name);
-        if let Some(Place { home, path }) = &self.place {
-            text.extend(["\n", home.as_str(), "\n", path.as_str()]);
-        }
-        text
+        let (deleter, place) = (self.deleter.clone(), self.place.clone());
+        let text = LabelText {
+            deleter: deleter.identity.sid,
+            bin: deleter.identity.name,
+            acting_as: deleter.acting_as,
+            place: place.map(|place| (place.home, place.path)),
+        };
+        text.encode()
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut lines = str::from_utf8(bytes).ok()?.split('\n');
+        let text = LabelText::decode(bytes)?;
         let deleter = Deleter {
-            identity: Identity::new(lines.next()?.parse().ok()?, lines.next()?.to_owned()),
-            acting_as: lines.next()?.parse().ok()?,
+            identity: Identity::new(text.deleter, text.bin),
+            acting_as: text.acting_as,
         };
-        let path = |text: &str| RelPath::parse_smb(&text.replace('/', "\\")).ok();
-        let place = match lines.next() {
-            None => None,
-            Some(home) => Some(Place {
-                home: path(home)?,
-                path: path(lines.next()?)?,
-            }),
-        };
+        let place = text.place.map(|(home, path)| Place { home, path });
         Some(Self { deleter, place })
     }
 }

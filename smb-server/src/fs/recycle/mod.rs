@@ -8,6 +8,7 @@
 mod bins;
 mod deletion_label;
 mod expiry;
+mod label_text;
 
 use std::sync::Arc;
 
@@ -221,7 +222,7 @@ pub(crate) fn keep(
     let label = DeletionLabel::read(&*file)?;
     let place = match &label {
         _ if !path.is_set_aside() => bins.place_of(&path)?,
-        Some(label) => label.place.clone(),
+        Some(label) => (label.place.clone()).map(|place| bins.checked(place, &path)),
         // It is being replaced, and goes to the bin under its other name.
         None if metadata.links > 1 => None,
         None => Some(Place::unknown(&path)),
