@@ -56,14 +56,13 @@ pub use own_file::{OwnFile, UntrustedFile};
 pub use parallel::{allows_further_threads, forbid_further_threads};
 pub use path::{PATH_BYTES_MAX, PathError, RelPath};
 pub use posix::{
-    CephClient, CephMount, CoherenceCheck, JournalFlusher, KernelLease, LAYER_ENTRIES_MAX,
-    LargeValues, MountPoints, NameChange, NamePeers, Observed, Observer, OutsideChange,
-    OutsideKind, ProgramRunner, RemovedShares, RootId, RootStatus, Sight, SnapshotJob,
-    SnapshotMade, SnapshotProgress, SnapshotTool, change_for_check, check_large_values,
-    ensure_marker, forget_unmounted, has_retired_values, inspect_root, is_out_of_space,
-    is_same_directory, is_same_volume, look_for_check, probe_storage_at, recent_name_changes,
-    replace_marker, reserved_name_above, run_programs_with, set_share_roots, volume_of_marker,
-    wait_for_mount_of, waits_for_program,
+    CephClient, CephMount, CoherenceCheck, JournalFlusher, KernelLease, LargeValues, MountPoints,
+    NameChange, NamePeers, Observed, Observer, OutsideChange, OutsideKind, ProgramRunner,
+    RemovedShares, RootId, RootStatus, Sight, SnapshotJob, SnapshotMade, SnapshotProgress,
+    SnapshotTool, change_for_check, check_large_values, ensure_marker, forget_unmounted,
+    has_retired_values, inspect_root, is_out_of_space, is_same_directory, is_same_volume,
+    look_for_check, probe_storage_at, recent_name_changes, replace_marker, reserved_name_above,
+    run_programs_with, set_share_roots, volume_of_marker, wait_for_mount_of, waits_for_program,
 };
 pub use posix::{
     CephDaemon, CephLayout, CephPool, CephSpace, ceph_snapshot_directory, set_managed_layout,

@@ -96,7 +96,7 @@ fn layer() -> (tempfile::TempDir, std::sync::Arc<dyn Backend>) {
         writable: true,
     };
     let progress = smb_backend::SnapshotProgress::default();
-    let made = share.make_snapshot_lazily(&job, &progress).unwrap();
+    let made = share.make_snapshot(&job, &progress).unwrap();
     (dir, share.snapshot(&made.location, 7).unwrap())
 }
 

@@ -137,7 +137,6 @@ pub use own::{is_server_user, untrusted_files};
 pub use reserved_names::reserved_name_above;
 pub use rewrite::Rewrite;
 pub use share_mounts::ShareMount;
-pub use snapshot::LAYER_ENTRIES_MAX;
 pub use striping::{DirectoryStriping, Striping, stripe_directory};
 pub use visibility::VisibilityFile;
 pub use volumes::{FileSystem, forget_unmounted, set_former_share_roots, set_share_roots};
@@ -198,7 +197,6 @@ impl PosixBackend {
             volume,
             supplement: None,
             below: None,
-            condition: Default::default(),
             search: Default::default(),
         };
         let mounts = share_mounts::ShareMounts::new(&root);

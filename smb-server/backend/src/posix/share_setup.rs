@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::{
     PosixBackend,
     ceph::{CephMount, is_cephfs},
-    large::Condition,
     marker,
     mount_rules::{Fence, Rules},
     mounts,
@@ -47,16 +46,5 @@ impl PosixBackend {
                     .spawn(admit),
             );
         }
-    }
-}
-
-impl PosixBackend {
-    /// Refuses large values until this says that all nodes can read them. Counts once.
-    pub fn keep_large_values_if(&self, all_read_them: impl Fn() -> bool + Send + Sync + 'static) {
-        self.shared
-            .home
-            .large
-            .condition
-            .get_or_init(|| Condition(Box::new(all_read_them)));
     }
 }

@@ -183,16 +183,6 @@ fn the_first_format_is_read() {
 }
 
 #[test]
-fn nothing_moves_while_another_node_could_not_read_it() {
-    let (dir, fs) = share();
-    fs.keep_large_values_if(|| false);
-    make(&fs, "a", b"");
-    assert!(make(&fs, "a:s", b"small").set_len(LARGE as u64).is_err());
-    assert_eq!(read(&fs, "a:s"), b"small");
-    sh(&dir, "test ! -e .holdfast-volume.large");
-}
-
-#[test]
 fn a_replaced_link_leaves_the_values_of_its_target() {
     let (dir, fs) = with_stream();
     sh(&dir, "touch new other; ln -s a one; ln -s a two");

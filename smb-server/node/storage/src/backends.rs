@@ -181,7 +181,7 @@ impl SnapshotMaker for Storage {
         progress: &SnapshotProgress,
     ) -> Result<SnapshotContent, MakerError> {
         let (backend, job) = (self.open(&order.share)?, self.job(order)?);
-        let made = backend.make_snapshot_lazily(&job, progress);
+        let made = backend.make_snapshot(&job, progress);
         let SnapshotMade {
             location,
             bytes,

@@ -17,7 +17,7 @@ use std::{
     io::{Read as _, Write as _},
     os::fd::OwnedFd,
     path::PathBuf,
-    sync::{Arc, OnceLock},
+    sync::Arc,
 };
 
 use aws_lc_rs::digest::{SHA256, digest};
@@ -91,19 +91,9 @@ pub(super) struct LargeStore {
     pub(super) supplement: Option<Supplement>,
     /// Of a writable layer that starts empty: the root of its snapshot.
     pub(super) below: Option<Arc<OwnedFd>>,
-    pub(super) condition: OnceLock<Condition>,
     pub(super) search: Arc<search::Search>,
     /// The last listing of its unattached annexes (`moves`). It is nearly always empty.
     pub(super) unattached: parking_lot::Mutex<Option<(std::time::Instant, Arc<[String]>)>>,
-}
-
-/// Whether the store may be written.
-pub(super) struct Condition(pub(super) Box<dyn Fn() -> bool + Send + Sync>);
-
-impl std::fmt::Debug for Condition {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Condition")
-    }
 }
 
 impl LargeStore {
@@ -168,10 +158,6 @@ impl LargeStore {
     }
 
     fn part(&self, name: &str) -> Result<OwnedFd> {
-        if self.condition.get().is_some_and(|holds| !holds.0()) {
-            return Err(Errno::NOSPC);
-        }
-
         tree::own_directory(tree::own_directory(&self.root, STORE)?, name)
     }
 

@@ -30,7 +30,6 @@ use crate::{OwnFile, Result};
 pub(super) use job::SNAPSHOTS;
 pub use job::{SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
 
-pub use self::layer::lifecycle::LAYER_ENTRIES_MAX;
 pub(super) use layer::{Layer, LayeredFile, Overlay, OverlayState};
 pub(super) use supplement::Supplement;
 
@@ -65,29 +64,8 @@ impl PosixBackend {
         }
     }
 
-    /// Makes a snapshot like [`Self::make_snapshot`], but a writable layer starts empty, so its
-    /// time does not depend on the number of files. Version 0.3.0 cannot open such a layer.
-    ///
-    /// # Errors
-    /// For the operator. Parts may be left for [`Self::remove_snapshot`].
-    pub fn make_snapshot_lazily(
-        &self,
-        job: &SnapshotJob,
-        progress: &SnapshotProgress,
-    ) -> io::Result<SnapshotMade> {
-        if !job.writable || job.tool != SnapshotTool::Ceph {
-            return self.make_snapshot(job, progress);
-        }
-        let read_only = SnapshotJob {
-            writable: false,
-            ..job.clone()
-        };
-        let mut made = self.make_snapshot(&read_only, progress)?;
-        layer::lifecycle::make_empty(&self.shared.root, job, &mut made)?;
-        Ok(made)
-    }
-
-    /// Makes a snapshot. A writable layer on CephFS gets a copy of the whole tree.
+    /// Makes a snapshot. A writable layer on CephFS starts empty, so its time does not depend on the
+    /// number of files.
     ///
     /// # Errors
     /// For the operator. Parts may be left for [`Self::remove_snapshot`].
@@ -125,9 +103,6 @@ impl PosixBackend {
             }
             SnapshotTool::Ceph => {
                 made.location = cephfs::make(root, name)?;
-                if job.writable {
-                    layer::lifecycle::make(root, job, progress, &mut made)?;
-                }
             }
             SnapshotTool::Program(path) => made.location = by_program(path, job)?,
         }
@@ -138,7 +113,16 @@ impl PosixBackend {
                 &path,
             );
         }
-        self.supplement(job, began, progress, &mut made)?;
+        if job.writable && job.tool == SnapshotTool::Ceph {
+            let read_only = SnapshotJob {
+                writable: false,
+                ..job.clone()
+            };
+            self.supplement(&read_only, began, progress, &mut made)?;
+            layer::lifecycle::make_empty(root, job, &mut made)?;
+        } else {
+            self.supplement(job, began, progress, &mut made)?;
+        }
         Ok(made)
     }
 
@@ -166,19 +150,6 @@ impl PosixBackend {
         paths.sort();
         paths.dedup();
         Ok(paths)
-    }
-
-    /// Tells whether [`Self::make_snapshot`] fits in the time of a backup: a snapshot that needs a
-    /// writable layer may have [`LAYER_ENTRIES_MAX`] files and directories.
-    ///
-    /// # Errors
-    /// The share cannot be read.
-    pub fn is_small_enough(&self, job: &SnapshotJob) -> io::Result<bool> {
-        let (needs_layer, mut left) = (
-            job.writable && job.tool == SnapshotTool::Ceph,
-            LAYER_ENTRIES_MAX,
-        );
-        Ok(!needs_layer || layer::lifecycle::fits(&self.shared.root, 0, &mut left)?)
     }
 
     /// Removes as much of a snapshot as there is.
@@ -283,7 +254,6 @@ impl PosixBackend {
             volume: share.home.large.volume,
             supplement: Some(Supplement::new(&share.root, location)),
             below,
-            condition: Default::default(),
             unattached: Default::default(),
             search: share.home.large.search.of_snapshot(location),
         };

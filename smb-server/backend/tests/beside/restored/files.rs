@@ -291,7 +291,7 @@ fn layer(share: &Share, at: u8) {
     let (fs, mut job) = (share.open().unwrap(), job(&at.to_string(), None));
     (job.tool, job.writable) = (SnapshotTool::Ceph, true);
     job.directory = share.root.display().to_string();
-    let made = fs.make_snapshot_lazily(&job, &SnapshotProgress::default());
+    let made = fs.make_snapshot(&job, &SnapshotProgress::default());
     let layer = fs.snapshot(&made.unwrap().location, 7).unwrap();
     make(&*layer, "new", &[at]);
 }

@@ -6,24 +6,18 @@ use std::{
 };
 
 use rustix::{
-    fs::{self, AtFlags, FileType, Mode, OFlags},
+    fs::{self, Mode, OFlags},
     io::Errno,
 };
 
-use super::{BASE, FILES, Layer, MAPS, SUFFIX, overlay};
+use super::{BASE, MAPS, SUFFIX, overlay};
 use crate::{
-    name::MARKER,
     own_file::OwnFile,
     posix::{
-        snapshot::{SNAPSHOTS, SnapshotJob, SnapshotMade, SnapshotProgress, copies},
+        snapshot::{SNAPSHOTS, SnapshotJob, SnapshotMade},
         tree,
     },
 };
-
-/// Most files and directories of a snapshot whose layer copies the whole tree, as
-/// [`crate::PosixBackend::make_snapshot`] does: the backup program keeps its writers frozen
-/// meanwhile.
-pub const LAYER_ENTRIES_MAX: usize = 5000;
 
 /// Creates the directory of a layer over the snapshot at `location`; returns it and its name.
 fn begin(root: &OwnedFd, job: &SnapshotJob, location: &str) -> io::Result<(OwnedFd, String)> {
@@ -52,13 +46,16 @@ pub(in crate::posix::snapshot) fn make_empty(
 }
 
 /// Puts a layer with a copy of the whole tree over the snapshot that `made` names, and names the
-/// layer instead.
+/// layer instead. Stored snapshots have such layers.
+#[cfg(test)]
 pub(in crate::posix::snapshot) fn make(
     root: &OwnedFd,
     job: &SnapshotJob,
-    progress: &SnapshotProgress,
+    progress: &crate::SnapshotProgress,
     made: &mut SnapshotMade,
 ) -> io::Result<()> {
+    use super::{FILES, Layer};
+    use crate::posix::snapshot::copies;
     let (directory, name) = begin(root, job, &made.location)?;
     let layer = Layer {
         maps: tree::own_directory(&directory, MAPS)?,
@@ -81,28 +78,4 @@ pub(in crate::posix::snapshot) fn remove(root: &OwnedFd, snapshot: &str) -> Resu
     all.map_or(Ok(()), |all| {
         tree::remove(&all, format!("{snapshot}{SUFFIX}").as_str())
     })
-}
-
-/// Counts the entries of a tree against `left`; false as soon as there are more.
-pub(in crate::posix::snapshot) fn fits(
-    directory: &OwnedFd,
-    depth: usize,
-    left: &mut usize,
-) -> Result<bool, Errno> {
-    let mut names = tree::names(directory)?;
-    names.retain(|name| !name.as_bytes().starts_with(MARKER.as_bytes()));
-    let Some(rest) = left.checked_sub(names.len()) else {
-        return Ok(false);
-    };
-    *left = rest;
-    for name in names.iter().filter(|_| depth < tree::DEPTH_MAX) {
-        let stat = tree::found(fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW))?;
-        if stat.is_some_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::Directory)
-            && let Some(inner) = tree::found(tree::directory(directory, name))?
-            && !fits(&inner, depth + 1, left)?
-        {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    lifecycle::{fits, make, remove},
+    lifecycle::{make, remove},
     *,
 };
 use crate::{
@@ -156,15 +156,5 @@ fn the_bytes_of_a_block_map_stay() {
     assert_eq!(
         hex::encode(&map[8192..]),
         "ffffffff000000000100000002000000"
-    );
-}
-
-#[test]
-fn entries_are_counted_up_to_the_limit() {
-    let dir = layered(&[1]);
-    let root = std::fs::File::open(dir.path()).unwrap().into();
-    assert_eq!(
-        [2, 3].map(|mut left| fits(&root, 0, &mut left).unwrap()),
-        [false, true]
     );
 }

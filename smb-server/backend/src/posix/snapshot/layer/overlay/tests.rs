@@ -34,7 +34,7 @@ impl Share {
         };
         let made = self
             .live()
-            .make_snapshot_lazily(&job, &SnapshotProgress::default());
+            .make_snapshot(&job, &SnapshotProgress::default());
         assert_eq!(made.unwrap().location, LOCATION);
     }
 
@@ -111,7 +111,7 @@ fn a_commit_touches_no_entry_and_reading_creates_none() {
     let root = share.0.path();
     std::fs::create_dir(root.join(".snap")).unwrap();
     std::fs::create_dir(root.join("many")).unwrap();
-    for number in 0..=crate::LAYER_ENTRIES_MAX {
+    for number in 0..=5000 {
         std::fs::write(root.join(format!("many/{number}")), "").unwrap();
     }
     let events = inotify::init(inotify::CreateFlags::NONBLOCK).unwrap();
@@ -123,7 +123,7 @@ fn a_commit_touches_no_entry_and_reading_creates_none() {
     std::fs::rename(root.join("many"), share.snapshot().join("many")).unwrap();
     let fs = share.node();
     let names = open(&fs, "many").names().unwrap();
-    assert_eq!(names.len(), crate::LAYER_ENTRIES_MAX + 1);
+    assert_eq!(names.len(), 5000 + 1);
     assert_eq!(read(&*open(&fs, r"MANY\7")), []);
     assert_eq!(share.count(""), 3);
     assert_eq!([CHANGED, "maps"].map(|part| share.count(part)), [0, 0]);
