@@ -67,6 +67,7 @@ pub use fs::FileOp;
 pub use fs::{apple_double, deletion, exclusive_open, home_folders, journal, recycle};
 pub use limits::{Limit, Limits};
 pub use peers::Peers;
+pub use recovery::RecoveryDoubt;
 pub use recovery::StorageRecovery;
 pub use share_maker::ShareMaker;
 pub use state::Server;

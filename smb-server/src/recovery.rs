@@ -36,10 +36,13 @@ pub trait StorageRecovery: Send + Sync {
     /// Describes the blocked file at a path of the share, with backslashes.
     ///
     /// # Errors
-    /// Any doubt whether its data can be read, or could still change. The text is for the log.
+    /// Any doubt whether its data can be read, or could still change.
     fn inspect<'a>(
         &'a self,
         file: FileKey,
         path: &'a str,
-    ) -> BoxFuture<'a, Result<BlockedFile, String>>;
+    ) -> BoxFuture<'a, Result<BlockedFile, RecoveryDoubt>>;
 }
+
+/// The error of a storage for which a file gets no journal. It is only logged.
+pub type RecoveryDoubt = Box<dyn std::error::Error + Send + Sync>;

@@ -97,12 +97,16 @@ impl StorageRecovery for Storage {
         Some("/volumes/data/moved".to_owned())
     }
 
-    fn inspect<'a>(&'a self, _: FileKey, _: &'a str) -> BoxFuture<'a, Result<BlockedFile, String>> {
+    fn inspect<'a>(
+        &'a self,
+        _: FileKey,
+        _: &'a str,
+    ) -> BoxFuture<'a, Result<BlockedFile, smb_server::RecoveryDoubt>> {
         let file = BlockedFile::new(self.file.metadata().unwrap(), 100, Arc::new(self.clone()));
         Box::pin(async {
             (self.is_blocked.load(SeqCst) && self.has_plain_layout.load(SeqCst))
                 .then_some(file)
-                .ok_or_else(String::new)
+                .ok_or_else(|| "not blocked".into())
         })
     }
 }

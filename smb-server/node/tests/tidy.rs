@@ -651,7 +651,6 @@ const RELEASED_STRING_ERRORS: &[&str] = &[
     "raftstore/src/config.rs try_out",
     "raftstore/src/machine.rs load",
     "raftstore/src/store/reach.rs finds",
-    "smb-server/src/recovery.rs inspect",
 ];
 
 #[test]

@@ -89,11 +89,11 @@ impl StorageRecovery for Service {
         &'a self,
         key: FileKey,
         path: &'a str,
-    ) -> BoxFuture<'a, Result<BlockedFile, String>> {
+    ) -> BoxFuture<'a, Result<BlockedFile, smb_server::RecoveryDoubt>> {
         Box::pin(async move {
             tokio::time::sleep(self.call_time()).await;
             if !self.is_blocked(key.inode) {
-                return Err("it is not being recovered".to_owned());
+                return Err("it is not being recovered".into());
             }
             let file = self.open(path).expect("the disks stay");
             let mut metadata = file.metadata().expect("the file is open");

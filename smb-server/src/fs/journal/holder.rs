@@ -227,7 +227,8 @@ impl Holder {
                 .backends()
                 .recovery(record.share)
                 .ok_or("its storage is not managed")?;
-            storage.inspect(self.key(), &path).await
+            let blocked = storage.inspect(self.key(), &path).await;
+            blocked.map_err(|doubt| doubt.to_string())
         };
         let is_new = record.id == self.by.token;
         let load = self.call(move |names| {

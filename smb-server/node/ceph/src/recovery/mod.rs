@@ -319,12 +319,8 @@ impl StorageRecovery for CephRecovery {
         &'a self,
         file: FileKey,
         path: &'a str,
-    ) -> BoxFuture<'a, Result<BlockedFile, String>> {
-        Box::pin(async move {
-            self.describe(file, path)
-                .await
-                .map_err(|error| error.to_string())
-        })
+    ) -> BoxFuture<'a, Result<BlockedFile, smb_server::RecoveryDoubt>> {
+        Box::pin(async move { Ok(self.describe(file, path).await?) })
     }
 }
 

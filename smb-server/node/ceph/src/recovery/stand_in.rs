@@ -44,11 +44,11 @@ impl StorageRecovery for StandIn {
         &'a self,
         key: FileKey,
         _: &'a str,
-    ) -> BoxFuture<'a, Result<BlockedFile, String>> {
+    ) -> BoxFuture<'a, Result<BlockedFile, smb_server::RecoveryDoubt>> {
         let link = self.0.join(key.inode.to_string());
         Box::pin(may_hang::run(move || {
             let blocked = File::open(link).and_then(|file| describe(key, file));
-            blocked.map_err(|error| error.to_string())
+            Ok(blocked?)
         }))
     }
 }
