@@ -230,14 +230,8 @@ impl Scenario {
         let fault = match (self, number) {
             (Self::AllLosePower, 0..2) => Fault::PowerLoss(all),
             (Self::MajorityLosesPower, 0..2) => Fault::PowerLoss(majority),
-            (Self::OneAfterTheOther, 0..4) => Fault::PowerLoss(
-                [if number.is_multiple_of(2) {
-                    leader
-                } else {
-                    next
-                }]
-                .into(),
-            ),
+            (Self::OneAfterTheOther, 0 | 2) => Fault::PowerLoss([leader].into()),
+            (Self::OneAfterTheOther, 1 | 3) => Fault::PowerLoss([next].into()),
             (Self::AllKilled, 0..2) => Fault::Kill(all),
             (Self::LeaderCutOff, 0) => Fault::Partition {
                 side: [leader].into(),

@@ -90,6 +90,10 @@ impl Store {
     }
 }
 
+fn refused(error: impl std::error::Error) -> Answer {
+    Answer::Refused(error.to_string())
+}
+
 impl Parts {
     async fn answer(&self, from: NodeId, call: Call) -> Answer {
         match call {
@@ -140,10 +144,9 @@ impl Parts {
             }
             Call::Certify { public_key } => self.certificates.certify(from, &public_key).await,
             Call::AuthorityKey => self.certificates.give_key(from).await,
-            Call::Certificates => self.certificates.report().await.map_or_else(
-                |error| Answer::Refused(error.to_string()),
-                Answer::Certificates,
-            ),
+            Call::Certificates => {
+                (self.certificates.report().await).map_or_else(refused, Answer::Certificates)
+            }
             Call::Leave => {
                 self.membership.leave().await;
                 Answer::Done
@@ -155,11 +158,9 @@ impl Parts {
             }
             Call::Consent { grip } => self.proposer.consent(grip).await,
             Call::BringOpens => self.proposer.bring_all().await,
-            Call::FindNewcomer { address, mark } => (self.node.raft.finds(&address, mark).await)
-                .map_or_else(
-                    |error| Answer::Refused(error.to_string()),
-                    |()| Answer::Done,
-                ),
+            Call::FindNewcomer { address, mark } => {
+                (self.node.raft.finds(&address, mark).await).map_or_else(refused, |()| Answer::Done)
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The start of a node whose directory is void: it keeps nothing but its vote.
 
-use std::io;
+use std::{io, path::Path};
 
 use super::log::scan::{self, Contents, ScanError};
 use super::log::segments::Checkpoint;
@@ -45,17 +45,10 @@ impl Database {
             disk.remove(&path).map_err(start)?;
         }
         // The vote stands in the new log before the old one goes, whatever happens in between.
-        let mut highest = 0;
         let old = disk.list(&folder).map_err(start)?;
-        for path in &old {
-            let number = path
-                .file_stem()
-                .and_then(|stem| stem.to_str())
-                .and_then(|stem| u32::from_str_radix(stem, 16).ok());
-            highest = highest.max(number.unwrap_or(0));
-        }
+        let highest = old.iter().filter_map(|path| number_of(path)).max();
         let contents = Contents {
-            end: log::record::LogPosition::new(highest + 1, log::record::HEAD_BYTES),
+            end: log::record::LogPosition::new(highest.unwrap_or(0) + 1, log::record::HEAD_BYTES),
             ..Contents::default()
         };
         let mut checkpoint = Checkpoint::new();
@@ -90,4 +83,9 @@ impl Database {
         self.last_run.doubt = Some(because);
         Ok(())
     }
+}
+
+/// The number in the name of a log segment.
+fn number_of(path: &Path) -> Option<u32> {
+    u32::from_str_radix(path.file_stem()?.to_str()?, 16).ok()
 }

@@ -650,7 +650,6 @@ const RELEASED_STRING_ERRORS: &[&str] = &[
     "raftstore/src/config.rs admit",
     "raftstore/src/config.rs try_out",
     "raftstore/src/machine.rs load",
-    "raftstore/src/store/reach.rs finds",
 ];
 
 #[test]
@@ -684,7 +683,7 @@ fn errors_that_leave_a_crate_are_types() {
                 let name = name.split(['(', '<']).next().unwrap_or_default();
                 found.insert(format!(
                     "{} {name}",
-                    file.strip_prefix(root()).unwrap().display()
+                    file.strip_prefix(root()).expect("in the tree").display()
                 ));
             }
         }

@@ -171,6 +171,7 @@ impl BackendFile for AfpInfo {
         fn allocated_ranges(range: Range, limit: usize) -> Result<Vec<Range>>;
         fn set_sparse(sparse: bool) -> Result<()>;
         fn kernel_handle() -> Option<Vec<u8>>;
+        fn file_system_id() -> Result<u64>;
         fn extras() -> Option<&dyn FileExtras>;
     }
 }

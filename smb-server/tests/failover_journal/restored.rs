@@ -149,7 +149,8 @@ async fn any_other_unknown_journal_blocks_its_file_until_an_operator_decides() {
     let written: Event = |it| it.file.write_at(0, b"new", Stability::Stable).unwrap();
     let replaced: Event = |it| it.replace(&path("vm"), b"old data");
     // The last column: the file after `apply`. None: the journal can only be discarded.
-    let table: [(&[Event], &str, Option<&[u8]>); 9] = [
+    type Row<'a> = (&'a [Event], &'a str, Option<&'a [u8]>);
+    let table: [Row<'_>; 9] = [
         (&[written], "has changed", Some(b"new writes")),
         (&[replaced], "another file", Some(b"old writes")),
         (&[Storage::copy_journal], "is a copy", Some(b"old writes")),

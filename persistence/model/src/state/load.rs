@@ -218,14 +218,7 @@ impl Loader {
                 self.index.open(&r);
                 state.opens.insert(r.id, r).is_none()
             }
-            Record::File(mut r) => {
-                share_paths(state, &mut r);
-                self.index.file(&r);
-                if r.opens.is_empty() {
-                    state.stored_split.insert(r.key);
-                }
-                state.files.insert(r.key, r).is_none()
-            }
+            Record::File(r) => self.insert_file(r),
             Record::Share(r) => state.shares.insert(r.id, r).is_none(),
             Record::User(r) => {
                 self.index.user(&r);
@@ -273,6 +266,15 @@ impl Loader {
                 true
             }
         }
+    }
+
+    fn insert_file(&mut self, mut file: Box<FileState>) -> bool {
+        share_paths(&self.state, &mut file);
+        self.index.file(&file);
+        if file.opens.is_empty() {
+            self.state.stored_split.insert(file.key);
+        }
+        self.state.files.insert(file.key, file).is_none()
     }
 
     /// Builds the indexes.

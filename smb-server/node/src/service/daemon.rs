@@ -160,13 +160,17 @@ async fn run(
         orderly.cancel();
     }
     service_manager::stopping();
-    // Clients are let go first, so that they move while this node can still say where to.
-    stop.cancel();
-    tasks.close();
-    wait_for_connections(&tasks).await;
-    store.shutdown().await;
+    stop_services(&stop, &tasks, &store).await;
     hand_over(&config.data_dir);
     why
+}
+
+/// Clients are let go first, so that they move while this node can still say where to.
+async fn stop_services(stop: &CancellationToken, tasks: &TaskTracker, store: &Store) {
+    stop.cancel();
+    tasks.close();
+    wait_for_connections(tasks).await;
+    store.shutdown().await;
 }
 
 async fn wait_for_connections(tasks: &TaskTracker) {

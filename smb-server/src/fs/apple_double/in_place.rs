@@ -392,6 +392,10 @@ impl BackendFile for InPlaceStream {
         Ok(())
     }
 
+    fn file_system_id(&self) -> Result<u64> {
+        self.base.file_system_id()
+    }
+
     fn kernel_handle(&self) -> Option<Vec<u8>> {
         self.base.kernel_handle()
     }

@@ -62,9 +62,12 @@ fn damaged_paths(fs: &PosixBackend) -> Vec<String> {
     (paths.filter_map(|path| Some(path.rsplit_once('/')?.1.to_owned()))).collect()
 }
 
+/// Extended attributes, by their names.
+type Attributes = Vec<(String, Vec<u8>)>;
+
 /// Gives `f` the attributes that `source` returns, and checks what is seen of it. Then it changes
 /// and deletes `f`, and checks that `other` is whole.
-fn judge(source: fn(&TempDir, &Share) -> Vec<(String, Vec<u8>)>, check: fn(&PosixBackend, Seen)) {
+fn judge(source: fn(&TempDir, &Share) -> Attributes, check: fn(&PosixBackend, Seen)) {
     let dir = tempfile::tempdir().unwrap();
     let share = Share::new(&dir, "share", 1);
     let fs = share.open().unwrap();

@@ -119,7 +119,7 @@ pub(super) const DIRECTORY_MODE: Kind<String> = Kind::form("OCTAL", |text| {
 pub(super) const CA_TIMEOUT: Kind<u32> = Kind::form("SECONDS", |text| {
     let seconds = text.trim().trim_end_matches('s').trim_end().parse();
     let seconds = seconds.ok().filter(|s| *s <= CA_TIMEOUT_S_MAX);
-    seconds.ok_or_else(|| ValueError::Seconds(CA_TIMEOUT_S_MAX))
+    seconds.ok_or(ValueError::Seconds(CA_TIMEOUT_S_MAX))
 });
 pub(super) const BREAK_TIMEOUT: Kind<BreakTimeoutChoice> =
     Kind::words(&["default", "downgrade", "revoke"], |text| {

@@ -438,7 +438,7 @@ fn interface_of(
             .iter()
             .find(|found| found.interface_name == name)
             .ok_or_else(|| PlaceError::NoSuchInterface(name.to_owned()))?,
-        None => all.iter().find(fits).ok_or_else(|| PlaceError::NoSubnet {
+        None => all.iter().find(fits).ok_or(PlaceError::NoSubnet {
             address: subnet.address,
             prefix: subnet.prefix,
         })?,

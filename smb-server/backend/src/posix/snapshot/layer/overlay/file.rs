@@ -243,6 +243,7 @@ impl BackendFile for OverlayFile {
         fn read_at(offset: u64, buffer: &mut [u8]) -> usize;
         fn read_onto(offset: u64, length: usize, out: &mut Vec<u8>) -> usize;
         fn last_change() -> FileTime;
+        fn file_system_id() -> u64;
         fn eas() -> Vec<Ea>;
         fn streams() -> Vec<StreamInfo>;
         fn allocated_ranges(range: Range, limit: usize) -> Vec<Range>;
