@@ -59,37 +59,43 @@ impl VolumeOwner {
             return Ok(());
         }
         let cache = PageCache::below(&root);
+        let replace = || {
+            let text = marker::text(uuid, found.is_taken_over);
+            marker::make(&root, &(text + &self.line()), true)
+        };
         match open_for_writing(&root, &found).and_then(|file| cache.prepare_reading(file)) {
-            Ok(file) => self
-                .append(&file.into(), cache)
-                .map_err(|source| BackendError::Io {
+            Ok(file) => match self.append(&file.into(), cache) {
+                Ok(true) => Ok(()),
+                Ok(false) => replace(),
+                Err(source) => Err(BackendError::Io {
                     op: "write",
                     path: MARKER.to_owned(),
                     source,
                 }),
+            },
             // The marker belongs to another user.
-            Err(Errno::ACCESS | Errno::PERM) => {
-                marker::make(&root, &(marker::text(uuid, false) + &self.line()), true)
-            }
+            Err(Errno::ACCESS | Errno::PERM) => replace(),
             Err(errno) => Err(error("open", MARKER, errno)),
         }
     }
 
     /// Writes in place: on NFS and GlusterFS, replacing the marker could fail the reads of nodes
     /// that serve the share. Nodes that do this at the same time write at the same offset.
-    fn append(&self, file: &std::fs::File, cache: PageCache) -> std::io::Result<()> {
+    /// False: the marker is so long that nobody would read the line.
+    fn append(&self, file: &std::fs::File, cache: PageCache) -> std::io::Result<bool> {
         let mut bytes = vec![0; BYTES_MAX];
         let length = cache.read_up_to(file, &mut bytes, 0)?;
         bytes.truncate(length);
         if Self::parse(&String::from_utf8_lossy(&bytes)).is_some() {
-            return Ok(());
+            return Ok(true);
         }
         let separator = if bytes.ends_with(b"\n") { "" } else { "\n" };
-        file.write_all_at(
-            format!("{separator}{}", self.line()).as_bytes(),
-            length as u64,
-        )?;
-        file.sync_all()
+        let line = format!("{separator}{}", self.line());
+        if length + line.len() > BYTES_MAX {
+            return Ok(false);
+        }
+        file.write_all_at(line.as_bytes(), length as u64)?;
+        file.sync_all().map(|()| true)
     }
 
     /// Makes this cluster the owner, whichever cluster the marker names. Versions before 0.4.0 do
