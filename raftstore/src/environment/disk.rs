@@ -8,10 +8,10 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -160,11 +160,14 @@ impl Disk for SystemDisk {
     }
 
     fn identity(&self, path: &Path) -> io::Result<Option<FileIdentity>> {
-        let file = std::fs::metadata(path)?;
-        let born = file.created().ok();
-        let born = born.and_then(|born| born.duration_since(UNIX_EPOCH).ok());
+        use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+        let wanted = StatxFlags::INO | StatxFlags::BTIME;
+        let file = statx(CWD, path, AtFlags::empty(), wanted)?;
+        let has_birth = file.stx_mask & StatxFlags::BTIME.bits() != 0;
+        let seconds = u64::try_from(file.stx_btime.tv_sec).ok().filter(|_| has_birth);
+        let born = seconds.map(|seconds| Duration::new(seconds, file.stx_btime.tv_nsec));
         Ok(Some(FileIdentity {
-            inode: file.ino(),
+            inode: file.stx_ino,
             born_ns: born.map_or(0, |born| born.as_nanos()),
         }))
     }
