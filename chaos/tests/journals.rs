@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use chaos::client::{ClientError, ClientIdentity, OpenPlan, Session, Tree, Try};
-use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, Storage};
+use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PLAIN_SHARE, Storage};
 use smb_types::{FileId, NtStatus};
 
 use crate::samba_tools::{has, operator, until};
@@ -51,6 +51,9 @@ impl World {
         let at = |name: &str| folder.path().join(name);
         for directory in ["blocked", "backup", "shares"] {
             fs::create_dir(at(directory)).unwrap();
+        }
+        for share in [CA_SHARE, PLAIN_SHARE] {
+            fs::create_dir(at("shares").join(share)).unwrap();
         }
         fs::write(at("start"), START).unwrap();
         fs::set_permissions(at("start"), fs::Permissions::from_mode(0o755)).unwrap();
