@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use chaos::cluster::program_beside_us;
 use holdfast_base::config::{Config, Ports};
-use holdfast_base::data::sealed;
+use holdfast_base::data::{identity, sealed};
 
 /// The user of a node that does not run as root, and another unprivileged user.
 const SERVICE: u32 = 65534;
@@ -57,7 +57,10 @@ impl Machine {
         node.stop();
         let moved = format!("address 2={}:1", machine.address);
         machine.on_data(&moved).unwrap();
-        machine.save_earlier(files(&machine.file("running")).into_iter().filter(of_a_run));
+        machine.save_earlier(
+            name,
+            files(&machine.file("running")).into_iter().filter(of_a_run),
+        );
 
         let node = machine.serve().unwrap();
         run("authority renew");
@@ -96,7 +99,7 @@ impl Machine {
 
     /// Saves the data directory, with the entries that a running node has, and those that need a
     /// domain, Ceph, clients or an interrupted command.
-    fn save_earlier(&self, of_a_run: impl Iterator<Item = PathBuf>) {
+    fn save_earlier(&self, name: &str, of_a_run: impl Iterator<Item = PathBuf>) {
         let earlier = self.earlier();
         copy(&self.data(), &earlier);
         of_a_run.for_each(|file| copy(&file, &earlier.join(file.file_name().unwrap())));
@@ -104,7 +107,18 @@ impl Machine {
             copy(&earlier.join("authority.toml"), &earlier.join(name));
         }
         sealed::write(&earlier.join("domain-ids.ldif"), "uidNumber: 1000\n").unwrap();
+        let failover = serde_json::json!({
+            "node": 2, "name": format!("{name}-peer"), "incarnation": 4, "ended": "t",
+            "cause": "silent", "notices": 0, "clients": [], "log_time_ms": 7, "is_complete": true,
+            "kept": 0, "lost": 0, "waiting": 0, "files": []
+        });
+        let now_ms = u64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+        let failovers = serde_json::json!({
+            "cluster": identity::load(&earlier).unwrap().cluster.to_string(),
+            "failovers": [[now_ms, {"index": 1, "number": 0}, failover]]
+        });
         for (name, text) in [
+            ("failovers.json", &*failovers.to_string()),
             ("public-addresses", "192.0.2.1\n"),
             ("last-served", ""),
             ("changing", "0"),

@@ -172,6 +172,10 @@ fn is_used_or_refused(
         Remedy::MoveAway | Remedy::Delete => remove(&path),
         Remedy::Permission => own.hand_over(),
     }
+    // Once it can be read, it is a restored copy.
+    if (entry, *remedy) == ("moved.toml", Remedy::Permission) {
+        return is_used_or_refused(own, entry, &[Remedy::Delete], how);
+    }
     let node = own.serve();
     let node = node.map_err(|refusal| format!("{remedy:?} does not help: {refusal}"))?;
     is_correct(own, entry, how, node).map(|()| format!("used after {remedy:?}"))
@@ -194,6 +198,11 @@ fn is_correct(own: &Machine, entry: &str, how: Return, node: machine::Node) -> R
     ensure(is_audited || is_reported, "a change is not audited")?;
     let failovers = own.run("failovers --json")?;
     ensure(!failovers.contains("other"), "a foreign failover is shown")?;
+    let is_own_history = (entry, how) == ("failovers.json", Return::Stale);
+    ensure(
+        !is_own_history || failovers.contains("own-peer"),
+        "its failovers are lost",
+    )?;
     keys_are_current(own, entry)?;
     node.stop();
     ensure(!logged("had crashed"), "a crash is reported that never was")?;
@@ -290,8 +299,12 @@ async fn a_stale_data_directory_loses_no_acknowledged_change() {
     cluster.restart(2).await.unwrap();
     cluster.wait_ready().await.unwrap();
     kill(&mut cluster, 1).await;
-    let add = ["group", "add", "acknowledged", "--if-missing"];
-    until(async || cluster.command(0, &add).await.unwrap().0 == Some(0)).await;
+    until(async || {
+        let add = cluster.command(0, &["group", "add", "acknowledged"]).await;
+        let (code, said) = add.unwrap();
+        code == Some(0) || said.contains("exists")
+    })
+    .await;
     kill(&mut cluster, 0).await;
     kill(&mut cluster, 2).await;
     copy(&saved, &data);

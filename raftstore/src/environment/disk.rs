@@ -164,7 +164,9 @@ impl Disk for SystemDisk {
         let wanted = StatxFlags::INO | StatxFlags::BTIME;
         let file = statx(CWD, path, AtFlags::empty(), wanted)?;
         let has_birth = file.stx_mask & StatxFlags::BTIME.bits() != 0;
-        let seconds = u64::try_from(file.stx_btime.tv_sec).ok().filter(|_| has_birth);
+        let seconds = u64::try_from(file.stx_btime.tv_sec)
+            .ok()
+            .filter(|_| has_birth);
         let born = seconds.map(|seconds| Duration::new(seconds, file.stx_btime.tv_nsec));
         Ok(Some(FileIdentity {
             inode: file.stx_ino,

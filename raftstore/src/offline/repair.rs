@@ -13,6 +13,7 @@ use crate::storage::shutdown_marker::{self, Doubt, Mark};
 use crate::storage::{DATABASE, DirectoryIdentity, IDENTITY};
 
 use super::check::examine;
+use super::replay::is_only_member;
 use super::{DataDirectory, FileKind, OfflineError, Report, failed, owner_of};
 
 /// What a repair does.
@@ -117,9 +118,14 @@ pub fn repair(dir: &Path, refill: bool) -> Result<Plan, OfflineError> {
         let because = "the corrupt data cannot be rebuilt from this directory. If other nodes of the cluster run, run this again with --refill: the node discards its database and resynchronizes. If this was the only node, restore a backup";
         return Err(OfflineError::Refused(because.to_owned()));
     }
+    // The only member has no leader to wait for, and no other node to give a second vote to.
+    let doubt = match contents.filter(|_| plan.steps.contains(&RepairStep::Distrust)) {
+        Some(log) if is_only_member(&place, &log)? => Doubt::PowerLost,
+        _ => Doubt::Repaired,
+    };
     let keep = set_up_keep(&place)?;
     for step in &plan.steps {
-        carry_out(&place, step, &keep)?;
+        carry_out(&place, step, &keep, doubt)?;
     }
     plan.kept_in = Some(keep);
     Ok(plan)
@@ -140,7 +146,12 @@ fn set_up_keep(place: &DataDirectory) -> Result<PathBuf, OfflineError> {
     )))
 }
 
-fn carry_out(place: &DataDirectory, step: &RepairStep, keep: &Path) -> Result<(), OfflineError> {
+fn carry_out(
+    place: &DataDirectory,
+    step: &RepairStep,
+    keep: &Path,
+    doubt: Doubt,
+) -> Result<(), OfflineError> {
     match step {
         RepairStep::SetAside { path } | RepairStep::MakeStateAnew { path } => set_aside(path, keep),
         RepairStep::Refill => {
@@ -159,7 +170,7 @@ fn carry_out(place: &DataDirectory, step: &RepairStep, keep: &Path) -> Result<()
             // Of no boot: the power may have been lost since, and the end of the log with it.
             let mark = Mark::InDoubt {
                 boot_id: String::new(),
-                because: Doubt::Repaired,
+                because: doubt,
             };
             shutdown_marker::write(place.disk.as_ref(), &place.dir, &mark)
                 .map_err(failed("write", &shutdown_marker::path(&place.dir)))

@@ -10,6 +10,7 @@ use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
+use openraft::EntryPayload;
 use uuid::Uuid;
 
 use super::check::{read_state, words};
@@ -189,6 +190,22 @@ pub(super) fn caches(place: &DataDirectory) -> Result<Vec<Cache>, OfflineError> 
             }),
     );
     Ok(caches)
+}
+
+/// Tells whether the node is the only member of its cluster, by the end of its log.
+pub(super) fn is_only_member(place: &DataDirectory, log: &Contents) -> Result<bool, OfflineError> {
+    let caches = caches(place)?;
+    let usable = caches.iter().filter(|it| explained(it.last(), log).is_ok());
+    let Some(start) = usable.max_by_key(|cache| cache.last()) else {
+        return Ok(false);
+    };
+    let mut members: Vec<u64> = start.progress.members().into_keys().collect();
+    for entry in (log.entries.iter()).filter(|entry| Some(entry.log_id) > start.last()) {
+        if let EntryPayload::Membership(new) = read_entry(log, entry)?.payload {
+            members = new.nodes().map(|(id, _)| *id).collect();
+        }
+    }
+    Ok(members == [place.known_owner()?.node_id])
 }
 
 /// The last entry that is known to be committed: a cache holds only such entries.

@@ -543,6 +543,8 @@ pub(crate) fn newest(database: &Database) -> io::Result<Option<(SnapshotFile, He
         // One failed read proves no damage, and the state may have to be rebuilt from this file.
         match read().or_else(|_: io::Error| read()) {
             Ok((head, bytes)) => return Ok(Some((SnapshotFile::new(path, bytes), head))),
+            // The file may be whole, and a repair would not help.
+            Err(err) if err.kind() == io::ErrorKind::PermissionDenied => return Err(err),
             // Nothing is lost: the state itself is in the database, and the next snapshot is made
             // from it.
             Err(err) => {

@@ -137,7 +137,7 @@ impl StateStore {
                 None => {
                     let because = "it does not match the Raft log, and there is no Raft snapshot \
                          to rebuild it from";
-                    return Err(start(database.damaged("the state", &because)));
+                    return Err(start(io::Error::new(io::ErrorKind::InvalidData, because)));
                 }
             };
         }

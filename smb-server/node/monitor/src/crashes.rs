@@ -35,7 +35,9 @@ pub fn unreported(data_dir: &Path) -> BTreeSet<Incarnation> {
                 .parse()
                 .ok()?;
             let read = sealed::read(&file.path());
-            let is_copy = read.is_err_and(|error| error.kind() == io::ErrorKind::InvalidData);
+            // A node can read the files that it has written.
+            let of_copy = [io::ErrorKind::InvalidData, io::ErrorKind::PermissionDenied];
+            let is_copy = read.is_err_and(|error| of_copy.contains(&error.kind()));
             (!is_copy).then_some(number)
         })
         .map(Incarnation)

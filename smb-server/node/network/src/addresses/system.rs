@@ -103,6 +103,16 @@ struct Keeper {
 /// The process that does it does not work.
 pub async fn remove_former(data_dir: &Path) -> io::Result<()> {
     let file = data_dir.join(FILE);
+    // A file that cannot be read may name addresses.
+    if let Err(error) = std::fs::File::options().read(true).write(true).open(&file)
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        let because = format!(
+            "{}: {error}: check its owner and permissions",
+            file.display()
+        );
+        return Err(io::Error::new(error.kind(), because));
+    }
     if !named(&file).is_empty() {
         Keeper::start(&file).await?;
     }
