@@ -97,14 +97,16 @@ fn forty_seeds_of_failover_journals_lose_no_write() {
     assert_good(&series(Program::Journal, None));
 }
 
-/// The commands that the SMB server does not propose for a request on a file.
+/// The commands that the SMB server does not propose for a request on a file. Those of failover
+/// journals have their own simulation.
 const NOT_OF_CLIENTS: &str = "ClusterInit NodeJoin NodeEnd NodeDrain NodeRemove NodeListen Expire \
     DateNote Delegate BringOpens Flush Consented Address Snapshot Shadow Fence ShareAdd ShareChange \
     ShareRemove ShareMove ShareReport ShareOptionSet UserAdd UserMap UserSetPassword UserEnable \
     ShareDefine Volume Configure \
     UserRemove UserUnlock GroupAdd GroupChange GroupRemove GroupMember TokenAdd TokenUse \
     AdminTokenAdd AdminTokenRemove SessionClose OpenClose ClientBlock ClientUnblock ClusterSet \
-    DomainSet LogonFailed LogonSucceeded SetOpenClass ClusterKeyCreate ClusterOptionSet";
+    DomainSet LogonFailed LogonSucceeded SetOpenClass ClusterKeyCreate ClusterOptionSet \
+    Keytab Incident Storage Journal";
 /// Commands that need a file system that hangs, or a client that loses its last channel at the
 /// moment of a break: the tests of `smb-server` cause them.
 const NOT_SIMULATED: &str = "ReclaimWaits BreakUndeliverable";
@@ -119,7 +121,7 @@ const REFUSED_IN_MEMORY: [FileOp; 3] = [
 
 #[test]
 fn simulated_clients_cause_every_command_and_file_operation() {
-    let source = include_str!("../../persistence/model/src/command/mod.rs");
+    let source = include_str!("../../persistence/model/src/command/variants.rs");
     let variants = source
         .lines()
         .skip_while(|line| *line != "pub enum Command {");
