@@ -410,6 +410,128 @@ async fn a_link_to_a_directory_is_a_junction_for_windows() {
     assert_eq!(target.as_deref(), Some(r"\??\C:\data\a\d"));
 }
 
+/// A share with the folder `d`, its link `in`, and a copy of what is known about `d`.
+fn with_junction() -> Share {
+    let share = Share::new("mkdir d e; touch d/f; ln -s d in", []);
+    share.sh(&format!("{STATE_OF_TARGET} >before"));
+    share
+}
+
+/// The change time shows any change of attributes, streams or permissions.
+const STATE_OF_TARGET: &str = "stat -c '%n %a %u %g %y %z' d d/*";
+
+// MS-FSA 2.1.5.1
+// FILE_OPEN_REPARSE_POINT opens the reparse point itself, which is an empty directory.
+#[tokio::test]
+async fn the_handle_of_a_junction_reaches_nothing_of_its_target() {
+    let share = with_junction();
+    share.rig.add_alice_to("Administrators");
+    let mut client = share.windows().await;
+    for (number, access) in (1..).zip([AccessMask::MAXIMUM_ALLOWED, AccessMask::FILE_ALL]) {
+        let mut request = unfollowed("IN", access);
+        request.create_options |= CreateOptions::DIRECTORY_FILE;
+        let link = client.open(&request).await;
+        assert!(client.list(link).await.is_empty());
+        client.close(link).await;
+        let first = client.open(&persistent(request.clone(), number)).await;
+        client = share.lose(client).await;
+        let link = client.open(&reclaiming(request, number, first)).await;
+        assert!(client.list(link).await.is_empty());
+
+        // Only where ACLs are protected attributes does a link store one.
+        let everyone = Ace::allow(Sid::everyone(), AccessMask::FILE_ALL, AceFlags::NONE);
+        let stored = client.set(&with_dacl(link, everyone)).await;
+        let is_protected = lab::Need::SecurityAttributes.is_met();
+        assert_eq!(
+            stored,
+            is_protected.then_some(()).ok_or(NtStatus::ACCESS_DENIED)
+        );
+        // FileBasicInformation (MS-FSCC 2.4.7): four times, and the attributes.
+        let basic = |time: u64, attributes: u64| {
+            let fields = [0, 0, time, 0, attributes].map(u64::to_le_bytes);
+            SetInfoRequest::file(4, link, fields.concat())
+        };
+        client.set(&basic(130 << 50, 0x80)).await.unwrap();
+        assert_eq!(client.set(&basic(0, 2)).await, Err(NtStatus::ACCESS_DENIED));
+        let header = [TAG_MOUNT_POINT.to_le_bytes(), [0; 4]].concat();
+        let removed = client.fsctl(link, code::DELETE_REPARSE_POINT, &header);
+        assert_eq!(removed.await, Err(NtStatus::ACCESS_DENIED));
+        client.close(link).await;
+    }
+    let stream = CreateRequest {
+        create_disposition: CreateDisposition::OpenIf,
+        ..unfollowed("in:s", AccessMask::WRITE_DATA)
+    };
+    assert_eq!(client.create(&stream).await, Err(NtStatus::ACCESS_DENIED));
+    share.sh(&format!("{STATE_OF_TARGET} | cmp before"));
+}
+
+#[tokio::test]
+async fn a_junction_is_renamed_and_deleted_without_its_target() {
+    let share = with_junction();
+    let mut client = share.windows().await;
+    // Whoever has the target open is not in the way, and neither is a POSIX open of the link.
+    let unshared = CreateRequest {
+        share_access: smb_types::ShareAccess::NONE,
+        ..existing("d")
+    };
+    client.open(&unshared).await;
+    let mut linux = share.linux().await;
+    let of_linux = linux.open(&itself("in")).await;
+    for (from, to) in [("in", "IN"), ("in", r"e\in")] {
+        let request = unfollowed(from, AccessMask::DELETE);
+        give_name(&mut client, RENAME, &request, to).await.unwrap();
+        share.sh(&format!("test -L {}", to.replace('\\', "/")));
+    }
+    linux.close(of_linux).await;
+    share.sh("mv e/in in; ln -s d second; ln -s d third");
+    delete(&mut client, &unfollowed("in", AccessMask::DELETE))
+        .await
+        .unwrap();
+    let mut on_close = unfollowed("second", AccessMask::DELETE);
+    on_close.create_options |= CreateOptions::DELETE_ON_CLOSE;
+    let link = client.open(&on_close).await;
+    client.close(link).await;
+    // FileDispositionInformationEx with POSIX semantics frees the name of an open link.
+    let third = unfollowed("third", AccessMask::DELETE);
+    let [link, held] = [client.open(&third).await, client.open(&third).await];
+    let posix_delete = SetInfoRequest::file(64, link, 3_u32.to_le_bytes().to_vec());
+    client.set(&posix_delete).await.unwrap();
+    client.close(link).await;
+    share.sh("test ! -L in; test ! -L second; test ! -L third");
+    client.close(held).await;
+    share.sh("test -z \"$(find . -type l)\"");
+    share.sh(&format!("{STATE_OF_TARGET} | cmp before"));
+}
+
+#[tokio::test]
+async fn a_watcher_of_a_junction_gets_no_changes_of_its_target() {
+    let share = with_junction();
+    let mut client = share.windows().await;
+    let link = client.open(&unfollowed("in", AccessMask::READ_DATA)).await;
+    let id = watch(&mut client, link).await;
+    client.open(&plain(r"in\new")).await;
+    client.close(link).await;
+    let status = client.answer(id).await.1.0.status();
+    assert_eq!(status, NtStatus::NOTIFY_CLEANUP);
+}
+
+/// Sends a CHANGE_NOTIFY for names, and gives its message id once it is pending.
+async fn watch(client: &mut Machine, file_id: FileId) -> u64 {
+    let request = ChangeNotifyRequest {
+        file_id,
+        output_buffer_length: 4096,
+        completion_filter: CompletionFilter::FILE_NAME,
+        ..ChangeNotifyRequest::default()
+    };
+    let watch = (Command::ChangeNotify, body(|out| request.encode(out)));
+    let id = client.send(vec![watch]).await[0];
+    while !client.pending.contains(&id) {
+        client.listen().await;
+    }
+    id
+}
+
 #[tokio::test]
 async fn a_watcher_gets_changes_whichever_link_leads_to_its_folder() {
     let share = Share::new("mkdir -p a/d; ln -s a/d link; ln -s a above", []);
@@ -422,17 +544,7 @@ async fn a_watcher_gets_changes_whichever_link_leads_to_its_folder() {
     for (number, watcher) in watchers.enumerate() {
         for (way, path) in paths.iter().enumerate() {
             let file_id = client.open(&watcher).await;
-            let request = ChangeNotifyRequest {
-                file_id,
-                output_buffer_length: 4096,
-                completion_filter: CompletionFilter::FILE_NAME,
-                ..ChangeNotifyRequest::default()
-            };
-            let watch = (Command::ChangeNotify, body(|out| request.encode(out)));
-            let id = client.send(vec![watch]).await[0];
-            while !client.pending.contains(&id) {
-                client.listen().await;
-            }
+            let id = watch(&mut client, file_id).await;
             client
                 .open(&plain(&format!(r"{path}\{number}-{way}")))
                 .await;
@@ -512,21 +624,24 @@ async fn chmod(linux: &mut Machine, name: &str, mode: u32) {
         AccessMask::NONE,
         AceFlags::NONE,
     );
+    let file_id = linux
+        .open(&of_posix(for_access(name, AccessMask::WRITE_DAC)))
+        .await;
+    linux.set(&with_dacl(file_id, entry)).await.unwrap();
+    linux.close(file_id).await;
+}
+
+fn with_dacl(file_id: FileId, entry: Ace) -> SetInfoRequest {
     let descriptor = SecurityDescriptor {
         control: SecurityControl::DACL_PRESENT,
         dacl: Some(Acl::new(vec![entry])),
         ..SecurityDescriptor::default()
     };
-    let file_id = linux
-        .open(&of_posix(for_access(name, AccessMask::WRITE_DAC)))
-        .await;
-    let request = SetInfoRequest {
+    SetInfoRequest {
         info_type: InfoType::Security,
         additional_information: SecurityInformation::DACL.0,
         ..SetInfoRequest::file(0, file_id, descriptor.to_bytes())
-    };
-    linux.set(&request).await.unwrap();
-    linux.close(file_id).await;
+    }
 }
 
 // linux: a CREATE with a mode without write bits also has the attribute READONLY.

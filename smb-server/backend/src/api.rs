@@ -167,7 +167,8 @@ pub trait Backend: Send + Sync + Debug {
     fn unlink(&self, path: &RelPath, expected: Option<FileKey>, stability: Stability)
     -> Result<()>;
 
-    /// Removes an empty directory. With `expected` only if it is that one (`KeyMismatch`).
+    /// Removes an empty directory. With `expected` only if it is that one (`KeyMismatch`); a
+    /// symbolic link to a directory is removed by its own key, too.
     fn remove_dir(
         &self,
         path: &RelPath,

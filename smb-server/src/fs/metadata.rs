@@ -170,6 +170,11 @@ fn attributes(open: &Open, info: FileAttributes) -> Result<Option<FileAttributes
             "a temporary directory",
         ));
     }
+    let shown = FileAttributes::READONLY | FileAttributes::HIDDEN | FileAttributes::SYSTEM;
+    if crate::state::junction::is_junction(open) && !of(open)?.attributes.contains(info & shown) {
+        let because = "a symbolic link of the file system stores no attributes";
+        return Err(Refusal::new(NtStatus::ACCESS_DENIED, because));
+    }
     Ok(Some(info.without(FileAttributes::NORMAL)))
 }
 

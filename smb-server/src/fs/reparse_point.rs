@@ -18,7 +18,7 @@ use crate::{
     access::Privileges,
     blocking::blocking,
     error::Refusal,
-    state::{Open, junction::junction_target},
+    state::{Open, junction::is_junction},
 };
 
 pub(crate) const NONE: Refusal = Refusal::new(NtStatus::NOT_A_REPARSE_POINT, "no reparse point");
@@ -32,13 +32,17 @@ const INVALID: Refusal = Refusal::new(
 /// # Errors
 /// Those of the file system.
 pub(crate) fn of(open: &Open) -> Result<Option<Vec<u8>>, Refusal> {
-    let file = open.view()?;
-    Ok(blocking(|| file.reparse_point())?.or_else(|| {
-        let target = TreeView::of(&open.tree).path_for_client(junction_target(open)?.clone());
+    if !is_junction(open) {
+        let file = open.view()?;
+        return Ok(blocking(|| file.reparse_point())?);
+    }
+    let link = open.path.read().clone();
+    let target = blocking(|| TreeView::of(&open.tree).junction_target(link))?;
+    Ok(target.map(|target| {
         let target = format!(r"C:\{}\{}", open.tree.share.name, target.to_smb());
         let mut buffer = Vec::new();
         ReparseData::junction(&target).encode(&mut buffer);
-        Some(buffer)
+        buffer
     }))
 }
 
@@ -51,6 +55,7 @@ pub(crate) async fn set(
     let mut change = Change::begin(caller, open, FileOp::SetReparsePoint)?;
     let result = async {
         change.file()?;
+        check_changeable(open)?;
         let new = decode(input)?;
         let mut retries = location::Retries::default();
         while let Err(refusal) = check_new(caller, open, &new, input) {
@@ -60,6 +65,14 @@ pub(crate) async fn set(
     }
     .await;
     change.finish(caller, result).await
+}
+
+fn check_changeable(open: &Open) -> Result<(), Refusal> {
+    if is_junction(open) {
+        let because = "a symbolic link of the file system keeps its target";
+        return Err(Refusal::new(NtStatus::ACCESS_DENIED, because));
+    }
+    Ok(())
 }
 
 fn check_new(
@@ -128,6 +141,7 @@ pub(crate) async fn delete(
     let mut change = Change::begin(caller, open, FileOp::DeleteReparsePoint)?;
     let result = async {
         change.file()?;
+        check_changeable(open)?;
         let named = decode(input)?;
         if !named.data.is_empty() {
             return Err(INVALID);

@@ -8,14 +8,18 @@
 use std::sync::Arc;
 
 use persistence_model::{ShareId, ShareOption};
-use smb_backend::{BackendError, BackendFile, DirEntry, Entry, RelPath, name::eq_ignore_case};
-use smb_types::{CreateOptions, FileAttributes, NtStatus};
+use smb_backend::{BackendError, BackendFile, DirEntry, RelPath, name::eq_ignore_case};
+use smb_types::{CreateOptions, NtStatus};
 
 use crate::{
     access::Asker,
     blocking::blocking,
     error::Refusal,
-    state::{Open, Server, TreeConnect, features::Features, junction::opens_junction},
+    state::{
+        Open, Server, TreeConnect,
+        features::Features,
+        junction::{opens_junction, show_as_junction},
+    },
     store::StoreExt as _,
 };
 
@@ -172,6 +176,22 @@ impl<'a> TreeView<'a> {
         Ok(real)
     }
 
+    /// The target of a symbolic link as the client knows it; None if the client cannot see it.
+    /// Blocks.
+    ///
+    /// # Errors
+    /// Failures of the storage.
+    pub(crate) fn junction_target(&self, link: RelPath) -> Result<Option<RelPath>, BackendError> {
+        let Some(names) = self.tree.share.names() else {
+            return Ok(None);
+        };
+        match names.behind_links(&link.no_follow(false)) {
+            Ok(target) if !self.hides(&target.path) => Ok(Some(self.path_for_client(target.path))),
+            Err(error) if error.is_failure_of_storage() => Err(error),
+            Ok(_) | Err(_) => Ok(None),
+        }
+    }
+
     /// Tells whether a veto or a DFS link hides a path that is spelled as on disk.
     fn hides(&self, real: &RelPath) -> bool {
         let path = self.path_for_client(real.clone());
@@ -263,29 +283,27 @@ impl<'a> TreeView<'a> {
         self.target_of(asker, directory, entry).ok()?
     }
 
-    /// The entry of a symbolic link with the metadata of its target; None if the client cannot see
-    /// the target.
+    /// The entry of a symbolic link: a junction, or with the metadata of its target. None if the
+    /// client cannot see the target.
     fn target_of(
         &self,
         asker: &Asker,
         directory: &RelPath,
-        link: DirEntry,
+        mut link: DirEntry,
     ) -> Result<Option<DirEntry>, BackendError> {
         let Ok(path) = directory.join(&link.name) else {
             return Ok(None);
         };
         match asker.names().behind_links(&path) {
             Ok(target) if self.hides(&target.path) => Ok(None),
-            Ok(Entry { mut metadata, .. }) => {
-                if self.lists_junctions
-                    && link.metadata.is_symlink()
-                    && metadata.is_directory()
-                    && !metadata.attributes.contains(FileAttributes::REPARSE_POINT)
-                {
-                    metadata.attributes |= FileAttributes::REPARSE_POINT;
-                    metadata.mode = link.metadata.mode;
+            Ok(target) => {
+                let target = target.metadata;
+                if self.lists_junctions && link.metadata.is_symlink() && target.is_directory() {
+                    show_as_junction(&mut link.metadata);
+                } else {
+                    link.metadata = target;
                 }
-                Ok(Some(DirEntry { metadata, ..link }))
+                Ok(Some(link))
             }
             Err(error) if error.is_failure_of_storage() => Err(error),
             Err(_) => Ok(None),

@@ -27,7 +27,7 @@ use crate::{
     error::Refusal,
     fs::{self, FileOp, location, streams, view::TreeView},
     send::Response,
-    state::{Enumeration, Open, enumeration::Source},
+    state::{Enumeration, Open, enumeration::Source, junction},
 };
 
 /// "." and "..", in the order in which they come.
@@ -258,7 +258,9 @@ impl Listing<'_> {
         if !pattern.has_wildcards() || self.asker.hides_unreadable() {
             location::check_path(self.open, self.path, self.open.file)?;
         }
-        let source = if pattern.has_wildcards() {
+        let source = if junction::is_junction(self.open) {
+            Source::One(None)
+        } else if pattern.has_wildcards() {
             Source::All(DirCursor::new(self.directory.as_ref())?)
         } else {
             // One look instead of a snapshot of what may be a large directory.
@@ -468,7 +470,11 @@ impl Listing<'_> {
         if let Some(entry) = above.and_then(|above| self.look_up(&above)) {
             return Ok(entry.metadata);
         }
-        Ok(self.directory.metadata()?)
+        let mut metadata = self.directory.metadata()?;
+        if junction::is_junction(self.open) {
+            junction::show_as_junction(&mut metadata);
+        }
+        Ok(metadata)
     }
 }
 

@@ -1,12 +1,18 @@
 //! Opens whose name is a symbolic link. Knows nothing of the records.
+//!
+//! The open of a junction holds the link itself, so no request through it reaches the target.
 
-use smb_backend::RelPath;
-use smb_types::CreateOptions;
+use smb_backend::{BackendFile, FileKind, Metadata, RelPath};
+use smb_types::{CreateOptions, FileAttributes};
 
 use super::Open;
 
-/// The directory that an open watches: behind its path, if that ends at a symbolic link.
+/// The directory that an open watches: behind its path, if that ends at a symbolic link. A junction
+/// has no entries, and watches a path at which nothing changes.
 pub(crate) fn watched_path(open: &Open) -> RelPath {
+    if is_junction(open) {
+        return RelPath::set_aside(open.open_id.0);
+    }
     let target = open
         .optional_if_used()
         .and_then(|state| state.link_target.get().cloned());
@@ -20,8 +26,19 @@ pub(crate) fn opens_junction(options: CreateOptions) -> bool {
         && !options.intersects(CreateOptions::APPLE | CreateOptions::POSIX)
 }
 
-/// The directory behind the symbolic link that an open has as a junction.
-pub(crate) fn junction_target(open: &Open) -> Option<&RelPath> {
-    let target = open.optional_if_used()?.link_target.get();
-    target.filter(|_| open.is_directory && opens_junction(open.create_options))
+/// Tells whether an open holds a symbolic link as a junction.
+pub(crate) fn is_junction(open: &Open) -> bool {
+    (open.below()).is_ok_and(|file| holds_link(open.is_directory, &**file))
+}
+
+/// Tells whether the file of an open is a symbolic link that its client sees as a directory.
+pub(crate) fn holds_link(is_directory: bool, file: &dyn BackendFile) -> bool {
+    is_directory && file.kind() == FileKind::File
+}
+
+/// Shows a symbolic link as an empty directory with a reparse point. It keeps the mode of a link.
+pub(crate) fn show_as_junction(link: &mut Metadata) {
+    link.kind = FileKind::Directory;
+    link.attributes |= FileAttributes::DIRECTORY;
+    (link.size, link.allocation, link.links) = (0, 0, 1);
 }

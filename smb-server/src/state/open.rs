@@ -437,8 +437,8 @@ impl Open {
     pub(crate) fn add_attributes_of_name(&self, metadata: &mut smb_backend::Metadata) {
         let features = self.tree.share.features();
         features.mark_hidden(self.path.read().file_name(), metadata);
-        if super::junction::junction_target(self).is_some() {
-            metadata.attributes |= smb_types::FileAttributes::REPARSE_POINT;
+        if super::junction::is_junction(self) {
+            super::junction::show_as_junction(metadata);
         }
     }
 

@@ -471,6 +471,8 @@ impl BackendFile for PosixFile {
     }
 
     fn set_owner(&self, uid: Option<u32>, gid: Option<u32>, mode: Option<u32>) -> Result<()> {
+        // Linux neither uses nor changes the mode of a symbolic link.
+        let mode = mode.filter(|_| self.link.is_none());
         self.node.set_owner(uid, gid, mode)
     }
 

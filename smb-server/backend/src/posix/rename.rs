@@ -178,6 +178,7 @@ impl PosixBackend {
             Err(
                 refused @ (BackendError::KeyMismatch { .. }
                 | BackendError::IsADirectory { .. }
+                | BackendError::NotADirectory { .. }
                 | BackendError::NotFound { .. }
                 | BackendError::ParentNotFound { .. }
                 | BackendError::AccessDenied { .. }
@@ -190,10 +191,10 @@ impl PosixBackend {
                         .lookup(&link)
                         .is_ok_and(|found| found.metadata.is_symlink() && found.metadata.key == key)
                 };
-                if path.is_no_follow() || !expected.is_some_and(is_link) {
+                if !expected.is_some_and(is_link) {
                     return Err(refused);
                 }
-                self.remove_if_same(&link, expected, kind, stability)
+                self.remove_if_same(&link, expected, FileKind::File, stability)
             }
             done => done,
         }

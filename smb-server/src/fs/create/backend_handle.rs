@@ -19,7 +19,7 @@ use crate::{
     fs::{Caller, apple_double::InPlace, handle_state, semantics, target::Target},
     kernel_handles,
     local_programs::{self, Watch},
-    state::{Open, OpenKind, Server, Share, TreeConnect, open::OpenParts},
+    state::{Open, OpenKind, Server, Share, TreeConnect, junction, open::OpenParts},
     store::StoreExt as _,
 };
 
@@ -78,6 +78,15 @@ impl BackendHandle {
         ))
     }
 
+    /// The path for its open, which names the link itself exactly if the open is a junction.
+    fn take_path(&mut self, record: &persistence_model::Open) -> RelPath {
+        let path = std::mem::take(&mut self.path);
+        if junction::opens_junction(record.create_options) && !path.is_set_aside() {
+            return path.no_follow(junction::holds_link(record.is_directory, &*self.file));
+        }
+        path
+    }
+
     /// On a share with `shared-use`: takes a kernel lease, and gives what may be cached under it.
     pub(super) fn take_kernel_lease(
         &mut self,
@@ -110,7 +119,7 @@ impl BackendHandle {
 pub(super) async fn attach(
     caller: &mut dyn Caller,
     grant: &Grant,
-    below: BackendHandle,
+    mut below: BackendHandle,
 ) -> Result<Arc<Open>, Refusal> {
     let session = Arc::clone(caller.session()?);
     let tree = Arc::clone(caller.tree()?);
@@ -157,6 +166,7 @@ pub(super) async fn attach(
         .contains(smb_types::CreateOptions::WRITE_THROUGH)
         || record.is_persistent();
     let journal_user = crate::fs::journal::take_user(&*below.file);
+    let path = below.take_path(&record);
     let open = Arc::new(Open::new(OpenParts {
         open_id: grant.open,
         volatile_id: session.next_volatile_id(),
@@ -170,7 +180,7 @@ pub(super) async fn attach(
             below.file,
         )),
         file: grant.file,
-        path: below.path,
+        path,
         stream: below.stream,
         granted_access: record.granted_access,
         desired_access: record.desired_access,
@@ -493,9 +503,11 @@ pub(super) fn find_recorded(
         target.path = with_lookup_rules(&share.features(), target.path, record.is_posix());
         let reopen = |at: &Target| blocking(|| open_if_same(names, share, record, at, file, want));
         let mut reopened = reopen(&target);
-        // Version 0.3.0 followed symbolic links for POSIX opens too.
-        if record.is_posix() && matches!(reopened, Ok(None)) {
-            target.path = target.path.no_follow(false);
+        // A junction is the link itself. Version 0.3.0 followed symbolic links for POSIX opens too.
+        let may_be_junction =
+            record.is_directory && junction::opens_junction(record.create_options);
+        if (may_be_junction || record.is_posix()) && matches!(reopened, Ok(None)) {
+            target.path = target.path.no_follow(may_be_junction);
             reopened = reopen(&target);
         }
         match reopened {

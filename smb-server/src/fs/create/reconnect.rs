@@ -353,7 +353,7 @@ async fn answer(
     if open.frozen_times.load(Ordering::Acquire) != 0 {
         metadata = crate::fs::metadata::of(&open).unwrap_or(metadata);
     }
-    if open.is_directory {
+    if open.is_directory && !crate::state::junction::is_junction(&open) {
         let path = open.path.read().clone();
         let real =
             (caller.asker()).and_then(|asker| TreeView::of(&open.tree).resolve(&asker, &path));

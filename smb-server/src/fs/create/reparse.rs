@@ -82,8 +82,8 @@ pub(super) fn follow(
 }
 
 /// The path under which a file is opened after the symbolic links of the file system are followed.
-/// An open that may delete or rename keeps the name of a link at the end: it acts on that name. So
-/// does the open of a junction.
+/// An open that may delete or rename keeps the name of a link at the end: it acts on that name. The
+/// open of a junction gets a path that names the link itself.
 fn behind_symlinks(caller: &dyn Caller, params: &mut CreateParams) -> Result<RelPath, Refusal> {
     let (view, asker) = (TreeView::of(caller.tree()?), caller.asker()?);
     let path = &params.target.path;
@@ -99,9 +99,9 @@ fn behind_symlinks(caller: &dyn Caller, params: &mut CreateParams) -> Result<Rel
         .intersects(AccessMask::DELETE | AccessMask::MAXIMUM_ALLOWED);
     let is_directory =
         |at| blocking(|| asker.names().lookup(&at)).is_ok_and(|it| it.metadata.is_directory());
-    let is_junction =
-        || opens_junction(params.options) && asker.reach(&file).is_ok_and(is_directory);
-    if params.target.stream.is_some() || !(may_delete || is_junction()) {
+    let may_be_junction =
+        opens_junction(params.options) && asker.reach(&file).is_ok_and(is_directory);
+    if !may_be_junction && (params.target.stream.is_some() || !may_delete) {
         return Ok(file);
     }
     let name = view.resolve_directories(&asker, path)?;
@@ -109,6 +109,9 @@ fn behind_symlinks(caller: &dyn Caller, params: &mut CreateParams) -> Result<Rel
     let itself = asker.reach(&name.clone().no_follow(true))?;
     let is_link =
         blocking(|| asker.names().lookup(&itself)).is_ok_and(|it| it.metadata.is_symlink());
+    if is_link && may_be_junction {
+        return Ok(name.no_follow(true));
+    }
     params.link_target = (is_link && name != file).then_some(file);
     Ok(name)
 }

@@ -25,7 +25,10 @@ use crate::{
         target::{self, Found},
     },
     local_programs::{self, Watch},
-    state::TreeConnect,
+    state::{
+        TreeConnect,
+        junction::{opens_junction, show_as_junction},
+    },
 };
 
 /// The name that a CREATE is about, and who asks.
@@ -65,7 +68,8 @@ impl<'a> TargetFile<'a> {
         };
         let mut target = Self::new(caller, params, asker, at)?;
         let file_of_stream = match met {
-            Some(Met { entry, file }) if target.stream().is_none() => {
+            Some(Met { mut entry, file }) if target.stream().is_none() => {
+                target.show_link(&mut entry.metadata);
                 return Ok((target, Some(Found::of_file(entry)), Some(file)));
             }
             met => met.map(|met| met.entry.metadata),
@@ -124,9 +128,20 @@ impl<'a> TargetFile<'a> {
                     base: stream.key().base(),
                     stream: Some(stream.name().to_owned()),
                 })),
-                (found, _) => Ok(found),
+                (Some(mut found), _) => {
+                    self.show_link(&mut found.metadata);
+                    Ok(Some(found))
+                }
+                (None, None) => Ok(None),
             }
         })
+    }
+
+    /// Makes a junction of a symbolic link that is not followed, unless the open is a POSIX one.
+    fn show_link(&self, found: &mut Metadata) {
+        if found.is_symlink() && opens_junction(self.params.options) && self.stream().is_none() {
+            show_as_junction(found);
+        }
     }
 
     /// The named stream as Samba's `fruit` module has stored it. Blocks.

@@ -144,7 +144,7 @@ fn check_deletable(caller: &dyn Caller, open: &Open, ignore_readonly: bool) -> R
         return Err(Refusal::new(NtStatus::CANNOT_DELETE, "a read-only file"));
     }
     // A junction goes alone, whatever its target holds.
-    if open.is_directory && crate::state::junction::junction_target(open).is_none() {
+    if open.is_directory && !crate::state::junction::is_junction(open) {
         view::check_not_configured(caller.server(), open.tree.share.share_id, &path)?;
         let asker = caller.asker()?;
         let at = asker.reach(&path)?;

@@ -12,7 +12,7 @@ use crate::{
         Caller, create::reparse::through_junctions, location, target::Target, view::TreeView,
         wait::propose_and_wait,
     },
-    state::Open,
+    state::{Open, junction::is_junction},
     store::StoreExt as _,
 };
 
@@ -53,6 +53,9 @@ pub(super) fn parse(caller: &dyn Caller, open: &Open, name: &str) -> Result<Targ
     let is_other = |directory: RelPath| !directory.is_root() && from.parent() != Some(directory);
     if path.parent().is_some_and(is_other) {
         path = TreeView::of(&open.tree).resolve_directories(&caller.asker()?, &path)?;
+    }
+    if is_junction(open) {
+        path = path.no_follow(true);
     }
     Ok(Target { path, ..target })
 }

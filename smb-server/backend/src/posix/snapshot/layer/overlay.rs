@@ -324,6 +324,14 @@ impl Backend for Overlay {
         expected: Option<FileKey>,
         stability: Stability,
     ) -> Result<()> {
+        let link = path.clone().no_follow(true);
+        let is_link = |key| {
+            let found = self.lookup(&link);
+            found.is_ok_and(|it| it.metadata.is_symlink() && it.metadata.key == key)
+        };
+        if expected.is_some_and(is_link) {
+            return self.remove(&link, expected, FileKind::File, stability);
+        }
         self.remove(path, expected, FileKind::Directory, stability)
     }
 
