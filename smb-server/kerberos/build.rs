@@ -1,11 +1,14 @@
 //! Declares the calls of MIT's `krb5.h` and `profile.h` that `src/krb5.rs` uses.
 #![allow(clippy::expect_used, reason = "a build stops at the first surprise")]
 
-const FUNCTIONS: [&str; 28] = [
+const FUNCTIONS: [&str; 31] = [
     "krb5_init_context",
     "krb5_auth_con_(init|free|setflags|getauthenticator)",
     "krb5_c_encrypt(_length)?",
-    "krb5_free_(authenticator|ticket)",
+    "krb5_c_(checksum_length|is_keyed_cksum|make_checksum|verify_checksum)",
+    "krb5_find_authdata",
+    "krb5_pac_(parse|verify|free)",
+    "krb5_free_(authdata|authenticator|checksum_contents|ticket)",
     "krb5_rd_req",
     "krb5_c_string_to_key",
     "krb5_change_password",

@@ -3,6 +3,7 @@
 #![allow(unsafe_code, reason = "libkrb5 is a C library")]
 
 mod authorization;
+mod pac;
 
 use std::ffi::{CStr, CString, c_char};
 use std::fs::File;
@@ -11,6 +12,7 @@ use std::os::fd::AsRawFd as _;
 use std::ptr;
 
 pub(crate) use authorization::check_authorization_data;
+pub(crate) use pac::Pac;
 
 #[allow(
     non_camel_case_types,
@@ -211,61 +213,19 @@ impl Library {
         keytab: &[u8],
         versions: u32,
     ) -> Result<(Vec<u8>, u32), Krb5Error> {
-        let mut newest = 0;
-        self.each_key(keytab, |entry| {
+        let (keytab, mut newest) = (Keytab::new(self, keytab)?, 0);
+        keytab.handle.each_key(|entry| {
             newest = newest.max(entry.vno);
             Ok(())
         })?;
         let kept = Keytab::new(self, &EMPTY_KEYTAB)?;
-        self.each_key(keytab, |entry| {
+        keytab.handle.each_key(|entry| {
             if entry.vno.saturating_add(versions) > newest {
                 kept.add(entry)?;
             }
             Ok(())
         })?;
         Ok((kept.into_content()?, newest))
-    }
-
-    fn each_key(
-        &self,
-        keytab: &[u8],
-        mut see: impl FnMut(&mut sys::krb5_keytab_entry) -> Result<(), Krb5Error>,
-    ) -> Result<(), Krb5Error> {
-        let keytab = Keytab::new(self, keytab)?;
-        let mut cursor = ptr::null_mut();
-        // SAFETY: context and keytab live until the end of this function; the cursor is used
-        // between its begin and its end only.
-        self.check(unsafe {
-            sys::krb5_kt_start_seq_get(self.context, keytab.handle.keytab, &raw mut cursor)
-        })?;
-        let result = loop {
-            // SAFETY: plain numbers and pointers, for which zero is a value.
-            let mut entry: sys::krb5_keytab_entry = unsafe { std::mem::zeroed() };
-            // SAFETY: as above; what the library has filled is released once.
-            let code = unsafe {
-                sys::krb5_kt_next_entry(
-                    self.context,
-                    keytab.handle.keytab,
-                    &raw mut entry,
-                    &raw mut cursor,
-                )
-            };
-            if i64::from(code) == i64::from(sys::KRB5_KT_END) {
-                break Ok(());
-            }
-            if let Err(error) = self.check(code) {
-                break Err(error);
-            }
-            let seen = see(&mut entry);
-            // SAFETY: filled above.
-            unsafe { sys::krb5_free_keytab_entry_contents(self.context, &raw mut entry) };
-            if seen.is_err() {
-                break seen;
-            }
-        };
-        // SAFETY: begun above, and ended once.
-        unsafe { sys::krb5_kt_end_seq_get(self.context, keytab.handle.keytab, &raw mut cursor) };
-        result
     }
 }
 
@@ -485,6 +445,49 @@ impl<'a> Keytab<'a> {
     fn into_content(self) -> Result<Vec<u8>, Krb5Error> {
         drop(self.handle);
         Ok(self.file.into_content()?)
+    }
+}
+
+impl Handle<'_> {
+    fn each_key(
+        &self,
+        mut see: impl FnMut(&mut sys::krb5_keytab_entry) -> Result<(), Krb5Error>,
+    ) -> Result<(), Krb5Error> {
+        let library = self.library;
+        let mut cursor = ptr::null_mut();
+        // SAFETY: context and keytab live until the end of this function; the cursor is used
+        // between its begin and its end only.
+        library.check(unsafe {
+            sys::krb5_kt_start_seq_get(library.context, self.keytab, &raw mut cursor)
+        })?;
+        let result = loop {
+            // SAFETY: plain numbers and pointers, for which zero is a value.
+            let mut entry: sys::krb5_keytab_entry = unsafe { std::mem::zeroed() };
+            // SAFETY: as above; what the library has filled is released once.
+            let code = unsafe {
+                sys::krb5_kt_next_entry(
+                    library.context,
+                    self.keytab,
+                    &raw mut entry,
+                    &raw mut cursor,
+                )
+            };
+            if i64::from(code) == i64::from(sys::KRB5_KT_END) {
+                break Ok(());
+            }
+            if let Err(error) = library.check(code) {
+                break Err(error);
+            }
+            let seen = see(&mut entry);
+            // SAFETY: filled above.
+            unsafe { sys::krb5_free_keytab_entry_contents(library.context, &raw mut entry) };
+            if seen.is_err() {
+                break seen;
+            }
+        };
+        // SAFETY: begun above, and ended once.
+        unsafe { sys::krb5_kt_end_seq_get(library.context, self.keytab, &raw mut cursor) };
+        result
     }
 }
 

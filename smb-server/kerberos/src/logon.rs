@@ -13,11 +13,11 @@ use smb_auth::kerberos::{
 use crate::gss::{Context, Credential, GssError, Leg};
 use crate::krb5::MemoryFile;
 
-/// The attribute of a name that holds [`LogonInfo`], as MIT's library calls it.
-const LOGON_INFO: &str = "urn:mspac:logon-info";
+/// The type of the PAC's buffer that holds [`LogonInfo`].
+const LOGON_INFO: u32 = 1;
 
-/// The attribute that says through which services a user has come.
-const DELEGATION: &str = "urn:mspac:delegation-info";
+/// The type of the buffer that says through which services a user has come.
+const DELEGATION: u32 = 11;
 
 /// The keys of a service. Clones are the same keys; a key that is added to the file later counts,
 /// too.
@@ -114,17 +114,17 @@ impl KerberosAcceptor for Acceptor {
         };
         let initiator = context.initiator().map_err(refused)?;
         let principal = initiator.text().map_err(refused)?;
-        let info = initiator.attribute(LOGON_INFO).map_err(refused)?;
-        let info = info.ok_or_else(|| {
+        let pac = context.pac().map_err(refused)?;
+        let info = pac.and_then(|pac| pac.buffer(LOGON_INFO)).ok_or_else(|| {
             KerberosError(format!(
                 "{principal}: the ticket does not say who that is, or its checksum is wrong (no signed PAC): only accounts of an Active Directory domain can log on"
             ))
         })?;
-        let account = LogonInfo::read(&info)
+        let account = LogonInfo::read(info)
             .and_then(|info| info.account(&principal))
             .map_err(|error| KerberosError(format!("{principal}: {error}")))?;
-        let delegation = initiator.attribute(DELEGATION).map_err(refused)?;
-        let delegation = delegation.map(|info| Delegation::read(&info)).transpose();
+        let delegation = pac.and_then(|pac| pac.buffer(DELEGATION));
+        let delegation = delegation.map(Delegation::read).transpose();
         let delegation =
             delegation.map_err(|error| KerberosError(format!("{principal}: {error}")))?;
         let session_key = SessionKey::new(&context.session_key().map_err(refused)?);

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use libgssapi_sys as sys;
 
 use super::{Credential, GssError, Name, Output, check, input, oid};
+use crate::krb5::Pac;
 
 const KERBEROS_OID: &[u8] = &[0x2A, 0x86, 0x48, 0x86, 0xF7, 0x12, 0x01, 0x02, 0x02];
 const SPNEGO_OID: &[u8] = &[0x2B, 0x06, 0x01, 0x05, 0x05, 0x02];
@@ -16,6 +17,8 @@ const SPNEGO_OID: &[u8] = &[0x2B, 0x06, 0x01, 0x05, 0x05, 0x02];
 const SESSION_KEY_OID: &[u8] = &[
     0x2A, 0x86, 0x48, 0x86, 0xF7, 0x12, 0x01, 0x02, 0x02, 0x05, 0x05,
 ];
+/// The attribute of a name that holds the PAC, as MIT's library calls it.
+const WHOLE_PAC: &str = "urn:mspac:";
 /// The version of [`LucidContext`].
 const LUCID_VERSION: sys::OM_uint32 = 1;
 
@@ -60,7 +63,7 @@ pub enum Leg {
 }
 
 /// One authentication and the protection that it leads to.
-pub struct Context(sys::gss_ctx_id_t);
+pub struct Context(sys::gss_ctx_id_t, Option<Pac>);
 
 // SAFETY: it is used by one thread at a time, and is bound to none.
 unsafe impl Send for Context {}
@@ -68,7 +71,7 @@ unsafe impl Send for Context {}
 impl Default for Context {
     /// An authentication that begins.
     fn default() -> Self {
-        Self(ptr::null_mut())
+        Self(ptr::null_mut(), None)
     }
 }
 
@@ -124,11 +127,10 @@ impl Context {
         };
         let leg = leg("gss_accept_sec_context", major, minor, &answer)?;
         if let Some(request) = smb_auth::spnego::authenticator::ap_req_of(token) {
-            crate::krb5::check_authorization_data(&credential.1, &request).map_err(|error| {
-                GssError {
-                    call: "krb5_rd_req",
-                    text: error.to_string(),
-                }
+            let checked = crate::krb5::check_authorization_data(&credential.1, &request);
+            self.1 = checked.map_err(|error| GssError {
+                call: "krb5_rd_req",
+                text: error.to_string(),
             })?;
         }
         Ok(leg)
@@ -200,6 +202,16 @@ impl Context {
         };
         check("gss_inquire_context", major, minor)?;
         Ok(Name(name))
+    }
+
+    /// The PAC of the accepted ticket. None: it has no PAC that a key of the service has signed.
+    ///
+    /// # Errors
+    /// The context is not established.
+    pub(crate) fn pac(&self) -> Result<Option<&Pac>, GssError> {
+        // The ticket was decrypted twice, and the library must have taken the same one.
+        let accepted = self.initiator()?.attribute(WHOLE_PAC)?;
+        Ok((self.1.as_ref()).filter(|pac| Some(pac.bytes()) == accepted.as_deref()))
     }
 
     /// The key that both ends know, for protocols that protect their messages themselves.

@@ -147,12 +147,12 @@ impl Name {
         Ok(Self(name))
     }
 
-    /// What the ticket says of this name under `attribute`; None when it says nothing, or it is
-    /// not signed.
+    /// What the ticket says of this name under `attribute`; None when it says nothing, or the
+    /// library finds it unsigned. The library's word is no proof of a signature.
     ///
     /// # Errors
     /// The library cannot tell.
-    pub fn attribute(&self, attribute: &str) -> Result<Option<Vec<u8>>, GssError> {
+    fn attribute(&self, attribute: &str) -> Result<Option<Vec<u8>>, GssError> {
         let mut minor = 0;
         let (mut is_signed, mut is_complete, mut more) = (0, 0, -1);
         let mut asked = input(attribute.as_bytes());
