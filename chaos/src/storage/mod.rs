@@ -10,6 +10,8 @@ mod cache;
 mod coverage;
 mod departure;
 mod faults;
+#[cfg(test)]
+mod folded_names;
 mod fuse;
 mod handle;
 mod journals;

@@ -43,11 +43,18 @@ impl Inode {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Volume(Vec<Inode>);
+pub(super) struct Volume {
+    inodes: Vec<Inode>,
+    /// A name finds an entry with the same upper case, in which `ß` is `SS`.
+    pub(super) folds_names: bool,
+}
 
 impl Default for Volume {
     fn default() -> Self {
-        let mut volume = Self(Vec::new());
+        let mut volume = Self {
+            inodes: Vec::new(),
+            folds_names: false,
+        };
         let root = volume.allocate(FileType::Directory, 0o777);
         volume[root].attr.nlink = 1;
         volume
@@ -56,11 +63,22 @@ impl Default for Volume {
 
 impl Volume {
     pub(super) fn files(&mut self) -> impl Iterator<Item = &mut CachedFile> {
-        self.0.iter_mut().map(|inode| &mut inode.file)
+        self.inodes.iter_mut().map(|inode| &mut inode.file)
     }
 
     pub(super) fn find(&self, (parent, name): Name<'_>) -> Result<INodeNo, Errno> {
-        self[parent].entries.get(name).copied().ok_or(Errno::ENOENT)
+        let entry = self[parent].entries.get(self.listed((parent, name)));
+        entry.copied().ok_or(Errno::ENOENT)
+    }
+
+    /// A name as its directory has it.
+    fn listed<'a>(&'a self, (parent, name): Name<'a>) -> &'a OsStr {
+        if !self.folds_names {
+            return name;
+        }
+        let upper = |name: &OsStr| name.to_string_lossy().to_uppercase();
+        let mut entries = self[parent].entries.keys().map(OsString::as_os_str);
+        entries.find(|it| upper(it) == upper(name)).unwrap_or(name)
     }
 
     pub(super) fn create(
@@ -113,7 +131,8 @@ impl Volume {
     }
 
     fn unlink(&mut self, ino: INodeNo, (parent, name): Name<'_>) {
-        self[parent].entries.remove(name);
+        let name = self.listed((parent, name)).to_owned();
+        self[parent].entries.remove(&name);
         self[parent].touch();
         self[ino].attr.nlink -= 1;
     }
@@ -132,7 +151,7 @@ impl Volume {
     }
 
     fn allocate(&mut self, kind: FileType, mode: u32) -> INodeNo {
-        let (ino, now) = (INodeNo(self.0.len() as u64 + 1), SystemTime::now());
+        let (ino, now) = (INodeNo(self.inodes.len() as u64 + 1), SystemTime::now());
         let attr = FileAttr {
             ino,
             size: 0,
@@ -150,7 +169,7 @@ impl Volume {
             blksize: 4096,
             flags: 0,
         };
-        self.0.push(Inode {
+        self.inodes.push(Inode {
             attr,
             file: CachedFile::default(),
             entries: BTreeMap::new(),
@@ -169,12 +188,12 @@ impl Index<INodeNo> for Volume {
     type Output = Inode;
 
     fn index(&self, ino: INodeNo) -> &Inode {
-        &self.0[ino.0 as usize - 1]
+        &self.inodes[ino.0 as usize - 1]
     }
 }
 
 impl IndexMut<INodeNo> for Volume {
     fn index_mut(&mut self, ino: INodeNo) -> &mut Inode {
-        &mut self.0[ino.0 as usize - 1]
+        &mut self.inodes[ino.0 as usize - 1]
     }
 }

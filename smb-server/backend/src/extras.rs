@@ -24,6 +24,12 @@ pub trait FileExtras {
     /// All and available bytes as seen from here: within the quota of a project.
     fn room(&self) -> Result<(u64, u64)>;
 
+    /// Tells whether this directory may take more names for equal than Windows does, such as `ﬆ`
+    /// and `st`. What cannot be found out counts as yes.
+    fn may_fold_names(&self) -> bool {
+        true
+    }
+
     /// Reads a label. None: the file has none, or the file system stores none.
     fn label(&self, _label: Label) -> Result<Option<Vec<u8>>> {
         Ok(None)

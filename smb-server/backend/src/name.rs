@@ -1,11 +1,15 @@
 //! Names of files and streams: what is one, how two are compared (NTFS's table,
 //! [`smb_types::upcase`]), their 8.3 form.
 
+mod alike;
+
 /// Longest name of a file or stream, in UTF-16 units.
 pub const NAME_UNITS_MAX: usize = 255;
 /// Longest name a POSIX directory can hold, in bytes.
 pub const NAME_BYTES_MAX: usize = 255;
 
+use alike::starts_alike;
+pub use alike::{is_alike, loose, loose_chars};
 pub use smb_types::upcase::{eq_ignore_case, upcase as fold};
 
 /// Name of the marker file in a share's root. Names with this prefix are hidden from clients.
@@ -20,18 +24,17 @@ pub const JOURNALS: &str = ".holdfast-volume.journals";
 const DELETED_DIGITS: usize = 16;
 
 pub(crate) fn is_marker(name: &str) -> bool {
-    name.as_bytes()
-        .get(..MARKER.len())
-        .is_some_and(|start| start.eq_ignore_ascii_case(MARKER.as_bytes()))
+    starts_alike(name, MARKER)
 }
 
 /// Tells whether the kernel's NFS client or libfuse gave this name to a deleted file that is still
 /// open. It goes with the last handle; until then it is a name on disk only.
 fn is_deleted(name: &str) -> bool {
     [".nfs", ".fuse_hidden"].iter().any(|start| {
-        name.strip_prefix(start).is_some_and(|rest| {
-            rest.len() >= DELETED_DIGITS && rest.bytes().all(|b| b.is_ascii_hexdigit())
-        })
+        starts_alike(name, start) && {
+            let rest: Vec<char> = loose_chars(name).skip(start.len()).collect();
+            rest.len() >= DELETED_DIGITS && rest.iter().all(char::is_ascii_hexdigit)
+        }
     })
 }
 

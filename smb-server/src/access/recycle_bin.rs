@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use smb_backend::{
     CreateArgs, FileKind, RelPath, Security, StoredDescriptor,
-    name::{eq_ignore_case, short_name},
+    name::{eq_ignore_case, is_alike, short_name},
 };
 use smb_proto::security::{Ace, AceFlags, Acl, SecurityControl, SecurityDescriptor};
 use smb_types::{AccessMask, FileAttributes, Sid};
@@ -25,7 +25,7 @@ const LIST: AccessMask = AccessMask(mask::FILE_GENERIC_READ.0 | AccessMask::EXEC
 /// Tells whether a path is the `.recycle` of the share or of a home folder, or lies below it.
 pub(crate) fn is_in_main_bin(features: &Features, path: &RelPath) -> bool {
     let first = path.components().nth(features.home_folders.into());
-    first.is_some_and(|name| eq_ignore_case(name, BIN))
+    first.is_some_and(|name| is_alike(name, BIN))
 }
 
 /// Tells whether a directory belongs on disk to the server's user or to root.
@@ -54,7 +54,7 @@ pub(super) fn holds_bins(
     found: &Security,
     descriptor: &SecurityDescriptor,
 ) -> bool {
-    let is_top = |name| eq_ignore_case(name, BIN) || eq_ignore_case(name, &short_name(BIN));
+    let is_top = |name| is_alike(name, BIN) || eq_ignore_case(name, &short_name(BIN));
     found.kind == FileKind::Directory
         && (is_private_bin(found)
             || (descriptor.owner == Some(Sid::system()) && path.file_name().is_some_and(is_top)))

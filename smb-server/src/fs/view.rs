@@ -41,7 +41,15 @@ pub(crate) fn check_not_configured(
     share: ShareId,
     directory: &RelPath,
 ) -> Result<(), Refusal> {
-    let path = directory.to_smb();
+    let has_any = server.store.with_state(|state| {
+        state.nested_with(share).next().is_some() || state.share_has(share, &ShareOption::DfsRoot)
+    });
+    let served = has_any.then(|| server.share_by_id(share)).flatten();
+    let path = match served.as_ref().and_then(|share| share.names()) {
+        Some(names) if !directory.as_str().is_ascii() => blocking(|| names.as_listed(directory))?,
+        _ => directory.clone(),
+    };
+    let path = path.to_smb();
     let is_configured = server.store.with_state(|state| {
         let has_link = |(share, path): (ShareId, String)| {
             let features = Features::of(state, share);
@@ -296,6 +304,7 @@ impl<'a> TreeView<'a> {
         };
         match asker.names().behind_links(&path) {
             Ok(target) if self.hides(&target.path) => Ok(None),
+            Ok(target) if asker.check_veto(&target.path).is_err() => Ok(None),
             Ok(target) => {
                 let target = target.metadata;
                 if self.lists_junctions && link.metadata.is_symlink() && target.is_directory() {

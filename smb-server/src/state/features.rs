@@ -15,7 +15,7 @@ use smb_backend::{Metadata, RelPath};
 use smb_proto::wildcard::Pattern;
 use smb_types::FileAttributes;
 
-use super::throttle::Throttle;
+use super::{loose_patterns::LoosePatterns, throttle::Throttle};
 use crate::access::ShareRules;
 
 /// Wildcard patterns for names, compared without case.
@@ -55,6 +55,8 @@ pub(crate) struct Features {
     pub(crate) home_folders: bool,
     pub(crate) hide: Patterns,
     pub(crate) veto: Patterns,
+    /// The same patterns, for storage that folds names.
+    pub(crate) loose_veto: LoosePatterns,
     pub(crate) recycle: Recycle,
     pub(crate) offline_caching: Option<OfflineCaching>,
     /// 0: no limit.
@@ -96,7 +98,10 @@ impl Features {
             ShareOption::Guest => self.guest = true,
             ShareOption::HomeFolders => self.home_folders = true,
             ShareOption::HideFiles(patterns) => self.hide = Patterns::of(patterns),
-            ShareOption::VetoFiles(patterns) => self.veto = Patterns::of(patterns),
+            ShareOption::VetoFiles(patterns) => {
+                (self.veto, self.loose_veto) =
+                    (Patterns::of(patterns), LoosePatterns::of(patterns));
+            }
             ShareOption::Recycle => self.recycle.is_on = true,
             ShareOption::RecycleDays(days) => self.recycle.days = *days,
             ShareOption::RecycleExclude(patterns) => self.recycle.exclude = Patterns::of(patterns),

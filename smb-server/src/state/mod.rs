@@ -15,6 +15,7 @@ pub mod file_view;
 pub(crate) mod journals;
 pub(crate) mod junction;
 pub(crate) mod kernel_handle_queue;
+mod loose_patterns;
 mod lost_writers;
 pub(crate) mod memory_budget;
 pub mod notify;

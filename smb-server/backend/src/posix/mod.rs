@@ -23,6 +23,7 @@ mod coherence;
 pub(crate) mod errno;
 mod file;
 mod file_handle;
+mod folding;
 mod give_name;
 mod journal_check;
 mod kernel_handle;

@@ -3,6 +3,7 @@
 //! Knows only the type in the mount table, and makes no system call.
 
 use super::CephClient;
+use crate::name::{is_alike, loose_chars};
 
 /// File system clients that need the same rules.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,6 +87,32 @@ pub(super) enum Handles {
     /// In `ceph-fuse`, the upper 16 bits of an inode number are the mount's number for a snapshot.
     NotSnapshots,
     Private,
+}
+
+/// How to find out whether a directory takes more names for equal than Windows does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Folding {
+    Never,
+    /// By the directory's casefold flag.
+    ByFlag,
+    /// By an extended attribute of the directory.
+    ByCharmap,
+    /// It depends on the dataset, or on the server behind the mount.
+    Unknown,
+}
+
+impl Folding {
+    pub(super) fn of(kind: &str) -> Self {
+        use Client as C;
+        match Client::of(kind) {
+            C::Xfs | C::Ext3 | C::Btrfs | C::SharedDisk => Self::Never,
+            C::Ext4 | C::OtherLocal => Self::ByFlag,
+            C::CephKernel | C::CephFuse => Self::ByCharmap,
+            C::Zfs | C::Gpfs | C::Lustre | C::Nfs | C::Gluster | C::OtherFuse | C::Unknown => {
+                Self::Unknown
+            }
+        }
+    }
 }
 
 /// A row of the table. It has no default on purpose.
@@ -173,12 +200,15 @@ impl Rules {
 
     /// Tells whether the file system reserves a name, in any spelling.
     pub(super) fn reserves(&self, name: &str) -> bool {
-        self.reserved.iter().any(|it| it.eq_ignore_ascii_case(name))
+        self.reserved.iter().any(|it| is_alike(name, it))
     }
 
     /// Tells whether any file system reserves a name.
     pub(super) fn may_be_reserved(name: &str) -> bool {
         let kinds = ["zfs", "gpfs", "lustre", "nfs", "ceph", "fuse.glusterfs"];
-        name.starts_with('.') && kinds.iter().any(|kind| Self::of(kind).reserves(name))
+        let first = name.chars().next();
+        let has_dot = first == Some('.')
+            || (first.is_some_and(|c| !c.is_ascii()) && loose_chars(name).next() == Some('.'));
+        has_dot && kinds.iter().any(|kind| Self::of(kind).reserves(name))
     }
 }

@@ -20,8 +20,7 @@ pub fn reserved_name_above(directory: &Path) -> Option<String> {
             .iter()
             .filter(|mount| parent.starts_with(&mount.point));
         let mount = around.max_by_key(|mount| &mount.point);
-        let of_file_system =
-            mount.is_some_and(|mount| Rules::of(&mount.kind).reserved.contains(&name));
+        let of_file_system = mount.is_some_and(|mount| Rules::of(&mount.kind).reserves(name));
         (of_file_system || crate::name::is_marker(name)).then(|| name.to_owned())
     })
 }
@@ -73,7 +72,13 @@ mod tests {
         Arc::get_mut(&mut backend.shared).unwrap().capabilities.kind = "ceph".into();
         let is_refused = |result| matches!(result, Err(BackendError::NameInvalid { .. }));
         let short = format!("d\\{}\\monday", name::short_name(".snap"));
-        for path in ["d\\.snap", "d\\.SNAP\\monday", &short, "link\\monday"] {
+        for path in [
+            "d\\.snap",
+            "d\\.SNAP\\monday",
+            "d\\.\u{17F}nap",
+            &short,
+            "link\\monday",
+        ] {
             assert!(is_refused(backend.walk(&p(path)).map(drop)), "{path}");
         }
         let renamed = backend.rename(&p("d"), &p(".snap"), false, Stability::Cached);

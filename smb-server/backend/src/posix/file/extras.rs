@@ -67,6 +67,10 @@ impl FileExtras for PosixFile {
         Ok(true)
     }
 
+    fn may_fold_names(&self) -> bool {
+        self.node.may_fold_names()
+    }
+
     fn has_checksums(&self) -> Result<bool> {
         let kind = self.mount.kind.as_str();
         if kind != "btrfs" {

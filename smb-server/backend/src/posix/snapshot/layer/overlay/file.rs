@@ -420,6 +420,10 @@ impl FileExtras for OverlayFile {
         extras_of(self.current()?).label(label)
     }
 
+    fn may_fold_names(&self) -> bool {
+        (self.current().ok()).is_none_or(|it| extras_of(it).may_fold_names())
+    }
+
     fn has_checksums(&self) -> Result<bool> {
         extras_of(self.current()?).has_checksums()
     }
