@@ -35,6 +35,7 @@ if [ "${1:-}" = tests ]; then
   command -v kadmin.local >/dev/null || need+=(krb5-admin-server)
   command -v kinit >/dev/null || need+=(krb5-user)
   command -v setfattr >/dev/null || need+=(attr)
+  command -v setfacl >/dev/null || need+=(acl)
   command -v curl >/dev/null || need+=(curl)
   command -v lz4 >/dev/null || need+=(lz4)
   command -v tshark >/dev/null || need+=(tshark)
@@ -68,6 +69,7 @@ if [ "${1:-}" = machines ]; then
   command -v qemu-img >/dev/null || need+=(qemu-utils)
   command -v fio >/dev/null || need+=(fio)
   command -v setfattr >/dev/null || need+=(attr)
+  command -v setfacl >/dev/null || need+=(acl)
 fi
 if [[ ${1:-} =~ ^(clusterfs|machines)$ ]]; then
   PATH=$PATH:/usr/sbin:/sbin

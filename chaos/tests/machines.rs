@@ -31,11 +31,11 @@ fn a_machine_on_cephfs_loses_power_and_its_session_is_evicted() {
 }
 
 #[test]
-fn files_on_cephfs_keep_their_hard_links_and_their_sizes() {
+fn files_on_cephfs_keep_their_hard_links_sizes_and_acls() {
     lab::require!(Need::Ceph);
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
         .args(["machines", "--exec"])
-        .arg("$LAB_SH check hard_links && $LAB_SH check sizes && $LAB_SH check managed")
+        .arg("for it in hard_links sizes managed acls; do $LAB_SH check $it || exit; done")
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");

@@ -31,6 +31,34 @@ check_managed() {
   USER_NAME=host await "file after apply" smb 3 vms 'get disk -'
 }
 
+# POSIX ACLs and supplementary groups apply, also after an upgrade. A mount without ACLs admits nobody by the mode alone.
+check_acls() {
+  local n file=$MOUNT/share/with-acl note=/var/lib/holdfast/ceph/shared.mounted
+  for n in 4001 4002; do at 1 "echo '$PASSWORD' | holdfast user add u$n --uid $n --gid $n --password-stdin"; done
+  at 1 "echo content >$file && chown 0:4002 $file && chmod 600 $file && setfacl -m u:4001:r $file &&
+    echo content >$file.not && chown 0:4002 $file.not && chmod 604 $file.not"
+  reads() { USER_NAME=u$2 expect_text "$3" smb "$1" share 'get with-acl -'; }
+  await "ACL at node 2" reads 2 4001 content
+  reads 2 4002 ACCESS_DENIED
+  expect_text 'Permission denied' at 2 "setpriv --reuid 4003 --regid 4003 --groups 4002 cat $file.not"
+  [ "$STORAGE" = ceph-fuse ] || return 0
+
+  restart_node() { # COMMAND
+    at 3 'kill $(cat /run/holdfast.pid)'
+    has_stopped() { ! runs 3; }
+    await "stop of node 3" has_stopped
+    at 3 "$1 && $LAB/start-node"
+  }
+  restart_node "umount -l $MOUNT && ceph-fuse -c $C/ceph.conf $MOUNT 2>/dev/null"
+  await "foreign mount at node 3" reads 3 4001 ACCESS_DENIED
+  reads 3 4002 ACCESS_DENIED
+  # The node's note of its own mount, as 0.5.0 writes it.
+  restart_node "id=\$(getfattr --absolute-names --only-values -n ceph.client_id $MOUNT | tr -dc 0-9) &&
+    sed -i -E \"s/^[0-9]+/\$id/; s/ acl\$//\" $note"
+  await "new mount at node 3" reads 3 4001 content
+  await "node 3" serves 3
+}
+
 # A subvolume takes shares and snapshots. It is made by hand, because the lab's manager has no modules.
 check_subvolume() {
   local path=/volumes/_nogroup/sub/data

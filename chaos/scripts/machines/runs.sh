@@ -6,7 +6,7 @@
 machines() {
   if [ "${2:-}" = --sid ]; then
     . chaos/scripts/transports/sid.sh
-    sid_install ceph-{mon,mgr,mgr-modules-core,osd,mds,fuse,common} fuse3 attr curl iproute2 iptables jq procps smbclient strace &&
+    sid_install ceph-{mon,mgr,mgr-modules-core,osd,mds,fuse,common} fuse3 acl attr curl iproute2 iptables jq procps smbclient strace &&
       with_sid_as_root "$1" machines "${@:3}"
     return
   fi
@@ -16,7 +16,7 @@ machines() {
   "$1" machines "${@:2}"
 }
 
-# Runs `chaos bench` on a mount of the newest Ceph, with the options of managed storage: CHAOS MILLISECONDS CACHE-MIB ARGUMENTS...
+# Runs `chaos bench` on a mount of the newest Ceph, with the options of managed storage, but without the callers' groups: CHAOS MILLISECONDS CACHE-MIB ARGUMENTS...
 # The files are small, so Ceph's cache is, too. Samba's libcephfs gets the same settings. The lab's own nodes are ended first.
 bench_on_newest_ceph() {
   local settings="[client]\nclient_oc_size = $(($3 << 20))\nfuse_set_user_groups = false\nfuse_splice_read = false\ndebug_client = 0/0\n"
@@ -37,7 +37,7 @@ each_run() {
   run --on ceph-fuse
   run --sid
   for check in hard_links replacements sizes remount late_recovery blocked_neighbours interrupted_restripe shadow_copy fence_key \
-    managed journal_readiness subvolume entry_removal snapshot_order; do
+    managed acls journal_readiness subvolume entry_removal snapshot_order; do
     run --on ceph-fuse --exec "\$LAB_SH check $check"
   done
   for check in managed blocked_neighbours; do run --sid --exec "\$LAB_SH check $check"; done

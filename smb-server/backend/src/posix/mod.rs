@@ -68,6 +68,7 @@ mod striping;
 mod symlink;
 mod sync_errors;
 mod tree;
+mod unreadable_acl;
 mod update_lock;
 mod visibility;
 mod volumes;

@@ -307,7 +307,7 @@ impl Node {
     /// A POSIX access list; empty when there is none, or the file system has no such lists.
     fn posix_acl(&self, stat: &Statx, xattr: &'static str) -> Result<Vec<PosixEntry>> {
         let read = || match self.xattr(xattr) {
-            Err(BackendError::NotSupported { .. }) => Ok(None),
+            Err(BackendError::NotSupported { .. }) => self.unreadable_acl(stat, xattr),
             read => read,
         };
         let Some(value) = self.home.attributes.get(stat, xattr, read)? else {

@@ -129,6 +129,7 @@ async fn run(
     let smb_runtime = SmbRuntime::start()?;
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
     let ceph = Ceph::new(&store, &config.data_dir);
+    ceph.unmount_outdated().await;
     let services = Services {
         config: Arc::clone(&config),
         fencer: Fencer::install(&store, config.fence(), Arc::clone(&ceph)),

@@ -79,7 +79,13 @@ pub(super) fn identity(storage: &ManagedStorage) -> String {
         uses_kernel,
         ..
     } = storage;
-    format!("{mount_point} {fsid} {file_system} {path} {uses_kernel}")
+    let client = if *uses_kernel { "true" } else { "false acl" };
+    format!("{mount_point} {fsid} {file_system} {path} {client}")
+}
+
+/// Tells whether an [`identity`] is that of a `ceph-fuse` without POSIX ACLs.
+pub(super) fn ignores_acls(identity: &str) -> bool {
+    identity.ends_with(" false")
 }
 
 /// What [`note_mount`] has written.

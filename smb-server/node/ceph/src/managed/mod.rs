@@ -69,6 +69,12 @@ impl Ceph {
         within(self.timeout(), check).await
     }
 
+    /// Unmounts the mounts of this node that have unsafe options, so that they are mounted again.
+    /// Must be called before any share is opened.
+    pub async fn unmount_outdated(&self) {
+        mounting::retire_without_acls(&self.directory).await;
+    }
+
     /// Why this node could not mount CephFS, by mount point.
     #[must_use]
     pub fn mount_failures(&self) -> BTreeMap<String, String> {

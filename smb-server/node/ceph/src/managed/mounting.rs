@@ -17,13 +17,20 @@ use super::{MountError, files, mount_of};
 const PROGRAM_MAX: Duration = Duration::from_secs(30);
 /// A client that waits longer for the monitors backs off, and would notice their return late.
 const LOGON_LIMIT: &str = "--client_mount_timeout=5";
-/// For each request, `ceph-fuse` would read the caller's groups from `/proc`, pass the request
-/// through a pipe, and format debug messages that it keeps in memory. That is two thirds of its
-/// time for a lookup. These are only defaults: Ceph's configuration overrides them.
-const CHEAP_REQUESTS: [&str; 3] = [
-    "--default-fuse-set-user-groups=false",
+/// For each request, `ceph-fuse` would pass the request through a pipe, and format debug messages
+/// that it keeps in memory. These are only defaults: Ceph's configuration overrides them.
+///
+/// It must still read the caller's groups. Without them, a local user passes a mode or an ACL that
+/// excludes one of the user's groups.
+const CHEAP_REQUESTS: [&str; 2] = [
     "--default-fuse-splice-read=false",
     "--default-debug-client=0/0",
+];
+/// By default, `ceph-fuse` neither applies POSIX ACLs nor lets a program read them. The kernel's
+/// check in its place would ignore them too. The kernel's own client applies them by default.
+const POSIX_ACLS: [&str; 2] = [
+    "--client_acl_type=posix_acl",
+    "--fuse_default_permissions=false",
 ];
 
 /// Asks a mount for its client id on a thread that may never return. None: it has failed.
@@ -100,27 +107,43 @@ pub(crate) async fn retire(
     let outdated = files::own_mount(dir, name)
         .filter(|(_, mounted)| wanted.is_none_or(|it| files::identity(it) != *mounted));
     if let Some((client, mounted)) = outdated {
-        let point = mounted.split(' ').next().unwrap_or_default();
-        let session = timeout(PROGRAM_MAX, session_at(point.into())).await;
-        let is_foreign = matches!(session, Ok(Ok(Some(other))) if other != client);
-        if !is_foreign && CephClient::mounted_on(point.as_ref()).is_some() {
-            run(Command::new("umount").args([
-                "--no-canonicalize",
-                "--internal-only",
-                "--lazy",
-                point,
-            ]))
-            .await?;
-            tracing::info!(
-                mount_point = point,
-                "CephFS unmounted: its storage was removed"
-            );
-        }
+        unmount_own(client, &mounted, "its storage was removed").await?;
     }
     wanted.map_or_else(
         || files::remove(dir, name).map_err(MountError::RemoveFiles),
         |_| Ok(()),
     )
+}
+
+/// Unmounts each `ceph-fuse` that this node has mounted without POSIX ACLs. Such a mount outlasts
+/// the upgrade of its node.
+pub(crate) async fn retire_without_acls(dir: &Path) {
+    for name in files::names(dir) {
+        if let Some((client, mounted)) = files::own_mount(dir, &name)
+            && files::ignores_acls(&mounted)
+            && let Err(error) = unmount_own(client, &mounted, "it ignores POSIX ACLs").await
+        {
+            let error = error.to_string();
+            tracing::warn!(
+                storage = name,
+                error,
+                "a mount that ignores POSIX ACLs stays: unmount it"
+            );
+        }
+    }
+}
+
+/// Unmounts the mount of this [`files::identity`], unless it has another session by now.
+async fn unmount_own(client: u64, identity: &str, because: &str) -> Result<(), MountError> {
+    let point = identity.split(' ').next().unwrap_or_default();
+    let session = timeout(PROGRAM_MAX, session_at(point.into())).await;
+    let is_foreign = matches!(session, Ok(Ok(Some(other))) if other != client);
+    if !is_foreign && CephClient::mounted_on(point.as_ref()).is_some() {
+        let options = ["--no-canonicalize", "--internal-only", "--lazy", point];
+        run(Command::new("umount").args(options)).await?;
+        tracing::info!(mount_point = point, "CephFS unmounted: {because}");
+    }
+    Ok(())
 }
 
 fn prepare(point: &Path) -> std::io::Result<()> {
@@ -190,7 +213,7 @@ async fn fuse_command(conf: &Path, storage: &ManagedStorage) -> Result<Command, 
         LOGON_LIMIT,
         "--fuse_disable_pagecache=true",
     ]);
-    command.args(CHEAP_REQUESTS);
+    command.args(CHEAP_REQUESTS).args(POSIX_ACLS);
     // An evicted mount must stay evicted, whatever the Ceph cluster's configuration says.
     command.args([
         "--client_reconnect_stale=false",
