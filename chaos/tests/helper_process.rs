@@ -77,12 +77,14 @@ async fn hooks_run_while_a_mount_hangs_and_after_the_helper_was_killed() {
 
     let of = |path: &str| permitted(&std::fs::read_to_string(dir.join(path)).ok()?);
     let all = of("/proc/self/status");
-    assert!(
-        of(&format!("/proc/{}/status", node.pid))
-            .unwrap()
-            .count_ones()
-            <= 13
-    );
+    let kept = of(&format!("/proc/{}/status", node.pid)).unwrap();
+    assert!(kept.count_ones() <= 13);
+    for thread in std::fs::read_dir(format!("/proc/{}/task", node.pid)).unwrap() {
+        // A thread may have exited since it was listed.
+        if let Ok(status) = std::fs::read_to_string(thread.unwrap().path().join("status")) {
+            assert_eq!(permitted(&status), Some(kept), "{status}");
+        }
+    }
     kill_process(daemon, Signal::STOP).unwrap();
     operator(&cluster, 0, "node drain 1 --wait 0").await;
     until(async || of("ran1") == all).await;

@@ -126,8 +126,8 @@ fn serve(args: &ServeArgs) -> Result<(), Failure> {
     smb_backend::run_programs_with(programs::run_blocking);
     capabilities::reduce();
     c_allocator::configure();
-    holdfast_allocator::configure();
     holdfast_base::process::descriptors::exceed_limits(false);
+    holdfast_allocator::configure();
     block_on(daemon::serve(args))
 }
 

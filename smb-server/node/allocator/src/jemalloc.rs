@@ -14,13 +14,17 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[used]
 static SETTINGS: &[u8; 21] = b"oversize_threshold:0\0";
 
-/// Lets the first arena keep long blocks, too: it is made before [`SETTINGS`] take effect.
+/// Lets the first arena keep long blocks, too: it is made before [`SETTINGS`] take effect. Starts
+/// the background threads again, which began before `main` with all its capabilities.
 pub(crate) fn configure() {
     // A refusal costs speed only.
     set(c"arena.0.oversize_threshold", usize::MAX);
+    // The first call waits until the threads have exited.
+    set(c"background_thread", false);
+    set(c"background_thread", true);
 }
 
-/// Changes a setting that is a number; tells whether jemalloc took it.
+/// Changes a setting that is a number or a switch; tells whether jemalloc took it.
 fn set<N: Copy>(name: &CStr, mut value: N) -> bool {
     let (old, new) = (ptr::null_mut(), (&raw mut value).cast());
     #[expect(unsafe_code, reason = "a function of jemalloc")]

@@ -14,6 +14,7 @@ pub const IS_JEMALLOC: bool = cfg!(all(
 ));
 
 /// Sets the allocator up. A program that contains this call uses the allocator from its start.
+/// The allocator's threads then have the capabilities of the calling thread.
 pub fn configure() {
     #[cfg(all(feature = "jemalloc", target_arch = "x86_64", target_env = "gnu"))]
     jemalloc::configure();
