@@ -74,7 +74,9 @@ async fn certificates_are_renewed_required_and_denied_without_a_restart() {
 
     let [laptops, phones, strangers] = ["Laptops", "Phones", "Strangers"].map(Authority::new);
     let file = cluster.directory().join("clients.pem");
-    std::fs::write(&file, laptops.certificate.pem() + &phones.certificate.pem()).unwrap();
+    // As `cat` joins a file that lacks its last line break.
+    let joined = laptops.certificate.pem().trim_end().to_owned() + &phones.certificate.pem();
+    std::fs::write(&file, joined).unwrap();
     set(&cluster, 90 * DAY, &["--client-ca", file.to_str().unwrap()]).await;
     early.connection.closed().await;
     has(

@@ -28,11 +28,26 @@ pub fn read_pem(path: &Path, code: u8) -> Result<String, Failure> {
     let name = path.display().to_string();
     let file = std::fs::File::open(path).map_err(|e| Failure::file("read", path, &e))?;
     let message = match read(file, &name) {
-        Ok(text) if text.contains("-----BEGIN ") => return Ok(text),
+        Ok(text) if text.contains("-----BEGIN ") => return Ok(separate_pem(&text)),
         Ok(_) => format!("{name} is not a PEM file: {CONVERT}"),
         Err(failure) => format!("{}. If it is not a PEM file, {CONVERT}", failure.message),
     };
     Err(Failure::new(code, message))
+}
+
+/// Starts each section of a PEM text on a line of its own. Joined files can lack a line break, or
+/// keep a byte order mark, and a parser then drops the next section without an error.
+#[must_use]
+pub fn separate_pem(text: &str) -> String {
+    let mut separated = String::with_capacity(text.len());
+    for line in text.replace('\u{FEFF}', "").split_inclusive(['\n', '\r']) {
+        if line.starts_with("-----END ") {
+            separated.push_str(&line.replace("-----BEGIN ", "\n-----BEGIN "));
+        } else {
+            separated.push_str(line);
+        }
+    }
+    separated
 }
 
 /// Reads an input to its end, as [`read_file`] reads a file. `what` names the input in errors.
@@ -151,6 +166,9 @@ mod tests {
         };
         let marked = utf16("\u{FEFF}-----BEGIN X-----\r\n", u16::to_le_bytes);
         assert_eq!(read(&marked).as_deref(), Ok("-----BEGIN X-----\n"));
+        let joined = read(b"-----END X----------BEGIN Y-----\n# -----BEGIN Z-----");
+        let separated = "-----END X-----\n-----BEGIN Y-----\n# -----BEGIN Z-----";
+        assert_eq!(joined.as_deref(), Ok(separated));
         for not_pem in [&b"\x30\x82\x01\x00"[..], b"MIIB"] {
             assert!(read(not_pem).unwrap_err().contains("-inform der"));
         }

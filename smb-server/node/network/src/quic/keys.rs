@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use admin_api::{certificates::FactsView, quic::QuicView};
-use holdfast_base::policy;
+use holdfast_base::{policy, text_file::separate_pem};
 use persistence_model::{ClusterOption, QuicKeys, State as Records};
 use rustls::{
     RootCertStore,
@@ -67,7 +67,8 @@ pub(crate) fn tls(
     deny: Vec<String>,
 ) -> Result<Tls, QuicError> {
     let chain = certificates(&keys.chain, "the certificate file")?;
-    let key = PrivateKeyDer::from_pem_slice(keys.key.as_bytes()).map_err(|_| QuicError::NoKey)?;
+    let key = PrivateKeyDer::from_pem_slice(separate_pem(&keys.key).as_bytes())
+        .map_err(|_| QuicError::NoKey)?;
     let (verifier, provider) = (
         verifier(keys)?,
         rustls::crypto::aws_lc_rs::default_provider(),

@@ -1,6 +1,7 @@
 //! Reads the certificates of QUIC.
 
 use aws_lc_rs::digest::{SHA256, digest};
+use holdfast_base::text_file::separate_pem;
 use persistence_model::QuicKeys;
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use x509_parser::prelude::{GeneralName, X509Certificate};
@@ -11,6 +12,7 @@ pub(super) fn certificates(
     pem: &str,
     what: &'static str,
 ) -> Result<Vec<CertificateDer<'static>>, QuicError> {
+    let pem = separate_pem(pem);
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     all.ok()
         .filter(|all| !all.is_empty())

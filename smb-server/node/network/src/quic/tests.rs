@@ -184,6 +184,21 @@ fn a_server_chain_that_clients_would_refuse_is_refused() {
 }
 
 /// An authority with this common name, and a client certificate from it.
+#[test]
+fn joined_pem_files_keep_all_their_certificates() {
+    let issuer = authority("Issuer", None);
+    let own = issue("files", Some(&issuer), |_| ());
+    for between in ["", " ", "\u{FEFF}", "\r\n\u{FEFF}"] {
+        let joined = [own.0.pem().trim_end(), &issuer.0.pem()].join(between);
+        let chain = super::pem::certificates(&joined, "the file").unwrap();
+        assert_eq!(
+            chain,
+            [own.0.der().clone(), issuer.0.der().clone()],
+            "{between:?}"
+        );
+    }
+}
+
 fn issued_by(name: DnValue) -> (Issued, Issued) {
     let root = issue("", None, |it| {
         it.distinguished_name.push(DnType::CommonName, name)
