@@ -98,6 +98,8 @@ pub enum Kind {
     Journal = 43,
     /// How many journals each share has had. Written from format level 9 on.
     JournalsBegun = 44,
+    /// `AclStore`. Written from format level 9 on.
+    AclStore = 45,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -106,7 +108,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 39] = [
+    pub const RECORDS: [Self; 40] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -146,6 +148,7 @@ impl Kind {
         Self::StorageHistory,
         Self::Journal,
         Self::JournalsBegun,
+        Self::AclStore,
     ];
 }
 

@@ -33,7 +33,7 @@ pub use command::incident::IncidentCommand;
 pub use command::share_definition::{ShareConfig, ShareDefinition};
 pub use command::storage::StorageCommand;
 pub use command::storage::journal::{JOURNALS_MAX, JournalCommand};
-pub use command::volume::VolumeCommand;
+pub use command::volume::{AclCommand, AclStep, VolumeCommand};
 pub use command::{
     AddressCommand, Barrier, BreakTarget, Command, DisconnectReason, FenceCommand, Flush,
     Footprint, IoKind, OpenRequest, ReclaimKind, ReclaimLease, ReclaimRequest, Releases,
@@ -58,6 +58,7 @@ pub use record::kernel_handle::KernelHandle;
 pub use record::negotiate_offer::NegotiateOffer;
 pub use record::share_volume::{ShareVolume, VolumeOwnership, VolumeRefusal};
 pub use record::storage::{CephKey, Eviction, ManagedStorage, StorageHistory};
+pub use record::{AclPlace, AclStore};
 pub use record::{
     AddressFinding, AddressHolder, AdminRole, AdminToken, AppInstance, Audited, Away,
     ByteRangeLock, CEPH_FENCE, CEPHFS_SNAPSHOTS_KEPT, CephSession, ClientBlock, Cluster,

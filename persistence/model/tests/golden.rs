@@ -371,7 +371,7 @@ fn commands_and_records_are_read_and_written() {
     // And `volumes.rs`.
     kinds.insert(codec::Kind::ShareVolume as u8);
     // And `upgrade.rs`.
-    kinds.extend(codec::Kind::KeptOffers as u8..=codec::Kind::JournalsBegun as u8);
+    kinds.extend(codec::Kind::KeptOffers as u8..=codec::Kind::AclStore as u8);
     // And `fence.rs`.
     kinds.extend(
         [

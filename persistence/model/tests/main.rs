@@ -3,6 +3,7 @@
 
 mod absent_readers;
 mod accounts;
+mod acl_stores;
 mod addresses;
 mod admin_tokens;
 mod cached_writes;

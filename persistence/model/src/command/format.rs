@@ -146,12 +146,17 @@ const fn of_fence(change: &FenceCommand) -> u16 {
 }
 
 const fn of_volume(change: &VolumeCommand) -> u16 {
-    use VolumeCommand::{Confirm, Report, TakeOver, TakenOver, Unify};
+    use VolumeCommand::{Acls, Confirm, Report, TakeOver, TakenOver, Unify};
     match change {
         Report {
             refusal: Some(refusal),
             ..
         } if refusal.is_about_id() => level::VOLUME_IDS,
+        Report {
+            refusal: Some(refusal),
+            ..
+        } if refusal.is_about_acls() => level::ACL_STORES,
+        Acls(_) => level::ACL_STORES,
         Unify { .. } => level::VOLUME_IDS,
         TakeOver | TakenOver | Confirm { .. } | Report { .. } => level::VOLUME_OWNER,
     }

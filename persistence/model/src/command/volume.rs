@@ -1,5 +1,6 @@
 //! Volume: who owns a share's volume, which id it has, and which nodes refuse their directory.
 
+mod acl_store;
 pub(crate) mod former;
 mod rekey;
 mod unify;
@@ -14,6 +15,8 @@ use crate::id::{Incarnation, NodeId, ShareId};
 use crate::outcome::{Outcome, Rejection};
 use crate::record::{ShareSettings, ShareTrouble, ShareVolume, VolumeOwnership, VolumeRefusal};
 use crate::state::{RecordKey, State};
+
+pub use acl_store::{AclCommand, AclStep};
 
 /// A change of a share's [`ShareVolume`]. The position is part of the format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -49,6 +52,8 @@ pub enum VolumeCommand {
         /// The present id of one of them.
         id: u64,
     },
+    /// Records or changes where the ACLs of a directory are.
+    Acls(AclCommand),
 }
 
 pub(crate) fn apply(
@@ -60,12 +65,14 @@ pub(crate) fn apply(
     if let VolumeCommand::Report { node, by, .. } = command {
         live(state, fx, *node, *by)?;
     }
-    if state.share(share).is_none() {
+    // A conversion ends even if its share was removed meanwhile.
+    if state.share(share).is_none() && !matches!(command, VolumeCommand::Acls(_)) {
         return reject(Rejection::NoSuchShare);
     }
     let mut volume = state.share_volume(share);
     match command {
         VolumeCommand::Unify { shares, id } => return unify::apply(state, fx, shares, *id),
+        VolumeCommand::Acls(change) => return acl_store::apply(state, fx, change),
         VolumeCommand::TakeOver => volume.ownership = VolumeOwnership::TakingOver,
         // The new marker is a new file.
         VolumeCommand::TakenOver if volume.ownership == VolumeOwnership::TakingOver => {

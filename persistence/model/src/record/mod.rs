@@ -1,6 +1,7 @@
 //! The records: plain data, one file per record. They hold facts and small questions about
 //! themselves, never rules between two records.
 
+mod acl_store;
 pub mod admin_token;
 pub mod block;
 pub mod cached_writes;
@@ -38,6 +39,7 @@ pub(crate) mod storage;
 pub mod token;
 pub mod user;
 
+pub use acl_store::{AclPlace, AclStore};
 pub use admin_token::{AdminRole, AdminToken};
 pub use block::ClientBlock;
 pub use cached_writes::{CachedWrites, WriteCache, WriteState};

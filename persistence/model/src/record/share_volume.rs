@@ -53,6 +53,16 @@ pub enum VolumeRefusal {
     },
     /// The other shares on the file system have not been checked yet. From level 8.
     IdNotChecked,
+    /// The ACLs are protected, and the node may not write them there.
+    AclsNotWritable,
+    /// The node's mount lacks the extended attribute that holds the ACLs.
+    AclsNotReadable,
+    /// The files have only unprotected ACLs, and nothing shows that a server has written them.
+    AclsUntrusted,
+    /// This share has files in common with the refused one, and its ACLs are in another place.
+    AclsDiffer(ShareId),
+    /// The ACLs are being converted.
+    AclsConverting,
 }
 
 impl VolumeRefusal {
@@ -60,6 +70,19 @@ impl VolumeRefusal {
     #[must_use]
     pub const fn is_about_id(&self) -> bool {
         matches!(self, Self::TwoIds { .. } | Self::IdNotChecked)
+    }
+
+    /// Whether the directory is the right one, and the node cannot use the ACLs of its files.
+    #[must_use]
+    pub const fn is_about_acls(&self) -> bool {
+        matches!(
+            self,
+            Self::AclsNotWritable
+                | Self::AclsNotReadable
+                | Self::AclsUntrusted
+                | Self::AclsDiffer(_)
+                | Self::AclsConverting
+        )
     }
 }
 
@@ -88,6 +111,19 @@ impl fmt::Display for VolumeRefusal {
             Self::IdNotChecked => f.write_str(
                 "the check that all shares on the file system have one volume id has not finished",
             ),
+            Self::AclsNotWritable => f.write_str(
+                "its ACLs are in security.NTACL, and this node lacks CAP_SYS_ADMIN to write them",
+            ),
+            Self::AclsNotReadable => f.write_str(
+                "its ACLs are in an extended attribute that this node's mount does not support",
+            ),
+            Self::AclsUntrusted => f.write_str(
+                "its files have ACLs in user.NTACL, which local users can write, and no node has recorded that it keeps them there",
+            ),
+            Self::AclsDiffer(_) => {
+                f.write_str("a nested share keeps the ACLs of the same files in another attribute")
+            }
+            Self::AclsConverting => f.write_str("its ACLs are being converted"),
             Self::UnknownDirectory => f.write_str(
                 "the directory is a copy of the one that the cluster last served, and no other node serves the share",
             ),

@@ -28,6 +28,7 @@ impl State {
             storage_history: self.storage_history.clone(),
             journals_begun: self.journals_begun.clone(),
             journals: self.journals.clone(),
+            acl_stores: self.acl_stores.clone(),
             level: self.level,
             ..Self::default()
         };

@@ -69,6 +69,7 @@ enum Record {
     StorageHistory(StorageHistory),
     Journal(JournalRecord),
     JournalsBegun(BTreeMap<ShareId, u64>),
+    AclStore(crate::record::AclStore),
 }
 
 /// A state in the making.
@@ -143,6 +144,7 @@ impl Record {
             Kind::Incidents => Self::Incidents(envelope::decode(kind, value)?),
             Kind::StorageHistory => Self::StorageHistory(envelope::decode(kind, value)?),
             Kind::Journal => Self::Journal(envelope::decode(kind, value)?),
+            Kind::AclStore => Self::AclStore(envelope::decode(kind, value)?),
             Kind::JournalsBegun => Self::JournalsBegun(envelope::decode(kind, value)?),
             Kind::Command | Kind::Applied => return Err(DecodeError::Key),
         })
@@ -187,6 +189,7 @@ impl Record {
             Self::FormerVolumes(_) => RecordKey::FormerVolumes,
             Self::Incidents(_) => RecordKey::Incidents,
             Self::StorageHistory(_) => RecordKey::StorageHistory,
+            Self::AclStore(r) => RecordKey::AclStore(r.marker),
             Self::JournalsBegun(_) => RecordKey::JournalsBegun,
             Self::Journal(r) => RecordKey::Journal(r.file),
         }
@@ -259,6 +262,7 @@ impl Loader {
             Record::FormerVolumes(r) => load_once(&mut state.former_volumes, r),
             Record::Incidents(r) => load_once(&mut state.incidents, r),
             Record::StorageHistory(r) => load_once(&mut state.storage_history, r),
+            Record::AclStore(r) => state.acl_stores.insert(r.marker, r).is_none(),
             Record::JournalsBegun(r) => load_once(&mut state.journals_begun, r),
             Record::Journal(r) => state.journals.insert(r.file, r).is_none(),
             Record::Lease(r) => {

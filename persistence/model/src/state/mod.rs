@@ -94,6 +94,7 @@ pub(crate) enum RecordKey {
     StorageHistory,
     Journal(FileKey),
     JournalsBegun,
+    AclStore(Guid),
 }
 
 /// The replicated state. Changed by `apply` only.
@@ -146,6 +147,7 @@ pub struct State {
     pub(crate) journals: BTreeMap<FileKey, JournalRecord>,
     /// How many failover journals each share has had.
     pub(crate) journals_begun: BTreeMap<ShareId, u64>,
+    pub(crate) acl_stores: BTreeMap<Guid, crate::record::AclStore>,
     /// The files that were last stored with their leases apart: see `split_files.rs`.
     stored_split: BTreeSet<FileKey>,
     /// Locks that do not fit into the records of their opens: see `locks.rs`.
@@ -219,6 +221,7 @@ impl PartialEq for State {
             && self.incidents == o.incidents
             && self.storage_history == o.storage_history
             && self.journals_begun == o.journals_begun
+            && self.acl_stores == o.acl_stores
             && self.journals == o.journals
             && self.lock_pages == o.lock_pages
     }
@@ -326,7 +329,7 @@ impl State {
             .collect()
     }
 
-    /// The keys of the kinds from `KeptOffers` to `JournalsBegun`, ascending.
+    /// The keys of the kinds from `KeptOffers` to `AclStore`, ascending.
     pub(crate) fn record_keys_of_run_time_state(&self) -> impl Iterator<Item = RecordKey> {
         let single = [
             RecordKey::KeptOffers,
@@ -337,7 +340,9 @@ impl State {
             RecordKey::StorageHistory,
         ];
         let journals = keys(&self.journals, RecordKey::Journal);
-        (single.into_iter().chain(journals)).chain([RecordKey::JournalsBegun])
+        (single.into_iter().chain(journals))
+            .chain([RecordKey::JournalsBegun])
+            .chain(keys(&self.acl_stores, RecordKey::AclStore))
     }
 
     /// Rebuilds the state from the records that `take_changes` or `all_records` gave, each once, in
@@ -415,6 +420,7 @@ impl State {
             K::Incidents => encode_unless_empty(Kind::Incidents, &self.incidents),
             K::StorageHistory => encode_unless_empty(Kind::StorageHistory, &self.storage_history),
             K::JournalsBegun => encode_unless_empty(Kind::JournalsBegun, &self.journals_begun),
+            K::AclStore(k) => encode(Kind::AclStore, self.acl_stores.get(k)),
             K::Journal(k) => encode(Kind::Journal, self.journals.get(k)),
         }
     }
@@ -480,6 +486,7 @@ impl RecordKey {
             ),
             Self::Snapshots(k) => with(Kind::Snapshots, &k.0.to_be_bytes()),
             Self::ShadowSet(k) => with(Kind::ShadowSet, &k.0),
+            Self::AclStore(k) => with(Kind::AclStore, &k.0),
             Self::KeptOffers => vec![Kind::KeptOffers as u8],
             Self::Keytabs => vec![Kind::Keytabs as u8],
             Self::RemovedShares => vec![Kind::RemovedShares as u8],

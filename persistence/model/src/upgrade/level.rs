@@ -117,3 +117,5 @@ pub(crate) const LEAVING_CHILDREN: u16 = 8;
 
 /// Run-time state has records and commands of its own, and is no longer stored as options.
 pub(crate) const OWN_RECORDS: u16 = 9;
+/// The records hold where the ACLs of each share are.
+pub(crate) const ACL_STORES: u16 = 9;
