@@ -138,7 +138,7 @@ fn imports_are_found_in_every_spelling() {
 }
 
 /// The methods of the backend's traits that change no file.
-const READING: &str = "volume probe_storage capabilities descriptor_store security \
+const READING: &str = "volume probe_storage probe_again capabilities descriptor_store security \
     security_on_the_way walk lookup key_at look_again streams is_dir_empty has_symlink \
     resolve_links sync_dir snapshot quotas observer key kind read_at read_onto read_at_hand \
     flush finish metadata last_change names entry entry_by_name entry_no_follow ea_lengths_of hold \

@@ -71,6 +71,12 @@ pub trait Backend: Send + Sync + Debug {
         crate::StorageProbe::Unknown
     }
 
+    /// Repeats a probe of the capabilities that a full or failing file system has cut short. Gives
+    /// the result once it is complete; None while [`Self::capabilities`] stays as it was at first.
+    fn probe_again(&self) -> Option<Capabilities> {
+        None
+    }
+
     /// Tells whether a new file may get the inode number of a deleted one.
     fn reuses_inode_numbers(&self) -> bool {
         true

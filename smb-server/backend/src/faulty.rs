@@ -352,6 +352,10 @@ impl Backend for FaultyBackend {
         self.inner.probe_storage()
     }
 
+    fn probe_again(&self) -> Option<Capabilities> {
+        self.inner.probe_again()
+    }
+
     fn reuses_inode_numbers(&self) -> bool {
         self.inner.reuses_inode_numbers()
     }

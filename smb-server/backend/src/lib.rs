@@ -55,6 +55,7 @@ pub use meta::{FileKind, Metadata, SetBasic, StorageProbe, VolumeInfo};
 pub use own_file::{OwnFile, UntrustedFile};
 pub use parallel::{allows_further_threads, forbid_further_threads};
 pub use path::{PATH_BYTES_MAX, PathError, RelPath};
+pub use posix::{AclPass, AclSample, AclSupport, AclTally, UserAcls, convert_acls, sample_acls};
 pub use posix::{
     CephClient, CephMount, CoherenceCheck, JournalFlusher, KernelLease, LargeValues, MountPoints,
     NameChange, NamePeers, Observed, Observer, OutsideChange, OutsideKind, ProgramRunner,

@@ -281,8 +281,13 @@ fn descriptors_are_where_samba_looks_and_where_only_the_server_writes() {
     assert_eq!(value, [&[1, 0, 1, 0, 0, 0, 2, 0][..], &descriptor].concat());
     // What the owner of the file can write is not believed where the server has a better place.
     xattr::remove(&disk, used).unwrap();
-    xattr::set(&disk, other, &value).unwrap();
     assert_eq!(f.file.security().unwrap().stored, StoredDescriptor::None);
+    xattr::set(&disk, other, &value).unwrap();
+    let expected = match other {
+        "user.NTACL" => StoredDescriptor::Damaged,
+        _ => StoredDescriptor::None,
+    };
+    assert_eq!(f.file.security().unwrap().stored, expected);
     xattr::set(&disk, used, b"\x01damaged").unwrap();
     assert_eq!(f.file.security().unwrap().stored, StoredDescriptor::Damaged);
     let root = xattr::list(dir.path().join("share")).unwrap().count();

@@ -1,6 +1,6 @@
 //! What the SACL of a file wants audited (MS-DTYP 2.4.4.10).
 
-use smb_backend::{RelPath, Security};
+use smb_backend::{BackendError, RelPath, Security};
 use smb_proto::security::{AceFlags, AceKind};
 use smb_types::AccessMask;
 
@@ -39,7 +39,15 @@ impl Asker {
     /// What is kept about the rights to a path, or to the nearest directory above it that exists.
     /// Blocks.
     pub(crate) fn nearest_security(&self, path: &RelPath) -> Option<Security> {
+        let is_missing = |error: &BackendError| {
+            matches!(
+                error,
+                BackendError::NotFound { .. } | BackendError::ParentNotFound { .. }
+            )
+        };
         std::iter::successors(Some(path.clone()), RelPath::parent)
-            .find_map(|path| self.names.security(&path).ok())
+            .map(|path| self.names.security(&path))
+            .find(|found| !found.as_ref().is_err_and(is_missing))?
+            .ok()
     }
 }

@@ -27,6 +27,8 @@ pub(crate) struct Names {
     pub(super) versions: Versions,
     /// As the file system was found when the share was opened.
     capabilities: Capabilities,
+    /// The result of a later probe, if the file system was full or failing then.
+    probed_later: std::sync::OnceLock<Capabilities>,
     /// For those who watch directories.
     pub(super) lately: RecentAnswers,
     /// This node has looked for what was set aside and forgotten.
@@ -283,6 +285,7 @@ impl Names {
     pub(crate) fn new(backend: Arc<dyn Backend>, versions: Versions) -> Self {
         Self {
             capabilities: backend.capabilities(),
+            probed_later: Default::default(),
             backend,
             versions,
             lately: RecentAnswers::default(),
@@ -299,7 +302,14 @@ impl Names {
 
     /// What the file system can do.
     pub(crate) fn capabilities(&self) -> &Capabilities {
-        &self.capabilities
+        self.probed_later.get().unwrap_or(&self.capabilities)
+    }
+
+    /// See [`Backend::probe_again`].
+    pub(crate) fn probe_again(&self) {
+        if let Some(found) = self.backend.probe_again() {
+            self.probed_later.get_or_init(|| found);
+        }
     }
 
     /// See [`Backend::probe_storage`].

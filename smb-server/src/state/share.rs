@@ -86,6 +86,11 @@ impl Share {
         self.names().map(|names| names.capabilities().clone())
     }
 
+    /// Repeats a probe of its capabilities that was incomplete. May block.
+    pub fn probe_again(&self) {
+        self.names().inspect(|names| names.probe_again());
+    }
+
     /// The quotas of its file system, if it keeps any. May block.
     #[must_use]
     pub fn quotas(&self) -> Option<Arc<dyn smb_backend::Quotas>> {

@@ -30,7 +30,7 @@ pub(super) fn shown(stat: &Statx, dos: DosAttrib) -> FileTime {
 
 /// Stores one. The caller holds the file.
 pub(super) fn store(node: &Node, time: FileTime) -> Result<()> {
-    let (mut dos, mut stat) = (node.dosattrib(), node.statx()?);
+    let (mut dos, mut stat) = (node.known_dosattrib()?, node.statx()?);
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();

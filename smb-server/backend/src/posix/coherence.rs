@@ -11,6 +11,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use rustix::fs::{self, AtFlags, Mode, OFlags};
+use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use xattr::FileExt as _;
 
@@ -87,7 +88,7 @@ impl CoherenceCheck {
         create(&of_round(0))?;
         let lock = create("lock")?;
         // Without locks the others say that they got it.
-        update_lock::can_lock_byte(&lock);
+        _ = update_lock::try_byte(&lock);
         check.lock = Some(lock);
         Ok(check)
     }
@@ -130,6 +131,17 @@ pub fn change_for_check(root: &Path, id: u64, round: u32) -> io::Result<()> {
     Ok(fs::renameat(&place, old, &place, of_round(round))?)
 }
 
+/// Tells whether a lock is refused. A failure of the storage is no refusal.
+fn is_locked(file: &OwnedFd) -> io::Result<bool> {
+    match update_lock::try_byte(file) {
+        Ok(()) => Ok(false),
+        Err(errno @ (Errno::IO | Errno::TIMEDOUT | Errno::NOTCONN | Errno::STALE)) => {
+            Err(errno.into())
+        }
+        Err(_) => Ok(true),
+    }
+}
+
 /// Looks at it as a client's request would: by its path.
 ///
 /// # Errors
@@ -162,7 +174,7 @@ pub fn look_for_check(root: &Path, id: u64, round: u32) -> io::Result<Sight> {
             .and_then(|value| number(&value)),
         inode: stat.ino(),
         modified_ns: i128::from(stat.mtime()) * 1_000_000_000 + i128::from(stat.mtime_nsec()),
-        is_locked: !update_lock::can_lock_byte(&lock),
+        is_locked: is_locked(&lock)?,
     })
 }
 

@@ -29,6 +29,7 @@ use super::{
     page_cache::PageCache,
     root_id::RootId,
     stat::STATX,
+    tree,
     volumes::{self, FileSystem},
 };
 use crate::{BackendError, Result, key::fnv1a, name::MARKER, own_file::OwnFile};
@@ -204,9 +205,10 @@ pub fn is_same_directory(a: &Path, b: &Path) -> Result<bool> {
     let name = own::temporary_name(OwnFile::Temporary);
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
     fs::openat(&a, &name, flags, Mode::empty()).map_err(|e| error("create", &name, e))?;
-    let seen = fs::statx(&b, &name, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::INO).is_ok();
+    let seen = fs::statx(&b, &name, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::INO);
     fs::unlinkat(&a, &name, AtFlags::empty()).map_err(|e| error("unlink", &name, e))?;
-    Ok(seen)
+    let seen = tree::found(seen).map_err(|e| error("statx", &name, e))?;
+    Ok(seen.is_some())
 }
 
 /// The volume id for the first share on a file system.

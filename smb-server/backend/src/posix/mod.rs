@@ -7,6 +7,7 @@
 //! Changes that read before they write (attributes, streams, appended bytes) are kept apart by
 //! locks of a file of its own (`hold`).
 
+mod acl_store;
 mod async_io;
 mod attribute_cache;
 mod backend;
@@ -95,7 +96,7 @@ use self::{
     node_file::NodeFile,
     open_streams::OpenStreams,
     resolve::{open_beneath, respell, spell},
-    shared::{Descriptors, Shared, attribute_bytes, umask},
+    shared::{Shared, attribute_bytes, umask},
     stat::{STATX, creation_of, kind_of},
     stream::StreamFile,
     update_lock::UpdateLocks,
@@ -111,6 +112,9 @@ use crate::{
     Backend, BackendError, BackendFile, Capabilities, CreateArgs, DescriptorStore, Entry, FileKey,
     FileKind, Metadata, MustBe, OpenHow, Opened, RelPath, Result, Security, Stability, StreamInfo,
     VolumeInfo, Walk, api::still_there, meta::cluster_of, security::is_unfinished,
+};
+pub use acl_store::{
+    AclPass, AclSample, AclSupport, AclTally, UserAcls, convert_acls, sample_acls,
 };
 pub use backend::PosixBackend;
 pub use blocked_files::{WaitForRecovery, expect_blocked, forget_blocked};
@@ -186,13 +190,14 @@ impl PosixBackend {
             Mode::empty(),
         )
         .map_err(|e| error("openat2", &shown, e))?;
-        let capabilities = capabilities::probe(&root);
-        let descriptors = Descriptors::probe(&root);
+        let (root, (claim, volume)) = (Arc::new(root), claim.unzip());
+        let mounts = share_mounts::ShareMounts::of_share(&root)?;
+        let capabilities = capabilities::Probed::new(&root, &mounts.root.kind)?;
+        let descriptors = AclSupport::at(&root)?.best();
         let attribute_bytes = attribute_bytes(&root, descriptors);
         let mut names = KnownNames::new();
         let streams = OpenStreams::default();
         let holds = UpdateLocks::new();
-        let (root, (claim, volume)) = (Arc::new(root), claim.unzip());
         let large = large::LargeStore {
             unattached: Default::default(),
             root: Arc::clone(&root),
@@ -201,7 +206,6 @@ impl PosixBackend {
             below: None,
             search: Default::default(),
         };
-        let mounts = share_mounts::ShareMounts::new(&root);
         names.mounts = Some(Arc::clone(&mounts));
         let device = stat::device_of(&root);
         let attributes = AttributeCache::new(device.filter(|_| mounts.root.page_cache.is_ceph()));
@@ -212,6 +216,7 @@ impl PosixBackend {
             names,
             streams,
             descriptors,
+            snapshot_descriptors: Default::default(),
             capabilities,
             tells_at_hand: AtomicBool::new(true),
             node_file: NodeFile::default(),
@@ -264,7 +269,7 @@ impl PosixBackend {
     #[must_use]
     pub fn with_least_capabilities(self) -> Self {
         let shared = Arc::into_inner(self.shared).expect("nothing is open yet");
-        let capabilities = shared.capabilities.least();
+        let capabilities = shared.capabilities.least().into();
         Self {
             shared: Arc::new(Shared {
                 capabilities,
@@ -360,15 +365,11 @@ impl Backend for Attempt<'_> {
     }
 
     fn capabilities(&self) -> Capabilities {
-        self.shared.capabilities.clone()
+        Capabilities::clone(&self.shared.capabilities)
     }
 
     fn descriptor_store(&self) -> DescriptorStore {
-        match self.shared.descriptors {
-            Descriptors::Protected => DescriptorStore::Protected,
-            Descriptors::Unprotected => DescriptorStore::Unprotected,
-            Descriptors::Unsupported => DescriptorStore::Unsupported,
-        }
+        self.shared.descriptors
     }
 
     fn security(&self, path: &RelPath) -> Result<Security> {

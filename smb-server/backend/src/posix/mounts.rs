@@ -39,20 +39,28 @@ impl Mount {
 
 /// Reads the table. A name in it need not be UTF-8.
 pub(super) fn read() -> Vec<Mount> {
-    std::fs::read("/proc/self/mountinfo")
-        .unwrap_or_default()
+    try_read().unwrap_or_default()
+}
+
+fn try_read() -> std::io::Result<Vec<Mount>> {
+    let table = std::fs::read("/proc/self/mountinfo")?;
+    Ok(table
         .split(|byte| *byte == b'\n')
         .filter_map(parse)
-        .collect()
+        .collect())
 }
 
 /// The mount that a file descriptor is on.
 pub(super) fn of(fd: impl AsFd) -> Option<Mount> {
-    let info =
-        std::fs::read_to_string(format!("/proc/self/fdinfo/{}", fd.as_fd().as_raw_fd())).ok()?;
-    let id = info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?;
-    let id: u64 = id.trim().parse().ok()?;
-    read().into_iter().find(|mount| mount.id == id)
+    try_of(fd).ok()?
+}
+
+/// The mount that a file descriptor is on. None: the table does not list it.
+pub(super) fn try_of(fd: impl AsFd) -> std::io::Result<Option<Mount>> {
+    let info = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", fd.as_fd().as_raw_fd()))?;
+    let id = info.lines().find_map(|line| line.strip_prefix("mnt_id:"));
+    let id: Option<u64> = id.and_then(|id| id.trim().parse().ok());
+    Ok(try_read()?.into_iter().find(|mount| Some(mount.id) == id))
 }
 
 /// The mounts below an open directory. Asks no file system.

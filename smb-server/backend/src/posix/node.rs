@@ -194,13 +194,21 @@ impl Node {
         self.try_dosattrib().unwrap_or_default()
     }
 
+    /// For a change of the attribute, which must not replace a value that could not be read.
+    pub(super) fn known_dosattrib(&self) -> Result<DosAttrib> {
+        match self.try_dosattrib() {
+            Err(BackendError::NotSupported { .. }) => Ok(DosAttrib::default()),
+            read => read,
+        }
+    }
+
     fn try_dosattrib(&self) -> Result<DosAttrib> {
         let value = self.xattr(dosattrib::XATTR_NAME)?;
         Ok(value.map_or_else(DosAttrib::default, |value| DosAttrib::decode(&value)))
     }
 
     /// An attribute after a statx.
-    fn xattr_at(&self, stat: &Statx, name: &'static str) -> Result<Option<Vec<u8>>> {
+    pub(super) fn xattr_at(&self, stat: &Statx, name: &'static str) -> Result<Option<Vec<u8>>> {
         self.home.attributes.get(stat, name, || self.xattr(name))
     }
 
@@ -265,11 +273,7 @@ impl Node {
         stat: &Statx,
         xattr: Option<&'static str>,
     ) -> Result<Security> {
-        let stored = match xattr
-            .map(|xattr| self.xattr_at(stat, xattr))
-            .transpose()?
-            .flatten()
-        {
+        let stored = match self.descriptor_value(stat, xattr)? {
             None => StoredDescriptor::None,
             Some(value) => {
                 let value = self

@@ -69,7 +69,11 @@ mod tests {
         let p = |path: &str| RelPath::parse_smb(path).unwrap();
         let mut backend = PosixBackend::open_root(dir.path()).unwrap();
         assert!(backend.lookup(&p("d\\.snap")).is_ok(), "a plain name here");
-        Arc::get_mut(&mut backend.shared).unwrap().capabilities.kind = "ceph".into();
+        let ceph = crate::Capabilities {
+            kind: "ceph".into(),
+            ..backend.capabilities()
+        };
+        Arc::get_mut(&mut backend.shared).unwrap().capabilities = ceph.into();
         let is_refused = |result| matches!(result, Err(BackendError::NameInvalid { .. }));
         let short = format!("d\\{}\\monday", name::short_name(".snap"));
         for path in [

@@ -212,7 +212,7 @@ impl Rewrite {
         if names.iter().any(|name| name == POINTER) {
             new.own_annex()?;
         }
-        let stored = old.dosattrib();
+        let stored = old.known_dosattrib()?;
         if stored.creation.is_none() {
             new.set_dosattrib(DosAttrib {
                 creation: Some(creation_of(seen)),

@@ -216,7 +216,22 @@ impl fmt::Debug for ShareMounts {
 
 impl ShareMounts {
     pub(super) fn new(root: &Arc<OwnedFd>) -> Arc<Self> {
-        let (line, stat) = (mounts::of(root), cached_statx(root).ok());
+        Self::on(root, mounts::of(root))
+    }
+
+    /// The mounts of a share. Its rules last while it is open, so they are never those of a mount
+    /// that could not be looked up.
+    pub(super) fn of_share(root: &Arc<OwnedFd>) -> Result<Arc<Self>> {
+        let line = mounts::try_of(root).map_err(|source| crate::BackendError::Io {
+            op: "reading the mount table",
+            path: String::new(),
+            source,
+        })?;
+        Ok(Self::on(root, line))
+    }
+
+    fn on(root: &Arc<OwnedFd>, line: Option<mounts::Mount>) -> Arc<Self> {
+        let stat = cached_statx(root).ok();
         let (point, kind) = line.map(|it| (it.point, it.kind)).unwrap_or_default();
         let mut mount = ShareMount::new(point, kind, stat.as_ref().map(device));
         mount.kept = Some(Arc::clone(root));

@@ -16,6 +16,7 @@ use rustix::{
 use smb_types::{FileAttributes, FileTime};
 
 use super::{
+    capabilities::Probed,
     errno::error,
     names::KnownNames,
     node::{Home, Node},
@@ -27,7 +28,7 @@ use super::{
     update_lock::{OuterShare, UpdateLock, UpdateLocks},
     volumes::Claim,
 };
-use crate::{Capabilities, FileKind, Quotas, Result, Stability, dosattrib::DosAttrib, ntacl};
+use crate::{DescriptorStore, FileKind, Quotas, Result, Stability, dosattrib::DosAttrib};
 
 /// What the backend and its open files share.
 #[derive(Debug)]
@@ -40,8 +41,10 @@ pub(super) struct Shared {
     pub(super) names: KnownNames,
     /// Where the open streams are stored now.
     pub(super) streams: OpenStreams,
-    pub(super) descriptors: Descriptors,
-    pub(super) capabilities: Capabilities,
+    pub(super) descriptors: DescriptorStore,
+    /// The snapshots that keep their descriptors elsewhere, by volume id.
+    pub(super) snapshot_descriptors: BTreeMap<u64, DescriptorStore>,
+    pub(super) capabilities: Probed,
     /// The file system says what it has in memory, as far as is known.
     pub(super) tells_at_hand: AtomicBool,
     /// For what the file system cannot do with directories.
@@ -68,62 +71,13 @@ pub(super) fn umask() -> u32 {
         .unwrap_or(0o022)
 }
 
-/// The extended attribute that holds security descriptors.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Descriptors {
-    Protected,
-    Unprotected,
-    Unsupported,
-}
-
-impl Descriptors {
-    pub(super) const fn xattr(self) -> Option<&'static str> {
-        match self {
-            Self::Protected => Some(ntacl::XATTR_NAME),
-            Self::Unprotected => Some(ntacl::XATTR_NAME_UNPRIVILEGED),
-            Self::Unsupported => None,
-        }
-    }
-
-    /// Finds out by setting an attribute of its own at the root and removing it. What is in the
-    /// namespace that is not used is never believed: where the server may protect descriptors, a
-    /// local user could have put one into the other.
-    pub(super) fn probe(root: &OwnedFd) -> Self {
-        let may_set = |name: &str| match fs::fsetxattr(root, name, b"1", XattrFlags::empty()) {
-            Ok(()) => {
-                let _ = fs::fremovexattr(root, name);
-                true
-            }
-            // A read-only file system: what was stored there is read as far as possible.
-            Err(Errno::ROFS) => !matches!(
-                fs::fgetxattr(root, name, &mut [0; 1]),
-                Err(Errno::OPNOTSUPP)
-            ),
-            Err(_) => false,
-        };
-        let name = |namespace: &str| {
-            format!(
-                "{namespace}.holdfast.{}",
-                rustix::process::getpid().as_raw_nonzero()
-            )
-        };
-        if may_set(&name("security")) {
-            Self::Protected
-        } else if may_set(&name("user")) {
-            Self::Unprotected
-        } else {
-            Self::Unsupported
-        }
-    }
-}
-
 /// Larger than what ext4 and XFS keep in the inode of a file that has other attributes too.
 const ATTRIBUTE_PROBE: [u8; 1024] = [1; 1024];
 
 /// How many bytes a file's blocks grow by when it gets a descriptor: where attributes lie in a
 /// block of their own, the block is counted among the file's, and a client would see space that its
 /// data do not take. 0 where that cannot be found out.
-pub(super) fn attribute_bytes(root: &OwnedFd, descriptors: Descriptors) -> u64 {
+pub(super) fn attribute_bytes(root: &OwnedFd, descriptors: DescriptorStore) -> u64 {
     let grown = || -> Result<u64, Errno> {
         let xattr = descriptors.xattr().ok_or(Errno::NOTSUP)?;
         let namespace = xattr
@@ -211,7 +165,7 @@ impl Shared {
     }
 
     /// Tells whether a sync of a directory has an effect on a mount.
-    pub(super) const fn syncs_directories(&self, mount: &ShareMount) -> bool {
+    pub(super) fn syncs_directories(&self, mount: &ShareMount) -> bool {
         if mount.is_inner() {
             mount.rules.directory_sync
         } else {
@@ -308,7 +262,7 @@ pub(super) fn change_dosattrib(
     if is_symlink(&stat) {
         return Ok(());
     }
-    let stored = node.dosattrib();
+    let stored = node.known_dosattrib()?;
     let mut attributes = stored.attributes.unwrap_or_default();
     let mut creation = stored.creation.unwrap_or_else(|| creation_of(&stat));
     change(&mut attributes, &mut creation);

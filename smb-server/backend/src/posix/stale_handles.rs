@@ -108,6 +108,10 @@ impl Backend for PosixBackend {
         self.shared.node_file.probe(&self.shared.root)
     }
 
+    fn probe_again(&self) -> Option<Capabilities> {
+        self.shared.capabilities.complete(&self.shared.root)
+    }
+
     fn volume(&self) -> Result<VolumeInfo> {
         Attempt(self).volume()
     }

@@ -197,15 +197,14 @@ fn lock(file: &OwnedFd, byte: i64, until: Instant) -> Result<bool, Errno> {
     }
 }
 
-/// Takes the lock of a file that was made for this, if it is free and the file system knows such
-/// locks.
-pub(super) fn can_lock_byte(file: &OwnedFd) -> bool {
-    try_lock(file, TRIED_BYTE).is_ok()
+/// Takes the lock of a file that was made for this. Fails if the file system has no such locks.
+pub(super) fn try_byte(file: &OwnedFd) -> Result<(), Errno> {
+    try_lock(file, TRIED_BYTE)
 }
 
-/// Tells whether a directory can be locked.
-pub(super) fn can_lock_whole(directory: &OwnedFd) -> bool {
-    fs::flock(directory, FlockOperation::NonBlockingLockExclusive).is_ok()
+/// Locks a directory that was made for this. Fails if the file system cannot.
+pub(super) fn try_whole(directory: &OwnedFd) -> Result<(), Errno> {
+    fs::flock(directory, FlockOperation::NonBlockingLockExclusive)
 }
 
 fn try_lock(file: &OwnedFd, byte: i64) -> Result<(), Errno> {

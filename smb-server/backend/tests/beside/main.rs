@@ -1,6 +1,7 @@
 //! Things that the posix backend keeps beside a share's files, or shows in another way.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod acl_stores;
 mod former_shares;
 mod kernel_handles;
 mod large_values;

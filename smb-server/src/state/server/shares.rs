@@ -215,7 +215,7 @@ impl Server {
             DescriptorStore::Unprotected => {
                 tracing::warn!(
                     share,
-                    "local users who may write a file can change its ACL: run the daemon with CAP_SYS_ADMIN to keep ACLs in security.NTACL"
+                    "local users who may write a file can change its ACL: give the nodes CAP_SYS_ADMIN, and run `holdfast share convert-acls --to protected`"
                 );
             }
             DescriptorStore::Unsupported => {

@@ -8,7 +8,6 @@ use smb_types::FileAttributes;
 
 use super::super::mount_rules::Reach;
 use super::super::node::Node;
-use super::super::shared::Descriptors;
 use super::PosixFile;
 use crate::xname::REPARSE_POINT;
 use crate::{BackendError, FileExtras, FileKind, KernelLease, Label, Range, RangeMode, Result};
@@ -25,20 +24,6 @@ fn reparse_point(node: &Node) -> Result<Option<Vec<u8>>> {
     }
 }
 
-/// The extended attribute of a label, in the namespace of the security descriptors.
-fn xattr_of(label: Label, descriptors: Descriptors) -> Option<String> {
-    let namespace = match descriptors {
-        Descriptors::Protected => "security",
-        Descriptors::Unprotected => "user",
-        Descriptors::Unsupported => return None,
-    };
-    let name = match label {
-        Label::HomeOwner => "home",
-        Label::Deletion => "deletion",
-    };
-    Some(format!("{namespace}.holdfast.{name}"))
-}
-
 impl FileExtras for PosixFile {
     fn reparse_point(&self) -> Result<Option<Vec<u8>>> {
         reparse_point(&self.node)
@@ -53,7 +38,7 @@ impl FileExtras for PosixFile {
         if self.reparse_point()?.as_deref() != instead_of {
             return Ok(false);
         }
-        let mut dos = self.node.dosattrib();
+        let mut dos = self.node.known_dosattrib()?;
         let attributes = dos.attributes.get_or_insert_default();
         if let Some(new) = new {
             *attributes |= FileAttributes::REPARSE_POINT;
@@ -104,16 +89,13 @@ impl FileExtras for PosixFile {
     }
 
     fn label(&self, label: Label) -> Result<Option<Vec<u8>>> {
-        match xattr_of(label, self.shared.descriptors).map(|xattr| self.node.xattr(&xattr)) {
-            None | Some(Err(BackendError::NotSupported { .. })) => Ok(None),
-            Some(value) => value,
-        }
+        self.node.label(label, self.shared.descriptors)
     }
 
     fn set_label(&self, label: Label, value: Option<&[u8]>) -> Result<()> {
-        match (xattr_of(label, self.shared.descriptors), value) {
-            (Some(xattr), Some(value)) => self.node.set_xattr(&xattr, value),
-            (Some(xattr), None) => self.node.remove_xattr(&xattr).map(drop),
+        match (self.shared.descriptors.label_xattr(label), value) {
+            (Some(xattr), Some(value)) => self.node.set_xattr(xattr, value),
+            (Some(xattr), None) => self.node.remove_xattr(xattr).map(drop),
             (None, _) => Err(BackendError::NotSupported {
                 op: "a label",
                 path: self.node.path.clone(),

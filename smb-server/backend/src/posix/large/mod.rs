@@ -10,7 +10,7 @@ mod moves;
 mod search;
 mod stores;
 mod values;
-mod walk;
+pub(super) mod walk;
 
 use std::{
     cell::Cell,

@@ -6,7 +6,7 @@ use super::super::{mapped_names::shown, node::Node, shared::Shared, tree};
 use crate::name::{MARKER, SET_ASIDE};
 use crate::{BackendError, Result};
 
-pub(super) trait Visitor {
+pub(in crate::posix) trait Visitor {
     fn examine(&mut self, share: &Shared, node: &Node, stat: &Statx) -> Result<()>;
 
     /// An entry has failed, with all below it; the walk goes on unless this fails too.
@@ -16,7 +16,11 @@ pub(super) trait Visitor {
 }
 
 /// `path`: of the root, for messages.
-pub(super) fn walk(share: &Shared, path: String, visitor: &mut dyn Visitor) -> Result<()> {
+pub(in crate::posix) fn walk(
+    share: &Shared,
+    path: String,
+    visitor: &mut dyn Visitor,
+) -> Result<()> {
     let root = share.root_node(true);
     visit(share, &Node { path, ..root }, 0, visitor)
 }

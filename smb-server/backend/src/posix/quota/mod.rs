@@ -7,7 +7,7 @@ mod program;
 use std::{path::Path, sync::Arc};
 
 use super::{PosixBackend, shared::Shared};
-use crate::Quotas;
+use crate::{BackendError, Quotas};
 
 impl PosixBackend {
     /// Asks this program for the quotas of `directory`, its root, where the kernel keeps none.
@@ -25,7 +25,14 @@ impl PosixBackend {
 
     pub(super) fn quota_keeper(&self) -> Option<Arc<dyn Quotas>> {
         let kernel = kernel::Kernel(Arc::clone(&self.shared.root));
-        if kernel.of(rustix::process::geteuid().as_raw()).is_ok() {
+        let has_quotas = match kernel.of(rustix::process::geteuid().as_raw()) {
+            // The caller meets the failure again, and reports it.
+            Err(BackendError::Io { source, .. }) => {
+                matches!(source.raw_os_error(), Some(libc::EIO | libc::ENOMEM))
+            }
+            found => found.is_ok(),
+        };
+        if has_quotas {
             return Some(Arc::new(kernel));
         }
         self.shared.quota_program.clone()

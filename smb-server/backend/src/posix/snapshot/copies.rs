@@ -305,14 +305,23 @@ pub(super) fn copy_metadata(
     };
     let mut has_descriptor = false;
     for name in list.split(|byte| *byte == 0).filter(is_kept) {
-        has_descriptor |= name == b"security.NTACL";
-        match read_growing(|buffer| fs::fgetxattr(&from, name, buffer)) {
-            Err(Errno::NODATA) => {}
-            value => match fs::fsetxattr(&to, name, &value?, XattrFlags::empty()) {
-                // In another order they may not fit; that costs this file, and not the snapshot.
-                Err(Errno::NOSPC) => return Err(Errno::ACCESS),
-                done => done?,
-            },
+        let value = match read_growing(|buffer| fs::fgetxattr(&from, name, buffer)) {
+            Err(Errno::NODATA) => continue,
+            value => value?,
+        };
+        let set = |name: &[u8], flags| fs::fsetxattr(&to, name, &value, flags);
+        let (done, is_protected) = (set(name, XattrFlags::empty()), name == b"security.NTACL");
+        has_descriptor |= is_protected && done.is_ok();
+        let done = match done {
+            // Without CAP_SYS_ADMIN the ACL goes to the other attribute, unless that hides it.
+            Err(Errno::PERM) if is_protected => set(b"user.NTACL", XattrFlags::CREATE),
+            done => done,
+        };
+        match done {
+            Err(Errno::EXIST) => {}
+            // In another order they may not fit; that costs this file, and not the snapshot.
+            Err(Errno::NOSPC) => return Err(Errno::ACCESS),
+            done => done?,
         }
     }
     // Where a descriptor has the rights, the copy need not count towards its owner's quota.

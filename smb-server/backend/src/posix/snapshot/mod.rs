@@ -25,7 +25,7 @@ use super::{
     KnownNames, PosixBackend, UpdateLocks, errno::error, large::LargeStore, marker, node::Home,
     own, program, shared::Shared, tree,
 };
-use crate::{OwnFile, Result};
+use crate::{Capabilities, OwnFile, Result};
 
 pub(super) use job::SNAPSHOTS;
 pub use job::{SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
@@ -263,8 +263,9 @@ impl PosixBackend {
             holds: UpdateLocks::new(),
             names: KnownNames::new(),
             streams: Default::default(),
-            descriptors: share.descriptors,
-            capabilities: share.capabilities.clone(),
+            descriptors: *(share.snapshot_descriptors.get(&volume)).unwrap_or(&share.descriptors),
+            snapshot_descriptors: Default::default(),
+            capabilities: Capabilities::clone(&share.capabilities).into(),
             tells_at_hand: AtomicBool::new(layer.is_none()),
             node_file: Default::default(),
             home: Arc::new(Home {

@@ -143,7 +143,7 @@ fn attributes_that_an_owner_has_copied_give_him_no_other_file() {
     };
     judge(source, |fs, seen| match fs.descriptor_store() {
         DescriptorStore::Protected => {
-            assert_eq!(seen.descriptor, Some(StoredDescriptor::None));
+            assert_eq!(seen.descriptor, Some(StoredDescriptor::Damaged));
             assert_eq!(seen.labels, [None, None]);
         }
         // It is a copy, as `cp -a` makes one.

@@ -102,6 +102,10 @@ impl Backend for Overlay {
         self.upper.probe_storage()
     }
 
+    fn probe_again(&self) -> Option<Capabilities> {
+        self.upper.probe_again()
+    }
+
     fn reuses_inode_numbers(&self) -> bool {
         self.upper.reuses_inode_numbers()
     }

@@ -125,7 +125,7 @@ impl Overlay {
         // A server that is not root sets attributes only where it may write.
         node.set_owner(None, None, Some(0o700))?;
         node.set_fixed_xattr(ORIGIN, origin.as_str().as_bytes())?;
-        let mut dos = node.dosattrib();
+        let mut dos = node.known_dosattrib()?;
         if dos.creation.is_none() {
             dos.creation = Some(creation_of(stat));
             node.set_dosattrib(dos)?;
