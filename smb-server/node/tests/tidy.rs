@@ -429,7 +429,7 @@ fn the_manual_uses_the_terms_of_the_field() {
 /// Files over 600 lines, and functions over 70, in sources without their tests. Lower the numbers
 /// when you have split some; they never rise.
 const LONG_FILES: usize = 0;
-const LONG_FUNCTIONS: usize = 48;
+const LONG_FUNCTIONS: usize = 47;
 
 #[test]
 fn files_and_functions_only_get_shorter() {

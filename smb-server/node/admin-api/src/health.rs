@@ -249,6 +249,9 @@ pub struct MachineFacts {
     /// Up to 20 shares that it does not serve because a file system has two volume ids.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volume_id_conflicts: Vec<String>,
+    /// During an upgrade: up to 20 shares that it does not serve because of their ACLs, and why.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub acl_refusals: std::collections::BTreeMap<String, String>,
     /// Up to 5 mounts inside shares to which it has denied access in the last ten minutes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused_mounts: Vec<RefusedMount>,

@@ -5,6 +5,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "tests"))]
 
+pub mod acl_conversion;
 pub mod addresses;
 pub mod answer;
 pub mod apple_double;

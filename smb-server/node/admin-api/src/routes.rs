@@ -4,6 +4,7 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    acl_conversion::{AclConversionRequest, AclConversionView},
     addresses::{AddressAdd, AddressMove, AddressWord, PublicAddressView},
     answer::{Done, Named},
     apple_double::{AppleDoubleRequest, AppleDoubleView},
@@ -143,6 +144,9 @@ routes! {
     PostSharesRemove: Decision post "/api/v1/shares/remove" "Removes a share" [query Planned] [body Named] => (Json Added);
     PostSharesCheck: Decision post "/api/v1/shares/check" "Begins a check of large streams and attributes" [body CheckRequest] => (Json CheckView);
     GetSharesCheck: Operator get "/api/v1/shares/check" "The node's last check of them" [query Named] => (Json CheckView);
+    PostSharesConvertAcls: Decision post "/api/v1/shares/convert-acls" "Starts to move a share's ACLs to the other extended attribute" [body AclConversionRequest] => (Json AclConversionView);
+    GetSharesConvertAcls: Operator get "/api/v1/shares/convert-acls" "The progress or result of the node's last conversion of ACLs" [query Named] => (Json AclConversionView);
+    PostSharesConvertAclsCancel: Decision post "/api/v1/shares/convert-acls/cancel" "Stops the node's conversion of ACLs" [body Named] => (Json AclConversionView);
     PostSharesConvertAppleDouble: Decision post "/api/v1/shares/convert-apple-double" "Starts to convert the Apple metadata that Samba has stored" [body AppleDoubleRequest] => (Json AppleDoubleView);
     GetSharesConvertAppleDouble: Operator get "/api/v1/shares/convert-apple-double" "The progress or result of that conversion" [query AppleDoubleRequest] => (Json AppleDoubleView);
     PostSharesRestripe: Decision post "/api/v1/shares/restripe" "Begins to rewrite a closed file on CephFS" [body RestripeRequest] => (Json RestripeView);

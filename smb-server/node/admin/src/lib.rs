@@ -10,7 +10,8 @@
 #![recursion_limit = "256"]
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "tests"))]
 
-pub mod addresses;
+pub mod acl_conversion;
+mod addresses;
 mod apple_double;
 pub mod audit;
 pub mod backup;
@@ -163,6 +164,7 @@ fn for_operators() -> Routes {
         .on::<routes::GetAudit, _>(audit::list)
         .on::<routes::GetAuditFiles, _>(file_audit::search)
         .on::<routes::GetSharesCheck, _>(large_values::last)
+        .on::<routes::GetSharesConvertAcls, _>(acl_conversion::last)
         .on::<routes::GetSharesRestripe, _>(shares::last_restripe)
         .on::<routes::GetSharesConvertAppleDouble, _>(apple_double::last)
         .on::<routes::GetSharesAssignHome, _>(home_folders::last)
@@ -202,6 +204,8 @@ fn decisions() -> Routes {
         .on::<routes::PostSharesCheck, _>(large_values::check)
         .on::<routes::PostJournalsApply, _>(journals::apply)
         .on::<routes::PostJournalsDiscard, _>(journals::discard)
+        .on::<routes::PostSharesConvertAcls, _>(acl_conversion::begin)
+        .on::<routes::PostSharesConvertAclsCancel, _>(acl_conversion::cancel)
         .on::<routes::PostSharesRestripe, _>(shares::restripe)
         .on::<routes::PostSharesConvertAppleDouble, _>(apple_double::convert)
         .on::<routes::PostSharesAssignHome, _>(home_folders::assign)

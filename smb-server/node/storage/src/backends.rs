@@ -17,7 +17,7 @@ use smb_server::{
 };
 
 use super::{name_peers, refused_mounts};
-use crate::admission::Admission;
+use crate::admission::{Admission, acl_store::AclError};
 
 /// Longer than a write takes on a file system that does not hang.
 const QUIET_AFTER: Duration = Duration::from_secs(30);
@@ -66,6 +66,7 @@ impl BackendFactory for Storage {
             source: std::io::Error::other(error),
         })?;
         self.guard_inner_mounts(share, &backend);
+        (self.admission).note_opened(share.id, backend.descriptor_store());
         Ok(Arc::new(match &self.programs.quota {
             Some(program) => backend.with_quota_program(program, &share.settings.path),
             None => backend,
@@ -126,7 +127,14 @@ impl Storage {
         let root = volume.root.root;
         let admitted = self.admission.admit_blocking(share, volume);
         admitted.map_err(|because| refused(&because))?;
-        let backend = open(share)?;
+        let stores = self
+            .admission
+            .settle_acls(share)
+            .map_err(|error| match error {
+                AclError::Storage(error) => error,
+                refusal => refused(&refusal.to_string()),
+            })?;
+        let backend = open(share)?.with_descriptor_store(stores.live, stores.snapshots);
         if backend.volume()?.root != Some(root) {
             return Err(refused("mounted again while it was opened"));
         }

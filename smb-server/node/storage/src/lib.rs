@@ -4,6 +4,7 @@
 #![recursion_limit = "256"]
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "tests"))]
 
+pub mod acl_conversion;
 pub mod admission;
 mod backends;
 pub mod check;

@@ -344,19 +344,21 @@ impl ShareMonitor {
         let before = server.share_health.record_check(share.id, now);
         let was_served = before.is_none_or(ShareTrouble::is_served);
         let is_served = now.is_none_or(ShareTrouble::is_served);
-        let is_remounted = check.has_lost_descriptors
-            || check
-                .root
-                .is_some_and(|root| !server.is_root_of(share.id, root));
         // What hangs may go on.
         let is_gone = |trouble: Option<ShareTrouble>| {
             trouble.is_some_and(|trouble| !trouble.is_served() && trouble != ShareTrouble::Hung)
         };
+        let has_other_acls = is_served && admission::acl_store::take_reopening(share.id);
+        let is_remounted = (has_other_acls && !is_gone(before))
+            || check.has_lost_descriptors
+            || (check.root).is_some_and(|root| !server.is_root_of(share.id, root));
         if (!is_gone(before) && is_gone(now)) || (is_served && is_remounted) {
             let clients = connection_loss::drop_share(server, share.id);
             let (name, path, count) = (&share.name, &share.settings.path, clients.len());
             match now {
                 Some(trouble) if !is_served => {
+                    let trouble = admission::acl_store::refusal_of(share.id)
+                        .map_or_else(|| trouble.to_string(), |refusal| refusal.to_string());
                     tracing::error!(
                         share = name,
                         path,
@@ -368,7 +370,7 @@ impl ShareMonitor {
                     share = name,
                     path,
                     clients = count,
-                    "share reopened: its file system was remounted, or has reconnected"
+                    "share reopened: its file system was remounted or has reconnected, or its ACLs have moved"
                 ),
             }
             self.move_clients(share, clients);

@@ -65,7 +65,12 @@ impl Namespace {
 
     /// Starts the node of the default configuration, and waits until it serves.
     pub(crate) fn serve(&self) -> Node {
-        let mut serve = self.command("holdfast serve --exit-with-stdin");
+        self.serve_with("holdfast")
+    }
+
+    /// Starts the node with a command that ends with the program, and waits until it serves.
+    pub(crate) fn serve_with(&self, program: &str) -> Node {
+        let mut serve = self.command(&format!("{program} serve --exit-with-stdin"));
         let mut node = Node(serve.stdin(Stdio::piped()).spawn().unwrap());
         wait_until("the node serves", || {
             assert_eq!(node.0.try_wait().unwrap(), None, "the node goes on");

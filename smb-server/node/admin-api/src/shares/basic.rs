@@ -196,7 +196,7 @@ basic_options! {
         /// Who may do how much through it. Not read when a share is added.
         #[serde(default)]
         pub acl: Vec<EntryView>,
-        /// Where the answering node keeps the descriptors of its files: protected (only root can write
+        /// Where the descriptors of its files are kept: protected (only root can write
         /// them), unprotected (the owner of a file on disk can) or unsupported. Not read when a share
         /// is added.
         #[serde(default, skip_serializing_if = "Option::is_none")]

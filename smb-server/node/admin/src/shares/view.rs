@@ -1,7 +1,7 @@
 //! Shares as operators see them.
 
 use admin_api::shares::{EntryView, ShareView, TroubleView};
-use holdfast_storage::coherence;
+use holdfast_storage::{admission::acl_store::store_of, coherence};
 use persistence_model::{Network, Node, Share, ShareId, ShareTrouble, State as Records, UnixUser};
 use smb_server::{
     access::share_acl::{ShareAcl, ShareEntry},
@@ -88,9 +88,8 @@ pub(super) fn view(
         on_break_timeout: options::view_of(settings.on_break_timeout),
         ca_timeout: Some(settings.ca_timeout_ms / 1000).filter(|seconds| *seconds > 0),
         acl: acl.into_iter().map(entry).collect(),
-        descriptors: served
-            .as_ref()
-            .and_then(|share| share.descriptor_store())
+        descriptors: (records.acl_place(*id).map(store_of))
+            .or_else(|| served.as_ref()?.descriptor_store())
             .map(|store| store.to_string()),
         coherence: settings.coherence.as_ref().map(coherence::view),
         file_system: served.and_then(|share| share.capabilities()),

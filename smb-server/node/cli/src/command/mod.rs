@@ -23,6 +23,7 @@ pub mod share;
 pub mod share_apple_double;
 pub mod share_assign_home;
 pub mod share_check;
+pub mod share_convert_acls;
 pub mod share_restripe;
 pub mod share_settings;
 pub mod snapshot;

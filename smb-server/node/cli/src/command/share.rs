@@ -65,6 +65,9 @@ pub enum ShareCommand {
     /// Check the store of large streams, attributes and ACLs on a share's file system. Exit code 65
     /// if some are lost
     Check(super::share_check::CheckArgs),
+    /// Move a share's ACLs to the other extended attribute, before the nodes lose CAP_SYS_ADMIN or
+    /// after they get it. No node serves the share meanwhile. Exit code 65 if ACLs are untrusted
+    ConvertAcls(super::share_convert_acls::ConvertAclsArgs),
     /// Rewrite a closed file on CephFS with larger objects, so that it fails over quickly. Holes,
     /// ACLs and streams are kept; the file's data needs its disk space twice meanwhile
     Restripe(super::share_restripe::RestripeArgs),
@@ -253,6 +256,7 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
         }
         ShareCommand::Verify(args) => verify(args),
         ShareCommand::Check(args) => super::share_check::run(args),
+        ShareCommand::ConvertAcls(args) => super::share_convert_acls::run(args),
         ShareCommand::AssignHome(args) => super::share_assign_home::run(args),
         ShareCommand::ConvertAppleDouble(args) => super::share_apple_double::run(args),
         ShareCommand::Restripe(args) => super::share_restripe::run(args),

@@ -19,7 +19,8 @@ pub(super) fn examine(shares: &[ShareView], nodes: usize, is_troubled: bool) -> 
 fn of_one(share: &ShareView, nodes: usize) -> Vec<Finding> {
     let name = &share.name;
     let mut found = Vec::new();
-    if let Some(file_system) = &share.file_system {
+    // Nothing can be probed on a full or read-only file system.
+    if let Some(file_system) = share.file_system.as_ref().filter(|it| it.writable) {
         let kind = &file_system.kind;
         if file_system.attribute_bytes_max == 0 {
             found.push(Finding::doubtful(

@@ -12,7 +12,10 @@ use holdfast_base::{
     process::service_manager,
 };
 use holdfast_network::addresses;
-use holdfast_storage::{admission::volume_id, fence, refused_mounts};
+use holdfast_storage::{
+    admission::{acl_store, volume_id},
+    fence, refused_mounts,
+};
 use persistence::Store;
 use persistence_model::ClusterOption;
 use rustix::process::{Resource, getrlimit};
@@ -76,6 +79,7 @@ pub(crate) fn facts(
         storage: Default::default(),
         slow_files,
         volume_id_conflicts: share_names(store, volume_id::refused_shares()),
+        acl_refusals: acl_refusals(store),
         refused_mounts: refused_mounts::recent(REFUSED_MOUNTS_MAX),
         untrusted_files: untrusted_files(),
         stalled_shares: server.map_or_else(Vec::new, |server| {
@@ -88,6 +92,16 @@ pub(crate) fn facts(
             )
         }),
     }
+}
+
+/// The refusals that the records cannot hold until the upgrade has finished.
+fn acl_refusals(store: &Store) -> BTreeMap<String, String> {
+    let refused = acl_store::refused_shares().into_iter().take(FULLEST_MAX);
+    store.with_state(|state| {
+        let refused = refused.filter(|_| !state.is_upgrade_finished());
+        let named = refused.filter_map(|(id, why)| Some((state.share(id)?, why)));
+        (named.map(|(share, why)| (share.name.clone(), why.to_string()))).collect()
+    })
 }
 
 fn untrusted_files() -> Vec<UntrustedFile> {

@@ -88,6 +88,12 @@ fn trouble(facts: &Facts<'_>, node: &Node, id: ShareId, trouble: ShareTrouble) -
         let hint = remedy(refusal, share);
         return Some(Finding::new(code, message, hint).at(node.id.0).of(share));
     }
+    let mut own = facts.machines().filter(|(at, _)| *at == node.id.0);
+    if let Some(because) = own.find_map(|(_, machine)| machine.acl_refusals.get(share)) {
+        let message = format!("share {share} {state} at {at}: {because}");
+        let hint = "run the node with the capabilities of the nodes that wrote the ACLs, or finish the upgrade and use `holdfast share convert-acls`";
+        return Some(Finding::new(code, message, hint).at(node.id.0).of(share));
+    }
     let storage = facts.records.last_node_storage(node.id);
     let mut sessions = storage.into_iter().flat_map(|storage| &storage.ceph);
     let lost = sessions.find(|session| session.share == id && trouble == ShareTrouble::Failing);
@@ -108,7 +114,23 @@ fn trouble(facts: &Facts<'_>, node: &Node, id: ShareId, trouble: ShareTrouble) -
 
 fn remedy(refusal: &VolumeRefusal, share: &str) -> String {
     let adopt = format!("`holdfast share adopt {share}`");
+    let convert = format!("holdfast share convert-acls {}", shell_word(share));
     match refusal {
+        VolumeRefusal::AclsNotWritable => format!(
+            "give the node CAP_SYS_ADMIN, or run `{convert} --to unprotected`"
+        ),
+        VolumeRefusal::AclsNotReadable => {
+            "mount the file system with extended attributes, as on the other nodes".to_owned()
+        }
+        VolumeRefusal::AclsUntrusted => format!(
+            "run `{convert} --to protected`, or `--to unprotected` without CAP_SYS_ADMIN, which lists the files; add `--untrusted adopt` if a server wrote these ACLs, and otherwise `--untrusted discard`"
+        ),
+        VolumeRefusal::AclsDiffer(_) => format!(
+            "run `{convert} --to protected` or `--to unprotected`, which converts the nested shares too"
+        ),
+        VolumeRefusal::AclsConverting => format!(
+            "wait for the conversion, or run `{convert} --cancel` on the node that started it"
+        ),
         VolumeRefusal::OtherCluster(_) => format!(
             "if that cluster has replaced this one, stop this node; otherwise {adopt} takes the volume from that cluster"
         ),

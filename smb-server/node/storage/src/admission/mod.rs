@@ -5,6 +5,8 @@
 //! The share monitor asks after each check, and the file service asks before it opens a share. The
 //! answer is kept until the directory changes. Why: docs/design/files.md, One volume, one cluster.
 
+mod acl_decision;
+pub mod acl_store;
 mod decision;
 pub mod exchange;
 #[cfg(test)]
@@ -66,6 +68,7 @@ struct Directory {
     file_system: FileSystem,
     marker_inode: u64,
     is_writable: bool,
+    is_mounted_read_only: bool,
 }
 
 struct Entry {
@@ -95,6 +98,7 @@ struct EntryState {
     has_unsettled_id: bool,
     /// Why the share is not served although its phase allows it.
     id_refusal: Option<VolumeRefusal>,
+    acls: acl_store::AclState,
 }
 
 impl EntryState {
@@ -111,6 +115,7 @@ impl EntryState {
             (self.settled_id, self.id_refusal) = (None, None);
         }
         self.directory = found.cloned();
+        self.acls.forget();
         (self.needs_comparison, self.has_new_inode) = (true, true);
         self.has_marked = false;
     }
@@ -230,6 +235,7 @@ impl Admission {
             file_system: volume.file_system,
             marker_inode: marker.inode,
             is_writable: !volume.root.is_read_only,
+            is_mounted_read_only: volume.is_mounted_read_only,
         };
         let _turn = entry.turn.lock().await;
         entry.state.lock().find(Some(&directory));
@@ -246,7 +252,7 @@ impl Admission {
         if let Some(new) = refusal.as_ref().filter(|_| refusal != before) {
             tracing::warn!(share = share.name, "share refused: {new}");
         }
-        refusal
+        refusal.or_else(|| self.check_acls(share, &entry))
     }
 
     /// Refuses a directory that is not the one that the other nodes serve.
@@ -355,6 +361,7 @@ impl Admission {
                 !opens.any(|open| state.is_local(open))
             })
         });
+        let is_upgraded = self.store.with_state(|state| state.is_upgrade_finished());
         let mut state = entry.state.lock();
         let inode = state.directory.as_ref().map(|found| found.marker_inode);
         state.has_new_inode &= inode != volume.marker_inode;
@@ -365,6 +372,7 @@ impl Admission {
             !state.phase.is_serving() && matches!(refusal, VolumeRefusal::OtherDirectory { .. })
         };
         let refusal = state.refusal.clone().or(id_refusal);
+        let refusal = refusal.or(state.acls.refusal.clone().filter(|_| is_upgraded));
         let refusal = refusal.or(recorded.clone().filter(lasts));
         (refusal != recorded || marker_inode.is_some()).then_some(VolumeCommand::Report {
             node,

@@ -80,6 +80,7 @@ impl Running {
         let own = server.store.node();
         let storage = (server.store).with_state(|state| state.last_node_storage(own).cloned());
         let sessions = storage.unwrap_or_default().ceph;
+        let open = server.share_in_use(share.id).as_ref().map(Arc::downgrade);
         let result = may_hang::try_start(move || {
             let probed = probe.map(|probe| probe());
             let mut check = inspect(&share, probed, calls_hang);
@@ -94,6 +95,11 @@ impl Running {
                 && (check.path.as_ref()).is_some_and(|root| has_failing_mount(root, &sessions))
             {
                 check.trouble = Some(ShareTrouble::Failing);
+            }
+            if check.trouble.is_none()
+                && let Some(open) = open.and_then(|open| open.upgrade())
+            {
+                open.probe_again();
             }
             check
         })?;
