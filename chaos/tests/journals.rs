@@ -239,6 +239,6 @@ async fn a_restored_journal_is_not_merged_into_another_file_with_its_inode_numbe
         [world.read(DISK), world.read("notes.txt")],
         ["old writes", "a note."]
     );
-    until(async || !world.status().await.contains("journal")).await;
+    until(async || !world.status().await.contains("journal_")).await;
     world.cluster.stop().await.unwrap();
 }
