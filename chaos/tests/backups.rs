@@ -208,6 +208,12 @@ async fn no_share_gives_more_access_to_snapshots_than_their_origin() {
         .await
     };
     has(&read().await, "secret");
+    operator(&cluster, 0, "group member remove Administrators ann").await;
+    for (mode, expected) in [(0o600, "ACCESS_DENIED"), (0o644, "secret")] {
+        let mode = std::os::unix::fs::PermissionsExt::from_mode(mode);
+        std::fs::set_permissions(root.join("report"), mode).unwrap();
+        has(&read().await, expected);
+    }
     operator(&cluster, 0, &format!("share set share valid-users={USER}")).await;
     has(&read().await, "ACCESS_DENIED");
     let listed = async || rpcclient(&cluster, 0, "netshareenum").await;

@@ -3,8 +3,14 @@
 #![allow(missing_docs, reason = "a test")]
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod both_sets;
+
 use std::{os::unix::fs::MetadataExt as _, sync::Arc};
 
+use self::both_sets::{
+    an_acl_without_a_record_yields_to_a_closed_mode,
+    only_a_new_acl_opens_a_file_below_a_closed_folder,
+};
 use crate::rig::{Client, Rig};
 use persistence_model::{Command as Record, Outcome, Share, ShareSettings, UnixUser};
 use smb_backend::{
@@ -81,6 +87,8 @@ scenarios! {
     owners_are_kept
     whom_files_belong_to_on_disk
     a_damaged_descriptor
+    an_acl_without_a_record_yields_to_a_closed_mode
+    only_a_new_acl_opens_a_file_below_a_closed_folder
 }
 
 /// A server over one file system that the test can reach, too.

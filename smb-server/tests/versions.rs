@@ -205,7 +205,7 @@ async fn a_version_is_found_by_time_or_name_and_never_changed() {
 }
 
 #[tokio::test]
-async fn rights_are_those_of_then_and_a_handle_comes_back() {
+async fn rights_are_those_of_then_and_today_and_a_handle_comes_back() {
     let dir = tempfile::tempdir().unwrap();
     let (rig, mut m) = start(dir.path()).await;
     let put = |name: &str, data, mode| {
@@ -218,10 +218,11 @@ async fn rights_are_those_of_then_and_a_handle_comes_back() {
     let (then, _) = snapshot(&rig, Duration::ZERO).await;
     put("open", "new", 0o600);
     put("closed", "new", 0o644);
-    assert_eq!(
-        m.create(&as_of(then, "closed")).await,
-        Err(NtStatus::ACCESS_DENIED)
-    );
+    for name in ["closed", "open"] {
+        let refused = m.create(&as_of(then, name)).await;
+        assert_eq!(refused, Err(NtStatus::ACCESS_DENIED), "{name}");
+    }
+    put("open", "new", 0o644);
 
     let (mut request, create_guid) = (as_of(then, "open"), Guid([5; 16]));
     request

@@ -385,10 +385,17 @@ pub trait BackendFile: Send + Sync + Debug + Any {
     /// and nothing else of the file.
     fn hold(&self) -> Result<Box<dyn Debug + '_>>;
 
-    /// Stores a self-relative security descriptor.
-    fn set_security_descriptor(&self, descriptor: &[u8]) -> Result<()>;
+    /// Stores a descriptor, and changes owner and mode with it. After an error of that change, the
+    /// descriptor is stored all the same.
+    fn set_permissions(&self, new: &crate::NewPermissions<'_>) -> Result<()>;
 
-    /// Gives it to another POSIX owner or group, or sets its permission bits; None keeps.
+    /// Stores a self-relative security descriptor for the present owner and mode.
+    fn set_security_descriptor(&self, descriptor: &[u8]) -> Result<()> {
+        self.set_permissions(&crate::NewPermissions::of(descriptor))
+    }
+
+    /// Gives it to another POSIX owner or group, or sets its permission bits; None keeps. A stored
+    /// descriptor then counts as changed on disk.
     fn set_owner(&self, uid: Option<u32>, gid: Option<u32>, mode: Option<u32>) -> Result<()>;
 
     /// The extended attributes, sorted by name.

@@ -30,6 +30,7 @@ mod path;
 mod piecewise;
 mod posix;
 mod security;
+mod unix_record;
 mod xname;
 
 pub mod journal;
@@ -73,9 +74,10 @@ pub use posix::{
     FileSystem, WaitForRecovery, expect_blocked, forget_blocked, set_former_share_roots,
 };
 pub use posix::{FuseLimits, Marker, VisibilityFile, VolumeOwner, VolumeStatus, inspect_volume};
-pub use posix::{is_server_user, untrusted_files};
+pub use posix::{is_server_user, umask, untrusted_files};
 pub use security::{
-    DescriptorStore, PosixEntry, PosixWho, Security, StoredDescriptor, UNFINISHED_MODE, UnixOwner,
+    DescriptorStore, ModeLimit, NewPermissions, PosixEntry, PosixWho, Security, StoredDescriptor,
+    UNFINISHED_MODE, UnixBasis, UnixOwner,
 };
 pub use smb_types::file_system::Capabilities;
 pub use xname::STREAM_BYTES_MAX;

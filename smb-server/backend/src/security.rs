@@ -12,16 +12,18 @@ pub struct Security {
     pub kind: FileKind,
     /// The descriptor that was given to it.
     pub stored: StoredDescriptor,
+    /// Whether the Unix permissions are those with which that descriptor was stored.
+    pub basis: UnixBasis,
     /// POSIX owner.
     pub uid: u32,
     /// POSIX group.
     pub gid: u32,
     /// POSIX permission bits (07777).
     pub mode: u32,
-    /// The POSIX access list, where it says more than the bits. Only looked for without a stored
-    /// descriptor.
+    /// The POSIX access list, where it says more than the bits.
     pub acl: Vec<PosixEntry>,
-    /// The list that new entries of a directory get. Only looked for without a stored descriptor.
+    /// The list that new entries of a directory get. With a stored descriptor, it is only looked
+    /// for if the directory has an access list.
     pub default_acl: Vec<PosixEntry>,
 }
 
@@ -42,6 +44,77 @@ impl Security {
     #[must_use]
     pub fn is_unfinished(&self) -> bool {
         is_unfinished(self.mode)
+    }
+
+    /// Tells whether mode, owner or POSIX ACL are known to have changed since the descriptor was
+    /// stored.
+    #[must_use]
+    pub fn is_changed_on_disk(&self) -> bool {
+        self.basis == UnixBasis::Changed
+    }
+}
+
+/// How a file's mode, owner and POSIX ACL relate to its stored descriptor.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum UnixBasis {
+    /// They are as they were when it was stored, or the file has no descriptor.
+    #[default]
+    Same,
+    /// The same, and Samba has stored it. Samba has derived the POSIX ACL from the descriptor, and
+    /// its clients need the permission of both.
+    SameForSamba,
+    /// They have changed since.
+    Changed,
+    /// The descriptor was stored without a record of them.
+    Unrecorded,
+}
+
+/// A descriptor to store, and the owner and mode that go with it; None keeps.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct NewPermissions<'a> {
+    /// A self-relative security descriptor.
+    pub descriptor: &'a [u8],
+    /// POSIX owner.
+    pub uid: Option<u32>,
+    /// POSIX group.
+    pub gid: Option<u32>,
+    /// POSIX permission bits.
+    pub mode: Option<u32>,
+    /// What [`Security::basis`] is afterwards.
+    pub basis: UnixBasis,
+}
+
+impl<'a> NewPermissions<'a> {
+    /// A descriptor for the present owner and mode.
+    #[must_use]
+    pub const fn of(descriptor: &'a [u8]) -> Self {
+        Self {
+            descriptor,
+            uid: None,
+            gid: None,
+            mode: None,
+            basis: UnixBasis::Same,
+        }
+    }
+}
+
+/// The most that the mode of a new file may have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ModeLimit {
+    /// Permission bits.
+    pub bits: u32,
+    /// The group for which they were chosen.
+    pub gid: u32,
+}
+
+impl ModeLimit {
+    /// The limit for a file of this group. Another group gets no more than all others.
+    pub(crate) const fn for_group(self, gid: u32) -> u32 {
+        if gid == self.gid {
+            self.bits
+        } else {
+            self.bits & !0o070 | (self.bits & 7) << 3
+        }
     }
 }
 

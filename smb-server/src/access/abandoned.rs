@@ -54,8 +54,10 @@ impl Asker {
         let on_disk = (owner, mode.or(of_share));
         let (owner, mode) =
             self.never_root((descriptor, is_directory), on_disk, at.inherits_group());
+        let mode_limit = self.mode_limit(at, (descriptor, is_directory), owner);
         CreateArgs {
             security_descriptor: bytes,
+            mode_limit: mode_limit.filter(|_| of_share.is_none()),
             owner,
             mode,
             ..kept

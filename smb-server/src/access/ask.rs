@@ -12,9 +12,7 @@ use smb_types::{AccessMask, FileAttributes, NtStatus, Sid};
 
 use super::{
     Accounts, Allowed, Identity, MayCreate, MayLink, MayRename, MayRenameStream, Names, Privileges,
-    Reached, ShareRules, Token, Unproven, descriptor,
-    identity::Identities as _,
-    inherit,
+    Reached, ShareRules, Token, Unproven, descriptor, inherit,
     names::{Checked, Parent},
     posix,
 };
@@ -225,22 +223,11 @@ impl Asker {
         within_version(at, self.rights(at, security, for_backup))
     }
 
-    /// The rights that the ACLs of an object, its directory and the share give.
-    // MS-FSA 2.1.5.1.2.1
-    // Who may delete children of the directory may delete this one, and who may list it sees the
-    // attributes of what is in it.
+    /// The rights that the permissions, the client's privileges and the share give.
     fn rights(&self, at: &Reached, security: &Security, for_backup: bool) -> AccessMask {
-        let descriptor = self.descriptor(security);
-        let own = || self.token.is(&self.accounts.of_uid(security.uid));
-        let mut by_directory = at.rights_by_directory(own);
-        if super::recycle_bin::holds_bins(&at.path, security, &descriptor) {
-            by_directory = by_directory.without(AccessMask::DELETE);
-        }
-        if security.stored == StoredDescriptor::Damaged {
-            by_directory = by_directory.without(AccessMask::READ_ATTRIBUTES);
-        }
-        (descriptor::maximal(&descriptor, &self.token_for(security), for_backup) | by_directory)
-            & self.through_share
+        let today = at.today.map_or(AccessMask::FILE_ALL, |today| today.rights);
+        let by_privilege = descriptor::by_privilege(&self.token_for(security), for_backup);
+        ((self.present_rights(at, security) & today) | by_privilege) & self.through_share
     }
 
     /// Asks to make a file or directory, or a stream.
@@ -298,7 +285,12 @@ impl Asker {
             Some(made) => self.owner_of_new((at, new), made, by_mode.as_ref())?,
             None => (None, None),
         };
-        let is_stored = by_mode.is_none_or(|new| new.is_stored);
+        let is_stored = by_mode.as_ref().is_none_or(|new| new.is_stored);
+        let by_acl = descriptor
+            .as_ref()
+            .filter(|_| by_mode.is_none() && new.mode.is_none());
+        let is_directory = new.kind == FileKind::Directory;
+        let mode_limit = by_acl.and_then(|made| self.mode_limit(at, (made, is_directory), owner));
         Ok(MayCreate {
             _checked: Checked,
             path: at.path.clone(),
@@ -309,6 +301,7 @@ impl Asker {
                 .map(|made| made.to_bytes()),
             owner,
             mode,
+            mode_limit,
             granted,
             maximal: maximal | granted,
         })
@@ -512,16 +505,11 @@ impl Asker {
         if !self.rules.access_based_enumeration {
             return true;
         }
-        let security = directory
-            .join(name)
-            .ok()
-            .and_then(|path| self.names.security(&path).ok())
-            .map(as_finished);
-        let rights = security.map(|security| {
-            descriptor::maximal(
-                &self.descriptor(&security),
-                &self.token_for(&security),
-                false,
+        let rights = directory.join(name).ok().and_then(|path| {
+            let security = as_finished(self.names.security(&path).ok()?);
+            Some(
+                self.own_rights(&security, super::rules::depth_of(&path))
+                    .rights,
             )
         });
         rights.is_some_and(|rights| rights.contains(READS))

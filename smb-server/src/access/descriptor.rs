@@ -28,7 +28,13 @@ pub(super) fn maximal(
     token: &Token,
     for_backup: bool,
 ) -> AccessMask {
-    let mut allowed = by_list(descriptor, token);
+    by_list(descriptor, token) | by_privilege(token, for_backup)
+}
+
+/// What a token's privileges give, whatever the permissions are.
+#[must_use]
+pub(super) fn by_privilege(token: &Token, for_backup: bool) -> AccessMask {
+    let mut allowed = AccessMask::NONE;
     if token.holds(Privileges::TAKE_OWNERSHIP) {
         allowed |= AccessMask::WRITE_OWNER;
     }
@@ -96,6 +102,15 @@ pub(super) fn by_list(descriptor: &SecurityDescriptor, token: &Token) -> AccessM
         allowed |= AccessMask::READ_CONTROL | AccessMask::WRITE_DAC;
     }
     allowed & AccessMask::FILE_ALL
+}
+
+/// Mask and SID of an entry that denies, in any form.
+pub(super) fn denial(entry: &AceKind) -> Option<(AccessMask, Sid)> {
+    match entry {
+        AceKind::Denied { mask, sid } => Some((*mask, sid.clone())),
+        AceKind::Other { ace_type, data } => denied_by(*ace_type, data),
+        AceKind::Allowed { .. } | AceKind::Audit { .. } => None,
+    }
 }
 
 /// Mask and SID of an entry that denies in a form that is kept as bytes.

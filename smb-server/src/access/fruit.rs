@@ -104,23 +104,51 @@ fn descriptors(both: [&Security; 2], accounts: &Accounts) -> Option<[SecurityDes
     Some([file?, companion?])
 }
 
+/// The descriptors by which both files are judged: those of [`descriptors`], and also those of
+/// the Unix permissions where these have changed since.
+fn all_descriptors(
+    both: [&Security; 2],
+    accounts: &Accounts,
+) -> Option<Vec<[SecurityDescriptor; 2]>> {
+    let stored = descriptors(both, accounts)?;
+    let by_unix = both.iter().any(|it| it.is_changed_on_disk()).then(|| {
+        [0, 1].map(|at| match both[at].is_changed_on_disk() {
+            true => posix::derive(both[at], accounts),
+            false => stored[at].clone(),
+        })
+    });
+    Some(by_unix.into_iter().chain([stored]).collect())
+}
+
 impl Verdict {
+    /// What all of them allow.
+    fn of_all(verdicts: impl Iterator<Item = Self>) -> Self {
+        let both = |first: Self, second: Self| Self {
+            is_trusted: first.is_trusted && second.is_trusted,
+            is_readable: first.is_readable && second.is_readable,
+            is_private: first.is_private || second.is_private,
+        };
+        verdicts.reduce(both).unwrap_or_default()
+    }
+
     /// For work without a client.
     pub(crate) fn for_server(accounts: &Accounts, file: &Security, companion: &Security) -> Self {
-        descriptors([file, companion], accounts)
-            .map_or_else(Self::default, |both| judge(&both, None))
+        let all = all_descriptors([file, companion], accounts).unwrap_or_default();
+        Self::of_all(all.iter().map(|both| judge(both, None)))
     }
 
     /// A client that may write the file trusts its own `._` file. If it may also read the `._`
     /// file, it could copy the contents into streams by hand.
     pub(crate) fn for_client(asker: &Asker, file: &Security, companion: &Security) -> Self {
-        let Some(both) = descriptors([file, companion], &asker.accounts) else {
-            return Self::default();
-        };
+        let all = all_descriptors([file, companion], &asker.accounts).unwrap_or_default();
+        Self::of_all(all.iter().map(|both| Self::by_descriptors(asker, both)))
+    }
+
+    fn by_descriptors(asker: &Asker, both: &[SecurityDescriptor; 2]) -> Self {
         let may = |of, right| descriptor::maximal(of, &asker.token, false).contains(right);
         let writes = may(&both[0], AccessMask::WRITE_DATA);
         let is_readable = may(&both[1], AccessMask::READ_DATA);
-        let verdict = judge(&both, writes.then(|| asker.token.user()));
+        let verdict = judge(both, writes.then(|| asker.token.user()));
         Self {
             is_readable,
             is_private: verdict.is_private && !(writes && is_readable),

@@ -2,11 +2,13 @@
 //! POSIX client they replace inherited permissions, as Samba's `create mask` does. Below a stored ACL
 //! the ACL is inherited, and the options still choose the bits on disk.
 
-use smb_backend::{FileKey, FileKind, PosixWho, Security, StoredDescriptor, UnixOwner};
+use smb_backend::{FileKey, FileKind, ModeLimit, PosixWho, Security, StoredDescriptor, UnixOwner};
 use smb_proto::security::{AceFlags, SecurityDescriptor};
 use smb_types::{NtStatus, Sid};
 
-use super::{Asker, New, Privileges, Reached, identity::Identities, inherit, posix};
+use super::{
+    Asker, New, Privileges, Reached, disk_mode::ModeJudge, identity::Identities, inherit, posix,
+};
 use crate::error::Refusal;
 
 pub(super) const SET_GROUP_ID: u32 = 0o2000;
@@ -60,6 +62,7 @@ impl Creator {
             key,
             kind,
             stored: StoredDescriptor::None,
+            basis: smb_backend::UnixBasis::Same,
             uid: 0,
             gid: 0,
             mode,
@@ -185,13 +188,34 @@ impl Asker {
         Ok(self.never_root((made, is_directory), (owner, mode), at.inherits_group()))
     }
 
+    /// The most that a new file's mode may give to others. None: it is all that the file has.
+    pub(super) fn mode_limit(
+        &self,
+        at: &Reached,
+        (made, is_directory): (&SecurityDescriptor, bool),
+        owner: Option<UnixOwner>,
+    ) -> Option<ModeLimit> {
+        let parent = &at
+            .parent
+            .as_ref()
+            .filter(|_| self.keeps_descriptors())?
+            .security;
+        let uid = owner.map_or_else(|| rustix::process::geteuid().as_raw(), |it| it.uid);
+        let gid = (owner.and_then(|owner| owner.gid))
+            .or(at.inherits_group().then_some(parent.gid))
+            .unwrap_or_else(|| rustix::process::getegid().as_raw());
+        let judge = ModeJudge::new(made, is_directory, &self.accounts);
+        let bits = judge.most((uid, gid), &parent.default_acl);
+        Some(ModeLimit { bits, gid })
+    }
+
     /// None: neither the share nor the client chooses bits.
     pub(super) fn by_mode(&self, at: &Reached, new: &New<'_>) -> Option<ByMode> {
         self.of_bits(at, new).or_else(|| self.with_acl(at, new))
     }
 
     /// The share's bits for this kind of file.
-    fn mode_of_share(&self, is_directory: bool) -> Option<u32> {
+    pub(super) fn mode_of_share(&self, is_directory: bool) -> Option<u32> {
         if is_directory {
             self.rules.directory_mode
         } else {
@@ -225,7 +249,7 @@ impl Asker {
             let creator = Creator(token.user().clone(), token.primary_group().clone());
             hand_down(
                 &mut descriptor,
-                creator.derive(parent.key, new.kind, of_files),
+                creator.derive(parent.security.key, new.kind, of_files),
             );
         }
         let (owner, by_acl) = self.on_disk(&descriptor, is_directory);
@@ -249,7 +273,7 @@ impl Asker {
         let chosen = new.mode.or(self.mode_of_share(is_directory));
         let chosen = chosen.filter(|_| new.descriptor.is_none())?;
         let parent = at.parent.as_ref()?;
-        let (posix, key) = (parent.posix?, parent.key);
+        let (posix, key) = (parent.posix?, parent.security.key);
         let group = match posix.gid {
             Some(gid) => self.accounts.of_gid(gid),
             None => self.token.primary_group().clone(),

@@ -45,18 +45,29 @@ pub(crate) struct Names {
 pub(crate) struct Reached {
     pub(super) path: RelPath,
     pub(super) parent: Option<Parent>,
+    /// The depth of the first directory on the way whose ACL does not let the client pass. That
+    /// closes only what is judged by Unix permissions.
+    pub(super) closed_at: Option<usize>,
+    /// For a path in a snapshot or a recycle bin.
+    pub(super) today: Option<Today>,
+}
+
+/// The most that today's permissions leave.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Today {
+    pub(super) rights: AccessMask,
+    /// The number of components of the path that has decided.
+    pub(super) depth: usize,
 }
 
 /// What was decided about the directory that holds a path.
 #[derive(Debug, Clone)]
 pub(super) struct Parent {
-    pub(super) key: FileKey,
-    /// What its descriptor gives, privileges included, whatever the share allows.
+    pub(super) security: Security,
+    /// What its permissions give, whatever the share allows.
     pub(super) rights: AccessMask,
     /// Names in it are removed by their owners only.
     pub(super) is_sticky: bool,
-    /// New entries get its group on disk.
-    pub(super) is_set_group_id: bool,
     /// It is a private recycle bin, or lies in one.
     pub(super) is_in_bin: bool,
     /// What it hands down.
@@ -73,12 +84,13 @@ impl Reached {
 
     /// The directory that holds it; None for the root of the share.
     pub(crate) fn directory(&self) -> Option<FileKey> {
-        self.parent.as_ref().map(|parent| parent.key)
+        self.parent.as_ref().map(|parent| parent.security.key)
     }
 
     /// Tells whether a new file there gets its group on disk from its directory.
     pub(super) fn inherits_group(&self) -> bool {
-        (self.parent.as_ref()).is_some_and(|parent| parent.is_set_group_id)
+        (self.parent.as_ref())
+            .is_some_and(|parent| parent.security.mode & super::modes::SET_GROUP_ID != 0)
     }
 
     /// What the directory lets the client do with an object in it: remove its name, and see its
@@ -195,6 +207,7 @@ pub(crate) struct MayCreate {
     pub(crate) descriptor: Option<Vec<u8>>,
     pub(crate) owner: Option<UnixOwner>,
     pub(crate) mode: Option<u32>,
+    pub(super) mode_limit: Option<smb_backend::ModeLimit>,
     pub(crate) granted: AccessMask,
     pub(crate) maximal: AccessMask,
     pub(super) _checked: Checked,
@@ -223,6 +236,7 @@ impl MayCreate {
             security_descriptor: self.descriptor.clone(),
             owner: self.owner,
             mode: self.mode,
+            mode_limit: self.mode_limit,
             ..args.clone()
         }
     }

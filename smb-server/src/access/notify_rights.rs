@@ -10,7 +10,7 @@ use smb_backend::{BackendError, RelPath, Security, StoredDescriptor};
 use smb_types::AccessMask;
 use tokio::time::Instant;
 
-use super::{Asker, Token, ask::READS, descriptor};
+use super::{Asker, Token, ask::READS};
 use crate::blocking::blocking;
 
 /// How long what was found is believed: for so long a change that another node has made may go
@@ -146,13 +146,13 @@ impl Asker {
                 .enumerate()
                 .filter(|(at, _)| *at > from)
                 .all(|(at, directory)| {
-                    let rights =
-                        descriptor::maximal(&self.descriptor(directory), &self.token, false);
+                    let found = self.own_rights(directory, at);
                     // Behind the path's own directories come those that a link leads through: these
                     // are passed, not listed.
-                    let is_listed = at >= depth || rights.contains(needed);
-                    let is_open_to_all = matches!(directory.stored, StoredDescriptor::Bytes(_));
-                    is_listed && (is_open_to_all || rights.contains(AccessMask::EXECUTE))
+                    let is_listed = at >= depth || found.rights.contains(needed);
+                    let is_damaged = directory.stored == StoredDescriptor::Damaged;
+                    let passes = found.rights.contains(AccessMask::EXECUTE);
+                    is_listed && (passes || !(is_damaged || self.unix_closes(directory, &found)))
                 })
         })
     }
@@ -162,7 +162,8 @@ impl Asker {
         let find = || self.names.security(path).map(|security| vec![security]);
         self.verdict(PathKey::Entry(path.folded()), 0, find, |found| {
             found.iter().all(|security| {
-                descriptor::maximal(&self.descriptor(security), &self.token, false).contains(READS)
+                let found = self.own_rights(security, path.components().count());
+                found.rights.contains(READS)
             })
         })
     }

@@ -39,6 +39,30 @@ struct Class {
     permissions: u32,
 }
 
+/// The accounts, with another SID for one uid.
+pub(super) struct Owners<'a> {
+    pub(super) uid: (u32, Sid),
+    pub(super) others: &'a dyn Identities,
+}
+
+impl Identities for Owners<'_> {
+    fn of_uid(&self, uid: u32) -> Sid {
+        match &self.uid {
+            (own, sid) if *own == uid => sid.clone(),
+            _ => self.others.of_uid(uid),
+        }
+    }
+    fn of_gid(&self, gid: u32) -> Sid {
+        self.others.of_gid(gid)
+    }
+    fn uid(&self, sid: &Sid) -> Option<u32> {
+        self.others.uid(sid)
+    }
+    fn gid(&self, sid: &Sid) -> Option<u32> {
+        self.others.gid(sid)
+    }
+}
+
 /// Derives the descriptor.
 #[must_use]
 pub(super) fn derive(security: &Security, identities: &dyn Identities) -> SecurityDescriptor {
@@ -59,9 +83,14 @@ pub(super) fn derive(security: &Security, identities: &dyn Identities) -> Securi
         // The user that makes something there owns it with what the directory's owner has, or with
         // what its default list says.
         let (creator, creator_group) = (Sid::creator_owner(), Sid::creator_group());
+        // In a sticky directory, users do not change each other's files.
+        let mode = match security.mode & STICKY {
+            0 => security.mode,
+            _ => security.mode & !(WRITE << 3 | WRITE),
+        };
         let of_new = classes(
             &security.default_acl,
-            security.mode,
+            mode,
             &creator,
             &creator_group,
             identities,
@@ -257,6 +286,7 @@ mod tests {
             key: smb_backend::FileKey::new(1, 1, 1),
             kind,
             stored: StoredDescriptor::None,
+            basis: smb_backend::UnixBasis::Same,
             uid: 1,
             gid: 10,
             mode,

@@ -4,9 +4,10 @@ use smb_backend::{BackendError, RelPath, Security, StoredDescriptor};
 use smb_types::{AccessMask, NtStatus};
 
 use super::{
-    Asker, Met, Privileges, Reached, descriptor, is_private_bin,
+    Asker, Met, Privileges, Reached, is_private_bin,
     names::{Parent, Passed},
     posix,
+    rules::{JudgedBy, depth_of},
 };
 use crate::{blocking::blocking, error::Refusal};
 
@@ -29,9 +30,9 @@ impl Asker {
     /// ACCESS_DENIED when a directory on the way is closed; OBJECT_PATH_NOT_FOUND when one is
     /// missing.
     // MS-FSA 2.1.5.1
-    // Every user has the privilege to pass through directories, as on Windows. Where rights are
-    // derived from permission bits, passing through is one of them: who closes a directory on disk
-    // closes what is below it. A private recycle bin is closed in the same way.
+    // Every user has the privilege to pass through directories, as on Windows. Where Unix
+    // permissions count, passing through is one of them: who closes a directory on disk closes what
+    // is below it. A private recycle bin is closed in the same way.
     pub(crate) fn reach(&self, path: &RelPath) -> Result<Reached, Refusal> {
         if path.is_set_aside() {
             return Ok(Reached::set_aside(path));
@@ -74,40 +75,54 @@ impl Asker {
 
     /// Passes through the directories on the way to a path.
     fn pass(&self, path: &RelPath, on_the_way: &[Security]) -> Result<Reached, Refusal> {
-        let (mut parent, mut is_in_bin) = (None, false);
-        let own = path.components().count() - usize::from(path.snapshot().is_some());
+        let mut at = self.pass_present(path, on_the_way)?;
+        let is_in_bin = at.parent.as_ref().is_some_and(|parent| parent.is_in_bin);
+        at.today = self.today(path, on_the_way, is_in_bin)?;
+        Ok(at)
+    }
+
+    /// The same without regard to where a snapshot or a deleted file comes from.
+    pub(super) fn pass_present(
+        &self,
+        path: &RelPath,
+        on_the_way: &[Security],
+    ) -> Result<Reached, Refusal> {
+        let (mut parent, mut closed_at, mut is_in_bin) = (None, None, false);
+        let own = depth_of(path);
         for (depth, directory) in on_the_way.iter().enumerate() {
             // It lacks the ACL that it will pass on, and its creator has no answer yet.
             if directory.is_unfinished() {
                 return Err(UNFINISHED_ON_THE_WAY);
             }
-            // Behind the path's own directories come those of a link.
-            let is_parent = depth + 1 == own;
             let is_bin = is_private_bin(directory);
             is_in_bin |= is_bin;
-            let is_open_to_all = !is_bin && matches!(directory.stored, StoredDescriptor::Bytes(_));
-            if is_open_to_all && !is_parent {
-                continue;
+            let found = self.own_rights(directory, depth);
+            let is_unix = found.judged_by != JudgedBy::Acl;
+            let may_back_up = || is_in_bin && self.token_for(directory).holds(Privileges::BACKUP);
+            if !found.rights.contains(AccessMask::EXECUTE) && !may_back_up() {
+                if is_bin
+                    || directory.stored == StoredDescriptor::Damaged
+                    || self.unix_closes(directory, &found)
+                {
+                    return Err(Refusal::new(
+                        NtStatus::ACCESS_DENIED,
+                        "a directory on the way may not be passed through",
+                    ));
+                }
+                closed_at = closed_at.or(Some(depth));
             }
-            let descriptor = self.descriptor(directory);
-            let rights = descriptor::maximal(&descriptor, &self.token_for(directory), false);
-            let may_back_up = is_bin && self.token_for(directory).holds(Privileges::BACKUP);
-            if !is_open_to_all && !may_back_up && !rights.contains(AccessMask::EXECUTE) {
-                return Err(Refusal::new(
-                    NtStatus::ACCESS_DENIED,
-                    "a directory on the way may not be passed through",
-                ));
-            }
-            if is_parent {
-                let is_sticky = directory.stored == StoredDescriptor::None
-                    && directory.mode & posix::STICKY != 0;
+            // Behind the path's own directories come those of a link.
+            if depth + 1 == own {
+                let rights = match closed_at {
+                    Some(_) if is_unix => AccessMask::NONE,
+                    _ => found.rights,
+                };
                 parent = Some(Parent {
-                    key: directory.key,
+                    security: directory.clone(),
                     rights,
-                    is_sticky,
-                    is_set_group_id: directory.mode & super::modes::SET_GROUP_ID != 0,
+                    is_sticky: is_unix && directory.mode & posix::STICKY != 0,
                     is_in_bin,
-                    descriptor,
+                    descriptor: found.descriptor,
                     posix: super::modes::PosixParent::of(directory),
                 });
             }
@@ -115,6 +130,8 @@ impl Asker {
         Ok(Reached {
             path: path.clone(),
             parent,
+            closed_at,
+            today: None,
         })
     }
 }

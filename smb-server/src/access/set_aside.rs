@@ -22,6 +22,8 @@ impl Reached {
         Self {
             path: path.clone(),
             parent: None,
+            closed_at: None,
+            today: None,
         }
     }
 }

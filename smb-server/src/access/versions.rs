@@ -1,4 +1,5 @@
-//! Previous versions: a path that names a snapshot is read there, with the rights that it had then.
+//! Previous versions: a path that names a snapshot is read there, with the rights that it had then
+//! and still has ([`super::today`]).
 //! Changes never come here, and the present has no such path.
 
 use std::{fmt, sync::Arc};
@@ -13,6 +14,8 @@ use crate::store::{Store, StoreExt as _};
 pub(crate) struct Versions {
     share: ShareId,
     store: Arc<dyn Store>,
+    /// Of the share of a shadow copy: the file system of its origin.
+    origin: Option<Arc<dyn Backend>>,
 }
 
 impl fmt::Debug for Versions {
@@ -22,8 +25,16 @@ impl fmt::Debug for Versions {
 }
 
 impl Versions {
-    pub(crate) fn new(share: ShareId, store: Arc<dyn Store>) -> Self {
-        Self { share, store }
+    pub(crate) fn new(
+        share: ShareId,
+        store: Arc<dyn Store>,
+        origin: Option<Arc<dyn Backend>>,
+    ) -> Self {
+        Self {
+            share,
+            store,
+            origin,
+        }
     }
 }
 
@@ -45,6 +56,16 @@ impl Names {
         &self.versions.store
     }
 
+    /// Tells whether this is the share of a shadow copy.
+    pub(super) fn shows_snapshot(&self) -> bool {
+        self.versions.origin.is_some()
+    }
+
+    /// The file system with today's files.
+    pub(super) fn present(&self) -> &dyn Backend {
+        &**self.versions.origin.as_ref().unwrap_or(&self.backend)
+    }
+
     /// Asks the file system that has a path.
     pub(crate) fn read<T>(
         &self,
@@ -54,7 +75,7 @@ impl Names {
         let Some((time_s, there)) = path.snapshot() else {
             return ask(&*self.backend, path);
         };
-        let Versions { share, store } = &self.versions;
+        let Versions { share, store, .. } = &self.versions;
         let snapshot = store.with_state(|state| state.snapshot_at(*share, time_s).cloned());
         ask(
             &*open_snapshot(&*self.backend, &snapshot.ok_or(GONE)?)?,

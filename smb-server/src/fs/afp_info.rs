@@ -164,6 +164,7 @@ impl BackendFile for AfpInfo {
         fn security() -> Result<Security>;
         fn hold() -> Result<Box<dyn Debug + '_>>;
         fn set_security_descriptor(descriptor: &[u8]) -> Result<()>;
+        fn set_permissions(new: &smb_backend::NewPermissions<'_>) -> Result<()>;
         fn set_owner(uid: Option<u32>, gid: Option<u32>, mode: Option<u32>) -> Result<()>;
         fn eas() -> Result<Vec<Ea>>;
         fn set_eas(eas: &[Ea]) -> Result<()>;

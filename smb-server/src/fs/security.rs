@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use smb_backend::{BackendError, BackendFile, Security, SetBasic};
+use smb_backend::{BackendError, BackendFile, NewPermissions, Security, SetBasic, UnixBasis};
 use smb_proto::{
     apple::AppleCapabilities,
     security::{SecurityDescriptor, SecurityInformation},
@@ -14,7 +14,7 @@ use super::{
     change::{Change, Step},
 };
 use crate::{
-    access::{Asker, UnixChange, merge, needed_to_change},
+    access::{Asker, UnixChange, kept_basis, merge, needed_to_change},
     error::Refusal,
     state::Open,
 };
@@ -57,7 +57,11 @@ pub(crate) async fn set(
             if !needed_to_change(which).is_empty() {
                 // The request is refused as a whole, or not at all.
                 asker.may_change_unix(before.clone(), &unix)?;
-                store(&asker, (open, &**file), &before, new, which)?;
+                let current = asker.descriptor(&before);
+                check_owner(&asker, &current, &new, which)?;
+                let sets_acl = which.parts().contains(SecurityInformation::DACL);
+                let merged = merge(current, new, which);
+                store(&asker, &**file, &before, &merged, sets_acl)?;
             }
             let mut mode = None;
             if unix != UnixChange::default() {
@@ -81,11 +85,20 @@ fn change_unix(
     file: &dyn BackendFile,
     unix: &UnixChange,
 ) -> Result<Option<u32>, Refusal> {
-    let may = asker.may_change_unix(file.security()?, unix)?;
-    if let Some(descriptor) = &may.descriptor {
-        file.set_security_descriptor(descriptor)?;
+    let before = file.security()?;
+    let basis = kept_basis(&before);
+    let may = asker.may_change_unix(before, unix)?;
+    match &may.descriptor {
+        Some(descriptor) => file.set_permissions(&NewPermissions {
+            descriptor,
+            uid: may.uid,
+            gid: may.gid,
+            mode: may.mode,
+            // A chmod replaces the ACL.
+            basis: may.mode.map_or(basis, |_| UnixBasis::Same),
+        })?,
+        None => file.set_owner(may.uid, may.gid, may.mode)?,
     }
-    file.set_owner(may.uid, may.gid, may.mode)?;
     Ok(may.mode)
 }
 
@@ -101,36 +114,32 @@ fn clear_read_only(file: &dyn BackendFile) -> Result<(), BackendError> {
     })
 }
 
-/// Stores the new descriptor, and what it means on disk.
-fn store(
+/// Stores the new descriptor, and what it means on disk. `sets_acl`: it has a new DACL, which then
+/// decides alone.
+pub(super) fn store(
     asker: &Asker,
-    (open, file): (&Open, &dyn BackendFile),
+    file: &dyn BackendFile,
     before: &Security,
-    change: SecurityDescriptor,
-    which: SecurityInformation,
+    descriptor: &SecurityDescriptor,
+    sets_acl: bool,
 ) -> Result<(), Refusal> {
-    let current = asker.descriptor(before);
-    check_owner(asker, &current, &change, which)?;
-    let merged = merge(current.clone(), change, which);
-    file.set_security_descriptor(&merged.to_bytes())?;
-    let (owner, mode) = asker.on_disk(&merged, open.is_directory);
-    // A list says nothing of whom new entries belong to on disk, nor of who removes them there.
-    let kept = if open.is_directory {
-        before.mode & 0o3000
-    } else {
-        0
+    let on_disk = asker.after_change(before, descriptor, sets_acl);
+    let new = NewPermissions {
+        descriptor: &descriptor.to_bytes(),
+        uid: on_disk.uid,
+        gid: on_disk.gid,
+        mode: on_disk.mode,
+        basis: on_disk.basis,
     };
-    let mode = mode.map(|mode| mode | kept);
-    let gives_away =
-        owner.filter(|_| merged.owner != current.owner || merged.group != current.group);
-    if gives_away.is_some() || mode.is_some_and(|mode| mode != before.mode) {
-        file.set_owner(
-            gives_away.map(|owner| owner.uid),
-            gives_away.and_then(|owner| owner.gid),
-            mode,
-        )?;
+    match file.set_permissions(&new) {
+        // A server that is not root cannot change the mode of another user's file.
+        Err(BackendError::AccessDenied { .. } | BackendError::NotSupported { .. })
+            if new.mode.is_some() && new.uid.is_none() =>
+        {
+            Ok(file.set_permissions(&NewPermissions { mode: None, ..new })?)
+        }
+        stored => Ok(stored?),
     }
-    Ok(())
 }
 
 // MS-FSA 2.1.5.17

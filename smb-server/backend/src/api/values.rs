@@ -74,6 +74,8 @@ pub struct CreateArgs {
     pub allocation: u64,
     /// POSIX mode; None is 0666 or 0777 less the umask.
     pub mode: Option<u32>,
+    /// Takes bits away from that mode.
+    pub mode_limit: Option<crate::ModeLimit>,
     /// Whom it belongs to on disk; None: the server's own user.
     pub owner: Option<UnixOwner>,
 }
@@ -87,6 +89,7 @@ impl Default for CreateArgs {
             eas: Vec::new(),
             allocation: 0,
             mode: None,
+            mode_limit: None,
             owner: None,
         }
     }

@@ -178,6 +178,10 @@ impl BackendFile for FaultyFile {
         })
     }
 
+    fn set_permissions(&self, new: &crate::NewPermissions<'_>) -> Result<()> {
+        self.run(Op::Security, || self.inner.set_permissions(new))
+    }
+
     fn set_owner(&self, uid: Option<u32>, gid: Option<u32>, mode: Option<u32>) -> Result<()> {
         self.run(Op::Security, || self.inner.set_owner(uid, gid, mode))
     }

@@ -13,8 +13,8 @@ use crate::meta::{STORED_ATTRIBUTES, visible_attributes};
 use crate::piecewise::copy_through;
 use crate::xname::{self, STREAM_BYTES_MAX};
 use crate::{
-    BackendError, BackendFile, DirEntry, Ea, FileKey, FileKind, Metadata, Overwrite, Range, Result,
-    Security, SetBasic, Stability, StreamInfo, Want, name,
+    BackendError, BackendFile, DirEntry, Ea, FileKey, FileKind, Metadata, NewPermissions,
+    Overwrite, Range, Result, Security, SetBasic, Stability, StreamInfo, UnixBasis, Want, name,
 };
 
 const OFFSET_MAX: u64 = i64::MAX as u64;
@@ -325,11 +325,12 @@ impl BackendFile for MemoryFile {
 
     fn set_owner(&self, uid: Option<u32>, gid: Option<u32>, mode: Option<u32>) -> Result<()> {
         let mut contents = self.inode.contents.lock();
-        contents.owner = (
-            uid.unwrap_or(contents.owner.0),
-            gid.unwrap_or(contents.owner.1),
-        );
-        contents.mode = mode.map_or(contents.mode, |mode| mode & 0o7777);
+        let before = (contents.owner, contents.mode & 0o1777);
+        contents.set_owner(uid, gid, mode);
+        let is_recorded = contents.descriptor.is_some() && contents.basis == UnixBasis::Same;
+        if is_recorded && before != (contents.owner, contents.mode & 0o1777) {
+            contents.basis = UnixBasis::Changed;
+        }
         drop(contents);
         self.touch();
         Ok(())
@@ -339,14 +340,17 @@ impl BackendFile for MemoryFile {
         Ok(Box::new(self.inode.held.lock()))
     }
 
-    fn set_security_descriptor(&self, descriptor: &[u8]) -> Result<()> {
-        if descriptor.len() + 8 > xname::VALUE_BYTES_MAX {
+    fn set_permissions(&self, new: &NewPermissions<'_>) -> Result<()> {
+        if new.descriptor.len() + 8 > xname::VALUE_BYTES_MAX {
             return Err(BackendError::TooLarge {
                 path: self.path.clone(),
                 what: "extended attribute",
             });
         }
-        self.inode.contents.lock().descriptor = Some(descriptor.to_vec());
+        let mut contents = self.inode.contents.lock();
+        (contents.descriptor, contents.basis) = (Some(new.descriptor.to_vec()), new.basis);
+        contents.set_owner(new.uid, new.gid, new.mode);
+        drop(contents);
         self.touch();
         Ok(())
     }

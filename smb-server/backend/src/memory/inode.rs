@@ -12,7 +12,7 @@ use super::synced::Head;
 use crate::meta::{STORED_ATTRIBUTES, shown_allocation, visible_attributes};
 use crate::{
     BackendError, CreateArgs, Ea, FileKey, FileKind, Metadata, RelPath, Result, Security,
-    StoredDescriptor, StreamInfo, name, xname,
+    StoredDescriptor, StreamInfo, UnixBasis, name, xname,
 };
 
 /// A file or directory; open files keep it alive after its last name is gone.
@@ -50,6 +50,7 @@ pub(super) struct Contents {
     pub(super) streams: BTreeMap<String, Data>,
     pub(super) eas: BTreeMap<String, Vec<u8>>,
     pub(super) descriptor: Option<Vec<u8>>,
+    pub(super) basis: UnixBasis,
     pub(super) attributes: FileAttributes,
     pub(super) creation: FileTime,
     pub(super) last_access: FileTime,
@@ -58,6 +59,14 @@ pub(super) struct Contents {
     links: u32,
     pub(super) owner: (u32, u32),
     pub(super) mode: u32,
+}
+
+impl Contents {
+    /// None keeps.
+    pub(super) fn set_owner(&mut self, uid: Option<u32>, gid: Option<u32>, mode: Option<u32>) {
+        self.owner = (uid.unwrap_or(self.owner.0), gid.unwrap_or(self.owner.1));
+        self.mode = mode.map_or(self.mode, |mode| mode & 0o7777);
+    }
 }
 
 pub(super) fn new_inode(
@@ -226,6 +235,7 @@ impl Inode {
             key: self.key,
             kind: self.kind,
             stored,
+            basis: c.basis,
             uid,
             gid,
             mode: c.mode,
@@ -249,7 +259,9 @@ pub(super) fn furnish(inode: &Inode, with: &CreateArgs, path: &str) -> Result<()
     contents.owner = with
         .owner
         .map_or((0, 0), |owner| (owner.uid, owner.gid.unwrap_or(0)));
-    contents.mode = with.mode.unwrap_or(default_mode) & 0o7777;
+    let limit = with.mode_limit.map_or(0o7777, |limit| limit.bits);
+    contents.mode = with.mode.unwrap_or(default_mode) & limit & 0o7777;
+    contents.basis = UnixBasis::Same;
     Ok(())
 }
 

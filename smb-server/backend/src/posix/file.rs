@@ -64,6 +64,8 @@ pub(super) struct PosixFile {
     is_leased: AtomicBool,
     /// No other machine caches writes from before this open.
     pub(super) has_recalled: AtomicBool,
+    /// It has setuid or setgid, which a write must clear.
+    pub(super) has_set_id: AtomicBool,
     /// In a writable layer: where its data are.
     layered: OnceLock<Option<LayeredFile>>,
 }
@@ -114,6 +116,7 @@ impl PosixFile {
             shared,
             mount: Arc::clone(node.mount_at(stat)?),
             has_recalled: AtomicBool::new(stat.stx_size == 0),
+            has_set_id: AtomicBool::new(super::permissions::mode_after_write(stat).is_some()),
             async_state: OnceLock::new(),
             extension: Extension::default(),
             sync_errors: OnceLock::new(),
@@ -426,6 +429,7 @@ impl BackendFile for PosixFile {
     }
 
     fn mark_for_backup(&self) -> Result<()> {
+        self.clear_later_set_id()?;
         let is_marked = |attributes: FileAttributes| attributes.contains(FileAttributes::ARCHIVE);
         if self.node.dosattrib().attributes.is_some_and(is_marked) {
             return Ok(());
@@ -461,9 +465,9 @@ impl BackendFile for PosixFile {
         self.node.security(self.shared.descriptors.xattr())
     }
 
-    fn set_security_descriptor(&self, descriptor: &[u8]) -> Result<()> {
+    fn set_permissions(&self, new: &crate::NewPermissions<'_>) -> Result<()> {
         self.node
-            .set_security_descriptor(self.shared.descriptors.xattr(), descriptor)
+            .set_permissions(self.shared.descriptors.xattr(), new)
     }
 
     fn hold(&self) -> Result<Box<dyn Debug + '_>> {

@@ -49,6 +49,7 @@ mod open_streams;
 mod own;
 mod owner_write;
 mod page_cache;
+mod permissions;
 mod program;
 mod quota;
 mod rename;
@@ -96,7 +97,7 @@ use self::{
     node_file::NodeFile,
     open_streams::OpenStreams,
     resolve::{open_beneath, respell, spell},
-    shared::{Shared, attribute_bytes, umask},
+    shared::{Shared, attribute_bytes},
     stat::{STATX, creation_of, kind_of},
     stream::StreamFile,
     update_lock::UpdateLocks,
@@ -143,6 +144,7 @@ pub use own::{is_server_user, untrusted_files};
 pub use reserved_names::reserved_name_above;
 pub use rewrite::Rewrite;
 pub use share_mounts::ShareMount;
+pub use shared::umask;
 pub use striping::{DirectoryStriping, Striping, stripe_directory};
 pub use visibility::VisibilityFile;
 pub use volumes::{FileSystem, forget_unmounted, set_former_share_roots, set_share_roots};

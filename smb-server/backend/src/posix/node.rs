@@ -39,7 +39,7 @@ use crate::{
 };
 
 /// The kernel's names of POSIX access lists.
-const POSIX_ACL: &str = "system.posix_acl_access";
+pub(super) const POSIX_ACL: &str = "system.posix_acl_access";
 const POSIX_DEFAULT_ACL: &str = "system.posix_acl_default";
 
 /// A descriptor, and what it is good for.
@@ -273,33 +273,36 @@ impl Node {
         stat: &Statx,
         xattr: Option<&'static str>,
     ) -> Result<Security> {
-        let stored = match self.descriptor_value(stat, xattr)? {
-            None => StoredDescriptor::None,
-            Some(value) => {
-                let value = self
-                    .home
-                    .large
-                    .descriptor(value, &self.fd)
-                    .map_err(|e| self.error("reading a large descriptor", e))?;
-                value
-                    .as_deref()
-                    .and_then(ntacl::decode)
-                    .map_or(StoredDescriptor::Damaged, StoredDescriptor::Bytes)
-            }
+        let value = self.descriptor_value(stat, xattr)?;
+        let large = |value| self.home.large.descriptor(value, &self.fd);
+        let value = (value.map(large).transpose())
+            .map_err(|e| self.error("reading a large descriptor", e))?;
+        let (stored, recorded) = match value.as_ref().map(|it| ntacl::decode(it.as_deref()?)) {
+            None => (StoredDescriptor::None, None),
+            Some(None) => (StoredDescriptor::Damaged, None),
+            Some(Some((bytes, recorded))) => (StoredDescriptor::Bytes(bytes), Some(recorded)),
         };
-        let kind = kind_of(stat);
-        let (mut acl, mut default_acl) = (Vec::new(), Vec::new());
-        if stored == StoredDescriptor::None {
-            acl = self.posix_acl(stat, POSIX_ACL)?;
-            if kind == FileKind::Directory {
-                default_acl = self.posix_acl(stat, POSIX_DEFAULT_ACL)?;
-            }
-        }
+        let (kind, acl) = (kind_of(stat), self.posix_acl(stat, POSIX_ACL)?);
+        let needs_default =
+            !acl.is_empty() || recorded.is_none_or(ntacl::Recorded::covers_default_acl);
+        let default_acl = match kind {
+            FileKind::Directory if needs_default => self.posix_acl(stat, POSIX_DEFAULT_ACL)?,
+            FileKind::Directory | FileKind::File => Vec::new(),
+        };
+        let uid = self.owner_at(stat)?;
+        let now = ntacl::UnixPermissions {
+            ids: (uid, stat.stx_gid, stat.stx_mode.into()),
+            acl: &acl,
+            default_acl: (kind == FileKind::Directory).then_some(&default_acl),
+            owner_counts: xattr == Some(ntacl::XATTR_NAME),
+        };
+        let basis = recorded.map(|it| it.compare(&now)).unwrap_or_default();
         Ok(Security {
             key: self.key_of(stat),
             kind,
             stored,
-            uid: stat.stx_uid,
+            basis,
+            uid,
             gid: stat.stx_gid,
             // The bits of a symbolic link allow everything, but only its owner changes it.
             mode: u32::from(stat.stx_mode) & if is_symlink(stat) { 0o755 } else { 0o7777 },
@@ -309,7 +312,7 @@ impl Node {
     }
 
     /// A POSIX access list; empty when there is none, or the file system has no such lists.
-    fn posix_acl(&self, stat: &Statx, xattr: &'static str) -> Result<Vec<PosixEntry>> {
+    pub(super) fn posix_acl(&self, stat: &Statx, xattr: &'static str) -> Result<Vec<PosixEntry>> {
         let read = || match self.xattr(xattr) {
             Err(BackendError::NotSupported { .. }) => self.unreadable_acl(stat, xattr),
             read => read,
@@ -321,25 +324,6 @@ impl Node {
         // give more than it does.
         decode_posix_acl(&value)
             .ok_or_else(|| self.error("reading the POSIX access list", Errno::IO))
-    }
-
-    pub(super) fn set_security_descriptor(
-        &self,
-        xattr: Option<&str>,
-        descriptor: &[u8],
-    ) -> Result<()> {
-        let unsupported = || BackendError::NotSupported {
-            op: "a security descriptor",
-            path: self.path.clone(),
-        };
-        let invalid = || BackendError::NotSupported {
-            op: "a security descriptor without header",
-            path: self.path.clone(),
-        };
-        self.set_descriptor_value(
-            xattr.ok_or_else(unsupported)?,
-            &ntacl::encode(descriptor).ok_or_else(invalid)?,
-        )
     }
 
     /// Gives it to another owner or group, or sets its permission bits.

@@ -18,13 +18,17 @@ use super::{
     file::PosixFile,
     mapped_names::{has_stand_ins, on_disk},
     node::Node,
+    node::POSIX_ACL,
+    owner_write::readable_by_node,
+    permissions::record_of,
     resolve::{Resolved, open_beneath, respell, spell},
     shared::apply_rules,
+    stat::cached_statx,
     stat::{creation_of, kind_of},
 };
 use crate::{
-    BackendError, BackendFile, CreateArgs, FileKind, OpenHow, Opened, Overwrite, RelPath, Result,
-    Stability, UNFINISHED_MODE, Want,
+    BackendError, BackendFile, CreateArgs, FileKind, NewPermissions, OpenHow, Opened, Overwrite,
+    RelPath, Result, Stability, UNFINISHED_MODE, Want,
     disposition::{Decision, when_found, when_missing},
     dosattrib::DosAttrib,
     meta::STORED_ATTRIBUTES,
@@ -260,25 +264,40 @@ impl PosixBackend {
         if !with.eas.is_empty() {
             file.node.set_eas(&with.eas)?;
         }
+        let is_file = file.kind() == FileKind::File;
+        let all = if is_file { 0o666 } else { 0o777 };
+        let gid = with.owner.and_then(|owner| owner.gid);
+        let limit =
+            (with.mode_limit).map_or(u32::MAX, |it| it.for_group(gid.unwrap_or(stat.stx_gid)));
+        // What is in a directory of a group stays in the group.
+        let mode = with.mode.unwrap_or(all & !self.shared.umask) & limit
+            | (u32::from(stat.stx_mode) & SET_GROUP_ID);
+        let xattr = self.shared.descriptors.xattr();
+        let mut stored = None;
         if let Some(descriptor) = &with.security_descriptor {
-            file.set_security_descriptor(descriptor)?;
+            let acl = file.node.posix_acl(stat, POSIX_ACL)?;
+            let uid = with.owner.map(|owner| owner.uid);
+            let expected = record_of(stat, &acl).with(uid, gid, Some(readable_by_node(mode)));
+            (file.node).store_descriptor(xattr, descriptor, Some(&[expected]))?;
+            stored = Some((descriptor, acl, expected));
         }
-        if with.allocation > 0 && file.kind() == FileKind::File {
+        if with.allocation > 0 && is_file {
             file.allocate(with.allocation)?;
         }
-        let all = if file.kind() == FileKind::Directory {
-            0o777
-        } else {
-            0o666
-        };
-        // What is in a directory of a group stays in the group.
-        let mode = with.mode.unwrap_or(all & !self.shared.umask)
-            | (u32::from(stat.stx_mode) & SET_GROUP_ID);
         file.node.set_owner(
             owner.map(|owner| owner.uid),
             owner.and_then(|owner| owner.gid),
             Some(mode),
-        )
+        )?;
+        let Some((descriptor, acl, expected)) = stored else {
+            return Ok(());
+        };
+        // Some file systems choose the owner or the mode themselves.
+        let cached = cached_statx(&file.node.fd).map_err(|e| file.node.error("statx", e))?;
+        if record_of(&cached, &acl) == expected {
+            return Ok(());
+        }
+        (file.node).set_permissions(xattr, &NewPermissions::of(descriptor))
     }
 }
 

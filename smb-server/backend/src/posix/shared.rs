@@ -64,11 +64,14 @@ pub(super) struct Shared {
 }
 
 /// The process's file mode creation mask, which can only be read there without changing it.
-pub(super) fn umask() -> u32 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("Umask:"));
-    line.and_then(|octal| u32::from_str_radix(octal.trim(), 8).ok())
-        .unwrap_or(0o022)
+pub fn umask() -> u32 {
+    static AT_START: std::sync::OnceLock<u32> = std::sync::OnceLock::new();
+    *AT_START.get_or_init(|| {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let line = status.lines().find_map(|line| line.strip_prefix("Umask:"));
+        line.and_then(|octal| u32::from_str_radix(octal.trim(), 8).ok())
+            .unwrap_or(0o022)
+    })
 }
 
 /// Larger than what ext4 and XFS keep in the inode of a file that has other attributes too.

@@ -379,8 +379,8 @@ impl BackendFile for StreamFile {
         self.base.security()
     }
 
-    fn set_security_descriptor(&self, descriptor: &[u8]) -> Result<()> {
-        self.base.set_security_descriptor(descriptor)
+    fn set_permissions(&self, new: &crate::NewPermissions<'_>) -> Result<()> {
+        self.base.set_permissions(new)
     }
 
     fn hold(&self) -> Result<Box<dyn Debug + '_>> {

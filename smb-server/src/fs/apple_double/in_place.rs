@@ -274,6 +274,7 @@ impl BackendFile for InPlaceStream {
         fn security() -> Security;
         fn hold() -> Box<dyn Debug + '_>;
         fn set_security_descriptor(descriptor: &[u8]) -> ();
+        fn set_permissions(new: &smb_backend::NewPermissions<'_>) -> ();
         fn set_owner(uid: Option<u32>, gid: Option<u32>, mode: Option<u32>) -> ();
         fn eas() -> Vec<Ea>;
         fn set_eas(eas: &[Ea]) -> ();

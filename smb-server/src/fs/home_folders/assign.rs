@@ -5,7 +5,9 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use smb_backend::{Backend, BackendError, OpenHow, RelPath, StoredDescriptor, Want};
+use smb_backend::{
+    Backend, BackendError, NewPermissions, OpenHow, RelPath, StoredDescriptor, Want,
+};
 use smb_proto::security::{AceKind, SecurityDescriptor};
 use smb_types::Sid;
 
@@ -141,18 +143,26 @@ impl Handover {
         let file = opened.file;
         let _held = file.hold()?;
         let security = file.security()?;
-        if let (Some((old, new)), StoredDescriptor::Bytes(bytes)) = (&self.sids, &security.stored)
-            && let Ok(mut descriptor) = SecurityDescriptor::decode(bytes)
-            && substitute(&mut descriptor, old, new)
-        {
-            file.set_security_descriptor(&descriptor.to_bytes())?;
+        let uids = self
+            .uids
+            .filter(|(old, new)| *old == security.uid && old != new);
+        let uid = uids.map(|(_, new)| new);
+        let stored = match &security.stored {
+            StoredDescriptor::Bytes(bytes) => SecurityDescriptor::decode(bytes).ok(),
+            StoredDescriptor::None | StoredDescriptor::Damaged => None,
+        };
+        let Some(mut descriptor) = stored else {
+            return uid.map_or(Ok(()), |uid| file.set_owner(Some(uid), None, None));
+        };
+        let sids = self.sids.as_ref();
+        if !sids.is_some_and(|(old, new)| substitute(&mut descriptor, old, new)) && uid.is_none() {
+            return Ok(());
         }
-        match self.uids {
-            Some((old, new)) if old == security.uid && old != new => {
-                file.set_owner(Some(new), None, None)
-            }
-            _ => Ok(()),
-        }
+        file.set_permissions(&NewPermissions {
+            uid,
+            basis: security.basis,
+            ..NewPermissions::of(&descriptor.to_bytes())
+        })
     }
 }
 

@@ -229,8 +229,8 @@ impl BackendFile for JournaledFile {
         self.real()?.hold()
     }
 
-    fn set_security_descriptor(&self, descriptor: &[u8]) -> Result<()> {
-        self.real()?.set_security_descriptor(descriptor)
+    fn set_permissions(&self, new: &smb_backend::NewPermissions<'_>) -> Result<()> {
+        self.real()?.set_permissions(new)
     }
 
     fn set_owner(&self, uid: Option<u32>, gid: Option<u32>, mode: Option<u32>) -> Result<()> {

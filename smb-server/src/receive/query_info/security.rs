@@ -10,6 +10,7 @@ use crate::{
     access::{add_nfs_entries, needed_to_read},
     blocking::blocking,
     error::Refusal,
+    fs::location,
     receive::RequestContext,
     state::Open,
 };
@@ -31,7 +32,8 @@ pub(super) fn query(
     }
     let file = open.view()?;
     let security = blocking(|| file.security())?;
-    let mut descriptor = ctx.asker()?.descriptor(&security);
+    let path = location::current_path(&ctx.server, open);
+    let mut descriptor = ctx.asker()?.shown_descriptor(&path, &security);
     if ctx.session()?.has_apple(AppleCapabilities::NFS_ACES) {
         add_nfs_entries(&mut descriptor, &security);
     }

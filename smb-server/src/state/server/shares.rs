@@ -187,14 +187,14 @@ impl Server {
         let shown = shown.ok_or(Refusal::new(NtStatus::BAD_NETWORK_NAME, "no such share"))?;
         let opened = blocking(|| {
             let backend = self.backends.backend(record)?;
-            let backend = match &shown {
-                Some(snapshot) => open_snapshot(&*backend, snapshot)?,
-                None => backend,
+            let (backend, origin) = match &shown {
+                Some(snapshot) => (open_snapshot(&*backend, snapshot)?, Some(backend)),
+                None => (backend, None),
             };
             let about = backend.volume()?;
             let names = Arc::new(Names::new(
                 backend,
-                Versions::new(record.id, Arc::clone(&self.store)),
+                Versions::new(record.id, Arc::clone(&self.store), origin),
             ));
             Ok::<_, smb_backend::BackendError>(Volume {
                 directory: directory.clone(),

@@ -158,7 +158,7 @@ impl BackendFile for File {
         ea_lengths_of(&str) -> Result<Vec<(usize, usize)>>;
         security() -> Result<Security>;
         hold() -> Result<Box<dyn Debug + '_>>;
-        set_security_descriptor(&[u8]) -> Result<()>;
+        set_permissions(&crate::NewPermissions<'_>) -> Result<()>;
         set_owner(Option<u32>, Option<u32>, Option<u32>) -> Result<()>;
         eas() -> Result<Vec<Ea>>;
         set_eas(&[Ea]) -> Result<()>;

@@ -105,7 +105,7 @@ impl PosixFile {
         let writes = transfer.write.is_some();
         let end = transfer.range.offset.saturating_add(transfer.range.length);
         let is_allowed = (if writes {
-            self.node.writable
+            self.node.writable && !self.has_set_id.load(Relaxed)
         } else {
             self.node.readable && self.mount.page_cache.is_sure_up_to(&self.node.fd, end)
         }) && transfer.range.length > 0

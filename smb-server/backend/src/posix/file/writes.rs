@@ -56,6 +56,7 @@ impl PosixFile {
         } else {
             Descriptor::Other(self.node.reopen(OFlags::WRONLY)?)
         };
+        self.clear_set_id()?;
         let _marked = self.mount.mark_change()?;
         let _growing = self.extension.for_change();
         Ok(Writable {

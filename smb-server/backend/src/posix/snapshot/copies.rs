@@ -24,7 +24,10 @@ use super::{
 };
 use crate::{
     name::MARKER,
-    posix::stat::{STATX, read_growing},
+    posix::{
+        permissions::ORIGINAL_OWNER,
+        stat::{STATX, read_growing},
+    },
 };
 
 /// At a copy: the file and its last change.
@@ -299,9 +302,14 @@ pub(super) fn copy_metadata(
         list => list?,
     };
     // Other attributes belong to the file system, or give programs privileges.
-    let kept: [&[u8]; 3] = [b"user.", b"security.NTACL", b"system.posix_acl_"];
+    let kept = [
+        "user.",
+        "security.NTACL",
+        ORIGINAL_OWNER,
+        "system.posix_acl_",
+    ];
     let is_kept = |name: &&[u8]| {
-        kept.iter().any(|start| name.starts_with(start)) && *name != ORIGIN.as_bytes()
+        kept.iter().any(|start| name.starts_with(start.as_bytes())) && *name != ORIGIN.as_bytes()
     };
     let mut has_descriptor = false;
     for name in list.split(|byte| *byte == 0).filter(is_kept) {
@@ -319,13 +327,18 @@ pub(super) fn copy_metadata(
         };
         match done {
             Err(Errno::EXIST) => {}
+            Err(Errno::PERM) if name == ORIGINAL_OWNER.as_bytes() => {}
             // In another order they may not fit; that costs this file, and not the snapshot.
             Err(Errno::NOSPC) => return Err(Errno::ACCESS),
             done => done?,
         }
     }
     // Where a descriptor has the rights, the copy need not count towards its owner's quota.
-    let owner = (!has_descriptor && !is_in_store).then(|| Uid::from_raw(stat.stx_uid));
+    let uid = stat.stx_uid.to_le_bytes();
+    let stays_roots = has_descriptor
+        && (stat.stx_uid == 0
+            || fs::fsetxattr(&to, ORIGINAL_OWNER, &uid, XattrFlags::empty()).is_ok());
+    let owner = (!stays_roots && !is_in_store).then(|| Uid::from_raw(stat.stx_uid));
     let bits = match fs::fchown(&to, owner, Some(Gid::from_raw(stat.stx_gid))) {
         Ok(()) => 0o1777,
         // It stays the server's, and closed to users.

@@ -260,6 +260,7 @@ impl BackendFile for OverlayFile {
         fn mark_for_backup() -> ();
         fn hold() -> Box<dyn Debug + '_>;
         fn set_security_descriptor(descriptor: &[u8]) -> ();
+        fn set_permissions(new: &crate::NewPermissions<'_>) -> ();
         fn set_owner(uid: Option<u32>, gid: Option<u32>, mode: Option<u32>) -> ();
         fn set_eas(eas: &[Ea]) -> ();
         fn zero_range(range: Range) -> ();
