@@ -5,6 +5,7 @@ mod addresses;
 mod apply;
 mod backups;
 mod bug_reports;
+mod closed_files;
 mod clusterfs;
 mod costs;
 mod dashboard;

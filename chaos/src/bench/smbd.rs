@@ -22,6 +22,7 @@ const START_MAX: Duration = Duration::from_secs(20);
 /// A running server; it ends with this.
 pub struct Smbd {
     _process: Child,
+    conf: std::path::PathBuf,
     /// Its first process.
     pub pid: i32,
     /// Where it is reached, and as whom.
@@ -38,6 +39,14 @@ impl Smbd {
     pub async fn start(dir: &Path, name: &str, settings: &str) -> anyhow::Result<Self> {
         let shared = dir.join(name.replace(' ', "-")).join("share");
         Self::sharing(shared, dir, name, settings).await
+    }
+
+    /// Lets another Unix account log on.
+    ///
+    /// # Errors
+    /// The machine has no such account.
+    pub async fn add_user(&self, user: &str, password: &str) -> anyhow::Result<()> {
+        set_password(&self.conf, user, password).await
     }
 
     /// The same with its share elsewhere.
@@ -72,7 +81,7 @@ impl Smbd {
         );
         let conf = dir.join("smb.conf");
         std::fs::write(&conf, text)?;
-        set_password(&conf).await?;
+        set_password(&conf, USER, PASSWORD).await?;
         let process = Command::new("smbd")
             .args(["--foreground", "--no-process-group"])
             .arg(format!("--configfile={}", conf.display()))
@@ -92,6 +101,7 @@ impl Smbd {
         Ok(Self {
             pid: i32::try_from(process.id().context("smbd has ended")?)?,
             _process: process,
+            conf,
             shared,
             target: Target {
                 name: name.to_owned(),
@@ -103,18 +113,18 @@ impl Smbd {
     }
 }
 
-async fn set_password(conf: &Path) -> anyhow::Result<()> {
+async fn set_password(conf: &Path, user: &str, password: &str) -> anyhow::Result<()> {
     let mut setting = Command::new("smbpasswd")
         .arg("-c")
         .arg(conf)
-        .args(["-s", "-a", USER])
+        .args(["-s", "-a", user])
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()
         .context("smbpasswd")?;
     let mut input = setting.stdin.take().context("no input")?;
-    (input.write_all(format!("{PASSWORD}\n{PASSWORD}\n").as_bytes())).await?;
+    (input.write_all(format!("{password}\n{password}\n").as_bytes())).await?;
     drop(input);
     let ended = setting.wait().await?;
     anyhow::ensure!(ended.success(), "smbpasswd sets no password: only root may");
