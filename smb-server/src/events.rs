@@ -246,6 +246,7 @@ fn end_fallen(server: &Arc<Server>) {
     let fallen = server
         .sessions()
         .into_iter()
+        .filter(|session| !session.is_of_operator)
         .filter(|session| session.user().is_some_and(|user| !server.stands(&user)));
     for session in fallen {
         end_session(server, session.session_id);

@@ -64,7 +64,7 @@ pub use executor::Executor;
 /// For tests that must cover every operation; not part of the stable interface.
 #[doc(hidden)]
 pub use fs::FileOp;
-pub use fs::{apple_double, deletion, exclusive_open, home_folders, journal, recycle};
+pub use fs::{apple_double, deletion, exclusive_open, file_acl, home_folders, journal, recycle};
 pub use limits::{Limit, Limits};
 pub use peers::Peers;
 pub use recovery::RecoveryDoubt;

@@ -15,6 +15,7 @@ mod dfs_referrals;
 mod direct;
 mod exclusive_open;
 mod failover_journal;
+mod file_acl;
 mod files;
 mod hung_share;
 mod kerberos;

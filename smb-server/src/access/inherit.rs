@@ -144,7 +144,7 @@ fn with_creator(list: Acl, owner: &Sid, group: &Sid) -> Acl {
 // Entries for objects go to files, entries for containers to directories, which hand them on.
 // windows: they are marked as inherited where the directory's own list takes part in that, and only
 // there.
-fn handed_down(
+pub(super) fn handed_down(
     list: &Acl,
     mark: AceFlags,
     owner: &Sid,

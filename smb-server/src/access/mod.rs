@@ -7,12 +7,15 @@
 //! records by [`token`].
 
 mod abandoned;
+mod acl_edit;
 mod apple;
 mod ask;
 mod audit;
+mod closed_way;
 mod descriptor;
 mod disk_mode;
 mod domain_ids;
+mod explain;
 mod fruit;
 mod home_folder;
 mod identity;
@@ -23,6 +26,7 @@ mod moved;
 mod names;
 mod notify_rights;
 mod posix;
+mod propagation;
 mod reach;
 mod recycle_bin;
 mod rules;
@@ -37,10 +41,15 @@ mod versions;
 mod veto;
 mod who;
 
+pub use acl_edit::AclEdit;
+pub(crate) use acl_edit::entries_of;
 pub(crate) use ask::{Asker, Intent, New, Occupant};
+pub(crate) use closed_way::Members;
 pub(crate) use descriptor::{merge, needed_to_change, needed_to_read};
 pub(crate) use disk_mode::kept_basis;
 pub use domain_ids::{DomainIds, IdDirectory};
+pub(crate) use explain::is_corrupt;
+pub use explain::{Action, Decision, Rule, Source, UnixClass};
 pub(crate) use fruit::Verdict;
 pub(crate) use home_folder::{Evidence, HomeJudge, HomeName, home_names};
 pub(crate) use identity::{Accounts, Identities};
@@ -49,6 +58,8 @@ pub(crate) use names::{
     Allowed, MayCreate, MayLink, MayRename, MayRenameStream, Met, Names, Reached, Unproven,
 };
 pub(crate) use notify_rights::NotifyRight;
+pub use propagation::Obstacle;
+pub(crate) use propagation::{Above, Plan, Planner};
 pub(crate) use reach::{SYMLINK_ON_THE_WAY, UNFINISHED_ON_THE_WAY};
 pub(crate) use recycle_bin::{BIN, BinDirectory, is_in_main_bin, is_private_bin, is_servers};
 pub(crate) use set_aside::MaySetAside;

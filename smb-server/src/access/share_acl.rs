@@ -35,7 +35,9 @@ const WORDS: [(&str, ShareRights, AccessMask); 4] = [
 ];
 
 impl ShareRights {
-    fn of(mask: AccessMask) -> Self {
+    /// The word for an access mask.
+    #[must_use]
+    pub fn of(mask: AccessMask) -> Self {
         let mask = map_generic(mask);
         WORDS
             .iter()
@@ -43,7 +45,9 @@ impl ShareRights {
             .map_or(Self::Other(mask), |(_, rights, _)| *rights)
     }
 
-    fn mask(self) -> AccessMask {
+    /// The access mask of the word.
+    #[must_use]
+    pub fn mask(self) -> AccessMask {
         match self {
             Self::Other(mask) => mask,
             known => WORDS
@@ -139,7 +143,14 @@ pub fn of_new_directory() -> Vec<u8> {
         Ace::allow(Sid::creator_owner(), full, of_creator),
         Ace::allow(Sid::authenticated_users(), change, inherited),
     ];
-    of_entries(entries).to_bytes()
+    of_directory(entries)
+}
+
+/// The root of a share inherits nothing, and marks the entries that it passes on as inherited.
+fn of_directory(entries: Vec<Ace>) -> Vec<u8> {
+    let mut descriptor = of_entries(entries);
+    descriptor.control |= SecurityControl::DACL_PROTECTED | SecurityControl::DACL_AUTO_INHERITED;
+    descriptor.to_bytes()
 }
 
 impl ShareAcl {
@@ -157,11 +168,10 @@ impl ShareAcl {
             .iter()
             .map(|sid| (sid.clone(), ShareRights::Full))
             .chain(granted.map(|it| (it.sid, it.rights)));
-        of_entries(
+        of_directory(
             all.map(|(sid, rights)| Ace::allow(sid, rights.mask(), inherited))
                 .collect(),
         )
-        .to_bytes()
     }
 
     /// A list of these entries alone; those that deny come first.

@@ -216,6 +216,24 @@ impl Token {
         }
     }
 
+    /// What the tokens of all authenticated users have in common.
+    #[must_use]
+    pub fn of_any_user() -> Self {
+        Self::of_class([Sid::everyone(), Sid::network(), Sid::authenticated_users()])
+    }
+
+    /// The token of an operator of the admin API: the server itself, as an administrator.
+    pub(crate) fn operator() -> Self {
+        let groups = BTreeSet::from([Sid::administrators(), Sid::everyone()]);
+        Self {
+            user: Sid::system(),
+            privileges: privileges_of(&groups),
+            groups,
+            primary_group: Sid::system(),
+            unix: None,
+        }
+    }
+
     /// A token with these SIDs, for tests of what is decided from it.
     #[cfg(test)]
     pub(crate) fn with(user: Sid, groups: impl IntoIterator<Item = Sid>) -> Self {

@@ -122,6 +122,8 @@ pub struct Session {
     pub dialect: Dialect,
     /// What its first connection negotiated.
     pub negotiated: Arc<Negotiated>,
+    /// It is an operator's, without a connection. No rule of a share limits it.
+    pub(crate) is_of_operator: bool,
     /// Each CREATE that may have a reservation in the records holds a clone.
     pub(crate) reserving: Arc<()>,
     /// Opens that the records gave to this session by a reclaim that then timed out.
@@ -170,6 +172,7 @@ impl Session {
             client_guid,
             dialect: negotiated.dialect,
             negotiated,
+            is_of_operator: false,
             reserving: Arc::new(()),
             unanswered_reclaims: Mutex::default(),
             security: OnceLock::new(),

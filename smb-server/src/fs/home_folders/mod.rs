@@ -182,6 +182,23 @@ fn note_if_displaced(names: &[HomeName], created: &HomeName) {
     }
 }
 
+/// Tells whether a folder is a user's home folder, or can become that. Changes nothing. Blocks.
+pub(super) fn is_own(
+    server: &Server,
+    share: &Share,
+    user: &User,
+    folder: &str,
+) -> Result<bool, BackendError> {
+    let names = server.store.with_state(|state| home_names(state, user));
+    let name = names.iter().find(|it| eq_ignore_case(&it.name, folder));
+    let Some((homes, name)) = Homes::of(server, share).zip(name.filter(|_| !user.is_anonymous))
+    else {
+        return Ok(false);
+    };
+    let found = homes.look(&user.sid, name)?;
+    Ok(matches!(found, Folder::Own(_) | Folder::Free(..)))
+}
+
 /// The folder of a user, as it is spelled on disk. The user needs no permission to create it.
 /// Blocks.
 ///

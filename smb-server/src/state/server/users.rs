@@ -7,12 +7,12 @@ use std::{
 
 use persistence_model::ClusterOption;
 use smb_auth::{AcceptorConfig, ServerNames};
-use smb_types::{AccessMask, NtStatus};
+use smb_types::{AccessMask, NtStatus, Sid};
 
-use super::super::{open::Open, session::Session, share::Share, user::User};
+use super::super::{features::Features, open::Open, session::Session, share::Share, user::User};
 use super::Server;
 use crate::{
-    access::{Accounts, Asker, ShareRules, Token},
+    access::{Accounts, Asker, Names, ShareRules, Token},
     config::ServerConfig,
     error::Refusal,
     store::StoreExt,
@@ -58,6 +58,9 @@ impl Server {
         (share, rules): (&Share, &ShareRules),
         from: IpAddr,
     ) -> Result<(Arc<Token>, AccessMask), Refusal> {
+        if session.is_of_operator {
+            return Ok((Arc::new(Token::operator()), AccessMask::FILE_ALL));
+        }
         let token = match session.is_anonymous() {
             true if self.admits_guests(share) => Arc::new(Token::guest()),
             true => return Ok((self.token(session)?, AccessMask::NONE)),
@@ -152,22 +155,34 @@ impl Server {
         if session.is_anonymous() && !features.guest {
             through_share = AccessMask::NONE;
         }
-        let token = match rules.force_user.filter(|_| rules.forces_identity) {
-            Some(user) => Arc::new(self.store.with_state(|state| Token::of_unix(state, user))),
-            None => token,
-        };
         let user = session.user().ok_or(Refusal::new(
             NtStatus::USER_SESSION_DELETED,
             "the session is not set up",
         ))?;
-        Ok(Asker::new(
+        Ok(self.asker_of((names, features), (user, token), through_share))
+    }
+
+    /// A user with its own token, and the most that the share allows it.
+    pub(crate) fn asker_of(
+        &self,
+        (names, features): (Arc<Names>, Arc<Features>),
+        (user, token): (Arc<User>, Arc<Token>),
+        through_share: AccessMask,
+    ) -> Asker {
+        let (rules, accounts) = (Arc::clone(&features.rules), self.accounts());
+        let is_forced = |_: &_| rules.forces_identity && *token.user() != Sid::system();
+        let token = match rules.force_user.filter(is_forced) {
+            Some(user) => Arc::new(self.store.with_state(|state| Token::of_unix(state, user))),
+            None => token,
+        };
+        Asker::new(
             names,
             (user, token),
             rules,
             through_share,
-            self.accounts(),
+            accounts,
             features,
-        ))
+        )
     }
 }
 
