@@ -55,6 +55,7 @@ async fn an_operator_sets_up_a_share_in_a_browser() {
     fill(&browser, &[("member", "ann")], "Add").await;
     pictures(&browser, "users").await;
     add_a_share(&browser, &cluster).await;
+    change_file_permissions(&browser).await;
     use_the_share(&browser, &cluster).await;
 
     browser.go_to("Configuration", "Settings").await;
@@ -172,6 +173,19 @@ async fn add_a_share(browser: &Browser, cluster: &Cluster) {
         );
     }
     pictures(browser, "share").await;
+}
+
+async fn change_file_permissions(browser: &Browser) {
+    browser.click("", "file permissions").await;
+    browser.click("Authenticated Users", "Revoke").await;
+    browser.click("", "Revoke").await;
+    browser.sees("finished").await;
+    fill(browser, &[("user", "ann")], "Show").await;
+    browser.sees("holdfast acl grant team ann change").await;
+    pictures(browser, "file-permissions").await;
+    browser.click("", "Grant access").await;
+    fill(browser, &[("who", "ann")], "Grant").await;
+    browser.sees("Grant change to ann at team: finished").await;
 }
 
 async fn use_the_share(browser: &Browser, cluster: &Cluster) {

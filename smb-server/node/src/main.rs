@@ -89,6 +89,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::User(command) => api_command::user::run(command),
         Command::Group(command) => api_command::group::run(command),
         Command::Share(command) => api_command::share::run(command),
+        Command::Acl(command) => api_command::acl::run(command),
         Command::Storage(command) => api_command::storage::run(command),
         Command::Snapshot(command) => api_command::snapshot::run(command),
         Command::Ip(command) => api_command::ip::run(command),

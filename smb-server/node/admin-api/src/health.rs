@@ -111,6 +111,7 @@ codes! {
     AccountsUnmapped "accounts_unmapped" Warning "Domain accounts that use a node have no uid or gid in the directory.";
     QuicCertificateExpiring "quic_certificate_expiring" Warning "The certificate of SMB over QUIC expires within 30 days.";
     TransportUnavailable "transport_unavailable" Warning "A node cannot listen for SMB over QUIC or SMB Direct.";
+    ShareOpen "share_open" Warning "A share has the options for Hyper-V or SQL Server, and its share permissions admit every user.";
     NoDashboardOperator "no_dashboard_operator" Warning "The group dashboard-operators exists, and has no member who can log on.";
     GmacSigning "gmac_signing" Warning "Clients offer only AES-GMAC signing, which can be forged, and need not encrypt.";
     QuicDenyUnmatched "quic_deny_unmatched" Warning "An entry of quic-deny may match no client certificate.";

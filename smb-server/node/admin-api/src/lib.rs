@@ -19,6 +19,7 @@ pub mod domain;
 pub mod events;
 pub mod failovers;
 pub mod faults;
+pub mod file_acl;
 pub mod file_audit;
 pub mod groups;
 pub mod health;

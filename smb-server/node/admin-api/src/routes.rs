@@ -17,6 +17,7 @@ use crate::{
     events::{EventLine, RecentEvent},
     failovers::{Acknowledged, FailoverView},
     faults::Links,
+    file_acl::{AccessQuery, AccessView, FileAclChange, FileAclProgress, FileAclView, OfFile},
     file_audit::{FileAccesses, FileSearch},
     groups::{GroupRequest, GroupView, MemberRequest},
     home_folders::{HomeAssign, HomeAssignView, HomeFolder},
@@ -153,6 +154,11 @@ routes! {
     GetSharesRestripe: Operator get "/api/v1/shares/restripe" "The node's last rewrite of that file" [query RestripeRequest] => (Json RestripeView);
     PostSharesAssignHome: Decision post "/api/v1/shares/assign-home" "Begins to assign a home folder to another account" [body HomeAssign] => (Json HomeAssignView);
     GetSharesAssignHome: Operator get "/api/v1/shares/assign-home" "The node's last assignment of that folder" [query HomeFolder] => (Json HomeAssignView);
+    GetAcl: Operator get "/api/v1/acl" "The ACL of a file or folder" [query OfFile] => (Json FileAclView);
+    GetAclCheck: Operator get "/api/v1/acl/check" "What a user may do with a file or folder, and which rule decides" [query AccessQuery] => (Json AccessView);
+    PostAclGrant: Decision post "/api/v1/acl/grant" "Begins to give an account access to a file or folder" [body FileAclChange] => (Json FileAclProgress);
+    PostAclRevoke: Decision post "/api/v1/acl/revoke" "Begins to remove an account's access to a file or folder" [body FileAclChange] => (Json FileAclProgress);
+    GetAclChange: Operator get "/api/v1/acl/change" "The node's last grant or revocation in a share" [query Named] => (Json FileAclProgress);
     GetSharesSnapshots: Viewer get "/api/v1/shares/snapshots" "Snapshots of shares" [query OfSnapshots] => (Json Vec<ShareSnapshotsView>);
     PostSharesSnapshots: Decision post "/api/v1/shares/snapshots" "Starts a snapshot; a slow one continues after the response" [body SnapshotCreate] => (Json SnapshotView);
     PostSharesSnapshotsAdd: Decision post "/api/v1/shares/snapshots/add" "Registers a snapshot that another tool has created" [body SnapshotAdd] => (Json SnapshotView);

@@ -25,6 +25,7 @@ use holdfast_base::clock::unix_s;
 use holdfast_monitor::audit::redacted;
 use persistence::Store;
 use persistence_model::{AdminRole, AdminToken};
+use smb_server::file_acl::Operator;
 
 use super::{Admin, Problem, listen::canonical, logon::Logon, problem::ErrorText, token};
 
@@ -88,6 +89,13 @@ pub(super) struct Requester {
 }
 
 impl Requester {
+    /// The caller as the file audit log names it.
+    pub(super) fn as_operator(&self) -> Operator {
+        let name = self.caller.as_ref().map(|it| it.name.clone());
+        let (name, address) = (name.unwrap_or_default(), self.peer.origin().address);
+        Operator { name, address }
+    }
+
     /// Whether an answer that takes long may go on: the token was not removed meanwhile, and is not
     /// over.
     pub(super) fn is_admitted(&self, store: &Store) -> bool {

@@ -26,6 +26,7 @@ mod failovers;
 pub mod faults;
 mod fence;
 pub mod figures;
+mod file_acl;
 pub mod file_audit;
 mod groups;
 mod health;
@@ -168,6 +169,9 @@ fn for_operators() -> Routes {
         .on::<routes::GetSharesRestripe, _>(shares::last_restripe)
         .on::<routes::GetSharesConvertAppleDouble, _>(apple_double::last)
         .on::<routes::GetSharesAssignHome, _>(home_folders::last)
+        .on::<routes::GetAcl, _>(file_acl::show)
+        .on::<routes::GetAclCheck, _>(file_acl::check)
+        .on::<routes::GetAclChange, _>(file_acl::change::last)
         .on::<routes::PostSharesValidate, _>(shares::validate)
         .on::<routes::PostChangesPlan, _>(planned::post_plan)
         .on::<routes::PostChangesRefusals, _>(planned::post_refusals)
@@ -209,6 +213,8 @@ fn decisions() -> Routes {
         .on::<routes::PostSharesRestripe, _>(shares::restripe)
         .on::<routes::PostSharesConvertAppleDouble, _>(apple_double::convert)
         .on::<routes::PostSharesAssignHome, _>(home_folders::assign)
+        .on::<routes::PostAclGrant, _>(file_acl::change::grant)
+        .on::<routes::PostAclRevoke, _>(file_acl::change::revoke)
         .on::<routes::PostSharesSnapshots, _>(snapshots::create)
         .on::<routes::PostSharesSnapshotsAdd, _>(snapshots::add)
         .on::<routes::PostSharesSnapshotsRemove, _>(snapshots::remove)

@@ -59,7 +59,9 @@ pub(crate) struct Dashboard {
 pub fn router(api: Router, own: Extensions, stop: CancellationToken) -> Router {
     let api = Api::new(api, own);
     let live = Live::new(api.clone(), stop);
-    let paths = frame::pages().map(|(path, _)| *path).chain(["/share"]);
+    let paths = frame::pages()
+        .map(|(path, _)| *path)
+        .chain(["/share", "/acl"]);
     let pages = paths
         .fold(Router::new(), |pages, path| pages.route(path, get(page)))
         .route("/live", get(live::stream))

@@ -24,7 +24,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Getting started", "setup demo import"),
     (
         "Shares and access",
-        "storage share snapshot user group domain cluster apply export",
+        "storage share acl snapshot user group domain cluster apply export",
     ),
     (
         "Health and monitoring",
@@ -139,6 +139,9 @@ pub enum Command {
     /// Manage shares and share permissions
     #[command(subcommand)]
     Share(api_command::share::ShareCommand),
+    /// Show, change and check the permissions of files and folders
+    #[command(subcommand)]
+    Acl(api_command::acl::AclCommand),
     /// Manage share snapshots (previous versions) and their schedules
     #[command(subcommand)]
     Snapshot(api_command::snapshot::SnapshotCommand),

@@ -2,6 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
+use admin_api::shares::Preset;
 use futures::{StreamExt as _, TryStreamExt as _};
 use holdfast_base::{
     config::Config,
@@ -12,7 +13,9 @@ use holdfast_base::{
     exit::{CANNOT_CREATE, CONFIG, DATA, Failure, UNAVAILABLE},
 };
 use holdfast_cli::{
-    command::{arg_types::ShareArg, args::InitArgs, share_settings::settings, warn},
+    command::{
+        arg_types::ShareArg, args::InitArgs, share::how_to_admit, share_settings::settings, warn,
+    },
     input::{secret::Account, user_list::UserList},
 };
 use holdfast_storage::{directories, layout};
@@ -183,6 +186,11 @@ async fn fill(
         let mut options = store.with_state(State::options_of_new_share);
         if let Some(preset) = share.preset {
             options.extend(holdfast_admin::shares::apply_preset(preset, &mut settings));
+        }
+        if share.preset.is_some_and(Preset::is_closed) {
+            holdfast_admin::shares::close_directory(&settings)
+                .map_err(|because| Failure::new(DATA, format!("{what}: {because}")))?;
+            warn(&how_to_admit(&name));
         }
         let definition = ShareDefinition::Add {
             name,

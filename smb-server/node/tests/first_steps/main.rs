@@ -2,6 +2,7 @@
 //! behind that refuses the corrected one, and root makes nothing that the node's user cannot read.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod acl;
 mod acl_stores;
 mod doctor;
 mod journal;

@@ -190,6 +190,10 @@ basic_options! {
         /// Create the directory if it is missing, so that all users can write to it. Never shown.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub create_directory: bool,
+        /// Give an existing directory the permissions of `initial_acl`, if it is empty and has
+        /// default permissions. Never shown.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub close_directory: bool,
         /// The size of its file system at the answering node. Not read when a share is added.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub space: Option<crate::health::ShareSpace>,

@@ -74,6 +74,12 @@ impl Preset {
         }
     }
 
+    /// Tells whether its shares admit only administrators and the accounts that are named.
+    #[must_use]
+    pub const fn is_closed(self) -> bool {
+        matches!(self, Self::HyperV | Self::Sql | Self::ClusterWitness)
+    }
+
     /// Its options.
     #[must_use]
     pub fn options(self) -> ShareOptions {
@@ -87,15 +93,11 @@ impl Preset {
 
 impl super::ShareView {
     /// Limits a new share to these accounts and the administrators. Without accounts it stays open
-    /// to everyone, unless it creates a directory for virtual machines, databases or a witness.
+    /// to everyone, unless it is for virtual machines, databases or a witness.
     #[must_use]
     pub fn granted_to(mut self, accounts: &[String], preset: Option<Preset>) -> Self {
-        let is_closed = self.create_directory
-            && matches!(
-                preset,
-                Some(Preset::HyperV | Preset::Sql | Preset::ClusterWitness)
-            );
-        if is_closed || !accounts.is_empty() {
+        self.close_directory = preset.is_some_and(Preset::is_closed) || !accounts.is_empty();
+        if self.close_directory {
             let all = [smb_types::Sid::administrators().to_string()]
                 .into_iter()
                 .chain(accounts.iter().cloned());

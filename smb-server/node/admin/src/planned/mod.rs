@@ -22,7 +22,7 @@ use futures::future::BoxFuture;
 use persistence_model::Rejection;
 use serde::de::DeserializeOwned;
 
-use super::{Admin, Problem, problem::Answer, shares::planning};
+use super::{Admin, Problem, file_acl::advice, problem::Answer, shares::planning};
 
 pub(super) use self::{draft::Draft, steps::Item};
 
@@ -146,6 +146,8 @@ pub(super) async fn commit(
             drop(turn);
             plan.warnings
                 .extend(planning::after_commit(admin, &items).await);
+            plan.warnings
+                .extend(advice::after_change(admin, &items).await);
             return Ok(plan);
         }
     }

@@ -10,7 +10,10 @@ use holdfast_storage::{
     directories::{self, DirectoryView},
 };
 use persistence_model::{Coherence, NodeId, Share, ShareId, ShareSettings, State as Records};
-use smb_backend::{Backend as _, CephClient, OpenHow, PosixBackend, RelPath, Want};
+use smb_backend::{
+    Backend as _, BackendError, CephClient, DescriptorStore, OpenHow, PosixBackend, RelPath,
+    StoredDescriptor, Want,
+};
 use smb_server::access::share_acl;
 use smb_types::Guid;
 
@@ -64,20 +67,7 @@ pub(super) async fn check_new(admin: &Admin, share: &ShareView) -> Result<bool, 
 /// Creates a directory for the accounts in the share's permissions, or else for all users of the
 /// cluster. No other local user can write to it.
 pub(super) async fn create(admin: &Admin, share: &ShareView) -> Result<(), Problem> {
-    let descriptor = match share.initial_acl.clone().map(AclStep::Replace) {
-        None => share_acl::of_new_directory(),
-        Some(entries) => {
-            let settings = admin
-                .store
-                .with_state(|it| {
-                    super::options::acl_applied(&entries, it, &ShareSettings::default())
-                })
-                .map_err(bad)?;
-            share_acl::ShareAcl::decode(settings.security.as_deref())
-                .map_err(bad)?
-                .of_closed_directory()
-        }
-    };
+    let descriptor = descriptor_of(admin, share)?;
     let path = &share.path;
     let directory = Path::new(path).to_owned();
     let create = move || {
@@ -96,6 +86,51 @@ pub(super) async fn create(admin: &Admin, share: &ShareView) -> Result<(), Probl
     let created = may_hang::briefly(create).await;
     let created = created.unwrap_or_else(|| Err("the file system does not answer".to_owned()));
     created.map_err(|because| bad(format!("{path} cannot be created: {because}")))
+}
+
+/// The descriptor of a directory that admits the accounts in the share's permissions.
+fn descriptor_of(admin: &Admin, share: &ShareView) -> Result<Vec<u8>, Problem> {
+    let Some(entries) = share.initial_acl.clone().map(AclStep::Replace) else {
+        return Ok(share_acl::of_new_directory());
+    };
+    let settings = admin
+        .store
+        .with_state(|it| super::options::acl_applied(&entries, it, &ShareSettings::default()))
+        .map_err(bad)?;
+    let acl = share_acl::ShareAcl::decode(settings.security.as_deref());
+    Ok(acl.map_err(bad)?.of_closed_directory())
+}
+
+/// Gives an existing directory the permissions of a created one, unless it is in use.
+pub(super) async fn close(admin: &Admin, share: &ShareView) -> Result<(), Problem> {
+    let path = Path::new(&share.path).to_owned();
+    let is_there = |it: &Share| Path::new(&it.settings.path) == path;
+    if admin.store.with_state(|it| it.shares().any(is_there)) {
+        return Ok(());
+    }
+    let descriptor = descriptor_of(admin, share)?;
+    let closed = may_hang::briefly(move || close_if_unused(&path, &descriptor)).await;
+    let closed = closed.ok_or_else(|| bad("the file system does not answer"))?;
+    closed.map_err(|error| bad(format!("{} cannot be closed: {error}", share.path)))
+}
+
+/// Sets the descriptor of a directory that is as `mkdir` has left it. Any other directory has
+/// permissions that an administrator has chosen, or files that others may need. Blocks.
+pub(super) fn close_if_unused(directory: &Path, descriptor: &[u8]) -> Result<(), BackendError> {
+    let backend = PosixBackend::open_root(directory)?;
+    let root = (backend.open(&RelPath::root(), &OpenHow::existing(Want::READ)))?.file;
+    let found = root.security()?;
+    let is_default = found.stored == StoredDescriptor::None
+        && found.uid == rustix::process::geteuid().as_raw()
+        && found.mode & 0o022 == 0
+        && (found.acl.is_empty() && found.default_acl.is_empty());
+    let is_possible = backend.descriptor_store() != DescriptorStore::Unsupported;
+    if is_default && is_possible && root.names()?.iter().all(|name| name == "lost+found") {
+        root.set_owner(None, None, Some(found.mode & !0o077))?;
+        root.set_security_descriptor(descriptor)?;
+        root.flush()?;
+    }
+    Ok(())
 }
 
 /// Handles, and files that are to be deleted, are of one directory.

@@ -14,7 +14,7 @@ mod view;
 mod volume;
 
 pub(crate) use options::on_disk as user_on_disk;
-pub use preset::apply as apply_preset;
+pub use preset::{apply as apply_preset, close_directory};
 pub use remote::RemoteShares;
 pub(crate) use restripe::{last_restripe, path_in_share, restripe};
 pub(crate) use view::troubles;

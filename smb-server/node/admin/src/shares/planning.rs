@@ -244,6 +244,8 @@ async fn prepare(
 ) -> Result<Directory, Problem> {
     if !directory::check_new(admin, share).await? {
         directory::create(admin, share).await?;
+    } else if share.close_directory && share.initial_acl.is_some() {
+        directory::close(admin, share).await?;
     }
     let coherence = if share.ca {
         directory::coherent(admin, &share.path, share.force).await?

@@ -1,5 +1,6 @@
 //! The command line: its arguments, its output, and one file per command.
 
+pub mod acl;
 pub mod admin;
 mod agreement;
 pub mod apply;

@@ -89,7 +89,8 @@ pub struct ShareArgs {
     #[arg(value_name = "NAME=DIR[,ca][,scaleout][,encrypt]")]
     pub share: ShareArg,
     /// Set the options that suit a use: hyper-v, sql, office, homes, time-machine or
-    /// cluster-witness. --set overrides them
+    /// cluster-witness. --set overrides them. hyper-v, sql and cluster-witness admit only
+    /// administrators and the accounts of --grant
     #[arg(long = "for", value_name = "USE")]
     pub preset: Option<Preset>,
     /// Create the directory if it is missing. With --grant, or for hyper-v, sql and
@@ -99,7 +100,8 @@ pub struct ShareArgs {
     /// Use the directory NAME on this storage, or DIR relative to it; implies --create
     #[arg(long, value_name = "STORAGE")]
     pub storage: Option<String>,
-    /// Give full access to this user or group and to administrators, and to nobody else (repeatable)
+    /// Give full access to this user or group and to administrators, and to nobody else
+    /// (repeatable). Existing files keep their permissions: see `holdfast acl grant`
     #[arg(long, value_name = "ACCOUNT")]
     pub grant: Vec<String>,
     /// A description
@@ -161,7 +163,7 @@ pub struct SetArgs {
 /// `share acl`.
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
-    /// Show the share permissions. File permissions apply in addition
+    /// Show the share permissions. File permissions apply in addition: see `holdfast acl`
     Show(ShowArgs),
     /// Allow a user or group access
     Allow(EntryArgs),
@@ -383,13 +385,21 @@ fn add(args: &ShareArgs) -> Result<(), Failure> {
     }
     say(&format!("added {}", share.name));
     if share.initial_acl.is_some() && args.grant.is_empty() {
-        warn(
-            "only administrators can use it: docs/operations/hyper-v.md shows how to admit other accounts",
-        );
+        warn(&how_to_admit(&share.name));
     }
     let warnings = added.warnings.iter().filter(|line| !shown.contains(line));
     warnings.for_each(|warning| warn(warning));
     Ok(())
+}
+
+/// The warning about a new share that admits only administrators.
+#[must_use]
+pub fn how_to_admit(share: &str) -> String {
+    let name = admin_api::printable::shell_word(share);
+    format!(
+        "only administrators can use the share {share}; to admit an account, run `holdfast share \
+         acl allow {name} ACCOUNT full` and `holdfast acl grant {name} ACCOUNT full`"
+    )
 }
 
 fn acl(command: &AclCommand) -> Result<(), Failure> {

@@ -4,6 +4,7 @@
 mod accounts;
 mod cluster;
 mod error;
+mod file_acl;
 mod review;
 mod shares;
 
@@ -211,6 +212,9 @@ async fn form_of(api: &Api, name: &str, fields: &Fields) -> Result<Form, Failed>
     let mut form = shares::form(api, name, &values).await?;
     if form.is_none() {
         form = accounts::form(api, name, &values).await?;
+    }
+    if form.is_none() {
+        form = file_acl::form(api, name, &values).await?;
     }
     if form.is_none() {
         form = cluster::form(api, name, &values).await?;

@@ -114,20 +114,17 @@ fn add() -> Form {
         "Create the directory if it is missing",
         Kind::Switch,
     );
-    inputs.insert(
-        1,
-        create.help("For Hyper-V, SQL Server and a witness, it is closed to all but administrators and the account above."),
-    );
+    inputs.insert(1, create.help("It gets the permissions of the share."));
     let uses = [("", "Only the options below")]
         .into_iter()
         .chain(Preset::ALL.map(Preset::names));
     let uses = uses.map(|(name, label)| (name.to_owned(), label.to_owned()));
     let preset = Input::new("for", "Use", Kind::Choice(uses.collect()))
-        .help("Adds the options that suit this use, such as continuous availability for Hyper-V.");
+        .help("Adds the options that suit this use, such as continuous availability for Hyper-V. A share for Hyper-V, SQL Server or a witness admits only administrators and the account below.");
     let grant = Input::new("grant", "Grant access to", Kind::Text)
         .help("A user or group. Only it and the administrators can then use the share.");
     let form = Form::new("Add a share", ("Add", PostShares::PATH), body)
-        .says("Every user may connect, unless you restrict access below.")
+        .says("Every user may connect, unless the use or a setting below restricts access.")
         .asks([Input::new("name", "Name", Kind::Required), preset, grant])
         .asks(inputs);
     Form {

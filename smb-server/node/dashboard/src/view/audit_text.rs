@@ -37,6 +37,8 @@ fn words(route: &str, is_off: bool) -> Option<[&'static str; 3]> {
         "shares/snapshots/add" => ["register", "registered", "a snapshot of the share {share}"],
         "shares/snapshots/remove" => ["delete", "deleted", "{snapshot} of the share {share}"],
         "shares/snapshots/schedule" => ["set", "set", "the snapshot schedule of the share {share}"],
+        "acl/grant" => ["grant", "granted", "{who} {rights} access to {path}"],
+        "acl/revoke" => ["revoke", "revoked", "the access of {who} to {path}"],
         "sessions/close" => ["close", "closed", "sessions"],
         "handles/close" => ["close", "closed", "handles"],
         "addresses" => ["add", "added", "the floating IP {address}"],

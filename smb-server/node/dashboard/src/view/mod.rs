@@ -6,6 +6,7 @@ mod audit_text;
 mod clients;
 mod events;
 mod failovers;
+pub(crate) mod file_acl;
 mod file_audit;
 mod handles;
 mod listing;
@@ -53,6 +54,7 @@ pub(crate) enum View {
     Top(TopOrder),
     Shares(Listing),
     Share(String),
+    FileAcl(Fields),
     Users(Listing),
     Addresses,
     Settings,
@@ -79,6 +81,7 @@ impl View {
             }
             "/shares" => Self::Shares(Listing::of(fields)),
             "/share" => Self::Share(fields.get("name")?.clone()),
+            "/acl" => Self::FileAcl(fields.clone()),
             "/users" => Self::Users(Listing::of(fields)),
             "/addresses" => Self::Addresses,
             "/settings" => Self::Settings,
@@ -100,7 +103,12 @@ impl View {
     pub(crate) fn is_live(&self) -> bool {
         !matches!(
             self,
-            Self::Share(_) | Self::Users(_) | Self::Settings | Self::Audit(_) | Self::FileAudit(_)
+            Self::Share(_)
+                | Self::FileAcl(_)
+                | Self::Users(_)
+                | Self::Settings
+                | Self::Audit(_)
+                | Self::FileAudit(_)
         )
     }
 
@@ -113,7 +121,7 @@ impl View {
             Self::Failovers => "/failovers",
             Self::Load { .. } => "/load",
             Self::Top(_) => "/top",
-            Self::Shares(_) | Self::Share(_) => "/shares",
+            Self::Shares(_) | Self::Share(_) | Self::FileAcl(_) => "/shares",
             Self::Users(_) => "/users",
             Self::Addresses => "/addresses",
             Self::Settings => "/settings",
@@ -138,6 +146,8 @@ impl View {
     pub(crate) fn title(&self) -> String {
         if let Self::Share(name) = self {
             return format!("Share {name}");
+        } else if let Self::FileAcl(_) = self {
+            return "File permissions".to_owned();
         }
         let item = crate::frame::pages().find(|(path, _)| *path == self.path());
         item.map_or("", |(_, title)| title).to_owned()
@@ -155,6 +165,7 @@ impl View {
             Self::Top(order) => top::sections(api, *order).await,
             Self::Shares(listing) => shares::list(api, listing).await,
             Self::Share(name) => shares::one(api, name).await,
+            Self::FileAcl(fields) => file_acl::sections(api, fields).await,
             Self::Users(listing) => users::sections(api, listing).await,
             Self::Addresses => addresses::sections(api).await,
             Self::Settings => settings::sections(api).await,

@@ -158,6 +158,9 @@ fn permissions(api: &Api, share: &ShareView) -> Markup {
         h2 { "Share permissions" }
         (table(["User or group", "Type", "Rights", "Actions"], share.acl.iter().map(row), "The list is empty, so no user can connect."))
         p { (offer(api, "permission-add", &[("share", &share.name)], "Add a permission …")) }
+        @if api.is_operator() {
+            p { "Each file and folder also has " a href=(super::file_acl::address(&share.name)) { "file permissions" } "." }
+        }
     }
 }
 

@@ -1,7 +1,17 @@
-//! Findings about settings that lock users or operators out, or leave sessions unprotected.
+//! Findings about settings that lock users or operators out, or leave sessions or shares unprotected.
 
-use admin_api::health::{Code, Finding};
-use persistence_model::{Account, ClusterOption};
+use admin_api::{
+    health::{Code, Finding},
+    printable::shell_word,
+};
+use persistence_model::{
+    Account, ClusterOption, OfflineCaching, Share, ShareOption, State as Records,
+};
+use smb_server::{
+    access::{Token, share_acl::ShareAcl, share_rights},
+    principal::name_of,
+};
+use smb_types::AccessMask;
 
 use super::Facts;
 
@@ -13,6 +23,45 @@ pub(super) fn findings(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
         .into_iter()
         .chain(operators(facts))
         .chain(gmac(facts))
+        .chain(open_shares(facts.records))
+}
+
+/// Tells whether a share has the options that `--for hyper-v` and `--for sql` set.
+#[must_use]
+pub fn is_for_servers(records: &Records, share: &Share) -> bool {
+    let uncached = ShareOption::OfflineCaching(OfflineCaching::Disabled);
+    let mut options = records.options_of(share.id);
+    share.settings.ca && share.settings.scaleout && options.any(|it| *it == uncached)
+}
+
+fn open_shares(records: &Records) -> Vec<Finding> {
+    let anyone = Token::of_any_user();
+    let is_open = |share: &&Share| {
+        is_for_servers(records, share)
+            && share_rights(&share.settings, &anyone).contains(AccessMask::READ_DATA)
+    };
+    let finding = |share: &Share| {
+        let name = shell_word(&share.name);
+        let acl = ShareAcl::decode(share.settings.security.as_deref()).unwrap_or_default();
+        let open = acl
+            .entries()
+            .into_iter()
+            .filter(|it| !it.denies && anyone.is(&it.sid));
+        let remove = open.map(|it| {
+            let who = shell_word(&name_of(records, &it.sid));
+            format!("`holdfast share acl remove {name} {who}`")
+        });
+        let message = format!(
+            "share {} has the options for virtual disks or databases, and admits every user",
+            share.name
+        );
+        let hint = format!(
+            "run `holdfast share acl allow {name} ACCOUNT full` for each server and administrator, then {}",
+            Vec::from_iter(remove).join(" and ")
+        );
+        Finding::new(Code::ShareOpen, message, hint).of(&share.name)
+    };
+    records.shares().filter(is_open).map(finding).collect()
 }
 
 fn gmac(facts: &Facts<'_>) -> Vec<Finding> {
