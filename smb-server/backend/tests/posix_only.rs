@@ -278,7 +278,11 @@ fn descriptors_are_where_samba_looks_and_where_only_the_server_writes() {
         DescriptorStore::Unsupported => panic!("this file system keeps no attributes"),
     };
     let value = xattr::get(&disk, used).unwrap().unwrap();
-    assert_eq!(value, [&[1, 0, 1, 0, 0, 0, 2, 0][..], &descriptor].concat());
+    let on_disk = std::fs::metadata(&disk).unwrap();
+    let record = [on_disk.uid(), on_disk.gid(), on_disk.mode() & 0o777, 0, 1];
+    let record = record.map(u32::to_le_bytes).concat();
+    let header = [1, 0, 1, 0, 0, 0, 2, 0];
+    assert_eq!(value, [&header[..], &descriptor, &record, b"HFUX"].concat());
     // What the owner of the file can write is not believed where the server has a better place.
     xattr::remove(&disk, used).unwrap();
     assert_eq!(f.file.security().unwrap().stored, StoredDescriptor::None);
