@@ -25,8 +25,8 @@ const LIMITS: [(Request, f64, f64); 5] = [
     (Request::Write, 4.5, 16.5),
     (Request::Read, 4.5, 17.5),
     (Request::Echo, 3.5, 15.5),
-    (Request::OpenClose, 22.5, 140.0),
-    (Request::CreateDelete, 50.5, 238.5),
+    (Request::OpenClose, 21.5, 138.0),
+    (Request::CreateDelete, 46.5, 250.5),
 ];
 
 static ALLOCATIONS: AtomicU32 = AtomicU32::new(0);

@@ -1,13 +1,21 @@
 //! The mode on disk of a file with a Windows ACL: it gives local users no more than the ACL does.
 
+use std::sync::LazyLock;
+
 use smb_backend::{FileKind, PosixEntry, PosixWho, Security, StoredDescriptor, UnixBasis};
 use smb_proto::security::{AceFlags, AceKind, SecurityDescriptor};
 use smb_types::{AccessMask, Sid};
 
-use super::{Asker, Token, descriptor, identity::Identities, is_private_bin, map_generic};
+use super::{Asker, descriptor, identity::Identities, is_private_bin, map_generic};
 
 /// The group `root`, whose members count as administrators.
 const ROOT_GROUP: u32 = 0;
+/// The groups that include every local user.
+static ALL_USERS: LazyLock<[Sid; 2]> =
+    LazyLock::new(|| [Sid::everyone(), Sid::authenticated_users()]);
+/// Entries for these share a file with no other user.
+static PRIVATE: LazyLock<[Sid; 3]> =
+    LazyLock::new(|| [Sid::administrators(), Sid::system(), Sid::owner_rights()]);
 
 /// Tells what an ACL allows in terms of permission bits.
 pub(super) struct ModeJudge<'a> {
@@ -45,19 +53,27 @@ impl<'a> ModeJudge<'a> {
             .map(|ace| &ace.kind)
     }
 
-    /// The bits that the ACL gives to everybody with these SIDs. An entry that denies may concern
-    /// any of them, unless it names one of `elsewhere`, who fall into another class.
-    fn bits(&self, class: &[Sid], elsewhere: &[Sid]) -> u32 {
-        let all = [Sid::everyone(), Sid::authenticated_users()];
-        let token = Token::of_class(class.iter().cloned().chain(all));
-        let mut rights = descriptor::by_list(self.descriptor, &token);
+    /// The bits that the ACL gives to everybody of a class. An entry that denies may concern any of
+    /// them, unless it names somebody who falls into another class.
+    fn bits(&self, is_in_class: impl Fn(&Sid) -> bool, is_elsewhere: impl Fn(&Sid) -> bool) -> u32 {
+        let (mut allowed, mut denied) = (AccessMask::NONE, AccessMask::NONE);
+        if self.descriptor.dacl.is_none() {
+            allowed = AccessMask::FILE_ALL;
+        }
         for entry in self.entries() {
-            if let Some((mask, sid)) = descriptor::denial(entry)
-                && !elsewhere.contains(&sid)
-            {
-                rights = rights.without(map_generic(mask));
+            match (entry, descriptor::denial(entry)) {
+                (AceKind::Allowed { mask, sid }, _)
+                    if ALL_USERS.contains(sid) || is_in_class(sid) =>
+                {
+                    allowed |= map_generic(*mask);
+                }
+                (_, Some((mask, sid))) if is_in_class(&sid) || !is_elsewhere(&sid) => {
+                    denied |= map_generic(mask);
+                }
+                _ => {}
             }
         }
+        let rights = allowed.without(denied);
         let writes = AccessMask::WRITE_DATA | AccessMask::APPEND_DATA;
         let reads = rights.contains(AccessMask::READ_DATA);
         u32::from(reads) << 2
@@ -65,21 +81,20 @@ impl<'a> ModeJudge<'a> {
             | u32::from(rights.contains(AccessMask::EXECUTE))
     }
 
-    fn user(&self, uid: u32) -> [Sid; 2] {
-        [self.identities.of_uid(uid), Sid::unix_user(uid)]
+    fn is_user(&self, uid: u32) -> impl Fn(&Sid) -> bool + Copy {
+        move |sid| self.identities.uid(sid) == Some(uid)
     }
 
-    fn group(&self, gid: u32) -> [Sid; 2] {
-        [self.identities.of_gid(gid), Sid::unix_group(gid)]
+    fn is_group(&self, gid: u32) -> impl Fn(&Sid) -> bool + Copy {
+        move |sid| self.identities.gid(sid) == Some(gid)
     }
 
     /// Read permission for the group, if the ACL admits more than the owner and administrators.
     /// It goes to the group `root`, so that `chmod 600` is a change that can be noticed.
     fn shared_bits(&self) -> u32 {
-        let private = [Sid::administrators(), Sid::system(), Sid::owner_rights()];
         let is_other = |entry: &AceKind| {
             matches!(entry, AceKind::Allowed { sid, .. }
-                if !private.contains(sid) && Some(sid) != self.descriptor.owner.as_ref())
+                if !PRIVATE.contains(sid) && Some(sid) != self.descriptor.owner.as_ref())
         };
         match (self.entries().any(is_other), self.is_directory) {
             (false, _) => 0,
@@ -90,9 +105,9 @@ impl<'a> ModeJudge<'a> {
 
     /// The most that the mode of a file with this owner, group and POSIX ACL may have.
     pub(super) fn most(&self, (uid, gid): (u32, u32), posix_acl: &[PosixEntry]) -> u32 {
-        let (owner, group) = (self.user(uid), self.group(gid));
-        let of_others = self.bits(&[], &[&owner[..], &group].concat());
-        let mut of_group = self.bits(&group, &owner);
+        let (owner, group) = (self.is_user(uid), self.is_group(gid));
+        let of_others = self.bits(|_| false, |sid| owner(sid) || group(sid));
+        let mut of_group = self.bits(group, owner);
         if gid == ROOT_GROUP {
             of_group |= self.shared_bits();
         }
@@ -100,8 +115,8 @@ impl<'a> ModeJudge<'a> {
         let left_by = |entry: &PosixEntry| {
             let allowed = match entry.who {
                 PosixWho::Group => of_group,
-                PosixWho::User(uid) => self.bits(&self.user(uid), &owner),
-                PosixWho::NamedGroup(gid) => self.bits(&self.group(gid), &owner),
+                PosixWho::User(uid) => self.bits(self.is_user(uid), owner),
+                PosixWho::NamedGroup(gid) => self.bits(self.is_group(gid), owner),
                 PosixWho::Owner | PosixWho::Mask | PosixWho::Other => 7,
             };
             allowed | !entry.permissions
@@ -115,8 +130,8 @@ impl<'a> ModeJudge<'a> {
 
     /// The bits that the server gives a file with this ACL in any case, if the umask lets it.
     pub(super) fn least(&self, is_kept_by_server: bool) -> u32 {
-        let of_others = self.bits(&[], &[]);
-        let of_owner = self.bits(self.descriptor.owner.as_slice(), &[]);
+        let of_others = self.bits(|_| false, |_| false);
+        let of_owner = self.bits(|sid| Some(sid) == self.descriptor.owner.as_ref(), |_| false);
         let shared = if is_kept_by_server {
             self.shared_bits()
         } else {

@@ -273,7 +273,15 @@ impl Node {
         stat: &Statx,
         xattr: Option<&'static str>,
     ) -> Result<Security> {
-        let value = self.descriptor_value(stat, xattr)?;
+        let present = self.permission_attributes(stat)?;
+        let value = match present.descriptor {
+            true => self.descriptor_value(stat, xattr)?,
+            false => None,
+        };
+        let posix_acl = |name| match present.posix_acl {
+            true => self.posix_acl(stat, name),
+            false => Ok(Vec::new()),
+        };
         let large = |value| self.home.large.descriptor(value, &self.fd);
         let value = (value.map(large).transpose())
             .map_err(|e| self.error("reading a large descriptor", e))?;
@@ -282,11 +290,11 @@ impl Node {
             Some(None) => (StoredDescriptor::Damaged, None),
             Some(Some((bytes, recorded))) => (StoredDescriptor::Bytes(bytes), Some(recorded)),
         };
-        let (kind, acl) = (kind_of(stat), self.posix_acl(stat, POSIX_ACL)?);
+        let (kind, acl) = (kind_of(stat), posix_acl(POSIX_ACL)?);
         let needs_default =
             !acl.is_empty() || recorded.is_none_or(ntacl::Recorded::covers_default_acl);
         let default_acl = match kind {
-            FileKind::Directory if needs_default => self.posix_acl(stat, POSIX_DEFAULT_ACL)?,
+            FileKind::Directory if needs_default => posix_acl(POSIX_DEFAULT_ACL)?,
             FileKind::Directory | FileKind::File => Vec::new(),
         };
         let uid = self.owner_at(stat)?;

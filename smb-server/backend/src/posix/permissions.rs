@@ -1,8 +1,9 @@
-//! Changes a file's descriptor together with its owner and mode, and clears setuid before a write.
+//! A file's permissions on disk: which attributes hold them, changing a descriptor together with
+//! owner and mode, and clearing setuid before a write.
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use rustix::fs::{FileType, Statx};
+use rustix::fs::{self, FileType, Statx};
 
 use super::{
     file::PosixFile,
@@ -34,7 +35,31 @@ pub(super) fn mode_after_write(stat: &Statx) -> Option<u32> {
     (mode != before && FileType::from_raw_mode(before) == FileType::RegularFile).then_some(mode)
 }
 
+/// The attributes with permissions that a file may have.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PermissionAttributes {
+    pub(super) descriptor: bool,
+    pub(super) posix_acl: bool,
+}
+
 impl Node {
+    /// One list of names saves up to four reads. Only a local file system surely lists POSIX ACLs.
+    pub(super) fn permission_attributes(&self, stat: &Statx) -> Result<PermissionAttributes> {
+        let mut names = [0; 512];
+        let length = match (self.mount_at(stat)?.is_local(), self.is_path_only) {
+            (true, true) => fs::listxattr(self.proc_path(), &mut names[..]).ok(),
+            (true, false) => fs::flistxattr(&self.fd, &mut names[..]).ok(),
+            (false, _) => None,
+        };
+        let may_have = |is_wanted: fn(&[u8]) -> bool| {
+            length.is_none_or(|length| names[..length].split(|byte| *byte == 0).any(is_wanted))
+        };
+        Ok(PermissionAttributes {
+            descriptor: may_have(|name| name.ends_with(b".NTACL")),
+            posix_acl: may_have(|name| name.starts_with(b"system.posix_acl_")),
+        })
+    }
+
     /// The owner that counts for permissions.
     pub(super) fn owner_at(&self, stat: &Statx) -> Result<u32> {
         if self.home.snapshot.is_none() || stat.stx_uid != 0 {
