@@ -25,14 +25,17 @@ fn first_seed(bug: Bug) -> u64 {
     match bug {
         Bug::Refusal | Bug::Rewrite | Bug::JournalRelease | Bug::JournalSize => 1,
         Bug::Address | Bug::SharedLock => 3,
-        Bug::ShareMode | Bug::Timeout | Bug::ReplayWaits => 4,
+        Bug::ShareMode | Bug::Timeout => 4,
         Bug::Reclaim => 7,
-        Bug::Break | Bug::DeleteOnClose | Bug::Rename => 10,
+        Bug::DeleteOnClose | Bug::Rename => 10,
         Bug::PosixUnlock => 15,
-        Bug::Consent => 30,
+        Bug::Break => 16,
         Bug::LockReplay => 36,
-        Bug::Barrier => 111,
-        Bug::Cache => 114,
+        Bug::Consent => 40,
+        Bug::Barrier => 80,
+        Bug::Cache => 118,
+        // Seeds with the features Leaving, Staying, SlowStorage and Persistent show it soonest.
+        Bug::ReplayWaits => 2036,
     }
 }
 
