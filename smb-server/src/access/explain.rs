@@ -270,7 +270,15 @@ impl Asker {
             return Ok(Decision::refused(self.refusing_rule(at, &security, right)?));
         }
         let file = (&at.path, &security);
-        match at.path.parent().filter(|_| !self.gives(file, right)) {
+        // The ACL of a file that was changed on disk lets only its owner delete it.
+        let is_by_folder = right == AccessMask::DELETE
+            && self.limit(at, &security) == Some(Limit::ChangedOnDisk)
+            && at.rights_by_directory(|| false).contains(right);
+        match at
+            .path
+            .parent()
+            .filter(|_| is_by_folder || !self.gives(file, right))
+        {
             None => Ok(self.allowed_by(file, right)),
             Some(folder) => Ok(Decision {
                 is_allowed: true,
