@@ -411,8 +411,8 @@ async fn what_the_cluster_demands_holds_on_every_node_at_once() {
     ] {
         let said = world.list(0, &["--option", weakness]).await;
         assert!(said.contains("NT_STATUS_LOGON_FAILURE"), "{said}");
-        let log = std::fs::read_to_string(&log).unwrap();
-        assert!(log.contains(remedy), "{weakness}: {log}");
+        let is_logged = async || std::fs::read_to_string(&log).unwrap().contains(remedy);
+        crate::samba_tools::until(is_logged).await;
     }
     let (code, said) = world
         .cluster
