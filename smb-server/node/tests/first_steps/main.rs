@@ -113,7 +113,9 @@ impl Machine {
     fn installed(&self) -> PathBuf {
         let program = self.dir.path().join("holdfast");
         if !program.exists() && std::fs::hard_link(PROGRAM, &program).is_err() {
-            std::fs::copy(PROGRAM, &program).unwrap();
+            // Another thread's child could inherit a descriptor of this process, and keep it busy.
+            let copied = Command::new("cp").arg(PROGRAM).arg(&program).status();
+            assert!(copied.unwrap().success());
         }
         program
     }
