@@ -53,9 +53,7 @@ each_long_check() {
   check soak "$chaos" soak --plot "$state/soak.svg"
   for name in fuse fuse-direct xfs ext4; do check "storage on $name" "$chaos" storage --on "$name"; done
   check "storage at the leader" "$chaos" storage --answer late,after-exit --seed 2 --hold 25
-  # Only a fence protects against a node that is cut off, or that dies on an unknown FUSE file system.
-  check "storage without a fence" "$chaos" storage --no-fence --on fuse-direct,xfs,ext4 --answer late \
-    --leave kill,restart,sigterm,panic,drain,failing-share,move,app-instance,close
+  check "storage without a fence" "$chaos" storage --no-fence --on fuse,fuse-direct,xfs,ext4 --answer late
   check "storage with one writer" "$chaos" storage --alone --answer lost-cache --leave power-loss
   check "real seeds 101 to 400" "$chaos" workload --kill --from 101 --seeds 300
   for name in store journal; do check "$name seeds 201 to 2000" "$chaos" simulate --program "$name" --from 201 --seeds 1800; done

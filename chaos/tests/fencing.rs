@@ -1,12 +1,17 @@
-//! A fence that fails, as an operator meets it: in `doctor`, status, metrics, and with a way out.
+//! A fence that fails or is missing, as an operator meets it: in `doctor`, status, metrics, and with a way out.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
-use chaos::cluster::{Cluster, ClusterOptions, http};
+use bytes::Bytes;
+use chaos::client::{OpenPlan, Tree, Try};
+use chaos::cluster::{Cluster, ClusterOptions, PLAIN_SHARE, http};
 use holdfast_base::process::exit_watcher::mark_path;
 use rustix::process::{Pid, Signal, kill_process};
+use smb_types::FileId;
+
+use crate::hung_share::tree;
 
 /// Longer than any machine needs.
 const LONG: Duration = Duration::from_secs(120);
@@ -158,4 +163,79 @@ async fn a_crash_needs_no_fence_only_if_its_exit_is_reported_and_has_abandoned_n
     crate::samba_tools::until(async || !smb_backend::ChangeMark::is_set(&mark)).await;
     cluster.stop().await.unwrap();
     std::fs::remove_file(mark).unwrap();
+}
+
+/// Three nodes with default settings, and a file that a client has written at a node that is
+/// frozen now. Returns that node, another one, and the client's handle.
+async fn frozen_under_a_writer(demo_fence: bool) -> (Cluster, [usize; 2], (Tree, FileId)) {
+    let options = ClusterOptions {
+        demo_fence,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let other = cluster.leader().await.unwrap();
+    let frozen = (other + 1) % 3;
+    let (first, once) = (tree(&cluster, frozen, PLAIN_SHARE).await, Try::default());
+    let write = async |name| {
+        let request = OpenPlan::read_write(name).request();
+        let file = first.create(&request, once).await.unwrap().file_id;
+        let old = Bytes::from_static(b"old");
+        first.write(file, 0, old, once).await.unwrap();
+        file
+    };
+    first.close(write("closed").await, once).await.unwrap();
+    // No time passes in which an open that the node has decided by itself would be recorded.
+    let file = write("report").await;
+    cluster.signal(frozen, Signal::STOP).unwrap();
+    (cluster, [frozen, other], (first, file))
+}
+
+async fn save(tree: Tree, name: &str) {
+    let (request, once) = (OpenPlan::read_write(name).request(), Try::default());
+    let file = tree.create(&request, once).await.unwrap().file_id;
+    let new = Bytes::from_static(b"new");
+    tree.write(file, 0, new, once).await.unwrap();
+    tree.close(file, once).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_fence_only_the_files_of_a_frozen_node_wait_for_evidence() {
+    for evidence in ["return", "exit", "operator"] {
+        let (cluster, [frozen, other], _handle) = frozen_under_a_writer(false).await;
+        let (id, check) = (cluster.nodes[frozen].id.to_string(), ["status", "--check"]);
+        until_it_says(&cluster, other, &check, "is down").await;
+        let second = tree(&cluster, other, PLAIN_SHARE).await;
+        let saving = tokio::spawn(save(second.clone(), "report"));
+        for name in ["closed", "new"] {
+            save(second.clone(), name).await;
+        }
+        let (code, said) = cluster.command(other, &check).await.unwrap();
+        let blocked = format!("these files are blocked: {PLAIN_SHARE}\\report");
+        assert!(code == Some(2) && said.contains(&blocked), "{said}");
+        assert!(said.contains(&format!("confirm-dead {id}")), "{said}");
+        assert!(!saving.is_finished());
+        match evidence {
+            "return" => cluster.signal(frozen, Signal::CONT).unwrap(),
+            "exit" => cluster.kill(frozen).unwrap(),
+            _ => {
+                let confirm = ["node", "confirm-dead", &id, "--yes"];
+                assert_eq!(cluster.command(other, &confirm).await.unwrap().0, Some(0));
+            }
+        }
+        tokio::time::timeout(LONG, saving).await.unwrap().unwrap();
+        let (_, said) = cluster.command(other, &check).await.unwrap();
+        assert!(!said.contains("blocked"), "{said}");
+        _ = cluster.kill(frozen);
+        cluster.abandon().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_demo_fences_a_frozen_node() {
+    let (cluster, [frozen, other], _handle) = frozen_under_a_writer(true).await;
+    until_it_says(&cluster, other, &["status", "--check"], "is down").await;
+    let saving = save(tree(&cluster, other, PLAIN_SHARE).await, "report");
+    tokio::time::timeout(LONG, saving).await.unwrap();
+    assert!(!chaos::cluster::is_running(cluster.nodes[frozen].pid));
+    cluster.abandon().await.unwrap();
 }

@@ -24,7 +24,7 @@ fn run(nodes: u64, seed: u64) -> Run {
 fn first_seed(bug: Bug) -> u64 {
     match bug {
         Bug::Refusal | Bug::Rewrite | Bug::JournalRelease | Bug::JournalSize => 1,
-        Bug::Address | Bug::SharedLock => 3,
+        Bug::Address | Bug::SharedLock | Bug::AssumeDead => 3,
         Bug::ShareMode | Bug::Timeout => 4,
         Bug::Reclaim => 7,
         Bug::DeleteOnClose | Bug::Rename => 10,

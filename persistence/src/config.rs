@@ -25,8 +25,8 @@ const LEASE_DEFAULT: Duration = Duration::from_millis(2000);
 /// It runs for a node whose lease has expired, unless there is other [`crate::Evidence`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Fence {
-    /// Nothing: an I/O that was under way when its host froze may still reach the disk after
-    /// another node took over.
+    /// Nothing. The files that a silent node could write stay blocked until it returns, or an
+    /// operator confirms its death.
     #[default]
     None,
     /// A command must succeed before a silent node is declared dead. It finds the node in
@@ -44,10 +44,25 @@ pub enum Fence {
     Watchdog {
         /// The device, as `/dev/watchdog`.
         device: PathBuf,
-        /// After this time without food the device resets the machine. Must be what the device is
-        /// set to.
+        /// After this time without food the device resets the machine. A longer timeout that the
+        /// device reports counts instead.
         timeout: Duration,
     },
+    /// Nothing, and no file is blocked: an I/O that was under way when its host froze may overwrite
+    /// what another node has written since.
+    UnsafeAssumeDead,
+}
+
+impl Fence {
+    /// Tells whether a silent node's files are blocked, unless the cluster's fence covers them.
+    pub(crate) fn blocks_files(&self) -> bool {
+        *self == Self::None
+    }
+
+    /// Tells whether it stops a machine.
+    pub(crate) const fn stops_machine(&self) -> bool {
+        matches!(self, Self::Command { .. } | Self::Watchdog { .. })
+    }
 }
 
 /// Keeps what must survive the process before it counts: this node's identity, and the authority on

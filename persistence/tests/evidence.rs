@@ -11,10 +11,11 @@ use crate::alive::{SHORT_BYTES, long_share};
 use crate::common::*;
 use crate::fence::{fence_failure, until, with_manual_fence};
 
-/// A cluster without a fence that trusts no refusal, its leader, and the other nodes.
+/// A cluster that takes silence for death and trusts no refusal, its leader, and the other nodes.
 async fn unfenced() -> (Cluster, [u64; 3]) {
     let options = ClusterOptions {
         refusal_proves_exit: false,
+        fence: Fence::UnsafeAssumeDead,
         ..ClusterOptions::of_silence()
     };
     let cluster = Cluster::new(3, options).await;

@@ -163,6 +163,7 @@ fn handle(server: &Arc<Server>, event: &Event) {
             // finds it free of that node.
             server.file_watches.all_changed();
         }
+        Event::FilesBlocked { .. } => server.file_watches.all_changed(),
         Event::NodeUp { .. }
         | Event::NodeDraining { .. }
         | Event::NodeAddresses { .. }

@@ -19,6 +19,7 @@
 #   expect-direct-writes FILE   the same
 #   add-plain-share NAME     a share without `ca`, unless it exists
 #   await-finding TEXT       waits until the status has this text
+#   await-blocked N | confirm-dead N   waits until an unfenced node blocks files; confirms its death at another node
 #   all-serve                waits until all nodes serve, with no operator
 #   is-leader N              prints true or false
 #   sessions                 the CephFS session of each machine
@@ -113,6 +114,7 @@ boot() {
 
 status() { at "$1" "holdfast status --json 2>/dev/null || true"; }
 serves() { status "$1" | jq -en 'input | .serving and all(.nodes[]; .state == "up") and .troubles == []'; }
+blocks_files() { status $(($1 % 3 + 1)) | jq -en "input | .nodes[] | select(.id == $1) | .fence_failure"; }
 runs() { at "$1" 'kill -0 $(cat /run/holdfast.pid) && ! grep -q "^State:.Z" /proc/$(cat /run/holdfast.pid)/status' 2>/dev/null; }
 
 crash() { at "$1" 'kill -9 $(cat /run/holdfast.pid)'; }
@@ -229,6 +231,8 @@ case $verb in
   stop-mount) at "$1" 'pkill -STOP -x ceph-fuse || true' ;;
   continue-mount) at "$1" 'pkill -CONT -x ceph-fuse || true' ;;
   await-finding) await "finding" expect_text "$1" status 1 ;;
+  await-blocked) await "blocked file" blocks_files "$1" ;;
+  confirm-dead) await "confirmed death" at $(($1 % 3 + 1)) "holdfast node confirm-dead $1 --yes" ;;
   expect-direct-writes) [ "$STORAGE" != ceph-fuse ] || expect_direct_writes "$1" ;;
   check) "check_$1" ;;
   add-plain-share) add_plain_share "$1" ;;

@@ -69,6 +69,8 @@ pub struct ClusterOptions {
     pub quic: bool,
     /// Keep the default quarantine. Most runs kill a node again and again, and need it back at once.
     pub quarantine: bool,
+    /// The demo kills a node that blocks files. Most runs resume the nodes that they freeze.
+    pub demo_fence: bool,
 }
 
 /// A directory that each node sees through a mount of its own.
@@ -95,6 +97,7 @@ impl Default for ClusterOptions {
             storage: None,
             quic: false,
             quarantine: false,
+            demo_fence: false,
         }
     }
 }
@@ -147,6 +150,7 @@ fn demo(options: &ClusterOptions, program: &Path, directory: &Path) -> anyhow::R
     let mut command = Command::new(program);
     command.env(FAULTS_VARIABLE, "links");
     command.envs((!options.quarantine).then_some(("HOLDFAST_DEMO_QUARANTINE_S", "0")));
+    command.envs((!options.demo_fence).then_some(("HOLDFAST_DEMO_NO_FENCE", "true")));
     // The pipe to it ends with this process, whatever ends it.
     command.arg("demo").arg("--json").arg("--exit-with-stdin");
     command.arg(if options.well_known_ports {

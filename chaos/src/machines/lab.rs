@@ -54,6 +54,8 @@ pub(super) struct Lab {
     pub(super) storage: Storage,
     /// The cluster's fence evicts CephFS sessions.
     pub(super) evicts: bool,
+    /// Without a fence, the files of a silent machine wait for its return or for an operator.
+    pub(super) has_fence: bool,
     /// The share uses failover journals.
     pub(super) has_journals: bool,
     /// How many virtual disks are written, and their size.
@@ -94,6 +96,7 @@ impl Lab {
             ],
             storage: args.on,
             evicts: false,
+            has_fence: false,
             has_journals: args.has_journals(),
             disks: args.disks,
             depth: args.depth.into(),
@@ -107,6 +110,7 @@ impl Lab {
         }
         let settings = lab.run(&["at", "1", "holdfast cluster show"]).await?;
         lab.evicts = settings.contains("fence=ceph");
+        lab.has_fence = !settings.contains("fence=none");
         if args.no_journal {
             lab.run(&["at", "1", "holdfast share set share failover-journal=off"])
                 .await?;

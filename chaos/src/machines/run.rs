@@ -244,7 +244,7 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
     clients.disks.wake();
     if fault.hits_all() {
         sleep(AFTERMATH).await;
-    } else if fault != Fault::StorageNetwork || lab.evicts {
+    } else if !lasts_a_while(lab, fault) {
         clients.moved_from(victim).await?;
     }
     clients.written().await?;
@@ -290,6 +290,15 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
     Ok(())
 }
 
+/// Tells whether no fence ends the clients' wait, so that [`make`] has to end the fault.
+fn lasts_a_while(lab: &Lab, fault: Fault) -> bool {
+    match fault {
+        Fault::StorageNetwork => !lab.evicts,
+        Fault::Freeze | Fault::RaftNetwork => !lab.has_fence,
+        _ => false,
+    }
+}
+
 /// Makes a fault, and returns when it began. One that ends by itself has ended by then.
 async fn make(lab: &Lab, row: &mut Row, machine: &str, number: usize) -> anyhow::Result<Instant> {
     let verb: &[&str] = match row.fault {
@@ -326,6 +335,21 @@ async fn make(lab: &Lab, row: &mut Row, machine: &str, number: usize) -> anyhow:
             "plug",
         ),
         Fault::StorageNetwork if !lab.evicts => (STORAGE_OUTAGE, "plug"),
+        Fault::Freeze | Fault::RaftNetwork if lasts_a_while(lab, row.fault) => {
+            // Long enough for the node to be declared dead.
+            lab.run(&["await-blocked", machine]).await?;
+            sleep(FREEZE).await;
+            let verb = if row.fault == Fault::Freeze { "thaw" } else { "plug" };
+            lab.run(&[verb, machine]).await?;
+            return Ok(began);
+        }
+        // A process that dies on a file system of the kernel may have abandoned a change.
+        Fault::PowerLoss | Fault::Crash
+            if !lab.has_fence && (row.fault == Fault::PowerLoss || lab.storage.is_emulated()) =>
+        {
+            lab.run(&["confirm-dead", machine]).await?;
+            return Ok(began);
+        }
         Fault::PowerLossWithMds => (Duration::ZERO, "kill-mds"),
         Fault::PowerLossInPause => (PAUSE.1, "unpause"),
         Fault::SlowOsd => {
@@ -356,7 +380,7 @@ async fn end(
     (clients, began): (&mut Clients, Instant),
 ) -> anyhow::Result<()> {
     match row.fault {
-        Fault::Freeze => {
+        Fault::Freeze if lab.has_fence => {
             sleep(FREEZE.saturating_sub(began.elapsed())).await;
             lab.run(&["thaw", machine]).await?;
         }

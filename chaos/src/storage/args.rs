@@ -37,7 +37,7 @@ pub struct StorageArgs {
     /// How long a late call is held if its handle does not move
     #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..=100))]
     pub(super) hold: u64,
-    /// Configure no fence, to see what a cluster then loses
+    /// Configure no fence: the files of a silent node then wait for its return
     #[arg(long)]
     pub(super) no_fence: bool,
     /// Start a cluster for each cell, so that no writer's sync or stall helps another writer

@@ -22,7 +22,7 @@ use super::report::Findings;
 use super::writer::{Handles, Writer};
 use crate::checker::versions::Versions;
 use crate::client::random;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, is_running};
 use crate::rng::Rng;
 
 /// How long the writers get to reach the fault. A longer stall would make the share fail first.
@@ -325,13 +325,40 @@ impl<'a> Trial<'a> {
             self.mounts.disk.lock().release();
             // Another client's open waits for the merge.
             let unblocked = self.mounts.unblock_all();
-            tokio::join!(moves, sleep(GRACE));
-            unblocked
+            let afterwards = async {
+                sleep(GRACE).await;
+                match self.args.no_fence {
+                    true => self.end_without_fence().await,
+                    false => Ok(()),
+                }
+            };
+            let ((), ended) = tokio::join!(moves, afterwards);
+            unblocked.map_err(anyhow::Error::from).and(ended)
         };
         let (accompanied, unblocked) =
             tokio::join!(leave.accompany(self.cluster, self.roles), clients);
         accompanied?;
         unblocked?;
-        leave.end().await
+        match self.args.no_fence {
+            true => Ok(()),
+            false => leave.end().await,
+        }
+    }
+
+    /// The late changes have landed. A node that was cut off returns, and the death of a process
+    /// that has abandoned a change is confirmed: its files wait for that.
+    async fn end_without_fence(&self) -> anyhow::Result<()> {
+        let (leave, old) = (self.run.scenario.leave, &self.cluster.nodes[self.roles.old]);
+        leave.end().await?;
+        if leave == Departure::LostLease || leave == Departure::ConfirmDead {
+            self.cluster.mend().await?;
+        }
+        if !self.run.scenario.on.is_on_device() && !is_running(old.pid) {
+            // It is refused if a new process of the node serves by now.
+            let id = old.id.to_string();
+            let confirm = ["node", "confirm-dead", &id, "--yes"];
+            self.cluster.command(self.roles.new, &confirm).await?;
+        }
+        Ok(())
     }
 }

@@ -46,6 +46,9 @@ impl State {
         }
         self.clear_the_way(&mut fx, command);
         command::node_end::meet(self, &mut fx, command);
+        if let Some(file) = self.blocked_by(command) {
+            return fx.into_applied(Outcome::MustWait { file });
+        }
         let offer = self.offer_before(command);
         let (Ok(outcome) | Err(outcome)) = self.dispatch(&mut fx, command);
         if let Some(before) = offer {
@@ -282,7 +285,7 @@ impl State {
             Command::Address(change) => command::address::apply(self, fx, change),
             Command::Snapshot(share, change) => command::snapshot::apply(self, fx, *share, change),
             Command::Shadow(set, step) => command::shadow::apply(self, fx, *set, step),
-            Command::Fence(change) => command::fence::apply(self, change),
+            Command::Fence(change) => command::fence::apply(self, fx, change),
             Command::ReclaimWaits(session, share, open) => {
                 command::reclaim_wait::wait(self, fx, *session, *share, *open)
             }

@@ -57,6 +57,10 @@ impl Effects {
         self.proposer = Some(node);
     }
 
+    pub(crate) fn is_proposed_by_owner(&self, open: &Open) -> bool {
+        open.owner.is_some_and(|it| Some(it.node) == self.proposer)
+    }
+
     pub(crate) fn interest(&mut self, node: NodeId) {
         self.interested.insert(node);
     }

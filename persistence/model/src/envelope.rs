@@ -100,6 +100,12 @@ pub enum Kind {
     JournalsBegun = 44,
     /// `AclStore`. Written from format level 9 on.
     AclStore = 45,
+    /// `LateWriter`. Written from format level 9 on.
+    LateWriter = 46,
+    /// `UnfencedNode`. Written from format level 9 on.
+    UnfencedNode = 47,
+    /// `NodeWatchdog`. Written from format level 9 on.
+    NodeWatchdog = 48,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -108,7 +114,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 40] = [
+    pub const RECORDS: [Self; 43] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -149,6 +155,9 @@ impl Kind {
         Self::Journal,
         Self::JournalsBegun,
         Self::AclStore,
+        Self::LateWriter,
+        Self::UnfencedNode,
+        Self::NodeWatchdog,
     ];
 }
 

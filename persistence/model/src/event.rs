@@ -220,6 +220,14 @@ pub enum Event {
     /// A handle was closed while its client was disconnected, or because its node has ended. From
     /// level 8.
     HandleLost(Box<LostHandle>),
+    /// The files that an unfenced node may still change are blocked, or are free again. From level
+    /// 9.
+    FilesBlocked {
+        /// The node.
+        node: NodeId,
+        /// They are blocked.
+        on: bool,
+    },
 }
 
 /// A handle that its client can no longer reclaim.

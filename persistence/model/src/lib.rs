@@ -58,7 +58,7 @@ pub use record::kernel_handle::KernelHandle;
 pub use record::negotiate_offer::NegotiateOffer;
 pub use record::share_volume::{ShareVolume, VolumeOwnership, VolumeRefusal};
 pub use record::storage::{CephKey, Eviction, ManagedStorage, StorageHistory};
-pub use record::{AclPlace, AclStore};
+pub use record::{AclPlace, AclStore, LateWriter, NodeWatchdog, UnfencedNode};
 pub use record::{
     AddressFinding, AddressHolder, AdminRole, AdminToken, AppInstance, Audited, Away,
     ByteRangeLock, CEPH_FENCE, CEPHFS_SNAPSHOTS_KEPT, CephSession, ClientBlock, Cluster,
@@ -76,3 +76,4 @@ pub use record::{fence::InvalidFence, share::InvalidNetwork};
 pub use restore::{LeftBehind, RestoreError, RestoreOptions};
 pub use state::{Account, Loader, LocalRecords, State, StoredRecord};
 pub use state::{LeaseProfile, OpenProfile, Party};
+pub use {arbiter::blocked::LocalChange, command::late_writer::LATE_WRITERS_AT_ONCE};

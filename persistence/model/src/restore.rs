@@ -102,6 +102,9 @@ impl State {
         self.forget_run_time_state(options.keep_handles);
         self.node_fences.clear();
         self.node_mounts.clear();
+        self.late_writers.clear();
+        self.unfenced.clear();
+        self.watchdogs.clear();
         self.sessions.clear();
         self.tokens.clear();
         self.dates.join_tokens.clear();

@@ -372,6 +372,8 @@ fn commands_and_records_are_read_and_written() {
     kinds.insert(codec::Kind::ShareVolume as u8);
     // And `upgrade.rs`.
     kinds.extend(codec::Kind::KeptOffers as u8..=codec::Kind::AclStore as u8);
+    // And `blocked_files.rs`.
+    kinds.extend(codec::Kind::LateWriter as u8..=codec::Kind::NodeWatchdog as u8);
     // And `fence.rs`.
     kinds.extend(
         [

@@ -6,6 +6,7 @@ mod accounts;
 mod acl_stores;
 mod addresses;
 mod admin_tokens;
+mod blocked_files;
 mod cached_writes;
 mod caching;
 mod class;

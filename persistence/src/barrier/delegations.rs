@@ -233,6 +233,9 @@ impl Proposer {
         if may_answer && let Some(outcome) = self.answer_here(&command, deadline).await? {
             return Ok(outcome);
         }
+        if let Command::OpenFile(request) | Command::ReserveOpen(request) = &command {
+            self.changed_files.count(&self.node, request);
+        }
         self.flush_and_decide(command, deadline).await
     }
 

@@ -208,6 +208,12 @@ impl InflightIo {
             || !(self.shard(&file).lock().inflight.iter()).any(|access| access.file == file)
     }
 
+    /// The accesses in progress, each with a number that no other access of its file gets.
+    pub(crate) fn accesses(&self) -> BTreeSet<(FileKey, u64)> {
+        let all = self.shards.iter().flat_map(|it| it.lock().inflight.clone());
+        all.map(|access| (access.file, access.ticket)).collect()
+    }
+
     /// Waits for the accesses to these files that are in progress now.
     pub(crate) async fn drained_before_now(&self, files: &[FileKey]) {
         for file in files.iter().filter(|file| !self.is_idle(**file)) {

@@ -204,6 +204,7 @@ impl Proposer {
             uses: &|grip| !books.yielded.contains_key(&grip),
             is_settled: rule == LocalRule::Release
                 || files.iter().all(|file| replica.is_settled(*file)),
+            may_change: &|state, change| self.changed_files.permit(&self.node, state, change),
         };
         let now = replica.log_time();
         let (outcome, is_first) = replica.decide(|state| {

@@ -2,6 +2,7 @@
 
 pub(crate) mod delegations;
 pub(crate) mod inflight_io;
+pub(crate) mod late_writes;
 pub(crate) mod local_decisions;
 mod local_flush;
 pub(crate) mod propose;

@@ -14,6 +14,7 @@ use smb_types::durations::Durations;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use crate::barrier::late_writes::ChangedFiles;
 use crate::barrier::local_decisions::LocalDecisions;
 use crate::error::StoreError;
 use crate::replica::local_node::LocalNode;
@@ -29,6 +30,7 @@ pub(crate) struct Proposer {
     pub(crate) node: Arc<LocalNode>,
     /// Decisions made without the log.
     pub(crate) local: LocalDecisions,
+    pub(super) changed_files: ChangedFiles,
     /// Nodes that a barrier could not ask, for the failure detector.
     suspicions: mpsc::UnboundedSender<NodeId>,
     /// How often another node was asked how far it is.
@@ -46,6 +48,7 @@ impl Proposer {
         let proposer = Self {
             node,
             local: LocalDecisions::default(),
+            changed_files: ChangedFiles::default(),
             suspicions,
             barriers_asked: AtomicU64::new(0),
             synced_afterwards: AtomicU64::new(0),

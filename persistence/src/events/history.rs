@@ -353,6 +353,7 @@ fn bytes_of(event: &Event) -> usize {
         Event::NodeUp { .. }
         | Event::NodeDown { .. }
         | Event::NodeDraining { .. }
+        | Event::FilesBlocked { .. }
         | Event::OplockBreak { .. }
         | Event::FileChanged { .. }
         | Event::OpenTaken { .. }

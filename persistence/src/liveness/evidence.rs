@@ -16,7 +16,7 @@ pub enum Evidence {
     Fenced,
     /// The node lease has expired, and an operator has confirmed that the machine is off.
     Confirmed,
-    /// The node lease has expired, no fence covers the node, and the node reports no I/O in
-    /// progress. This is the assumption that a cluster without a fence makes; it is no proof.
+    /// The node lease has expired, and no fence covers the node. This is no proof, so the files that
+    /// it could write stay blocked, unless the operator has chosen `Fence::UnsafeAssumeDead`.
     LeaseExpired,
 }

@@ -19,7 +19,8 @@ use crate::peer::rpc::{Answer, Call};
 
 /// Shortest pause between two reports to one member, which may be about to lead.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
-/// Without a fence, a missing report costs only a lease. It is given up after this time.
+/// Where silence counts as death, a missing report costs only a lease. It is given up after this
+/// time.
 const UNFENCED_MAX: Duration = Duration::from_secs(10);
 
 /// Everything that another process needs to report this one's exit. Contains the node's key.
@@ -30,8 +31,8 @@ pub struct ExitReport {
     /// The addresses of the other members.
     pub(crate) members: BTreeMap<u64, String>,
     pub(crate) lease: Duration,
-    /// Without the report, the machine would be fenced.
-    pub(crate) has_fence: bool,
+    /// Without the report, the machine would be fenced, or its files blocked.
+    pub(crate) is_needed: bool,
 }
 
 /// Sends an [`ExitReport`].
@@ -64,8 +65,9 @@ impl ExitReporter {
         join_all((self.report.members.keys()).map(|member| self.call(*member, &call))).await;
     }
 
-    /// Reports [`crate::Evidence::ProcessExited`], for which the caller vouches. With a fence,
-    /// returns only when the incarnation has ended, however long the cluster lacks a quorum.
+    /// Reports [`crate::Evidence::ProcessExited`], for which the caller vouches. Unless silence
+    /// counts as death, returns only when the incarnation has ended, however long the cluster lacks
+    /// a quorum.
     pub async fn exited(&self) {
         let members = self.report.members.keys();
         let mut reports: FuturesUnordered<_> = members.map(|id| self.exited_to(*id)).collect();
@@ -78,7 +80,7 @@ impl ExitReporter {
         loop {
             match self.call(member, &Call::Exited { incarnation }).await {
                 Ok(Answer::Over) => return true,
-                _ if self.report.has_fence => {}
+                _ if self.report.is_needed => {}
                 Err(CallError::Refused { .. }) => return false,
                 _ if began.elapsed() > UNFENCED_MAX => return false,
                 _ => {}

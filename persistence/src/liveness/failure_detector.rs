@@ -277,6 +277,7 @@ impl FailureDetector {
         let Some(authority) = self.grantor.own_authority() else {
             return Answer::NotMine;
         };
+        (self.fencing).take_late_evidence(node, incarnation, Evidence::ProcessExited);
         self.declare_exit(authority, node, incarnation, Instant::now());
         Answer::Done
     }

@@ -1,20 +1,25 @@
 //! What must have happened to a silent node before its handles may be taken.
 
+use std::ffi::c_int;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use persistence_model::{Node, NodeId};
+use persistence_model::{FenceCommand, Incarnation, Node, NodeId, NodeWatchdog, State};
 use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::ioctl::{Getter, Opcode, ioctl, opcode};
 use tokio::process::Command;
 
+use crate::barrier::propose::Proposer;
 use crate::config::Fence;
 use crate::error::OpenError;
 use crate::liveness::fence_program::run_fence_program;
+use crate::replica::log_entry::Entry;
 
 /// Makes sure that a silent node cannot touch the storage any more.
 pub trait FenceAgent: Send + Sync + 'static {
@@ -27,10 +32,15 @@ pub trait FenceAgent: Send + Sync + 'static {
     /// neither wait nor have any effect on the node.
     fn prepare(&self, _node: NodeId) {}
 
-    /// Tells whether a successful fence cuts this node off from all its storage. If not, a node
-    /// that reports I/O in progress keeps its handles.
+    /// Tells whether a successful fence cuts this node off from all its storage. If not, the
+    /// files that it could write are blocked.
     fn covers(&self, _node: NodeId) -> bool {
         true
+    }
+
+    /// The volumes that a successful fence cuts this node off from, if it does not cover all.
+    fn covered_volumes(&self, _node: NodeId) -> Vec<u64> {
+        Vec::new()
     }
 }
 
@@ -40,7 +50,7 @@ impl FenceAgent for Fence {
     }
 
     fn covers(&self, _node: NodeId) -> bool {
-        *self != Self::None
+        self.stops_machine()
     }
 }
 
@@ -59,7 +69,7 @@ pub fn fence_command(program: &Path, args: &[String], node: &Node) -> Command {
 
 async fn close(fence: &Fence, node: &Node) -> Result<(), String> {
     match fence {
-        Fence::None => Ok(()),
+        Fence::None | Fence::UnsafeAssumeDead => Ok(()),
         Fence::Command {
             program,
             args,
@@ -81,6 +91,8 @@ async fn close(fence: &Fence, node: &Node) -> Result<(), String> {
 /// start, or has no majority, would be reset again and again.
 pub(crate) struct Watchdog {
     path: PathBuf,
+    /// The configured timeout.
+    timeout: Duration,
     device: Arc<Mutex<Device>>,
 }
 
@@ -98,7 +110,11 @@ enum Device {
 impl Watchdog {
     /// Looks whether the device of the fence can be opened, if that is a watchdog; opens nothing.
     pub(crate) fn of(fence: &Fence) -> Result<Option<Self>, OpenError> {
-        let Fence::Watchdog { device: path, .. } = fence else {
+        let Fence::Watchdog {
+            device: path,
+            timeout,
+        } = fence
+        else {
             return Ok(None);
         };
         accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS).map_err(|error| {
@@ -109,6 +125,7 @@ impl Watchdog {
         })?;
         Ok(Some(Self {
             path: path.clone(),
+            timeout: *timeout,
             device: Arc::new(Mutex::new(Device::Idle { told: false })),
         }))
     }
@@ -139,6 +156,34 @@ impl Watchdog {
             Ok(false)
         })
         .await
+    }
+
+    /// The longest time that the device needs to reset the machine. None: it is not armed.
+    fn timeout(&self) -> Option<Duration> {
+        let Device::Armed(file) = &*self.device.lock() else {
+            return None;
+        };
+        Some(self.timeout.max(device_timeout(file).unwrap_or_default()))
+    }
+
+    /// Has the records show that this incarnation has armed the device, unless they do.
+    pub(crate) fn record(&self, proposer: &Arc<Proposer>, incarnation: Incarnation) {
+        let node = proposer.node.id;
+        let is_missing = |it: &State| it.blocks_files() && it.watchdog_timeout_ms(node).is_none();
+        if !proposer.node.with_state(is_missing) {
+            return;
+        }
+        let Some(timeout) = self.timeout() else {
+            return;
+        };
+        let command = persistence_model::Command::Fence(FenceCommand::Watchdog(NodeWatchdog {
+            node,
+            incarnation,
+            timeout_ms: timeout.as_millis().try_into().unwrap_or(u64::MAX),
+        }));
+        let (own, wait) = (proposer.clone(), proposer.node.config.lease / 4);
+        // The next renewal tries again.
+        (proposer.node).spawn(async move { _ = own.propose(Entry::Plain(command), wait).await });
     }
 
     /// Keeps the machine running for another timeout of the device.
@@ -175,11 +220,19 @@ impl Watchdog {
     }
 }
 
+/// The timeout that the driver reports. Some drivers report none.
+#[expect(unsafe_code, reason = "an ioctl")]
+fn device_timeout(device: &File) -> Option<Duration> {
+    /// WDIOC_GETTIMEOUT of linux/watchdog.h.
+    const GET_TIMEOUT: Opcode = opcode::read::<c_int>(b'W', 7);
+    // SAFETY: the request writes one int, which the getter provides.
+    let seconds = unsafe { ioctl(device, Getter::<GET_TIMEOUT, c_int>::new()) };
+    Some(Duration::from_secs(seconds.ok()?.try_into().ok()?))
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
-    use persistence_model::{Incarnation, LogTime, NodeAddresses, NodeState};
+    use persistence_model::{LogTime, NodeAddresses, NodeState};
 
     use super::*;
 

@@ -9,17 +9,18 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use persistence_model::{
-    Command, FENCE_REASON_BYTES_MAX, FenceCommand, Incarnation, Node, NodeId, Outcome,
+    Command, FENCE_REASON_BYTES_MAX, FenceCommand, Incarnation, Node, NodeId, Outcome, State,
 };
 use tokio::time::{Instant, sleep};
 
 use crate::barrier::propose::Proposer;
+use crate::config::Fence;
 use crate::error::StoreError;
 use crate::liveness::evidence::Evidence;
 use crate::liveness::fence::FenceAgent;
 use crate::liveness::lease_grantor::LeaseGrantor;
 use crate::liveness::lease_table::Verdict;
-use crate::liveness::node_end::first_part;
+use crate::liveness::node_end::{first_part, first_part_unfenced};
 use crate::liveness::one_per_node::OnePerNode;
 use crate::peer::rpc::{Answer, Call};
 use crate::replica::local_node::LocalNode;
@@ -35,6 +36,8 @@ const FENCE_PAUSE: Duration = Duration::from_secs(2);
 const IO_REPORT_LEASES: u32 = 10;
 /// Why the handles of a node stay blocked although no fence has failed.
 const IO_IN_PROGRESS: &str = "it has stopped with I/O in progress, and no fence covers its storage";
+const NOT_UPGRADED: &str =
+    "no fence covers its storage, and the cluster's upgrade has not finished";
 
 /// Carries out verdicts.
 pub(crate) struct Fencing {
@@ -43,6 +46,7 @@ pub(crate) struct Fencing {
     /// Used in the place of the configured fence.
     agent: OnceLock<Arc<dyn FenceAgent>>,
     clearing: OnePerNode,
+    releasing: OnePerNode,
     /// When nodes last reported I/O in progress.
     io_reports: Mutex<BTreeMap<NodeId, (Incarnation, Instant)>>,
 }
@@ -54,6 +58,7 @@ impl Fencing {
             grantor,
             agent: OnceLock::new(),
             clearing: OnePerNode::default(),
+            releasing: OnePerNode::default(),
             io_reports: Mutex::default(),
         }
     }
@@ -125,6 +130,12 @@ impl Fencing {
             let is_covered = self.agent().covers(verdict.node);
             let error = match self.agent().fence(&record).await {
                 Ok(()) if is_covered => return Some(Evidence::Fenced),
+                Ok(()) if self.blocks_files() => {
+                    match self.node().with_state(State::blocks_files) {
+                        true => return Some(Evidence::LeaseExpired),
+                        false => NOT_UPGRADED.to_owned(),
+                    }
+                }
                 Ok(()) if self.reports_io(verdict) => IO_IN_PROGRESS.to_owned(),
                 Ok(()) => return Some(Evidence::LeaseExpired),
                 Err(error) => error,
@@ -141,6 +152,11 @@ impl Fencing {
             self.record(node, verdict.incarnation, Some(reason)).await;
             sleep(FENCE_PAUSE).await;
         }
+    }
+
+    /// Tells whether the files of a node that no fence covers are blocked.
+    fn blocks_files(&self) -> bool {
+        self.node().config.fence != Fence::UnsafeAssumeDead
     }
 
     fn reports_io(&self, verdict: Verdict) -> bool {
@@ -208,11 +224,22 @@ impl Fencing {
         while self.grantor.own_authority() == Some(authority)
             && self.node().live_incarnation(node) == Some(incarnation)
         {
-            let entry = Entry::Guarded {
-                authority,
-                command: first_part(node, incarnation, evidence),
+            let command = if evidence == Evidence::LeaseExpired && self.blocks_files() {
+                first_part_unfenced(node, incarnation, self.agent().covered_volumes(node))
+            } else {
+                first_part(node, incarnation, evidence)
             };
+            let entry = Entry::Guarded { authority, command };
             match self.proposer.propose(entry, PROPOSE_MAX).await {
+                Ok(Outcome::Done) if self.is_unfenced(node, incarnation) => {
+                    return tracing::error!(
+                        node = node.0,
+                        incarnation = incarnation.0,
+                        "node declared dead without a fence: the files that it could write stay \
+                         blocked until it returns; if its machine is off, run `holdfast node \
+                         confirm-dead {node}`"
+                    );
+                }
                 Ok(Outcome::Done) => {
                     tracing::warn!(
                         node = node.0,
@@ -234,15 +261,62 @@ impl Fencing {
         }
     }
 
+    fn is_unfenced(&self, node: NodeId, incarnation: Incarnation) -> bool {
+        (self.node()).with_state(|state| state.unfenced_incarnation(node) == Some(incarnation))
+    }
+
+    /// Frees the blocked files of an incarnation. Any node may, because no lease depends on it.
+    async fn release(
+        &self,
+        node: NodeId,
+        incarnation: Incarnation,
+        evidence: Evidence,
+    ) -> Result<(), StoreError> {
+        let release = Command::Fence(FenceCommand::Release { node, incarnation });
+        if self
+            .proposer
+            .propose(Entry::Plain(release), PROPOSE_MAX)
+            .await?
+            == Outcome::Done
+        {
+            tracing::warn!(
+                node = node.0,
+                ?evidence,
+                "the blocked files of a node are released"
+            );
+        }
+        Ok(())
+    }
+
+    /// Takes evidence about an incarnation that has ended without. Its sender repeats it.
+    pub(crate) fn take_late_evidence(
+        self: &Arc<Self>,
+        node: NodeId,
+        incarnation: Incarnation,
+        evidence: Evidence,
+    ) {
+        if !self.is_unfenced(node, incarnation) {
+            return;
+        }
+        let own = self.clone();
+        self.node().spawn(async move {
+            if let Some(_running) = own.releasing.try_start(node)
+                && let Err(error) = own.release(node, incarnation, evidence).await
+            {
+                tracing::debug!(node = node.0, %error, "blocked files are not released yet");
+            }
+        });
+    }
+
     /// Has the leader declare a silent node dead without its fence, and waits for that.
     pub(crate) async fn confirm_dead(&self, node: NodeId) -> Result<(), StoreError> {
         let own = self.node();
         own.raft.read_barrier(PROPOSE_MAX).await?;
-        if own.with_state(|state| state.node(node).is_none()) {
-            return Err(StoreError::Refused(format!("there is no node {node}")));
-        }
-        let Some(incarnation) = own.live_incarnation(node) else {
-            return Ok(());
+        let Some(incarnation) = own.writing_incarnation(node) else {
+            return match own.with_state(|state| state.node(node).is_some()) {
+                true => Ok(()),
+                false => Err(StoreError::Refused(format!("there is no node {node}"))),
+            };
         };
         // A new leader waits for one lease before silence counts.
         let deadline = Instant::now() + 2 * (own.config.lease + own.config.margin);
@@ -255,6 +329,7 @@ impl Fencing {
             };
             let is_late = Instant::now() >= deadline;
             match answer {
+                _ if own.live_incarnation(node) != Some(incarnation) => {}
                 Some(Answer::Refused(because)) if is_late => {
                     return Err(StoreError::Refused(because));
                 }
@@ -262,6 +337,9 @@ impl Fencing {
                 _ if is_late => return Err(StoreError::NoLeader),
                 _ => sleep(4 * RETRY_PAUSE).await,
             }
+        }
+        if self.is_unfenced(node, incarnation) {
+            self.release(node, incarnation, Evidence::Confirmed).await?;
         }
         Ok(())
     }
@@ -276,6 +354,7 @@ impl Fencing {
         let Some(authority) = self.grantor.own_authority() else {
             return Answer::NotMine;
         };
+        self.take_late_evidence(node, incarnation, Evidence::Drained);
         if self.grantor.condemn(authority, node, incarnation) {
             let own = self.clone();
             self.node().spawn(async move {

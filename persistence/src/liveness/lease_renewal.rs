@@ -272,7 +272,7 @@ impl LeaseRenewal {
     /// An incarnation of this node that counts as live, and cannot touch a file any more.
     fn idle_former(&self) -> Option<(Incarnation, Evidence)> {
         let node = &self.proposer.node;
-        let live = node.live_incarnation(node.id);
+        let live = node.writing_incarnation(node.id);
         let (is_idle, evidence) = match self.own_end.served() {
             Some(_) => (self.is_idle.load(Ordering::Relaxed), Evidence::Drained),
             None => (self.own_end.restart_is_evidence(), Evidence::Restarted),
@@ -543,6 +543,7 @@ impl LeaseRenewal {
             if self.lease.valid() {
                 watchdog.feed().await;
             }
+            watchdog.record(&self.proposer, incarnation);
         }
     }
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use persistence_model::{Command, Incarnation, NodeId};
+use persistence_model::{Command, FenceCommand, Incarnation, NodeId, UnfencedNode};
 use tokio::time::timeout;
 
 use crate::barrier::propose::Proposer;
@@ -38,6 +38,22 @@ pub(crate) fn first_part(node: NodeId, incarnation: Incarnation, evidence: Evide
         incarnation,
         at_most: OPENS_FIRST,
     }
+}
+
+/// The command that declares an incarnation over, and blocks the files that it could write on
+/// other volumes than these.
+pub(crate) fn first_part_unfenced(
+    node: NodeId,
+    incarnation: Incarnation,
+    fenced_volumes: Vec<u64>,
+) -> Command {
+    let unfenced = UnfencedNode {
+        node,
+        incarnation,
+        fenced_volumes,
+    };
+    let at_most = OPENS_FIRST;
+    Command::Fence(FenceCommand::EndUnfenced { unfenced, at_most })
 }
 
 /// Takes dead nodes' opens out of the records, part by part.

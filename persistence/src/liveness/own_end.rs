@@ -64,10 +64,10 @@ impl OwnEnd {
         has_rebooted || !self.has_abandoned_change()
     }
 
-    /// Waits until a new incarnation may replace the recorded one. `None`: no incarnation is live.
-    /// The replica must have caught up.
+    /// Waits until a new incarnation may replace the recorded one. `None`: no incarnation may
+    /// write. The replica must have caught up.
     pub(crate) async fn of_former(&self) -> Option<Evidence> {
-        let evidence = match self.node.live_incarnation(self.node.id) {
+        let evidence = match self.node.writing_incarnation(self.node.id) {
             None => None,
             Some(former) if Some(former) == self.served() => self.drain(former).await,
             Some(_) if self.restart_is_evidence() => Some(Evidence::Restarted),
@@ -123,7 +123,7 @@ impl OwnEnd {
     async fn wait_for_fence(&self, former: Incarnation) -> Option<Evidence> {
         tracing::warn!(
             "the previous process died while it changed a file on network storage: this node \
-             serves no client until the leader has declared that process dead"
+             serves no client until that process is fenced or confirmed dead, or the machine reboots"
         );
         let node = &self.node;
         let is_only_voter = async {
@@ -153,6 +153,7 @@ impl OwnEnd {
         let node = &self.node;
         let has_verdict = |(other, _): &(NodeId, _)| self.grantor.verdict_on(*other).is_some();
         if node.leads()
+            && node.live_incarnation(node.id).is_some()
             && !node.live_nodes().iter().any(has_verdict)
             && let Some(successor) = node.successor(node.id)
             && let Err(error) = node.raft.transfer_leader(successor.0).await

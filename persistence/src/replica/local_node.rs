@@ -89,13 +89,23 @@ impl LocalNode {
         })
     }
 
-    /// Tells whether this replica has applied the end of an incarnation.
+    /// The incarnation of a node that may still write: a live one, or one whose files are blocked.
+    pub(crate) fn writing_incarnation(&self, node: NodeId) -> Option<Incarnation> {
+        self.with_state(|state| {
+            let live = state.node(node).filter(|node| node.is_live());
+            (live.map(|node| node.incarnation)).or_else(|| state.unfenced_incarnation(node))
+        })
+    }
+
+    /// Tells whether this replica has applied the end of an incarnation, and needs no evidence
+    /// about it any more.
     pub(crate) fn has_ended(&self, node: NodeId, incarnation: Incarnation) -> bool {
         self.with_state(|state| {
-            state.node(node).is_some_and(|node| {
-                node.incarnation > incarnation
-                    || (node.incarnation == incarnation && !node.is_live())
-            })
+            state.unfenced_incarnation(node) != Some(incarnation)
+                && state.node(node).is_some_and(|node| {
+                    node.incarnation > incarnation
+                        || (node.incarnation == incarnation && !node.is_live())
+                })
         })
     }
 

@@ -12,6 +12,7 @@ use persistence_model::{Event, FileKey, FileState, NodeState, Share, State};
 pub(crate) fn events_between(old: &State, new: &State) -> Vec<Event> {
     let mut events = Vec::new();
     nodes(old, new, &mut events);
+    unfenced(old, new, &mut events);
     opens(old, new, &mut events);
     sessions(old, new, &mut events);
     blocks(old, new, &mut events);
@@ -74,6 +75,14 @@ fn nodes(old: &State, new: &State, events: &mut Vec<Event>) {
                 trouble: is.troubles.get(&share).copied(),
             });
         }
+    }
+}
+
+fn unfenced(old: &State, new: &State, events: &mut Vec<Event>) {
+    for (from, to, on) in [(old, new, false), (new, old, true)] {
+        let differs = |node: &_| from.unfenced_incarnation(*node) != to.unfenced_incarnation(*node);
+        let nodes = from.unfenced_nodes().filter(differs);
+        events.extend(nodes.map(|node| Event::FilesBlocked { node, on }));
     }
 }
 

@@ -13,7 +13,7 @@ use persistence_model::{
 };
 use raftstore::environment::Clock;
 use raftstore::{KeyChange, Machine};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::barrier::inflight_io::InflightIo;
@@ -43,6 +43,8 @@ pub(crate) struct StateMachine {
     pub(crate) history: Arc<History>,
     unconfirmed: Mutex<UnconfirmedRevocations>,
     pub(crate) inflight: Arc<InflightIo>,
+    /// This node may have `LateWriter` records to look after.
+    pub(crate) has_late_writers: Notify,
     authority: watch::Sender<Option<Authority>>,
     cluster_config: watch::Sender<ClusterConfig>,
     /// Counts changes of which incarnations are live.
@@ -85,6 +87,7 @@ impl StateMachine {
             history: Arc::new(History::new()),
             unconfirmed: Mutex::default(),
             inflight: Arc::default(),
+            has_late_writers: Notify::new(),
             authority: watch::Sender::new(None),
             cluster_config: watch::Sender::new(cluster_config),
             incarnations: watch::Sender::new(0),
@@ -337,7 +340,7 @@ impl StateMachine {
                         self.decide(State::forget_all_local);
                     }
                 }
-                Event::NodeUp { .. } => incarnations_changed = true,
+                Event::NodeUp { .. } | Event::FilesBlocked { .. } => incarnations_changed = true,
                 _ => {}
             }
         }
@@ -568,6 +571,9 @@ impl Machine for StateMachine {
             self.inflight.replaced(index);
         }
         self.applied.send_replace(index);
+        if self.with_state(|state| state.late_writers_of(self.node).next().is_some()) {
+            self.has_late_writers.notify_one();
+        }
     }
 
     fn settled(&self, index: u64) -> Option<BoxFuture<'static, ()>> {

@@ -6,7 +6,6 @@ use futures::future::BoxFuture;
 use persistence_model::NodeId;
 
 use super::Store;
-use crate::config::Fence;
 use crate::error::StoreError;
 use crate::liveness::exit_report::ExitReport;
 use crate::liveness::fence::FenceAgent;
@@ -30,14 +29,14 @@ impl Store {
 
     fn has_fence(&self) -> bool {
         let node = &self.parts.node;
-        node.config.fence != Fence::None
+        node.config.fence.stops_machine()
             || node.with_state(|state| {
                 (state.fence_settings()).is_some_and(|it| !it.levels.is_empty())
             })
     }
 
-    /// Declares a silent node dead without its fence: the caller vouches that its machine is off.
-    /// Does nothing for a node that is down already.
+    /// Declares a silent node dead without its fence, and releases its blocked files: the caller
+    /// vouches that its machine is off. Does nothing for a node that is down and blocks no file.
     ///
     /// # Errors
     /// The node renews its lease, there is no such node, or there is no quorum.
@@ -55,7 +54,7 @@ impl Store {
             members: Some(node.other_members()).filter(|members| !members.is_empty())?,
             identity: node.raft.identity(),
             lease: node.config.lease,
-            has_fence: self.has_fence(),
+            is_needed: self.has_fence() || node.config.fence.blocks_files(),
         })
     }
 

@@ -537,6 +537,7 @@ impl Parts {
         node.spawn(detector.clone().take_suspicions(suspected));
         node.spawn(expiry::run(proposer.clone()));
         node.spawn(delegations::run(proposer.clone()));
+        node.spawn(crate::barrier::late_writes::run(proposer.clone()));
         node.spawn(format_level::run(proposer.clone()));
         node.spawn(dates::run(proposer.clone()));
         node.spawn(certificates.clone().run());

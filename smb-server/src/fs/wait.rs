@@ -214,3 +214,41 @@ pub(crate) async fn wait_for_holder(
         }
     }
 }
+
+/// Waits until a disconnected open no longer waits for a node that may still write to its file.
+///
+/// # Errors
+/// CANCELLED; FILE_NOT_AVAILABLE after a while, which makes the client try again.
+pub(crate) async fn wait_for_unfenced_node(
+    caller: &mut dyn Caller,
+    file: FileKey,
+    open: OpenId,
+) -> Result<(), Refusal> {
+    let store = std::sync::Arc::clone(&caller.server().store);
+    let mut watch = caller.server().file_watches.watch(file);
+    caller.begin_wait().await?;
+    let released = async {
+        // An open that was named by its CreateGuid has another id.
+        while store.with_state(|state| match state.open(open) {
+            Some(open) => state.waits_for_unfenced_node(open),
+            None => state.unfenced_nodes().next().is_some(),
+        }) {
+            watch.changed().await;
+        }
+    };
+    let (cancelled, released) = (
+        caller.cancelled(),
+        tokio::time::timeout(OWNER_WAIT, released),
+    );
+    match cancelled.run_until_cancelled(released).await {
+        Some(Ok(())) => Ok(()),
+        Some(Err(_)) => Err(Refusal::new(
+            NtStatus::FILE_NOT_AVAILABLE,
+            "the handle's node is not fenced, and may still write to the file",
+        )),
+        None => Err(Refusal::new(
+            NtStatus::CANCELLED,
+            "cancelled while it waited",
+        )),
+    }
+}

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use persistence::{FenceAgent, Store};
+use persistence::{Fence, FenceAgent, Store};
 use persistence_model::Node;
 
+use super::super::Bug;
 use super::super::process::Process;
 use super::super::world::End;
 use super::node::{LEASE, MARGIN};
@@ -21,6 +22,20 @@ struct PowerSwitch {
     process: Process,
     /// Where an operator confirms a death; None if the fence works.
     operator: Option<Store>,
+}
+
+/// Tells whether the cluster has no fence, and so blocks the files of a silent node.
+pub(super) fn is_missing(process: &Process) -> bool {
+    process.shared.seed.is_multiple_of(3)
+}
+
+/// The fence in a node's configuration. Beside the power switch, which covers all storage, the
+/// unsafe setting only lets a node decide every command locally, as with a watchdog.
+pub(super) fn configured(process: &Process, bug: Option<Bug>) -> Fence {
+    match is_missing(process) && bug != Some(Bug::AssumeDead) {
+        true => Fence::None,
+        false => Fence::UnsafeAssumeDead,
+    }
 }
 
 /// Gives a node the fence of its seed.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use smb_types::{LeaseState, OplockLevel};
 
 use crate::arbiter::breaks;
-use crate::command::{cached_writes, interrupted_rename, rename};
+use crate::command::{cached_writes, interrupted_rename, late_writer, rename};
 use crate::effects::{Effects, file_of};
 use crate::event::Event;
 use crate::id::{FileKey, LogTime, NodeId, OpenId};
@@ -35,6 +35,7 @@ pub(crate) fn close(
     node: Option<NodeId>,
 ) -> Option<PendingDelete> {
     let open = state.remove_open(id)?;
+    late_writer::note(state, fx, &open, fx.is_proposed_by_owner(&open));
     crate::command::incident::closed(state, fx, &open);
     rename::hand_down(state, &open);
     interrupted_rename::pass_on(state, fx, &open);
@@ -167,6 +168,14 @@ pub(crate) fn take(state: &mut State, fx: &mut Effects, id: OpenId) {
         });
         fx.interest(owner.node);
     }
+    // Its own node does not wait for the I/O of an open that it takes from one client for another.
+    if let Some(open) = state
+        .open(id)
+        .filter(|it| fx.is_proposed_by_owner(it))
+        .cloned()
+    {
+        late_writer::note(state, fx, &open, false);
+    }
     if let Some(delete) = close(state, fx, id, None) {
         fx.event(Event::DeleteDue { delete });
     }
@@ -267,8 +276,10 @@ pub(crate) fn lose(
     // A link is not taken up again; a rename that is announced, and a CREATE, may be.
     let taken_up = open.state == OpenState::Reserved || open.pending_path.is_some();
     let claim = open.claim;
-    if let Some(renaming) = open.pending_path.is_some().then(|| open.clone()) {
-        rename::hand_down(state, &renaming);
+    let open = open.clone();
+    late_writer::note(state, fx, &open, fx.is_proposed_by_owner(&open));
+    if open.pending_path.is_some() {
+        rename::hand_down(state, &open);
     }
     cached_writes::detach(state, id);
     state.edit_open(id, |o| {

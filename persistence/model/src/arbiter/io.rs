@@ -21,9 +21,10 @@ impl State {
     }
 
     /// Tells whether an operation of an open has to propose BreakForIo (or wait) first: another
-    /// open caches what it would make untrue, or may still overwrite the file.
+    /// open caches what it would make untrue, or it or an unfenced node may still overwrite the file.
     #[must_use]
     pub fn must_break_for(&self, file: &FileKey, by_open: OpenId, kind: IoKind) -> bool {
-        breaks::must_break_for(self, file, Some(by_open), kind)
+        (kind != IoKind::Read && self.is_blocked(*file))
+            || breaks::must_break_for(self, file, Some(by_open), kind)
     }
 }

@@ -2,6 +2,7 @@
 //! Used by the commands; knows nothing of how a command came.
 
 pub(crate) mod addresses;
+pub(crate) mod blocked;
 pub(crate) mod breaks;
 pub(crate) mod close;
 pub(crate) mod create;

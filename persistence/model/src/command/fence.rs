@@ -3,12 +3,13 @@
 use serde::{Deserialize, Serialize};
 
 use crate::class::Class;
-use crate::effects::{CommandResult, reject};
-use crate::id::{Incarnation, NodeId};
+use crate::command::late_writer;
+use crate::effects::{CommandResult, Effects, reject};
+use crate::id::{FileKey, Incarnation, NodeId, ShareId};
 use crate::outcome::{Outcome, Rejection};
 use crate::record::{
-    CephSession, FENCE_REASON_BYTES_MAX, FenceSettings, MountAddress, NodeFence, NodeMounts,
-    NodeStorage,
+    CephSession, FENCE_REASON_BYTES_MAX, FenceSettings, LateWriter, MountAddress, NodeFence,
+    NodeMounts, NodeStorage, NodeWatchdog, UnfencedNode,
 };
 use crate::state::{RecordKey, State};
 
@@ -50,6 +51,41 @@ pub enum FenceCommand {
         /// The addresses.
         addresses: Vec<MountAddress>,
     },
+    /// Like `NodeEnd`, for a silent node that no fence has cut off from all its storage. The files
+    /// that it may still change are blocked.
+    EndUnfenced {
+        /// The incarnation.
+        unfenced: UnfencedNode,
+        /// Most opens that have their turn with this command.
+        at_most: u32,
+    },
+    /// An unfenced incarnation cannot write any more, so its files are free.
+    Release {
+        /// The node.
+        node: NodeId,
+        /// The incarnation that has ended.
+        incarnation: Incarnation,
+    },
+    /// A node announces files that it will open for changes without the log.
+    MayChange {
+        /// The node.
+        node: NodeId,
+        /// Its present incarnation.
+        by: Incarnation,
+        /// Each file with its share and path.
+        files: Vec<(FileKey, ShareId, String)>,
+    },
+    /// A node has no change of these files left but through recorded opens.
+    Settled {
+        /// The node.
+        node: NodeId,
+        /// Its present incarnation.
+        by: Incarnation,
+        /// Its records, as it has read them.
+        writers: Vec<LateWriter>,
+    },
+    /// A node reports that it has armed its watchdog.
+    Watchdog(NodeWatchdog),
 }
 
 impl FenceCommand {
@@ -57,14 +93,37 @@ impl FenceCommand {
         match self {
             // A forgotten session would not be evicted.
             Self::Set { .. } | Self::Storage { .. } | Self::Addresses { .. } => Class::Persistent,
+            // As NodeEnd. An operator's confirmation would be undone.
+            Self::EndUnfenced { .. } | Self::Release { .. } => Class::Persistent,
+            // As the opens that it stands for. The node settles its files again.
+            Self::MayChange { .. } | Self::Settled { .. } => Class::Volatile,
+            // Without it the files of the node are blocked, and the node reports it again.
+            Self::Watchdog(_) => Class::Volatile,
             // It is only displayed, and reported again after the next try.
             Self::Failure { .. } => Class::Volatile,
         }
     }
 }
 
-pub(crate) fn apply(state: &mut State, command: &FenceCommand) -> CommandResult {
+pub(crate) fn apply(state: &mut State, fx: &mut Effects, command: &FenceCommand) -> CommandResult {
     match command {
+        FenceCommand::EndUnfenced { unfenced, at_most } => {
+            return late_writer::end_unfenced(state, fx, unfenced, *at_most);
+        }
+        FenceCommand::Release { node, incarnation } => {
+            return late_writer::release(state, fx, *node, *incarnation);
+        }
+        FenceCommand::MayChange { node, by, files } => {
+            return late_writer::announce(state, fx, (*node, *by), files);
+        }
+        FenceCommand::Settled { node, by, writers } => {
+            return late_writer::settle(state, fx, (*node, *by), writers);
+        }
+        FenceCommand::Watchdog(watchdog) => {
+            check_live(state, watchdog.node, watchdog.incarnation)?;
+            state.watchdogs.insert(watchdog.node, *watchdog);
+            state.touch(RecordKey::NodeWatchdog(watchdog.node));
+        }
         FenceCommand::Set {
             settings,
             instead_of,
@@ -153,6 +212,13 @@ impl State {
     #[must_use]
     pub fn fence_settings(&self) -> Option<&FenceSettings> {
         self.fence_settings.as_ref()
+    }
+
+    /// The timeout of the watchdog that a node's present incarnation has armed.
+    #[must_use]
+    pub fn watchdog_timeout_ms(&self, node: NodeId) -> Option<u64> {
+        let (watchdog, node) = (self.watchdogs.get(&node)?, self.node(node)?);
+        (watchdog.incarnation == node.incarnation).then_some(watchdog.timeout_ms)
     }
 
     /// The storage that an incarnation has reported.

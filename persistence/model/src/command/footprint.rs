@@ -191,6 +191,7 @@ impl Command {
             } => plain(Subject::Lease(*lease)),
             Self::NodeJoin { .. }
             | Self::NodeEnd { .. }
+            | Self::Fence(crate::FenceCommand::EndUnfenced { .. })
             | Self::Expire { .. }
             | Self::ReclaimWaits(..) => plain(Subject::AllOpens),
             Self::Incident(_) => everywhere(Subject::Configuration),

@@ -138,10 +138,15 @@ const fn of_shadow_copy(step: &ShadowCommand) -> u16 {
 }
 
 const fn of_fence(change: &FenceCommand) -> u16 {
-    use FenceCommand::{Addresses, Failure, Set, Storage};
+    use FenceCommand::{
+        Addresses, EndUnfenced, Failure, MayChange, Release, Set, Settled, Storage, Watchdog,
+    };
     match change {
         Set { .. } | Storage { .. } | Failure { .. } => level::OPTIONS_AND_FENCES,
         Addresses { .. } => level::MOUNT_ADDRESSES,
+        EndUnfenced { .. } | Release { .. } | MayChange { .. } | Settled { .. } | Watchdog(_) => {
+            level::BLOCKED_FILES
+        }
     }
 }
 

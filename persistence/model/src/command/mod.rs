@@ -26,6 +26,7 @@ pub(crate) mod handle_state;
 pub(crate) mod incident;
 pub(crate) mod interrupted_rename;
 pub(crate) mod kernel_handle;
+pub(crate) mod late_writer;
 pub(crate) mod lock;
 pub(crate) mod node;
 pub(crate) mod node_end;

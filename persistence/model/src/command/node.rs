@@ -6,7 +6,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use super::incident;
+use super::{incident, late_writer};
 use crate::{
     arbiter::{
         addresses::assign,
@@ -52,6 +52,8 @@ pub(crate) fn join(
         name.to_owned()
     };
     super::storage::before_serving(state, fx, None);
+    // A node joins only when its earlier incarnations cannot write.
+    late_writer::forget(state, fx, id);
     if state.node(id).is_some_and(Node::is_live) {
         declare(state, fx, id);
     }
@@ -269,6 +271,9 @@ pub(crate) fn remove(state: &mut State, id: NodeId) -> CommandResult {
     if state.node_mounts.remove(&id).is_some() {
         state.touch(RecordKey::NodeMounts(id));
     }
+    if state.watchdogs.remove(&id).is_some() {
+        state.touch(RecordKey::NodeWatchdog(id));
+    }
     if state.node_fences.remove(&id).is_some() {
         state.touch(RecordKey::NodeFence(id));
     }
@@ -278,6 +283,9 @@ pub(crate) fn remove(state: &mut State, id: NodeId) -> CommandResult {
 /// Nothing that this incarnation proposes counts any more; its duties go to others.
 fn declare(state: &mut State, fx: &mut Effects, id: NodeId) {
     mark_down(state, fx, id);
+    if state.unfenced_incarnation(id).is_none() {
+        late_writer::forget(state, fx, id);
+    }
     // While its sessions are known.
     assign(state, fx);
     hand_out_deletes(state, fx, None);

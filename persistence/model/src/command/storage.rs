@@ -232,6 +232,9 @@ impl State {
     // which its client could not reconnect.
     /// The time from which a disconnected handle's timeout must run again, if any.
     pub(crate) fn end_of_outage(&self, open: &Open, now: LogTime) -> Option<LogTime> {
+        if self.waits_for_unfenced_node(open) {
+            return Some(now);
+        }
         let since = open.away.as_ref().filter(|_| open.is_persistent())?.since;
         let share = self.live_share_of(open);
         if self.has_outage(share) {

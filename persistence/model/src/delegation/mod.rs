@@ -18,6 +18,7 @@ mod table;
 pub use flush::WithLocks;
 pub use table::LocalRule;
 
+use crate::arbiter::blocked::LocalChange;
 use crate::command::Command;
 use crate::effects::{CommandResult, Effects};
 use crate::id::{FileKey, Incarnation, LogTime, ShareId};
@@ -35,6 +36,8 @@ pub struct Permit<'a> {
     pub uses: &'a dyn Fn(Grip) -> bool,
     /// No READ or WRITE that was admitted earlier can still reach the files of the command.
     pub is_settled: bool,
+    /// Whether the node may begin a change that no recorded open shows.
+    pub may_change: &'a dyn Fn(&State, LocalChange) -> bool,
 }
 
 impl State {
@@ -47,7 +50,12 @@ impl State {
         command: &Command,
         permit: Permit<'_>,
     ) -> Option<Outcome> {
-        match command.local_rule().filter(|_| self.delegates())? {
+        let rule = command.local_rule().filter(|_| self.delegates())?;
+        let is_hidden = (command.local_change()).is_some_and(|it| !(permit.may_change)(self, it));
+        if is_hidden || self.blocked_by(command).is_some() {
+            return None;
+        }
+        match rule {
             LocalRule::Open => self.open_here(now, command, permit),
             LocalRule::Create => self.create_here(now, command, permit),
             LocalRule::Lock => self.lock_here(now, command, permit),

@@ -168,3 +168,14 @@ impl NodeMounts {
             && self.addresses.iter().map(text).sum::<usize>() <= SESSION_TEXT_BYTES_MAX
     }
 }
+
+/// An incarnation has armed its watchdog. Stays after its end, until the next one reports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NodeWatchdog {
+    /// The node.
+    pub node: NodeId,
+    /// The incarnation.
+    pub incarnation: Incarnation,
+    /// Its machine is reset at most so long after its node lease has expired.
+    pub timeout_ms: u64,
+}

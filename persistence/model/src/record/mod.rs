@@ -19,6 +19,7 @@ pub mod handle_state;
 pub(crate) mod incidents;
 pub(crate) mod journal;
 pub mod kernel_handle;
+mod late_writer;
 pub mod lease;
 pub mod lock;
 pub mod lock_page;
@@ -52,11 +53,12 @@ pub use delete::{DeleteId, PendingDelete};
 pub use domain::Domain;
 pub use fence::{
     CEPH_FENCE, CephSession, FENCE_REASON_BYTES_MAX, FenceSettings, MountAddress, NodeFence,
-    NodeMounts, NodeStorage,
+    NodeMounts, NodeStorage, NodeWatchdog,
 };
 pub use file::{FileState, Link};
 pub use group::Group;
 pub use kernel_handle::KernelHandle;
+pub use late_writer::{LateWriter, UnfencedNode};
 pub use lease::{Lease, Leases};
 pub use lock::{ByteRangeLock, LockSequence, LockSequences};
 pub use lock_page::{LockPage, StackedLock};

@@ -70,6 +70,9 @@ enum Record {
     Journal(JournalRecord),
     JournalsBegun(BTreeMap<ShareId, u64>),
     AclStore(crate::record::AclStore),
+    LateWriter(crate::record::LateWriter),
+    UnfencedNode(crate::record::UnfencedNode),
+    NodeWatchdog(crate::record::NodeWatchdog),
 }
 
 /// A state in the making.
@@ -145,6 +148,9 @@ impl Record {
             Kind::StorageHistory => Self::StorageHistory(envelope::decode(kind, value)?),
             Kind::Journal => Self::Journal(envelope::decode(kind, value)?),
             Kind::AclStore => Self::AclStore(envelope::decode(kind, value)?),
+            Kind::LateWriter => Self::LateWriter(envelope::decode(kind, value)?),
+            Kind::NodeWatchdog => Self::NodeWatchdog(envelope::decode(kind, value)?),
+            Kind::UnfencedNode => Self::UnfencedNode(envelope::decode(kind, value)?),
             Kind::JournalsBegun => Self::JournalsBegun(envelope::decode(kind, value)?),
             Kind::Command | Kind::Applied => return Err(DecodeError::Key),
         })
@@ -190,6 +196,9 @@ impl Record {
             Self::Incidents(_) => RecordKey::Incidents,
             Self::StorageHistory(_) => RecordKey::StorageHistory,
             Self::AclStore(r) => RecordKey::AclStore(r.marker),
+            Self::LateWriter(r) => RecordKey::LateWriter(r.node, r.file),
+            Self::NodeWatchdog(r) => RecordKey::NodeWatchdog(r.node),
+            Self::UnfencedNode(r) => RecordKey::UnfencedNode(r.node),
             Self::JournalsBegun(_) => RecordKey::JournalsBegun,
             Self::Journal(r) => RecordKey::Journal(r.file),
         }
@@ -263,6 +272,9 @@ impl Loader {
             Record::Incidents(r) => load_once(&mut state.incidents, r),
             Record::StorageHistory(r) => load_once(&mut state.storage_history, r),
             Record::AclStore(r) => state.acl_stores.insert(r.marker, r).is_none(),
+            Record::LateWriter(r) => state.late_writers.insert((r.node, r.file), r).is_none(),
+            Record::NodeWatchdog(r) => state.watchdogs.insert(r.node, r).is_none(),
+            Record::UnfencedNode(r) => state.unfenced.insert(r.node, r).is_none(),
             Record::JournalsBegun(r) => load_once(&mut state.journals_begun, r),
             Record::Journal(r) => state.journals.insert(r.file, r).is_none(),
             Record::Lease(r) => {

@@ -95,6 +95,9 @@ pub(crate) enum RecordKey {
     Journal(FileKey),
     JournalsBegun,
     AclStore(Guid),
+    LateWriter(NodeId, FileKey),
+    UnfencedNode(NodeId),
+    NodeWatchdog(NodeId),
 }
 
 /// The replicated state. Changed by `apply` only.
@@ -148,6 +151,9 @@ pub struct State {
     /// How many failover journals each share has had.
     pub(crate) journals_begun: BTreeMap<ShareId, u64>,
     pub(crate) acl_stores: BTreeMap<Guid, crate::record::AclStore>,
+    pub(crate) late_writers: BTreeMap<(NodeId, FileKey), crate::record::LateWriter>,
+    pub(crate) unfenced: BTreeMap<NodeId, crate::record::UnfencedNode>,
+    pub(crate) watchdogs: BTreeMap<NodeId, crate::record::NodeWatchdog>,
     /// The files that were last stored with their leases apart: see `split_files.rs`.
     stored_split: BTreeSet<FileKey>,
     /// Locks that do not fit into the records of their opens: see `locks.rs`.
@@ -222,6 +228,9 @@ impl PartialEq for State {
             && self.storage_history == o.storage_history
             && self.journals_begun == o.journals_begun
             && self.acl_stores == o.acl_stores
+            && self.late_writers == o.late_writers
+            && self.unfenced == o.unfenced
+            && self.watchdogs == o.watchdogs
             && self.journals == o.journals
             && self.lock_pages == o.lock_pages
     }
@@ -323,7 +332,10 @@ impl State {
             .chain(keys(&self.kernel_handles, RecordKey::KernelHandle))
             .chain(self.lease_keys())
             .chain(keys(&self.handle_states, RecordKey::HandleState))
-            .chain(self.record_keys_of_run_time_state());
+            .chain(self.record_keys_of_run_time_state())
+            .chain((self.late_writers.keys()).map(|k| RecordKey::LateWriter(k.0, k.1)))
+            .chain(keys(&self.unfenced, RecordKey::UnfencedNode))
+            .chain(keys(&self.watchdogs, RecordKey::NodeWatchdog));
         keys.filter(|k| !self.is_stored_in_options(k))
             .filter_map(|k| self.encode_record(&k).map(|v| (k.to_bytes(), v)))
             .collect()
@@ -421,6 +433,9 @@ impl State {
             K::StorageHistory => encode_unless_empty(Kind::StorageHistory, &self.storage_history),
             K::JournalsBegun => encode_unless_empty(Kind::JournalsBegun, &self.journals_begun),
             K::AclStore(k) => encode(Kind::AclStore, self.acl_stores.get(k)),
+            K::LateWriter(n, f) => encode(Kind::LateWriter, self.late_writers.get(&(*n, *f))),
+            K::NodeWatchdog(k) => encode(Kind::NodeWatchdog, self.watchdogs.get(k)),
+            K::UnfencedNode(k) => encode(Kind::UnfencedNode, self.unfenced.get(k)),
             K::Journal(k) => encode(Kind::Journal, self.journals.get(k)),
         }
     }
@@ -487,6 +502,13 @@ impl RecordKey {
             Self::Snapshots(k) => with(Kind::Snapshots, &k.0.to_be_bytes()),
             Self::ShadowSet(k) => with(Kind::ShadowSet, &k.0),
             Self::AclStore(k) => with(Kind::AclStore, &k.0),
+            Self::LateWriter(node, file) => {
+                let mut key = file_key(Kind::LateWriter, file);
+                key.splice(1..1, node.0.to_be_bytes());
+                key
+            }
+            Self::NodeWatchdog(k) => with(Kind::NodeWatchdog, &k.0.to_be_bytes()),
+            Self::UnfencedNode(k) => with(Kind::UnfencedNode, &k.0.to_be_bytes()),
             Self::KeptOffers => vec![Kind::KeptOffers as u8],
             Self::Keytabs => vec![Kind::Keytabs as u8],
             Self::RemovedShares => vec![Kind::RemovedShares as u8],

@@ -405,7 +405,9 @@ impl State {
             .named_streams(&delete.file)
             .flat_map(|stream| stream.opens.iter())
             .filter_map(|id| self.open(*id));
-        delete.file != delete.file.unnamed() || !opens.any(by_this_name)
+        // A late unlink of the unfenced node would remove the next file of that name.
+        !self.is_blocked(delete.file)
+            && (delete.file != delete.file.unnamed() || !opens.any(by_this_name))
     }
 
     /// Tells whether this name of a file or of a stream's file, or the stream, is marked for

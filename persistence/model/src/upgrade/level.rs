@@ -119,3 +119,5 @@ pub(crate) const LEAVING_CHILDREN: u16 = 8;
 pub(crate) const OWN_RECORDS: u16 = 9;
 /// The records hold where the ACLs of each share are.
 pub(crate) const ACL_STORES: u16 = 9;
+/// The files that an unfenced node may still change are recorded and blocked.
+pub(crate) const BLOCKED_FILES: u16 = 9;

@@ -4,11 +4,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Everything that may happen.
-pub const KINDS: [&str; 24] = [
+pub const KINDS: [&str; 26] = [
     "node_up",
     "node_down",
     "node_draining",
     "node_addresses",
+    "files_blocked",
+    "files_released",
     "public_address",
     "share_changed",
     "share_moved",

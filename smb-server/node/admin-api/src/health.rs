@@ -67,7 +67,7 @@ codes! {
     NoFileServer "no_file_server" Critical "The cluster has only voters, and no node that serves clients.";
     NoLogonMethod "no_logon_method" Critical "NTLM is off, and the cluster has no Kerberos keys.";
     NodeDown "node_down" Critical "A node is down.";
-    FenceFailed "fence_failed" Critical "An unresponsive node cannot be fenced, so its handles stay blocked.";
+    FenceFailed "fence_failed" Critical "An unresponsive node cannot be fenced, so its handles, or the files that it could write, stay blocked.";
     NodeUnreachable "node_unreachable" Critical "A node is listed as up, but does not answer this node.";
     NodeNotServing "node_not_serving" Critical "A node runs, but serves no client.";
     StorageNotMounted "storage_not_mounted" Critical "A node cannot mount a CephFS.";

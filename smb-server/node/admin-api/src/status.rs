@@ -165,7 +165,7 @@ pub struct NodeView {
     /// The newest format level that it was heard to know.
     #[serde(default)]
     pub newest_level: Option<u16>,
-    /// It is silent and cannot be declared dead: why its fence fails.
+    /// It is silent and not fenced, so its handles or files are blocked: the reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence_failure: Option<String>,
 }

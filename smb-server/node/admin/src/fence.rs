@@ -20,6 +20,12 @@ pub(super) async fn confirm_dead(
     Ok(Json(Done { done: true }))
 }
 
+/// Why the handles or files of a node are blocked until an operator confirms its death.
+pub(super) fn failure(records: &persistence_model::State, node: NodeId) -> Option<&str> {
+    let unfenced = records.unfenced_incarnation(node);
+    (records.fence_failure(node)).or(unfenced.map(|_| "no fence covers its storage"))
+}
+
 pub(super) async fn detect(State(admin): State<Arc<Admin>>) -> Json<Added> {
     Json(Added {
         done: true,

@@ -111,7 +111,7 @@ fn look_at_records(admin: &Admin) {
     let unfenced = admin.store.with_state(|state| {
         let nodes = state.nodes();
         nodes
-            .filter_map(|node| state.fence_failure(node.id))
+            .filter_map(|node| super::fence::failure(state, node.id))
             .count()
     });
     set("holdfast_nodes_fence_failed", unfenced as u64);

@@ -146,7 +146,7 @@ fn node_views(state: &Records, own: &StoreStatus, quorum: &Quorum) -> Vec<NodeVi
                 NodeState::Down => status::NodeState::Down,
             },
             reach: reach(quorum, node.id),
-            fence_failure: state.fence_failure(node.id).map(str::to_owned),
+            fence_failure: super::fence::failure(state, node.id).map(str::to_owned),
             incarnation: node.incarnation.0,
             smb: node.addresses.smb.clone(),
             admin: node.addresses.admin,

@@ -274,7 +274,8 @@ pub struct Takeover {
     /// its last renewal.
     pub lease_ms: u64,
     /// The last fence level: `{ kind = "command", program, args, timeout_ms }`, `{ kind =
-    /// "watchdog", device, timeout_ms }` or `{ kind = "none" }`.
+    /// "watchdog", device, timeout_ms }` or `{ kind = "none" }`. `{ kind = "unsafe-assume-dead" }`
+    /// lets the files of a silent node fail over without a fence, which can corrupt them.
     pub fence: FenceConfig,
     /// A node that fails three times within this many seconds takes no clients for as long, unless
     /// it is the last file server. 0: never.
@@ -295,7 +296,7 @@ impl Default for Takeover {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, tag = "kind", rename_all = "lowercase")]
 pub enum FenceConfig {
-    /// The lease alone.
+    /// The files that a silent node could write are blocked.
     #[default]
     None,
     /// A command that must succeed.
@@ -315,6 +316,9 @@ pub enum FenceConfig {
         /// After which it resets the machine, ms.
         timeout_ms: u64,
     },
+    /// The lease alone: a late write of a silent node can overwrite newer data.
+    #[serde(rename = "unsafe-assume-dead")]
+    UnsafeAssumeDead,
 }
 
 impl Config {
@@ -440,6 +444,7 @@ impl Config {
     pub fn fence(&self) -> Fence {
         match &self.takeover.fence {
             FenceConfig::None => Fence::None,
+            FenceConfig::UnsafeAssumeDead => Fence::UnsafeAssumeDead,
             FenceConfig::Command {
                 program,
                 args,

@@ -5,6 +5,7 @@
 mod progress;
 pub mod repeated;
 mod service;
+mod watchdog;
 
 use std::{
     io::{IsTerminal as _, Write as _},
@@ -15,7 +16,7 @@ use std::{
 use admin_api::{Secret, doctor::Verdict};
 use clap::Args;
 use holdfast_base::{
-    config::{Config, Ports},
+    config::{Config, FenceConfig, Ports},
     data::{data_dir, identity},
     exit::{CANNOT_CREATE, CONFIG, DATA, Failure, USAGE},
 };
@@ -90,6 +91,10 @@ pub struct SetupArgs {
         value_name = "NAME=DIR[,for=USE][,ca][,scaleout][,encrypt]"
     )]
     pub shares: Vec<ShareArg>,
+    /// Let the hardware watchdog reset this machine if its node falls silent, so that its open
+    /// files fail over without an operator
+    #[arg(long, conflicts_with = "voter_only")]
+    pub watchdog: bool,
     /// Succeed if this machine is a node already; only its service is then started
     #[arg(long)]
     pub if_missing: bool,
@@ -188,6 +193,13 @@ fn kept_config(args: &SetupArgs) -> Result<Config, Failure> {
     let config = Config::read(file)?;
     let is_served = |address| config.listen.smb.iter().any(|at| at.ip() == address);
     let is_named = args.name.as_ref().is_none_or(|name| *name == config.name);
+    if args.watchdog && !matches!(config.takeover.fence, FenceConfig::Watchdog { .. }) {
+        let message = format!(
+            "{} exists, without a watchdog: set takeover.fence in it (docs/operations/fencing.md)",
+            file.display()
+        );
+        return Err(Failure::new(USAGE, message));
+    }
     if is_named && (config.voter_only || !args.voter_only) && args.address.is_none_or(is_served) {
         return Ok(config);
     }
@@ -214,10 +226,9 @@ fn new_config(args: &SetupArgs) -> Result<Config, Failure> {
     };
     let data_dir = std::path::absolute(&args.data_dir)
         .map_err(|e| Failure::file("use", &args.data_dir, &e))?;
-    Ok(Config {
-        voter_only: args.voter_only,
-        ..Config::on_address(name, data_dir, address, PORTS)
-    })
+    let mut config = Config::on_address(name, data_dir, address, PORTS);
+    (config.voter_only, config.takeover.fence) = (args.voter_only, watchdog::choose(args)?);
+    Ok(config)
 }
 
 fn machine_name() -> String {
@@ -518,6 +529,13 @@ fn text(config: &Config) -> String {
     } else {
         ""
     };
+    let fence = match &config.takeover.fence {
+        FenceConfig::Watchdog { device, timeout_ms } => format!(
+            "[takeover]\nfence = {{ kind = \"watchdog\", device = {}, timeout_ms = {timeout_ms} }}",
+            quoted(device.display().to_string())
+        ),
+        _ => "#[takeover]\n#fence = { kind = \"command\", program = \"/usr/share/holdfast/fence/ipmi\", timeout_ms = 15000 }".to_owned(),
+    };
     format!(
         "\
 # One node of a Holdfast cluster. Manage shares and users with `holdfast share` and
@@ -537,10 +555,9 @@ admin = {}
 # Raft replication between the nodes.
 raft = {}
 
-# Fencing stops an unresponsive machine before its clients fail over. Prefer
+# Without a fence, the files that an unresponsive machine was writing wait for an operator. Prefer
 # `holdfast cluster set fence=ipmi`; a fence in this file is tried last.
-#[takeover]
-#fence = {{ kind = \"command\", program = \"/usr/share/holdfast/fence/ipmi\", timeout_ms = 15000 }}
+{fence}
 ",
         quoted(config.name.clone()),
         quoted(config.data_dir.display().to_string()),
@@ -573,6 +590,10 @@ mod tests {
         let file = dir.path().join("holdfast.toml");
         let mut config = example_config();
         config.name = "a \"quoted\" name".to_owned();
+        config.takeover.fence = FenceConfig::Watchdog {
+            device: "/dev/watchdog0".into(),
+            timeout_ms: 30_000,
+        };
         let written = NewFile::write(&file, &config).unwrap();
         assert_eq!(Config::read(&file).unwrap(), config);
         assert!(

@@ -5,6 +5,7 @@
 
 mod children;
 mod drill;
+mod fence;
 mod forwarder;
 mod layout;
 mod show;

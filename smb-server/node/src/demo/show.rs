@@ -246,10 +246,21 @@ pub(crate) async fn live(
         for line in handle_exits(plans, children, args.drill) {
             print_line(is_json, bar.as_ref(), &line);
         }
+        if is_json && args.no_fence {
+            continue;
+        }
+        let looks = plans.iter().map(|plan| ask(plan, GetStatus, LOOK_MAX));
+        let statuses = futures::future::join_all(looks).await;
+        let statuses: Vec<_> = (plans.iter().zip(statuses.into_iter().map(Result::ok))).collect();
+        if let Some(best) = best(&statuses).filter(|(_, it)| it.serving && !args.no_fence) {
+            for line in super::fence::run(best, plans, children).await {
+                print_line(is_json, bar.as_ref(), &line);
+            }
+        }
         if is_json {
             continue;
         }
-        let mut line = status_line(plans).await;
+        let mut line = status_line(&statuses);
         if let Some(forwarder) = forwarder
             && let Some(plan) = forwarder.node(plans)
             && let Some(pid) = children.pid(plan.number)
@@ -287,30 +298,28 @@ fn print_line(is_json: bool, bar: Option<&ProgressBar>, line: &str) {
     }
 }
 
+/// The node that has seen most knows best.
+fn best<'a>(statuses: &'a [(&NodePlan, Option<Status>)]) -> Option<(&'a NodePlan, &'a Status)> {
+    let answers = statuses.iter();
+    let answers = answers.filter_map(|(plan, status)| Some((*plan, status.as_ref()?)));
+    answers.max_by_key(|(_, status)| (status.serving, status.applied))
+}
+
 /// One line: leader, state of each node, opens.
-async fn status_line(plans: &[NodePlan]) -> String {
-    let looks = plans
-        .iter()
-        .map(|plan| async { (plan.number, ask(plan, GetStatus, LOOK_MAX).await.ok()) });
-    let statuses: Vec<(u8, Option<Status>)> = futures::future::join_all(looks).await;
-    // The node that has seen most knows best.
-    let Some(best) = statuses
-        .iter()
-        .filter_map(|(_, status)| status.as_ref())
-        .max_by_key(|status| (status.serving, status.applied))
-    else {
+fn status_line(statuses: &[(&NodePlan, Option<Status>)]) -> String {
+    let Some((_, best)) = best(statuses) else {
         return "no node answers".to_owned();
     };
     let leader = best.leader.map_or("none".to_owned(), |id| id.to_string());
     let nodes: Vec<String> = statuses
         .iter()
-        .map(|(number, status)| {
+        .map(|(plan, status)| {
             let word = match status {
                 Some(status) if status.serving => "serving",
                 Some(_) => "waiting",
                 None => "gone",
             };
-            format!("node {number} {word}")
+            format!("node {} {word}", plan.number)
         })
         .collect();
     format!(

@@ -26,7 +26,7 @@ use crate::{
     fs::{
         Caller, handle_state, handle_timeouts,
         target::record_path,
-        wait::{Freed, Holder, wait_for_holder},
+        wait::{Freed, Holder, wait_for_holder, wait_for_unfenced_node},
     },
     local_programs,
     state::Share,
@@ -138,6 +138,10 @@ async fn attempt(
                 if freed == Freed::No {
                     return Err(still_held(caller, node));
                 }
+            }
+            Outcome::MustWait { file } => {
+                drop(prepared);
+                wait_for_unfenced_node(caller, file, OpenId(reconnect.persistent)).await?;
             }
             Outcome::Refused(NtStatus::FILE_NOT_AVAILABLE)
                 if has_cached_writes(caller, reconnect) =>

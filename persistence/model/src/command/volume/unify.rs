@@ -54,6 +54,10 @@ impl Plan {
         let changing = members.iter().filter(|it| it.settings.volume.id != id);
         let shares: BTreeSet<ShareId> = changing.map(|share| share.id).collect();
         let mut affected = shares.iter().flat_map(|it| state.shares_containing(*it));
+        // The keys of blocked files contain their volume id.
+        if !state.unfenced.is_empty() {
+            return None;
+        }
         if !old_ids.remove(&id) || !affected.all(|share| is_released(state, share)) {
             return None;
         }

@@ -75,7 +75,9 @@ impl Config {
                 complete("takeover.fence.program", program)
             }
             FenceConfig::Watchdog { device, .. } => complete("takeover.fence.device", device),
-            FenceConfig::Command { .. } | FenceConfig::None => Ok(()),
+            FenceConfig::Command { .. } | FenceConfig::None | FenceConfig::UnsafeAssumeDead => {
+                Ok(())
+            }
         }
     }
 }

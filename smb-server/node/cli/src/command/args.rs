@@ -152,6 +152,9 @@ pub struct DemoArgs {
     /// Drain a node that fails three times within this time, for as long; 0: never
     #[arg(long, value_name = "SECONDS", env = "HOLDFAST_DEMO_QUARANTINE_S", default_value_t = holdfast_base::config::Takeover::default().quarantine_s)]
     pub quarantine_s: u64,
+    /// Do not kill an unresponsive node: for tests of a cluster without a fence
+    #[arg(long, env = "HOLDFAST_DEMO_NO_FENCE", hide = true)]
+    pub no_fence: bool,
     /// Close a connection whose client has acknowledged nothing for this long, ms
     #[arg(long, value_name = "MS", default_value_t = 20_000)]
     pub connection_silence_ms: u32,

@@ -40,7 +40,7 @@ pub enum NodeCommand {
     Lead(NodeArgs),
     /// Promote a learner to voter. New nodes are promoted automatically
     Promote(NodeArgs),
-    /// Confirm that an unresponsive node is dead when fencing fails. Power its machine off first
+    /// Confirm that an unresponsive node is dead when it is not fenced. Power its machine off first
     ConfirmDead(ConfirmDeadArgs),
     /// Remove a node permanently; a running node moves its clients first
     Remove(RemoveArgs),

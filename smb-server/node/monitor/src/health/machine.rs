@@ -171,6 +171,7 @@ fn settings(config: &Config) -> BTreeMap<String, String> {
         FenceConfig::None => "none",
         FenceConfig::Command { .. } => "command",
         FenceConfig::Watchdog { .. } => "watchdog",
+        FenceConfig::UnsafeAssumeDead => "unsafe-assume-dead",
     };
     let mut all = vec![
         ("takeover.lease_ms", config.takeover.lease_ms.to_string()),

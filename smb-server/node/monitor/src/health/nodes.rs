@@ -18,6 +18,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     // Without a quorum the records are out of date, and no node serves.
     if facts.quorum.is_confirmed {
         found.extend(facts.records.nodes().filter_map(|node| state(facts, node)));
+        found.extend((facts.records.unfenced_nodes()).map(|node| blocked_files(facts, node)));
         found.extend(not_started(facts));
         found.extend(no_file_server(facts));
     }
@@ -71,6 +72,30 @@ fn remedy(facts: &Facts<'_>, node: NodeId) -> Option<String> {
         }
         Reach::Unreachable(because) => because.clone(),
     })
+}
+
+/// Files that a finding names.
+const NAMED_FILES: usize = 3;
+
+fn blocked_files(facts: &Facts<'_>, node: NodeId) -> Finding {
+    let all = || facts.records.late_writers_of(node);
+    let named = all().take(NAMED_FILES).map(|it| {
+        let share = facts.records.name_of_share(it.share).unwrap_or("?");
+        format!("{share}\\{}", it.path)
+    });
+    let mut files = named.collect::<Vec<_>>().join(", ");
+    if let more @ 1.. = all().count().saturating_sub(NAMED_FILES) {
+        files += &format!(" and {more} more");
+    }
+    let name = facts.name(node.0);
+    Finding::new(
+        Code::FenceFailed,
+        format!("{name} is not fenced and may still write, so these files are blocked: {files}"),
+        format!(
+            "start or reconnect the node, or make sure that the machine is off and run `holdfast node confirm-dead {node}`"
+        ),
+    )
+    .at(node.0)
 }
 
 fn state(facts: &Facts<'_>, node: &Node) -> Option<Finding> {

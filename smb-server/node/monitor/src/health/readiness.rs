@@ -9,7 +9,9 @@ use admin_api::{
         ReadinessState::{self, NotReady, Ready, Unknown},
     },
 };
+use holdfast_base::config::FenceConfig;
 use holdfast_base::policy;
+use holdfast_storage::fence::check::without_fence;
 use persistence_model::{Node, NodeId};
 
 use super::Facts;
@@ -148,9 +150,14 @@ fn quorum(facts: &Facts<'_>) -> Option<ReadinessGap> {
 }
 
 fn fence_faults(facts: &Facts<'_>) -> Vec<Finding> {
-    let missing = tests(facts).find_map(|(_, test)| test.unprotected_share.as_ref()).map(|share| {
-let hint = "set a fence (docs/operations/fencing.md), or accept the risk of corruption with `holdfast cluster set readiness-ignore=fence`";
-Finding::new(Code::FenceMissing, format!("no fence protects share {share}"), hint) });
+    let unprotected = tests(facts).find_map(|(_, test)| test.unprotected_share.as_ref());
+    let missing = unprotected.map(|share| {
+        let effect = without_fence(facts.config.takeover.fence == FenceConfig::UnsafeAssumeDead);
+        let hint = "set a fence (docs/operations/fencing.md), or accept that with `holdfast \
+                    cluster set readiness-ignore=fence`";
+        let message = format!("no fence protects share {share}: {effect}");
+        Finding::new(Code::FenceMissing, message, hint)
+    });
     let failing = tests(facts).filter_map(|(node, test)| {
         let message = format!(
             "the fence would fail at {} ({})",

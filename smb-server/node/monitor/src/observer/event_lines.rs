@@ -2,7 +2,7 @@
 
 use admin_api::events::{EventLine, FILE_CHANGED};
 use persistence::EventPosition;
-use persistence_model::{BreakFailure, Event, FileKey};
+use persistence_model::{BreakFailure, Event, FileKey, NodeId};
 
 /// An event as a line.
 pub fn line_of(position: EventPosition, event: &Event) -> EventLine {
@@ -32,6 +32,7 @@ pub fn line_of(position: EventPosition, event: &Event) -> EventLine {
                 ..of("node_down", text)
             }
         }
+        Event::FilesBlocked { node, on } => files_blocked(*node, *on, line.clone()),
         Event::NodeDraining { node, on } => {
             let text = format!(
                 "node {node} {}",
@@ -262,6 +263,19 @@ pub fn line_of(position: EventPosition, event: &Event) -> EventLine {
             file: Some(words(file)),
             ..of(FILE_CHANGED, format!("file {} changed", words(file)))
         },
+    }
+}
+
+fn files_blocked(node: NodeId, on: bool, line: EventLine) -> EventLine {
+    let (kind, state) = match on {
+        true => ("files_blocked", "are blocked: it is not fenced"),
+        false => ("files_released", "are released"),
+    };
+    EventLine {
+        kind: kind.to_owned(),
+        text: format!("the files that node {node} could write {state}"),
+        node: Some(node.0),
+        ..line
     }
 }
 

@@ -47,11 +47,12 @@ pub fn add_waiting(all: &mut Vec<FailoverView>, records: &Records, now: LogTime)
         {
             let seconds = deadline.0.saturating_sub(now.0).div_ceil(1000);
             count(failover, HandleOutcome::Waiting, || {
-                waiting(
-                    records,
-                    open,
-                    format!("for its client to reconnect, for another {seconds} s"),
-                )
+                let reason = if records.waits_for_unfenced_node(open) {
+                    "for an unfenced node to return, or to be confirmed dead".to_owned()
+                } else {
+                    format!("for its client to reconnect, for another {seconds} s")
+                };
+                waiting(records, open, reason)
             });
         }
     }

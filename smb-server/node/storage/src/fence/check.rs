@@ -11,7 +11,7 @@ use holdfast_base::{
     remote_error::RemoteError,
 };
 use holdfast_ceph::key_remedy;
-use persistence::Store;
+use persistence::{Fence, Store};
 use persistence_model::{
     CEPH_FENCE, Command, FenceCommand, FenceSettings, Node, NodeId, Outcome, Share,
 };
@@ -33,6 +33,16 @@ pub fn find_programs(settings: &FenceSettings) -> Result<(), FenceError> {
         .try_for_each(|found| found.map(drop))
 }
 
+/// What the loss of a machine means for a share that no fence protects.
+#[must_use]
+pub const fn without_fence(assumes_dead: bool) -> &'static str {
+    if assumes_dead {
+        "a frozen machine could finish a write after a failover and corrupt a file"
+    } else {
+        "when a machine fails, the files that it was writing wait until it returns or an operator confirms its death"
+    }
+}
+
 /// Why this node could not run one of its fence programs.
 pub fn missing_program(store: &Store, config: &Config) -> Option<String> {
     let settings = store.with_state(|state| state.fence_settings().cloned());
@@ -42,7 +52,7 @@ pub fn missing_program(store: &Store, config: &Config) -> Option<String> {
             args: Vec::new(),
             timeout: CHECK_MAX,
         }),
-        FenceConfig::None | FenceConfig::Watchdog { .. } => None,
+        FenceConfig::None | FenceConfig::UnsafeAssumeDead | FenceConfig::Watchdog { .. } => None,
     };
     let of_cluster = settings.and_then(|settings| find_programs(&settings).err());
     of_cluster
@@ -210,7 +220,7 @@ impl Fencer {
         if let Some((share, _)) = on(false).filter(|_| !has_more) {
             findings.push(Finding::doubtful(
                 "fence",
-                format!("none is configured, and {share} is continuously available: a frozen machine could finish a write after a failover and corrupt a file"),
+                format!("none is configured, and {share} is continuously available: {}", without_fence(self.configured == Fence::UnsafeAssumeDead)),
                 "`holdfast cluster set fence=NAME`: docs/operations/fencing.md has a fence for each kind of machine",
             ));
         }
@@ -231,7 +241,7 @@ impl Fencer {
             Level::Program(program) => {
                 join_all(others.iter().map(|node| examine_program(program, node))).await
             }
-            Level::Watchdog => vec![Finding::good("fence", "a watchdog is configured")],
+            Level::Watchdog(_) => vec![Finding::good("fence", "a watchdog is configured")],
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Why a fence has failed, or would fail.
 
-use std::{error::Error, path::PathBuf};
+use std::path::PathBuf;
 
 use holdfast_base::{may_hang::NoResult, programs::ProgramError};
 use holdfast_ceph::{CephError, EvictionError};
@@ -25,9 +25,6 @@ pub enum FenceError {
     /// The CephFS sessions cannot be passed to a program.
     #[error(transparent)]
     EncodeSessions(serde_json::Error),
-    /// The watchdog has not reset the machine.
-    #[error(transparent)]
-    Watchdog(Box<dyn Error + Send + Sync>),
     /// An eviction has failed.
     #[error(transparent)]
     Eviction(EvictionError),

@@ -10,6 +10,7 @@ mod programs;
 pub mod readiness;
 
 use std::{
+    path::Path,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -17,7 +18,7 @@ use std::{
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_ceph::Ceph;
 use persistence::{Fence, FenceAgent, Store};
-use persistence_model::{CEPH_FENCE, FenceSettings, Node, NodeId};
+use persistence_model::{CEPH_FENCE, CephSession, FenceSettings, Node, NodeId, Share};
 
 use self::programs::Program;
 
@@ -29,8 +30,8 @@ enum Level {
     /// Evicts its CephFS sessions.
     Ceph,
     Program(Program),
-    /// Waits until the watchdog has reset its machine.
-    Watchdog,
+    /// Waits so long, until the watchdog has reset its machine.
+    Watchdog(Duration),
 }
 
 /// Fences nodes while this one leads.
@@ -74,7 +75,7 @@ impl Fencer {
             name => Level::Program(Program::named(name, self.timeout())),
         };
         let last = match self.configured.clone() {
-            Fence::None => None,
+            Fence::None | Fence::UnsafeAssumeDead => None,
             Fence::Command {
                 program,
                 args,
@@ -84,18 +85,55 @@ impl Fencer {
                 args,
                 timeout,
             })),
-            Fence::Watchdog { .. } => Some(Level::Watchdog),
+            Fence::Watchdog { timeout, .. } => Some(Level::Watchdog(timeout)),
         };
         let settings = self.settings();
         settings.levels.iter().map(named).chain(last).collect()
     }
 
+    /// The levels that apply to another node. A watchdog counts only if that node has armed one.
+    fn levels_for(&self, node: NodeId) -> Vec<Level> {
+        let mut levels = self.levels();
+        self.store.with_state(|state| {
+            if state.blocks_files() {
+                levels.retain(|level| !matches!(level, Level::Watchdog(_)));
+                let timeout = state.watchdog_timeout_ms(node).map(Duration::from_millis);
+                levels.extend(timeout.map(Level::Watchdog));
+            }
+        });
+        levels
+    }
+
     /// Tells whether the levels cut a node off from all its storage.
     fn covers(&self, node: NodeId) -> bool {
-        let storage = self.ceph.storage_of(node);
-        self.levels().iter().any(|level| match level {
-            Level::Ceph => !storage.has_other && !storage.ceph.is_empty(),
-            Level::Program(_) | Level::Watchdog => true,
+        self.levels_for(node).iter().any(|level| match level {
+            Level::Ceph => self.uses_only_ceph(node),
+            Level::Program(_) | Level::Watchdog(_) => true,
+        })
+    }
+
+    /// Tells whether an eviction cuts a node off from every share that other nodes could serve. A
+    /// node without sessions may not have reported its storage.
+    fn uses_only_ceph(&self, node: NodeId) -> bool {
+        let (storage, volumes) = (self.ceph.storage_of(node), self.ceph_volumes(node));
+        let is_covered = |share: &Share| volumes.contains(&share.settings.volume.id);
+        !storage.has_other
+            && !storage.ceph.is_empty()
+            && self
+                .store
+                .with_state(|state| state.shares().all(is_covered))
+    }
+
+    /// The volumes of the shares whose roots are on a node's CephFS mounts.
+    fn ceph_volumes(&self, node: NodeId) -> Vec<u64> {
+        let sessions = self.ceph.storage_of(node).ceph;
+        self.store.with_state(|state| {
+            let volume_of = |session: &CephSession| {
+                let share = &state.share(session.share)?.settings;
+                let (mount, root) = (Path::new(&session.mount_point), Path::new(&share.path));
+                (mount == root || !mount.starts_with(root)).then_some(share.volume.id)
+            };
+            sessions.iter().filter_map(volume_of).collect()
         })
     }
 
@@ -104,7 +142,7 @@ impl Fencer {
         if node.is_voter_only() {
             return Ok(());
         }
-        let (levels, storage) = (self.levels(), self.ceph.storage_of(node.id));
+        let (levels, storage) = (self.levels_for(node.id), self.ceph.storage_of(node.id));
         let (mounts, mut failures) = (self.ceph.mounts_of(node.id), Vec::new());
         for (number, level) in levels.iter().enumerate() {
             let done = match level {
@@ -114,15 +152,14 @@ impl Fencer {
                     .await
                     .map_err(FenceError::Eviction),
                 Level::Program(program) => program.fence(node, &mounts).await,
-                Level::Watchdog => self
-                    .configured
-                    .fence(node)
-                    .await
-                    .map_err(|error| FenceError::Watchdog(error.into())),
+                // It last fed its watchdog while it had its lease, which has expired.
+                Level::Watchdog(timeout) => {
+                    tokio::time::sleep(*timeout).await;
+                    Ok(())
+                }
             };
-            // An eviction does not cut a node off from other storage, so another level must. A node
-            // without sessions may not have reported its storage.
-            let needs_more = storage.has_other || storage.ceph.is_empty();
+            // An eviction does not cut a node off from other storage, so another level must.
+            let needs_more = !self.uses_only_ceph(node.id);
             let is_partial = matches!(level, Level::Ceph) && needs_more && levels.len() > 1;
             match done {
                 Ok(()) if is_partial => {}
@@ -156,6 +193,11 @@ impl FenceAgent for Agent {
 
     fn covers(&self, node: NodeId) -> bool {
         self.0.upgrade().is_some_and(|fencer| fencer.covers(node))
+    }
+
+    fn covered_volumes(&self, node: NodeId) -> Vec<u64> {
+        let fencer = self.0.upgrade().filter(|fencer| fencer.ceph.evicts());
+        fencer.map_or_else(Vec::new, |fencer| fencer.ceph_volumes(node))
     }
 
     fn prepare(&self, node: NodeId) {

@@ -6,7 +6,6 @@ use admin_api::readiness::FenceTest;
 use futures::future::join_all;
 use holdfast_base::may_hang;
 use holdfast_ceph::{Ceph, recovery};
-use persistence::Fence;
 use persistence_model::{Event, Node, ShareId};
 use smb_backend::CephMount;
 use tokio::time::timeout;
@@ -142,16 +141,11 @@ impl Fencer {
             .filter_map(|(_, mount)| mount.as_ref())
             .collect();
         let beyond_eviction = shared.iter().find(|(_, mount)| mount.is_none() || !evicts);
-        match (
-            levels.iter().find(|level| !matches!(level, Level::Ceph)),
-            &self.configured,
-        ) {
+        match levels.iter().find(|level| !matches!(level, Level::Ceph)) {
             _ if beyond_eviction.is_none() && !on_ceph.is_empty() => {}
-            (None, _) => test.unprotected_share = beyond_eviction.map(|(name, _)| name.clone()),
-            (Some(Level::Watchdog), Fence::Watchdog { timeout, .. }) => {
-                test.delay_s = timeout.as_secs()
-            }
-            (Some(_), _) => test.runs_program = true,
+            None => test.unprotected_share = beyond_eviction.map(|(name, _)| name.clone()),
+            Some(Level::Watchdog(timeout)) => test.delay_s = timeout.as_secs(),
+            Some(_) => test.runs_program = true,
         }
         if !on_ceph.is_empty() && evicts {
             test.delay_s += EVICTION_S;

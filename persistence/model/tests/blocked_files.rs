@@ -1,0 +1,271 @@
+//! A node that ends without a fence blocks the files that it could write, and no others.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use persistence_model::*;
+use smb_types::{AccessMask, CreateOptions, ShareAccess};
+
+use crate::common::*;
+use crate::golden::compare;
+
+const SILENT: NodeId = NodeId(1);
+const OLD: Incarnation = Incarnation(1);
+const RELEASE: Command = Command::Fence(FenceCommand::Release {
+    node: SILENT,
+    incarnation: OLD,
+});
+
+fn end_unfenced(fenced_volumes: Vec<u64>, at_most: u32) -> Command {
+    let unfenced = UnfencedNode {
+        node: SILENT,
+        incarnation: OLD,
+        fenced_volumes,
+    };
+    Command::Fence(FenceCommand::EndUnfenced { unfenced, at_most })
+}
+
+fn fall_silent(w: &mut World) {
+    assert_eq!(w.run(end_unfenced(Vec::new(), u32::MAX)), Outcome::Done);
+    assert!(!w.state.node(SILENT).unwrap().is_live());
+}
+
+fn settled(w: &World) -> Command {
+    Command::Fence(FenceCommand::Settled {
+        node: SILENT,
+        by: OLD,
+        writers: w.state.late_writers_of(SILENT).cloned().collect(),
+    })
+}
+
+fn may_change(inode: u64) -> Command {
+    Command::Fence(FenceCommand::MayChange {
+        node: SILENT,
+        by: OLD,
+        files: vec![(file(inode), ShareId(1), "a.txt".into())],
+    })
+}
+
+fn reading(at: At) -> OpenRequest {
+    request(at).access(READ, ShareAccess::ALL)
+}
+
+#[test]
+fn only_the_files_that_it_could_write_wait_until_their_release() {
+    let mut w = World::new();
+    let (a, b) = (w.session(1, 1), w.session(2, 2));
+    let disk = w.opened(request(a).persistent(1)).open;
+    w.opened(request(a).of(11, "plain.txt"));
+    let image = w.opened(reading(a).of(12, "image").persistent(2)).open;
+    fall_silent(&mut w);
+
+    let back = w.session(1, 2);
+    let reclaimed = w.reclaim(reconnect(back, image, 2, None));
+    assert!(matches!(reclaimed, Outcome::Reclaimed(_)), "{reclaimed:?}");
+    w.opened(request(b).of(13, "other.txt"));
+    let attributes = AccessMask::READ_ATTRIBUTES;
+    w.opened(
+        request(b)
+            .of(11, "plain.txt")
+            .access(attributes, ShareAccess::ALL),
+    );
+    w.waits(request(b).of(11, "plain.txt"));
+    w.waits(reading(b).of(11, "plain.txt"));
+    let waits = Outcome::MustWait { file: file(10) };
+    assert_eq!(w.reclaim(reconnect(back, disk, 1, None)), waits);
+
+    // The handle outlives its timeout, and has all of it after the release.
+    for release in [false, true] {
+        w.now += 3_600_000;
+        if release {
+            assert_eq!(w.run(RELEASE), Outcome::Done);
+        }
+        w.run(Command::Expire { at_most: 100 });
+    }
+    let reclaimed = w.reclaim(reconnect(back, disk, 1, None));
+    assert!(matches!(reclaimed, Outcome::Reclaimed(_)), "{reclaimed:?}");
+    w.opened(request(b).of(11, "plain.txt"));
+    assert_eq!(w.state.late_writers_of(SILENT).count(), 0);
+}
+
+#[test]
+fn an_open_at_another_node_neither_writes_nor_locks() {
+    let mut w = World::new();
+    let (a, b) = (w.session(1, 1), w.session(2, 2));
+    w.opened(request(a));
+    let other = w.opened(request(b)).open;
+    fall_silent(&mut w);
+    let waits = Outcome::MustWait { file: file(10) };
+    assert_eq!(w.lock(b, other, 0, 1, true), waits);
+    assert!(!w.state.must_break_for(&file(10), other, IoKind::Read));
+    assert!(w.state.must_break_for(&file(10), other, IoKind::Write));
+    let write = Command::BreakForIo {
+        file: file(10),
+        by_open: Some(other),
+        kind: IoKind::Write,
+    };
+    assert_eq!(w.run(write.clone()), waits);
+    w.join(1);
+    assert_eq!(w.run(write), Outcome::Done);
+}
+
+/// The client is faster than the failure detector, so the node has no open when it ends.
+#[test]
+fn an_open_that_was_taken_counts_until_its_node_has_settled_it() {
+    for has_settled in [false, true] {
+        let mut w = World::new();
+        let a = w.session(1, 1);
+        let disk = w.opened(request(a).persistent(1)).open;
+        let back = w.session_after(1, 2, Some(a.session));
+        w.reclaim(reconnect(back, disk, 1, None));
+        assert!(!w.state.is_blocked(file(10)), "its node lives");
+        if has_settled {
+            w.run(settled(&w));
+        }
+        fall_silent(&mut w);
+        let waits = w.state.must_break_for(&file(10), disk, IoKind::Write);
+        assert_eq!(waits, !has_settled);
+    }
+}
+
+#[test]
+fn a_late_report_settles_no_newer_record() {
+    let mut w = World::new();
+    w.run(may_change(10));
+    let late = settled(&w);
+    w.run(may_change(10));
+    w.run(late);
+    fall_silent(&mut w);
+    assert!(w.state.is_blocked(file(10)));
+}
+
+#[test]
+fn a_node_that_could_write_nothing_blocks_nothing() {
+    let mut w = World::new();
+    let a = w.session(1, 1);
+    w.opened(reading(a));
+    w.opened(request(a).of(11, "folder").directory());
+    let closed = w.opened(request(a).of(12, "closed")).open;
+    w.close(a, closed);
+    let gone = w.session(2, 1);
+    w.opened(request(gone).of(13, "disconnected").persistent(1));
+    w.lose(gone);
+    fall_silent(&mut w);
+    assert_eq!(w.state.unfenced_nodes().count(), 0);
+}
+
+#[test]
+fn evidence_or_a_fence_of_the_volume_blocks_nothing() {
+    let with_writer = || {
+        let mut w = World::new();
+        let a = w.session(1, 1);
+        w.opened(request(a));
+        w.run(may_change(11));
+        w
+    };
+    let (mut crashed, mut evicted) = (with_writer(), with_writer());
+    crashed.kill(1);
+    evicted.run(end_unfenced(vec![file(10).volume], u32::MAX));
+    for w in [crashed, evicted] {
+        assert_eq!(w.state.unfenced_nodes().count(), 0);
+        assert_eq!(w.state.late_writers_of(SILENT).count(), 0);
+    }
+}
+
+#[test]
+fn an_open_that_has_not_had_its_turn_blocks_its_file_too() {
+    let mut w = World::new();
+    let (a, b) = (w.session(1, 1), w.session(2, 2));
+    w.opened(reading(a).of(9, "first"));
+    w.opened(request(a));
+    w.run(end_unfenced(Vec::new(), 1));
+    assert!(w.state.is_ending(SILENT));
+    w.waits(request(b));
+}
+
+#[test]
+fn no_name_is_given_or_removed_that_the_node_may_still_change() {
+    let mut w = World::new();
+    let (a, b) = (w.session(1, 1), w.session(2, 2));
+    let name = NameClaim::new(file(2), "new.txt");
+    let create = |at| {
+        Command::ReserveOpen(Box::new(OpenRequest {
+            file: None,
+            claim: Some(name),
+            ..request(at).of(0, "new.txt")
+        }))
+    };
+    w.run(create(a));
+    let deleting = OpenRequest {
+        create_options: CreateOptions::DELETE_ON_CLOSE,
+        ..request(a).access(AccessMask::DELETE, ShareAccess::ALL)
+    };
+    let open = w.opened(deleting).open;
+    assert!(w.close(a, open).is_some());
+    fall_silent(&mut w);
+    assert_eq!(w.run(create(b)), Outcome::MustWait { file: name.key() });
+    assert_eq!(w.state.due_deletes().count(), 0);
+
+    w.run(RELEASE);
+    let is_due = |event: &Event| matches!(event, Event::DeleteDue { .. });
+    assert!(w.last.events.iter().any(is_due));
+    assert!(matches!(w.run(create(b)), Outcome::Reserved { .. }));
+}
+
+#[test]
+fn a_local_decision_neither_hides_a_change_nor_opens_a_blocked_file() {
+    let mut w = World::new();
+    w.run(may_change(11));
+    fall_silent(&mut w);
+    let b = w.session(2, 2);
+    w.run(Command::Delegate {
+        node: b.node,
+        incarnation: b.incarnation,
+        files: vec![None],
+    });
+    let permit = Permit {
+        uses: &|_| true,
+        is_settled: true,
+        may_change: &|_, change| change == LocalChange::File(file(12)),
+    };
+    let mut is_local = |request| {
+        let open = Command::OpenFile(Box::new(request));
+        (w.state.decide_locally(LogTime(w.now), &open, permit)).is_some()
+    };
+    assert!(!is_local(request(b)) && is_local(reading(b)));
+    assert!(is_local(request(b).of(12, "announced")));
+    assert!(!is_local(reading(b).of(11, "blocked")));
+}
+
+#[test]
+fn the_bytes_of_blocked_files_stay() {
+    let mut w = World::new();
+    let watchdog = NodeWatchdog {
+        node: NodeId(2),
+        incarnation: Incarnation(2),
+        timeout_ms: 30_000,
+    };
+    let mut lines = String::new();
+    let mut run = |w: &mut World, command: Command| {
+        assert_eq!(command.format(), 9);
+        assert!(upgrade::encode_at(8, &command).is_err());
+        lines += &format!("{}\n", hex::encode(codec::encode_command(&command)));
+        assert_eq!(w.run(command), Outcome::Done);
+    };
+    run(&mut w, Command::Fence(FenceCommand::Watchdog(watchdog)));
+    run(&mut w, may_change(10));
+    let report = settled(&w);
+    run(&mut w, report);
+    run(&mut w, may_change(11));
+    run(&mut w, end_unfenced(vec![77], 10_000));
+    let records = w.state.all_records();
+    assert_eq!(State::load(records.clone()).unwrap(), w.state);
+    run(&mut w, RELEASE);
+    let kinds = codec::Kind::LateWriter as u8..=codec::Kind::NodeWatchdog as u8;
+    for (key, value) in records.iter().filter(|(key, _)| kinds.contains(&key[0])) {
+        lines += &format!("{} {}\n", hex::encode(key), hex::encode(value));
+    }
+    assert_eq!(compare("blocked-files.hex", &lines), lines);
+
+    assert_eq!(w.state.watchdog_timeout_ms(NodeId(2)), Some(30_000));
+    w.join(2);
+    assert_eq!(w.state.watchdog_timeout_ms(NodeId(2)), None);
+}
