@@ -283,7 +283,11 @@ async fn a_removed_share_takes_the_handles_that_only_their_node_knows() {
         );
     }
     cluster
-        .order(0, "/api/v1/shares/remove", &json!({"name": PLAIN_SHARE}))
+        .order(
+            0,
+            "/api/v1/shares/remove?confirmed=true",
+            &json!({"name": PLAIN_SHARE}),
+        )
         .await
         .unwrap();
     for file in files.into_iter().rev() {

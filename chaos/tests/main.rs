@@ -7,6 +7,7 @@ mod backups;
 mod bug_reports;
 mod closed_files;
 mod clusterfs;
+mod coherence;
 mod costs;
 mod dashboard;
 mod descriptors;

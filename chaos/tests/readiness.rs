@@ -216,3 +216,70 @@ async fn a_change_names_the_access_that_it_ends() {
     has(&plan().await, "no other node serves clients");
     cluster.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_that_limits_a_handle_needs_a_confirmation() {
+    let options = ClusterOptions {
+        nodes: 2,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let client = tree(&cluster).await;
+    let request = OpenPlan::read_write("disk.vhdx").durable_request(true);
+    let disk = client.create(&request, Try::default()).await.unwrap();
+    let set = async |option: &str| {
+        let mut command = tokio::process::Command::new(cluster.program());
+        command.args(["share", "set", CA_SHARE, option, "--config"]);
+        let command = command.arg(cluster.config_file(0).unwrap());
+        let output = command.env_remove("HOLDFAST_YES").output().await.unwrap();
+        (
+            output.status.success(),
+            String::from_utf8(output.stderr).unwrap(),
+        )
+    };
+    for (option, effect) in [
+        ("veto-files=*.VHDX", "their files are vetoed"),
+        ("read-only=on", "lose access"),
+        ("hosts-allow=192.0.2.0/24", "lose access"),
+        ("home-folders=on", "are closed"),
+        ("encrypt=on", "unless they encrypt"),
+    ] {
+        let (is_made, said) = set(option).await;
+        assert!(!is_made, "{option}: {said}");
+        has(&said, effect);
+    }
+    for option in [
+        "veto-files=*.tmp",
+        "hosts-allow=127.0.0.0/8",
+        "valid-users=chaos",
+    ] {
+        assert_eq!(set(option).await, (true, String::new()), "{option}");
+    }
+    let write = async || {
+        client
+            .write(disk.file_id, 0, "data".into(), Try::default())
+            .await
+    };
+    write().await.unwrap();
+    let said = operator(&cluster, 0, "share set share veto-files=*.vhdx").await;
+    has(&said, "the open handles of share (1) lose all access");
+    write().await.unwrap_err();
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_knows_of_a_node_that_has_just_stopped() {
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let (drained, stopped) = ((leader + 1) % 3, (leader + 2) % 3);
+    let drain = serde_json::json!({"id": cluster.nodes[drained].id, "on": true, "wait_s": 0});
+    let is_safe = async |cluster: &Cluster| {
+        let answer = cluster.order(leader, "/api/v1/nodes/drain", &drain).await;
+        answer.unwrap().1["safe_to_stop"].as_bool().unwrap()
+    };
+    until(async || is_safe(&cluster).await).await;
+    cluster.kill(stopped).unwrap();
+    cluster.wait_gone(stopped).await.unwrap();
+    assert!(!is_safe(&cluster).await);
+    cluster.stop().await.unwrap();
+}

@@ -4,6 +4,7 @@
 # the limited links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64, or sid,
 # and HOLDFAST_LINUX_KILLS the number of kills in `names`.
 set -euo pipefail
+export HOLDFAST_YES=1
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/guest.sh"
 [ "$(id -u)" = 0 ] || { echo "linux: only root can make the guest's network" >&2; exit 77; }

@@ -357,7 +357,7 @@ impl Cluster {
         Ok((status, serde_json::from_slice(&answer)?))
     }
 
-    /// Runs an operator's command about a node; its exit code and what it printed.
+    /// Runs and confirms an operator's command about a node; its exit code and what it printed.
     pub async fn command(
         &self,
         index: usize,
@@ -368,6 +368,7 @@ impl Cluster {
             .args(arguments)
             .arg("--config")
             .arg(config)
+            .env("HOLDFAST_YES", "1")
             .stdin(Stdio::null())
             .output()
             .await?;

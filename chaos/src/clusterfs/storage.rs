@@ -110,8 +110,10 @@ impl Mounted {
                     run(
                         "bindfs",
                         &[
+                            "--multithreaded",
+                            "--enable-lock-forwarding",
                             "-o",
-                            UNCACHED,
+                            &format!("{UNCACHED},direct_io"),
                             &mounted.text("data"),
                             &mounted.text(&format!("m{node}")),
                         ],

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use fuser::{Errno, FileAttr, FileHandle, INodeNo};
 
 use super::cache::{Change, MountId};
+use super::locks::Locks;
 use super::matrix::{Answer, Target};
 use super::volume::Volume;
 use crate::checker::versions::{STAMP_BYTES, Stamp};
@@ -45,6 +46,7 @@ pub(super) struct Fault {
 pub(super) struct Disk {
     pub(super) volume: Volume,
     pub(super) fault: Option<Fault>,
+    pub(super) locks: Locks,
     /// The space for the extended attributes of one file.
     pub(super) attribute_bytes_max: Option<usize>,
     /// The mount that makes the last of so many changes of attributes loses its cache, and stops.
@@ -169,6 +171,7 @@ impl Disk {
     /// Fences a mount: none of its unsynced, held or later changes lands.
     pub(super) fn evict(&mut self, mount: MountId) {
         self.evicted = Some(mount);
+        self.locks.free(|lock| lock.mount == mount);
         self.lose_cache(mount);
         for call in self.held.extract_if(.., |call| call.mount == mount) {
             (call.respond)(Err(Errno::EIO));

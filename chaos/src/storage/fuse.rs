@@ -1,6 +1,6 @@
 //! One FUSE mount of the disk: translates the kernel's requests, and decides nothing.
 //!
-//! The kernel caches neither names nor data, so all mounts are coherent. Locks are local to a mount.
+//! The kernel caches neither names nor data, so all mounts are coherent.
 
 use std::ffi::OsStr;
 use std::io;
@@ -19,6 +19,7 @@ use rustix::fs::{FallocateFlags, OFlags, XattrFlags};
 
 use super::cache::{Change, MountId};
 use super::faults::{Call, Disk};
+use super::locks::Lock;
 use super::volume::{Volume, permissions};
 
 const UNCACHED: &Duration = &Duration::ZERO;
@@ -70,7 +71,9 @@ impl Mount {
 
 impl Filesystem for Mount {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
-        let is_set = config.add_capabilities(InitFlags::FUSE_ASYNC_DIO).is_ok()
+        let is_set = config
+            .add_capabilities(InitFlags::FUSE_ASYNC_DIO | InitFlags::FUSE_POSIX_LOCKS)
+            .is_ok()
             && config.set_max_background(BACKGROUND_REQUESTS_MAX).is_ok();
         is_set
             .then_some(())
@@ -276,6 +279,43 @@ impl Filesystem for Mount {
             return reply.error(Errno::EOPNOTSUPP);
         }
         self.change(request, ino, Change::Zero(range), reply);
+    }
+
+    fn setlk(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        handle: FileHandle,
+        _: LockOwner,
+        start: u64,
+        end: u64,
+        kind: i32,
+        _: u32,
+        _: bool,
+        reply: ReplyEmpty,
+    ) {
+        let lock = Lock {
+            mount: self.id,
+            handle,
+            ino,
+            bytes: start..=end,
+            kind,
+        };
+        done(reply, self.disk.lock().locks.set(lock));
+    }
+
+    fn release(
+        &self,
+        _: &Request,
+        _: INodeNo,
+        handle: FileHandle,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+        _: bool,
+        reply: ReplyEmpty,
+    ) {
+        self.disk.lock().locks.free(|lock| lock.handle == handle);
+        reply.ok();
     }
 
     fn fsync(&self, _: &Request, _: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {

@@ -15,6 +15,7 @@ mod folded_names;
 mod fuse;
 mod handle;
 mod journals;
+mod locks;
 mod matrix;
 mod mounts;
 mod nodes;

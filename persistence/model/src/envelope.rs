@@ -106,6 +106,8 @@ pub enum Kind {
     UnfencedNode = 47,
     /// `NodeWatchdog`. Written from format level 9 on.
     NodeWatchdog = 48,
+    /// `ShareServers`. Written from format level 9 on.
+    ShareServers = 49,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -114,7 +116,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 43] = [
+    pub const RECORDS: [Self; 44] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -158,6 +160,7 @@ impl Kind {
         Self::LateWriter,
         Self::UnfencedNode,
         Self::NodeWatchdog,
+        Self::ShareServers,
     ];
 }
 

@@ -33,7 +33,7 @@ pub use command::incident::IncidentCommand;
 pub use command::share_definition::{ShareConfig, ShareDefinition};
 pub use command::storage::StorageCommand;
 pub use command::storage::journal::{JOURNALS_MAX, JournalCommand};
-pub use command::volume::{AclCommand, AclStep, VolumeCommand};
+pub use command::volume::{AclCommand, AclStep, ServeCommand, VolumeCommand};
 pub use command::{
     AddressCommand, Barrier, BreakTarget, Command, DisconnectReason, FenceCommand, Flush,
     Footprint, IoKind, OpenRequest, ReclaimKind, ReclaimLease, ReclaimRequest, Releases,
@@ -56,6 +56,7 @@ pub use record::incidents::{Crashes, Incidents, OutOfService};
 pub use record::journal::{JournalHolder, JournalRecord};
 pub use record::kernel_handle::KernelHandle;
 pub use record::negotiate_offer::NegotiateOffer;
+pub use record::share_servers::{CoherenceFault, MountKey, ShareServer, ShareServers};
 pub use record::share_volume::{ShareVolume, VolumeOwnership, VolumeRefusal};
 pub use record::storage::{CephKey, Eviction, ManagedStorage, StorageHistory};
 pub use record::{AclPlace, AclStore, LateWriter, NodeWatchdog, UnfencedNode};

@@ -207,6 +207,7 @@ impl State {
     /// A restore takes the volumes from the old cluster. A copy with another name leaves them to
     /// that cluster, and so does the restore of such a copy.
     fn inherit_volumes(&mut self, is_copy: bool) {
+        self.share_servers.clear();
         for share in self.shares.keys().copied().collect::<Vec<_>>() {
             let was_copy = self.share_volume(share).ownership == VolumeOwnership::NotAdopted;
             let mut volume = ShareVolume::new(share);

@@ -43,6 +43,7 @@ mod reclaimable_names;
 mod restore;
 mod share_definition;
 mod share_placement;
+mod share_servers;
 mod snapshots;
 mod storage;
 mod troubles;

@@ -146,6 +146,11 @@ impl QuorumProbe {
         quorum
     }
 
+    /// A look that begins after the call.
+    pub(crate) async fn quorum_now(&self) -> Quorum {
+        self.look_for_quorum().await
+    }
+
     /// A look that ended at this time or later.
     async fn quorum_since(&self, since: Instant) -> Arc<Quorum> {
         let mut kept = self.last.lock().await;

@@ -216,6 +216,11 @@ impl Store {
         Box::pin(async move { self.parts.quorum.quorum().await })
     }
 
+    /// [`Self::quorum`] without a kept result, for a decision that depends on the answer.
+    pub fn quorum_now(&self) -> BoxFuture<'_, Quorum> {
+        Box::pin(self.parts.quorum.quorum_now())
+    }
+
     /// Fails when no majority can decide about a change, so that it is not sent at all.
     ///
     /// # Errors

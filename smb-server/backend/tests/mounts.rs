@@ -241,7 +241,7 @@ fn a_share_at_a_path_with_a_blank_has_one_volume() {
 }
 
 #[test]
-fn a_close_is_heard_where_the_file_system_has_something_to_say() {
+fn a_write_fails_where_the_file_system_reports_its_error_at_the_close() {
     apart(&[], |work| {
         let at = work.join("m");
         std::fs::create_dir(&at).unwrap();
@@ -250,9 +250,7 @@ fn a_close_is_heard_where_the_file_system_has_something_to_say() {
         assert!(!share.capabilities().silent_close);
         let open = |want| share.open(&p("f"), &OpenHow::existing(want)).unwrap().file;
         let file = open(Want::READ_WRITE);
-        file.write_at(0, b"data", Stability::Cached).unwrap();
-        for _ in 0..2 {
-            let said = file.finish();
+        for said in [file.write_at(0, b"data", Stability::Cached), file.finish()] {
             assert!(
                 matches!(said, Err(BackendError::OverQuota { .. })),
                 "{said:?}"

@@ -87,6 +87,23 @@ impl ShareRules {
         Self { origin, ..self }
     }
 
+    /// The rules without those that depend on a client's account.
+    pub(crate) fn for_any_account(&self) -> Self {
+        Self {
+            descriptor: ShareDescriptor::None,
+            valid_users: Vec::new(),
+            origin: (self.origin.as_ref()).map(|origin| Box::new(origin.for_any_account())),
+            ..self.clone()
+        }
+    }
+
+    /// Tells whether both have the same rules about accounts.
+    pub(crate) fn names_same_accounts(&self, other: &Self) -> bool {
+        let mut origins = self.origin.iter().zip(&other.origin);
+        (&self.descriptor, &self.valid_users) == (&other.descriptor, &other.valid_users)
+            && origins.all(|(own, other)| own.names_same_accounts(other))
+    }
+
     /// The most that a token may do through the share from this address; nothing at all when it may
     /// not connect.
     // MS-SMB2 3.3.5.7

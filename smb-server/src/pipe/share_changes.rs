@@ -6,13 +6,15 @@ use std::sync::Arc;
 use dcerpc_rs::interface::srvsvc::{
     NotChanged, SHARE_FLAG_ACCESS_BASED_ENUMERATION, SHARE_FLAG_ENCRYPT_DATA, ShareChange,
 };
-use persistence_model::{ClusterSettings, Command, Outcome, Rejection, ShareSettings};
+use persistence_model::{
+    ClusterSettings, Command, LogTime, Outcome, Rejection, ShareSettings, State,
+};
 use smb_backend::RelPath;
 
 use crate::{
     access::share_acl::ShareAcl,
     blocking::blocking,
-    state::Server,
+    state::{Server, handle_losses},
     store::{Store, StoreExt as _},
 };
 
@@ -177,6 +179,14 @@ async fn set(
             settings,
             instead_of: Box::new(before),
         };
+        // The protocol has no way to ask the administrator.
+        if store.with_state(|state| limits_handles(state, &command)) {
+            tracing::warn!(
+                share = name,
+                "a change over RPC was refused, because open handles would lose access: close them, or confirm the change with `holdfast share set` or `share acl`"
+            );
+            return Err(NotChanged::Invalid);
+        }
         match store.propose(command).await {
             Ok(Outcome::Rejected(Rejection::Changed)) => {}
             Ok(Outcome::Rejected(_)) => return Err(NotChanged::Invalid),
@@ -185,6 +195,12 @@ async fn set(
         }
     }
     Err(NotChanged::Unavailable)
+}
+
+fn limits_handles(state: &State, command: &Command) -> bool {
+    let mut after = state.configuration();
+    let _ = after.apply(LogTime::default(), command);
+    !handle_losses::of_change(state, &after).is_empty()
 }
 
 async fn proposed(store: &Arc<dyn Store>, command: Command) -> Result<(), NotChanged> {

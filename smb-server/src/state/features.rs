@@ -148,8 +148,13 @@ impl Features {
         switches(self) == switches(other) && self.rules == other.rules && self.veto == other.veto
     }
 
+    /// Tells whether the share admits clients without a password, which cannot encrypt.
+    pub(super) const fn admits_guests(&self) -> bool {
+        self.guest && !self.encrypts
+    }
+
     /// Whether clients get home folders, and the user as whom they all work.
-    fn root_and_identity(&self) -> (bool, Option<UnixUser>) {
+    pub(super) fn root_and_identity(&self) -> (bool, Option<UnixUser>) {
         let forced = self.rules.force_user.filter(|_| self.rules.forces_identity);
         (self.home_folders, forced)
     }

@@ -12,6 +12,7 @@ pub(crate) mod fair_queue;
 pub(crate) mod features;
 pub mod file_traffic;
 pub mod file_view;
+pub mod handle_losses;
 pub(crate) mod journals;
 pub(crate) mod junction;
 pub(crate) mod kernel_handle_queue;

@@ -90,7 +90,7 @@ impl Capabilities {
             ),
             (
                 self.file_locks,
-                "no locks between nodes: attributes and streams that two nodes change at once can be lost",
+                "no locks between nodes: only one node can serve the share",
             ),
             (
                 self.stable_inodes,

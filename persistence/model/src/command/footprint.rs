@@ -203,6 +203,8 @@ impl Command {
                 releases: Releases::Opens(command.released()),
                 ..grants(Subject::File(command.file()))
             },
+            // A node that takes a share must not wait for one that is silent.
+            Self::Volume(_, VolumeCommand::Serve(_)) => plain(Subject::Configuration),
             // A fence proposes it, and must not wait for the node that it fences.
             Self::Storage(_) => plain(Subject::Configuration),
             // They end sessions, and close what is open.

@@ -7,7 +7,7 @@ use super::share_definition::ShareDefinition;
 use super::storage::{StorageCommand, journal::JournalCommand};
 use super::volume::VolumeCommand;
 use super::{AddressCommand, Command, FenceCommand, ShadowCommand, SnapshotCommand};
-use crate::record::{ClusterOption, ShareOption};
+use crate::record::{ClusterOption, ShareOption, ShareTrouble};
 use crate::upgrade::level;
 
 impl Command {
@@ -39,6 +39,10 @@ impl Command {
             Self::Incident(change) => of_incident(change),
             Self::Storage(change) => of_storage(change),
             Self::Journal(change) => of_journal(change),
+            Self::ShareReport {
+                trouble: Some(ShareTrouble::Standby),
+                ..
+            } => level::SHARE_SERVERS,
             of_first_release!() => level::FIRST,
         }
     }
@@ -151,7 +155,7 @@ const fn of_fence(change: &FenceCommand) -> u16 {
 }
 
 const fn of_volume(change: &VolumeCommand) -> u16 {
-    use VolumeCommand::{Acls, Confirm, Report, TakeOver, TakenOver, Unify};
+    use VolumeCommand::{Acls, Confirm, Report, Serve, TakeOver, TakenOver, Unify};
     match change {
         Report {
             refusal: Some(refusal),
@@ -161,7 +165,12 @@ const fn of_volume(change: &VolumeCommand) -> u16 {
             refusal: Some(refusal),
             ..
         } if refusal.is_about_acls() => level::ACL_STORES,
+        Report {
+            refusal: Some(refusal),
+            ..
+        } if refusal.is_about_mount() => level::SHARE_SERVERS,
         Acls(_) => level::ACL_STORES,
+        Serve(_) => level::SHARE_SERVERS,
         Unify { .. } => level::VOLUME_IDS,
         TakeOver | TakenOver | Confirm { .. } | Report { .. } => level::VOLUME_OWNER,
     }

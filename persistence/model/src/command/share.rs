@@ -274,6 +274,7 @@ pub(super) fn discard(state: &mut State, fx: &mut Effects, id: ShareId) {
     };
     state.remember_share(share);
     super::volume::put(state, ShareVolume::new(id));
+    super::volume::servers::forget(state, id);
     state.touch(RecordKey::Share(id));
     for open in state.opens_of_share(id) {
         close::take(state, fx, open);

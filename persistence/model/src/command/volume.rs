@@ -3,6 +3,7 @@
 mod acl_store;
 pub(crate) mod former;
 mod rekey;
+pub(crate) mod servers;
 mod unify;
 
 use std::collections::BTreeSet;
@@ -13,10 +14,11 @@ use crate::effects::{CommandResult, Effects, live, reject};
 use crate::event::Event;
 use crate::id::{Incarnation, NodeId, ShareId};
 use crate::outcome::{Outcome, Rejection};
-use crate::record::{ShareSettings, ShareTrouble, ShareVolume, VolumeOwnership, VolumeRefusal};
+use crate::record::{ShareSettings, ShareVolume, VolumeOwnership, VolumeRefusal};
 use crate::state::{RecordKey, State};
 
 pub use acl_store::{AclCommand, AclStep};
+pub use servers::ServeCommand;
 
 /// A change of a share's [`ShareVolume`]. The position is part of the format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -54,6 +56,8 @@ pub enum VolumeCommand {
     },
     /// Records or changes where the ACLs of a directory are.
     Acls(AclCommand),
+    /// A node begins or ends its use of the directory. From level 9.
+    Serve(Box<ServeCommand>),
 }
 
 pub(crate) fn apply(
@@ -73,6 +77,7 @@ pub(crate) fn apply(
     match command {
         VolumeCommand::Unify { shares, id } => return unify::apply(state, fx, shares, *id),
         VolumeCommand::Acls(change) => return acl_store::apply(state, fx, change),
+        VolumeCommand::Serve(change) => return servers::apply(state, fx, share, change),
         VolumeCommand::TakeOver => volume.ownership = VolumeOwnership::TakingOver,
         // The new marker is a new file.
         VolumeCommand::TakenOver if volume.ownership == VolumeOwnership::TakingOver => {
@@ -123,6 +128,9 @@ pub(super) fn follow_change(
     old: &ShareSettings,
     new: &ShareSettings,
 ) {
+    if old.coherence != new.coherence && new.coherence.as_ref().is_some_and(|it| !it.is_good()) {
+        servers::distrust(state, share);
+    }
     let mut volume = ShareVolume::new(share);
     if old.volume.marker == new.volume.marker {
         if old.path == new.path {
@@ -141,12 +149,12 @@ impl State {
         stored.unwrap_or(ShareVolume::new(share))
     }
 
-    /// The cause of a node's present [`ShareTrouble::OtherVolume`], unless the marker is that of
-    /// another share.
+    /// The cause of a node's present trouble `OtherVolume` or `Standby`,
+    /// unless the marker is that of another share.
     #[must_use]
     pub fn volume_refusal(&self, node: NodeId, share: ShareId) -> Option<&VolumeRefusal> {
         let trouble = self.node(node)?.troubles.get(&share);
         let refusal = self.share_volumes.get(&share)?.refusals.get(&node);
-        refusal.filter(|_| trouble == Some(&ShareTrouble::OtherVolume))
+        refusal.filter(|refusal| trouble == Some(&refusal.trouble()))
     }
 }

@@ -33,6 +33,7 @@ pub mod session;
 pub mod shadow_set;
 pub mod share;
 pub mod share_options;
+pub mod share_servers;
 pub mod share_volume;
 pub mod small_list;
 pub mod snapshots;

@@ -38,11 +38,14 @@ pub enum ShareTrouble {
     ReadOnly,
     /// No space is left.
     Full,
+    /// Only one node can serve the share, because the mounts are not known to be coherent: see
+    /// [`crate::State::volume_refusal`]. From level 9.
+    Standby,
 }
 
 impl ShareTrouble {
     /// All of them.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::NoDirectory,
         Self::NoMarker,
         Self::OtherVolume,
@@ -50,6 +53,7 @@ impl ShareTrouble {
         Self::Hung,
         Self::ReadOnly,
         Self::Full,
+        Self::Standby,
     ];
 
     /// Tells whether the node serves the share in spite of it.
@@ -69,6 +73,7 @@ impl ShareTrouble {
             Self::Hung => "hung",
             Self::ReadOnly => "read_only",
             Self::Full => "full",
+            Self::Standby => "standby",
         }
     }
 }
@@ -85,6 +90,7 @@ impl fmt::Display for ShareTrouble {
             Self::Hung => "the file system does not answer",
             Self::ReadOnly => "nothing can be written: the file system is mounted read-only, or the node's user may not write the directory",
             Self::Full => "the file system is full",
+            Self::Standby => "only one node serves the share, because the mounts are not known to be coherent",
         })
     }
 }

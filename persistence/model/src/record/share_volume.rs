@@ -1,10 +1,11 @@
 //! Whether a share's volume belongs to this cluster, and which nodes have the right directory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::{ShareTrouble, share_servers::CoherenceFault};
 use crate::id::{NodeId, ShareId};
 
 /// What the cluster may do with a share's marker. The position is part of the format.
@@ -63,9 +64,43 @@ pub enum VolumeRefusal {
     AclsDiffer(ShareId),
     /// The ACLs are being converted.
     AclsConverting,
+    /// The node's mount has failed the check with that of a node that serves.
+    Incoherent {
+        /// The other node.
+        node: NodeId,
+        /// The type of the file system.
+        kind: String,
+        /// What the check has found.
+        faults: BTreeSet<CoherenceFault>,
+    },
+    /// The check of the node's mount has no result.
+    NotVerified,
+    /// The node is drained, and leaves the share to a node that stands by.
+    HandingOver,
+    /// The node cannot drop the caches of its mount, and waits until they have expired.
+    CachesExpiring,
 }
 
 impl VolumeRefusal {
+    /// Whether the directory is the right one, and the node stands by because of its mount.
+    #[must_use]
+    pub const fn is_about_mount(&self) -> bool {
+        matches!(
+            self,
+            Self::Incoherent { .. } | Self::NotVerified | Self::HandingOver | Self::CachesExpiring
+        )
+    }
+
+    /// The trouble that a node with this refusal reports.
+    #[must_use]
+    pub const fn trouble(&self) -> ShareTrouble {
+        if self.is_about_mount() {
+            ShareTrouble::Standby
+        } else {
+            ShareTrouble::OtherVolume
+        }
+    }
+
     /// Whether the directory is the right one, and only its volume id is in doubt.
     #[must_use]
     pub const fn is_about_id(&self) -> bool {
@@ -124,6 +159,19 @@ impl fmt::Display for VolumeRefusal {
                 f.write_str("a nested share keeps the ACLs of the same files in another attribute")
             }
             Self::AclsConverting => f.write_str("its ACLs are being converted"),
+            Self::Incoherent { node, faults, .. } => {
+                let faults = Vec::from_iter(faults.iter().map(ToString::to_string)).join(", ");
+                write!(f, "its mount is not coherent with that of node {node} ({faults}), so it stands by")
+            }
+            Self::NotVerified => {
+                f.write_str("the check that its mount is coherent has not finished, so it stands by")
+            }
+            Self::HandingOver => {
+                f.write_str("only one node can serve the share, and this node is drained")
+            }
+            Self::CachesExpiring => f.write_str(
+                "another node has served the share, and this node waits until its caches have expired",
+            ),
             Self::UnknownDirectory => f.write_str(
                 "the directory is a copy of the one that the cluster last served, and no other node serves the share",
             ),

@@ -73,6 +73,7 @@ enum Record {
     LateWriter(crate::record::LateWriter),
     UnfencedNode(crate::record::UnfencedNode),
     NodeWatchdog(crate::record::NodeWatchdog),
+    ShareServers(crate::ShareServers),
 }
 
 /// A state in the making.
@@ -147,6 +148,7 @@ impl Record {
             Kind::Incidents => Self::Incidents(envelope::decode(kind, value)?),
             Kind::StorageHistory => Self::StorageHistory(envelope::decode(kind, value)?),
             Kind::Journal => Self::Journal(envelope::decode(kind, value)?),
+            Kind::ShareServers => Self::ShareServers(envelope::decode(kind, value)?),
             Kind::AclStore => Self::AclStore(envelope::decode(kind, value)?),
             Kind::LateWriter => Self::LateWriter(envelope::decode(kind, value)?),
             Kind::NodeWatchdog => Self::NodeWatchdog(envelope::decode(kind, value)?),
@@ -195,6 +197,7 @@ impl Record {
             Self::FormerVolumes(_) => RecordKey::FormerVolumes,
             Self::Incidents(_) => RecordKey::Incidents,
             Self::StorageHistory(_) => RecordKey::StorageHistory,
+            Self::ShareServers(r) => RecordKey::ShareServers(r.share),
             Self::AclStore(r) => RecordKey::AclStore(r.marker),
             Self::LateWriter(r) => RecordKey::LateWriter(r.node, r.file),
             Self::NodeWatchdog(r) => RecordKey::NodeWatchdog(r.node),
@@ -271,6 +274,7 @@ impl Loader {
             Record::FormerVolumes(r) => load_once(&mut state.former_volumes, r),
             Record::Incidents(r) => load_once(&mut state.incidents, r),
             Record::StorageHistory(r) => load_once(&mut state.storage_history, r),
+            Record::ShareServers(r) => state.share_servers.insert(r.share, r).is_none(),
             Record::AclStore(r) => state.acl_stores.insert(r.marker, r).is_none(),
             Record::LateWriter(r) => state.late_writers.insert((r.node, r.file), r).is_none(),
             Record::NodeWatchdog(r) => state.watchdogs.insert(r.node, r).is_none(),

@@ -98,6 +98,7 @@ pub(crate) enum RecordKey {
     LateWriter(NodeId, FileKey),
     UnfencedNode(NodeId),
     NodeWatchdog(NodeId),
+    ShareServers(ShareId),
 }
 
 /// The replicated state. Changed by `apply` only.
@@ -154,6 +155,7 @@ pub struct State {
     pub(crate) late_writers: BTreeMap<(NodeId, FileKey), crate::record::LateWriter>,
     pub(crate) unfenced: BTreeMap<NodeId, crate::record::UnfencedNode>,
     pub(crate) watchdogs: BTreeMap<NodeId, crate::record::NodeWatchdog>,
+    pub(crate) share_servers: BTreeMap<ShareId, crate::ShareServers>,
     /// The files that were last stored with their leases apart: see `split_files.rs`.
     stored_split: BTreeSet<FileKey>,
     /// Locks that do not fit into the records of their opens: see `locks.rs`.
@@ -231,6 +233,7 @@ impl PartialEq for State {
             && self.late_writers == o.late_writers
             && self.unfenced == o.unfenced
             && self.watchdogs == o.watchdogs
+            && self.share_servers == o.share_servers
             && self.journals == o.journals
             && self.lock_pages == o.lock_pages
     }
@@ -341,7 +344,7 @@ impl State {
             .collect()
     }
 
-    /// The keys of the kinds from `KeptOffers` to `AclStore`, ascending.
+    /// The keys of the kinds from `KeptOffers` to `ShareServers`, ascending.
     pub(crate) fn record_keys_of_run_time_state(&self) -> impl Iterator<Item = RecordKey> {
         let single = [
             RecordKey::KeptOffers,
@@ -355,6 +358,7 @@ impl State {
         (single.into_iter().chain(journals))
             .chain([RecordKey::JournalsBegun])
             .chain(keys(&self.acl_stores, RecordKey::AclStore))
+            .chain(keys(&self.share_servers, RecordKey::ShareServers))
     }
 
     /// Rebuilds the state from the records that `take_changes` or `all_records` gave, each once, in
@@ -432,6 +436,7 @@ impl State {
             K::Incidents => encode_unless_empty(Kind::Incidents, &self.incidents),
             K::StorageHistory => encode_unless_empty(Kind::StorageHistory, &self.storage_history),
             K::JournalsBegun => encode_unless_empty(Kind::JournalsBegun, &self.journals_begun),
+            K::ShareServers(k) => encode(Kind::ShareServers, self.share_servers.get(k)),
             K::AclStore(k) => encode(Kind::AclStore, self.acl_stores.get(k)),
             K::LateWriter(n, f) => encode(Kind::LateWriter, self.late_writers.get(&(*n, *f))),
             K::NodeWatchdog(k) => encode(Kind::NodeWatchdog, self.watchdogs.get(k)),
@@ -501,6 +506,7 @@ impl RecordKey {
             ),
             Self::Snapshots(k) => with(Kind::Snapshots, &k.0.to_be_bytes()),
             Self::ShadowSet(k) => with(Kind::ShadowSet, &k.0),
+            Self::ShareServers(k) => with(Kind::ShareServers, &k.0.to_be_bytes()),
             Self::AclStore(k) => with(Kind::AclStore, &k.0),
             Self::LateWriter(node, file) => {
                 let mut key = file_key(Kind::LateWriter, file);

@@ -121,3 +121,5 @@ pub(crate) const OWN_RECORDS: u16 = 9;
 pub(crate) const ACL_STORES: u16 = 9;
 /// The files that an unfenced node may still change are recorded and blocked.
 pub(crate) const BLOCKED_FILES: u16 = 9;
+/// Two nodes serve a share only if their mounts are coherent.
+pub(crate) const SHARE_SERVERS: u16 = 9;

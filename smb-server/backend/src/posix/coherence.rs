@@ -7,7 +7,7 @@
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 
 use rustix::fs::{self, AtFlags, Mode, OFlags};
@@ -15,7 +15,8 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use xattr::FileExt as _;
 
-use super::{own::OwnPath, tree, update_lock};
+use super::mount_rules::{Reads, Rules};
+use super::{mounts, own::OwnPath, tree, update_lock};
 use crate::own_file::OwnFile;
 
 const ATTRIBUTE: &str = "user.holdfast.round";
@@ -46,6 +47,8 @@ pub struct CoherenceCheck {
     name: String,
     directory: OwnedFd,
     lock: Option<OwnedFd>,
+    /// Stays open as a client's handle does, where the server reads through the kernel's cache.
+    data: Option<File>,
 }
 
 fn name_of(id: u64) -> String {
@@ -69,7 +72,10 @@ impl CoherenceCheck {
     /// # Errors
     /// The root is missing or cannot be written.
     pub fn begin(root: &Path, id: u64) -> io::Result<Self> {
-        let (root, name) = (OwnedFd::from(File::open(root)?), name_of(id));
+        Self::begin_in(File::open(root)?.into(), name_of(id))
+    }
+
+    pub(super) fn begin_in(root: OwnedFd, name: String) -> io::Result<Self> {
         fs::mkdirat(&root, &name, Mode::RWXU)?;
         let directory = tree::directory(&root, &name)?;
         // A local user has given the name to another directory, which must not be emptied.
@@ -81,6 +87,7 @@ impl CoherenceCheck {
             name,
             directory,
             lock: None,
+            data: None,
         };
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
         let create = |name: &str| tree::open(&check.directory, name, flags);
@@ -90,14 +97,41 @@ impl CoherenceCheck {
         // Without locks the others say that they got it.
         _ = update_lock::try_byte(&lock);
         check.lock = Some(lock);
+        let kind = mounts::of(&check.directory).map(|mount| mount.kind);
+        if Rules::of(&kind.unwrap_or_default()).reads == Reads::Plain {
+            check.data = Some(tree::open(&check.directory, "data", OFlags::RDWR)?.into());
+        }
         Ok(check)
+    }
+
+    /// Changes data, attribute and name, and does not close the file.
+    ///
+    /// # Errors
+    /// The file system fails.
+    pub fn change(&self, round: u32) -> io::Result<()> {
+        change(&self.directory, self.data.as_ref(), round)
+    }
+
+    /// Looks at the files by their paths, and through the open file. Does not try its own lock.
+    ///
+    /// # Errors
+    /// The file system fails.
+    pub fn look(&self, round: u32) -> io::Result<Sight> {
+        let mut bytes = of_round(round).into_bytes();
+        // First, because another open may refresh the cache.
+        if let Some(data) = &self.data {
+            data.read_exact_at(&mut bytes, 0)?;
+        }
+        let mut sight = look_at_files(&self.directory, round)?;
+        sight.data = sight.data.filter(|_| bytes == of_round(round).as_bytes());
+        Ok(sight)
     }
 }
 
 impl Drop for CoherenceCheck {
     fn drop(&mut self) {
         // NFS and FUSE keep an open file under another name when it is deleted.
-        self.lock = None;
+        (self.lock, self.data) = (None, None);
         // Through its descriptor: the name may lead to another directory by now.
         let unlink = |name| fs::unlinkat(&self.directory, name, AtFlags::empty());
         let removed = tree::names(&self.directory)
@@ -115,30 +149,46 @@ impl Drop for CoherenceCheck {
 /// # Errors
 /// This node does not see the check, or cannot write.
 pub fn change_for_check(root: &Path, id: u64, round: u32) -> io::Result<()> {
-    let place = place(root, id)?;
-    let mut data = File::from(tree::open(&place, "data", OFlags::WRONLY)?);
+    change(&place(root, id)?, None, round)
+}
+
+/// `kept`: the data file, if it stays open.
+pub(super) fn change(place: &OwnedFd, kept: Option<&File>, round: u32) -> io::Result<()> {
+    let opened;
+    let data = match kept {
+        Some(data) => data,
+        None => {
+            opened = File::from(tree::open(place, "data", OFlags::WRONLY)?);
+            &opened
+        }
+    };
     if data.metadata()?.len() > DATA_BYTES_MAX {
         return Err(io::Error::other("the check's directory holds another file"));
     }
-    // In place and of the same length: nothing but the data tells.
-    data.write_all(of_round(round).as_bytes())?;
     match data.set_xattr(ATTRIBUTE, of_round(round).as_bytes()) {
         Err(error) if error.kind() != io::ErrorKind::Unsupported => return Err(error),
         _ => {}
     }
     // Another node may have given the name that this one remembers.
     let old = of_round(round.saturating_sub(1));
-    Ok(fs::renameat(&place, old, &place, of_round(round))?)
+    fs::renameat(place, old, place, of_round(round))?;
+    // In place and of the same length: nothing but the data tells. It comes last, because another
+    // call could push it out of a cache.
+    data.write_all_at(of_round(round).as_bytes(), 0)
 }
 
 /// Tells whether a lock is refused. A failure of the storage is no refusal.
-fn is_locked(file: &OwnedFd) -> io::Result<bool> {
-    match update_lock::try_byte(file) {
-        Ok(()) => Ok(false),
-        Err(errno @ (Errno::IO | Errno::TIMEDOUT | Errno::NOTCONN | Errno::STALE)) => {
-            Err(errno.into())
+fn is_locked(place: &OwnedFd) -> io::Result<bool> {
+    let tried = match tree::open(place, "lock", OFlags::WRONLY) {
+        Err(Errno::ROFS) => {
+            update_lock::try_shared_byte(&tree::open(place, "lock", OFlags::RDONLY)?)
         }
-        Err(_) => Ok(true),
+        file => update_lock::try_byte(&file?),
+    };
+    match tried {
+        Err(Errno::AGAIN | Errno::ACCESS) => Ok(true),
+        Ok(()) | Err(Errno::NOSYS | Errno::OPNOTSUPP | Errno::NOLCK | Errno::INVAL) => Ok(false),
+        Err(errno) => Err(errno.into()),
     }
 }
 
@@ -147,20 +197,28 @@ fn is_locked(file: &OwnedFd) -> io::Result<bool> {
 /// # Errors
 /// This node does not see the check.
 pub fn look_for_check(root: &Path, id: u64, round: u32) -> io::Result<Sight> {
-    let place = place(root, id)?;
+    look(&place(root, id)?, round)
+}
+
+pub(super) fn look(place: &OwnedFd, round: u32) -> io::Result<Sight> {
+    let mut sight = look_at_files(place, round)?;
+    sight.is_locked = is_locked(place)?;
+    Ok(sight)
+}
+
+fn look_at_files(place: &OwnedFd, round: u32) -> io::Result<Sight> {
     let number = |bytes: &[u8]| {
         std::str::from_utf8(bytes)
             .ok()
             .and_then(|text| text.parse().ok())
     };
-    let exists = |round| fs::statat(&place, of_round(round), AtFlags::SYMLINK_NOFOLLOW).is_ok();
+    let exists = |round| fs::statat(place, of_round(round), AtFlags::SYMLINK_NOFOLLOW).is_ok();
     let path_only = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let stat = File::from(fs::openat(&place, "data", path_only, Mode::empty())?).metadata()?;
+    let stat = File::from(fs::openat(place, "data", path_only, Mode::empty())?).metadata()?;
     let old = round.saturating_sub(1);
     let name = if exists(old) { Some(old) } else { Some(round) };
-    let lock = tree::open(&place, "lock", OFlags::WRONLY)?;
     let (mut data, mut bytes) = (
-        File::from(tree::open(&place, "data", OFlags::RDONLY)?),
+        File::from(tree::open(place, "data", OFlags::RDONLY)?),
         Vec::new(),
     );
     (&mut data).take(DATA_BYTES_MAX).read_to_end(&mut bytes)?;
@@ -174,7 +232,7 @@ pub fn look_for_check(root: &Path, id: u64, round: u32) -> io::Result<Sight> {
             .and_then(|value| number(&value)),
         inode: stat.ino(),
         modified_ns: i128::from(stat.mtime()) * 1_000_000_000 + i128::from(stat.mtime_nsec()),
-        is_locked: is_locked(&lock)?,
+        is_locked: false,
     })
 }
 

@@ -26,6 +26,7 @@ mod file;
 mod file_handle;
 mod folding;
 mod give_name;
+mod gluster;
 mod journal_check;
 mod kernel_handle;
 mod kernel_lease;
@@ -35,6 +36,7 @@ mod leftovers;
 pub(crate) mod mapped_names;
 mod marker;
 mod marker_owner;
+mod mount_identity;
 mod mount_rules;
 mod mounts;
 mod name_changes;
@@ -136,6 +138,7 @@ pub use marker::{
     is_same_directory, is_same_volume, replace_marker, volume_of_marker,
 };
 pub use marker_owner::VolumeOwner;
+pub use mount_identity::MountIdentity;
 pub use mounts::MountPoints;
 pub use name_changes::{NameChange, NamePeers, recent_name_changes};
 pub use node_file::{JournalFlusher, is_out_of_space, probe_storage_at, wait_for_mount_of};

@@ -189,6 +189,20 @@ impl Rules {
         Self { reach, reads, direct, stable, fence, handles, is_fuse, reuses_inodes, silent_close, directory_sync, directory_locks, abandons_changes, hides_journal_abort, reserved }
     }
 
+    /// Tells whether a kind of mount can keep stale names and attributes until a timeout.
+    pub(super) fn has_timed_caches(kind: &str) -> bool {
+        matches!(
+            Client::of(kind),
+            Client::Nfs | Client::Gluster | Client::OtherFuse
+        )
+    }
+
+    /// Tells whether a kind of mount may accept a write, and report its failure at the next close.
+    /// NFS would, but its writes are direct.
+    pub(super) fn defers_write_errors(kind: &str) -> bool {
+        matches!(Client::of(kind), Client::Gluster | Client::OtherFuse)
+    }
+
     /// Tells whether another node can open this inode by its kernel file handle.
     pub(super) const fn has_portable_handle(&self, inode: u64) -> bool {
         match self.handles {

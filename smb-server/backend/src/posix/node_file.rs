@@ -14,9 +14,11 @@ use rustix::fs::{self, AtFlags, Mode, OFlags, StatxFlags};
 use rustix::io::Errno;
 
 use super::errno::error;
+use super::gluster::Graph;
 use super::marker;
 use super::resolve::open_beneath;
 use super::sync_errors::SyncErrors;
+use super::tree;
 use crate::name::MARKER;
 use crate::own_file::OwnFile;
 use crate::{BackendError, Result, StorageProbe};
@@ -108,7 +110,8 @@ impl NodeFile {
     /// Puts everything on disk that was changed before, names included. A journal keeps its order:
     /// what is synced takes along what is older. The size changes each time, so that there is
     /// something to sync. Concurrent callers share one sync that begins after their arrival.
-    pub(super) fn sync(&self, root: &OwnedFd) -> Result<()> {
+    /// `graph` gives that of a GlusterFS mount, whose volume may have several journals.
+    pub(super) fn sync(&self, root: &OwnedFd, graph: impl Fn() -> Option<Graph>) -> Result<()> {
         let begun = self.syncs.load(Ordering::SeqCst);
         let mut synced = self.synced.lock();
         if *synced > begun {
@@ -119,7 +122,9 @@ impl NodeFile {
         self.errors.sync(MARKER, || {
             self.with(root, |file| {
                 fs::ftruncate(file, size)?;
-                fs::fsync(file)
+                fs::fsync(file)?;
+                let directory = || tree::directory(root, directory_of(self.node));
+                graph().map_or(Ok(()), |graph| graph.sync_parts(directory))
             })
         })?;
         *synced = earlier + 1;

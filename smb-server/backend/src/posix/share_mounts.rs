@@ -23,9 +23,10 @@ use rustix::{
 use super::{
     CephMount, async_io,
     errno::error,
+    gluster::Graph,
     journal_check::JournalThread,
     marker,
-    mount_rules::{Fence, Reach, Rules},
+    mount_rules::{Direct, Fence, Reach, Rules},
     mounts::{self, Mount, TableWatch},
     node_file::NodeFile,
     page_cache::PageCache,
@@ -43,6 +44,8 @@ pub struct ShareMount {
     device: Option<(u32, u32)>,
     pub(super) kind: String,
     pub(super) rules: Rules,
+    /// A write is known to have succeeded only after a close.
+    pub(super) defers_write_errors: bool,
     pub(super) page_cache: PageCache,
     pub(super) journal_thread: JournalThread,
     pub(super) space: super::ceph_space::SpaceCache,
@@ -84,8 +87,14 @@ struct Known {
 
 impl ShareMount {
     fn new(point: PathBuf, kind: String, device: Option<(u32, u32)>) -> Self {
-        let rules = Rules::of(&kind);
+        let mut rules = Rules::of(&kind);
+        let has_caches = Graph::at(&kind, &point).map(|graph| graph.has_caches);
+        // GlusterFS delays direct writes too.
+        if has_caches == Some(true) {
+            rules.direct = Direct::Never;
+        }
         Self {
+            defers_write_errors: has_caches.unwrap_or(Rules::defers_write_errors(&kind)),
             point,
             device,
             kind,
@@ -130,6 +139,12 @@ impl ShareMount {
     #[must_use]
     pub fn is_local(&self) -> bool {
         self.rules.reach == Reach::Local
+    }
+
+    /// Tells whether mounts of its kind can keep stale names and attributes until a timeout.
+    #[must_use]
+    pub fn has_timed_caches(&self) -> bool {
+        Rules::has_timed_caches(&self.kind)
     }
 
     /// Tells whether it is mounted for writing.

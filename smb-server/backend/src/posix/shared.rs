@@ -18,6 +18,7 @@ use smb_types::{FileAttributes, FileTime};
 use super::{
     capabilities::Probed,
     errno::error,
+    gluster::Graph,
     names::KnownNames,
     node::{Home, Node},
     node_file::NodeFile,
@@ -178,9 +179,10 @@ impl Shared {
 
     /// Syncs the journal of a mount, by syncing this node's own file there.
     fn sync_journal(&self, mount: &ShareMount) -> Result<()> {
+        let graph = || Graph::at(&mount.kind, mount.mount_point());
         match mount.node_file() {
-            Some(file) => file.sync(&*mount.directory()?),
-            None => self.node_file.sync(&self.root),
+            Some(file) => file.sync(&*mount.directory()?, graph),
+            None => self.node_file.sync(&self.root, graph),
         }?;
         match mount.rules.hides_journal_abort {
             true => mount.check_journal(mount.directory()?, ""),

@@ -3,8 +3,8 @@
 //!
 //! What is locked is a byte of a file of the server's own, in the share's root, which stands for
 //! the file that changes. The users' files are never locked: programs that lock those (`lockf`,
-//! `flock`) may keep the lock for days. A file system without locks between its mounts keeps
-//! changes of one node apart only. All nodes lock bytes of that one file, so it must never be
+//! `flock`) may keep the lock for days. Only one node serves a file system without locks between its
+//! mounts. All nodes lock bytes of that one file, so it must never be
 //! replaced. A share inside other shares locks the same byte in their files too, from the inside
 //! outwards.
 
@@ -200,6 +200,11 @@ fn lock(file: &OwnedFd, byte: i64, until: Instant) -> Result<bool, Errno> {
 /// Takes the lock of a file that was made for this. Fails if the file system has no such locks.
 pub(super) fn try_byte(file: &OwnedFd) -> Result<(), Errno> {
     try_lock(file, TRIED_BYTE)
+}
+
+/// Takes that lock through a descriptor that can only read.
+pub(super) fn try_shared_byte(file: &OwnedFd) -> Result<(), Errno> {
+    set_lock(file, TRIED_BYTE, libc::F_RDLCK)
 }
 
 /// Locks a directory that was made for this. Fails if the file system cannot.

@@ -4,6 +4,7 @@
 //! directory of its own for these files, on which no third machine holds CephFS capabilities.
 
 use std::{
+    io,
     os::fd::{AsFd as _, OwnedFd},
     path::Path,
     time::{SystemTime, UNIX_EPOCH},
@@ -15,11 +16,13 @@ use rustix::{
 };
 
 use super::{
+    coherence::{self, CoherenceCheck, Sight},
     errno::error,
     marker,
     node_file::directory_of,
     resolve::{for_each_raw, open_beneath},
     root_id::RootId,
+    tree,
 };
 use crate::{BackendError, Result};
 
@@ -46,6 +49,39 @@ impl VisibilityFile {
         format!("{:016x}", self.id)
     }
 
+    fn make_directory(self, root: &OwnedFd) -> Result<OwnedFd, Errno> {
+        let of_node = open_or_make(root, &directory_of(self.writer))?;
+        open_or_make(&of_node, &format!("for.{}", self.reader))
+    }
+
+    /// Begins a coherence check, whose directory takes the place of the file.
+    ///
+    /// # Errors
+    /// The directory is not `root` any more, or is not writable.
+    pub fn begin_check(self, directory: &Path, root: RootId) -> io::Result<CoherenceCheck> {
+        let root = open_root(directory, root).map_err(io::Error::other)?;
+        CoherenceCheck::begin_in(self.make_directory(&root)?, self.name())
+    }
+
+    /// Takes part in the coherence check of another node: `changes` its files, and looks at them.
+    ///
+    /// # Errors
+    /// `NotFound` if this node does not see the check.
+    pub fn step(
+        self,
+        directory: &Path,
+        root: RootId,
+        round: u32,
+        changes: bool,
+    ) -> io::Result<Sight> {
+        let root = open_root(directory, root).map_err(io::Error::other)?;
+        let place = open_directory(&root, &format!("{}/{}", self.directory(), self.name()))?;
+        if changes {
+            coherence::change(&place, None, round)?;
+        }
+        coherence::look(&place, round)
+    }
+
     /// Creates the file in a share's directory.
     ///
     /// # Errors
@@ -53,8 +89,7 @@ impl VisibilityFile {
     pub fn create(self, directory: &Path, root: RootId) -> Result<()> {
         let root = open_root(directory, root)?;
         let create = || {
-            let of_node = open_or_make(&root, &directory_of(self.writer))?;
-            let of_pair = open_or_make(&of_node, &format!("for.{}", self.reader))?;
+            let of_pair = self.make_directory(&root)?;
             let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
             fs::openat(&of_pair, self.name(), flags, Mode::RUSR).map(drop)
         };
@@ -93,14 +128,14 @@ impl VisibilityFile {
         for_each_raw(of_pair.as_fd(), &path, |name, _| {
             if fs::statat(&of_pair, name, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(is_old) {
                 // The next check tries again.
-                let _ = fs::unlinkat(&of_pair, name, AtFlags::empty());
+                let _ = tree::remove(&of_pair, name);
             }
             true
         })
     }
 }
 
-fn open_root(directory: &Path, expected: RootId) -> Result<OwnedFd> {
+pub(super) fn open_root(directory: &Path, expected: RootId) -> Result<OwnedFd> {
     let root = marker::open(directory)?;
     if RootId::of(&root)? != expected {
         let path = directory.display().to_string();

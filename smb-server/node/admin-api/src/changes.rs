@@ -119,6 +119,9 @@ impl Change {
 pub struct Planned {
     /// The version of a plan. The request is refused if the configuration has changed since then.
     pub version: Option<u32>,
+    /// Makes the change even if it closes open handles or limits them. `version` does that too.
+    #[serde(default)]
+    pub confirmed: bool,
 }
 
 /// What a change does.
@@ -128,6 +131,9 @@ pub struct ChangePlan {
     pub version: u32,
     /// What clients or operators lose by it. Ask before you commit such a change.
     pub consequences: Vec<String>,
+    /// It closes open handles of a share or limits them, and is refused without a confirmation.
+    #[serde(default)]
+    pub needs_confirmation: bool,
     /// Other things to know.
     pub warnings: Vec<String>,
 }

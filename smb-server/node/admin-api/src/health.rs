@@ -72,7 +72,7 @@ codes! {
     NodeNotServing "node_not_serving" Critical "A node runs, but serves no client.";
     StorageNotMounted "storage_not_mounted" Critical "A node cannot mount a CephFS.";
     ShareUnavailable "share_unavailable" Critical "A node cannot serve a share.";
-    ShareIncoherent "share_incoherent" Critical "The nodes do not see each other's changes in a continuously available share.";
+    ShareIncoherent "share_incoherent" Critical "The nodes' mounts of a share are not coherent, or have no locks between them. One node serves the share.";
     FloatingIpUnassigned "floating_ip_unassigned" Critical "No node has a floating IP.";
     FenceProgramMissing "fence_program_missing" Critical "A node lacks a configured fence program.";
     AuditFailing "audit_failing" Critical "A node cannot write its file audit log, or has dropped events in the last hour.";

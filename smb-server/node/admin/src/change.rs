@@ -157,7 +157,7 @@ pub(super) async fn node_drain(
     // A node that has just been restarted needs a moment.
     let deadline = deadline.min(Instant::now() + OTHERS_WAIT);
     let risks = loop {
-        let quorum = admin.store.quorum().await;
+        let quorum = admin.store.quorum_now().await;
         let risks = (admin.store).with_state(|records| {
             holdfast_monitor::health::stopping::risks(&quorum, records, node)
         });

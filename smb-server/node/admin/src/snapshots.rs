@@ -341,7 +341,7 @@ pub(super) async fn schedule(
     Json(body): Json<SnapshotSchedule>,
 ) -> Answer<ShareSnapshotsView> {
     let share = named(&admin, &body.share)?;
-    super::planned::commit(&admin, vec![Step::Schedule(body).into()], planned.version).await?;
+    super::planned::commit(&admin, vec![Step::Schedule(body).into()], planned).await?;
     Ok(Json(share_view(&admin, &share)))
 }
 

@@ -25,6 +25,11 @@ pub enum MountRefusal {
         "it is a local file system, so the other nodes cannot see what clients write there: use shared storage, or mount it read-only"
     )]
     Local,
+    /// Other machines may have it too, with caches of their own.
+    #[error(
+        "it is not known to be coherent between the nodes: add a share on it, so that the nodes check it, or mount it read-only"
+    )]
+    NotVerified,
     /// Its session is unknown.
     #[error(
         "its CephFS client does not report ceph.client_id, so it cannot be fenced: check the mount, which needs Linux 5.12 or ceph-fuse 16"
@@ -40,7 +45,7 @@ impl MountRefusal {
     pub fn for_client(self, mount: &ShareMount) -> BackendError {
         let path = mount.mount_point().display().to_string();
         match self {
-            Self::Local => BackendError::AccessDenied { path },
+            Self::Local | Self::NotVerified => BackendError::AccessDenied { path },
             Self::NoSession | Self::NotRecorded(_) => BackendError::Io {
                 op: "admitting a mount",
                 path,

@@ -87,10 +87,12 @@ impl StorageSessions {
     }
 
     /// Admits a mount inside a share. Blocks until the cluster knows how to fence it.
+    /// `is_verified`: it has passed a coherence check.
     pub fn admit(
         self: &Arc<Self>,
         share: ShareId,
         is_root_shared: bool,
+        is_verified: bool,
         mount: &Arc<ShareMount>,
     ) -> Result<(), MountRefusal> {
         let session = match mount.ceph() {
@@ -102,6 +104,10 @@ impl StorageSessions {
         let spans_machines = |state: &State| inner_mounts::spans_machines(state, own);
         if is_root_shared && mount.is_local() && self.store.with_state(spans_machines) {
             return Err(MountRefusal::Local);
+        }
+        let is_doubtful = is_root_shared && mount.has_timed_caches() && !is_verified;
+        if is_doubtful && self.store.with_state(spans_machines) {
+            return Err(MountRefusal::NotVerified);
         }
         self.inner.lock().add(share, session, mount);
         // A node that has recorded nothing is fenced as a whole.

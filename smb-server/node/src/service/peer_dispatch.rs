@@ -25,7 +25,10 @@ use holdfast_network::{
     smb_listeners::{ListenRequest, SmbListeners},
 };
 use holdfast_storage::{
-    admission::exchange::{self, ShareDirectory},
+    admission::{
+        exchange::{self, ShareDirectory},
+        mount_check::{self, MountCheck},
+    },
     coherence::{self, CoherenceStep},
     directories::{self, InspectDirectory},
     fence::{Fencer, check::CheckEviction},
@@ -66,6 +69,7 @@ fn storage(router: Router<Parts>) -> Router<Parts> {
         .on(|_, InspectDirectory { path }| async move { Some(directories::inspect(path).await) })
         .on(|_, call: NameChanges| async move { Some(name_peers::answer(call).await) })
         .on(|_, call: CoherenceStep| async move { Some(coherence::answer(call).await) })
+        .on(|_, call: MountCheck| async move { Some(mount_check::answer(call).await) })
         .on(|_, ShareDirectory(share, question)| async move {
             Some(exchange::answer(share, question).await)
         })

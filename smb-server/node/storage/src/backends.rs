@@ -17,7 +17,7 @@ use smb_server::{
 };
 
 use super::{name_peers, refused_mounts};
-use crate::admission::{Admission, acl_store::AclError};
+use crate::admission::{self, Admission, DirectoryUse, acl_store::AclError};
 
 /// Longer than a write takes on a file system that does not hang.
 const QUIET_AFTER: Duration = Duration::from_secs(30);
@@ -55,17 +55,15 @@ impl BackendFactory for Storage {
             store: store.clone(),
             runtime: self.runtime.clone(),
         });
-        let backend = self
-            .open(share)?
-            .for_node(store.node().0)
-            .with_name_peers(peers);
+        let (backend, used) = self.open(share)?;
+        let backend = backend.for_node(store.node().0).with_name_peers(peers);
         let recorded = self.sessions.opened(share.id, backend.ceph_mount());
         recorded.map_err(|error| BackendError::Io {
             op: "recording the CephFS session",
             path: share.settings.path.clone(),
             source: std::io::Error::other(error),
         })?;
-        self.guard_inner_mounts(share, &backend);
+        self.guard_inner_mounts(share, &backend, used);
         (self.admission).note_opened(share.id, backend.descriptor_store());
         Ok(Arc::new(match &self.programs.quota {
             Some(program) => backend.with_quota_program(program, &share.settings.path),
@@ -100,18 +98,21 @@ impl BackendFactory for Storage {
 }
 
 impl Storage {
-    fn guard_inner_mounts(&self, share: &Share, backend: &PosixBackend) {
+    /// The backend and its open files keep the guard, and `used` with it.
+    fn guard_inner_mounts(&self, share: &Share, backend: &PosixBackend, used: DirectoryUse) {
         let (sessions, id, name) = (Arc::clone(&self.sessions), share.id, share.name.clone());
         let is_shared = backend.capabilities().shared;
         backend.admit_mounts_with(self.store.node().0, move |mount| {
-            let admitted = sessions.admit(id, is_shared, mount);
+            let _used = &used;
+            let is_verified = admission::serves_verified_mount(mount.mount_point());
+            let admitted = sessions.admit(id, is_shared, is_verified, mount);
             refused_mounts::record(&name, mount.mount_point(), admitted.as_ref().err());
             admitted.map_err(|refusal| refusal.for_client(mount))
         });
     }
 
     /// Opens a share's directory if this node may serve it. Nothing is written there before.
-    fn open(&self, share: &Share) -> Result<PosixBackend, BackendError> {
+    fn open(&self, share: &Share) -> Result<(PosixBackend, DirectoryUse), BackendError> {
         let path = &share.settings.path;
         let refused = |because: &str| BackendError::MarkerMismatch {
             path: format!("{path} ({because})"),
@@ -126,7 +127,7 @@ impl Storage {
         }
         let root = volume.root.root;
         let admitted = self.admission.admit_blocking(share, volume);
-        admitted.map_err(|because| refused(&because))?;
+        let used = admitted.map_err(|because| refused(&because))?;
         let stores = self
             .admission
             .settle_acls(share)
@@ -138,7 +139,7 @@ impl Storage {
         if backend.volume()?.root != Some(root) {
             return Err(refused("mounted again while it was opened"));
         }
-        Ok(backend)
+        Ok((backend, used))
     }
 
     fn job(&self, order: &SnapshotOrder) -> Result<SnapshotJob, MakerError> {
@@ -174,7 +175,7 @@ impl Storage {
 
 impl SnapshotMaker for Storage {
     fn best_method(&self, share: &Share) -> Result<SnapshotMethod, MakerError> {
-        Ok(match self.open(share)?.snapshot_tool() {
+        Ok(match self.open(share)?.0.snapshot_tool() {
             SnapshotTool::Btrfs => SnapshotMethod::Btrfs,
             SnapshotTool::Zfs => SnapshotMethod::Zfs,
             SnapshotTool::Ceph => SnapshotMethod::Cephfs,
@@ -188,7 +189,7 @@ impl SnapshotMaker for Storage {
         order: &SnapshotOrder,
         progress: &SnapshotProgress,
     ) -> Result<SnapshotContent, MakerError> {
-        let (backend, job) = (self.open(&order.share)?, self.job(order)?);
+        let ((backend, _used), job) = (self.open(&order.share)?, self.job(order)?);
         let made = backend.make_snapshot(&job, progress);
         let SnapshotMade {
             location,
@@ -220,7 +221,7 @@ impl SnapshotMaker for Storage {
     }
 
     fn check_complete(&self, order: &SnapshotOrder) -> Result<(), MakerError> {
-        let (backend, job) = (self.open(&order.share)?, self.job(order)?);
+        let ((backend, _used), job) = (self.open(&order.share)?, self.job(order)?);
         backend
             .left_out(&job)
             .map_err(MakerError::Work)?
@@ -229,7 +230,8 @@ impl SnapshotMaker for Storage {
     }
 
     fn remove(&self, order: &SnapshotOrder) -> Result<(), MakerError> {
-        self.open(&order.share)?
+        let (backend, _used) = self.open(&order.share)?;
+        backend
             .remove_snapshot(&self.job(order)?)
             .map_err(MakerError::Work)
     }

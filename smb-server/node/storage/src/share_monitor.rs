@@ -10,6 +10,7 @@ mod check;
 mod isolation;
 mod places;
 mod schedule;
+mod triggers;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,9 +29,7 @@ use holdfast_network::{
 };
 use parking_lot::Mutex;
 use persistence::{Scope, Store, WatchError};
-use persistence_model::{
-    Command, Event, Node, NodeId, NodeState, Outcome, Share, ShareId, ShareTrouble,
-};
+use persistence_model::{Command, Event, Node, NodeState, Outcome, Share, ShareId, ShareTrouble};
 use smb_server::{Server, connection_loss, events};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -39,6 +38,7 @@ use self::{
     check::{Check, CheckState, Running, calls_hang},
     places::Places,
     schedule::{Due, Schedule},
+    triggers::shares_to_check,
 };
 use super::admission;
 
@@ -184,7 +184,7 @@ impl ShareMonitor {
                         if let Event::ShareChanged { .. } = event {
                             self.read_shares(&mut schedule, &mut places);
                         }
-                        concerned.extend(share_to_check(event, own));
+                        concerned.extend(self.store.with_state(|it| shares_to_check(it, event, own)));
                     }
                     Err(WatchError::Gap { .. }) => {
                         let (missed, position) = self
@@ -348,11 +348,13 @@ impl ShareMonitor {
         let is_gone = |trouble: Option<ShareTrouble>| {
             trouble.is_some_and(|trouble| !trouble.is_served() && trouble != ShareTrouble::Hung)
         };
-        let has_other_acls = is_served && admission::acl_store::take_reopening(share.id);
-        let is_remounted = (has_other_acls && !is_gone(before))
+        let has_other_rules = is_served && admission::acl_store::take_reopening(share.id);
+        let is_remounted = (has_other_rules && !is_gone(before))
             || check.has_lost_descriptors
             || (check.root).is_some_and(|root| !server.is_root_of(share.id, root));
-        if (!is_gone(before) && is_gone(now)) || (is_served && is_remounted) {
+        // A tree connect may have opened it just when the node began to stand by.
+        let is_kept = now == Some(ShareTrouble::Standby) && server.share_in_use(share.id).is_some();
+        if (!is_gone(before) && is_gone(now)) || (is_served && is_remounted) || is_kept {
             let clients = connection_loss::drop_share(server, share.id);
             let (name, path, count) = (&share.name, &share.settings.path, clients.len());
             match now {
@@ -370,7 +372,7 @@ impl ShareMonitor {
                     share = name,
                     path,
                     clients = count,
-                    "share reopened: its file system was remounted or has reconnected, or its ACLs have moved"
+                    "share reopened: its file system was remounted, has reconnected or has new options, or its ACLs have moved"
                 ),
             }
             self.move_clients(share, clients);
@@ -564,20 +566,6 @@ impl ShareMonitor {
                 "share health not recorded in time; retrying"
             ),
         }
-    }
-}
-
-/// The share that an event makes worth a look.
-fn share_to_check(event: &Event, own: NodeId) -> Option<ShareId> {
-    match event {
-        Event::ShareChanged { share } => Some(*share),
-        // Is it the same here?
-        Event::ShareTrouble {
-            node,
-            share,
-            trouble: Some(_),
-        } if *node != own => Some(*share),
-        _ => None,
     }
 }
 

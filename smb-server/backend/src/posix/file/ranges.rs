@@ -138,7 +138,8 @@ impl PosixFile {
             let part = usize::try_from((length - done).min(COPY_BYTES_MAX)).expect("at most 1 GiB");
             let writing = self.buffered_write(at..at + part as u64);
             let copy = || fs::copy_file_range(from, Some(&mut source_at), to, Some(&mut at), part);
-            let copied = (self.node).keeping_direct_mode(|| other.node.keeping_direct_mode(copy));
+            let copy = || (self.node).keeping_direct_mode(|| other.node.keeping_direct_mode(copy));
+            let copied = self.with_deferred_errors(to, || Ok(copy()))?;
             drop(writing);
             match copied {
                 Ok(0) => break,

@@ -147,7 +147,7 @@ impl PosixFile {
         write: impl Fn(ReadWriteFlags) -> Result<()>,
     ) -> Result<()> {
         if stability == Stability::Cached {
-            return write(ReadWriteFlags::empty());
+            return self.with_deferred_errors(fd, || write(ReadWriteFlags::empty()));
         }
         let (syncs, path) = (self.syncs(), &self.node.path);
         if syncs.is_syncing() {
@@ -164,6 +164,26 @@ impl PosixFile {
         write(ReadWriteFlags::empty())?;
         syncs.sync_since(start, path, || {
             checked(fs::fdatasync(fd).map_err(|e| self.node.error("fdatasync", e)))
+        })
+    }
+
+    /// Runs a cached write. Where only a close reports its failure, such as a full disk, a second
+    /// descriptor is closed at once: applications ignore the result of their own close.
+    pub(super) fn with_deferred_errors<T>(
+        &self,
+        fd: BorrowedFd<'_>,
+        write: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        if !self.mount.defers_write_errors {
+            return write();
+        }
+        let copy = fd.try_clone_to_owned();
+        let copy = copy.map_err(|e| self.node.io_error("dup", e))?;
+        // Another write, or its close, may take the error of this one.
+        self.syncs().sync(&self.node.path, || {
+            let written = write();
+            let closed = self.close(copy);
+            written.and_then(|value| closed.map(|()| value))
         })
     }
 

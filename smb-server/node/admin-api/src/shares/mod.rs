@@ -34,7 +34,8 @@ pub struct TroubleView {
     pub node: u64,
     /// The node serves the share nevertheless.
     pub served: bool,
-    /// `no_directory`, `no_marker`, `other_volume`, `failing`, `hung`, `read_only` or `full`.
+    /// `no_directory`, `no_marker`, `other_volume`, `failing`, `hung`, `read_only`, `full` or
+    /// `standby`.
     pub trouble: String,
     /// For people.
     pub text: String,

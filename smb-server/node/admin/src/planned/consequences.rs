@@ -3,11 +3,36 @@
 use holdfast_monitor::health::{self, Facts};
 use persistence::Quorum;
 use persistence_model::{Share, SnapshotOrigin, State as Records};
+use smb_server::state::handle_losses::{self, HandleLoss};
 
 use super::{Draft, lost_access};
 use crate::Admin;
 
-/// The health findings that the change would start, and the handles and identities that it ends.
+/// What open handles lose by a change of their shares. Such a change needs a confirmation.
+pub(super) fn for_handles(admin: &Admin, draft: &Draft) -> Vec<String> {
+    admin.store.with_state(|before| {
+        let line = |((share, loss), count)| {
+            let effect = match loss {
+                HandleLoss::ShareRemoved => "are closed, because the share is removed",
+                HandleLoss::Closed => "are closed",
+                HandleLoss::Vetoed => "lose all access, because their files are vetoed",
+                HandleLoss::Access => "lose access that they were granted",
+                HandleLoss::PossiblyAccess => {
+                    "lose any access that the new permissions do not give"
+                }
+                HandleLoss::Unencrypted => {
+                    "fail until their clients reconnect, unless they encrypt already"
+                }
+            };
+            let name = before.name_of_share(share).unwrap_or_default();
+            format!("the open handles of {name} ({count}) {effect}")
+        };
+        let losses = handle_losses::of_change(before, &draft.records);
+        losses.into_iter().map(line).collect()
+    })
+}
+
+/// The health findings that the change would start, and the snapshots and identities that it ends.
 pub(super) fn of(admin: &Admin, draft: &Draft) -> Vec<String> {
     // Only the records differ, so the other nodes need not be asked.
     let quorum = Quorum {
@@ -47,29 +72,7 @@ pub(super) fn of(admin: &Admin, draft: &Draft) -> Vec<String> {
 
 fn of_share(before: &Records, after: &Records, share: &Share) -> Vec<String> {
     let (id, name) = (share.id, &share.name);
-    let configs = before.share_config(id).zip(after.share_config(id));
-    let effect = match &configs {
-        None => Some("are closed, because the share is removed"),
-        Some((old, new)) if old.root_and_identity() != new.root_and_identity() => {
-            Some("are closed")
-        }
-        Some((old, new)) if new.settings.read_only && !old.settings.read_only => {
-            Some("can no longer write")
-        }
-        Some((old, new)) if new.settings.encrypt && !old.settings.encrypt => {
-            Some("fail until their clients reconnect, unless they encrypt already")
-        }
-        Some((old, new)) if admission(&old.settings) != admission(&new.settings) => {
-            Some("lose any access that the new permissions do not give")
-        }
-        Some(_) => None,
-    };
-    let handles = effect
-        .map(|effect| (before.opens_of_share(id).len(), effect))
-        .filter(|(count, _)| *count > 0);
-    let mut lines = Vec::from_iter(
-        handles.map(|(count, effect)| format!("the open handles of {name} ({count}) {effect}")),
-    );
+    let mut lines = Vec::new();
     if let Some(old) = before
         .snapshots_of(id)
         .filter(|it| !it.snapshots.is_empty())
@@ -83,7 +86,7 @@ fn of_share(before: &Records, after: &Records, share: &Share) -> Vec<String> {
             .snapshots
             .values()
             .any(|it| matches!(it.origin, SnapshotOrigin::Schedule));
-        if configs.is_none() {
+        if after.share(id).is_none() {
             let is_listed = after
                 .all_snapshots()
                 .any(|it| it.snapshots == old.snapshots);
@@ -98,14 +101,6 @@ fn of_share(before: &Records, after: &Records, share: &Share) -> Vec<String> {
         }
     }
     lines
-}
-
-fn admission(settings: &persistence_model::ShareSettings) -> impl PartialEq {
-    (
-        &settings.valid_users,
-        &settings.hosts_allow,
-        &settings.security,
-    )
 }
 
 fn of_accounts(before: &Records, after: &Records) -> Vec<String> {

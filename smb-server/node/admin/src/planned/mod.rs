@@ -37,7 +37,7 @@ pub(super) fn post<T: DeserializeOwned + Send + 'static>(
 }
 
 async fn commit_one(admin: Arc<Admin>, step: Step, planned: Planned) -> Answer<Added> {
-    let plan = commit(&admin, vec![step.into()], planned.version).await?;
+    let plan = commit(&admin, vec![step.into()], planned).await?;
     Ok(Json(Added {
         done: true,
         warnings: [plan.consequences, plan.warnings].concat(),
@@ -81,7 +81,7 @@ pub(super) async fn post_commit(
     Json(change): Json<Change>,
 ) -> Answer<ChangePlan> {
     let items = change.steps.into_iter().map(Item::from).collect();
-    commit(&admin, items, planned.version).await.map(Json)
+    commit(&admin, items, planned).await.map(Json)
 }
 
 /// Runs the steps on a copy of the records.
@@ -119,20 +119,29 @@ pub(super) async fn check(
             .await
             .map_err(item.blame(items.len()))?;
     }
+    let for_handles = consequences::for_handles(admin, &draft);
     Ok(ChangePlan {
-        consequences: consequences::of(admin, &draft),
+        needs_confirmation: !for_handles.is_empty(),
+        consequences: [for_handles, consequences::of(admin, &draft)].concat(),
         version: draft.version,
         warnings: draft.warnings,
     })
 }
 
-/// Makes a change. `version`: that of a plan which an operator has seen.
+/// Makes a change. The version of a plan, which an operator has seen, confirms it too.
 pub(super) async fn commit(
     admin: &Admin,
     mut items: Vec<Item>,
-    version: Option<u32>,
+    Planned { version, confirmed }: Planned,
 ) -> Result<ChangePlan, Problem> {
     let mut plan = check(admin, &mut items, version).await?;
+    if plan.needs_confirmation && !confirmed && version.is_none() {
+        let because = format!(
+            "nothing was changed, because {}. Close them first, or confirm the change: on a terminal, with HOLDFAST_YES=1, or with `confirmed=true` in the API",
+            plan.consequences.join("; ")
+        );
+        return Err(Problem::new(StatusCode::CONFLICT, because));
+    }
     plan.warnings
         .extend(planning::prepare_storage(admin, &mut items).await?);
     for _ in 0..TRIES {

@@ -5,7 +5,10 @@ use std::{
     sync::{Arc, OnceLock, Weak},
 };
 
-use admin_api::{changes::Step, shares::ShareView};
+use admin_api::{
+    changes::{Planned, Step},
+    shares::ShareView,
+};
 use axum::http::StatusCode;
 use futures::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use smb_server::ShareMaker;
@@ -50,7 +53,9 @@ impl RemoteShares {
             security,
             ..Step::ShareAdd(Box::new(share)).into()
         };
-        planned::commit(&admin, vec![item], None).await.map(drop)
+        planned::commit(&admin, vec![item], Planned::default())
+            .await
+            .map(drop)
     }
 }
 

@@ -91,11 +91,21 @@ pub(super) fn view(
         descriptors: (records.acl_place(*id).map(store_of))
             .or_else(|| served.as_ref()?.descriptor_store())
             .map(|store| store.to_string()),
-        coherence: settings.coherence.as_ref().map(coherence::view),
+        coherence: (settings.coherence.as_ref())
+            .filter(|found| found.is_good() || !is_repaired(records, *id))
+            .map(coherence::view),
         file_system: served.and_then(|share| share.capabilities()),
         marker: settings.volume.marker.to_string(),
         troubles: troubles(records, Some(*id)),
         ..ShareView::default()
     };
     features::of_records(view, records.options_of(*id))
+}
+
+/// Tells whether several nodes serve a share, and none stands by.
+fn is_repaired(records: &Records, share: ShareId) -> bool {
+    let stands_by = |node: &Node| node.troubles.get(&share) == Some(&ShareTrouble::Standby);
+    let verified = records.active_servers(share);
+    let verified = verified.filter(|(_, server)| records.is_verified(share, server.mount));
+    verified.count() > 1 && !records.nodes().any(stands_by)
 }

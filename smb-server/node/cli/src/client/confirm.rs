@@ -1,4 +1,5 @@
 //! Shows what a change costs: on a terminal as a question before it, otherwise as warnings after it.
+//! Without a terminal, only `HOLDFAST_YES` confirms a change that limits open handles.
 
 use std::{io::IsTerminal as _, time::Duration};
 
@@ -14,15 +15,21 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::AdminClient;
 use crate::command::output::warn;
 
+fn is_confirmed() -> bool {
+    std::env::var_os("HOLDFAST_YES").is_some_and(|it| !it.is_empty())
+}
+
 fn can_ask() -> bool {
-    std::io::stdin().is_terminal()
-        && std::io::stderr().is_terminal()
-        && std::env::var_os("HOLDFAST_YES").is_none_or(|it| it.is_empty())
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal() && !is_confirmed()
 }
 
 /// Prints the consequences of a plan, and asks whether to go on if there is a terminal.
 pub fn confirm(plan: &ChangePlan) -> Result<(), Failure> {
     plan.consequences.iter().for_each(|line| warn(line));
+    if plan.needs_confirmation && !can_ask() && !is_confirmed() {
+        let because = "nothing was changed: close these handles first, or confirm the change on a terminal or with HOLDFAST_YES=1";
+        return Err(Failure::new(DATA, because));
+    }
     if plan.consequences.is_empty() || !can_ask() {
         return Ok(());
     }
@@ -58,7 +65,13 @@ impl AdminClient {
         if can_ask() {
             return self.post_confirmed(route, body);
         }
-        Ok((self.post(route, body)?, Vec::new()))
+        let is_planned = Change::of(route, body).is_some();
+        let query = if is_planned && is_confirmed() {
+            "?confirmed=true"
+        } else {
+            ""
+        };
+        Ok((self.post(&format!("{route}{query}"), body)?, Vec::new()))
     }
 
     /// Shows the consequences of a request, and then sends it. Returns its answer, and the

@@ -80,7 +80,7 @@ pub async fn examine(
     (quorum, health): (&Quorum, &[health::Finding]),
 ) -> Vec<Examined> {
     let own = store.node();
-    let (nodes, servers) = store.with_state(|state| {
+    let nodes = store.with_state(|state| {
         let name = |id: &NodeId| state.node(*id).map(|node| node.name.clone());
         let members = quorum.members.keys().filter(|id| **id != own);
         let mut nodes: Vec<_> = members
@@ -88,10 +88,7 @@ pub async fn examine(
             .collect();
         nodes.push((own, name(&own).unwrap_or_else(|| config.name.clone())));
         nodes.sort();
-        let servers = state
-            .nodes()
-            .filter(|node| node.is_live() && !node.is_voter_only());
-        (nodes, servers.count())
+        nodes
     });
     let is_listed = |id: &u64| nodes.iter().any(|(node, _)| node.0 == *id);
     let looks = nodes.iter().cloned().map(|(id, name)| async move {
@@ -102,7 +99,7 @@ pub async fn examine(
         if id == own {
             findings.extend(report(store, config, fencer).await.findings);
             let is_troubled = health.iter().any(|found| found.share.is_some());
-            findings.extend(shares::examine(views, servers, is_troubled));
+            findings.extend(shares::examine(views, is_troubled));
         } else if quorum
             .members
             .get(&id)

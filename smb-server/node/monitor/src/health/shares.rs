@@ -86,6 +86,10 @@ fn trouble(facts: &Facts<'_>, node: &Node, id: ShareId, trouble: ShareTrouble) -
     if let Some(refusal) = refusal.or(unrecorded.as_ref()) {
         let message = format!("share {share} {state} at {at}: {refusal}");
         let hint = remedy(refusal, share);
+        let code = match refusal {
+            VolumeRefusal::Incoherent { .. } => Code::ShareIncoherent,
+            _ => code,
+        };
         return Some(Finding::new(code, message, hint).at(node.id.0).of(share));
     }
     let mut own = facts.machines().filter(|(at, _)| *at == node.id.0);
@@ -147,6 +151,16 @@ fn remedy(refusal: &VolumeRefusal, share: &str) -> String {
         VolumeRefusal::NotCompared(_) => {
             "check that the file system responds and is writable on both nodes".to_owned()
         }
+        VolumeRefusal::Incoherent { kind, .. } => {
+            format!("{}; all nodes then serve the share again", coherent_options(kind))
+        }
+        VolumeRefusal::NotVerified => {
+            "check that the file system responds, is writable and has free space on this node and on those that serve the share".to_owned()
+        }
+        VolumeRefusal::HandingOver => "wait a few seconds for another node".to_owned(),
+        VolumeRefusal::CachesExpiring => {
+            "wait a minute; a node with CAP_SYS_ADMIN drops its caches instead".to_owned()
+        }
         VolumeRefusal::TwoIds { .. } => {
             "fix any other problem of these shares: the cluster then repairs the ids by itself, and keeps the handles".to_owned()
         }
@@ -156,6 +170,31 @@ fn remedy(refusal: &VolumeRefusal, share: &str) -> String {
         _ => format!(
             "mount the shared file system on that node; if its directory is the right one, stop the nodes that have another and run {adopt} there"
         ),
+    }
+}
+
+/// What makes the mounts of a kind of file system coherent.
+fn coherent_options(kind: &str) -> &'static str {
+    match kind {
+        "fuse.glusterfs" => {
+            "run `for o in quick-read stat-prefetch io-cache read-ahead readdir-ahead write-behind open-behind nl-cache; do gluster volume set VOLUME performance.$o off; done; gluster volume set VOLUME cluster.post-op-delay-secs 0`, and mount it on every node with `attribute-timeout=0,entry-timeout=0,direct-io-mode=enable`"
+        }
+        "nfs" | "nfs4" => {
+            "mount it on every node with `vers=4.2,hard,actimeo=0,lookupcache=none`, without `nolock` or `local_lock`, and turn the NFS server's delegations off (Linux: `sysctl fs.leases-enable=0`)"
+        }
+        "gfs2" | "ocfs2" => {
+            "mount it on every node without `localflocks` or `lockproto=lock_nolock`"
+        }
+        "lustre" => "mount it on every node with `flock`",
+        "fuse.ceph-fuse" | "ceph" => {
+            "mount the same CephFS on every node, with the same kind of client"
+        }
+        _ if kind.starts_with("fuse") => {
+            "mount it on every node with `attr_timeout=0,entry_timeout=0,negative_timeout=0,direct_io`, and with the option that passes locks on to its server"
+        }
+        _ => {
+            "mount one cluster file system on every node, as described in docs/operations/filesystems.md"
+        }
     }
 }
 
@@ -205,10 +244,11 @@ fn stalled(facts: &Facts<'_>, node: u64, share: &str, file: Option<&String>) -> 
     })
 }
 
+/// All nodes serve such a share until an upgrade has finished.
 fn incoherent(facts: &Facts<'_>) -> Vec<Finding> {
     let shares = facts.records.shares().filter(|share| {
         let checked = share.settings.coherence.as_ref();
-        share.settings.ca && checked.is_some_and(|found| !found.is_good())
+        !facts.records.is_upgrade_finished() && checked.is_some_and(|found| !found.is_good())
     });
     let finding = |name: &String| {
         let message = format!("the nodes do not see each other's changes in share {name} in time");

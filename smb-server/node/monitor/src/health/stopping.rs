@@ -1,7 +1,7 @@
 //! What the cluster loses if one node stops.
 
 use persistence::Quorum;
-use persistence_model::{Node, NodeId, State as Records};
+use persistence_model::{Node, NodeId, ShareTrouble, State as Records};
 
 /// Shares that a message names.
 const NAMES_MAX: usize = 5;
@@ -35,9 +35,11 @@ pub fn unserved(records: &Records, node: NodeId, stays: impl Fn(NodeId) -> bool)
         .nodes()
         .filter(|it| is_server(it) && stays(it.id))
         .collect();
+    // A node stands by from the moment that it begins to hand a share over.
+    let can_serve = |id| own.serves(id) || own.troubles.get(&id) == Some(&ShareTrouble::Standby);
     let shares = records
         .shares()
-        .filter(|share| own.serves(share.id) && !others.iter().any(|it| it.serves(share.id)));
+        .filter(|share| can_serve(share.id) && !others.iter().any(|it| it.serves(share.id)));
     let names: Vec<_> = shares
         .take(NAMES_MAX)
         .map(|share| share.name.as_str())

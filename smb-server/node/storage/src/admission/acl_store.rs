@@ -74,10 +74,14 @@ pub(crate) fn refusal_of(share: ShareId) -> Option<VolumeRefusal> {
     entry.state.lock().acls.refusal.clone()
 }
 
-/// Tells once that the file service must open a share again, because another place was recorded.
+/// Tells once that the file service must open a share again, because another place was recorded,
+/// or because its mount has got caches.
 pub(crate) fn take_reopening(share: ShareId) -> bool {
     Admission::current().is_some_and(|admission| {
-        std::mem::take(&mut admission.entry(share).state.lock().acls.is_opened_wrongly)
+        let entry = admission.entry(share);
+        let mut state = entry.state.lock();
+        std::mem::take(&mut state.acls.is_opened_wrongly)
+            | std::mem::take(&mut state.serving.needs_reopening)
     })
 }
 

@@ -1,6 +1,6 @@
 //! Whether this node may serve the directory that it finds with a share's marker: the volume must
-//! belong to this cluster, the directory must be the one that the other nodes serve, and its file
-//! system must have one volume id.
+//! belong to this cluster, the directory must be the one that the other nodes serve, its file
+//! system must have one volume id, and its mount must be coherent with theirs.
 //!
 //! The share monitor asks after each check, and the file service asks before it opens a share. The
 //! answer is kept until the directory changes. Why: docs/design/files.md, One volume, one cluster.
@@ -9,9 +9,12 @@ mod acl_decision;
 pub mod acl_store;
 mod decision;
 pub mod exchange;
+mod handover;
 #[cfg(test)]
 mod interleavings;
+pub mod mount_check;
 pub mod ownership;
+mod serving;
 pub mod volume_id;
 
 use std::{
@@ -31,6 +34,7 @@ use smb_server::Server;
 use tokio::{runtime::Handle, sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::serving::serves_verified_mount;
 use self::{
     decision::{Decision, Phase},
     exchange::Question,
@@ -58,6 +62,8 @@ pub struct Admission {
     server: OnceLock<Weak<Server>>,
     shares: Mutex<BTreeMap<ShareId, Arc<Entry>>>,
     unsettled: Mutex<BTreeMap<FileSystem, Arc<tokio::sync::Mutex<volume_id::Unsettled>>>>,
+    mount_checks: Mutex<serving::Results>,
+    begun: Instant,
 }
 
 /// A directory with a share's marker.
@@ -71,10 +77,15 @@ struct Directory {
     is_mounted_read_only: bool,
 }
 
+/// Keeps other nodes from taking a share over while this node may have files of it open.
+pub(crate) type DirectoryUse = Arc<()>;
+
 struct Entry {
     /// Held while the node is in the phase `Checking`.
     turn: tokio::sync::Mutex<()>,
     threads: Arc<Semaphore>,
+    /// Each [`DirectoryUse`] counts.
+    users: Arc<()>,
     state: Mutex<EntryState>,
 }
 
@@ -99,6 +110,7 @@ struct EntryState {
     /// Why the share is not served although its phase allows it.
     id_refusal: Option<VolumeRefusal>,
     acls: acl_store::AclState,
+    serving: serving::ServingState,
 }
 
 impl EntryState {
@@ -113,6 +125,7 @@ impl EntryState {
         if old != new {
             (self.phase, self.refusal) = (Phase::Waiting, None);
             (self.settled_id, self.id_refusal) = (None, None);
+            self.serving.forget_mount();
         }
         self.directory = found.cloned();
         self.acls.forget();
@@ -145,10 +158,14 @@ pub(super) async fn judge(
     match admission.admit(share, volume).await {
         None => trouble,
         Some(refusal) => {
-            if matches!(refusal, VolumeRefusal::NotCompared(_)) || refusal.is_about_id() {
+            let is_open = matches!(
+                refusal,
+                VolumeRefusal::NotCompared(_) | VolumeRefusal::NotVerified
+            );
+            if is_open || refusal.is_about_id() {
                 admission.request_check(share.id);
             }
-            Some(ShareTrouble::OtherVolume)
+            Some(refusal.trouble())
         }
     }
 }
@@ -177,6 +194,8 @@ impl Admission {
             server: OnceLock::new(),
             shares: Mutex::default(),
             unsettled: Mutex::default(),
+            mount_checks: Mutex::default(),
+            begun: Instant::now(),
         });
         *CURRENT.lock() = Arc::downgrade(&admission);
         admission
@@ -199,7 +218,8 @@ impl Admission {
         self: &Arc<Self>,
         share: &Share,
         volume: VolumeStatus,
-    ) -> Result<(), String> {
+    ) -> Result<DirectoryUse, String> {
+        let used = Arc::clone(&self.entry(share.id).users);
         let (sender, result) = std::sync::mpsc::channel();
         let (own, share) = (Arc::clone(self), share.clone());
         self.spawn(async move {
@@ -211,7 +231,7 @@ impl Admission {
             let _ = sender.send(refusal);
         });
         let refusal = result.recv().map_err(|_| "the node is stopping")?;
-        refusal.map_or(Ok(()), |refusal| Err(refusal.to_string()))
+        refusal.map_or(Ok(used), |refusal| Err(refusal.to_string()))
     }
 
     /// The reason not to serve a directory that has the share's marker. Other directories are the
@@ -227,6 +247,7 @@ impl Admission {
             .filter(|(_, marker)| marker.uuid == share.settings.volume.marker);
         let Some((volume, marker)) = marked else {
             entry.state.lock().find(None);
+            self.set_serving(share.id, &entry, false);
             return None;
         };
         let directory = Directory {
@@ -239,20 +260,36 @@ impl Admission {
         };
         let _turn = entry.turn.lock().await;
         entry.state.lock().find(Some(&directory));
-        if let Some(refusal) = self.check_owner(share, &entry, volume, marker) {
-            return Some(entry.state.lock().refuse(&share.name, refusal));
-        }
-        if let Some(refusal) = self.check_directory(share, &entry, &directory).await {
+        let refusal = match self.check_owner(share, &entry, volume, marker) {
+            Some(refusal) => Some(entry.state.lock().refuse(&share.name, refusal)),
+            None => self.check_volume(share, &entry, &directory).await,
+        };
+        // A node that converts the ACLs refuses the share, and uses its files.
+        self.set_serving(share.id, &entry, refusal.is_none());
+        refusal.or_else(|| self.check_acls(share, &entry))
+    }
+
+    /// The reason not to use a directory of this cluster beside the other nodes.
+    async fn check_volume(
+        self: &Arc<Self>,
+        share: &Share,
+        entry: &Arc<Entry>,
+        directory: &Directory,
+    ) -> Option<VolumeRefusal> {
+        if let Some(refusal) = self.check_directory(share, entry, directory).await {
             return Some(refusal);
         }
         let refusal = self
-            .check_volume_id(share.id, &entry, volume.file_system)
+            .check_volume_id(share.id, entry, directory.file_system)
             .await;
         let before = std::mem::replace(&mut entry.state.lock().id_refusal, refusal.clone());
         if let Some(new) = refusal.as_ref().filter(|_| refusal != before) {
             tracing::warn!(share = share.name, "share refused: {new}");
         }
-        refusal.or_else(|| self.check_acls(share, &entry))
+        match refusal {
+            None => self.check_serving(share, entry, directory).await,
+            refusal => refusal,
+        }
     }
 
     /// Refuses a directory that is not the one that the other nodes serve.
@@ -372,6 +409,7 @@ impl Admission {
             !state.phase.is_serving() && matches!(refusal, VolumeRefusal::OtherDirectory { .. })
         };
         let refusal = state.refusal.clone().or(id_refusal);
+        let refusal = refusal.or(state.serving.refusal.clone());
         let refusal = refusal.or(state.acls.refusal.clone().filter(|_| is_upgraded));
         let refusal = refusal.or(recorded.clone().filter(lasts));
         (refusal != recorded || marker_inode.is_some()).then_some(VolumeCommand::Report {
@@ -392,6 +430,7 @@ impl Admission {
         let new = || Entry {
             turn: tokio::sync::Mutex::default(),
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
+            users: Arc::default(),
             state: Mutex::default(),
         };
         Arc::clone(shares.entry(share).or_insert_with(|| Arc::new(new())))
